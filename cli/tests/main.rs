@@ -24,5 +24,6 @@ mod released;
 mod restarts;
 mod serve;
 mod shards;
+mod sick;
 mod tls;
 mod usage;

@@ -24,6 +24,7 @@ use crate::raft::status::NodeStatus;
 use crate::raft::types::NodeId;
 use crate::raft::watch::LeaderView;
 use crate::replica::{AppliedCommands, Replica};
+use crate::storage::Hang;
 use crate::storage::identity::Identity;
 use crate::usage::UsageRecord;
 
@@ -91,6 +92,9 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     ) -> Result<AppliedCommands, ProposeError> {
         if self.inner.shared.fatal().is_some() {
             return Err(ProposeError::Stopping);
+        }
+        if self.inner.leadership.is_sidelined() {
+            return Err(ProposeError::NotLeader(self.leader()));
         }
         if let Some((_, refused)) = self.refuse_too_new(commands, deadline).await?.into_iter().next() {
             return Err(ProposeError::Refused(Box::new(refused)));
@@ -203,6 +207,9 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     /// Waits until a quorum has confirmed that this node leads, and this node has applied everything that was committed
     /// before the call.
     pub async fn read_barrier(&self, deadline: R::Instant) -> Result<(), ReadError> {
+        if self.inner.leadership.is_sidelined() {
+            return Err(ReadError::NotLeader(self.leader()));
+        }
         self.inner.reads.barrier(deadline).await
     }
 
@@ -287,6 +294,11 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     /// The room on the node's disk, if it is known.
     pub fn disk_usage(&self) -> Option<DiskUsage> {
         self.inner.shared.disk_usage.last()
+    }
+
+    /// An operation of the disk that does not return.
+    pub(crate) fn disk_hang(&self) -> Option<Hang> {
+        self.inner.shared.disk.hang()
     }
 
     /// Whether the node has failed because its disk has no room.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use futures_util::FutureExt;
-use openraft_rt::{AsyncRuntime, Mutex as _, Watch};
+use openraft_rt::{AsyncRuntime, Instant, Mutex as _, Watch};
 
 use crate::handle::{Inner, NodeHandle};
 use crate::membership::bootstrap::Founding;
@@ -13,6 +13,7 @@ use crate::propose::{Batcher, Proposer};
 use crate::raft::failover::Failover;
 use crate::raft::reads::Reads;
 use crate::raft::start::{NodeParts, RaftStartMode, StartError, Started, start_raft};
+use crate::storage::DiskWatch;
 use crate::tasks::disk_space::watch_disk_space;
 use crate::tasks::health::watch_health;
 use crate::tasks::presence::Presence;
@@ -32,10 +33,14 @@ impl RaftStartMode {
 }
 
 /// Starts a node on the current runtime. The caller must serve [`NodeHandle::peer_server`], so that peers can reach it.
-pub async fn start<R: AsyncRuntime>(parts: NodeParts) -> Result<NodeHandle<R>, StartError> {
+pub async fn start<R: AsyncRuntime>(mut parts: NodeParts) -> Result<NodeHandle<R>, StartError> {
+    let began = R::Instant::now();
+    let watch = DiskWatch::new(parts.settings.disk_hang, move || began.elapsed());
+    parts.disk = watch.around(parts.disk);
     let (mode, settings, offload) = (parts.mode.clone(), parts.settings.clone(), parts.offload.clone());
     let (disk, transport) = (parts.disk.clone(), parts.transport.clone());
-    let Started { shared, leadership, peers, metrics, core, membership } = start_raft::<R>(parts).await?;
+    let Started { shared, leadership, peers, metrics, core, membership } =
+        start_raft::<R>(parts, watch).await?;
     let is_new = membership.log_id().is_none();
     let (proposer, queue) = Proposer::new(settings.queue_commands_max);
     let batcher = Batcher::new(leadership.clone(), queue, metrics.clone(), settings.entries_under_way_max);

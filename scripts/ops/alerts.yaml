@@ -114,6 +114,13 @@ groups:
           summary: "{{ $labels.instance }} lacks {{ $value }} rows of the usage record, and no member gives them"
           description: "Start the members that are down, then run `holdfast usage verify`."
           runbook_url: docs/operate/alerts.md#holdfastusagerowsmissing
+      - alert: HoldfastDiskHangs
+        expr: holdfast_disk_hangs == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "An operation on the disk of {{ $labels.instance }} does not return"
+          description: "The node's `/readyz` names the file. Repair the disk, or replace the node."
+          runbook_url: docs/operate/alerts.md#holdfastdiskhangs
       - alert: HoldfastDiskLow
         expr: holdfast_disk_low == 1
         for: 1m

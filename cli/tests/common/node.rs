@@ -3,11 +3,14 @@
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Output, Stdio};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use holdfast_client::Client;
+use holdfast_node::storage::RealDisk;
+use holdfast_node::storage::log::{Log, LogConfig};
 
 use super::{Answer, program};
 
@@ -97,7 +100,8 @@ impl Node {
         node
     }
 
-    fn spawn(mut command: Command) -> Node {
+    /// Starts any command, to follow its standard error.
+    pub fn spawn(mut command: Command) -> Node {
         let mut child =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let (stdin, stderr) = (child.stdin.take(), child.stderr.take().unwrap());
@@ -112,6 +116,12 @@ impl Node {
         });
         let (said, client) = (String::new(), String::new());
         Node { child, stdin, said, lines, reading: Some(reading), client, http: String::new() }
+    }
+
+    /// Waits for the next line with these words on standard error. Returns all lines up to there.
+    pub fn logs(&mut self, words: &str) -> &str {
+        self.wait_line(words, |line| line.contains(words).then_some(()));
+        &self.said
     }
 
     /// Waits for a line on standard error.
@@ -229,6 +239,22 @@ impl Drop for Node {
         drop(self.stdin.take());
         self.child.wait().ok();
     }
+}
+
+/// Whether a running node has purged its log. Reads a copy, since opening a log changes it.
+fn has_purged(data: &Path) -> Result<(), Box<dyn std::error::Error>> {
+    let copy = tempfile::tempdir()?;
+    std::fs::create_dir(copy.path().join("log"))?;
+    for file in std::fs::read_dir(data.join("log"))?.flatten() {
+        std::fs::copy(file.path(), copy.path().join("log").join(file.file_name()))?;
+    }
+    let (log, _worker) = Log::open(Arc::new(RealDisk::new(copy.path())?), LogConfig::default())?;
+    log.bounds()?.purged.map(drop).ok_or("the log is whole".into())
+}
+
+/// Waits until a running node has a snapshot, and has purged its log.
+pub fn until_purged(data: &Path) {
+    eventually("the node has purged its log", || has_purged(data).map_err(|error| error.to_string()));
 }
 
 /// Repeats `ask` until it succeeds. Panics with its last error after too long.

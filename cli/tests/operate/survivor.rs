@@ -3,11 +3,8 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use holdfast_client::{Amounts, Request, Unit};
-use holdfast_node::storage::RealDisk;
-use holdfast_node::storage::log::{Log, LogConfig};
 use serde_json::json;
 
 use crate::common::node::{Node, Site};
@@ -51,17 +48,6 @@ fn book(node: &Node, requests: usize) {
     });
 }
 
-/// Whether a running node has purged its log. Reads a copy, since opening a log changes it.
-fn has_purged(data: &Path) -> Result<(), Box<dyn std::error::Error>> {
-    let copy = tempfile::tempdir()?;
-    std::fs::create_dir(copy.path().join("log"))?;
-    for file in std::fs::read_dir(data.join("log"))?.flatten() {
-        std::fs::copy(file.path(), copy.path().join("log").join(file.file_name()))?;
-    }
-    let (log, _worker) = Log::open(Arc::new(RealDisk::new(copy.path())?), LogConfig::default())?;
-    log.bounds()?.purged.map(drop).ok_or("the log is whole".into())
-}
-
 fn is_refused(answer: &Answer, why: &str) {
     assert!(answer.code != 0 && answer.stderr.contains(why), "{why}: {}", answer.stderr);
 }
@@ -78,9 +64,7 @@ fn case_245_a_killed_member_gives_its_whole_book_and_stays_as_it_is() {
     node.publish(folder.path(), PLAN);
     book(&node, 40);
     // A purge also stores which entries are committed, so it must not be the last write.
-    crate::common::node::eventually("the node has a snapshot, and has purged its log", || {
-        has_purged(&site.data).map_err(|error| error.to_string())
-    });
+    crate::common::node::until_purged(&site.data);
     is_refused(&save(&file, &site.data), "its node runs");
     // These rows are only in the log.
     book(&node, 3);

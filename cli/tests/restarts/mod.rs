@@ -3,7 +3,7 @@
 mod drain;
 mod members;
 mod reload;
-mod service;
+pub mod service;
 
 use std::path::Path;
 

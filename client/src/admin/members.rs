@@ -36,8 +36,20 @@ impl Client {
     ///
     /// # Errors
     /// *Rejected* with WRONG_STATE if the other members would be without a quorum. The message says what to do.
+    ///
+    /// If the answer has `waits_for_rows`, no other member has the whole usage record yet. Nothing has changed then, so repeat the call.
     pub async fn remove_member(&self, id: u64, force: bool) -> Result<v1::MemberChange, CallError> {
-        let request = v1::RemoveMemberRequest { id, force };
+        let request = v1::RemoveMemberRequest { id, force, lose_rows: false };
+        self.later_unary(Kind::Repeatable, request, methods::MEMBERS_REMOVE).await
+    }
+
+    /// As [`Client::remove_member`], also if rows of the usage record are lost with the member.
+    pub async fn remove_member_losing_rows(
+        &self,
+        id: u64,
+        force: bool,
+    ) -> Result<v1::MemberChange, CallError> {
+        let request = v1::RemoveMemberRequest { id, force, lose_rows: true };
         self.later_unary(Kind::Repeatable, request, methods::MEMBERS_REMOVE).await
     }
 

@@ -299,6 +299,12 @@ impl Admission {
                 self.note_refusal(&failure, request, policy);
                 Refusal::Limit(failure)
             }
+            // The gateway has made the id. For some seconds after a restore, the ledger accepts none.
+            Asked::Refused(failure)
+                if matches!(failure.reason, ErrorReason::IdTooOld | ErrorReason::IdInFuture) =>
+            {
+                Refusal::Unavailable(failure.to_string())
+            }
             Asked::Refused(failure) | Asked::Invalid(failure) => Refusal::Invalid(failure),
             Asked::Busy(failure) => Refusal::Busy(failure),
             Asked::OutOfReach { why, .. } => Refusal::Unavailable(why),

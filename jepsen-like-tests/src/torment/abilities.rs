@@ -30,6 +30,8 @@ pub(super) struct Abilities {
     /// Whether the program has failpoints and takes orders for its disk.
     pub(super) takes_orders: bool,
     can_replace_members: bool,
+    /// Whether some nodes run an earlier release.
+    is_mixed: bool,
 }
 
 impl Abilities {
@@ -41,7 +43,7 @@ impl Abilities {
             _ => Clocks::Fixed,
         };
         let can_replace_members = !is_mixed && knows(program, &["member", "replace"]);
-        Abilities { clocks, takes_orders: false, can_replace_members }
+        Abilities { clocks, takes_orders: false, can_replace_members, is_mixed }
     }
 
     /// Reads from a node's log whether the program takes orders.
@@ -52,15 +54,16 @@ impl Abilities {
     /// Why a fault is not possible; `None` if it is.
     pub(super) fn lacks(&self, kind: FaultKind) -> Option<&'static str> {
         use FaultKind::{
-            ClockDrift, ClockJump, CrashAtPoint, FullDisk, GatewaysCutOff, KillGateway, LeaderAlone,
-            LostDisk, OneWay, Partition, PowerCut, Ring, WriteError,
+            ClockDrift, ClockJump, CrashAtPoint, FullDisk, GatewaysCutOff, HungDisk, KillGateway,
+            LeaderAlone, LostDisk, OneWay, Partition, PowerCut, Ring, WriteError,
         };
         match kind {
-            CrashAtPoint | PowerCut | WriteError | FullDisk if !self.takes_orders => {
+            CrashAtPoint | PowerCut | WriteError | FullDisk | HungDisk if !self.takes_orders => {
                 Some("needs a holdfast program with debug assertions: use the profile `simulate`")
             }
             ClockJump if self.clocks == Clocks::Fixed => Some("needs libfaketime"),
             ClockDrift if !matches!(self.clocks, Clocks::Library(_)) => Some("needs libfaketime"),
+            HungDisk if self.is_mixed => Some("an earlier release does not notice it"),
             LostDisk if !self.can_replace_members => Some("the program cannot replace members"),
             LeaderAlone | Partition | OneWay | Ring | GatewaysCutOff | KillGateway
                 if !can_tell_processes_apart() =>
@@ -85,15 +88,26 @@ mod tests {
 
     #[test]
     fn faults_that_the_program_does_not_support_are_named() {
-        let mut abilities =
-            Abilities { clocks: Clocks::Flag, takes_orders: false, can_replace_members: false };
+        let mut abilities = Abilities {
+            clocks: Clocks::Flag,
+            takes_orders: false,
+            can_replace_members: false,
+            is_mixed: false,
+        };
         let lacks = |abilities: &Abilities| {
             let lacking = FaultKind::ALL.iter().filter(|kind| abilities.lacks(**kind).is_some());
             lacking.map(|kind| kind.word()).collect::<Vec<_>>()
         };
         if can_tell_processes_apart() {
-            let without =
-                ["crash_at_point", "clock_drift", "power_cut", "write_error", "full_disk", "lost_disk"];
+            let without = [
+                "crash_at_point",
+                "clock_drift",
+                "power_cut",
+                "write_error",
+                "full_disk",
+                "hung_disk",
+                "lost_disk",
+            ];
             assert_eq!(lacks(&abilities), without);
             abilities.see_log("WARN this process takes orders for its disk from /tmp/x");
             assert_eq!(lacks(&abilities), ["clock_drift", "lost_disk"]);

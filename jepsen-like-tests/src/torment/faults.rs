@@ -91,6 +91,7 @@ kinds! {
     PowerCut "power_cut" Disks "All nodes lose power, and with it everything that was not synced to disk."
     WriteError "write_error" Disks "The disk of a node fails."
     FullDisk "full_disk" Disks "The disk of a node is full."
+    HungDisk "hung_disk" Disks "The writes and syncs of a leader or a follower do not return."
     DamagedFile "damaged_file" Disks "While a node is down, a bit of its data is flipped or a file is cut off."
     OldCopy "old_copy" Disks "The disk of a node is put back to an older copy."
     LostDisk "lost_disk" Disks "A node loses its disk, and a new node replaces it."

@@ -112,6 +112,7 @@ impl Nemesis<'_> {
             FaultKind::ClockDrift => self.drift_clock().await,
             FaultKind::PowerCut => self.cut_power().await,
             FaultKind::WriteError => self.disturb_disk("fail").await,
+            FaultKind::HungDisk => self.hang_disk().await,
             FaultKind::FullDisk => self.disturb_disk("full").await,
             FaultKind::DamagedFile => self.damage_file().await,
             FaultKind::OldCopy => self.put_back_old_copy().await,
@@ -140,10 +141,15 @@ impl Nemesis<'_> {
         self.cluster.wait_for_leader(self.client, TIMEOUT).await?;
         // Members may have been replaced. The clients find the new ones by this answer.
         drop(self.client.members().await);
-        let (healed, from_us) = (Instant::now(), self.now_us());
+        self.wait_for_write("a write after all faults had ended").await
+    }
+
+    /// Waits until the cluster acknowledges a write.
+    pub(super) async fn wait_for_write(&self, what: &'static str) -> Result<(), RunError> {
+        let (began, from_us) = (Instant::now(), self.now_us());
         while !self.recorder.read(|operations| is_acknowledged_since(operations, from_us)) {
-            if healed.elapsed() > TIMEOUT {
-                return Err(ClusterError::TooLong("a write after all faults had ended", TIMEOUT).into());
+            if began.elapsed() > TIMEOUT {
+                return Err(ClusterError::TooLong(what, TIMEOUT).into());
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

@@ -1,11 +1,36 @@
 //! Linearizable and stale reads.
 
-use holdfast_proto::Failure;
+use holdfast_proto::{ErrorReason, Failure};
 use tokio::time::Instant;
 
 use super::{Context, deadline, failures};
+use crate::limits::raft::NEWS_POLL;
 
 impl Context {
+    /// Fails if this node gets no new entries. A stream would be silent then, although the other members may go on.
+    pub(super) fn check_news(&self) -> Result<(), Failure> {
+        let why = match self.node.known_leader() {
+            _ if self.node.inner.leadership.is_sidelined() => "its disk hangs".to_owned(),
+            Err(why) => why.to_string(),
+            Ok(_) => return Ok(()),
+        };
+        Err(Failure::new(
+            ErrorReason::NoLeader,
+            format!("this member cannot send news: {why}; continue at another member"),
+        ))
+    }
+
+    /// Waits until [`Context::check_news`] fails for longer than a hand-over of leadership takes.
+    pub(super) async fn without_news(&self) -> Failure {
+        loop {
+            let before = self.check_news();
+            tokio::time::sleep(NEWS_POLL).await;
+            if let Err(failure) = before.or_else(|_| self.check_news()) {
+                return failure;
+            }
+        }
+    }
+
     /// Waits until this node has applied every command that any member acknowledged before this call. With `stale` it
     /// does not wait: the read sees what this node has applied.
     pub(super) async fn point(&self, stale: bool, at: Instant) -> Result<(), Failure> {

@@ -141,6 +141,8 @@ pub struct StorageSizes {
     /// The minimum free disk space, bytes. With less, a node does not start. A running node stops if the other members can
     /// continue without it.
     pub free_bytes_min: u64,
+    /// The disk counts as hanging while one operation takes longer than this, ms.
+    pub hang_ms: u64,
 }
 
 /// When a snapshot is taken: as soon as either threshold is reached, counted from the last snapshot.
@@ -287,7 +289,12 @@ impl Default for RaftTiming {
 
 impl Default for StorageSizes {
     fn default() -> Self {
-        StorageSizes { segment_bytes: 64 << 20, log_cache_bytes: 16 << 20, free_bytes_min: 64 << 20 }
+        StorageSizes {
+            segment_bytes: 64 << 20,
+            log_cache_bytes: 16 << 20,
+            free_bytes_min: 64 << 20,
+            hang_ms: 5_000,
+        }
     }
 }
 

@@ -217,6 +217,7 @@ impl Check<'_> {
         self.within("snapshot.commands", config.snapshot.commands, 100, 1 << 40);
         self.within("snapshot.entries_kept", config.snapshot.entries_kept, 0, 1 << 24);
         self.within("snapshot.log_bytes_max", config.snapshot.log_bytes_max, SEGMENT_BYTES_FLOOR, 1 << 50);
+        self.within("storage.hang_ms", storage.hang_ms, 1_000, 3_600_000);
         self.within("storage.free_bytes_min", storage.free_bytes_min, 0, 1 << 50);
         let queue = &config.queue;
         self.within("queue.commands_max", queue.commands_max, 1, QUEUE_COMMANDS_CEILING);

@@ -46,6 +46,16 @@ pub const HAND_OVER_INTERVAL: Duration = Duration::from_secs(1);
 /// Attempts in one term to hand leadership over because of the clock. If all fail, the leader goes on by the ledger's own time.
 pub const HAND_OVERS_MAX: u32 = 5;
 
+/// Election timeouts of silence after which a removal no longer waits for the rows of a member.
+pub(crate) const DEAD_AFTER_ELECTIONS: u32 = 5;
+
+/// A leader whose disk hangs gives way only to disks that are this many times faster. With the defaults, their syncs then fit into an
+/// election timeout.
+pub(crate) const DISK_FASTER_MIN: u32 = 5;
+
+/// Pause between two checks of whether a node still gets news for its streams, and whether it can serve.
+pub(crate) const NEWS_POLL: Duration = Duration::from_millis(500);
+
 /// Pause between two checks of what a node has to log about its clock and its quorum.
 pub const HEALTH_POLL: Duration = Duration::from_secs(1);
 

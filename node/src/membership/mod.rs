@@ -22,7 +22,7 @@ use crate::raft::members::{Change, ChangeError};
 use crate::raft::reads::ReadError;
 use crate::raft::types::{Member, NodeId};
 pub use newcomer::NewMember;
-use reconciler::{Seat, Seats};
+use reconciler::{Changing, Seat, Seats};
 
 /// Why a change of the membership failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -58,7 +58,7 @@ impl From<ChangeError> for MembershipError {
 }
 
 /// The progress of a membership change.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberChange {
     /// The member that was added, promoted or removed, and whether it votes. `None`: it was removed before.
     pub member: Option<(Member, bool)>,
@@ -70,6 +70,8 @@ pub struct MemberChange {
     pub lag: Option<u64>,
     /// Rows of the usage record that the new member lacks, if that is known.
     pub rows_missing: Option<u64>,
+    /// Whether rows of the usage record still have to be copied. A removal has not begun then, and the call must be repeated.
+    pub waits_for_rows: bool,
 }
 
 /// The name, in messages, of the feature that needs a later rules version.
@@ -158,19 +160,24 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         force: bool,
         deadline: R::Instant,
     ) -> Result<MemberChange, MembershipError> {
+        self.remove(node_id, force, false, deadline).await
+    }
+
+    /// As [`NodeHandle::remove_member`]. `lose_rows`: does not wait until another member has the whole usage record.
+    pub(crate) async fn remove(
+        &self,
+        node_id: NodeId,
+        force: bool,
+        lose_rows: bool,
+        deadline: R::Instant,
+    ) -> Result<MemberChange, MembershipError> {
         let began = R::Instant::now();
         let answer_by = began + deadline.saturating_duration_since(began) * 3 / 4;
         self.lead(deadline).await?;
         let seats = self.seats();
         let Some(seat) = seats.get(node_id) else {
             return match self.removed(node_id) {
-                Some(_) => Ok(MemberChange {
-                    member: None,
-                    changed: false,
-                    done: true,
-                    lag: None,
-                    rows_missing: None,
-                }),
+                Some(_) => Ok(MemberChange { done: true, ..MemberChange::default() }),
                 None => Err(self.no_member(node_id)),
             };
         };
@@ -181,23 +188,39 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         if !seat.is_retired {
             self.check(deadline, |seats| seats.check_removal(node_id)).await?;
         }
+        let member = Some((seat.member.clone(), seat.is_voter));
+        let at_risk = |seats: &Seats| seats.rows_at_risk(node_id).filter(|_| !lose_rows);
+        // Gives a new leader the time to hear what the members lack.
+        drop(self.check(answer_by, |seats| at_risk(seats).map_or(Ok(()), |_| Err(String::new()))).await);
+        // Otherwise two members that leave at the same time could each rely on the rows of the other.
+        let alone = self.change_alone(deadline).await?;
+        if let Some(missing) = at_risk(&self.seats()) {
+            let rows_missing = (missing < u64::MAX).then_some(missing);
+            return Ok(MemberChange {
+                member,
+                rows_missing,
+                waits_for_rows: true,
+                ..MemberChange::default()
+            });
+        }
         if node_id == seats.me {
             return Err(self.step_aside(answer_by).await);
         }
+        if is_remembered && !seat.is_retired {
+            self.retire(seat, deadline).await?;
+        }
+        drop(alone);
         if !is_remembered {
             self.change_members(deadline, |seats| seats.get(node_id).map(Seat::removal)).await?;
-        } else if !seat.is_retired {
-            self.retire(seat, deadline).await?;
         }
         while self.seats().get(node_id).is_some() && R::Instant::now() < answer_by {
             R::sleep(CHANGE_POLL).await;
         }
         let done = self.seats().get(node_id).is_none();
-        let member = Some((seat.member.clone(), seat.is_voter));
-        Ok(MemberChange { member, changed: !seat.is_retired, done, lag: None, rows_missing: None })
+        Ok(MemberChange { member, changed: !seat.is_retired, done, ..MemberChange::default() })
     }
 
-    /// Adds a member. When it votes and has the usage record, the leader removes the member `old`.
+    /// Adds a member. When it votes, the leader removes the member `old`. If `old` is alive, the usage record is copied first.
     ///
     /// # Errors
     /// As [`NodeHandle::admit_member`].
@@ -268,6 +291,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
             member: seat.map(|seat| (seat.member.clone(), seat.is_voter)),
             changed,
             done: seat.is_some_and(is_complete),
+            waits_for_rows: seat.is_some_and(|seat| seats.waits_for_rows(seat)),
             lag: seat.filter(|seat| seat.answers).and_then(|seat| seat.lag),
             rows_missing: seat.map(|seat| seat.rows_missing).filter(|missing| *missing < u64::MAX),
         }
@@ -343,6 +367,17 @@ impl<R: AsyncRuntime> NodeHandle<R> {
             R::sleep(CHANGE_POLL).await;
         }
         MembershipError::NotLeader(self.leader().filter(|leader| leader.node_id != self.identity().node_id))
+    }
+
+    /// Waits until no other task of this node changes the membership.
+    async fn change_alone(&self, deadline: R::Instant) -> Result<Changing<'_>, MembershipError> {
+        loop {
+            match self.begin_change() {
+                Some(alone) => return Ok(alone),
+                None if R::Instant::now() >= deadline => return Err(ProposeError::Late.into()),
+                None => R::sleep(CHANGE_POLL).await,
+            }
+        }
     }
 
     /// Makes a change as soon as no other one is under way. False: `change` had nothing to change.

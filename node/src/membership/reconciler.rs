@@ -15,7 +15,9 @@ use openraft_rt::{AsyncRuntime, Instant};
 
 use super::MembershipError;
 use crate::handle::{Inner, NodeHandle};
-use crate::limits::raft::{CAUGHT_UP_ENTRIES, CHANGE_DEADLINE, LEADER_SILENCE_ELECTIONS, RECONCILE_POLL};
+use crate::limits::raft::{
+    CAUGHT_UP_ENTRIES, CHANGE_DEADLINE, DEAD_AFTER_ELECTIONS, LEADER_SILENCE_ELECTIONS, RECONCILE_POLL,
+};
 use crate::raft::types::{Member, NodeId};
 
 /// A member as the leader sees it.
@@ -26,6 +28,8 @@ pub(crate) struct Seat {
     pub(crate) is_voter: bool,
     /// Whether it has answered lately.
     pub(crate) answers: bool,
+    /// Whether it has been silent for longer than a busy member is.
+    is_dead: bool,
     /// Whether its disk was put back to an older copy, so that its vote does not count yet.
     pub(super) is_old_copy: bool,
     /// Log entries that it lacks. `None`: it has confirmed none to this leader.
@@ -135,9 +139,29 @@ impl Seats {
     }
 
     /// Whether a member has as much of the usage record as any member that answers. Rows that all have lost cannot be copied.
-    pub(super) fn has_record(&self, seat: &Seat) -> bool {
+    fn has_record(&self, seat: &Seat) -> bool {
         let mut others = self.all.iter().filter(|other| other.answers);
         seat.rows_missing < u64::MAX && others.all(|other| seat.rows_missing <= other.rows_missing)
+    }
+
+    /// Set if a member is alive and may have rows that no other member has: the fewest rows that another member lacks, or `u64::MAX`.
+    /// Heartbeats have counts and no ranges, so only a member that lacks nothing proves that all rows stay.
+    pub(super) fn rows_at_risk(&self, id: NodeId) -> Option<u64> {
+        self.get(id).filter(|seat| !seat.is_dead && !seat.is_retired)?;
+        let staying =
+            self.all.iter().filter(|other| other.id != id && !other.is_retired && other.has_caught_up());
+        Some(staying.map(|other| other.rows_missing).min().unwrap_or(u64::MAX)).filter(|missing| *missing > 0)
+    }
+
+    /// Whether a new member still copies the usage record, or the member that it replaces has to stay for that record.
+    pub(super) fn waits_for_rows(&self, new: &Seat) -> bool {
+        match new.member.replaces {
+            Some(old) => {
+                self.rows_at_risk(old).is_some()
+                    || (self.get(old).is_some_and(|old| old.answers) && !self.has_record(new))
+            }
+            None => new.answers && !self.has_record(new),
+        }
     }
 
     pub(super) fn next_duty(&self) -> Option<Duty> {
@@ -152,7 +176,7 @@ impl Seats {
             !seat.is_voter && !seat.is_retired && !seat.member.stays_learner && seat.has_caught_up()
         });
         let mut new =
-            self.all.iter().filter(|seat| seat.is_voter && !seat.is_retired && self.has_record(seat));
+            self.all.iter().filter(|seat| seat.is_voter && !seat.is_retired && !self.waits_for_rows(seat));
         let replaced = new.find_map(|seat| seat.member.replaces.filter(is_present).filter(|id| may_go(*id)));
         let leaves = self.get(self.me).is_some_and(|seat| seat.is_retired) && may_go(self.me);
         moved
@@ -192,6 +216,8 @@ impl<R: AsyncRuntime> NodeHandle<R> {
                 member: member.clone(),
                 is_voter: view.voters.contains(id),
                 answers: is_me || samples.get(id).is_some_and(|sample| sample.age <= silence),
+                is_dead: !is_me
+                    && samples.get(id).is_none_or(|sample| sample.age > silence * DEAD_AFTER_ELECTIONS),
                 is_old_copy: !is_me && shared.rollback.member_lacks(*id).is_some(),
                 lag: if is_me { Some(0) } else { view.lags.get(id).copied() },
                 rows_missing: shared.rows_missing(*id),
@@ -274,6 +300,7 @@ mod tests {
             member: Member::default(),
             is_voter: true,
             answers: true,
+            is_dead: false,
             is_old_copy: false,
             lag: Some(0),
             rows_missing: 0,
@@ -287,7 +314,7 @@ mod tests {
     }
 
     fn dead(seat: Seat) -> Seat {
-        Seat { answers: false, ..seat }
+        Seat { answers: false, is_dead: true, ..seat }
     }
 
     fn retired(seat: Seat) -> Seat {
@@ -317,7 +344,8 @@ mod tests {
         let new = |seat| Seat { member: member.clone(), ..seat };
         let next = |new, old| seats([voter(1), voter(2), old, new]).next_duty();
         assert_eq!(next(new(learner(4)), dead(voter(3))), Some(Duty::Promote(4)));
-        assert_eq!(next(Seat { rows_missing: 1, ..new(voter(4)) }, dead(voter(3))), None);
+        assert_eq!(next(Seat { rows_missing: 1, ..new(voter(4)) }, voter(3)), None);
+        assert_eq!(next(Seat { rows_missing: 1, ..new(voter(4)) }, dead(voter(3))), Some(Duty::Retire(3)));
         assert_eq!(next(new(voter(4)), dead(voter(3))), Some(Duty::Retire(3)));
         assert_eq!(next(new(voter(4)), dead(retired(voter(3)))), Some(Duty::Remove(3)));
         assert_eq!(seats([voter(1), voter(2), new(voter(4))]).next_duty(), None);
@@ -329,6 +357,18 @@ mod tests {
         assert_eq!(both.next_duty(), Some(Duty::Remove(2)));
         assert_eq!(seats([retired(voter(1)), voter(3)]).next_duty(), Some(Duty::HandOver));
         assert_eq!(seats([retired(voter(1))]).next_duty(), None);
+    }
+
+    #[test]
+    fn case_321_only_a_staying_member_that_lacks_nothing_lets_another_go() {
+        let lacking = |id, rows_missing| Seat { rows_missing, ..voter(id) };
+        let risk = |other| seats([lacking(1, 5), lacking(2, 9), other]).rows_at_risk(2);
+        assert_eq!((risk(voter(3)), risk(lacking(3, 1))), (None, Some(1)));
+        for unproven in [dead(voter(3)), retired(voter(3)), Seat { lag: None, ..learner(3) }] {
+            assert_eq!(risk(unproven), Some(5));
+        }
+        assert_eq!(seats([lacking(1, 5), dead(voter(2))]).rows_at_risk(2), None);
+        assert_eq!(seats([lacking(1, 5), Seat { answers: false, ..voter(2) }]).rows_at_risk(2), Some(5));
     }
 
     #[test]

@@ -85,6 +85,8 @@ pub struct Sample {
     pub disk_free_bytes: Option<u64>,
     /// Whether the disk may become full before the node can free log.
     pub disk_is_low: bool,
+    /// Whether an operation of the disk does not return.
+    pub disk_hangs: bool,
     /// Whether every connection needs TLS.
     pub requires_tls: bool,
     /// How long the node's certificates are still valid, in seconds, by name. Negative: the certificate has expired.
@@ -201,6 +203,7 @@ impl Page<'_> {
         }
         let low = "Whether the disk may become full before the node can free log";
         self.gauge("disk_low", low, s.disk_is_low.into())?;
+        self.gauge("disk_hangs", "Whether an operation of the disk does not return", s.disk_hangs.into())?;
         self.gauge("tls_required", "Whether every connection needs TLS", s.requires_tls.into())?;
         self.certificates(&s.certificates_left_s)?;
         self.gauge("certificates_revoked", "Certificates on the revocation list", s.certificates_revoked)?;

@@ -113,6 +113,7 @@ impl<R: AsyncRuntime> PeerServer<R> {
             lacks_until: self.shared.rollback.lacks(),
             last_row,
             rows_missing,
+            disk_wait_ms: self.shared.disk.wait().as_millis() as u64,
         })
     }
 

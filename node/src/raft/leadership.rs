@@ -4,6 +4,7 @@
 
 use std::cmp::Reverse;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::ServerState;
@@ -49,7 +50,7 @@ struct HandOvers<I> {
 }
 
 pub(crate) struct Leadership<R: AsyncRuntime> {
-    shared: Arc<Shared<R>>,
+    pub(super) shared: Arc<Shared<R>>,
     raft: RaftNode<R>,
     hand_overs: Arc<Mutex<HandOvers<R::Instant>>>,
 }
@@ -255,9 +256,11 @@ impl<R: AsyncRuntime> Leadership<R> {
         self.shared.clock.samples().get(&id).is_some_and(|sample| sample.age <= self.heard_max())
     }
 
-    /// Whether a voter answers, and lacks no entries because of an older copy of its disk.
-    fn can_lead(&self, id: NodeId) -> bool {
-        self.has_heard_of(id) && self.shared.rollback.member_lacks(id).is_none()
+    /// Whether a voter answers, has a working disk, and lacks no entries because of an older copy of that disk.
+    pub(super) fn can_lead(&self, id: NodeId) -> bool {
+        self.has_heard_of(id)
+            && self.shared.disk_wait_of(id) < self.shared.disk.limit
+            && self.shared.rollback.member_lacks(id).is_none()
     }
 
     /// As [`Leadership::can_lead`]. Waits for a member's next answers, since a new leader has not heard from all of them yet.
@@ -279,7 +282,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         self.best_voter().filter(|id| self.can_lead(*id))
     }
 
-    /// Prefers a voter that answers, then one whose clock is within the limit, then the longest log, then the clock nearest to the
+    /// Prefers a voter that can lead, then one whose clock is within the limit, then the longest log, then the clock nearest to the
     /// members' time.
     fn best_voter(&self) -> Option<NodeId> {
         // Copies the values. A second borrow of the metrics while Raft's core waits to write them would block both.
@@ -291,14 +294,12 @@ impl<R: AsyncRuntime> Leadership<R> {
             |id: &NodeId| *id != self.shared.me() && self.shared.rollback.member_lacks(*id).is_none();
         let others = voters.iter().copied().filter(is_able);
         let own_off_ms = self.shared.clock.off_ms(self.shared.me(), &voters).unwrap_or(0);
-        let heard_max = self.heard_max();
         others.max_by_key(|id| {
             let index = matched.get(id).and_then(|at| at.as_ref().map(|at| at.index));
             let off =
                 samples.get(id).map_or(i64::MAX, |s| s.offset_ms.saturating_add(own_off_ms).saturating_abs());
-            let is_heard = samples.get(id).is_some_and(|s| s.age <= heard_max);
             // A good clock matters more than a few log entries, because the target first catches up.
-            (is_heard, !self.shared.clock.is_beyond(off), index, Reverse(off), Reverse(*id))
+            (self.can_lead(*id), !self.shared.clock.is_beyond(off), index, Reverse(off), Reverse(*id))
         })
     }
 }
@@ -318,6 +319,9 @@ pub(super) fn known_leader<R: AsyncRuntime>(
     };
     let leader = leader.ok_or(NoLeader::Unknown)?;
     let is_me = leader == shared.me();
+    if is_me && shared.has_given_way.load(Ordering::Relaxed) {
+        return Err(NoLeader::Unknown);
+    }
     // A single voter is a quorum by itself and gets no answers.
     if is_me && is_alone {
         return Ok(leader);

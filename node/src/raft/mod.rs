@@ -10,6 +10,7 @@
 mod commits;
 pub(crate) mod core;
 pub(crate) mod failover;
+mod hung_disk;
 pub(crate) mod incoming;
 pub(crate) mod leadership;
 pub(crate) mod members;

@@ -140,21 +140,16 @@ impl<R: AsyncRuntime> Link<R> {
             acknowledged: self.shared.acknowledged(),
             copies: self.shared.runs.copies(),
         };
-        let response = self.peer.heartbeat(request, within).await?;
-        let append = response.append.ok_or_else(|| PeerError::Malformed("append is missing".into()))?;
+        let mut response = self.peer.heartbeat(request, within).await?;
+        let append =
+            response.append.take().ok_or_else(|| PeerError::Malformed("append is missing".into()))?;
         self.shared.check_answer(&append.envelope, &self.to, Some(sent))?;
         self.shared.heard.note(self.to.node_id);
         // Learn the ledger's time before recording the peer's clock. This node may stamp as soon as it knows the clocks of a
         // quorum.
         self.shared.clock.learn((response.ledger_ms, response.missed_ms));
         self.shared.clock.observe(self.to.node_id, response.clock_ms, sent);
-        self.shared.note_peer(
-            self.to.node_id,
-            response.rules_version,
-            &response.digests,
-            (response.last_row, response.rows_missing),
-        );
-
+        self.shared.note_peer(self.to.node_id, &response);
         self.shared.rollback.reported(self.to.node_id, response.lacks_until);
         wire::decode_append_outcome::<R>(append).inspect(|outcome| self.note_acknowledged(outcome))
     }
@@ -318,6 +313,11 @@ impl<R: AsyncRuntime> Link<R> {
                     }
                     let answer = answer?;
                     self.shared.check_answer(&answer.envelope, &self.to, None)?;
+                    // The snapshot has no rows, so the member's last report no longer says what it lacks.
+                    self.shared
+                        .reports()
+                        .entry(self.to.node_id)
+                        .and_modify(|report| report.rows.1 = u64::MAX);
                     return wire::decode_snapshot_response(answer);
                 }
                 Err(_) => {

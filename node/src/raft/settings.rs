@@ -33,6 +33,8 @@ pub struct RaftSettings {
     pub log_bytes_max: u64,
     /// The node stops when its disk has less room than this, if the other members can go on without it.
     pub free_bytes_min: u64,
+    /// The disk counts as hanging while one operation takes longer than this.
+    pub disk_hang: Duration,
     /// How long rows of the usage record are kept.
     pub retention: Retention,
     /// Most commands that wait to be proposed.
@@ -65,6 +67,7 @@ impl Default for RaftSettings {
             snapshot_entries_kept: 5000,
             log_bytes_max: 4 << 30,
             free_bytes_min: 64 << 20,
+            disk_hang: Duration::from_secs(5),
             retention: Retention::default(),
             snapshot_idle: SNAPSHOT_IDLE,
             queue_commands_max: 65_536,

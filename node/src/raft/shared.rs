@@ -1,7 +1,7 @@
 //! The state that the parts of one node share: identity, clock, replica, and the reports of its peers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -30,6 +30,7 @@ use crate::peers::addresses::MovedMembers;
 use crate::peers::heard::Contacts;
 use crate::peers::transport::PeerError;
 use crate::replica::{EntryDigest, Replica};
+use crate::storage::DiskWatch;
 use crate::storage::identity::Identity;
 
 /// openraft's handle with this crate's types.
@@ -59,7 +60,8 @@ pub(super) struct PeerReport {
     pub(crate) rules_version: u32,
     digests: Vec<EntryDigest>,
     /// Its last row of the usage record, and how many rows it lacks.
-    rows: (u64, u64),
+    pub(super) rows: (u64, u64),
+    pub(super) disk_wait: Duration,
 }
 
 pub(crate) struct Shared<R: AsyncRuntime> {
@@ -76,6 +78,9 @@ pub(crate) struct Shared<R: AsyncRuntime> {
     pub(crate) rollback: RollbackGuard,
     pub(super) log_needs: LogNeeds<R>,
     pub(crate) disk_usage: LastDiskUsage,
+    pub(crate) disk: Arc<DiskWatch>,
+    /// Whether this node has handed leadership over because its disk still hangs.
+    pub(super) has_given_way: AtomicBool,
     /// Set when Raft has been built.
     pub(super) raft: OnceLock<RaftNode<R>>,
     metrics: Arc<RaftCounters>,
@@ -96,6 +101,7 @@ impl<R: AsyncRuntime> Shared<R> {
         clock: Arc<StampClock<R>>,
         replica: Arc<Replica>,
         metrics: Arc<RaftCounters>,
+        disk: Arc<DiskWatch>,
     ) -> Self {
         let (fatal, _) = R::Watch::channel(None);
         let (stopping, _) = R::Watch::channel(false);
@@ -110,6 +116,8 @@ impl<R: AsyncRuntime> Shared<R> {
             rollback: RollbackGuard::default(),
             log_needs: LogNeeds::default(),
             disk_usage: LastDiskUsage::default(),
+            disk,
+            has_given_way: AtomicBool::new(false),
             raft: OnceLock::new(),
             metrics,
             reports: Mutex::default(),
@@ -322,15 +330,14 @@ impl<R: AsyncRuntime> Shared<R> {
         newest.iter().map(wire).collect()
     }
 
-    pub(super) fn note_peer(
-        &self,
-        id: NodeId,
-        rules_version: u32,
-        digests: &[v1::DigestAt],
-        rows: (u64, u64),
-    ) {
-        let digests = digests.iter().filter_map(decode_digest).collect();
-        self.reports().insert(id, PeerReport { rules_version, digests, rows });
+    pub(super) fn note_peer(&self, id: NodeId, answer: &v1::HeartbeatResponse) {
+        let report = PeerReport {
+            rules_version: answer.rules_version,
+            digests: answer.digests.iter().filter_map(decode_digest).collect(),
+            rows: (answer.last_row, answer.rows_missing),
+            disk_wait: Duration::from_millis(answer.disk_wait_ms),
+        };
+        self.reports().insert(id, report);
         self.note_diverged(&self.diverged_members());
     }
 

@@ -27,7 +27,7 @@ use crate::replica::{EffectSink, Replica};
 use crate::storage::identity::{DiskId, Identity, IdentityError};
 use crate::storage::log::{Log, LogConfig, LogOpenError};
 use crate::storage::snapshot::{SnapshotError, SnapshotStore};
-use crate::storage::{Disk, SyncedBy, acknowledgements, clock_note};
+use crate::storage::{Disk, DiskWatch, SyncedBy, acknowledgements, clock_note};
 use crate::usage::UsageRecord;
 
 /// A founding member of a cluster.
@@ -136,8 +136,11 @@ pub(crate) struct Started<R: AsyncRuntime> {
     pub(crate) membership: Arc<RaftStoredMembership>,
 }
 
-/// Starts Raft on the current runtime.
-pub(crate) async fn start_raft<R: AsyncRuntime>(parts: NodeParts) -> Result<Started<R>, StartError> {
+/// Starts Raft on the current runtime. `watch` times the disk of `parts`.
+pub(crate) async fn start_raft<R: AsyncRuntime>(
+    parts: NodeParts,
+    watch: Arc<DiskWatch>,
+) -> Result<Started<R>, StartError> {
     let NodeParts { cluster_id, node_id, peer_address, client_address, http_address, mode, settings, .. } =
         parts;
     let NodeParts { log: log_config, disk, transport, clock, effects, offload, sync, .. } = parts;
@@ -187,6 +190,7 @@ pub(crate) async fn start_raft<R: AsyncRuntime>(parts: NodeParts) -> Result<Star
         clock,
         replica.clone(),
         metrics.clone(),
+        watch,
     ));
 
     let mut store = LogStore::<R>::new(log.clone());

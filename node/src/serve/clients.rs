@@ -17,6 +17,7 @@ use super::tls::acceptor;
 use crate::api::{Connections, Context, HealthTeller, routes};
 use crate::config::WebhookPolicy;
 use crate::http;
+use crate::limits::raft::NEWS_POLL;
 use crate::limits::{
     CLIENT_HANDSHAKES_MAX, CLIENT_KEEPALIVE_INTERVAL, CLIENT_KEEPALIVE_TIMEOUT, CLIENT_STREAMS_MAX,
     CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES,
@@ -150,11 +151,11 @@ fn server() -> Server {
         .http2_keepalive_timeout(Some(CLIENT_KEEPALIVE_TIMEOUT))
 }
 
-/// Publishes the health status and logs each change of leader.
+/// Publishes the health status and logs each change of leader. Also logs a disk that hangs, which may block Raft's thread.
 async fn tell_health(cx: Arc<Context>, teller: HealthTeller, mut wanted: watch::Receiver<bool>) {
     use openraft_rt::watch::WatchReceiver;
     let mut leaders = cx.node.watch_leader();
-    let mut logged = None;
+    let (mut logged, mut has_hung, mut told) = (None, false, None);
     loop {
         let view = *leaders.borrow_watched();
         if view != logged {
@@ -168,11 +169,21 @@ async fn tell_health(cx: Arc<Context>, teller: HealthTeller, mut wanted: watch::
             }
             logged = view;
         }
-        let can_serve = *wanted.borrow_and_update() && view.is_some_and(|view| view.leader.is_some());
-        teller.tell(can_serve).await;
+        let hang = cx.node.disk_hang();
+        match (std::mem::replace(&mut has_hung, hang.is_some()), hang) {
+            (false, Some(hang)) => tracing::error!("{hang}"),
+            (true, None) => tracing::info!("the disk works again"),
+            _ => {}
+        }
+        let can_serve =
+            *wanted.borrow_and_update() && !has_hung && view.is_some_and(|view| view.leader.is_some());
+        if told.replace(can_serve) != Some(can_serve) {
+            teller.tell(can_serve).await;
+        }
         let ended = tokio::select! {
             changed = leaders.changed() => changed.is_err(),
             changed = wanted.changed() => changed.is_err(),
+            () = tokio::time::sleep(NEWS_POLL) => false,
         };
         if ended {
             // Raft has ended or the node is being dropped, so it can no longer serve.

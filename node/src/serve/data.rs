@@ -9,8 +9,9 @@ use holdfast_tls::report_permissions;
 use super::Fatal;
 use super::fatal::comes_from_full_disk;
 use crate::config::NodeConfig;
-use crate::storage::{DirectoryLock, Disk, RealDisk};
+use crate::storage::{DirectoryLock, Disk, Identity, RealDisk};
 use crate::testing::faulty_disk;
+use crate::usage::{Retention, UsageRecord};
 
 /// The node's directory. Dropping it unlocks it.
 pub(super) struct DataDirectory {
@@ -27,15 +28,19 @@ impl DataDirectory {
             false => Fatal::Start(error.to_string()),
         })?;
         report_permissions(path);
-        let disk = RealDisk::new(path).map_err(|error| refused(path, &error))?;
-        let space = disk.space().map_err(|error| refused(path, &error))?;
+        let disk = Arc::new(RealDisk::new(path).map_err(|error| refused(path, &error))?);
+        let space = || disk.space().map_err(|error| refused(path, &error));
         let free_bytes_min = config.storage.free_bytes_min;
+        if space()?.is_some_and(|space| space.free_bytes <= free_bytes_min) {
+            shorten_record(disk.clone(), config).map_err(|error| refused(path, error.as_ref()))?;
+        }
+        let space = space()?;
         if space.is_some_and(|space| space.free_bytes < free_bytes_min) {
             let reason =
                 format!("cannot start with less than {free_bytes_min} bytes free (storage.free_bytes_min)");
             return Err(Fatal::disk_full(reason, path, space));
         }
-        Ok(DataDirectory { disk: Arc::new(disk), _lock: lock })
+        Ok(DataDirectory { disk, _lock: lock })
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -50,6 +55,21 @@ impl DataDirectory {
     pub(super) fn full(&self, why: &str) -> Fatal {
         Fatal::disk_full(format!("stopped: {why}"), self.path(), self.disk.space().ok().flatten())
     }
+}
+
+/// Applies `usage.bytes_max`, which an operator may have lowered to free a full disk.
+fn shorten_record(disk: Arc<dyn Disk>, config: &NodeConfig) -> Result<(), Box<dyn Error>> {
+    if Identity::load_expected(disk.as_ref(), &config.cluster_id, config.node_id)?.is_some() {
+        // The ledger's time is not known yet, so no row ends by its age.
+        let record = UsageRecord::open(
+            disk,
+            &config.cluster_id,
+            Retention { age_ms: u64::MAX, bytes_max: config.usage.bytes_max },
+        )?;
+        record.segments.close_left()?;
+        record.remove_old(0)?;
+    }
+    Ok(())
 }
 
 /// The error for a data directory that cannot be used.

@@ -47,7 +47,9 @@ impl StatusSource for NodeStatusSource {
         if !*self.wanted.borrow() {
             return Err("the node is stopping".into());
         }
-        if let Some(why) = self.cx.node.old_copy() {
+        if let Some(why) =
+            self.cx.node.disk_hang().map(|hang| hang.to_string()).or_else(|| self.cx.node.old_copy())
+        {
             return Err(why);
         }
         self.cx.node.known_leader().map(drop).map_err(|_| {
@@ -123,6 +125,7 @@ impl StatusSource for NodeStatusSource {
             log_syncs: status.log.syncs,
             disk_free_bytes: usage.map(|usage| usage.space.free_bytes),
             disk_is_low: usage.is_some_and(|usage| usage.is_low()),
+            disk_hangs: self.cx.node.disk_hang().is_some(),
             requires_tls: crate::config::tls::open(certificates).is_none(),
             certificates_left_s: certificates.map(Certificates::left_s).unwrap_or_default(),
             certificates_revoked: certificates.map_or(0, Certificates::revoked),

@@ -181,7 +181,7 @@ impl Running {
             gateways: Arc::default(),
             deliveries: Arc::default(),
             signer: Signer::new(shard_key_path(config)),
-            backups: Backups::new(data.disk(), config.storage.free_bytes_min),
+            backups: Backups::new(node.inner.shared.disk.around(data.disk()), config.storage.free_bytes_min),
             last_audit: watch::Sender::new(None),
             certificates,
             members,

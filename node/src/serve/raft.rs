@@ -123,6 +123,7 @@ fn settings(config: &NodeConfig) -> RaftSettings {
         // With a lower limit, the log would exceed the limit before each snapshot.
         log_bytes_max: config.snapshot.log_bytes_max.max(config.snapshot.log_bytes.saturating_mul(2)),
         free_bytes_min: config.storage.free_bytes_min,
+        disk_hang: Duration::from_millis(config.storage.hang_ms),
         queue_commands_max: size(config.queue.commands_max),
         entries_under_way_max: size(config.queue.entries_under_way_max),
         rules_version: config.rules_version,

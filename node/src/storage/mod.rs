@@ -28,6 +28,7 @@ pub mod snapshot;
 mod synced_by;
 mod uptime;
 pub mod usage;
+mod watched;
 
 pub use disk::{Disk, DiskFile, DiskSpace};
 pub use identity::{DiskId, Identity, IdentityError};
@@ -38,6 +39,7 @@ pub use real_disk::{RealDisk, open_to_read};
 pub use secret_file::{read_secret, write_secret};
 pub use synced_by::{SyncFile, SyncedBy};
 pub use uptime::uptime;
+pub(crate) use watched::{DiskWatch, Hang};
 
 #[doc(hidden)]
 pub use crate::moved::storage::*;

@@ -14,7 +14,7 @@ use crate::raft::snapshot::SnapshotFiles;
 use crate::raft::watch::log_bytes_min;
 use crate::storage::{Disk, DiskSpace};
 
-/// Checks the room on the disk as long as the node runs.
+/// Checks the room on the disk, and whether it hangs, as long as the node runs.
 ///
 /// Several disks are often full at the same time. So the members stop one after the other, in the order of their ids, and each
 /// first checks how many others are left.
@@ -28,6 +28,7 @@ pub(crate) async fn watch_disk_space<R: AsyncRuntime>(
     let mut was_low = false;
     let mut too_low_since: Option<R::Instant> = None;
     loop {
+        leadership.check_disk().await;
         // Errors are ignored: they say nothing about the free space, and the log will get the same error.
         if let Ok(Some(space)) = disk.space() {
             let next_snapshot = files.newest().map_or(0, |(_, file)| file.bytes + file.bytes / 4);

@@ -133,6 +133,10 @@ impl<R: AsyncRuntime> Keeper<R> {
                 }
                 // The other member may keep more than this one has room for.
                 record.remove_old(now_ms)?;
+                // Shows the progress. The last rows count only when they are synced.
+                if next < wanted.end {
+                    record.count_missing();
+                }
                 Ok((appender, next))
             };
             let next;

@@ -7,6 +7,7 @@
 //! | `lose` | writes stay in the process until they are synced, so that killing the process is a power loss |
 //! | `full` | the disk has no room |
 //! | `fail` | writes and syncs fail |
+//! | `hang`, `hang PREFIX` | writes and syncs wait until the order ends: of all files, or of those whose path begins like this |
 //!
 //! Only the contents of files are lost, not their names. Release builds ignore the variable.
 
@@ -35,6 +36,7 @@ enum Order {
     Lose,
     Full,
     Fail,
+    Hang,
 }
 
 /// A disk that follows the orders in a file. All calls that it does not refuse go to another disk.
@@ -49,23 +51,36 @@ impl TestDisk {
         TestDisk { disk, orders: Arc::new(orders) }
     }
 
-    fn file(&self, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
-        Arc::new(TestFile { file, orders: Arc::clone(&self.orders), held: Mutex::new(Vec::new()) })
+    fn file(&self, path: &str, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
+        Arc::new(TestFile {
+            path: path.to_owned(),
+            file,
+            orders: Arc::clone(&self.orders),
+            held: Mutex::new(Vec::new()),
+        })
     }
 }
 
-fn order(orders: &Path) -> Order {
+fn order(orders: &Path, path: &str) -> Order {
     match std::fs::read_to_string(orders).as_deref().map(str::trim) {
         Ok("lose") => Order::Lose,
         Ok("full") => Order::Full,
         Ok("fail") => Order::Fail,
+        Ok(words) if words.strip_prefix("hang").is_some_and(|prefix| path.starts_with(prefix.trim())) => {
+            Order::Hang
+        }
         _ => Order::Obey,
     }
 }
 
 /// Reads the current order. Returns an error if the order makes the call fail.
-fn obeyed(orders: &Path) -> io::Result<Order> {
-    match order(orders) {
+fn obeyed(orders: &Path, path: &str) -> io::Result<Order> {
+    let mut current = order(orders, path);
+    while current == Order::Hang {
+        std::thread::sleep(std::time::Duration::from_millis(50));
+        current = order(orders, path);
+    }
+    match current {
         Order::Full => {
             Err(io::Error::new(io::ErrorKind::StorageFull, "no space left on device, as a test ordered"))
         }
@@ -80,12 +95,12 @@ impl Disk for TestDisk {
     }
 
     fn create(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
-        obeyed(&self.orders)?;
-        self.disk.create(path).map(|file| self.file(file))
+        obeyed(&self.orders, path)?;
+        self.disk.create(path).map(|file| self.file(path, file))
     }
 
     fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
-        self.disk.open(path).map(|file| self.file(file))
+        self.disk.open(path).map(|file| self.file(path, file))
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
@@ -110,6 +125,7 @@ impl Disk for TestDisk {
 }
 
 struct TestFile {
+    path: String,
     file: Arc<dyn DiskFile>,
     orders: Arc<PathBuf>,
     /// Writes that are not on the disk yet, oldest first: offset and bytes.
@@ -128,7 +144,7 @@ impl TestFile {
 
 impl DiskFile for TestFile {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let order = obeyed(&self.orders)?;
+        let order = obeyed(&self.orders, &self.path)?;
         let mut held = self.held();
         if order == Order::Lose {
             held.push((offset, bytes.to_vec()));
@@ -164,13 +180,13 @@ impl DiskFile for TestFile {
     }
 
     fn truncate(&self, size: u64) -> io::Result<()> {
-        obeyed(&self.orders)?;
+        obeyed(&self.orders, &self.path)?;
         self.write_held(&mut self.held())?;
         self.file.truncate(size)
     }
 
     fn sync(&self) -> io::Result<()> {
-        obeyed(&self.orders)?;
+        obeyed(&self.orders, &self.path)?;
         self.write_held(&mut self.held())?;
         self.file.sync()
     }

@@ -8588,6 +8588,9 @@ pub struct RemoveMemberRequest {
     /// Remove it even if the rules version in force cannot remember removed members.
     #[prost(bool, tag = "2")]
     pub force: bool,
+    /// Remove it even if it may have rows of the usage record that no other member has.
+    #[prost(bool, tag = "3")]
+    pub lose_rows: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplaceMemberRequest {
@@ -8618,6 +8621,10 @@ pub struct MemberChange {
     /// Rows of the usage record that a new member still lacks. Absent: not known.
     #[prost(uint64, optional, tag = "5")]
     pub rows_missing: ::core::option::Option<u64>,
+    /// For a new member: it still copies the usage record. For a removal or a replacement: the old member stays until another member has
+    /// all rows. A removal has not begun then, so repeat the call. Its `rows_missing` is that of the other member that lacks the fewest.
+    #[prost(bool, tag = "6")]
+    pub waits_for_rows: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -14528,6 +14535,9 @@ pub struct HeartbeatResponse {
     pub last_row: u64,
     #[prost(uint64, tag = "11")]
     pub rows_missing: u64,
+    /// The time of the slowest operation of the member's disk that runs or has ended recently.
+    #[prost(uint64, tag = "12")]
+    pub disk_wait_ms: u64,
 }
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]

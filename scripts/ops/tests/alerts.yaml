@@ -13,6 +13,7 @@ tests:
       - { series: 'holdfast_applied_index{job="holdfast", instance="b"}', values: "0+1000x300" }
       - { series: 'holdfast_clock_off_seconds{job="holdfast", instance="a"}', values: "0.01x300" }
       - { series: 'holdfast_disk_free_bytes{job="holdfast", instance="a"}', values: "50000000000-1000x300" }
+      - { series: 'holdfast_disk_hangs{job="holdfast", instance="a"}', values: "0x300" }
       - { series: 'holdfast_disk_low{job="holdfast", instance="a"}', values: "0x300" }
       - { series: 'holdfast_usage_removed_early_total{job="holdfast", instance="a"}', values: "0x300" }
       - { series: 'holdfast_usage_rows_missing{job="holdfast", instance="a"}', values: "900-1x300" }
@@ -314,6 +315,7 @@ tests:
       - { series: 'holdfast_digest_mismatches_total{job="holdfast", instance="a"}', values: "0x230 1x70" }
       - { series: 'holdfast_clock_off_seconds{job="holdfast", instance="b"}', values: "-0.3x300" }
       - { series: 'holdfast_clock_faults_total{job="holdfast", instance="b"}', values: "0+1x300" }
+      - { series: 'holdfast_disk_hangs{job="holdfast", instance="b"}', values: "1x300" }
       - { series: 'holdfast_disk_low{job="holdfast", instance="b"}', values: "1x300" }
       - { series: 'holdfast_usage_removed_early_total{job="holdfast", instance="b"}', values: "0+1x300" }
       - { series: 'holdfast_usage_rows_missing{job="holdfast", instance="b"}', values: "900x300" }
@@ -362,6 +364,7 @@ tests:
           - { labels: '{alertname="HoldfastDebt"}', value: 1 }
           - { labels: '{alertname="HoldfastDisputed"}', value: 1 }
           - { labels: '{alertname="HoldfastDiskFillsUp"}', value: 1 }
+          - { labels: '{alertname="HoldfastDiskHangs"}', value: 1 }
           - { labels: '{alertname="HoldfastDiskLow"}', value: 1 }
           - { labels: '{alertname="HoldfastFrozen"}', value: 1 }
           - { labels: '{alertname="HoldfastGatewayCeiling"}', value: 1 }

@@ -35,7 +35,7 @@ pub enum Command {
         /// Give it the log but no vote, until `member promote`
         #[arg(long)]
         learner: bool,
-        /// Do not wait until it votes; the cluster gives it the vote anyway
+        /// Do not wait until it votes and has the usage record; the cluster goes on anyway
         #[arg(long)]
         no_wait: bool,
     },
@@ -51,6 +51,9 @@ pub enum Command {
         /// Remove it even if the rules version in force is too old to remember it. Never start that node again
         #[arg(long)]
         force: bool,
+        /// Do not wait until another member has all rows of the usage record. Rows that only this member has are lost
+        #[arg(long)]
+        lose_rows: bool,
     },
     /// Replace a member by a node that runs with `serve --join`: the new one gets its vote before the old one is removed
     Replace {
@@ -65,6 +68,9 @@ pub enum Command {
         /// Do not wait until the old one is removed; the cluster removes it anyway
         #[arg(long)]
         no_wait: bool,
+        /// Do not wait until another member has all rows of the usage record. Rows that only the old member has are lost
+        #[arg(long, conflicts_with = "no_wait")]
+        lose_rows: bool,
     },
     /// Hand leadership to another member
     MoveLeader {
@@ -97,17 +103,32 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
             let already = if change.changed { "" } else { " already" };
             settings.output.show(&change_document(id, &change), || format!("node {id} votes{already}\n"))
         }
-        Command::Remove { id, force } => {
+        Command::Remove { id, force, lose_rows } => {
             let what = format!("member remove {id}");
-            let remove = || client.remove_member(id, force);
-            let change = complete(settings, &what, true, |_| LEAVING.to_owned(), remove).await?;
+            let remove = || async move {
+                if lose_rows {
+                    client.remove_member_losing_rows(id, force).await
+                } else {
+                    client.remove_member(id, force).await
+                }
+            };
+            let change = complete(settings, &what, true, leave_progress, remove).await?;
             let already = if change.changed { "" } else { " already" };
             settings.output.show(&change_document(id, &change), || format!("node {id} is removed{already}\n"))
         }
-        Command::Replace { id, new_id, peer, no_wait } => {
+        Command::Replace { id, new_id, peer, no_wait, lose_rows } => {
             let what = format!("member replace {id}");
-            let replace = || client.replace_member(id, new_id, &peer);
-            let change = complete(settings, &what, !no_wait, join_progress, replace).await?;
+            let replace = || async {
+                let mut change = client.replace_member(id, new_id, &peer).await?;
+                if lose_rows && change.waits_for_rows && has_vote(&change) {
+                    change.changed |= client.remove_member_losing_rows(id, false).await?.changed;
+                }
+                Ok(change)
+            };
+            let progress = |change: &v1::MemberChange| {
+                if has_vote(change) { leave_progress(change) } else { join_progress(change) }
+            };
+            let change = complete(settings, &what, !no_wait, progress, replace).await?;
             let text = match (change.done, change.changed) {
                 (true, true) => format!("node {new_id} has replaced node {id}\n"),
                 (true, false) => format!("node {new_id} had replaced node {id} already\n"),
@@ -134,7 +155,7 @@ where
 {
     let mut change = call().await.map_err(|error| calls::failure(what, error))?;
     let mut told: Option<(Instant, String)> = None;
-    while waits && !change.done {
+    while waits && (!change.done || change.waits_for_rows) {
         let progress = progress(&change);
         let is_news =
             told.as_ref().is_none_or(|(at, last)| *last != progress && at.elapsed() >= PROGRESS_PAUSE);
@@ -155,17 +176,26 @@ where
 
 /// The progress of a joining member, as text.
 fn join_progress(change: &v1::MemberChange) -> String {
-    match (change.lag, has_vote(change)) {
-        (None, _) => "waiting until the new member answers".to_owned(),
-        (Some(lag), false) => format!("the new member lacks {} log entries", grouped(lag)),
-        (Some(_), true) if change.rows_missing() > 0 => {
-            format!(
-                "the new member votes, and lacks {} rows of the usage record",
-                grouped(change.rows_missing())
-            )
-        }
-        (Some(_), true) => format!("the new member votes; {LEAVING}"),
+    match change.lag {
+        None => "waiting until the new member answers".to_owned(),
+        Some(lag) if !change.done => format!("the new member lacks {} log entries", grouped(lag)),
+        Some(_) => format!("the new member lacks {}", rows(change)),
     }
+}
+
+/// Why a member has not left yet, as text.
+fn leave_progress(change: &v1::MemberChange) -> String {
+    match change.waits_for_rows {
+        true => format!(
+            "waiting until {} are copied; if this number stays, see `holdfast usage verify` and --lose-rows",
+            rows(change)
+        ),
+        false => LEAVING.to_owned(),
+    }
+}
+
+fn rows(change: &v1::MemberChange) -> String {
+    format!("{} rows of the usage record", change.rows_missing.map_or_else(|| "some".to_owned(), grouped))
 }
 
 fn has_vote(change: &v1::MemberChange) -> bool {
@@ -181,6 +211,7 @@ fn change_document(id: u64, change: &v1::MemberChange) -> serde_json::Value {
         "done": change.done,
         "lag": change.lag,
         "rows_missing": change.rows_missing,
+        "waits_for_rows": change.waits_for_rows,
     })
 }
 

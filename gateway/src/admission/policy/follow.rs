@@ -187,8 +187,8 @@ async fn renew(
             _ = news.changed() => {}
             () = sleep_until(check_at) => {
                 check_at = Instant::now() + POLICY_CHECK;
-                // Events may be missing: the member that sends them may be cut off from the others, or too many gateways may have
-                // subscribed.
+                // Events may be missing: a member of an earlier release keeps its streams when it is cut off, and too many gateways
+                // may have subscribed.
                 let (plans, _) = tokio::join!(client.plans(), client.status(true));
                 if let Ok(plans) = plans {
                     due.everything = generations.check(plans.generation);
@@ -366,8 +366,7 @@ async fn tell(
     changes: &watch::Sender<Changes>,
 ) -> Result<Infallible, CallError> {
     let mut events = client.new_events(None).await?;
-    // Changes before this point may have been missed. A member without a quorum also gives a stream, so known credentials stay
-    // valid while the ledger cannot be asked.
+    // Changes before this point may have been missed. Known credentials stay valid while the ledger cannot be asked.
     credentials.doubt_all();
     changes.send_modify(|changes| changes.everything = true);
     loop {

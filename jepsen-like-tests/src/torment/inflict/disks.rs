@@ -1,15 +1,15 @@
-//! Disks that fail, are full, lose data, are damaged, put back or lost.
+//! Disks that fail, hang, are full, lose data, are damaged, put back or lost.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha8Rng;
 
-use crate::torment::cluster::io_error;
+use crate::torment::cluster::{ClusterError, io_error};
 use crate::torment::nemesis::{Nemesis, TIMEOUT, name};
 use crate::torment::run::RunError;
 
@@ -43,6 +43,25 @@ impl Nemesis<'_> {
         self.cluster.kill(node)?;
         self.cluster.order_disk(node, None)?;
         self.kill(vec![node]).await
+    }
+
+    /// The disk of a node hangs for longer than `storage.hang_ms`. Another node must lead and acknowledge writes before it works again.
+    pub(in crate::torment) async fn hang_disk(&mut self) -> Result<String, RunError> {
+        let node = self.leader_or_any().await?;
+        self.cluster.order_disk(node, Some("hang"))?;
+        self.wait(6.0..9.0).await;
+        // The others are a quorum only if they reach each other.
+        self.network.mend();
+        let began = Instant::now();
+        while self.cluster.wait_for_leader(self.client, TIMEOUT).await? == node {
+            if began.elapsed() > TIMEOUT {
+                return Err(ClusterError::TooLong("a leader with a working disk", TIMEOUT).into());
+            }
+            self.wait(0.1..0.2).await;
+        }
+        self.wait_for_write("a write while one disk hangs").await?;
+        self.cluster.order_disk(node, None)?;
+        Ok(name(&[node]))
     }
 
     /// A node finds a file of its data damaged. It may refuse to start, and then gets its undamaged data back.

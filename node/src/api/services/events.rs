@@ -52,7 +52,8 @@ struct Piece {
 /// The events that a caller asked for.
 ///
 /// # Errors
-/// The request is malformed, the book no longer keeps the first event, or there are too many streams.
+/// The request is malformed, the book no longer keeps the first event, there are too many streams, or this node gets no new
+/// events to follow.
 pub(super) fn watch_events(
     cx: &Arc<Context>,
     call: &Request<v1::WatchEventsRequest>,
@@ -83,6 +84,9 @@ pub(super) fn watch_events(
         _gateway: of_lead.is_none().then(|| cx.gateways.follow(call)).flatten(),
     };
     watch.check_kept()?;
+    if watch.follow {
+        cx.check_news()?;
+    }
     Ok(unfold(watch, |mut watch| async move {
         let item = watch.step().await?;
         Some((item, watch))
@@ -122,6 +126,10 @@ impl Watch {
             }
             tokio::select! {
                 changed = self.news.changed() => self.ended = changed.is_err(),
+                failure = self.cx.without_news() => {
+                    self.ended = true;
+                    return Some(Err(failure.to_status()));
+                }
                 _ = self.stop.wait_for(|stop| *stop) => {
                     self.ended = true;
                     return Some(Err(failures::shutting_down().to_status()));

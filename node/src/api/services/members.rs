@@ -140,6 +140,7 @@ impl MembersService {
     /// What an operator has to do about this member or its cluster.
     fn notes(&self) -> Vec<String> {
         let mut notes = self.cx.certificates.as_ref().map(Certificates::notices).unwrap_or_default();
+        notes.extend(self.cx.node.disk_hang().map(|hang| hang.to_string()));
         notes.extend(self.cx.node.copied_disks());
         notes.extend(self.cx.transport.refusals());
         notes
@@ -173,9 +174,9 @@ impl MembersService {
         request: Request<v1::RemoveMemberRequest>,
     ) -> Result<v1::MemberChange, Failure> {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
-        let v1::RemoveMemberRequest { id, force } = request.into_inner();
+        let v1::RemoveMemberRequest { id, force, lose_rows } = request.into_inner();
         let change =
-            self.answer_change(id, self.cx.node.remove_member(id, force, deadline::on_raft(at)).await);
+            self.answer_change(id, self.cx.node.remove(id, force, lose_rows, deadline::on_raft(at)).await);
         self.acted("MEMBER_REMOVED", format!("node {id} leaves the cluster"), change).await
     }
 
@@ -217,7 +218,7 @@ impl MembersService {
         id: u64,
         change: Result<MemberChange, MembershipError>,
     ) -> Result<v1::MemberChange, Failure> {
-        let MemberChange { member, changed, done, lag, rows_missing } =
+        let MemberChange { member, changed, done, lag, rows_missing, waits_for_rows } =
             change.map_err(|error| match error {
                 MembershipError::NotLeader(leader) => Failure::not_leader(leader.map(failures::leader_hint)),
                 MembershipError::Unreachable(why) => FieldError::new("peer_address", why).into(),
@@ -228,7 +229,7 @@ impl MembersService {
                 MembershipError::Propose(error) => failures::of_propose(error),
             })?;
         let member = member.map(|(member, is_voter)| encode_entry(id, &member, is_voter));
-        Ok(v1::MemberChange { member, changed, done, lag, rows_missing })
+        Ok(v1::MemberChange { member, changed, done, lag, rows_missing, waits_for_rows })
     }
 
     async fn propose_transfer(

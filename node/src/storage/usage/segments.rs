@@ -22,10 +22,13 @@ pub struct SegmentBounds {
     pub age_ms: u64,
 }
 
-/// The segments. Readers and [`Appender`]s hold its lock only for the names of files, never for their content.
+/// The segments.
 pub struct Segments {
     disk: Arc<dyn Disk>,
+    /// Never held during a call of the disk, so that metrics work while the disk hangs.
     state: Mutex<State>,
+    /// Held while a file is opened or gets another name. Taken before `state`.
+    names: Mutex<()>,
 }
 
 struct State {
@@ -73,7 +76,7 @@ impl Segments {
             segment.bytes = file.size()?;
             state.all.push(segment);
         }
-        Ok(Segments { disk, state: Mutex::new(state) })
+        Ok(Segments { disk, state: Mutex::new(state), names: Mutex::new(()) })
     }
 
     /// Closes the segments that an earlier process has left open.
@@ -84,15 +87,18 @@ impl Segments {
 
     /// Gives a synced segment its last name. After a crash it may have the old one again, and is closed once more.
     fn close(&self, serial: u64) -> io::Result<()> {
-        let mut state = self.state.lock();
+        let (_names, mut state) = (self.names.lock(), self.state.lock());
         let Some(segment) = state.get(serial) else { return Ok(()) };
         let path = segment.path();
         if segment.numbers.is_empty() {
             state.all.retain(|segment| segment.serial != serial);
+            drop(state);
             return self.disk.remove(&path);
         }
         segment.is_open = false;
-        match self.disk.rename(&path, &segment.path()) {
+        let closed = segment.path();
+        drop(state);
+        match self.disk.rename(&path, &closed) {
             // The next read finds that its rows are missing.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             renamed => renamed,
@@ -120,20 +126,23 @@ impl Segments {
     pub fn read(&self, number: u64) -> io::Result<Option<Block>> {
         loop {
             let (serial, file, known) = {
-                let mut state = self.state.lock();
-                let Some(place) = state.all.iter().rposition(|segment| segment.has(number)) else {
+                let (_names, state) = (self.names.lock(), self.state.lock());
+                let Some(segment) = state.all.iter().rfind(|segment| segment.has(number)) else {
                     return Ok(None);
                 };
-                let segment = &state.all[place];
                 let find = |blocks: &Vec<(u64, Head)>| {
                     blocks.iter().find(|(_, head)| head.numbers.contains(&number)).cloned()
                 };
-                match self.disk.open(&segment.path()) {
-                    Ok(file) => (segment.serial, file, segment.blocks.as_ref().and_then(find)),
+                let (serial, path, known) =
+                    (segment.serial, segment.path(), segment.blocks.as_ref().and_then(find));
+                drop(state);
+                match self.disk.open(&path) {
+                    Ok(file) => (serial, file, known),
                     Err(error) if is_damage(&error) => {
-                        let segment = &mut state.all[place];
-                        segment.note_damage(segment.numbers.clone());
-                        segment.bytes = 0;
+                        if let Some(segment) = self.state.lock().get(serial) {
+                            segment.note_damage(segment.numbers.clone());
+                            segment.bytes = 0;
+                        }
                         continue;
                     }
                     Err(error) => return Err(error),
@@ -189,6 +198,7 @@ impl Segments {
             self.create(&format!("{DIR}/{FIRST}{number:020}"))?;
             self.state.lock().first_kept = number;
         }
+        let _names = self.names.lock();
         let is_gone = |segment: &mut Segment| !segment.is_open && segment.numbers.end <= number.max(before);
         let gone: Vec<String> =
             self.state.lock().all.extract_if(.., is_gone).map(|segment| segment.path()).collect();

@@ -58,7 +58,7 @@ async fn a_wrong_wish_is_refused_and_changes_nothing() {
     assert_refused(members.replace(replace).await, ErrorReason::NotFound, "no member 9");
     let promote = v1::PromoteMemberRequest { id: 9 };
     assert_refused(members.promote(promote).await, ErrorReason::NotFound, "no member 9");
-    let remove = |id| v1::RemoveMemberRequest { id, force: false };
+    let remove = |id| v1::RemoveMemberRequest { id, ..Default::default() };
     assert_refused(members.remove(remove(9)).await, ErrorReason::NotFound, "no member 9");
     let last = members.remove(remove(1)).await;
     assert_refused(last, ErrorReason::WrongState, "the only member that votes");

@@ -379,6 +379,7 @@ fn access(seen: &Seen, found: &mut Findings) {
 }
 
 fn usage(seen: &Seen, found: &mut Findings) {
+    super::record::check(seen, found);
     // All members have the same book. The one that has applied the most speaks for them.
     let pages = seen.nodes.iter().filter_map(|source| Some((source.who.as_str(), source.page()?)));
     match pages.max_by_key(|(_, page)| page.value("holdfast_applied_index").unwrap_or(0.0) as u64) {

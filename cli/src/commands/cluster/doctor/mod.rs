@@ -5,6 +5,7 @@
 mod checks;
 mod findings;
 mod page;
+mod record;
 mod sources;
 
 use self::findings::Report;
@@ -31,6 +32,7 @@ struct Seen {
     programs: Programs,
     nodes: Vec<Source>,
     gateways: Vec<Source>,
+    lost_shards: Outcome<Vec<String>>,
     /// A sentence about the end of the caller's own certificate.
     own_certificate: Option<String>,
 }
@@ -43,7 +45,8 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let (nodes, gateways) =
         tokio::join!(reader.nodes(&call), reader.gateways(&args.gateways, &programs.all.gateways));
     let own_certificate = settings.certificates()?.and_then(|own| own.notice());
-    let seen = Seen { call, programs, nodes, gateways, own_certificate };
+    let lost_shards = record::lost_shards(settings).await;
+    let seen = Seen { call, programs, nodes, gateways, lost_shards, own_certificate };
     let report = Report::of(&seen, &checks::ALL);
     settings.output.show(&report.document(&seen), || report.text(&seen))?;
     report.summary().map_or(Ok(()), |summary| Err(Failure::failed(format!("doctor: {summary}"))))

@@ -68,9 +68,12 @@ impl Listing {
             let state = Arc::clone(&state);
             async move {
                 let ((listing, cx, _place), (after, mut is_at_end)) = (&*state, next?);
+                let mut without_news = std::pin::pin!(cx.without_news());
                 loop {
-                    if is_at_end {
-                        tokio::time::sleep(USAGE_FOLLOW_POLL).await;
+                    if is_at_end
+                        && let Ok(failure) = tokio::time::timeout(USAGE_FOLLOW_POLL, &mut without_news).await
+                    {
+                        return Some((Err(failure.to_status()), None));
                     }
                     let is_stopping = *cx.stop.borrow();
                     let page = if is_stopping {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
+use holdfast_ledger::rules::ONE_BILL;
 use holdfast_ledger::usage::AddRuns;
 use holdfast_ledger::{Answer, Command};
 use holdfast_proto::{ErrorReason, Failure, v1};
@@ -105,7 +106,12 @@ impl v1::usage_record_server::UsageRecord for RecordService {
     ) -> Result<Response<v1::AddRunsResponse>, Status> {
         let added = async {
             let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
-            match self.cx.propose_one(Command::AddRuns(AddRuns::try_from(request.get_ref())?), at).await? {
+            let (mut runs, rules_version) = (request.into_inner(), self.cx.replica().rules_version());
+            runs.runs
+                .iter_mut()
+                .flat_map(|run| &mut run.details)
+                .for_each(|details| keep_known(details, rules_version));
+            match self.cx.propose_one(Command::AddRuns(AddRuns::try_from(&runs)?), at).await? {
                 (Answer::RunsAdded { added }, _) => Ok(v1::AddRunsResponse { added }),
                 (Answer::Refused(refusal), revision) => Err(Failure::from(&refusal).at_revision(revision)),
                 _ => Err(failures::lost_answer()),
@@ -131,5 +137,34 @@ impl RecordService {
     async fn point_of_record<T: Sync>(&self, request: &Request<T>, stale: bool) -> Result<(), Failure> {
         self.point(request, stale).await?;
         self.cx.check_recording()
+    }
+}
+
+/// Clears the details of a run that some member may not know. Other commands have their details as bytes in the log. Those of runs are
+/// a message there, which each member encodes again: one of an earlier release would drop a new field, and store another row.
+///
+/// The patterns name every field, so that a new one does not compile until it has its rules version here.
+fn keep_known(details: &mut v1::UsageDetails, rules_version: u32) {
+    const _: () = assert!(
+        holdfast_proto::usage::CLASSES.len() == 8,
+        "an earlier release refuses a new class of tokens"
+    );
+    let v1::UsageDetails {
+        gateway: _,
+        model: _,
+        upstream: _,
+        status: _,
+        tokens,
+        fees,
+        factors,
+        price_generation: _,
+        provider_id: _,
+        trace_id: _,
+        free_attempts,
+    } = details;
+    for v1::UsageItem { name: _, quantity: _, price: _ } in tokens.iter().chain(&*fees) {}
+    for v1::UsageFactor { name: _, percent: _ } in &*factors {}
+    if rules_version < ONE_BILL {
+        *free_attempts = 0;
     }
 }

@@ -1,0 +1,99 @@
+//! The time after a restore, and during an upgrade.
+
+use holdfast_client::v1;
+use holdfast_ledger::ReservationId;
+use serde_json::json;
+
+use super::*;
+use crate::restarts::service::Service;
+
+fn new_id() -> String {
+    ReservationId(std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() << 80).to_string()
+}
+
+fn tokens() -> Option<v1::Amounts> {
+    Some(v1::Amounts { amounts: vec![v1::UnitAmount { unit: v1::Unit::Tokens.into(), amount: 9 }] })
+}
+
+#[test]
+fn case_411_after_a_restore_chats_are_told_to_retry_and_doctor_names_lost_shards() {
+    let (old, folder) = (Member::start(1, ""), tempfile::tempdir().unwrap());
+    let route = "routes:\n  - { name: lent, on_unavailable: shard, emergency: { per_gateway_max: { tokens: 50 }, total_max: { tokens: 100 } } }";
+    old.node.publish(folder.path(), &PLAN.replace("routes:", route));
+    let (shard, secret) = (new_id(), "first-start-first-start-first-start");
+    old.node.with_client(async |client| {
+        let subject = v1::ShardSubject { tenant: "acme".into(), route: "lent".into(), ..Default::default() };
+        let ask =
+            v1::ShardAsk { id: shard.clone(), subject: Some(subject), amounts: tokens(), minimum: None };
+        client.register_gateway("g1", secret, 0).await.unwrap();
+        client.issue_shards("g1", secret, vec![ask]).await.unwrap().remove(0).unwrap();
+    });
+    let (file, site) = (folder.path().join("backup"), Site::new(folder.path(), ""));
+    old.succeeds(&["snapshot", "save", file.to_str().unwrap()]);
+    let ports = [(); 4].map(|()| holdfast_ports::HeldPort::any().unwrap());
+    let listens = ["client", "peer", "http"]
+        .iter()
+        .zip(&ports)
+        .map(|(name, port)| format!("--set={name}.listen={}", port.address()));
+    let settings: Vec<String> = listens.chain(["--set=cluster_id=new".to_owned()]).collect();
+    let restored = program()
+        .args(["snapshot", "restore"])
+        .arg(file)
+        .arg("--config")
+        .arg(folder.path().join("node.toml"))
+        .args(&settings)
+        .output()
+        .unwrap();
+    assert!(restored.status.success(), "{restored:?}");
+    let node = site.start(&settings.iter().map(String::as_str).collect::<Vec<_>>());
+    let upstream = format!("upstream.url = \"http://{}\"", ports[3].address());
+    let gateway = Service::gateway(folder.path(), node.address(), &upstream, &[]).ready();
+    let chat = json!({"model": "large", "messages": []}).to_string();
+    until("a chat is admitted", || {
+        let reply =
+            send_once(&gateway.address, "POST", "/v1/chat/completions", &[("x-tenant", "acme")], &chat);
+        // No provider listens.
+        assert!(
+            reply.status == 502 || (reply.status, reply.header("retry-after")) == (503, "1"),
+            "{}",
+            reply.body
+        );
+        reply.status == 502
+    });
+    doctor_finds(&node, "warning", &shard);
+}
+
+/// A member of 0.3.0 would drop the field from its row.
+#[test]
+fn case_412_a_run_has_only_the_details_that_every_member_knows() {
+    for (rules, stored) in [("10", 0), ("11", 2)] {
+        let folder = tempfile::tempdir().unwrap();
+        let node = Site::new(folder.path(), "").start(&["--bootstrap", "--rules-version", rules]);
+        node.publish(folder.path(), PLAN);
+        let details = v1::UsageDetails { status: 200, free_attempts: 2, ..Default::default() };
+        let request = v1::Request {
+            tenant: "acme".into(),
+            route: "chat".into(),
+            amounts: tokens(),
+            ..Default::default()
+        };
+        let run = v1::UsageRun {
+            sequence: 1,
+            id: new_id(),
+            request: Some(request),
+            details: Some(details.clone()),
+            ..Default::default()
+        };
+        let mut page = node.with_client(async |client| {
+            client
+                .add_runs(v1::AddRunsRequest { gateway: "g1".into(), boot_epoch: 1, runs: vec![run] })
+                .await
+                .unwrap();
+            client.usage_page(Default::default()).await.unwrap()
+        });
+        assert_eq!(
+            page.rows.pop().unwrap().details,
+            Some(v1::UsageDetails { free_attempts: stored, ..details })
+        );
+    }
+}
