@@ -40,7 +40,8 @@ fn case_410_clients_of_a_member_without_peers_go_on_elsewhere() {
     };
     until("the key works", || status(&gateway) == 200);
     all[0].node.with_client(async |client| {
-        let mut events = client.with_deadline(SOON).new_events(None).await.unwrap();
+        let knows_one = holdfast_client::Client::builder([all[0].node.address()]).connect_lazy().unwrap();
+        let mut events = knows_one.with_deadline(SOON).new_events(None).await.unwrap();
         let mut pinned = client.at(all[0].node.address()).new_events(Some("nobody")).await.unwrap();
         let (first, mut seen) = (events.position(), Vec::new());
         // The runtime must go on, or the client would lose its connection and move for that reason.

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use holdfast_proto::{Failure, v1};
+use holdfast_proto::{ErrorReason, Failure, v1};
 use tonic::Streaming;
 
 use crate::client::Client;
 use crate::core::Backoff;
 use crate::error::CallError;
 
-/// Events in the order of their numbers, each once. If the connection to a member is lost, the stream continues from another
-/// member.
+/// Events in the order of their numbers, each once. If the connection to a member is lost, or the member has no leader, the stream
+/// continues from another member.
 #[derive(Debug)]
 pub struct Events {
     client: Client,
@@ -89,6 +89,11 @@ impl Events {
                 Ok(None) => self.pause().await,
                 Err(status) => {
                     let refused = Failure::from_status(&status);
+                    if refused.as_ref().is_some_and(|failure| failure.reason == ErrorReason::NoLeader) {
+                        // The client may know only this member so far.
+                        self.stream = None;
+                        drop(self.client.members().await);
+                    }
                     if let Some(failure) = refused.filter(|failure| !failure.reason.is_retryable()) {
                         self.stream = None;
                         return Err(CallError::Rejected(failure));

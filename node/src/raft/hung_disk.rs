@@ -18,7 +18,7 @@ impl<R: AsyncRuntime> Leadership<R> {
     pub(crate) async fn check_disk(&self) {
         let shared = &self.shared;
         let Some(hang) = shared.disk.hang() else {
-            return shared.has_given_way.store(false, Ordering::Relaxed);
+            return shared.gave_way_in.store(0, Ordering::Relaxed);
         };
         let voters = shared.voters();
         let is_better = |id: &&u64| {
@@ -26,8 +26,9 @@ impl<R: AsyncRuntime> Leadership<R> {
                 && self.can_lead(**id)
                 && shared.disk_wait_of(**id) < hang.length / DISK_FASTER_MIN
         };
-        if self.may_lead() && voters.iter().filter(is_better).count() > voters.len() / 2 {
-            shared.has_given_way.store(true, Ordering::Relaxed);
+        let leads = self.may_lead() && shared.gave_way_in.load(Ordering::Relaxed) != self.term();
+        if leads && voters.iter().filter(is_better).count() > voters.len() / 2 {
+            shared.gave_way_in.store(self.term(), Ordering::Relaxed);
             self.hand_over_for("its disk hangs").await;
         }
     }

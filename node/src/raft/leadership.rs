@@ -311,15 +311,15 @@ pub(super) fn known_leader<R: AsyncRuntime>(
     raft: &RaftNode<R>,
 ) -> Result<NodeId, NoLeader> {
     // Copies the values, so that the borrow of the metrics ends before anything else reads them.
-    let (leader, quorum_acked, is_alone) = {
+    let (leader, term, quorum_acked, is_alone) = {
         let metrics = raft.metrics();
         let seen = metrics.borrow_watched();
         let is_alone = seen.membership_config.voter_ids().all(|id| id == shared.me());
-        (seen.current_leader, seen.last_quorum_acked, is_alone)
+        (seen.current_leader, seen.current_term, seen.last_quorum_acked, is_alone)
     };
     let leader = leader.ok_or(NoLeader::Unknown)?;
     let is_me = leader == shared.me();
-    if is_me && shared.has_given_way.load(Ordering::Relaxed) {
+    if is_me && shared.gave_way_in.load(Ordering::Relaxed) == term.max(1) {
         return Err(NoLeader::Unknown);
     }
     // A single voter is a quorum by itself and gets no answers.

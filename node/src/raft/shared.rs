@@ -1,7 +1,7 @@
 //! The state that the parts of one node share: identity, clock, replica, and the reports of its peers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -79,8 +79,8 @@ pub(crate) struct Shared<R: AsyncRuntime> {
     pub(super) log_needs: LogNeeds<R>,
     pub(crate) disk_usage: LastDiskUsage,
     pub(crate) disk: Arc<DiskWatch>,
-    /// Whether this node has handed leadership over because its disk still hangs.
-    pub(super) has_given_way: AtomicBool,
+    /// The term in which this node has handed leadership over, as long as its disk hangs. Otherwise 0.
+    pub(super) gave_way_in: AtomicU64,
     /// Set when Raft has been built.
     pub(super) raft: OnceLock<RaftNode<R>>,
     metrics: Arc<RaftCounters>,
@@ -117,7 +117,7 @@ impl<R: AsyncRuntime> Shared<R> {
             log_needs: LogNeeds::default(),
             disk_usage: LastDiskUsage::default(),
             disk,
-            has_given_way: AtomicBool::new(false),
+            gave_way_in: AtomicU64::new(0),
             raft: OnceLock::new(),
             metrics,
             reports: Mutex::default(),

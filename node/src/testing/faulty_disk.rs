@@ -12,7 +12,7 @@
 //! Only the contents of files are lost, not their names. Release builds ignore the variable.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -22,12 +22,18 @@ use crate::storage::disk::{Disk, DiskFile, DiskSpace};
 /// The environment variable with the path of the file with the orders.
 pub const VARIABLE: &str = "HOLDFAST_TEST_DISK";
 
-/// The disk itself, or a [`TestDisk`] if the environment asks for one.
-pub(crate) fn for_process(disk: Arc<dyn Disk>) -> Arc<dyn Disk> {
+/// The disk itself, or a [`TestDisk`] if the environment asks for one. `pause` blocks the thread for a moment.
+pub(crate) fn for_process(disk: Arc<dyn Disk>, pause: fn()) -> Arc<dyn Disk> {
     let orders = if cfg!(debug_assertions) { std::env::var_os(VARIABLE) } else { None };
     let Some(orders) = orders.map(PathBuf::from) else { return disk };
     tracing::warn!("this process takes orders for its disk from {}", orders.display());
-    Arc::new(TestDisk::new(disk, orders))
+    Arc::new(TestDisk { disk, orders: Arc::new(Orders { file: orders, pause: Some(pause) }) })
+}
+
+struct Orders {
+    file: PathBuf,
+    /// Only the disk of a real process has it, and can hang. The simulator's one thread must never block.
+    pause: Option<fn()>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,13 +48,13 @@ enum Order {
 /// A disk that follows the orders in a file. All calls that it does not refuse go to another disk.
 pub struct TestDisk {
     disk: Arc<dyn Disk>,
-    orders: Arc<PathBuf>,
+    orders: Arc<Orders>,
 }
 
 impl TestDisk {
     /// Uses `disk`, and the orders in the file `orders`. Without the file there are none.
     pub fn new(disk: Arc<dyn Disk>, orders: PathBuf) -> Self {
-        TestDisk { disk, orders: Arc::new(orders) }
+        TestDisk { disk, orders: Arc::new(Orders { file: orders, pause: None }) }
     }
 
     fn file(&self, path: &str, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
@@ -61,8 +67,8 @@ impl TestDisk {
     }
 }
 
-fn order(orders: &Path, path: &str) -> Order {
-    match std::fs::read_to_string(orders).as_deref().map(str::trim) {
+fn order(orders: &Orders, path: &str) -> Order {
+    match std::fs::read_to_string(&orders.file).as_deref().map(str::trim) {
         Ok("lose") => Order::Lose,
         Ok("full") => Order::Full,
         Ok("fail") => Order::Fail,
@@ -74,10 +80,10 @@ fn order(orders: &Path, path: &str) -> Order {
 }
 
 /// Reads the current order. Returns an error if the order makes the call fail.
-fn obeyed(orders: &Path, path: &str) -> io::Result<Order> {
+fn obeyed(orders: &Orders, path: &str) -> io::Result<Order> {
     let mut current = order(orders, path);
-    while current == Order::Hang {
-        std::thread::sleep(std::time::Duration::from_millis(50));
+    while let (Order::Hang, Some(pause)) = (current, orders.pause) {
+        pause();
         current = order(orders, path);
     }
     match current {
@@ -127,7 +133,7 @@ impl Disk for TestDisk {
 struct TestFile {
     path: String,
     file: Arc<dyn DiskFile>,
-    orders: Arc<PathBuf>,
+    orders: Arc<Orders>,
     /// Writes that are not on the disk yet, oldest first: offset and bytes.
     held: Mutex<Vec<(u64, Vec<u8>)>>,
 }
