@@ -10,6 +10,7 @@ mod export;
 mod failure;
 mod http;
 mod import;
+mod installation;
 mod listing;
 mod logs;
 mod output;

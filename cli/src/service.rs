@@ -81,6 +81,17 @@ pub fn configuration_again<C: Configuration>(file: Option<&Path>, flags: Vec<Lay
     load(&text, flags).map_err(|problems| wrong(Kind::Configuration, &name, &problems))
 }
 
+/// A configuration that this program has made, with the keys that the environment overrides.
+pub fn with_environment<C: Configuration>(config: &C) -> Outcome<C> {
+    load(&config.to_table().to_string(), Vec::new()).map_err(|mut problems| {
+        // The user has no file with these lines.
+        problems
+            .iter_mut()
+            .for_each(|problem| drop(problem.source.take_if(|source| matches!(source, Source::Line(_)))));
+        wrong(Kind::Configuration, &name_of(None), &problems)
+    })
+}
+
 fn name_of(file: Option<&Path>) -> String {
     file.map_or_else(|| "the configuration".to_owned(), |path| path.display().to_string())
 }

@@ -9,6 +9,7 @@ use holdfast_tls::{Certificates, Settings as Files};
 use serde::Deserialize;
 
 use crate::failure::{Failure, Outcome};
+use crate::installation::Installation;
 use crate::output::{Format, Output};
 use crate::parse;
 
@@ -160,6 +161,8 @@ pub struct Settings {
     pub token: Option<Token>,
     /// The files of certificates for calls. Empty: without TLS.
     files: Files,
+    /// Set if the cluster is the `holdfast up` of this machine: the URL of its gateway.
+    pub own_gateway: Option<String>,
 }
 
 impl Settings {
@@ -203,7 +206,15 @@ impl Settings {
             deadline: Duration::from_millis(deadline_ms),
             token: global.token.clone().or(file.token),
             files,
+            own_gateway: None,
         })
+    }
+
+    /// Without any endpoint, uses the `holdfast up` that runs on this machine.
+    pub fn or_installation(self) -> Settings {
+        let Some(found) = self.endpoints.is_empty().then(Installation::find).flatten() else { return self };
+        let token = self.token.filter(|given| Token::secret(Some(given)).is_some()).or(Some(found.token));
+        Settings { endpoints: vec![found.endpoint], token, own_gateway: Some(found.gateway), ..self }
     }
 
     /// The certificates for calls on the cluster. `None`: without TLS.
@@ -223,7 +234,7 @@ impl Settings {
     pub fn endpoints(&self) -> Outcome<Vec<String>> {
         if self.endpoints.is_empty() {
             return Err(Failure::usage("no address of a cluster is given")
-                .advise("Pass --endpoints HOST:PORT or set HOLDFAST_ENDPOINTS. To try it out, `holdfast dev` starts a cluster here."));
+                .advise("Pass --endpoints HOST:PORT or set HOLDFAST_ENDPOINTS. If you use `holdfast up`, start it first. To try it out, `holdfast dev` starts a cluster here."));
         }
         Ok(self.endpoints.iter().map(|endpoint| url(endpoint)).collect())
     }
@@ -273,7 +284,7 @@ fn check_endpoint(endpoint: &str) -> Outcome {
 fn load(named: Option<&Path>) -> Outcome<File> {
     let path = match named {
         Some(path) => path.to_owned(),
-        None => match usual_place() {
+        None => match configuration_folder().map(|folder| folder.join("settings.toml")) {
             Some(path) if path.exists() => path,
             _ => return Ok(File::default()),
         },
@@ -291,12 +302,13 @@ fn load(named: Option<&Path>) -> Outcome<File> {
     })
 }
 
-fn usual_place() -> Option<PathBuf> {
+/// This program's folder in the user's configuration folder.
+pub fn configuration_folder() -> Option<PathBuf> {
     let folder = match std::env::var_os("XDG_CONFIG_HOME") {
         Some(folder) => PathBuf::from(folder),
         None => PathBuf::from(std::env::var_os("HOME")?).join(".config"),
     };
-    Some(folder.join("holdfast").join("settings.toml"))
+    Some(folder.join("holdfast"))
 }
 
 #[cfg(test)]

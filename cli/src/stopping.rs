@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use crate::failure::{Failure, Outcome};
 
 /// Longest stop. A process that ends during its stop loses nothing: what it has acknowledged is on disk.
-const STOP_MAX: Duration = Duration::from_secs(10);
+pub const STOP_MAX: Duration = Duration::from_secs(10);
 
 /// Signals in this time after the first are the same request: some programs, such as `timeout`, send it twice.
 const SAME_REQUEST: Duration = Duration::from_millis(100);
@@ -66,6 +66,17 @@ impl GatewayStop {
         tokio::select! {
             () = closed => false,
             (signal, _) = self.signals.next() => signal == "SIGTERM",
+        }
+    }
+
+    /// Ends the process at another signal. Call this right after a request to stop.
+    pub async fn end_at_next_signal(mut self) {
+        let first = Instant::now();
+        loop {
+            let (_, code) = self.signals.next().await;
+            if first.elapsed() > SAME_REQUEST {
+                exit(code);
+            }
         }
     }
 

@@ -252,6 +252,7 @@ fn a_match_on_a_tier_or_a_value_that_cannot_occur_is_warned_of() {
 #[test]
 fn the_sample_plans_have_no_warning() {
     assert_warns(include_str!("../plans/three-level.yaml"), &[]);
+    assert_warns(include_str!("../plans/up.yaml"), &[]);
     assert_warns(include_str!("../plans/bench.yaml"), &[]);
     assert_warns(include_str!("../plans/company.yaml"), &[]);
     for page in [

@@ -12,7 +12,8 @@ labels:
     values: [engineering, research, sales]
   run:
     from: caller # this guards against an agent in a loop, not against a caller that lies
-    header: [x-run-id, x-claude-code-session-id, session-id] # Claude Code and Codex send the last two by themselves
+    # Claude Code, Codex and opencode send one of these by themselves.
+    header: [x-run-id, x-claude-code-session-id, session-id, x-parent-session-id, x-session-id]
     idle: 7d # a run that is unused for this long ends; after that, its name has a new budget
     values_max: 10_000 # runs of one team that have not ended
 

@@ -4,6 +4,7 @@ mod drain;
 mod members;
 mod reload;
 pub mod service;
+mod up;
 
 use std::path::Path;
 

@@ -79,7 +79,8 @@ impl GatewayConfig {
             findings.say("requests.user_header", problem);
         }
         if let Err(problem) = self.ledger.token() {
-            findings.say("ledger.token_env", problem);
+            let has_file = !self.ledger.token_file.as_os_str().is_empty();
+            findings.say(if has_file { "ledger.token_file" } else { "ledger.token_env" }, problem);
         }
         if self.endpoints.is_empty() {
             findings.say("endpoints", "is empty; must have the address of at least one member");

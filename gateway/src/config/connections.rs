@@ -31,6 +31,8 @@ pub struct Ledger {
     pub shards: u32,
     /// The environment variable with the gateway's credential; empty: it has none.
     pub token_env: String,
+    /// A file with that credential. It takes precedence over the variable.
+    pub token_file: PathBuf,
 }
 
 /// Who may use the gateway's own pages and Envoy's port.
@@ -56,9 +58,12 @@ impl Ledger {
     /// The gateway's credential.
     ///
     /// # Errors
-    /// The variable is not set or empty. The message does not contain its value.
+    /// The variable or the file is missing or empty. The message does not contain the credential.
     pub(crate) fn token(&self) -> Result<Option<String>, String> {
-        secret_in(&self.token_env)
+        match self.token_file.as_os_str().is_empty() {
+            true => secret_in(&self.token_env),
+            false => super::Source::File(&self.token_file).read().map(Some),
+        }
     }
 }
 
@@ -130,6 +135,7 @@ impl Default for Ledger {
             breaker_ms: 1_000,
             shards: SHARDS as u32,
             token_env: String::new(),
+            token_file: PathBuf::new(),
         }
     }
 }

@@ -40,7 +40,7 @@ impl<'a> Source<'a> {
         if matches!(self, Source::File(_)) { of_file } else { of_variable }
     }
 
-    fn read(self) -> Result<String, String> {
+    pub(super) fn read(self) -> Result<String, String> {
         let path = match self {
             Source::Variable(name) => return std::env::var(name).map_err(|_| format!("{self} is not set")),
             Source::File(path) => path,

@@ -259,6 +259,16 @@ impl Context {
         self.access.tokens.as_deref().zip(claim.token.as_deref())
     }
 
+    /// The secret of `access.admin_hash` as a key, so that gateways accept it too.
+    pub(in crate::api) fn first_admin(
+        &self,
+        secret: &SecretHash,
+    ) -> Option<holdfast_proto::v1::CredentialEntry> {
+        let (_, name) = self.access.first_admin.as_ref().filter(|(hash, _)| hash == secret)?;
+        let role = holdfast_proto::v1::HolderRole::Admin.into();
+        Some(holdfast_proto::v1::CredentialEntry { id: name.to_string(), role, ..Default::default() })
+    }
+
     /// The caller of a claim without a token, as far as this member has applied the credentials.
     fn recognize(&self, claim: &Claim) -> Result<Caller, Unproven> {
         let Some(secret) = claim.secret else {

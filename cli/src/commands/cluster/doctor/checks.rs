@@ -100,7 +100,7 @@ fn quorum(seen: &Seen, found: &mut Findings) {
         }
     }
     let voters = call.attendance().voters;
-    if voters < 3 {
+    if voters < 3 && !(voters == 1 && seen.is_one_server) {
         let text = format!("With {voters} voting, the cluster cannot lose a member.");
         found.add(Warning, text, "Run three members (docs/operate/runbook.md#grow-and-shrink).");
     }

@@ -33,12 +33,15 @@ struct Seen {
     nodes: Vec<Source>,
     gateways: Vec<Source>,
     lost_shards: Outcome<Vec<String>>,
+    /// Whether this is `holdfast up`, which is meant to have one node.
+    is_one_server: bool,
     /// A sentence about the end of the caller's own certificate.
     own_certificate: Option<String>,
 }
 
 /// Makes all checks. Fails if one finds a problem or could not be made.
-pub async fn run(settings: &Settings, args: Args) -> Outcome {
+pub async fn run(settings: &Settings, mut args: Args) -> Outcome {
+    args.gateways.extend(settings.own_gateway.as_deref().and_then(|url| Url::parse(url).ok()));
     let call = RollCall::take(settings).await?;
     let programs = Programs::ask(settings, &call).await?;
     let reader = sources::Reader::new(settings)?;
@@ -46,7 +49,15 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         tokio::join!(reader.nodes(&call), reader.gateways(&args.gateways, &programs.all.gateways));
     let own_certificate = settings.certificates()?.and_then(|own| own.notice());
     let lost_shards = record::lost_shards(settings).await;
-    let seen = Seen { call, programs, nodes, gateways, lost_shards, own_certificate };
+    let seen = Seen {
+        call,
+        programs,
+        nodes,
+        gateways,
+        lost_shards,
+        is_one_server: settings.own_gateway.is_some(),
+        own_certificate,
+    };
     let report = Report::of(&seen, &checks::ALL);
     settings.output.show(&report.document(&seen), || report.text(&seen))?;
     report.summary().map_or(Ok(()), |summary| Err(Failure::failed(format!("doctor: {summary}"))))

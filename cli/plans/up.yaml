@@ -1,0 +1,1 @@
+../../scripts/plans/up.yaml

@@ -1,0 +1,96 @@
+//! The directory of an installation. Each step of its first start can be repeated, so a crash leaves something that starts.
+
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+
+use holdfast_node::storage::{DirectoryLock, LockError, read_secret, write_secret};
+
+use crate::failure::{Failure, Outcome};
+use crate::installation::ADMIN_KEY;
+
+pub const GATEWAY_KEY: &str = "gateway.key";
+pub const IDS_SECRET: &str = "ids.secret";
+
+/// Exists once the ledger has its plan. From then on, an empty `node/` is a loss, and no reason to found a second ledger.
+const FOUNDED: &str = "founded";
+
+/// A secret has this name until it is whole.
+const NEW: &str = "new.tmp";
+
+/// A locked directory.
+pub struct Directory {
+    pub path: PathBuf,
+    _lock: DirectoryLock,
+}
+
+impl Directory {
+    /// Creates the directory if it does not exist. `None`: the usual one.
+    pub fn open(path: Option<PathBuf>) -> Outcome<Directory> {
+        let variable =
+            |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+        let usual = || variable("XDG_DATA_HOME").or_else(|| Some(variable("HOME")?.join(".local/share")));
+        let path =
+            path.or_else(|| Some(usual()?.join("holdfast"))).and_then(|path| std::path::absolute(path).ok());
+        let path = path
+            .ok_or_else(|| Failure::usage("there is no directory for the data").advise("Pass --dir DIR."))?;
+        let refused =
+            |why: &str, advice: &str| Failure::failed(format!("{} {why}", path.display())).advise(advice);
+        let own = [GATEWAY_KEY, ADMIN_KEY, FOUNDED].map(|name| path.join(name).metadata().ok());
+        let mut names = path.read_dir().into_iter().flatten().flatten().map(|entry| entry.file_name());
+        // The owner of /proc/self is this process's user. Files of root would keep the real owner from starting.
+        match (own.iter().flatten().next(), std::fs::metadata("/proc/self")) {
+            (Some(file), Ok(process)) if file.uid() != process.uid() => {
+                return Err(refused(
+                    &format!("belongs to the user with id {}", file.uid()),
+                    "Run this command as that user.",
+                ));
+            }
+            (None, _)
+                if names.any(|name| !["lock", "lost+found", NEW].iter().any(|known| name == *known)) =>
+            {
+                return Err(refused(
+                    "has files that `holdfast up` has not made",
+                    "Pass an empty directory with --dir.",
+                ));
+            }
+            _ => {}
+        }
+        match DirectoryLock::acquire(&path) {
+            Ok(lock) => Ok(Directory { path, _lock: lock }),
+            Err(LockError::InUse { holder, .. }) => {
+                Err(refused(&format!("is in use by {holder}"), "Stop that process, or pass another --dir."))
+            }
+            Err(LockError::Io { error, .. }) => Err(refused(
+                &format!("cannot be used: {error}"),
+                "Run this command as its owner, or pass another --dir.",
+            )),
+        }
+    }
+
+    /// The secret in a file. Makes a new one for the key `id` if the file is missing.
+    pub fn secret(&self, name: &str, id: &str) -> Outcome<String> {
+        let (path, new) = (self.path.join(name), self.path.join(NEW));
+        let read_or_make = || match read_secret(&path)?.as_deref().map(str::trim) {
+            Some("") => Err(io::Error::other("it is empty; remove it to get a new secret")),
+            Some(secret) => Ok(secret.to_owned()),
+            None => {
+                let secret = holdfast_client::new_secret(&id.parse().map_err(io::Error::other)?)
+                    .map_err(io::Error::other)?;
+                std::fs::remove_file(&new).ok();
+                write_secret(&new, &format!("{secret}\n"))?;
+                std::fs::rename(&new, &path)?;
+                std::fs::File::open(&self.path)?.sync_all().map(|()| secret)
+            }
+        };
+        read_or_make().map_err(|error| Failure::failed(format!("cannot use {}: {error}", path.display())))
+    }
+
+    pub fn is_founded(&self) -> bool {
+        self.path.join(FOUNDED).exists()
+    }
+
+    pub fn mark_founded(&self) -> io::Result<()> {
+        if self.is_founded() { Ok(()) } else { write_secret(&self.path.join(FOUNDED), "") }
+    }
+}

@@ -1,0 +1,152 @@
+//! `holdfast up`: a node and a gateway in one process, with one directory.
+//!
+//! The gateway stops first, since it needs the node to settle the requests that it drains.
+
+mod directory;
+mod providers;
+mod setup;
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+
+use futures_util::FutureExt;
+use holdfast_gateway::{Gateway, ServeError};
+use holdfast_node::serve::{Fatal, Ports, Running, StartMode};
+use serde_json::json;
+use tokio::sync::oneshot;
+use tokio::task::block_in_place;
+
+use self::directory::{Directory, GATEWAY_KEY};
+use crate::failure::{Failure, Kind, Outcome};
+use crate::installation::{self, ADMIN_KEY, Installation};
+use crate::sd_notify::ServiceManager;
+use crate::settings::Settings;
+use crate::stopping::{GatewayStop, STOP_MAX};
+use crate::{allocator, service};
+
+/// Options of `up`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Providers come from OPENAI_API_KEY, ANTHROPIC_API_KEY, GEMINI_API_KEY and others: see docs/start/one-server.md."
+)]
+pub struct Args {
+    /// The directory for the ledger, the secrets and the backups [default: ~/.local/share/holdfast]
+    #[arg(long, env = installation::VARIABLE, value_name = "DIR")]
+    dir: Option<PathBuf>,
+    /// Listen for callers on this address, IP:PORT
+    #[arg(long, env = "HOLDFAST_GATEWAY_LISTEN", value_name = "ADDRESS", default_value = "127.0.0.1:8080")]
+    listen: SocketAddr,
+    /// Stop when standard input closes. For programs that start this one and must not leave it running
+    #[arg(long, hide = true)]
+    stop_with_stdin: bool,
+}
+
+/// Runs until it is asked to stop, or the node or the gateway fails.
+pub async fn run(settings: &Settings, args: Args) -> Outcome {
+    let upstreams = providers::from_environment(args.listen)?;
+    let directory = Directory::open(args.dir)?;
+    let secret = directory.secret(GATEWAY_KEY, setup::GATEWAY)?;
+    let admin = directory.secret(ADMIN_KEY, "first-admin")?;
+    let node_config = setup::node(&directory, &admin)?;
+    let _level = service::log_to_stderr(&node_config.log_level, node_config.log_format)?;
+    let ports = Ports::bind(&node_config).map_err(of_node)?;
+    let endpoint = ports.addresses().client.clone();
+    let mut config = setup::gateway(&directory, args.listen, &endpoint, upstreams)?;
+    // The flag overrides the environment.
+    config.listen = args.listen.to_string();
+    let names: Vec<String> = config.upstreams.iter().map(|upstream| upstream.name.clone()).collect();
+    let scheme = if config.tls.cert.as_os_str().is_empty() { "http" } else { "https" };
+    let gateway = Gateway::bind(config).await.map_err(of_gateway)?;
+    let cannot = |error: std::io::Error| {
+        Failure::failed(format!("cannot start in {}: {error}", directory.path.display()))
+    };
+    let mut address = gateway.address().map_err(cannot)?;
+    if address.ip().is_unspecified() {
+        address.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    let url = format!("{scheme}://{address}");
+
+    allocator::keep_pauses_short().map_err(cannot)?;
+    let mode = if directory.is_founded() { StartMode::Normal } else { StartMode::Bootstrap };
+    let node = block_in_place(|| Running::start(&node_config, ports, mode)).map_err(of_node)?;
+    let ((stop_node, stopped), (has_ended, ended)) = (oneshot::channel::<()>(), oneshot::channel());
+    std::thread::spawn(move || has_ended.send(node.run_until(stopped.map(drop)).map_err(of_node)));
+    let node_ended = ended.map(|ended| ended.unwrap_or(Ok(()))).shared();
+    let serving = async {
+        setup::ledger(&endpoint, &admin, &secret).await?;
+        directory.mark_founded().map_err(cannot)?;
+        let _announced = Installation::announce(&directory.path, &endpoint, &url).map_err(cannot)?;
+        let greeting = || greet(settings, &directory, &endpoint, &url, &names);
+        serve(gateway, GatewayStop::listen(args.stop_with_stdin)?, node_ended.clone().map(drop), greeting)
+            .await
+    };
+    let served = serving.await;
+    drop(stop_node);
+    // A node that takes longer loses nothing: what it has acknowledged is on disk.
+    tokio::time::timeout(STOP_MAX, node_ended).await.unwrap_or(Ok(())).and(served)
+}
+
+/// Runs the gateway until it is asked to stop or the node has ended, and drains it.
+async fn serve(
+    gateway: Gateway,
+    mut stop: GatewayStop,
+    node_ended: impl Future<Output = ()>,
+    greet: impl FnOnce() -> Outcome,
+) -> Outcome {
+    let (manager, (is_ready, ready)) = (ServiceManager::from_environment(), oneshot::channel());
+    let shutdown = async {
+        ready.await.ok();
+        manager.tell("READY=1");
+        // It serves also if nobody reads its output.
+        greet().ok();
+        tokio::select! {
+            _ = stop.asked() => {}
+            () = node_ended => {}
+        }
+        manager.tell("STOPPING=1");
+        tokio::spawn(stop.end_at_next_signal());
+    };
+    gateway.when_ready(move || _ = is_ready.send(())).run(shutdown).await.map_err(of_gateway)
+}
+
+/// Says where everything is. It has no secret, since a service manager keeps the output.
+fn greet(
+    settings: &Settings,
+    directory: &Directory,
+    endpoint: &str,
+    url: &str,
+    providers: &[String],
+) -> Outcome {
+    let (path, key) =
+        (directory.path.display().to_string(), directory.path.join(ADMIN_KEY).display().to_string());
+    let document =
+        json!({"gateway": url, "endpoint": endpoint, "providers": providers, "dir": path, "admin_key": key});
+    let text = || {
+        format!(
+            "Holdfast is running. Ctrl-C stops it.\n\n  base URL   {url}/v1\n  providers  {}\n  console    {url}/console/\n  \
+             admin key  {key}\n  data       {path}\n\n\
+             Give a colleague an API key: holdfast key create ada-laptop --tenant web --user ada\n",
+            providers.join(", ")
+        )
+    };
+    settings.output.show_one(&document, text).map(drop)
+}
+
+fn of_node(fatal: Fatal) -> Failure {
+    let kind = if matches!(fatal, Fatal::DiskFull { .. }) { Kind::DiskFull } else { Kind::Failed };
+    let failure = Failure::new(kind, format!("the node: {fatal}"));
+    let Fatal::Port { key, .. } = fatal else { return failure };
+    failure.advise(format!(
+        "Set {} to another address.",
+        holdfast_config::env_name::<holdfast_node::config::NodeConfig>(key)
+    ))
+}
+
+fn of_gateway(error: ServeError) -> Failure {
+    let failure = Failure::failed(format!("the gateway: {error}"));
+    if matches!(error, ServeError::Listen { .. }) {
+        failure.advise("Pass another address with --listen.")
+    } else {
+        failure
+    }
+}

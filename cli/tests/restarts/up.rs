@@ -1,0 +1,244 @@
+//! `holdfast up`: a whole installation in one process.
+
+use std::io::{BufRead, BufReader};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+
+use super::*;
+use crate::common::http::{Reply, send};
+use crate::common::node::refused;
+use crate::common::{Answer, program};
+
+/// A user's home, and a provider.
+struct Home {
+    folder: tempfile::TempDir,
+    provider: Provider,
+    ports: [holdfast_ports::HeldPort; 4],
+}
+
+struct Up(Child);
+
+impl Drop for Up {
+    fn drop(&mut self) {
+        self.0.kill().ok();
+        self.0.wait().ok();
+    }
+}
+
+impl Home {
+    fn new() -> Home {
+        Home {
+            folder: tempfile::tempdir().unwrap(),
+            provider: Provider::start(),
+            ports: [(); 4].map(|()| holdfast_ports::HeldPort::any().unwrap()),
+        }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(".local/share/holdfast").join(name)
+    }
+
+    /// The program without any variable of the tests' environment, which may name real providers.
+    fn command(&self, words: &[&str]) -> Command {
+        let mut command = program();
+        command.env_clear().env("HOME", self.folder.path()).args(["--json", "--deadline=30s"]).args(words);
+        for (name, port) in ["GATEWAY", "CLIENT", "PEER", "HTTP"].iter().zip(&self.ports) {
+            command.env(format!("HOLDFAST_{name}_LISTEN"), port.address());
+        }
+        command
+    }
+
+    fn ask(&self, words: &[&str]) -> Answer {
+        Answer::of(self.command(words).output().unwrap())
+    }
+
+    fn up(&self, key: &str) -> Command {
+        let mut command = self.command(&["up", "--stop-with-stdin"]);
+        command.env("OPENAI_API_KEY", key).env("OPENAI_BASE_URL", &self.provider.url);
+        command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(std::fs::File::create(self.folder.path().join("log")).unwrap());
+        command
+    }
+
+    fn start(&self, mut command: Command) -> Up {
+        let (mut up, mut line) = (Up(command.spawn().unwrap()), String::new());
+        BufReader::new(up.0.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+        let said = line + &std::fs::read_to_string(self.folder.path().join("log")).unwrap();
+        assert!(said.contains("\"providers\"") && !said.contains("hf_"), "{said}");
+        up
+    }
+
+    fn key(&self) -> String {
+        self.ask(&["key", "create", "laptop", "--tenant", "web", "--user", "ada"]).document()["secret"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    }
+
+    fn post(&self, path: &str, key: &str, body: &Value) -> Reply {
+        let bearer = format!("Bearer {key}");
+        send(
+            &self.ports[0].address(),
+            "POST",
+            path,
+            &[("authorization", &bearer), ("x-session-id", "ses_1")],
+            &body.to_string(),
+        )
+    }
+
+    fn rows(&self) -> String {
+        let rows = self.ask(&["usage", "export"]);
+        assert_eq!(rows.code, 0, "{}", rows.stderr);
+        rows.stdout
+    }
+}
+
+const CHAT: &str = "/v1/chat/completions";
+
+#[test]
+fn one_command_is_a_closed_installation_that_drains_and_starts_again() {
+    let home = Home::new();
+    let mut up = home.start(home.up("sk-first-0123456789abcdef"));
+    let (key, short) = (home.key(), chat("gpt-5-mini", false, json!({"stand_in_tokens": 5})));
+    assert!(home.post(CHAT, &key, &short).header("x-holdfast-cost").ends_with(" USD"));
+    assert_eq!(home.provider.last_key(), "Bearer sk-first-0123456789abcdef");
+    assert_eq!(home.post(CHAT, "", &short).status, 401);
+    assert!(home.post(CHAT, &key, &chat("new-model", false, json!({}))).body.contains("unknown_price"));
+    assert_ne!(home.ask(&["--endpoints", &home.ports[1].address(), "key", "list"]).code, 0);
+    eventually("doctor is content", || {
+        let found = home.ask(&["doctor"]);
+        if found.code == 0 && !found.stdout.contains("cannot lose") { Ok(()) } else { Err(found.stdout) }
+    });
+    let made = home.post("/v1/responses", &key, &json!({"model": "gpt-5-mini", "input": "Hello"})).document();
+
+    let slow = chat("gpt-5", false, json!({"stand_in_tokens": 5, "stand_in_delay_ms": 1_500}));
+    std::thread::scope(|scope| {
+        let running = scope.spawn(|| home.post(CHAT, &key, &slow).status);
+        eventually("it runs", || (home.provider.seen.count() == 3).then_some(()).ok_or_else(String::new));
+        assert!(Command::new("kill").arg(up.0.id().to_string()).status().unwrap().success());
+        assert_eq!(running.join().unwrap(), 200);
+    });
+    assert!(up.0.wait().unwrap().success());
+    assert!(
+        home.ask(&["status"]).stderr.contains("no address of a cluster"),
+        "the secret goes to no dead port"
+    );
+
+    let _up = home.start(home.up("sk-second-0123456789abcdef"));
+    let next = json!({"model": "gpt-5-mini", "input": "More", "previous_response_id": made["id"]});
+    assert_eq!(home.post("/v1/responses", &key, &next).status, 200);
+    assert_eq!(home.rows().matches("\"reported\"").count(), 4);
+    assert_eq!(home.ask(&["plan", "get"]).document()["generation"], 1);
+}
+
+#[test]
+fn case_345_the_first_admin_signs_in_at_the_console() {
+    let home = Home::new();
+    let _up = home.start(home.up("sk"));
+    let (address, key) = (home.ports[0].address(), std::fs::read_to_string(home.path("admin.key")).unwrap());
+    let origin = format!("http://{address}");
+    let mut headers = vec![("origin", origin.as_str()), ("x-holdfast-console", "1")];
+    let session = send(&address, "POST", "/console/session", &headers, &json!({"key": key}).to_string());
+    assert_eq!(session.status, 204, "{}", session.body);
+    headers.push(("cookie", session.header("set-cookie").split(';').next().unwrap()));
+    assert_eq!(send(&address, "GET", "/api/me", &headers, "").document()["role"], "operator");
+    assert_eq!(send(&address, "GET", "/api/admin/keys", &headers, "").status, 200);
+}
+
+#[test]
+fn case_355_any_agent_gets_a_shorter_answer_and_its_session_is_a_run() {
+    let (home, other) = (Home::new(), Provider::start());
+    let mut command = home.up("sk");
+    command.env("ANTHROPIC_BASE_URL", &other.url).env("GOOGLE_GEMINI_BASE_URL", &other.url);
+    let (_up, key) = (home.start(command), home.key());
+    home.ask(&["limit", "set", "team-month", "0.50 USD", "--tenant", "web"]).document();
+    let mut large = chat("claude-opus-5", false, json!({"stand_in_tokens": 5}));
+    large["max_tokens"] = 32_000.into();
+    assert_eq!(home.post("/v1/messages", &key, &large).status, 200);
+    assert!(home.rows().contains("ses_1"));
+    home.post(CHAT, &key, &chat("gemini-2.5-flash", false, json!({})));
+    assert!(home.rows().contains("\"upstream\":\"gemini\"") && home.provider.seen.count() == 0);
+}
+
+#[test]
+fn what_is_wrong_is_said_with_what_to_do() {
+    let home = Home::new();
+    let says = |words: &str, adjust: &dyn Fn(&mut Command) -> &mut Command| {
+        let mut command = home.up("");
+        adjust(&mut command);
+        let answer = refused(command);
+        assert!(
+            answer.code != 0 && answer.stderr.contains(words) && answer.stderr.contains("\"advice\":\""),
+            "{}",
+            answer.stderr
+        );
+    };
+    let own = format!("http://{}/v1", home.ports[0].address().replace("127.0.0.1", "localhost"));
+    says("no provider is set", &|up| up.env("OPENAI_BASE_URL", " "));
+    says("this gateway itself", &|up| up.env("OPENAI_BASE_URL", &own));
+    says("OPENAI_BASE_URL is no URL", &|up| up.env("OPENAI_BASE_URL", "localhost:1"));
+    says("AZURE_OPENAI_ENDPOINT is not", &|up| up.env("AZURE_OPENAI_API_KEY", "key"));
+    says("has not made", &|up| up.arg("--dir").arg(home.folder.path()));
+    assert!(!home.path("").exists());
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = taken.local_addr().unwrap().to_string();
+    says("--listen", &|up| up.args(["--listen", &address]));
+    says("HOLDFAST_PEER_LISTEN", &|up| up.env("HOLDFAST_PEER_LISTEN", &address));
+    let _up = home.start(home.up(""));
+    says("is in use by process", &|up| up);
+}
+
+#[test]
+fn a_kill_during_the_first_start_leaves_something_that_starts() {
+    for made in ["lock", "gateway.key", "ids.secret", "node/lock", "node/log", "node/usage-index", "founded"]
+    {
+        let home = Home::new();
+        let mut up = Up(home.up("sk").spawn().unwrap());
+        while !home.path(made).exists() && !home.path("addresses").exists() {
+            assert!(up.0.try_wait().unwrap().is_none());
+            std::thread::sleep(std::time::Duration::from_micros(200));
+        }
+        drop(up);
+        let _up = home.start(home.up("sk"));
+        assert_eq!(home.post(CHAT, &home.key(), &chat("gpt-5", false, json!({}))).status, 200, "{made}");
+    }
+}
+
+#[test]
+fn a_lost_ledger_is_not_founded_again_but_restored_with_its_rows() {
+    let home = Home::new();
+    let mut command = home.up("sk");
+    command.env("HOLDFAST_BACKUP_EVERY_MS", "1000").env("HOLDFAST_BACKUP_KEEP", "200");
+    let (up, key, body) = (home.start(command), home.key(), chat("gpt-5", false, json!({})));
+    assert_eq!(home.post(CHAT, &key, &body).status, 200);
+    let backups = || {
+        let all = home.path("backups").read_dir().into_iter().flatten().map(|entry| entry.unwrap().path());
+        all.filter(|path| path.extension().is_some_and(|end| end == "backup")).collect::<Vec<_>>()
+    };
+    let before = backups().len();
+    eventually("a backup has the row", || {
+        (backups().len() >= before + 2).then_some(()).ok_or_else(String::new)
+    });
+    drop(up);
+    std::fs::remove_dir_all(home.path("node")).unwrap();
+    assert!(refused(home.up("sk")).stderr.contains("Restore a backup"));
+    let (newest, data) =
+        (backups().into_iter().max().unwrap(), format!("data_dir={}", home.path("node").display()));
+    home.ask(&[
+        "snapshot",
+        "restore",
+        newest.to_str().unwrap(),
+        "--set",
+        &data,
+        "--set",
+        "cluster_id=holdfast-2",
+    ])
+    .document();
+    let _up = home.start(home.up("sk"));
+    eventually("the key works", || {
+        (home.post(CHAT, &key, &body).status == 200).then_some(()).ok_or_else(String::new)
+    });
+    assert_eq!(home.rows().matches("\"reported\"").count(), 2);
+}
