@@ -116,7 +116,7 @@ impl ClientBuilder {
     }
 
     /// Sets how long the client waits for a member that decides nothing, before it tries the same id elsewhere. For reads and
-    /// operators' calls: how long one attempt may take.
+    /// operators' calls: how long one attempt may take. A call that is never repeated, such as a publish, waits until its deadline.
     #[must_use]
     pub fn attempt_timeout(mut self, attempt_timeout: Duration) -> Self {
         self.options.attempt_timeout = attempt_timeout;

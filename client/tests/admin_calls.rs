@@ -36,6 +36,18 @@ async fn a_publish_follows_the_leader_but_is_not_repeated_once_it_may_be_done() 
 }
 
 #[tokio::test]
+async fn a_call_that_is_never_repeated_waits_for_its_answer_until_the_deadline() {
+    let mut member = Fake::spawn().await;
+    let attempt = Duration::from_millis(20);
+    let builder = Client::builder([&member.address]).deadline(TIMEOUT).attempt_timeout(attempt);
+    let mut publishing = publishing(&builder.connect_lazy().unwrap());
+    let published = member.next_publish().await;
+    tokio::time::timeout(attempt * 10, &mut publishing).await.expect_err("the call still waits");
+    published.answer.send(Ok(v1::PublishResponse::default())).unwrap();
+    publishing.await.unwrap().unwrap();
+}
+
+#[tokio::test]
 async fn every_problem_of_a_document_arrives() {
     let mut member = Fake::spawn().await;
     let client = client(&[&member.address]);

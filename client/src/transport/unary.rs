@@ -138,8 +138,9 @@ impl Client {
                 step = call.on_reply(u64::MAX, Reply::NotSent(closed()), 0);
                 continue;
             };
-            let left_ms = deadline_ms.saturating_sub(core.now_ms());
-            let timeout = Duration::from_millis(left_ms).min(self.options.attempt_timeout);
+            let left = Duration::from_millis(deadline_ms.saturating_sub(core.now_ms()));
+            // A call that is never repeated needs no time for another attempt. Giving up early would only lose its answer.
+            let timeout = if kind == Kind::Once { left } else { left.min(self.options.attempt_timeout) };
             let answering = async {
                 let channel = asked.peer.dial().channel().await.map_err(Reply::NotSent)?;
                 let mut request = core.router.connecting().request(());
