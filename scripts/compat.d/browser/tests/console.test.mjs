@@ -228,7 +228,7 @@ test("of two people who edit one plan, the second overwrites nothing", async () 
   }
   await olga.inspects("the changes to a plan");
   await olga.press("Apply plan");
-  await olga.sees("The plan is in force");
+  await olga.sees("The plan is active");
   await omar.press("Apply plan");
   await omar.wasAnswered(412, "/api/admin/plan");
   await omar.sees("has changed the plan while you were editing");
@@ -238,7 +238,7 @@ test("of two people who edit one plan, the second overwrites nothing", async () 
   await eventually(async () => assert.match(await omar.find("textbox", "Plan").inputValue(), /950 USD[^]*105 USD/));
   await omar.press("Review changes");
   await omar.press("Apply plan");
-  await omar.sees("The plan is in force");
+  await omar.sees("The plan is active");
   assert.deepEqual(await inForce(), ["950", "105"]);
   await olga.leaves();
   await omar.leaves();

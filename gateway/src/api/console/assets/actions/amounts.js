@@ -119,7 +119,7 @@ export function endBoost(line, id) {
 }
 
 const NO_COST =
-  "This changes only this limit, and no report’s cost. For a refund, reverse the request. For usage that happened elsewhere, use holdfast report.";
+  "This changes only this limit, and no report’s cost. To lower the cost too, refund the request. For usage that happened elsewhere, use holdfast report.";
 
 /** @param {Line} line */
 export function adjust(line) {
@@ -127,7 +127,7 @@ export function adjust(line) {
     ["grant", "Grant more for this period"],
     ["take", "Take from what this period gives"],
     ["charge", "Charge usage"],
-    ["correct", "Take back usage"],
+    ["correct", "Refund usage to this limit"],
     ["set_used", "Set the usage to"],
   ]);
   const amount = amountField(line, "Amount");

@@ -38,7 +38,7 @@ export function voidDispute(dispute) {
   const about = h(
     "p",
     {},
-    "The number was wrong, and shared limits never book its disputed part. Then take the booking back on its request’s page.",
+    "The number was wrong, and shared limits never book its disputed part. Then refund the booking on its request’s page.",
   );
   ask({ title: `Void the usage of ${whoText(dispute)}`, content: [about, reason.element], confirm: "Void usage", act });
 }
@@ -76,18 +76,18 @@ export function reverseRequest(booking, hasCost) {
     const amounts = parts.length > 0 ? Object.fromEntries(parts) : undefined;
     /** @type {{ stays: { text: string, command: string | null }[] }} */
     const { stays } = await send("POST", `usage/requests/${encodeURIComponent(booking)}/reverse`, { id, amounts, reason: reason.read() });
-    if (stays.length === 0) return "The usage is taken back.";
+    if (stays.length === 0) return "The usage is refunded.";
     return () => {
       refresh();
       const notes = stays.map(({ text, command }) => h("p", {}, text, " ", command && h("code", {}, command)));
-      openDialog("The usage is taken back", (close) => [notes, h("div", { class: "row end" }, button("Close", close))]);
+      openDialog("The usage is refunded", (close) => [notes, h("div", { class: "row end" }, button("Close", close))]);
     };
   };
-  const about = h("p", {}, "It comes off all its limits and off the bill. Leave the amounts empty to take back all that is left.");
+  const about = h("p", {}, "It comes off all its limits and off the bill. Leave the amounts empty to refund all that is left.");
   const fields = h(
     "div",
     { class: "fields" },
     boxes.map(({ unit, box }) => field(capital(unitName(unit)), box)),
   );
-  ask({ title: "Take back this request", content: [about, fields, reason.element], confirm: "Take back usage", isGrave: true, act });
+  ask({ title: "Refund this request", content: [about, fields, reason.element], confirm: "Refund usage", isGrave: true, act });
 }

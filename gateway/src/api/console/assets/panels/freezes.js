@@ -1,4 +1,4 @@
-// Freezes in force.
+// Active freezes.
 
 import { unfreeze } from "../actions/freezes.js";
 import { isOperator, mayChange, me } from "../app/session.js";

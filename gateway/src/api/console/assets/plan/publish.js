@@ -49,7 +49,7 @@ export async function review({ text, base, etag }) {
     const apply = async () => {
       await send("PUT", "plan", { document: text, force: force.checked }, condition);
       keepDraft(null);
-      return "The plan is in force.";
+      return "The plan is active.";
     };
     const consent = isGrave && inline("Remove them all the same", force);
     ask({
@@ -78,7 +78,7 @@ export async function rollBack(inForce, to) {
     if (!may("rollBackPlan")) return tell(title, content);
     const act = () =>
       send("POST", "plan/rollback", { to }, { "If-Match": inForce.etag }).then(
-        () => `The plan of generation ${to} is in force again.`,
+        () => `The plan of generation ${to} is active again.`,
         ifOvertaken,
       );
     const about = h("p", { class: "soft" }, "Its plan becomes a new generation. Amounts that were set for one subject stay.");

@@ -89,7 +89,7 @@ export function merge(base, mine, theirs) {
     );
     if (JSON.stringify(own) === JSON.stringify(other)) return { start, end, lines: own };
     conflicts++;
-    return { start, end, lines: ["<<<<<<< yours", ...own, "=======", ...other, ">>>>>>> in force"] };
+    return { start, end, lines: ["<<<<<<< yours", ...own, "=======", ...other, ">>>>>>> active"] };
   });
   return { text: patched(lines, merged).join("\n"), conflicts };
 }

@@ -78,7 +78,7 @@ export function overview(parameters) {
       h(
         "div",
         { class: "card" },
-        empty("No plan is in force", "A plan has the limits and the prices. Without one, no request is admitted.", first),
+        empty("No plan is active", "A plan has the limits and the prices. Without one, no request is admitted.", first),
       ),
     chips(filters),
     spend,

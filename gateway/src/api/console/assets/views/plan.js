@@ -1,4 +1,4 @@
-// The plan in force: edit it, see what the edit does, apply it, or roll back.
+// The active plan: edit it, see what the edit does, apply it, or roll back.
 
 import { refresh } from "../app/address.js";
 import { absent, get, send } from "../app/api.js";
@@ -70,7 +70,7 @@ function discard() {
   };
   ask({
     title: "Discard your edit",
-    content: h("p", {}, "The editor shows the plan in force again."),
+    content: h("p", {}, "The editor shows the active plan again."),
     confirm: "Discard edit",
     isGrave: true,
     act,
@@ -108,7 +108,7 @@ function history(inForce) {
     detail: joined([time(published_at), name(actor), restored != null && `as generation ${restored}`]),
     tools:
       generation === inForce.generation
-        ? badge("in force", "good")
+        ? badge("active", "good")
         : rowButton(may("rollBackPlan") ? "Roll back" : "Compare", `to generation ${generation}`, () => rollBack(inForce, Number(generation))),
   });
   return card(

@@ -64,7 +64,7 @@ function details(row) {
     ["Provider’s id", code(row.provider_id)],
     ["Trace id", code(row.trace_id)],
     ["Lane", row.lane === "shadow" && "shadow"],
-    [row.kind === "reversal" ? "Taken back by" : "Booked by", name(row.actor)],
+    [row.kind === "reversal" ? "Refunded by" : "Booked by", name(row.actor)],
     ["Reason", row.reason],
   ]);
 }
@@ -94,7 +94,7 @@ function show(rows) {
     },
   ]);
   const isBooked = whole.kind !== "adjustment" && whole.kind !== "shard" && whole.source !== undefined;
-  const reverse = isBooked && may("reverseRequest") && button("Take back", () => reverseRequest(whole.id ?? "", currency !== undefined));
+  const reverse = isBooked && may("reverseRequest") && button("Refund", () => reverseRequest(whole.id ?? "", currency !== undefined));
   return [
     tiles([
       currency !== undefined && { title: "Cost", figure: exactMoney(added("micros"), currency), note: isEstimate && "estimated" },
