@@ -94,5 +94,5 @@ test("a merge loses no line that either person has written", () => {
 test("two changes of one line are both kept, between marks", () => {
   const { text, conflicts } = merge("a\nb\nc", "a\nmine\nc", "A\ntheirs\nc");
   assert.equal(conflicts, 1);
-  assert.equal(text, "<<<<<<< yours\na\nmine\n=======\nA\ntheirs\n>>>>>>> in force\nc");
+  assert.equal(text, "<<<<<<< yours\na\nmine\n=======\nA\ntheirs\n>>>>>>> active\nc");
 });
