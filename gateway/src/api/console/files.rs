@@ -15,6 +15,7 @@ pub(super) const ASSETS: &[(&str, &str)] = embedded![
     "app/address.js",
     "app/api.js",
     "app/frame.js",
+    "app/models.js",
     "app/session.js",
     "app/sign-in.js",
     "app/types.js",
@@ -66,6 +67,7 @@ pub(super) const ASSETS: &[(&str, &str)] = embedded![
     "views/refusals.js",
     "views/request.js",
     "views/requests.js",
+    "views/start.js",
     "views/subject.js",
     "views/tenants.js",
 ];

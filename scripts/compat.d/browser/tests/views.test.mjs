@@ -25,6 +25,7 @@ const VIEWS = [
   ["refusals?try=1&try.key=noor-laptop&try.model=large", "Refusals"],
   ["plan", "Plan"],
   ["cluster", "Cluster"],
+  ["start", "Get started"],
   ["requests", "Requests"],
 ];
 

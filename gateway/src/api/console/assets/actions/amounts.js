@@ -32,17 +32,22 @@ function amountField(line, label, value = "", hint = "") {
   return { element: field(`${label} (${unitName(line.unit)})`, box, hint), read: () => fromTyped(box.value, line.unit) };
 }
 
+/**
+ * A boost ends by itself, so it must not become a part of the amount.
+ * @param {Line} line
+ */
+export const ownAmount = (line) =>
+  line.limit === null ? null : BigInt(line.limit) - sum((line.boosts ?? []).map(({ amount }) => BigInt(amount)));
+
 /** @param {Line} line */
 export function raise(line) {
-  // A boost ends by itself, so it must not become a part of the amount.
-  const own = line.limit === null ? null : BigInt(line.limit) - sum((line.boosts ?? []).map(({ amount }) => BigInt(amount)));
   // The line of a rate has its burst, and not what it gains in each interval.
   const isRate = line.epoch === "continuous" && line.unit !== "slots";
   const what = isRate
     ? "For each interval that the plan names for this rate."
     : "It stays until somebody changes it, and may also be lower.";
   const bound = isOperator() ? "Write “unlimited” for no limit." : "It can be at most the tenant’s own amount.";
-  const amount = amountField(line, "New amount", isRate ? "" : toTyped(own, line.unit), `${what} ${bound}`);
+  const amount = amountField(line, "New amount", isRate ? "" : toTyped(ownAmount(line), line.unit), `${what} ${bound}`);
   const burst = input();
   const act = async () => {
     await send("PUT", "amounts", { subject: line.subject, amount: amount.read(), burst: fromTyped(burst.value, line.unit) || undefined });

@@ -16,17 +16,22 @@ import { DAY_MS } from "../text/times.js";
 /** @import { Key, Who } from "../app/types.js" */
 
 /**
+ * @param {string} secret
+ * @param {import("../app/models.js").Model} [served]
+ */
+export const secretOnce = (secret, served) => [
+  callout("warn", "Copy the key now. Nobody can show it to you again."),
+  snippet("Secret", secret),
+  clientSettings(secret, served),
+];
+
+/**
  * The secret is in this dialog only: not in the address, and not in the browser's storage.
  * @param {Key & { secret: string }} key
  */
 function showSecret({ secret }) {
   /** @param {() => void} close */
-  const content = (close) => [
-    callout("warn", "Copy the key now. Nobody can show it to you again."),
-    snippet("Secret", secret),
-    clientSettings(secret),
-    h("div", { class: "row end" }, button("Done", close, { class: "primary" })),
-  ];
+  const content = (close) => [secretOnce(secret), h("div", { class: "row end" }, button("Done", close, { class: "primary" }))];
   openDialog("Your new key", content, true).addEventListener("close", refresh);
 }
 

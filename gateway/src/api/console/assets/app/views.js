@@ -7,6 +7,7 @@ import { plan } from "../views/plan.js";
 import { refusals } from "../views/refusals.js";
 import { request } from "../views/request.js";
 import { requests } from "../views/requests.js";
+import { start } from "../views/start.js";
 import { subject } from "../views/subject.js";
 import { tenants } from "../views/tenants.js";
 import { may, me } from "./session.js";
@@ -32,6 +33,7 @@ export const VIEWS = [
   { id: "refusals", title: "Refusals", icon: "refused", needs: "sumUsage", show: refusals },
   { id: "plan", title: "Plan", icon: "document", needs: "getPlan", show: plan },
   { id: "cluster", title: "Cluster", icon: "servers", needs: "getCluster", show: cluster },
+  { id: "start", title: "Get started", icon: "good", needs: "applyPlan", show: start },
 ];
 
 /** The views that the person has a link to. The first is where they begin. */

@@ -6,17 +6,21 @@ import { menu } from "../parts/controls.js";
 import { h, replace } from "../parts/dom.js";
 import { snippet } from "../parts/snippet.js";
 
+/** @import { Model } from "../app/models.js" */
+
 /** @param {string} text */
 const inShell = (text) => (/^[\w./:=-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
 
 /**
  * @param {string} secret
+ * @param {Model} [served]
  * @returns {[client: string, advice: string, text: string][]}
  */
-function clients(secret) {
+function clients(secret, served) {
   const base = new URL("..", location.href).href.replace(/\/$/, "");
-  const model = me.plan?.models.find((known) => !known.includes("*") && !known.includes("embed")) ?? "MODEL";
-  const chat = JSON.stringify({ model, messages: [{ role: "user", content: "Hello" }] });
+  const model = served?.id ?? me.plan?.models.find((known) => !known.includes("*") && !known.includes("embed")) ?? "MODEL";
+  const isAnthropic = served?.api === "Anthropic";
+  const chat = JSON.stringify({ model, max_tokens: isAnthropic ? 1024 : undefined, messages: [{ role: "user", content: "Hello" }] });
   /** @param {Record<string, string>} variables */
   const exported = (variables) =>
     Object.entries(variables)
@@ -31,7 +35,8 @@ function clients(secret) {
     'env_key = "HOLDFAST_KEY"',
   ];
   const curl = [
-    `curl ${inShell(`${base}/v1/chat/completions`)}`,
+    `curl ${inShell(`${base}/v1/${isAnthropic ? "messages" : "chat/completions"}`)}`,
+    ...(isAnthropic ? ["-H 'anthropic-version: 2023-06-01'"] : []),
     `-H ${inShell(`Authorization: Bearer ${secret}`)}`,
     "-H 'Content-Type: application/json'",
     `-d ${inShell(chat)}`,
@@ -53,16 +58,20 @@ function clients(secret) {
   ];
 }
 
-/** @param {string} [secret] Only a new key's is known. */
-export function clientSettings(secret = "YOUR_KEY") {
-  const all = clients(secret);
+/**
+ * @param {string} [secret] Only a new key's is known.
+ * @param {Model} [served] A model that a provider serves. The SDK for its API is shown first.
+ */
+export function clientSettings(secret = "YOUR_KEY", served) {
+  const all = clients(secret, served);
+  const first = `${served?.api ?? "OpenAI"} SDK`;
   const shown = stack();
   /** @param {string} chosen */
   const show = (chosen) => {
     const [, advice, text] = all.find(([client]) => client === chosen) ?? all[0];
     replace(shown, snippet("Settings", text), h("small", {}, advice));
   };
-  show("");
+  show(first);
   return stack(
     h(
       "div",
@@ -70,7 +79,7 @@ export function clientSettings(secret = "YOUR_KEY") {
       menu(
         "Client",
         all.map(([client]) => [client, client]),
-        "",
+        first,
         show,
       ),
     ),

@@ -109,7 +109,7 @@ function showTable(range, filters, column, title) {
  * @param {Range} chosen.range
  * @param {Filters} chosen.filters
  * @param {[string, string][]} chosen.splits The columns to split by, with their titles. The first is the default.
- * @param {string} chosen.advice What to do if nothing was used.
+ * @param {import("../parts/dom.js").Child} chosen.advice What to do if nothing was used.
  * @param {(filters: Filters) => string} [chosen.open] Where a name in the ranking leads. By default, to its requests.
  */
 export function spendPanel({ parameters, range, filters, splits, advice, open }) {
