@@ -153,7 +153,8 @@ async fn handle(
         proxy.background.check_capacity(tenant).map_err(ErrorAnswer::gateway_busy)?;
     }
     let first = upstreams.first().filter(|_| may_start_at_once(proxy, &policy, &request, &labels, key));
-    let free = first.and_then(FreeSlot::at);
+    let model = parsed.model.as_ref().map_or("", |model| model.as_str());
+    let free = first.and_then(|first| FreeSlot::at(first, model, parsed.estimate.total().max(1)));
     let admitted = match free {
         Some(_) => proxy.admission.admit_at_once(&request, &labels).await,
         None => Box::pin(admit(proxy, &request, &labels, key)).await?,

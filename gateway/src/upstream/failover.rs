@@ -35,9 +35,9 @@ pub(crate) struct FreeSlot {
 }
 
 impl FreeSlot {
-    /// `None` if the request would have to wait, or if the upstream keeps failing or has asked for a wait.
-    pub(crate) fn at(upstream: &Arc<Upstream>) -> Option<FreeSlot> {
-        if upstream.is_failing() || upstream.waits.holds(None, Instant::now()) {
+    /// `None` if the request would have to wait, or if the upstream keeps failing or has asked such requests to wait.
+    pub(crate) fn at(upstream: &Arc<Upstream>, model: &str, tokens: u64) -> Option<FreeSlot> {
+        if upstream.is_failing() || upstream.waits.holds(model, tokens, Instant::now()) {
             return None;
         }
         Some(FreeSlot { slot: upstream.scheduler.keep_slot()?, upstream: Arc::clone(upstream) })
@@ -119,9 +119,9 @@ impl Candidates {
 
     /// The next upstream. Those that fail again and again, or have asked for a wait, come last.
     fn pick(&mut self) -> Option<Arc<Upstream>> {
-        let request = Some((self.model(), self.turn.cost));
-        let is_ready =
-            |upstream: &Arc<Upstream>| !upstream.waits.holds(request, Instant::now()) && upstream.is_well();
+        let is_ready = |upstream: &Arc<Upstream>| {
+            !upstream.waits.holds(self.model(), self.turn.cost, Instant::now()) && upstream.is_well()
+        };
         let well = if self.left.len() > 1 { self.left.iter().position(is_ready) } else { None };
         self.left.remove(well.unwrap_or(0))
     }

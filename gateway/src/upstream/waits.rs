@@ -35,13 +35,11 @@ impl Waits {
         waits.push(new);
     }
 
-    /// Whether such a request should go elsewhere. `None`: whether any request should.
-    pub(super) fn holds(&self, request: Option<(&str, u64)>, now: Instant) -> bool {
+    /// Whether such a request should go elsewhere.
+    pub(super) fn holds(&self, model: &str, tokens: u64, now: Instant) -> bool {
         let mut waits = self.0.lock();
         waits.retain(|wait| wait.until > now);
-        waits.iter().any(|wait| {
-            request.is_none_or(|(model, tokens)| wait.model == model && tokens >= wait.tokens_min)
-        })
+        waits.iter().any(|wait| wait.model == model && tokens >= wait.tokens_min)
     }
 }
 
@@ -54,7 +52,7 @@ mod tests {
         let (waits, now) = (Waits::default(), Instant::now());
         (0..1_000).for_each(|model| waits.add(&model.to_string(), 0, Duration::MAX, now));
         assert_eq!(waits.0.lock().len(), UPSTREAM_WAITS_MAX);
-        assert!(waits.holds(Some(("999", 1)), now + UPSTREAM_WAIT_MAX / 2));
-        assert!(!waits.holds(None, now + UPSTREAM_WAIT_MAX));
+        assert!(waits.holds("999", 1, now + UPSTREAM_WAIT_MAX / 2));
+        assert!(!waits.holds("999", 1, now + UPSTREAM_WAIT_MAX));
     }
 }
