@@ -44,7 +44,7 @@ pub fn configuration_with<C: Configuration>(
     if !check_only {
         crate::logs::note_format::<C>(&text, &flags);
     }
-    let loaded = load::<C>(&text, flags);
+    let loaded = load(&C::default(), &text, flags);
     let problems = loaded.as_ref().err().map_or(&[][..], Vec::as_slice);
     if check_only && (settings.output.is_json() || problems.is_empty()) {
         let shown: Vec<_> = problems.iter().map(document).collect();
@@ -77,30 +77,34 @@ pub fn configuration_again<C: Configuration>(file: Option<&Path>, flags: Vec<Lay
     if file.is_some_and(|file| file.metadata().is_ok_and(|found| !found.is_file() || found.len() == 0)) {
         return Err(Failure::usage(format!("{name} is empty, or is not a regular file")));
     }
-    let text = file.map_or_else(|| Ok(String::new()), read)?;
-    load(&text, flags).map_err(|problems| wrong(Kind::Configuration, &name, &problems))
+    configuration_over(&C::default(), file, flags)
 }
 
-/// A configuration that this program has made, with the keys that the environment overrides.
-pub fn with_environment<C: Configuration>(config: &C) -> Outcome<C> {
-    load(&config.to_table().to_string(), Vec::new()).map_err(|mut problems| {
-        // The user has no file with these lines.
-        problems
-            .iter_mut()
-            .for_each(|problem| drop(problem.source.take_if(|source| matches!(source, Source::Line(_)))));
-        wrong(Kind::Configuration, &name_of(None), &problems)
-    })
+/// Loads a configuration whose defaults this program has chosen.
+pub fn configuration_over<C: Configuration>(
+    defaults: &C,
+    file: Option<&Path>,
+    flags: Vec<Layer>,
+) -> Outcome<C> {
+    let text = file.map_or_else(|| Ok(String::new()), read)?;
+    load(defaults, &text, flags).map_err(|problems| wrong(Kind::Configuration, &name_of(file), &problems))
+}
+
+/// Checks a configuration that this program has changed after it was loaded.
+pub fn checked<C: Configuration>(config: C) -> Outcome<C> {
+    let problems = holdfast_config::validate(&config);
+    if problems.is_empty() { Ok(config) } else { Err(wrong(Kind::Configuration, &name_of(None), &problems)) }
 }
 
 fn name_of(file: Option<&Path>) -> String {
     file.map_or_else(|| "the configuration".to_owned(), |path| path.display().to_string())
 }
 
-fn load<C: Configuration>(text: &str, flags: Vec<Layer>) -> Result<C, Vec<ConfigProblem>> {
+fn load<C: Configuration>(defaults: &C, text: &str, flags: Vec<Layer>) -> Result<C, Vec<ConfigProblem>> {
     let text_of =
         |name: OsString, value: OsString| Some((name.into_string().ok()?, value.into_string().ok()?));
     let env = std::env::vars_os().filter_map(|(name, value)| text_of(name, value));
-    holdfast_config::load(text, env, flags)
+    holdfast_config::load_over(defaults, text, env, flags)
 }
 
 fn read(path: &Path) -> Outcome<String> {

@@ -255,11 +255,7 @@ fn the_sample_plans_have_no_warning() {
     assert_warns(include_str!("../plans/up.yaml"), &[]);
     assert_warns(include_str!("../plans/bench.yaml"), &[]);
     assert_warns(include_str!("../plans/company.yaml"), &[]);
-    for page in [
-        include_str!("../../docs/reference/plan.md"),
-        include_str!("../../docs/start/first-day.md"),
-        include_str!("../../docs/start/install.md"),
-    ] {
+    for page in [include_str!("../../docs/reference/plan.md"), include_str!("../../docs/start/install.md")] {
         let (_, rest) = page.split_once("```yaml\nschema: admissionBudget.v1").unwrap();
         assert_warns(&format!("schema: admissionBudget.v1{}", rest.split_once("```").unwrap().0), &[]);
     }

@@ -123,6 +123,12 @@ pub const UNKNOWN_CREDENTIAL_TTL: Duration = Duration::from_secs(1);
 /// How long a browser keeps a key with which somebody has signed in at the console.
 pub const KEY_SESSION_LIFE: Duration = Duration::from_secs(12 * 3_600);
 
+/// The description of the key in a one-time link to the console, before and after the sign-in.
+#[doc(hidden)]
+pub const LINK_LABEL: &str = "one-time link to the console";
+#[doc(hidden)]
+pub const LINK_SESSION_LABEL: &str = "console session from a one-time link";
+
 /// How long somebody may take to sign in at the identity provider.
 pub const SIGN_IN_LIFE: Duration = Duration::from_secs(15 * 60);
 

@@ -2,13 +2,12 @@
 
 use holdfast_config::{Configuration, Layer, env_name, keys, load, values};
 use holdfast_gateway::{CompletionBound, ConfigProblem, Dialect, EnvoyCount, EnvoyUnit, GatewayConfig};
-use holdfast_proto::ledger::plan::Plan;
 use holdfast_tls::authority::{Authority, Validity};
 
 /// The page with the table of all keys.
 const KEYS: &str = include_str!("../../docs/reference/gateway-configuration.md");
-/// The page with the first day.
-const MANUAL: &str = include_str!("../../docs/start/first-day.md");
+/// The page of `holdfast up`.
+const MANUAL: &str = include_str!("../../docs/start/one-server.md");
 /// The other pages with configurations of a gateway.
 const OTHERS: [&str; 4] = [
     include_str!("../../docs/guides/clouds.md"),
@@ -95,8 +94,6 @@ fn the_examples_of_the_documents_are_read() {
             assert!(has_only_unset_variables(block), "{block}\n{:?}", load::<GatewayConfig>(block, [], []));
         }
     }
-    let plan = Plan::parse(blocks(MANUAL, "yaml")[0]).unwrap();
-    assert_eq!((plan.limits.len(), plan.tenants.len()), (1, 3));
 }
 
 /// Whether a file is right where the variables with the keys of providers are set.

@@ -24,9 +24,10 @@ limits:
   team-month: { scope: tenant, unit: micros, period: { limit: 500 USD, every: month } }
   person-month: { scope: tenant+user, unit: micros, period: { limit: 100 USD, every: month } }
   run-cap: { scope: tenant+run, unit: micros, period: { limit: 20 USD, every: lifetime }, ladder: none }
+  team-parallel: { scope: tenant, unit: slots, concurrency: 128 } # half of the 256 requests that may run at one provider
 
-# The makers' prices for a million tokens, taken on 2026-12-28 from the price list of LiteLLM 1.108.22. A model without a price is
-# refused. `holdfast prices import` adds more models, and newer prices.
+# The makers' prices for a million tokens. The first plan has those of 2026-12-28, from the price list of LiteLLM 1.108.22.
+# `holdfast prices update` brings newer prices and more models. A model without a price is refused.
 prices:
   models:
     claude-haiku-4-5: { input: 1 USD, output: 5 USD, cached: 0.10 USD, cache_write: 1.25 USD, cache_write_hour: 2 USD, discount: { batch: 50% }, input_max: 200000 }

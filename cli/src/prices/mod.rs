@@ -176,6 +176,11 @@ impl Reader {
         Reader { rate, choice, providers: BTreeSet::new(), notes: Notes::default() }
     }
 
+    /// Takes the providers that the list does not have out of the choice.
+    pub fn forget_missing_providers(&mut self) {
+        self.choice.providers.retain(|wanted| self.providers.contains(wanted));
+    }
+
     /// Whether a model is chosen.
     fn wants(&mut self, provider: &str, name: &str) -> bool {
         self.providers.insert(provider.to_owned());

@@ -153,6 +153,11 @@ impl Machine {
         assert!(status.success(), "{name}: {status}");
     }
 
+    /// Ends a service with SIGKILL.
+    pub fn kill(&mut self, name: &str) {
+        drop(self.services.remove(name).unwrap());
+    }
+
     /// Sends one SIGTERM after another until the service has ended, which systemd must take for a success.
     pub fn stop_at_once(&mut self, name: &str) {
         let mut service = self.services.remove(name).unwrap();

@@ -5,6 +5,7 @@ mod backup_usage;
 mod clocks;
 mod disks;
 mod doctor;
+mod grow;
 mod machine;
 mod members;
 mod page;

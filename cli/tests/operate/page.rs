@@ -5,6 +5,7 @@ const PAGE: &str = concat!(
     include_str!("../../../docs/operate/backups.md")
 );
 const INSTALL: &str = include_str!("../../../docs/start/install.md");
+pub const GROW: &str = include_str!("../../../docs/start/grow.md");
 
 /// The headings of the page's sections.
 pub fn sections() -> impl Iterator<Item = &'static str> {
@@ -13,8 +14,8 @@ pub fn sections() -> impl Iterator<Item = &'static str> {
 
 fn text(section: &str) -> &'static str {
     let heading = format!("\n## {section}\n");
-    let found = PAGE.split_once(&heading).or_else(|| INSTALL.split_once(&heading));
-    let (_, rest) = found.unwrap_or_else(|| panic!("neither page has a section {section:?}"));
+    let found = [PAGE, INSTALL, GROW].iter().find_map(|page| page.split_once(&heading));
+    let (_, rest) = found.unwrap_or_else(|| panic!("no page has a section {section:?}"));
     rest.split_once("\n## ").map_or(rest, |(text, _)| text)
 }
 

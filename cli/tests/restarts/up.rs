@@ -106,6 +106,8 @@ fn one_command_is_a_closed_installation_that_drains_and_starts_again() {
     assert_eq!(home.provider.last_key(), "Bearer sk-first-0123456789abcdef");
     assert_eq!(home.post(CHAT, "", &short).status, 401);
     assert!(home.post(CHAT, &key, &chat("new-model", false, json!({}))).body.contains("unknown_price"));
+    let search = json!({"model": "gpt-4o", "input": "Hello", "tools": [{"type": "web_search"}]});
+    assert!(home.post("/v1/responses", &key, &search).body.contains("unknown_price"));
     assert_ne!(home.ask(&["--endpoints", &home.ports[1].address(), "key", "list"]).code, 0);
     eventually("doctor is content", || {
         let found = home.ask(&["doctor"]);
@@ -145,6 +147,131 @@ fn case_345_the_first_admin_signs_in_at_the_console() {
     headers.push(("cookie", session.header("set-cookie").split(';').next().unwrap()));
     assert_eq!(send(&address, "GET", "/api/me", &headers, "").document()["role"], "operator");
     assert_eq!(send(&address, "GET", "/api/admin/keys", &headers, "").status, 200);
+}
+
+#[test]
+fn a_link_signs_in_once() {
+    let home = Home::new();
+    assert!(home.ask(&["console"]).stderr.contains("Start `holdfast up`"));
+    let (_up, address) = (home.start(home.up("sk")), home.ports[0].address());
+    let open = |secret: &str| {
+        send(
+            &address,
+            "POST",
+            "/console/session",
+            &[("x-holdfast-console", "1")],
+            &json!({"link": secret}).to_string(),
+        )
+    };
+    let keys = |header| send(&address, "GET", "/api/admin/keys", &[header, ("x-holdfast-console", "1")], "");
+    let label = holdfast_gateway::limits::LINK_LABEL;
+    let forged = home.ask(&["key", "create", "forged", "--tenant", "web", "--label", label]).document();
+    assert_eq!(open(forged["secret"].as_str().unwrap()).status, 401);
+
+    let link = home.ask(&["console"]).document();
+    let secret = link["link"]
+        .as_str()
+        .unwrap()
+        .strip_prefix(&format!("http://{address}/console/#/start?link="))
+        .unwrap();
+    let session = open(secret);
+    assert_eq!((session.status, open(secret).status), (204, 401));
+    let (cookie, bearer) =
+        (session.header("set-cookie").split(';').next().unwrap(), format!("Bearer {secret}"));
+    assert_eq!(keys(("authorization", bearer.as_str())).status, 401);
+    assert_eq!(open(cookie.split_once('=').unwrap().1).status, 401, "a session is no link");
+
+    home.ask(&["key", "create", "stale", "--admin", "--label", label, "--expires-in", "3s"]).document();
+    eventually("a new link removes expired ones, and ends no session", || {
+        home.ask(&["console"]).document();
+        let list = keys(("cookie", cookie));
+        assert_eq!(list.status, 200);
+        if list.body.contains("\"stale\"") { Err(list.body) } else { Ok(()) }
+    });
+    assert!(!std::fs::read_to_string(home.folder.path().join("log")).unwrap().contains("hf_"));
+}
+
+#[test]
+fn the_sample_file_gives_an_address_tls_and_sso() {
+    let (home, runtime) = (Home::new(), tokio::runtime::Runtime::new().unwrap());
+    let identities = runtime.block_on(holdfast_oidc::testing::Provider::start());
+    let (folder, address) = (home.folder.path().to_str().unwrap(), home.ports[0].address());
+    home.ask(&["cert", "authority", "--cluster", "holdfast", "--dir", folder]).document();
+    home.ask(&["cert", "gateway", "server", "--address", "localhost", "--dir", folder]).document();
+    let url = format!("https://{}", address.replace("127.0.0.1", "localhost"));
+    let sample = include_str!("../../../scripts/up.toml");
+    assert!(sample.lines().count() <= 25);
+    let text = sample[sample.find("\n\n").unwrap()..]
+        .replace("\n# ", "\n")
+        .replace("0.0.0.0:8443", &address)
+        .replace("https://llm.internal:8443", &url)
+        .replace("https://login.internal/realms/company", &identities.settings().issuer)
+        .replace("/etc/holdfast/", &format!("{folder}/gateway-"));
+    let with = |text: &str| {
+        let (mut command, file) = (home.up("sk"), home.folder.path().join("up.toml"));
+        std::fs::write(&file, text).unwrap();
+        command.env_remove("HOLDFAST_GATEWAY_LISTEN").arg("--config").arg(file);
+        command
+    };
+    let wrong = refused(with("\nlisen = 1")).stderr;
+    assert!(wrong.contains("up.toml") && wrong.contains("line 2") && !home.path("").exists(), "{wrong}");
+    let status = |token: &str, path: &str| {
+        let mut curl = Command::new("curl");
+        curl.env_clear().args(["-so/dev/null", "-w%{http_code}", "--oauth2-bearer", token, "--cacert"]);
+        String::from_utf8(
+            curl.args([format!("{folder}/ca.pem"), format!("{url}{path}")]).output().unwrap().stdout,
+        )
+        .unwrap()
+    };
+    let token = identities.token(json!({"aud": "holdfast", "email": "ada@my.internal", "email_verified": true, "groups": ["platform"]}));
+    for (text, of_token) in [(text.as_str(), "200"), (&text[..text.find("issuer").unwrap()], "401")] {
+        let _up = home.start(with(text));
+        // The node checks the token of this call itself.
+        assert_eq!([status(&token, "/api/admin/keys"), status("none", "/metrics")], [of_token, "401"]);
+        assert!(home.ask(&["console"]).stdout.contains(&url));
+    }
+}
+
+#[test]
+fn prices_update_shows_and_applies_a_list() {
+    use std::io::Write;
+    let home = Home::new();
+    let (_up, key) = (home.start(home.up("sk")), home.key());
+    let price = |provider| json!({"litellm_provider": provider, "mode": "chat", "input_cost_per_token": 7e-6, "output_cost_per_token": 9e-6});
+    let list =
+        json!({"gpt-5": price("openai"), "gpt-9.1": price("openai"), "other": price("reseller")}).to_string();
+    let update = |status: &str, body: &str, flags: &[&str]| {
+        let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let from = format!("--from=http://{}/list", server.local_addr().unwrap());
+        let response = format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        std::thread::spawn(move || {
+            let mut socket = server.accept().unwrap().0;
+            BufReader::new(&socket).lines().find(|line| line.as_ref().unwrap().is_empty());
+            socket.write_all(response.as_bytes()).unwrap();
+        });
+        let mut command = program();
+        command
+            .env_clear()
+            .env("HOME", home.folder.path())
+            .args(["prices", "update", "--deadline=30s", &from])
+            .args(flags);
+        Answer::of(command.output().unwrap())
+    };
+    assert!(update("404 Not Found", "", &[]).stderr.contains("--from FILE"));
+    assert!(update("200 OK", &list[..60], &[]).stderr.contains("is not a price list"));
+    let shown = update("200 OK", &list, &["--dry-run"]).stdout;
+    assert!(shown.contains("1 new model: gpt-9.1\n") && shown.matches("gpt-9.1").count() == 1, "{shown}");
+    assert!(shown.lines().any(|line| line.contains("1.25 USD") && line.contains("7 USD")), "{shown}");
+    for changed in [2, 0] {
+        let result = update("200 OK", &list, &["--json"]).document();
+        assert_eq!((&result["changed"], &result["generation"]), (&json!(changed), &json!(2)));
+    }
+    for model in ["gpt-9.1", "gpt-5-mini"] {
+        eventually("the model has a price", || {
+            let reply = home.post(CHAT, &key, &chat(model, false, json!({})));
+            if reply.status == 200 { Ok(()) } else { Err(reply.body) }
+        });
+    }
 }
 
 #[test]

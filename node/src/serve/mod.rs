@@ -207,6 +207,11 @@ impl Running {
         Ok(Running { node, clients, raft, runtime, history, indexing, data, metrics })
     }
 
+    /// How many members this node knows, with itself.
+    pub fn member_count(&self) -> usize {
+        self.node.status().members.len()
+    }
+
     /// A function that sets the metric which says whether the last reload of the configuration has succeeded.
     pub fn reload_reporter(&self) -> impl Fn(bool) + Send + use<> {
         let gauge = self.metrics.last_reload_successful.clone();

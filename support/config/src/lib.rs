@@ -91,6 +91,19 @@ pub fn load<C: Configuration>(
     env: impl IntoIterator<Item = (String, String)>,
     flags: impl IntoIterator<Item = Layer>,
 ) -> Result<C, Vec<ConfigProblem>> {
+    load_over(&C::default(), file, env, flags)
+}
+
+/// As [`load`], with other defaults.
+///
+/// # Errors
+/// Those of [`load`].
+pub fn load_over<C: Configuration>(
+    defaults: &C,
+    file: &str,
+    env: impl IntoIterator<Item = (String, String)>,
+    flags: impl IntoIterator<Item = Layer>,
+) -> Result<C, Vec<ConfigProblem>> {
     let (from_env, unknown) = env::layers(C::ENV_PREFIX, &keys::<C>(), env);
     let accepts = |whole| C::from_value(whole).map(drop);
     let mut reading = fit::Reading::new(C::sample().to_table(), &accepts);
@@ -102,7 +115,7 @@ pub fn load<C: Configuration>(
     let fit::Reading { set, mut findings, .. } = reading;
     // Without the whole file, keys that could not be read would be checked with their defaults.
     if whole_file {
-        let mut whole = C::default().to_table();
+        let mut whole = defaults.to_table();
         overlay(&mut whole, set);
         match C::from_value(Value::Table(whole)) {
             Err(error) => findings.say("the configuration", error),

@@ -110,8 +110,15 @@ impl Settings {
     /// Reports every value that is wrong.
     pub fn check(&self, findings: &mut Findings) {
         let mut say = |key: &str, problem: &str| findings.say(&format!("oidc.{key}"), problem);
+        let has_no_path = self.gateway_url.trim_end_matches('/').matches('/').count() == 2;
+        if !(self.gateway_url.is_empty() || is_safe_address(&self.gateway_url) && has_no_path) {
+            say(
+                "gateway_url",
+                "must be like https://llm.my.internal, without a path (http:// only on this machine)",
+            );
+        }
         if !self.is_on() {
-            if *self != Settings::default() {
+            if *self != (Settings { gateway_url: self.gateway_url.clone(), ..Settings::default() }) {
                 say(
                     "issuer",
                     "is missing; write the address of the provider, as the claim `iss` of its tokens has it",
@@ -135,13 +142,6 @@ impl Settings {
         }
         if !self.scopes.iter().any(|scope| scope == "openid") {
             say("scopes", "must have openid");
-        }
-        let has_no_path = self.gateway_url.trim_end_matches('/').matches('/').count() == 2;
-        if !(self.gateway_url.is_empty() || is_safe_address(&self.gateway_url) && has_no_path) {
-            say(
-                "gateway_url",
-                "must be like https://llm.my.internal, without a path (http:// only on this machine)",
-            );
         }
         if self.user_claim.is_empty() {
             say("user_claim", "is empty; write the name of a claim, such as sub or email");

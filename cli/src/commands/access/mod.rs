@@ -1,12 +1,15 @@
 //! Commands on who may call: keys and certificates.
 
 pub mod cert;
+pub mod console;
 pub mod key;
 
 group! {
     "Access":
     /// Create, list, rotate and remove keys: credentials of callers, gateways and operators
     key(Command) as_client,
+    /// Print a link that opens the console as an admin, and works once
+    console(Args) as_client,
     /// Make a certificate authority for a cluster; make and revoke certificates for nodes, gateways and people
     cert(Command) as_is,
 }

@@ -12,8 +12,8 @@ group! {
     "Limits and prices":
     /// Check, apply, show and compare plans
     plan(Command) as_client,
-    /// Import the prices of models from public price lists
-    prices(Command) as_is,
+    /// Import and update the prices of models from public price lists
+    prices(Command) as_client,
     /// Import the limits of another gateway: models, prices, teams, keys and budgets become a plan
     import(Command) as_client,
     /// Set, remove and list the amounts of limits for one subject: a group, a tenant, a user, a key, a run

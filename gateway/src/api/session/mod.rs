@@ -1,6 +1,7 @@
-//! How the console signs in and out: by the identity provider ([`flow`]), or with a key. `identity::site` has the cookies.
+//! How the console signs in and out: by the identity provider ([`flow`]), with a key, or by a [`link`]. `identity::site` has the cookies.
 
 mod flow;
+mod link;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,6 +57,16 @@ async fn sign_in(
     site.check_console(&request)?;
     // The parser's own error could repeat the key.
     let body: Value = body.ok().and_then(|body| serde_json::from_slice(&body).ok()).unwrap_or_default();
+    if let Some(secret) = body["link"].as_str() {
+        let visitor = api.credentials.visitor_with(secret).await?;
+        site.set_session(
+            &request,
+            &link::redeem(&visitor, &api.client).await?,
+            KEY_SESSION_LIFE,
+            &mut answer,
+        );
+        return Ok((StatusCode::NO_CONTENT, answer));
+    }
     let key = body["key"]
         .as_str()
         .ok_or_else(|| ErrorAnswer::invalid(r#"the body must be like {"key": "hf_…"}"#))?

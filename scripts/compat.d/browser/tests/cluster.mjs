@@ -114,6 +114,37 @@ export async function startDemo() {
   throw new Error(`holdfast dev did not become ready:\n${said()}`);
 }
 
+/** Node.js cannot open a pseudo-terminal. This runs a command with one as its standard output, and copies what it shows. */
+const ON_TERMINAL = `
+import contextlib, os, subprocess, sys
+screen, terminal = os.openpty()
+with subprocess.Popen(sys.argv[1:], stdout=terminal), contextlib.suppress(OSError):
+    os.close(terminal)
+    while shown := os.read(screen, 4096):
+        os.write(1, shown)
+`;
+
+/** `holdfast up` on a terminal, in an empty home folder, with the variables of these providers. */
+export async function startUp(providers) {
+  const env = { PATH: process.env.PATH, HOME: mkdtempSync(join(WORK, "up-")), HOLDFAST_LOG_LEVEL: "debug", ...providers };
+  for (const port of ["GATEWAY", "CLIENT", "PEER", "HTTP"]) env[`HOLDFAST_${port}_LISTEN`] = await freeAddress();
+  const log = join(env.HOME, "up.log");
+  const stdio = ["pipe", "pipe", openSync(log, "a")];
+  const child = spawn("python3", ["-c", ON_TERMINAL, HOLDFAST_BIN, "up", "--stop-with-stdin"], { env, stdio });
+  const ended = once(child, "exit");
+  const stop = () => (child.stdin.end(), ended);
+  const said = () => readFileSync(log, "utf8");
+  const newLink = async () => JSON.parse((await promisify(execFile)(HOLDFAST_BIN, ["console", "--json"], { env })).stdout).link;
+  const giveUp = setTimeout(stop, PATIENCE_MS).unref();
+  for await (const line of createInterface(child.stdout)) {
+    const link = /http\S+\?link=\S+/.exec(line)?.[0];
+    if (!link) continue;
+    clearTimeout(giveUp);
+    return { gateway: new URL(link).origin, link, newLink, said, stop };
+  }
+  throw new Error(`holdfast up printed no link:\n${said().slice(-2000)}`);
+}
+
 /** Asks a model for an answer of so many tokens. Nearly all are reasoning, which the stand-in need not write. */
 export async function chat(gateway, key, tokens, { model = "large", headers = {} } = {}) {
   const metadata = { stand_in_reasoning_tokens: String(tokens - 10) };

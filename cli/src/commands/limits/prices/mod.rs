@@ -1,6 +1,7 @@
 //! `holdfast prices`: imports the prices of models from public price lists.
 
 mod cost;
+mod update;
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -13,7 +14,7 @@ use serde_json::json;
 
 use super::plan::{problems, read_text, wrong_document};
 use crate::failure::{Failure, Outcome};
-use crate::prices::{self, Choice, Decimal, Line, Model, Reader, Reason};
+use crate::prices::{self, Choice, Decimal, Line, Model, Notes, Reader, Reason};
 use crate::settings::Settings;
 
 /// Longest price list, bytes. LiteLLM's has 5 MB.
@@ -30,6 +31,10 @@ pub enum Command {
     /// Download the list first: model_prices_and_context_window.json from LiteLLM's repository, or api.json from models.dev. What
     /// does not fit into a plan is summed up on standard error, and listed in full with --json.
     Import(Import),
+    /// Fetch a public price list, show what changes, and apply it to the active plan
+    ///
+    /// Without --provider, it takes the models of OpenAI, Anthropic and Gemini. Their prices in the plan are replaced; other models stay.
+    Update(update::Update),
     /// Say what a gateway would book for answers of a provider
     ///
     /// Each line of standard input is a JSON object with `model` and `answer`, and optionally `request` and `form` (chat, responses,
@@ -42,6 +47,16 @@ pub enum Command {
 pub struct Import {
     /// The price list; - reads standard input
     file: PathBuf,
+    #[command(flatten)]
+    selection: Selection,
+    /// Put the prices into this plan file. Comments and everything else in it stay
+    #[arg(long, value_name = "PLAN")]
+    into: Option<PathBuf>,
+}
+
+/// Which prices of a list to take.
+#[derive(Debug, clap::Args)]
+struct Selection {
     /// Only prices of these providers, separated by commas. If several have a model, the first one counts
     #[arg(long = "provider", value_delimiter = ',', value_name = "PROVIDER", value_parser = prices::check_provider)]
     providers: Vec<String>,
@@ -51,35 +66,74 @@ pub struct Import {
     /// Take the prices of the providers' addresses in this region, such as eu for eu.api.openai.com, or a location of Vertex AI
     #[arg(long, value_parser = prices::check_provider)]
     region: Option<String>,
-    /// The currency of the plan [default: that of the plan in --into, or USD]
+    /// The currency of the plan [default: that of the plan, or USD]
     #[arg(long, value_name = "CODE", value_parser = currency_code)]
     currency: Option<String>,
     /// What 1 USD costs in the plan's currency, for example 0.92
     #[arg(long, value_parser = rate)]
     rate: Option<Decimal>,
-    /// Put the prices into this plan file. Comments and everything else in it stay
-    #[arg(long, value_name = "PLAN")]
-    into: Option<PathBuf>,
 }
 
 /// Runs the command.
-pub fn run(settings: &Settings, command: Command) -> Outcome {
+pub async fn run(settings: &Settings, command: Command) -> Outcome {
     let args = match command {
         Command::Import(args) => args,
+        Command::Update(args) => return update::run(settings, args).await,
         Command::Cost(args) => return cost::run(settings, &args),
     };
     let target = args.into.as_deref().map(Target::read).transpose()?;
-    let (currency, rate) = money(&args, target.as_ref())?;
-    let text = read_text(&args.file, LIST_BYTES_MAX)?;
-    let mut reader = Reader::new(rate, Choice { providers: args.providers, models: args.models });
-    let listed = prices::read(&text, &mut reader).ok_or_else(|| {
-        Failure::failed(format!("{} is not a price list of LiteLLM or models.dev", args.file.display()))
-            .advise("Give model_prices_and_context_window.json of LiteLLM, or api.json of models.dev.")
-    })?;
-    let mut models = prices::choose(listed, &mut reader).map_err(Failure::usage)?;
-    let mut notes = reader.notes;
-    if models.is_empty() {
-        return Err(match notes.text().trim_end() {
+    let list = read_text(&args.file, LIST_BYTES_MAX)?;
+    let chosen =
+        args.selection.choose(settings, (&args.file.display().to_string(), &list), target.as_ref(), &[])?;
+    let all = chosen.lines.len();
+    let mut document = json!({"models": all, "notes": chosen.notes.document()});
+    let Some(target) = target else {
+        let block = prices::block(chosen.lines.values());
+        document["document"] = block.as_str().into();
+        return settings.output.show(&document, || block);
+    };
+    let ((merged, changed), name) = (target.merged(&chosen)?, target.path.display());
+    if changed > 0 {
+        write_whole(&target.path, &merged)
+            .map_err(|error| Failure::failed(format!("cannot write {name}: {error}")))?;
+    }
+    document["changed"] = changed.into();
+    settings.output.show(&document, || format!("{name}: {changed} of {all} prices are new or changed\n"))
+}
+
+/// The prices that were taken from a list, as text and as the ledger reads them.
+struct Chosen {
+    lines: BTreeMap<String, Line>,
+    book: PriceBook,
+    currency: String,
+    notes: Notes,
+}
+
+impl Selection {
+    /// `usual`: the providers if none is chosen. A list need not have all of them.
+    fn choose(
+        self,
+        settings: &Settings,
+        (name, list): (&str, &str),
+        target: Option<&Target>,
+        usual: &[&str],
+    ) -> Outcome<Chosen> {
+        let (currency, rate) = money(&self, target)?;
+        let is_usual = self.providers.is_empty();
+        let providers =
+            if is_usual { usual.iter().copied().map(String::from).collect() } else { self.providers };
+        let mut reader = Reader::new(rate, Choice { providers, models: self.models });
+        let listed = prices::read(list, &mut reader).ok_or_else(|| {
+            Failure::failed(format!("{name} is not a price list of LiteLLM or models.dev"))
+                .advise("Give model_prices_and_context_window.json of LiteLLM, or api.json of models.dev.")
+        })?;
+        if is_usual {
+            reader.forget_missing_providers();
+        }
+        let mut models = prices::choose(listed, &mut reader).map_err(Failure::usage)?;
+        let mut notes = reader.notes;
+        if models.is_empty() {
+            return Err(match notes.text().trim_end() {
             "" => Failure::failed("the list has none of the chosen models").advise(
                 "Small and large letters differ. A pattern such as 'gpt-*' takes all names that begin so.",
             ),
@@ -87,36 +141,27 @@ pub fn run(settings: &Settings, command: Command) -> Outcome {
                 Failure::failed("none of the chosen models has a price that a plan can hold").advise(text)
             }
         });
-    }
-    let others = target.as_ref().map_or(0, |target| target.others(&models));
-    prices::bounded(&mut models, PRICES_PER_PLAN_MAX.saturating_sub(others), &mut notes);
-    for model in models.values_mut() {
-        match &args.region {
-            Some(region) => model.move_to(region),
-            None if model.regions.is_empty() => {}
-            None => notes.add(Reason::Regions, &model.name, ""),
         }
+        let others = target.map_or(0, |target| target.others(&models));
+        prices::bounded(&mut models, PRICES_PER_PLAN_MAX.saturating_sub(others), &mut notes);
+        for model in models.values_mut() {
+            match &self.region {
+                Some(region) => model.move_to(region),
+                None if model.regions.is_empty() => {}
+                None => notes.add(Reason::Regions, &model.name, ""),
+            }
+        }
+        let lines: BTreeMap<String, Line> = models
+            .values()
+            .map(|model| (pattern_of(&model.name).into_owned(), Line::of(model, &currency)))
+            .collect();
+        let block = prices::block(lines.values());
+        let book = read_back(&block, &currency)?;
+        if !settings.output.is_json() {
+            eprint!("{}", notes.text());
+        }
+        Ok(Chosen { lines, book, currency, notes })
     }
-    let lines: BTreeMap<String, Line> = models
-        .values()
-        .map(|model| (pattern_of(&model.name).into_owned(), Line::of(model, &currency)))
-        .collect();
-    let block = prices::block(lines.values());
-    let book = read_back(&block, &currency)?;
-    if !settings.output.is_json() {
-        eprint!("{}", notes.text());
-    }
-    let mut document = json!({"models": lines.len(), "notes": notes.document()});
-    let Some(target) = target else {
-        document["document"] = block.as_str().into();
-        return settings.output.show(&document, || block);
-    };
-    let changed = target.merge(lines, book, &currency)?;
-    document["changed"] = changed.into();
-    settings.output.show(&document, || {
-        let all = models.len();
-        format!("{}: {changed} of {all} prices are new or changed\n", target.path.display())
-    })
 }
 
 fn currency_code(text: &str) -> Result<String, String> {
@@ -133,7 +178,7 @@ fn rate(text: &str) -> Result<Decimal, String> {
 }
 
 /// The currency of the plan, and what a dollar costs in it.
-fn money(args: &Import, target: Option<&Target>) -> Outcome<(String, Decimal)> {
+fn money(args: &Selection, target: Option<&Target>) -> Outcome<(String, Decimal)> {
     let of_plan = target.and_then(|target| target.plan.currency.clone());
     if let (Some(of_plan), Some(wanted)) = (&of_plan, &args.currency)
         && of_plan != wanted
@@ -172,7 +217,7 @@ fn check_size(plan_bytes: usize) -> Outcome {
         .advise("Nothing was written. Choose fewer models with --provider or --model."))
 }
 
-/// The plan file that gets the prices.
+/// The plan that gets the prices.
 struct Target {
     path: PathBuf,
     document: String,
@@ -184,7 +229,10 @@ impl Target {
         if path == Path::new("-") {
             return Err(Failure::usage("--into needs a file; without it, the prices go to standard output"));
         }
-        let document = super::plan::read_document(path)?;
+        Target::of(path, super::plan::read_document(path)?)
+    }
+
+    fn of(path: &Path, document: String) -> Outcome<Target> {
         let plan = Plan::parse(&document).map_err(|_| wrong_document(path, &problems(&document)))?;
         Ok(Target { path: path.to_owned(), document, plan })
     }
@@ -195,15 +243,16 @@ impl Target {
         names.filter(|name| !models.contains_key(*name)).count()
     }
 
-    /// Puts the prices into the file, and returns how many were changed. `book`: the same prices as `lines`.
-    fn merge(&self, mut lines: BTreeMap<String, Line>, book: PriceBook, currency: &str) -> Outcome<usize> {
+    /// The plan's text with these prices, and how many of them are new or changed.
+    fn merged(&self, Chosen { lines, book, currency, .. }: &Chosen) -> Outcome<(String, usize)> {
+        let mut lines = lines.clone();
         let mut wanted = self.plan.clone();
         let known = wanted.prices.get_or_insert_default();
         lines.retain(|name, _| known.models.get(name) != book.models.get(name));
         if lines.is_empty() {
-            return Ok(0);
+            return Ok((self.document.clone(), 0));
         }
-        known.models.extend(book.models);
+        known.models.extend(book.models.clone());
         let head = match wanted.currency.replace(currency.to_owned()) {
             Some(_) => String::new(),
             None => format!("currency: {currency}\n"),
@@ -216,11 +265,11 @@ impl Target {
                 "{} is laid out in a way that cannot be changed here",
                 self.path.display()
             ))
-            .advise("Nothing was written. Run the command without --into, and put its output into the plan.")
+            .advise(
+                "Nothing was written. Run `prices import` without --into, and put its output into the plan.",
+            )
         })?;
-        write_whole(&self.path, &merged)
-            .map_err(|error| Failure::failed(format!("cannot write {}: {error}", self.path.display())))?;
-        Ok(lines.len())
+        Ok((merged, lines.len()))
     }
 }
 

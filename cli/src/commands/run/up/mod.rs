@@ -6,6 +6,7 @@ mod directory;
 mod providers;
 mod setup;
 
+use std::io::IsTerminal;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
@@ -17,6 +18,7 @@ use tokio::sync::oneshot;
 use tokio::task::block_in_place;
 
 use self::directory::{Directory, GATEWAY_KEY};
+use crate::commands::access::console::{LINK_MINUTES, new_link};
 use crate::failure::{Failure, Kind, Outcome};
 use crate::installation::{self, ADMIN_KEY, Installation};
 use crate::sd_notify::ServiceManager;
@@ -33,9 +35,12 @@ pub struct Args {
     /// The directory for the ledger, the secrets and the backups [default: ~/.local/share/holdfast]
     #[arg(long, env = installation::VARIABLE, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Listen for callers on this address, IP:PORT
-    #[arg(long, env = "HOLDFAST_GATEWAY_LISTEN", value_name = "ADDRESS", default_value = "127.0.0.1:8080")]
-    listen: SocketAddr,
+    /// A file with the address, TLS, SSO or any other key of a gateway's configuration
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Listen for callers on this address, IP:PORT [default: 127.0.0.1:8080]
+    #[arg(long, value_name = "ADDRESS")]
+    listen: Option<SocketAddr>,
     /// Stop when standard input closes. For programs that start this one and must not leave it running
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
@@ -43,17 +48,16 @@ pub struct Args {
 
 /// Runs until it is asked to stop, or the node or the gateway fails.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
-    let upstreams = providers::from_environment(args.listen)?;
+    let config = setup::chosen(args.config.as_deref(), args.listen)?;
     let directory = Directory::open(args.dir)?;
     let secret = directory.secret(GATEWAY_KEY, setup::GATEWAY)?;
     let admin = directory.secret(ADMIN_KEY, "first-admin")?;
-    let node_config = setup::node(&directory, &admin)?;
+    let node_config = setup::node(&directory, &admin, &config)?;
     let _level = service::log_to_stderr(&node_config.log_level, node_config.log_format)?;
     let ports = Ports::bind(&node_config).map_err(of_node)?;
     let endpoint = ports.addresses().client.clone();
-    let mut config = setup::gateway(&directory, args.listen, &endpoint, upstreams)?;
-    // The flag overrides the environment.
-    config.listen = args.listen.to_string();
+    let config = setup::gateway(config, &directory, &endpoint)?;
+    let public_url = config.oidc.gateway_url.trim_end_matches('/').to_owned();
     let names: Vec<String> = config.upstreams.iter().map(|upstream| upstream.name.clone()).collect();
     let scheme = if config.tls.cert.as_os_str().is_empty() { "http" } else { "https" };
     let gateway = Gateway::bind(config).await.map_err(of_gateway)?;
@@ -64,19 +68,30 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     if address.ip().is_unspecified() {
         address.set_ip(Ipv4Addr::LOCALHOST.into());
     }
-    let url = format!("{scheme}://{address}");
+    let url = if public_url.is_empty() { format!("{scheme}://{address}") } else { public_url };
 
     allocator::keep_pauses_short().map_err(cannot)?;
     let mode = if directory.is_founded() { StartMode::Normal } else { StartMode::Bootstrap };
     let node = block_in_place(|| Running::start(&node_config, ports, mode)).map_err(of_node)?;
+    let has_grown = node.member_count() > 1;
     let ((stop_node, stopped), (has_ended, ended)) = (oneshot::channel::<()>(), oneshot::channel());
     std::thread::spawn(move || has_ended.send(node.run_until(stopped.map(drop)).map_err(of_node)));
     let node_ended = ended.map(|ended| ended.unwrap_or(Ok(()))).shared();
     let serving = async {
-        setup::ledger(&endpoint, &admin, &secret).await?;
+        if has_grown {
+            let grown = Failure::failed("this ledger belongs to a cluster of several nodes");
+            return Err(
+                grown.advise("Run it with `holdfast serve` and `holdfast gateway` (docs/start/grow.md).")
+            );
+        }
+        let client = setup::ledger(&endpoint, &admin, &secret).await?;
+        // Output that goes to no terminal may end up in a log.
+        let is_read = std::io::stdout().is_terminal() && !settings.output.is_json();
+        let link = if is_read { new_link(&client, &url).await.ok() } else { None };
+        client.close().await;
         directory.mark_founded().map_err(cannot)?;
         let _announced = Installation::announce(&directory.path, &endpoint, &url).map_err(cannot)?;
-        let greeting = || greet(settings, &directory, &endpoint, &url, &names);
+        let greeting = || greet(settings, &directory, &endpoint, &url, &names, link);
         serve(gateway, GatewayStop::listen(args.stop_with_stdin)?, node_ended.clone().map(drop), greeting)
             .await
     };
@@ -109,23 +124,27 @@ async fn serve(
     gateway.when_ready(move || _ = is_ready.send(())).run(shutdown).await.map_err(of_gateway)
 }
 
-/// Says where everything is. It has no secret, since a service manager keeps the output.
+/// Says where everything is.
 fn greet(
     settings: &Settings,
     directory: &Directory,
     endpoint: &str,
     url: &str,
     providers: &[String],
+    link: Option<String>,
 ) -> Outcome {
     let (path, key) =
         (directory.path.display().to_string(), directory.path.join(ADMIN_KEY).display().to_string());
     let document =
         json!({"gateway": url, "endpoint": endpoint, "providers": providers, "dir": path, "admin_key": key});
+    let next = link.map_or_else(
+        || "To get started, run `holdfast console` and open the link that it prints.".to_owned(),
+        |link| format!("To get started, open this link. It works once, within {LINK_MINUTES} minutes; `holdfast console` makes a new one.\n\n  {link}"),
+    );
     let text = || {
         format!(
             "Holdfast is running. Ctrl-C stops it.\n\n  base URL   {url}/v1\n  providers  {}\n  console    {url}/console/\n  \
-             admin key  {key}\n  data       {path}\n\n\
-             Give a colleague an API key: holdfast key create ada-laptop --tenant web --user ada\n",
+             admin key  {key}\n  data       {path}\n\n{next}\n",
             providers.join(", ")
         )
     };

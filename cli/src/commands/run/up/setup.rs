@@ -1,16 +1,19 @@
 //! The configurations of the node and the gateway, and what the ledger needs before the gateway starts.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use holdfast_client::{CallError, Client};
-use holdfast_gateway::{GatewayConfig, Upstream};
+use holdfast_config::Layer;
+use holdfast_gateway::GatewayConfig;
 use holdfast_ledger::command::SetCredential;
 use holdfast_ledger::credential::{Credential, Holder, SecretHash};
 use holdfast_node::config::{AccessMode, NodeConfig};
 use holdfast_node::storage::{Identity, RealDisk};
 
 use super::directory::{Directory, GATEWAY_KEY, IDS_SECRET};
+use super::providers;
 use crate::failure::{Failure, Outcome};
 use crate::show::bytes_hex;
 use crate::{calls, service};
@@ -23,8 +26,8 @@ pub const GATEWAY: &str = "up-gateway";
 /// How long the node may take to elect itself and answer.
 const LEDGER_WAIT: Duration = Duration::from_secs(60);
 
-pub fn node(directory: &Directory, admin: &str) -> Outcome<NodeConfig> {
-    let (data_dir, log_level) = (directory.path.join("node"), "warn,holdfast::acts=info".to_owned());
+pub fn node(directory: &Directory, admin: &str, gateway: &GatewayConfig) -> Outcome<NodeConfig> {
+    let (data_dir, log_level) = (directory.path.join("node"), gateway.log_level.clone());
     let mut config = NodeConfig { data_dir, log_level, ..NodeConfig::default() };
     match RealDisk::new(&config.data_dir).map(|disk| Identity::load(&disk)) {
         // A restored ledger has another name.
@@ -34,7 +37,8 @@ pub fn node(directory: &Directory, admin: &str) -> Outcome<NodeConfig> {
         Ok(Ok(None)) if directory.is_founded() => {
             let lost = Failure::failed(format!("the ledger in {} is missing", config.data_dir.display()));
             return Err(lost.advise(
-                "Restore a backup (docs/start/one-server.md#backups), or begin again with another --dir.",
+                "Restore a backup (docs/start/one-server.md#backups), or begin again with another --dir. If you have moved the ledger \
+                 to a cluster, do neither.",
             ));
         }
         // The node says what is wrong with its directory.
@@ -43,34 +47,40 @@ pub fn node(directory: &Directory, admin: &str) -> Outcome<NodeConfig> {
     (config.access.mode, config.access.admin_hash) =
         (AccessMode::Closed, bytes_hex(&SecretHash::of(admin).0));
     (config.backup.dir, config.backup.with_usage) = (directory.path.join("backups"), true);
-    service::with_environment(&config)
+    (config.oidc, config.log_format) = (gateway.oidc.clone(), gateway.log_format);
+    service::configuration_over(&config, None, Vec::new())
 }
 
-pub fn gateway(
-    directory: &Directory,
-    listen: SocketAddr,
-    endpoint: &str,
-    mut upstreams: Vec<Upstream>,
-) -> Outcome<GatewayConfig> {
+/// What the user has chosen: the file, the environment and `--listen`.
+pub fn chosen(file: Option<&Path>, listen: Option<SocketAddr>) -> Outcome<GatewayConfig> {
+    let (name, log_level) = (GATEWAY.to_owned(), "warn,holdfast::acts=info".to_owned());
+    let mut defaults = GatewayConfig { name, log_level, ..GatewayConfig::default() };
+    (defaults.access.mode, defaults.requests.refuse_unpriced) = (holdfast_gateway::AccessMode::Closed, true);
+    let listen =
+        listen.map(|at| Layer { source: "--listen".into(), key: "listen".into(), text: at.to_string() });
+    let mut config = service::configuration_over(&defaults, file, Vec::from_iter(listen))?;
+    if config.upstreams.is_empty() {
+        let listen = config.listen.parse().map_err(|_| Failure::usage("listen must be IP:PORT"))?;
+        config.upstreams = providers::from_environment(listen)?;
+    }
+    Ok(config)
+}
+
+/// Connects the gateway to the directory and the node.
+pub fn gateway(mut config: GatewayConfig, directory: &Directory, endpoint: &str) -> Outcome<GatewayConfig> {
     directory.secret(IDS_SECRET, "ids")?;
-    upstreams.iter_mut().for_each(|upstream| upstream.ids_secret_file = directory.path.join(IDS_SECRET));
-    let (listen, endpoints, data_dir) =
-        (listen.to_string(), vec![endpoint.to_owned()], directory.path.join("gateway"));
-    let mut config = GatewayConfig {
-        name: GATEWAY.to_owned(),
-        listen,
-        endpoints,
-        data_dir,
-        upstreams,
-        ..GatewayConfig::default()
-    };
-    (config.access.mode, config.ledger.token_file) =
-        (holdfast_gateway::AccessMode::Closed, directory.path.join(GATEWAY_KEY));
-    service::with_environment(&config)
+    for upstream in &mut config.upstreams {
+        if upstream.ids_secret_env.is_empty() && upstream.ids_secret_file.as_os_str().is_empty() {
+            upstream.ids_secret_file = directory.path.join(IDS_SECRET);
+        }
+    }
+    (config.endpoints, config.data_dir) = (vec![endpoint.to_owned()], directory.path.join("gateway"));
+    config.ledger.token_file = directory.path.join(GATEWAY_KEY);
+    service::checked(config)
 }
 
-/// Publishes the first plan if the ledger has none, and makes the gateway's secret a key if it is none.
-pub async fn ledger(endpoint: &str, admin: &str, gateway: &str) -> Outcome {
+/// Publishes the first plan if the ledger has none, and makes the gateway's secret a key if it is none. Returns the admin's client.
+pub async fn ledger(endpoint: &str, admin: &str, gateway: &str) -> Outcome<Client> {
     let failed = |error: CallError| calls::failure("setting up the ledger", error);
     let client =
         Client::builder([endpoint]).token(admin).deadline(LEDGER_WAIT).connect_lazy().map_err(failed)?;
@@ -90,6 +100,5 @@ pub async fn ledger(endpoint: &str, admin: &str, gateway: &str) -> Outcome {
         };
         client.set_credential(&SetCredential { id, credential, actor }).await.map_err(failed)?;
     }
-    client.close().await;
-    Ok(())
+    Ok(client)
 }

@@ -4,7 +4,7 @@ import { addressOf, here, refresh } from "./app/address.js";
 import { Problem, call, documentOf } from "./app/api.js";
 import { frame, restoreTheme } from "./app/frame.js";
 import { may, me, readMe } from "./app/session.js";
-import { signInPage, takeFailure } from "./app/sign-in.js";
+import { signInPage, takeFailure, useLink } from "./app/sign-in.js";
 import { VIEWS, offered } from "./app/views.js";
 import { empty, heading, notify, stack } from "./parts/blocks.js";
 import { closeDialogs } from "./parts/dialog.js";
@@ -90,12 +90,17 @@ function swap(main, content) {
 async function show() {
   const own = ++turn;
   if (framed) framed.main.ariaBusy = "true";
+  /** @type {string | undefined} */
+  let linkRefusal;
   try {
+    linkRefusal = await useLink();
     ways ??= await documentOf(call("GET", "config"));
     await readMe();
   } catch (error) {
     if (own !== turn) return;
-    if (error instanceof Problem && error.status === 401) return framed ? sessionEnded() : showSignIn(takeFailure());
+    if (error instanceof Problem && error.status === 401) {
+      return framed && !linkRefusal ? sessionEnded() : showSignIn(linkRefusal ?? takeFailure());
+    }
     // With the person known, each card says by itself what it cannot read, and the cluster's view may say why.
     if (!framed) return replace(root, h("main", { class: "door" }, stack(h("h1", {}, "Holdfast"), problemBox(error, refresh))));
   }

@@ -4,7 +4,7 @@ import { callout, stack } from "../parts/blocks.js";
 import { field, form, input } from "../parts/controls.js";
 import { h, replace } from "../parts/dom.js";
 import { problemBox } from "../parts/loading.js";
-import { toQuery } from "./address.js";
+import { here, remember, toQuery } from "./address.js";
 import { Problem, call } from "./api.js";
 import { brand } from "./frame.js";
 
@@ -24,6 +24,35 @@ export function takeFailure() {
   if (code === null) return undefined;
   history.replaceState(null, "", location.pathname + location.hash);
   return FAILURES.get(code) ?? "The sign-in failed. Please try again.";
+}
+
+/**
+ * The secret of a one-time link, until the gateway has accepted or refused it. After any other failure, the person can try again.
+ * @type {string | null}
+ */
+let link = null;
+/** @type {Promise<string | undefined> | undefined} */
+let linkSent;
+
+async function sendLink() {
+  const refusal = await call("POST", "session", { link }).then(
+    () => undefined,
+    (error) => {
+      if (!(error instanceof Problem) || ![400, 401].includes(error.status)) throw error;
+      return "This link was already used or has expired, so run “holdfast console” to get a new one.";
+    },
+  );
+  link = null;
+  return refusal;
+}
+
+/** Takes a one-time link out of the address and the history, and signs in with it. Gives the reason if the link is refused. */
+export function useLink() {
+  const given = here().parameters.get("link");
+  if (given !== null) remember({ link: null });
+  link = given ?? link;
+  if (link !== null) linkSent ??= sendLink().finally(() => (linkSent = undefined));
+  return linkSent;
 }
 
 /**

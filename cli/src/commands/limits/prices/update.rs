@@ -1,0 +1,99 @@
+//! `holdfast prices update`: puts the prices of a public list into the active plan.
+
+use std::path::Path;
+use std::time::Duration;
+
+use holdfast_proto::v1::plan_ref::Plan as Ref;
+use holdfast_proto::{json, v1};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::Request;
+
+use super::{LIST_BYTES_MAX, Selection, Target};
+use crate::calls;
+use crate::commands::limits::plan::{publish, read_text};
+use crate::failure::{Failure, Outcome};
+use crate::output::{counted, document};
+use crate::settings::Settings;
+use crate::show::{Money, changes_text};
+
+const LIST: &str =
+    "https://raw.githubusercontent.com/BerriAI/litellm/main/model_prices_and_context_window.json";
+
+/// The providers without `--provider`. models.dev calls Gemini `google`.
+const PROVIDERS: [&str; 4] = ["openai", "anthropic", "gemini", "google"];
+
+const CONNECT_MAX: Duration = Duration::from_secs(10);
+const FETCH_MAX: Duration = Duration::from_secs(120);
+
+/// Options of `prices update`.
+#[derive(Debug, clap::Args)]
+pub struct Update {
+    /// The URL or the file of a price list of LiteLLM or models.dev
+    #[arg(long, value_name = "LIST", default_value = LIST)]
+    from: String,
+    #[command(flatten)]
+    selection: Selection,
+    /// Only show what would change
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// Runs the command.
+pub async fn run(settings: &Settings, args: Update) -> Outcome {
+    let (client, failed) = (calls::client(settings)?, |error| calls::failure("prices update", error));
+    let active = client.plan(None).await.map_err(failed)?;
+    let before = active.head.map_or(0, |head| head.generation);
+    let target = Target::of(Path::new("the active plan"), active.document)?;
+    let list = if args.from.starts_with("https://") || args.from.starts_with("http://") {
+        if !settings.output.is_json() {
+            eprintln!("fetching the price list");
+        }
+        let fetched = tokio::time::timeout(FETCH_MAX, fetch(&args.from)).await;
+        fetched.unwrap_or_else(|_| Err(format!("it takes longer than {FETCH_MAX:?}"))).map_err(|why| {
+            Failure::failed(format!("cannot fetch the price list: {why}")).advise(
+                "Nothing was changed. Set HTTPS_PROXY, or download the list elsewhere and pass --from FILE.",
+            )
+        })?
+    } else {
+        read_text(Path::new(&args.from), LIST_BYTES_MAX)?
+    };
+    let chosen = args.selection.choose(settings, (&args.from, &list), Some(&target), &PROVIDERS)?;
+    let (merged, changed) = target.merged(&chosen)?;
+    let is_new =
+        |name: &&str| target.plan.prices.as_ref().is_none_or(|book| !book.models.contains_key(*name));
+    let added: Vec<&str> = chosen.lines.keys().map(String::as_str).filter(is_new).collect();
+    let [from, to] =
+        [Ref::Generation(before), Ref::Document(merged.clone())].map(|plan| v1::PlanRef { plan: Some(plan) });
+    let mut diff = client.diff_plans(from, to).await.map_err(failed)?;
+    let applied = changed > 0 && !args.dry_run;
+    let generation =
+        if applied { publish(&client, &merged, Some(before), false).await?.generation } else { before };
+    let notes = chosen.notes.document();
+    let document =
+        document! { ..json::Differences::of(&diff), changed, added: &added, applied, generation, notes };
+    settings.output.show(&document, || {
+        // Hundreds of new models would hide the few prices that have changed.
+        diff.changes.retain(|change| !added.iter().any(|name| change.path.strip_prefix("prices.models.") == Some(name)));
+        let money = Money::of(Some(target.plan.clone()));
+        let new = if added.is_empty() { String::new() } else { format!("+ {}: {}\n", counted(added.len(), "new model"), added.join(", ")) };
+        let end = match (changed, applied) {
+            (0, _) => "The prices are up to date.".to_owned(),
+            (_, false) => "Nothing was changed, because of --dry-run.".to_owned(),
+            _ => format!("These prices are active: generation {generation}. `holdfast plan rollback` undoes the change."),
+        };
+        format!("{new}{}{end}\n", changes_text(&diff.changes, &money, &money))
+    })
+}
+
+async fn fetch(url: &str) -> Result<String, String> {
+    let request = Request::get(url).header("user-agent", concat!("holdfast/", env!("CARGO_PKG_VERSION")));
+    let mut request = request.body(Full::default()).map_err(|error| error.to_string())?;
+    holdfast_https::authorize(&request.uri().clone(), request.headers_mut());
+    let response = holdfast_https::client(CONNECT_MAX).request(request).await;
+    let response = response.map_err(|error| holdfast_https::with_causes(&error))?;
+    if !response.status().is_success() {
+        return Err(format!("the server answers {}", response.status()));
+    }
+    let body = Limited::new(response.into_body(), LIST_BYTES_MAX).collect().await;
+    holdfast_config::decode(body.map_err(|error| error.to_string())?.to_bytes().into())
+}

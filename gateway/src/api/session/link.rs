@@ -1,0 +1,38 @@
+//! The one-time link of `holdfast console`. It has a short-lived admin key, which the sign-in rotates. So the link stops working at all
+//! gateways, and only the browser's cookie has the new secret.
+
+use axum::http::StatusCode;
+use holdfast_client::{CallError, Client, KeyError};
+use holdfast_proto::ledger::credential::Holder;
+
+use crate::answer::ErrorAnswer;
+use crate::identity::Visitor;
+use crate::limits::{KEY_SESSION_LIFE, LINK_LABEL, LINK_SESSION_LABEL};
+
+fn used() -> ErrorAnswer {
+    ErrorAnswer::unauthenticated(
+        "this link was used already or has expired; `holdfast console` makes a new one",
+    )
+}
+
+/// Returns the secret of the session. `own`: the gateway's client.
+pub(super) async fn redeem(visitor: &Visitor, own: &Client) -> Result<String, ErrorAnswer> {
+    let failed = |error: KeyError| match error {
+        KeyError::Call(CallError::Unavailable(_) | CallError::Unknown(_)) => ErrorAnswer::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "limiter_unavailable",
+            "the ledger does not answer; open the link again later",
+        ),
+        _ => used(),
+    };
+    let (Ok(id), Ok(actor)) = (visitor.name().parse(), visitor.name().parse()) else { return Err(used()) };
+    let client = visitor.client(own)?;
+    let mut key = client.key(&id).await.map_err(|error| failed(error.into()))?;
+    // Otherwise anybody with a key could send a link that signs its reader in as the sender.
+    if key.holder != Holder::Admin || key.description != LINK_LABEL {
+        return Err(used());
+    }
+    key.description = LINK_SESSION_LABEL.to_owned();
+    key.expires_at_ms = Some(client.ledger_ms() + KEY_SESSION_LIFE.as_secs() * 1_000);
+    Ok(client.issue_key(&key, actor).await.map_err(failed)?.secret)
+}

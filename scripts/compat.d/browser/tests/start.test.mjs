@@ -1,0 +1,159 @@
+// From `holdfast up` to the first request on a budget, with each provider alone.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { json } from "node:stream/consumers";
+import { after, before, test } from "node:test";
+import OpenAI from "openai";
+import { startUp } from "./cluster.mjs";
+import { Person, startBrowser } from "./person.mjs";
+
+const PROVIDER_KEY = "sk-of-the-provider";
+const HELLO = "Hello from the <b>provider</b>!";
+const COMPLETION = {
+  choices: [{ index: 0, message: { role: "assistant", content: HELLO }, finish_reason: "stop" }],
+  usage: { prompt_tokens: 10, completion_tokens: 20, total_tokens: 30 },
+};
+const list = (...ids) => ({ data: ids.map((id) => ({ id })) });
+const RESPONSES = {
+  "/openai/v1/models": list("text-embedding-3-small", "unpriced-mini", "gpt-5", "gpt-5-mini"),
+  "/openai/v1/chat/completions": COMPLETION,
+  "/anthropic/v1/models": list("claude-opus-5", "claude-haiku-5-5"),
+  "/anthropic/v1/messages": {
+    type: "message",
+    content: [{ type: "text", text: HELLO }],
+    stop_reason: "end_turn",
+    usage: { input_tokens: 10, output_tokens: 20 },
+  },
+  "/gemini/v1beta/openai/models": list("models/gemini-2.5-pro", "models/gemini-2.5-flash"),
+  "/gemini/v1beta/openai/models/gemini-2.5-flash": { id: "models/gemini-2.5-flash" },
+  "/gemini/v1beta/openai/chat/completions": COMPLETION,
+};
+
+let browser;
+before(async () => void (browser = await startBrowser()));
+after(() => browser?.close());
+
+/** Starts a mock provider and `up`, and opens the printed link. */
+async function begin(context, keyVariable, urlVariable, path, screen) {
+  const provider = { key: PROVIDER_KEY };
+  const server = createServer(async (request, response) => {
+    const { model } = request.method === "POST" ? await json(request) : {};
+    const { origin, "anthropic-version": isAnthropic, "anthropic-dangerous-direct-browser-access": allowsBrowser } = request.headers;
+    if (isAnthropic && origin && !allowsBrowser) return void response.writeHead(401).end();
+    const body = RESPONSES[request.url.split("?")[0]];
+    const isKnown = (request.headers["x-api-key"] ?? request.headers.authorization).endsWith(provider.key);
+    response.writeHead(isKnown ? (body ? 200 : 404) : 401, { "Content-Type": "application/json" });
+    response.end(JSON.stringify(isKnown && body ? { model, ...body } : { error: { message: "no" } }));
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  context.after(() => void server.close());
+  const up = await startUp({ [keyVariable]: PROVIDER_KEY, [urlVariable]: `http://127.0.0.1:${server.address().port}${path}` });
+  context.after(up.stop);
+  const admin = await Person.at(browser, up.gateway, screen);
+  await admin.page.goto(up.link);
+  await admin.arrives("Get started");
+  return { up, admin, provider };
+}
+
+/** Gives the settings for the SDK. */
+async function createsKey(admin) {
+  await admin.press("Create key");
+  const settings = await admin.find("group", "Settings").getByRole("code").innerText();
+  // The page asks for the models of both APIs, and the provider has only one.
+  await admin.wasAnswered(404, "/v1/models");
+  return Object.fromEntries(Array.from(settings.matchAll(/export (\w+)=(.*)/g), (found) => found.slice(1)));
+}
+
+async function sendsRequest(admin, model, cost) {
+  assert.equal(await admin.find("combobox", "Model").inputValue(), model);
+  await admin.press("Send request");
+  await admin.sees(HELLO);
+  await admin.sees(cost);
+  await admin.page.evaluate(() => scrollTo(0, 0));
+}
+
+test("the link works once, and leads to a budget and a key that OpenAI's SDK can use", async (context) => {
+  const { up, admin, provider } = await begin(context, "OPENAI_API_KEY", "OPENAI_BASE_URL", "/openai/v1");
+  const addresses = () => admin.page.evaluate(() => window.navigation.entries().map(({ url }) => url));
+  assert.deepEqual(await addresses(), [`${up.gateway}/console/#/start`]);
+  await admin.find("link", "Overview").click();
+  await admin.find("link", "get started").click();
+  await admin.find("textbox", "Budget (USD)").fill("75");
+  await admin.press("Set budget");
+  await admin.find("textbox", "Key name").fill("up-gateway");
+  await admin.press("Create key");
+  await admin.wasAnswered(409, "/api/admin/keys");
+  await admin.sees("choose another name");
+  await admin.find("textbox", "Key name").fill("laptop");
+  const { OPENAI_BASE_URL: baseURL, OPENAI_API_KEY: apiKey } = await createsKey(admin);
+  await sendsRequest(admin, "gpt-5-mini", "0.000043 USD");
+  await admin.inspects("start wide");
+  const booked = await admin.find("link", "See the request").getAttribute("href");
+
+  assert.equal(baseURL, `${up.gateway}/v1`);
+  const asked = new OpenAI({ baseURL, apiKey }).chat.completions.create({ model: "gpt-5", messages: [{ role: "user", content: "Hi" }] });
+  const { data, response } = await asked.withResponse();
+  assert.equal(data.choices[0].message.content, HELLO);
+  assert.equal(response.headers.get("x-quota-limit"), "75000000");
+
+  provider.key = "another";
+  for (const [model, status, advice] of [
+    ["unpriced-mini", 400, "This model has no price"],
+    ["gpt-5-mini", 502, "The provider refuses its API key"],
+  ]) {
+    await admin.find("combobox", "Model").fill(model);
+    await admin.press("Send request");
+    await admin.wasAnswered(status, "/v1/chat/completions");
+    await admin.sees(advice);
+  }
+  await admin.awaits("requests", "Requests", /^gpt-5$/);
+  await admin.page.goto(`${up.gateway}/console/${booked}`);
+  await admin.arrives("Request");
+  await admin.sees("$0.000043");
+
+  // A browser that is signed in does not need the link.
+  await admin.page.goto(up.link);
+  await admin.wasAnswered(401, "/console/session");
+  await admin.arrives("Get started");
+  const kept = await admin.page.evaluate(() => JSON.stringify([document.body.innerHTML, localStorage, sessionStorage]));
+  assert.doesNotMatch(kept + (await addresses()), /hf_/);
+  const cookies = await admin.page.context().cookies();
+  await admin.leaves();
+
+  const second = await Person.at(browser, up.gateway);
+  await second.page.goto(up.link);
+  await second.sees(/already used.*holdfast console/);
+  await second.wasAnswered(401, "/console/session");
+  await second.wasAnswered(401, "/api/me");
+  const link = await up.newLink();
+  await second.page.goto(link);
+  await second.arrives("Get started");
+  await second.leaves();
+
+  await up.stop();
+  assert.ok(up.said().includes("unpriced-mini"), "the log lacks the refused request");
+  const secrets = [PROVIDER_KEY, apiKey, ...[up.link, link].map((one) => one.split("link=")[1]), ...cookies.map(({ value }) => value)];
+  for (const secret of secrets) assert.ok(!up.said().includes(secret), `the log has ${secret}`);
+});
+
+test("the prefilled values work with only Anthropic, on a phone", async (context) => {
+  const phone = { viewport: { width: 360, height: 740 } };
+  const { up, admin } = await begin(context, "ANTHROPIC_API_KEY", "ANTHROPIC_BASE_URL", "/anthropic", phone);
+  await admin.press("Set budget");
+  assert.equal((await createsKey(admin)).ANTHROPIC_BASE_URL, up.gateway);
+  await sendsRequest(admin, "claude-haiku-5-5", "0.000011 USD");
+  await admin.inspects("start narrow");
+  await admin.leaves();
+});
+
+test("the prefilled values work with only Gemini, in the dark theme", async (context) => {
+  const { admin } = await begin(context, "GEMINI_API_KEY", "GOOGLE_GEMINI_BASE_URL", "/gemini", { colorScheme: "dark" });
+  await admin.press("Set budget");
+  await createsKey(admin);
+  // The gateway leaves names with Gemini's prefix out of its list, so the page asks for one model of each maker.
+  await admin.wasAnswered(404, "/v1/models/gpt-4.1-mini");
+  await sendsRequest(admin, "gemini-2.5-flash", "0.000053 USD");
+  await admin.inspects("start dark");
+  await admin.leaves();
+});
