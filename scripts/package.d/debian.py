@@ -15,7 +15,7 @@ UNITS = pathlib.Path("scripts/systemd")
 DESCRIPTION = """Replicated ledger for rate limits and quotas
  Gateways ask the ledger before they forward a request, so no capacity is given
  out twice. The package has one program for nodes, gateways and operators, and
- services for nodes and gateways. Neither is started by the installation:
+ services for a node, a gateway, or both. The installation starts none of them:
  /usr/share/doc/holdfast/install.md has the first steps."""
 COPYRIGHT = """Format: https://www.debian.org/doc/packaging-manuals/copyright-format/1.0/
 Upstream-Name: holdfast
@@ -56,6 +56,7 @@ def package(program, manual, parts, licences, version, glibc, epoch, level):
         copy("/usr/lib/sysusers.d/holdfast.conf", HERE / "sysusers.conf"),
         Item("/etc/holdfast/holdfast.toml", configuration()),
         copy("/etc/holdfast/gateway.toml", HERE / "gateway.toml"),
+        copy("/etc/holdfast/up.toml", "scripts/up.toml"),
         *completions(program),
         *manual,
         Item(f"{documents}/copyright", COPYRIGHT.replace("YEAR", str(time.gmtime(epoch).tm_year)).encode()),
@@ -63,6 +64,8 @@ def package(program, manual, parts, licences, version, glibc, epoch, level):
         Item(f"{documents}/licences.gz", gzipped(licences)),
         Item(f"{documents}/parts.cdx.json", parts),
         copy(f"{documents}/install.md", "docs/start/install.md"),
+        copy(f"{documents}/one-server.md", "docs/start/one-server.md"),
+        copy(f"{documents}/examples/compose.yaml", "scripts/compose.yaml"),
         *(copy(f"{documents}/examples/{file.name}", file) for file in sorted(pathlib.Path("scripts/ops").glob("*.*"))),
     ]
     files = [item for item in items if item.data is not None]

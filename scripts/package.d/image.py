@@ -66,7 +66,9 @@ def image(program, packages, parts, licences, version, epoch, level):
         "config": {
             "User": f"{USER}:{USER}",
             "Entrypoint": ["/usr/bin/holdfast"],
-            "Cmd": ["--help"],
+            # The address is a flag: as a variable, it would override the configuration of `holdfast gateway` too.
+            "Cmd": ["up", "--listen", "0.0.0.0:8080"],
+            "Env": [f"HOLDFAST_DIR={DATA}", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"],
             "WorkingDir": DATA,
             "Volumes": {DATA: {}},
             "ExposedPorts": {f"{port}/tcp": {} for port in (7401, 7421, 7441, 8080)},
@@ -82,7 +84,8 @@ def image(program, packages, parts, licences, version, epoch, level):
     manifest |= {"platform": {"architecture": machine, "os": "linux"},
                  "annotations": {"io.containerd.image.name": f"localhost/holdfast:{version}", "org.opencontainers.image.ref.name": version}}
     # Earlier releases of Docker read manifest.json in place of the index.
-    docker = {"Config": path(config), "RepoTags": [f"holdfast:{version}"], "Layers": [path(layer) for layer in packed]}
+    tags = [f"holdfast:{version}", f"localhost/holdfast:{version}"]
+    docker = {"Config": path(config), "RepoTags": tags, "Layers": [path(layer) for layer in packed]}
     blobs |= {
         "/oci-layout": document({"imageLayoutVersion": "1.0.0"}),
         "/index.json": document({"schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": [manifest]}),

@@ -42,7 +42,8 @@ def read(help_text):
 def page(name, about, sections, version, epoch):
     date = time.strftime("%Y-%m-%d", time.gmtime(epoch))
     lines = [f'.TH {name.upper()} 1 {date} "holdfast {version}"', ".SH NAME", f"{plain(name)} \\- {plain(about[0])}"]
-    lines += [".SH SYNOPSIS", *(f".B {plain(usage)}" for usage, _ in sections.pop("Usage", []))]
+    # A line with only a long URL cannot be justified.
+    lines += [".ad l", ".SH SYNOPSIS", *(f".B {plain(usage)}" for usage, _ in sections.pop("Usage", []))]
     if about[1:]:
         lines += [".SH DESCRIPTION", *"\n.PP\n".join(map(plain, about[1:])).splitlines()]
     common = sections.pop("Common", [])

@@ -55,8 +55,8 @@ def answers(url):
 class Place:
     """Runs commands under `root` as `user` (a number)."""
 
-    def __init__(self, root, user, folder):
-        self.root, self.user, self.folder = pathlib.Path(root), user, folder
+    def __init__(self, root, user, folder, variables=()):
+        self.root, self.user, self.folder, self.variables = pathlib.Path(root), user, folder, dict(variables)
 
     def start(self, command, environment=(), **options):
         """Starts a program. It finds nothing of this machine's environment."""
@@ -70,7 +70,7 @@ class Place:
             os.umask(0o077)
 
         own = {"PATH": "/usr/bin:/bin", "HOME": "/nonexistent", "HOLDFAST_LOG_LEVEL": "warn", "HOLDFAST_GATEWAY_LOG_LEVEL": "warn"}
-        environment = own | dict(environment)
+        environment = own | self.variables | dict(environment)
         return subprocess.Popen(command, env=environment, preexec_fn=enter, text=True, **options)
 
     def ask(self, *command, environment=(), text=None):
@@ -102,6 +102,22 @@ class Place:
 
         wait_for(ready, f"{command} reports that it is ready")
         return process
+
+
+@contextlib.contextmanager
+def provider(place):
+    """Runs a mock provider, and gives the variables that lead `holdfast up` to it."""
+    command = ["holdfast", "stand-in", "--listen", "127.0.0.1:9001", "--stop-with-stdin"]
+    with place.start(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL):
+        wait_for(lambda: answers("http://127.0.0.1:9001/v1/models"), "the mock provider answers")
+        yield {"OPENAI_BASE_URL": "http://127.0.0.1:9001/v1"}
+
+
+def chat(gateway, key):
+    """Whether a chat request succeeds."""
+    body = b'{"model": "gpt-5-mini", "max_tokens": 20, "messages": [{"role": "user", "content": "Hello"}]}'
+    headers = {"Authorization": f"Bearer {key.strip()}", "Content-Type": "application/json"}
+    return answers(urllib.request.Request(f"{gateway}/v1/chat/completions", body, headers))
 
 
 def catches(process, number):

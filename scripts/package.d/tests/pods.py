@@ -30,8 +30,8 @@ def merged(values, more):
 class Release:
     """The objects of one release, its running pods and its claims."""
 
-    def __init__(self, place, image, folder):
-        self.place, self.image, self.folder = place, image, folder
+    def __init__(self, place, image, folder, variables):
+        self.place, self.image, self.folder, self.variables = place, image, folder, variables
         self.values, self.objects, self.secrets, self.pods, self.started = {}, {}, {}, {}, 0
         (image / "etc/hosts").write_text("".join(f"127.0.1.{pod + 1} {NODE.format(pod)}\n" for pod in range(3)) + "127.0.0.1 localhost\n")
         for path in ("etc/holdfast/config", "etc/holdfast/tls", "var/backups/holdfast"):
@@ -150,7 +150,7 @@ class Pod:
             mount("--bind", folder, f"{root}{mounted['mountPath']}")
             if mounted.get("readOnly"):
                 mount("-o", "remount,bind,ro", f"{root}{mounted['mountPath']}")
-        self.place = Place(root, security["runAsUser"], "/var/lib/holdfast")
+        self.place = Place(root, security["runAsUser"], "/var/lib/holdfast", release.variables)
         self.variables = PATIENT | {"HOLDFAST_LOG_LEVEL": "info"}
         self.variables |= {variable["name"]: variable.get("value", name) for variable in self.container.get("env", [])}
         self.ports = {port["name"]: port["containerPort"] for port in self.container.get("ports", [])}

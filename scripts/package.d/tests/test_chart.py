@@ -16,7 +16,7 @@ import test_upgrade
 import yaml
 from place import answers, scratch, wait_for
 from pods import CHART, NODE, PROGRAM, Release, merged, render
-from test_image import unpack
+from test_image import unpack, variables
 
 EARLIEST = "1.25"
 GATEWAY = "holdfast-gateway-0"
@@ -100,9 +100,9 @@ def follow(release, title, played=lambda _: True):
 
 def play(made, place):
     """Three nodes and a gateway, each with the image's files, on addresses of their own."""
-    image, _ = unpack(made, place / "image")
+    image, settings = unpack(made, place / "image")
     (place / "certificates").mkdir()
-    release = Release(place, image, place / "certificates")
+    release = Release(place, image, place / "certificates", variables(settings))
     release.secrets["holdfast-certificates"] = certificates(release.folder, image)
     release.values = {"gateway": {"replicas": 1, "config": CONFIG}}
     follow(release, "Install", lambda command: command.startswith("helm "))

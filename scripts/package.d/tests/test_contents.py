@@ -17,7 +17,7 @@ from program import GLIBC_MAX, HERE, glibc_needed
 from test_image import unpack
 
 DOCUMENTS = "usr/share/doc/holdfast"
-UNITS = ("holdfast", "holdfast-gateway")
+UNITS = ("holdfast", "holdfast-gateway", "holdfast-up")
 
 
 def run(program, then):
@@ -35,6 +35,7 @@ def run(program, then):
         files = check_package(made, pathlib.Path(folder, "installed"))
         check_parts(made, files)
         check_image(made, pathlib.Path(folder, "image"), files)
+        check_compose(made, pathlib.Path(folder, "installed", DOCUMENTS, "examples"))
         print(f"{len(files)} files in the package; its units, manual, completions and lists of parts are right, and so is the image")
         then(made)
 
@@ -80,7 +81,7 @@ def check_package(made, root):
     assert re.search(r"libc6 \(>= 2\.\d+\)", fields["Depends"])
     sums = dict(reversed(line.split("  ")) for line in controls["./md5sums"].splitlines())
     assert sums == {name: hashlib.md5(data).hexdigest() for name, data in files.items()}
-    assert {"/etc/holdfast/holdfast.toml", "/etc/holdfast/gateway.toml"} == set(controls["./conffiles"].split())
+    assert {"/etc/holdfast/holdfast.toml", "/etc/holdfast/gateway.toml", "/etc/holdfast/up.toml"} == set(controls["./conffiles"].split())
     for script in ("postinst", "prerm", "postrm"):
         subprocess.run(["sh", "-n"], input=controls[f"./{script}"], text=True, check=True)
 
@@ -98,14 +99,35 @@ def check_unit(root, files, name):
     program, *_, configuration = setting["ExecStart"].split()
     assert program[1:] in files and configuration[1:] in files, setting["ExecStart"]
     assert re.search(rf"^u {setting['User']} ", files["usr/lib/sysusers.d/holdfast.conf"].decode(), re.MULTILINE)
-    command = [f"{root}{program}", *setting["ExecStart"].split()[1:-1], f"{root}{configuration}", "--check"]
+    command = [f"{root}{program}", *setting["ExecStart"].split()[1:-1], f"{root}{configuration}"]
     environment = {"PATH": os.environ["PATH"], "OPENAI_API_KEY": "none"}
-    subprocess.run(command, env=environment, stdout=subprocess.DEVNULL, check=True)
+    # `up` has no --check. With --help, it still refuses an unknown flag. test_package.py starts it.
+    subprocess.run([*command, "--help" if name == "holdfast-up" else "--check"], env=environment, stdout=subprocess.DEVNULL, check=True)
     if shutil.which("systemd-analyze"):
         unit = root / f"{name}.service"
         unit.write_text(text.replace(f"={program} ", f"={root}{program} "))
         said = subprocess.run(["systemd-analyze", "verify", "--man=no", unit], capture_output=True, text=True, check=False)
         assert name not in said.stderr, said.stderr
+
+
+def check_compose(made, folder):
+    """Docker Compose accepts the file, and the file fits the image. That needs no engine."""
+    installed = (command for command in (["docker", "compose"], ["docker-compose"]) if shutil.which(command[0]))
+    compose = next((command for command in installed if subprocess.run([*command, "version"], capture_output=True).returncode == 0), None)
+    if not compose:
+        print("The Compose file is not tested: that needs Docker Compose.")
+        return
+    (folder / "up.env").write_text("OPENAI_API_KEY=none\n")
+    said = subprocess.check_output([*compose, "--file", folder / "compose.yaml", "config"], text=True)
+    with tarfile.open(next(made.glob("*-image-*.tar"))) as archive:
+        (image,) = json.load(archive.extractfile("manifest.json"))
+        settings = json.load(archive.extractfile(image["Config"]))["config"]
+    assert re.search(r"image: (\S+)", said)[1] in image["RepoTags"], f"scripts/compose.yaml must name {image['RepoTags'][-1]}"
+    (volume,), port = settings["Volumes"], settings["Cmd"][-1].split(":")[1]
+    # Version 1 of Compose prints ports and volumes in their short form.
+    published, mounted = rf"127\.0\.0\.1(\s+target: |:\d+:){port}\b", rf"data(\s+target: |:){volume}(\n|:rw)"
+    for expected in (published, mounted, "OPENAI_API_KEY: none", "stop_grace_period: (1m0s|60s)"):
+        assert re.search(expected, said), f"no {expected} in:\n{said}"
 
 
 def check_manual(files):

@@ -4,9 +4,9 @@ import re
 import shutil
 import subprocess
 
-from place import Place, answers, mount, scratch, stop, wait_for
+from place import Place, answers, chat, mount, provider, scratch, stop, wait_for
 
-SERVICES = {"holdfast": "holdfast.service", "holdfast-gateway": "holdfast-gateway.service"}
+SERVICES = {"holdfast": "holdfast.service", "holdfast-gateway": "holdfast-gateway.service", "holdfast-up": "holdfast-up.service"}
 
 
 def run(made):
@@ -29,11 +29,13 @@ def run(made):
         assert (root / "usr/share/man/man1/holdfast-plan-apply.1.gz").exists()
 
         use(root, inside)
+        use_up(root, inside)
 
         inside("dpkg", "--no-triggers", "--purge", "holdfast")
         assert not (root / "etc/holdfast").exists()
         assert not (root / "usr/bin/holdfast").exists()
         assert any((root / "var/lib/holdfast").iterdir()), "a purge must leave the data"
+        assert (root / "var/lib/holdfast-up/admin.key").exists(), "a purge must leave the data"
 
 
 def copy_of_this_machine(place):
@@ -48,16 +50,33 @@ def copy_of_this_machine(place):
     return root
 
 
-def use(root, inside):
-    """Runs the node as its unit says, with the configuration of the package."""
-    unit = (root / "lib/systemd/system/holdfast.service").read_text()
+def prepare(root, inside, name):
+    """Does what systemd does before it starts a service. Returns the service's place and its command."""
+    unit = (root / "lib/systemd/system" / SERVICES[name]).read_text()
     command = re.search(r"^ExecStart=(.*)$", unit, re.MULTILINE)[1].split()
     user = int(inside("id", "-u", re.search(r"^User=(.*)$", unit, re.MULTILINE)[1]))
     state = root / "var/lib" / re.search(r"^StateDirectory=(.*)$", unit, re.MULTILINE)[1]
     state.mkdir(mode=0o700, exist_ok=True)
     shutil.chown(state, user, user)
-    service = Place(root, user, "/var/lib/holdfast")
+    home = inside("getent", "passwd", str(user)).split(":")[5]
+    return Place(root, user, f"/var/lib/{state.name}", {"HOME": home}), command
 
+
+def use_up(root, inside):
+    """Starts `holdfast up` twice as its unit says. Commands of its user need no flags."""
+    service, command = prepare(root, inside, "holdfast-up")
+    with provider(service) as to_provider:
+        up = service.notified(command, to_provider)
+        key = service.ask("holdfast", "key", "create", "laptop", "--tenant", "web", "--user", "ada")
+        stop(up, 45)
+        up = service.notified(command, to_provider)
+        assert chat("http://127.0.0.1:8080", key)
+        stop(up, 45)
+
+
+def use(root, inside):
+    """Runs the node as its unit says, with the configuration of the package."""
+    service, command = prepare(root, inside, "holdfast")
     assert "fine" in service.ask(command[0], "serve", "--check", "--config", "/etc/holdfast/holdfast.toml")
     node = service.notified(command, {"HOLDFAST_BOOTSTRAP": "1"})
     wait_for(lambda: answers("http://127.0.0.1:7441/readyz"), "the node is ready")
