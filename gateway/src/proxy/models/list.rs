@@ -90,6 +90,13 @@ impl Job {
     /// What the caller may name at an upstream that lists these models. An alias is described as its model is.
     fn offered(&self, upstream: &Upstream, mut listed: Vec<Value>) -> Vec<Value> {
         let config = &upstream.config;
+        // Google lists `models/NAME`, but callers, patterns and prices say `NAME`.
+        for model in &mut listed {
+            let id = model["id"].as_str().filter(|id| !self.proxy.upstreams.serves(upstream, id));
+            if let Some(name) = id.and_then(|id| id.strip_prefix("models/")) {
+                model["id"] = name.into();
+            }
+        }
         let describe = |(alias, model): (&String, &String)| {
             let known = listed.iter().find(|listed| listed["id"] == model.as_str());
             let mut described = known.cloned().unwrap_or_else(self.api.unlisted_model);

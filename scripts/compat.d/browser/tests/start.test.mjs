@@ -26,7 +26,6 @@ const RESPONSES = {
     usage: { input_tokens: 10, output_tokens: 20 },
   },
   "/gemini/v1beta/openai/models": list("models/gemini-2.5-pro", "models/gemini-2.5-flash"),
-  "/gemini/v1beta/openai/models/gemini-2.5-flash": { id: "models/gemini-2.5-flash" },
   "/gemini/v1beta/openai/chat/completions": COMPLETION,
 };
 
@@ -152,7 +151,6 @@ test("the prefilled values work with only Gemini, in the dark theme", async (con
   await admin.press("Set budget");
   await createsKey(admin);
   // The gateway leaves names with Gemini's prefix out of its list, so the page asks for one model of each maker.
-  await admin.wasAnswered(404, "/v1/models/gpt-4.1-mini");
   await sendsRequest(admin, "gemini-2.5-flash", "0.000053 USD");
   await admin.inspects("start dark");
   await admin.leaves();
