@@ -158,4 +158,7 @@ fn one_server_grows_into_a_cluster_that_survives_its_first_node() {
     });
     desk.run(&format!("holdfast snapshot status 10.0.0.1/var/backups/holdfast/{backup}"));
     desk.run("ls 10.0.0.{2,3}/var/backups/holdfast/*.backup");
+
+    desk.run("mv -T 10.0.0.1/var/lib/holdfast 10.0.0.1/var/lib/holdfast-up/node");
+    assert!(refused(desk.up()).stderr.contains("cluster of several nodes"));
 }

@@ -20,7 +20,13 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("node", &["ceiling", "config", "https", "ledger", "oidc", "proto", "tls"]),
     ("gateway/stand-in", &[]),
     ("gateway", &["ceiling", "client", "config", "https", "oidc", "proto", "stand-in", "tls", "yaml"]),
-    ("cli", &["client", "config", "gateway", "ledger", "node", "ports", "proto", "stand-in", "tls", "yaml"]),
+    (
+        "cli",
+        &[
+            "client", "config", "gateway", "https", "ledger", "node", "ports", "proto", "stand-in", "tls",
+            "yaml",
+        ],
+    ),
     ("jepsen-like-tests/interleavings", &["client", "ledger", "proto"]),
     ("jepsen-like-tests", &["client", "interleavings", "ledger", "node", "ports", "proto", "stand-in"]),
 ];

@@ -129,7 +129,7 @@ def play(made, place):
     follow(release, "Restore")
     assert used(release) == before > 0
     # A restored cluster refuses new ids for its first seconds.
-    hello = wait_for(lambda: post(pods[GATEWAY], key, {"input": "Hello"}, b"before the oldest accepted time"), "new ids are accepted")
+    hello = wait_for(lambda: post(pods[GATEWAY], key, {"input": "Hello"}, b"limiter_unavailable"), "new ids are accepted")
     assert hello["usage"]["output_tokens"] == 20
     said = "".join(log.read_text() for log in place.glob("*.log"))
     assert "handing leadership over" in said, "the last update has restarted the leader, which hands over first"
