@@ -27,7 +27,9 @@ pub fn client(settings: &Settings) -> Outcome<Client> {
 
 /// The same client, for commands that change its settings.
 pub fn builder(settings: &Settings) -> Outcome<ClientBuilder> {
-    let builder = with_tls(Client::builder(settings.endpoints()?), settings.certificates()?.as_ref());
+    // The node of `holdfast up` has no TLS, so certificates can only be meant for its gateway.
+    let certificates = settings.certificates()?.filter(|_| settings.own_gateway.is_none());
+    let builder = with_tls(Client::builder(settings.endpoints()?), certificates.as_ref());
     Ok(Token::give(settings.token.as_ref(), builder.deadline(settings.deadline)))
 }
 

@@ -229,6 +229,10 @@ fn the_sample_file_gives_an_address_tls_and_sso() {
         // The node checks the token of this call itself.
         assert_eq!([status(&token, "/api/admin/keys"), status("none", "/metrics")], [of_token, "401"]);
         assert!(home.ask(&["console"]).stdout.contains(&url));
+        eventually("doctor reads the node and the gateway", || {
+            let found = home.ask(&["doctor", "--cacert", &format!("{folder}/ca.pem")]);
+            if found.code == 0 { Ok(()) } else { Err(found.stdout + &found.stderr) }
+        });
     }
 }
 
@@ -262,9 +266,10 @@ fn prices_update_shows_and_applies_a_list() {
     let shown = update("200 OK", &list, &["--dry-run"]).stdout;
     assert!(shown.contains("1 new model: gpt-9.1\n") && shown.matches("gpt-9.1").count() == 1, "{shown}");
     assert!(shown.lines().any(|line| line.contains("1.25 USD") && line.contains("7 USD")), "{shown}");
+    home.ask(&["limit", "set", "team-month", "400 USD", "--tenant", "web"]).document();
     for changed in [2, 0] {
         let result = update("200 OK", &list, &["--json"]).document();
-        assert_eq!((&result["changed"], &result["generation"]), (&json!(changed), &json!(2)));
+        assert_eq!((&result["changed"], &result["generation"]), (&json!(changed), &json!(3)));
     }
     for model in ["gpt-9.1", "gpt-5-mini"] {
         eventually("the model has a price", || {
@@ -307,6 +312,7 @@ fn what_is_wrong_is_said_with_what_to_do() {
     says("this gateway itself", &|up| up.env("OPENAI_BASE_URL", &own));
     says("OPENAI_BASE_URL is no URL", &|up| up.env("OPENAI_BASE_URL", "localhost:1"));
     says("AZURE_OPENAI_ENDPOINT is not", &|up| up.env("AZURE_OPENAI_API_KEY", "key"));
+    says("[[upstreams]]", &|up| up.env("HOLDFAST_GATEWAY_UPSTREAM_SLOTS", "3"));
     says("has not made", &|up| up.arg("--dir").arg(home.folder.path()));
     assert!(!home.path("").exists());
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -82,7 +82,8 @@ fn first_unpriced(parsed: &ParsedRequest, price: &Price) -> Option<String> {
 }
 
 fn no_model(model: Option<&str>) -> ErrorAnswer {
-    no_price(&model.map_or("unknown models".to_owned(), |model| format!("the model {:?}", shown(model))))
+    let what = model.map_or("unknown models".to_owned(), |model| format!("the model {:?}", shown(model)));
+    no_price(&format!("{what}; choose another model, or ask an operator to add the price"))
 }
 
 pub(super) fn no_price(what: &str) -> ErrorAnswer {

@@ -157,7 +157,7 @@ def post(gateway, key, body, too_early=None):
     connection.request("POST", "/v1/responses", body, {"Authorization": f"Bearer {key}"})
     answer = connection.getresponse()
     text = answer.read()
-    if too_early and answer.status == 400 and too_early in text:
+    if too_early and answer.status == 503 and too_early in text:
         return None
     assert answer.status == 200, text
     return json.loads(text)

@@ -31,7 +31,7 @@ impl Company {
         output: Output,
     ) -> Outcome {
         set_budget(client, "key-month", Some(CI.team), (KEY, CI.id), KEY_USD).await?;
-        let usd = spent_usd(client, "department-month", CRM.team).await? + DEPARTMENT_USD;
+        let usd = spent_usd(client, "department-month", CRM.department).await? + DEPARTMENT_USD;
         set_budget(client, "department-month", None, ("department", CRM.department), usd).await?;
         if !output.is_json() {
             print(&preface())?;
@@ -51,10 +51,12 @@ impl Company {
     }
 }
 
-/// What is used of a limit that applies to a team, in whole USD.
-async fn spent_usd(client: &Client, limit: &str, team: &str) -> Outcome<u64> {
-    let quota = client.quota(team, None).await;
-    let quota = quota.map_err(|error| calls::failure(&format!("quota of {team}"), error))?;
+/// What a department has used of a limit, in whole USD.
+async fn spent_usd(client: &Client, limit: &str, department: &str) -> Outcome<u64> {
+    let labels =
+        Labels::new([("department", department)]).map_err(|error| Failure::failed(error.to_string()))?;
+    let quota = client.with_labels(labels).quota_global().await;
+    let quota = quota.map_err(|error| calls::failure(&format!("quota of {department}"), error))?;
     Ok(quota.lines.iter().find(|line| line.limit_id == limit).map_or(0, |line| line.used / USD))
 }
 

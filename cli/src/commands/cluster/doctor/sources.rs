@@ -119,7 +119,10 @@ impl<'a> Reader<'a> {
     }
 
     async fn node(&self, asked: &MemberReply) -> Source {
-        let url = Url { has_tls: self.certificates.is_some(), address: asked.member.http_address.clone() };
+        let url = Url {
+            has_tls: self.certificates.is_some() && self.settings.own_gateway.is_none(),
+            address: asked.member.http_address.clone(),
+        };
         let read = match asked.answer {
             Ok(_) => self.read(&url, Server::Node, true).await,
             Err(_) => Err(Unread::new("It gives no status.", "See the check `quorum`.")),

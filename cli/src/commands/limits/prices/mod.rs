@@ -83,8 +83,10 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     };
     let target = args.into.as_deref().map(Target::read).transpose()?;
     let list = read_text(&args.file, LIST_BYTES_MAX)?;
-    let chosen =
-        args.selection.choose(settings, (&args.file.display().to_string(), &list), target.as_ref(), &[])?;
+    let chosen = args.selection.choose((&args.file.display().to_string(), &list), target.as_ref(), &[])?;
+    if !settings.output.is_json() {
+        eprint!("{}", chosen.notes.text());
+    }
     let all = chosen.lines.len();
     let mut document = json!({"models": all, "notes": chosen.notes.document()});
     let Some(target) = target else {
@@ -111,13 +113,7 @@ struct Chosen {
 
 impl Selection {
     /// `usual`: the providers if none is chosen. A list need not have all of them.
-    fn choose(
-        self,
-        settings: &Settings,
-        (name, list): (&str, &str),
-        target: Option<&Target>,
-        usual: &[&str],
-    ) -> Outcome<Chosen> {
+    fn choose(self, (name, list): (&str, &str), target: Option<&Target>, usual: &[&str]) -> Outcome<Chosen> {
         let (currency, rate) = money(&self, target)?;
         let is_usual = self.providers.is_empty();
         let providers =
@@ -157,9 +153,6 @@ impl Selection {
             .collect();
         let block = prices::block(lines.values());
         let book = read_back(&block, &currency)?;
-        if !settings.output.is_json() {
-            eprint!("{}", notes.text());
-        }
         Ok(Chosen { lines, book, currency, notes })
     }
 }

@@ -33,7 +33,7 @@ pub struct Update {
     from: String,
     #[command(flatten)]
     selection: Selection,
-    /// Only show what would change
+    /// Only show what would change, and which prices a plan cannot hold
     #[arg(long)]
     dry_run: bool,
 }
@@ -41,8 +41,9 @@ pub struct Update {
 /// Runs the command.
 pub async fn run(settings: &Settings, args: Update) -> Outcome {
     let (client, failed) = (calls::client(settings)?, |error| calls::failure("prices update", error));
+    // A tenant's record also makes a generation, so this may be later than that of the plan.
+    let before = client.plans().await.map_err(failed)?.generation;
     let active = client.plan(None).await.map_err(failed)?;
-    let before = active.head.map_or(0, |head| head.generation);
     let target = Target::of(Path::new("the active plan"), active.document)?;
     let list = if args.from.starts_with("https://") || args.from.starts_with("http://") {
         if !settings.output.is_json() {
@@ -57,13 +58,16 @@ pub async fn run(settings: &Settings, args: Update) -> Outcome {
     } else {
         read_text(Path::new(&args.from), LIST_BYTES_MAX)?
     };
-    let chosen = args.selection.choose(settings, (&args.from, &list), Some(&target), &PROVIDERS)?;
+    let chosen = args.selection.choose((&args.from, &list), Some(&target), &PROVIDERS)?;
+    if args.dry_run && !settings.output.is_json() {
+        eprint!("{}", chosen.notes.text());
+    }
     let (merged, changed) = target.merged(&chosen)?;
     let is_new =
         |name: &&str| target.plan.prices.as_ref().is_none_or(|book| !book.models.contains_key(*name));
     let added: Vec<&str> = chosen.lines.keys().map(String::as_str).filter(is_new).collect();
     let [from, to] =
-        [Ref::Generation(before), Ref::Document(merged.clone())].map(|plan| v1::PlanRef { plan: Some(plan) });
+        [Ref::Generation(0), Ref::Document(merged.clone())].map(|plan| v1::PlanRef { plan: Some(plan) });
     let mut diff = client.diff_plans(from, to).await.map_err(failed)?;
     let applied = changed > 0 && !args.dry_run;
     let generation =
@@ -75,7 +79,7 @@ pub async fn run(settings: &Settings, args: Update) -> Outcome {
         // Hundreds of new models would hide the few prices that have changed.
         diff.changes.retain(|change| !added.iter().any(|name| change.path.strip_prefix("prices.models.") == Some(name)));
         let money = Money::of(Some(target.plan.clone()));
-        let new = if added.is_empty() { String::new() } else { format!("+ {}: {}\n", counted(added.len(), "new model"), added.join(", ")) };
+        let new = if added.is_empty() { String::new() } else { format!("+ {}: {}\n", counted(added.len(), "new model"), Vec::from_iter(added.chunks(4).map(|some| some.join(", "))).join(",\n  ")) };
         let end = match (changed, applied) {
             (0, _) => "The prices are up to date.".to_owned(),
             (_, false) => "Nothing was changed, because of --dry-run.".to_owned(),

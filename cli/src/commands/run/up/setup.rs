@@ -14,7 +14,7 @@ use holdfast_node::storage::{Identity, RealDisk};
 
 use super::directory::{Directory, GATEWAY_KEY, IDS_SECRET};
 use super::providers;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Failure, Kind, Outcome};
 use crate::show::bytes_hex;
 use crate::{calls, service};
 
@@ -59,6 +59,10 @@ pub fn chosen(file: Option<&Path>, listen: Option<SocketAddr>) -> Outcome<Gatewa
     let listen =
         listen.map(|at| Layer { source: "--listen".into(), key: "listen".into(), text: at.to_string() });
     let mut config = service::configuration_over(&defaults, file, Vec::from_iter(listen))?;
+    if config.upstream != defaults.upstream {
+        let single = Failure::new(Kind::Configuration, "`holdfast up` does not read the table [upstream]");
+        return Err(single.advise("Write [[upstreams]] instead, with a name and a url."));
+    }
     if config.upstreams.is_empty() {
         let listen = config.listen.parse().map_err(|_| Failure::usage("listen must be IP:PORT"))?;
         config.upstreams = providers::from_environment(listen)?;
