@@ -9,7 +9,7 @@ use crate::common::node::{Node, Site, eventually};
 use crate::common::{Answer, program};
 use crate::operate::backup::Place;
 
-const PLAN: &str = "schema: admissionBudget.v1
+pub(super) const PLAN: &str = "schema: admissionBudget.v1
 routes: [{ name: chat }]
 limits:
   tokens: { scope: tenant, unit: tokens, period: { limit: 1000, every: lifetime } }
@@ -62,18 +62,18 @@ impl Lost {
     }
 }
 
-fn snapshot(words: &[&str], file: &Path) -> Answer {
+pub(super) fn snapshot(words: &[&str], file: &Path) -> Answer {
     Answer::of(program().args(["--json", "snapshot"]).args(words).arg(file).output().unwrap())
 }
 
-fn serve(place: &Place, more: &[&str]) -> Node {
+pub(super) fn serve(place: &Place, more: &[&str]) -> Node {
     let mut command = program();
     command.args(["serve", "--stop-with-stdin", "--config"]).arg(&place.config).args(more);
     Node::start(command)
 }
 
 /// A restored cluster admits new ids only after some seconds.
-fn settle(node: &Node) {
+pub(super) fn settle(node: &Node) {
     eventually("a request is settled", || {
         let settled = node.with_client(async |client| {
             let mut reservation = client.reserve(Request::new("acme", "chat").tokens(9)).await?;
@@ -84,7 +84,7 @@ fn settle(node: &Node) {
     });
 }
 
-fn page(node: &Node, after: Option<v1::UsageCursor>) -> Result<v1::UsagePage, CallError> {
+pub(super) fn page(node: &Node, after: Option<v1::UsageCursor>) -> Result<v1::UsagePage, CallError> {
     let request = v1::ListUsageRequest { after, whole: true, ..Default::default() };
     node.with_client(async |client| client.usage_page(request).await)
 }
@@ -185,7 +185,7 @@ fn a_damaged_file_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn a_member_that_lacks_rows_refuses() {
+fn a_member_that_lacks_rows_says_so() {
     let folder = tempfile::tempdir().unwrap();
     let (site, backup) = (Site::new(folder.path(), ""), folder.path().join("first.backup"));
     let node = site.start(&["--bootstrap"]);
@@ -199,8 +199,6 @@ fn a_member_that_lacks_rows_refuses() {
     std::fs::remove_dir_all(folder.path().join("node-1/usage")).unwrap();
     let node = serve(&place, &[]);
     let second = folder.path().join("second.backup");
-    let refused = node.ask(&["snapshot", "save", "--with-usage", second.to_str().unwrap()]);
-    assert!(refused.code != 0 && refused.stderr.contains("lacks rows 1 to"), "{}", refused.stderr);
-    assert!(!second.exists());
-    node.ask(&["snapshot", "save", second.to_str().unwrap()]).document();
+    let saved = node.ask(&["snapshot", "save", "--with-usage", second.to_str().unwrap()]).document();
+    assert!(saved["warnings"].to_string().contains("lacks rows 1 to"), "{saved}");
 }

@@ -1,6 +1,7 @@
 //! Runs the commands of docs/operate/runbook.md against real nodes.
 
 mod backup;
+mod backup_rows;
 mod backup_usage;
 mod clocks;
 mod disks;

@@ -143,12 +143,11 @@ fn scheduled(machine: &Machine, prefix: &str) -> String {
     })
 }
 
-#[test]
-fn case_248_the_installed_cluster_serves_again_from_its_last_survivor() {
-    let folder = tempfile::tempdir().unwrap();
+/// Three nodes and a gateway, a key, and the runtime of the provider. `tens`: the addresses of one test.
+fn install(folder: &tempfile::TempDir, tens: u8) -> (Site, [Machine; 4], String, tokio::runtime::Runtime) {
     // Addresses of this test alone, so that the page's ports are free.
     let process = std::process::id();
-    let network = format!("127.{}.{}.24", 1 + process / 250 % 250, process % 250);
+    let network = format!("127.{}.{}.{tens}", 1 + process / 250 % 250, process % 250);
     let site = Site { folder: folder.path().to_owned(), network };
     site.make_certificates();
     let [mut first, mut second, mut third] = [1, 2, 3].map(|number| site.node(&number.to_string(), number));
@@ -168,6 +167,68 @@ fn case_248_the_installed_cluster_serves_again_from_its_last_survivor() {
     let mut gateway = site.machine("9", "gateway-gw-1", "gateway.toml", &configuration);
     run(&mut gateway, &["systemctl enable --now holdfast-gateway"]);
     let key = run(&mut first, &["holdfast key create chat-app --tenant acme"]).trim().to_owned();
+    (site, [first, second, third, gateway], key, runtime)
+}
+
+#[test]
+fn backups_under_load_have_the_bill_after_everything_is_lost() {
+    let folder = tempfile::tempdir().unwrap();
+    let (site, [mut first, second, third, mut gateway], key, _provider) = install(&folder, 22);
+    change(&first, |text| text + &first.here(&page::configuration(SECTIONS[0]).replace("3600000", "1000")));
+    run(&mut first, &page::commands(SECTIONS[0]));
+    site.looks_healthy(&mut first);
+    let directory = first.here("/var/backups/holdfast");
+    let row_files = || {
+        let files = std::fs::read_dir(&directory).unwrap();
+        files.filter(|file| file.as_ref().unwrap().path().extension().unwrap() == "rows").count()
+    };
+    let load = || {
+        (0..1_000)
+            .take_while(|done| *done < 5 || row_files() < 4)
+            .map(|_| site.ask(&key))
+            .map(|()| 1)
+            .sum::<u64>()
+    };
+    let mut count = std::thread::scope(|scope| {
+        let other = scope.spawn(load);
+        load() + other.join().unwrap()
+    });
+    used_above(&mut first, 0);
+    let report =
+        |machine: &mut Machine| document(machine, "holdfast usage report --since 1h --where status=200");
+    let before = report(&mut first);
+    eventually("a backup has the last row", || {
+        let found = document(&mut first, "holdfast snapshot status /var/backups/holdfast");
+        if found["usage_last_row"].as_u64() >= before["last"].as_u64() {
+            Ok(())
+        } else {
+            Err(found.to_string())
+        }
+    });
+
+    drop((first, second, third));
+    let mut first = site.node("new-1", 1);
+    let copy = first.root.join("var/backups");
+    std::fs::create_dir_all(&copy).unwrap();
+    assert!(Command::new("cp").args(["-r", &directory]).arg(copy).status().unwrap().success());
+    let _others = restore(&site, &mut first, &mut gateway, false);
+    assert_eq!(report(&mut first)["lines"], before["lines"]);
+    site.ask(&key);
+    count += 1;
+    used_above(&mut first, 0);
+    let after = report(&mut first);
+    assert_eq!(
+        (&after["lines"][0]["requests"], &after["warnings"]),
+        (&count.into(), &Value::Null),
+        "{after}"
+    );
+    run(&mut first, &["holdfast usage verify"]);
+}
+
+#[test]
+fn case_248_the_installed_cluster_serves_again_from_its_last_survivor() {
+    let folder = tempfile::tempdir().unwrap();
+    let (site, [mut first, second, third, mut gateway], key, _provider) = install(&folder, 24);
 
     // After its restart the node follows, and has to catch up.
     let schedule = page::commands(SECTIONS[0]);
@@ -185,7 +246,7 @@ fn case_248_the_installed_cluster_serves_again_from_its_last_survivor() {
     drop((second, third));
     let said = run(&mut first, &page::commands(SECTIONS[1]));
     assert!(said.contains("the log of node 1 of cluster \"prod\" up to entry"), "{said}");
-    let mut others = restore(&site, &mut first, &mut gateway);
+    let mut others = restore(&site, &mut first, &mut gateway, true);
 
     site.looks_healthy(&mut first);
     assert_eq!(used_above(&mut first, 0), used);
@@ -201,11 +262,13 @@ fn case_248_the_installed_cluster_serves_again_from_its_last_survivor() {
 }
 
 /// The section "Restore". Returns the new machines of nodes 2 and 3.
-fn restore(site: &Site, first: &mut Machine, gateway: &mut Machine) -> [Machine; 2] {
+fn restore(site: &Site, first: &mut Machine, gateway: &mut Machine, has_survived: bool) -> [Machine; 2] {
     let commands = page::commands(SECTIONS[2]);
     let at = |text: &str| commands.iter().position(|command| command.contains(text)).unwrap();
     let (fill, join, add, restart) = (at("install"), at("JOIN"), at("member add"), at("holdfast-gateway"));
-    run(first, &commands[..fill]);
+    if has_survived {
+        run(first, &commands[..fill]);
+    }
 
     // Without the second key, the node says what it needs.
     let old_id = "cluster_id = \"prod\"\n";

@@ -33,11 +33,11 @@ fn above(node: &Node, name: &str, value: f64) -> f64 {
     })
 }
 
-/// The names in the directory, without [`FOREIGN`].
+/// The names in the directory, without [`FOREIGN`] and the files of rows.
 fn own(directory: &Path) -> Vec<String> {
     let names = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name());
     let mut names: Vec<String> = names.map(|name| name.into_string().unwrap()).collect();
-    names.retain(|name| !FOREIGN.contains(&name.as_str()));
+    names.retain(|name| !FOREIGN.contains(&name.as_str()) && !name.ends_with(".rows"));
     names.sort();
     names
 }

@@ -47,21 +47,28 @@ impl Client {
     /// # Errors
     /// *Unavailable* if no member could confirm the point within the deadline, or if the members already send other backups.
     pub async fn backup(&self) -> Result<Backup, CallError> {
-        self.begin_backup(false).await
+        self.begin_backup(false, false).await
     }
 
-    /// As [`Client::backup`], and the file also has the usage record. If the asked member lacks rows, another one sends it.
-    ///
-    /// # Errors
-    /// Also *Invalid* with UNSUPPORTED if no member has all rows.
+    /// As [`Client::backup`], and the file also has the usage record. If the asked member lacks rows, another one sends it. If no member has
+    /// all rows, the file marks the gaps.
     pub async fn backup_with_usage(&self) -> Result<Backup, CallError> {
-        self.of_any_member(|client| async move { client.begin_backup(true).await }).await
+        match self.of_any_member(|client| async move { client.begin_backup(true, false).await }).await {
+            Err(error)
+                if error
+                    .failure()
+                    .is_some_and(|failure| failure.facts.metadata.contains_key("lacks_from")) =>
+            {
+                self.begin_backup(true, true).await
+            }
+            begun => begun,
+        }
     }
 
-    async fn begin_backup(&self, with_usage: bool) -> Result<Backup, CallError> {
+    async fn begin_backup(&self, with_usage: bool, with_gaps: bool) -> Result<Backup, CallError> {
         let stream = self
             .open(&|channel, metadata| {
-                let request = metadata.map(|()| v1::SaveBackupRequest { with_usage });
+                let request = metadata.map(|()| v1::SaveBackupRequest { with_usage, with_gaps });
                 let mut client = bounded!(BackupsClient, channel);
                 async move {
                     let stream = client.save(request).await.map_err(of_earlier_release)?;

@@ -13,9 +13,10 @@ use holdfast_proto::v1;
 
 use super::error::BackupError;
 use super::head::read_head;
+use super::row_files::RowFiles;
 use super::rows::Blocks;
 use crate::storage::snapshot::{SnapshotError, SnapshotReader};
-use crate::storage::usage::Numbers;
+use crate::storage::usage::{Numbers, without};
 use crate::storage::{DiskFile, open_to_read};
 
 /// What is in a backup.
@@ -49,23 +50,33 @@ pub struct Contents {
     pub shards: u64,
     /// Emergency shards whose usage was not reported yet.
     pub shards_open: u64,
-    /// The rows of the usage record. `None`: it was taken without them.
+    /// The rows of the usage record, in the file or beside it. `None`: it has none of them.
     pub usage_rows: Option<Numbers>,
+    /// Those of these rows that are missing.
+    pub usage_gaps: Vec<Numbers>,
 }
 
-/// Checks all checksums of a file, in constant memory. Returns its rows of the usage record, as [`Contents::usage_rows`].
+/// Checks all checksums of a file, in constant memory. Returns the rows of the usage record in the file itself.
 ///
 /// # Errors
 /// Why it is not a whole backup.
 pub fn verify(path: &Path) -> Result<Option<Numbers>, BackupError> {
+    verify_with_gaps(path).map(|(rows, _)| rows)
+}
+
+/// As [`verify`], and also returns the gaps among these rows.
+///
+/// # Errors
+/// Why it is not a whole backup.
+pub fn verify_with_gaps(path: &Path) -> Result<(Option<Numbers>, Vec<Numbers>), BackupError> {
     let OpenBackup { name, from, reader, blocks, .. } = OpenBackup::open(path)?;
     reader.verify().map_err(|error| BackupError::of_snapshot(&name, from, error))?;
     checked_rows(blocks)
 }
 
-fn checked_rows(blocks: Option<Blocks>) -> Result<Option<Numbers>, BackupError> {
+fn checked_rows(blocks: Option<Blocks>) -> Result<(Option<Numbers>, Vec<Numbers>), BackupError> {
     let numbers = blocks.as_ref().map(|blocks| blocks.numbers.clone());
-    blocks.map_or(Ok(()), Blocks::check).map(|()| numbers)
+    blocks.map_or(Ok(Vec::new()), Blocks::check).map(|gaps| (numbers, gaps))
 }
 
 /// Checks every byte of a file, and that its records are a whole ledger. Needs as much memory as a member.
@@ -87,6 +98,7 @@ pub(super) struct OpenBackup {
     reader: SnapshotReader,
     /// The usage record, if the file has it.
     pub(super) blocks: Option<Blocks>,
+    pub(super) beside: RowFiles,
 }
 
 impl OpenBackup {
@@ -106,12 +118,13 @@ impl OpenBackup {
         let snapshot = Arc::new(Stretch { file, from, bytes: until.saturating_sub(from) });
         let reader = SnapshotReader::open(snapshot, name.clone())
             .map_err(|error| BackupError::of_snapshot(&name, from, error))?;
-        Ok(OpenBackup { name, head, from, bytes, reader, blocks })
+        let beside = RowFiles::new(path.parent().unwrap_or(path), &head);
+        Ok(OpenBackup { name, head, from, bytes, reader, blocks, beside })
     }
 
     /// Reads the whole file.
     pub(super) fn read(self) -> Result<(Book, Contents), BackupError> {
-        let OpenBackup { name, head, from, bytes, mut reader, blocks } = self;
+        let OpenBackup { name, head, from, bytes, mut reader, blocks, beside } = self;
         let mut counts = Counts::default();
         let mut failure = None;
         let records = std::iter::from_fn(|| match next_record(&mut reader, &name, from)? {
@@ -133,7 +146,14 @@ impl OpenBackup {
             rest.map_err(|error| BackupError::of_snapshot(&name, from, error))?;
         }
         let book = book.map_err(|error| unusable(name.clone(), error))?;
-        let usage_rows = checked_rows(blocks)?;
+        let (usage_rows, usage_gaps) = match checked_rows(blocks)? {
+            (Some(rows), gaps) => (Some(rows), beside.read(&gaps, |_| Ok(()))?),
+            (None, _) => {
+                let all = without(beside.wanted.clone(), []);
+                let gaps = beside.read(&all, |_| Ok(()))?;
+                if gaps == all { (None, Vec::new()) } else { (Some(beside.wanted), gaps) }
+            }
+        };
         if let Some(last) =
             usage_rows.as_ref().map(|rows| rows.end - 1).filter(|last| *last != book.last_row())
         {
@@ -158,6 +178,7 @@ impl OpenBackup {
             shards: counts.shards,
             shards_open: counts.shards_open,
             usage_rows,
+            usage_gaps,
         };
         Ok((book, contents))
     }

@@ -1,8 +1,10 @@
 //! The files of one node in `backup.dir`. Other nodes and people may use the same directory.
 
+use std::collections::BTreeMap;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use holdfast_proto::v1;
 use holdfast_proto::v1::save_backup_response::Part;
 use jiff::Timestamp;
@@ -10,9 +12,11 @@ use jiff::civil::DateTime;
 use jiff::tz::Offset;
 use tonic::Status;
 
+use super::error::BackupError;
 use super::file::verify;
+use super::head::read_head;
 use crate::storage::limits::SNAPSHOT_SYNC_BYTES;
-use crate::storage::{Disk, RealDisk};
+use crate::storage::{Disk, RealDisk, open_to_read};
 
 /// The time in a file's name, in UTC. Such names sort by age.
 const TIME: &str = "%Y%m%dT%H%M%SZ";
@@ -27,12 +31,7 @@ pub(crate) struct Folder {
 
 impl Folder {
     pub(crate) fn new(path: PathBuf, cluster_id: &str, node_id: u64) -> Folder {
-        let plain = |byte: u8| match byte.is_ascii_alphanumeric() || b"._-".contains(&byte) {
-            true => char::from(byte).to_string(),
-            false => format!("%{byte:02X}"),
-        };
-        let cluster: String = cluster_id.bytes().map(plain).collect();
-        Folder { path, prefix: format!("{cluster}-node-{node_id}-") }
+        Folder { path, prefix: format!("{}-node-{node_id}-", escaped(cluster_id)) }
     }
 
     fn name(&self, at_s: u64) -> String {
@@ -53,22 +52,41 @@ impl Folder {
         Ok(names.iter().filter_map(|name| self.time_of(name)).collect())
     }
 
-    /// Writes the parts of a backup under a temporary name, syncs the file, reads it back, and gives it its name. Returns its path.
-    /// Leaves `free_bytes_min` free on the disk. After an error, nothing of the file stays.
+    /// Adds a backup, and returns its path. `prepare` gets its size when it is checked, but has no name yet.
     pub(crate) fn add(
         &self,
         at_s: u64,
         parts: impl Iterator<Item = Result<v1::SaveBackupResponse, Status>>,
         free_bytes_min: u64,
+        prepare: impl FnOnce(u64) -> io::Result<()>,
     ) -> io::Result<PathBuf> {
-        let disk = RealDisk::new(&self.path)?;
-        let (partial, name) = (format!("{}unfinished.partial", self.prefix), self.name(at_s));
+        let blocks = parts.filter_map(|part| match part.map(|part| part.part) {
+            Ok(Some(Part::Block(block))) => Some(Ok(block)),
+            Ok(_) => None,
+            Err(status) => Some(Err(io::Error::other(status.message().to_owned()))),
+        });
+        self.put(&self.name(at_s), "unfinished", blocks, free_bytes_min, |partial, bytes| {
+            verify(&self.path.join(partial)).map_err(io::Error::other)?;
+            prepare(bytes)
+        })
+    }
+
+    /// Writes a file under a temporary name, syncs it, passes that name and the size to `check`, and gives the file its name. Returns its
+    /// path. Leaves `free_bytes_min` free on the disk. After an error, nothing of the file stays.
+    pub(super) fn put(
+        &self,
+        name: &str,
+        temporary: &str,
+        blocks: impl Iterator<Item = io::Result<Bytes>>,
+        free_bytes_min: u64,
+        check: impl FnOnce(&str, u64) -> io::Result<()>,
+    ) -> io::Result<PathBuf> {
+        let (disk, partial) = (RealDisk::new(&self.path)?, format!("{}{temporary}.partial", self.prefix));
         // A node that was killed may have left one.
         drop(disk.remove(&partial));
-        let added = write(&disk, &partial, parts, free_bytes_min).and_then(|()| {
-            verify(&self.path.join(&partial)).map_err(io::Error::other)?;
-            disk.rename(&partial, &name)
-        });
+        let written = write(&disk, &partial, blocks, free_bytes_min);
+        let added =
+            written.and_then(|bytes| check(&partial, bytes)).and_then(|()| disk.rename(&partial, name));
         added.inspect_err(|_| drop(disk.remove(&partial)))?;
         match disk.sync_dir("") {
             // Some network file systems cannot sync a directory.
@@ -87,17 +105,67 @@ impl Folder {
     }
 }
 
+/// A cluster's id as part of a file name.
+pub(super) fn escaped(cluster_id: &str) -> String {
+    let plain = |byte: u8| match byte.is_ascii_alphanumeric() || b"._-".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    cluster_id.bytes().map(plain).collect()
+}
+
+/// Every `*.backup` in a directory, with its head.
+pub(super) fn heads_in(directory: &Path) -> io::Result<Vec<(PathBuf, Result<v1::BackupHead, BackupError>)>> {
+    let head = |path: &Path| Ok(read_head(open_to_read(path)?.as_ref(), &path.display().to_string())?.0);
+    let names = RealDisk::new(directory)?.list("")?.into_iter().filter(|name| name.ends_with(".backup"));
+    Ok(names.map(|name| directory.join(name)).map(|path| (path.clone(), head(&path))).collect())
+}
+
+/// The newest intact backup in a directory, and what is wrong with the files that were passed over.
+///
+/// # Errors
+/// It has none, it has backups of several clusters, or a file that may be intact cannot be read.
+pub fn newest_in(directory: &Path) -> Result<(PathBuf, Vec<BackupError>), BackupError> {
+    let (mut found, mut passed) = (Vec::new(), Vec::new());
+    let is_broken =
+        |error: &BackupError| matches!(error, BackupError::Damaged { .. } | BackupError::NotABackup { .. });
+    for (path, head) in heads_in(directory)? {
+        match head {
+            Ok(head) => found.push((head.taken_at_ms, head.cluster_id, path)),
+            Err(error) if is_broken(&error) => passed.push(error),
+            Err(error) => return Err(error),
+        }
+    }
+    found.sort();
+    let refused = |why: &str| BackupError::Refused(format!("{} has {why}", directory.display()));
+    let newest =
+        BTreeMap::from_iter(found.iter().map(|(_, cluster, path)| (cluster, path.display().to_string())));
+    if newest.len() > 1 {
+        let files = Vec::from_iter(newest.into_values()).join(", ");
+        return Err(refused(&format!(
+            "backups of several clusters. Name one of their newest files: {files}"
+        )));
+    }
+    for (.., path) in found.into_iter().rev() {
+        match verify(&path) {
+            Err(error) if is_broken(&error) => passed.push(error),
+            verified => return verified.map(|_| (path, passed)),
+        }
+    }
+    Err(passed.pop().unwrap_or_else(|| refused("no file whose name ends in .backup")))
+}
+
+/// Returns the size of the file.
 fn write(
     disk: &RealDisk,
     name: &str,
-    parts: impl Iterator<Item = Result<v1::SaveBackupResponse, Status>>,
+    blocks: impl Iterator<Item = io::Result<Bytes>>,
     free_bytes_min: u64,
-) -> io::Result<()> {
+) -> io::Result<u64> {
     let file = disk.create_private(name)?;
     let mut offset = 0;
-    for part in parts {
-        let part = part.map_err(|status| io::Error::other(status.message().to_owned()))?;
-        let Some(Part::Block(block)) = part.part else { continue };
+    for block in blocks {
+        let block = block?;
         let bytes = block.len() as u64;
         if disk.space()?.is_some_and(|space| space.free_bytes < free_bytes_min.saturating_add(bytes)) {
             return Err(io::Error::other(format!(
@@ -112,5 +180,5 @@ fn write(
         }
         offset += bytes;
     }
-    file.sync()
+    file.sync().map(|()| offset)
 }

@@ -12,6 +12,7 @@ use crate::storage::disk::{DiskFile, read_up_to};
 use crate::storage::log::LogPosition;
 use crate::storage::snapshot::SnapshotMeta;
 use crate::storage::usage::Numbers;
+use crate::usage::UsageRecord;
 
 const MAGIC: [u8; 4] = *b"HBAK";
 /// The version of a file without the usage record, which earlier releases can read.
@@ -34,6 +35,19 @@ pub(super) struct UsagePart {
     pub(super) snapshot_bytes: u64,
     /// Its rows.
     pub(super) numbers: Numbers,
+}
+
+/// What a head says about the program and the usage record.
+pub(crate) fn head_of(book: &BookSnapshot, record: &UsageRecord) -> v1::BackupHead {
+    let header = book.header();
+    v1::BackupHead {
+        program: env!("CARGO_PKG_VERSION").to_owned(),
+        record: record.id_since(header.record_began_ms),
+        first_row: record.kept().start.min(header.last_row + 1),
+        last_row: header.last_row,
+        lost_before: record.segments.lost_before(),
+        ..Default::default()
+    }
 }
 
 /// The first bytes of a backup file without the usage record.

@@ -1,5 +1,6 @@
 //! Makes the data directory of a new cluster's only member from a backup.
 
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -8,10 +9,12 @@ use holdfast_ledger::limits::ID_AHEAD_MS;
 use super::begun::runs_already;
 use super::error::BackupError;
 use super::file::{Contents, OpenBackup};
-use super::rows::Blocks;
+use super::row_files::RowFiles;
+use super::rows::{Blocks, Piece};
 use crate::clock::{Clock, RealClock, span};
 use crate::config::{Address, Listen, NodeConfig};
 use crate::raft::{Member, write_restored};
+use crate::storage::usage::{Block, without};
 use crate::storage::{DirectoryLock, Disk, DiskId, Identity, RealDisk};
 use crate::usage::{Retention, UsageRecord};
 
@@ -44,7 +47,7 @@ pub fn restore(path: &Path, config: &NodeConfig) -> Result<Contents, BackupError
     if let Some(why) = runs_already(config)? {
         return refused(format!("{why}. Only one node restores: start this one with --join, and add it"));
     }
-    let blocks = backup.blocks.clone();
+    let rows = (backup.blocks.clone(), backup.beside.clone());
     let (mut book, contents) = backup.read()?;
     let now_ms = RealClock.now_ms();
     if contents.book_ms > now_ms.saturating_add(ID_AHEAD_MS) {
@@ -68,7 +71,7 @@ pub fn restore(path: &Path, config: &NodeConfig) -> Result<Contents, BackupError
     };
     let disk = Arc::new(disk);
     let as_dyn: Arc<dyn Disk> = disk.clone();
-    let written = write_rows(&as_dyn, config, blocks, book.last_row())
+    let written = write_rows(&as_dyn, config, rows, &contents, book.last_row())
         .map_err(|error| error.to_string())
         .and_then(|()| {
             write_restored(&as_dyn, &identity, addresses, &book.snapshot()).map_err(|error| error.to_string())
@@ -83,27 +86,40 @@ pub fn restore(path: &Path, config: &NodeConfig) -> Result<Contents, BackupError
     Ok(contents)
 }
 
-/// Writes the backup's rows of the usage record. All others count as removed, since no member has them.
+/// Writes the backup's rows of the usage record. All rows before the first one count as removed, since no member has them.
 fn write_rows(
     disk: &Arc<dyn Disk>,
     config: &NodeConfig,
-    blocks: Option<Blocks>,
+    (mut blocks, beside): (Option<Blocks>, RowFiles),
+    contents: &Contents,
     last_row: u64,
 ) -> Result<(), BackupError> {
     let retention = Retention { age_ms: config.usage.retention_ms, bytes_max: config.usage.bytes_max };
     let record = UsageRecord::open(Arc::clone(disk), &config.cluster_id, retention)?;
-    let mut appender =
-        record.begin_at(blocks.as_ref().map_or(last_row + 1, |blocks| blocks.numbers.start))?;
-    let Some(mut blocks) = blocks else { return Ok(()) };
-    while let Some(block) = blocks.next()? {
-        appender.append(&block)?;
+    let rows = contents.usage_rows.clone().unwrap_or_default();
+    let present = without(rows.clone(), contents.usage_gaps.iter().cloned());
+    let first = present.first().map_or(last_row + 1, |rows| rows.start);
+    record.segments.note_lost_before(if first > rows.start { first } else { contents.head.lost_before })?;
+    let mut appender = record.begin_at(first)?;
+    let mut append = |block: &Block| {
+        appender.append(block)?;
         if record.bytes() > record.bytes_max() {
-            return refused(format!(
+            return Err(io::Error::other(format!(
                 "the usage record of the backup needs more than the {} bytes that this node keeps, so its oldest rows would be \
                  removed. Raise usage.bytes_max",
                 record.bytes_max()
-            ));
+            )));
         }
+        Ok(())
+    };
+    while let Some(piece) = blocks.as_mut().map_or(Ok(None), Blocks::next)? {
+        if let Piece::Rows(block) = piece {
+            append(&block)?;
+        }
+    }
+    let left = Vec::from_iter(present.into_iter().flat_map(|rows| record.missing(rows)));
+    if !beside.read(&left, append)?.is_empty() {
+        return refused("files of rows have changed during the restore; try again".to_owned());
     }
     Ok(appender.close()?)
 }

@@ -15,6 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tonic::Status;
 
 use super::head::{UsagePart, encode_head, encode_head_with_usage, snapshot_meta};
+use super::rows::Piece;
 use crate::limits::{
     BACKUP_BLOCK_BYTES, BACKUP_FREE_BYTES_MIN, BACKUP_IDLE, BACKUP_RECORDS_PER_LOOK, BACKUP_RECORDS_PER_STEP,
     BACKUPS_AT_ONCE_MAX,
@@ -23,7 +24,7 @@ use crate::storage::disk::read_up_to;
 use crate::storage::snapshot::{SnapshotError, SnapshotWriter};
 use crate::storage::usage::Numbers;
 use crate::storage::{Disk, DiskFile};
-use crate::usage::{Reader, RowsError, UsageRecord};
+use crate::usage::UsageRecord;
 
 /// The backups that this node sends.
 pub(crate) struct Backups {
@@ -75,8 +76,6 @@ enum Unsent {
     Ended(&'static str),
     /// The disk failed or is full.
     Disk(String),
-    /// Rows of the usage record cannot be read.
-    Rows(RowsError),
 }
 
 impl From<SnapshotError> for Unsent {
@@ -107,12 +106,6 @@ impl Sending {
                 let status = Failure::new(ErrorReason::Overloaded, message).to_status();
                 // The caller may have gone as well.
                 drop(self.push(Err(status)));
-            }
-            Err(Unsent::Rows(error)) => {
-                tracing::warn!(revision, why = %error, "a backup was not sent to its end");
-                let mut failure = Failure::from(error);
-                failure.message += ". This happened during the backup: take another one";
-                drop(self.push(Err(failure.to_status())));
             }
         }
         is_whole
@@ -168,12 +161,11 @@ impl Sending {
         mut numbers: Numbers,
         progress: &mut v1::BackupProgress,
     ) -> Result<u64, Unsent> {
-        let (mut reader, mut bytes) = (Reader::new(record, None), 0);
-        while !numbers.is_empty() {
-            let block = reader.block(numbers.start).map_err(Unsent::Rows)?.part(numbers.clone());
-            let stored = block.encode()?;
-            progress.records_written += block.numbers().end - numbers.start;
-            (numbers.start, bytes) = (block.numbers().end, bytes + stored.len() as u64);
+        let mut bytes = 0;
+        while let Some(rows) = Piece::take(record, &mut numbers)? {
+            let stored = rows.encode()?;
+            progress.records_written += rows.numbers().end - rows.numbers().start;
+            bytes += stored.len() as u64;
             for piece in stored.chunks(BACKUP_BLOCK_BYTES) {
                 self.push(Ok(part(Part::Block(stored.slice_ref(piece)))))?;
             }

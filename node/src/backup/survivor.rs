@@ -18,7 +18,8 @@ use prost::Message;
 
 use super::error::BackupError;
 use super::file::Stretch;
-use super::head::{UsagePart, encode_head, encode_head_with_usage, snapshot_meta};
+use super::head::{UsagePart, encode_head, encode_head_with_usage, head_of, snapshot_meta};
+use super::rows::Piece;
 use crate::limits::{BACKUP_BLOCK_BYTES, BACKUP_RECORDS_PER_LOOK};
 use crate::raft::types::GROUP;
 use crate::replica::{NoEffects, Replica};
@@ -26,7 +27,7 @@ use crate::storage::log::{EntryKind, Log, LogConfig, LogPosition};
 use crate::storage::snapshot::{SnapshotReader, SnapshotStore, SnapshotWriter};
 use crate::storage::usage::Numbers;
 use crate::storage::{Disk, Identity, LockError, ReadOnlyDisk, acknowledgements, open_to_write};
-use crate::usage::{Reader, Retention, UsageRecord};
+use crate::usage::{Retention, UsageRecord};
 
 /// What a backup from one member has, and what it may lack.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +50,7 @@ pub struct Salvaged {
     pub ahead: Option<(u64, u64)>,
     /// The rows of the usage record that the member lacks.
     pub usage_gaps: Vec<Numbers>,
-    /// The rows that the backup lacks for that reason: all up to the end of the last gap.
+    /// The gap before the first row of the backup.
     pub usage_left_out: Numbers,
 }
 
@@ -171,22 +172,7 @@ impl Survivor {
         Ok(())
     }
 
-    /// The rows after the last gap. A backup has no gaps, since no member of the new cluster could fill them.
-    fn whole_rows(&mut self, progress: Progress<'_>) -> Result<Numbers, Problem> {
-        let kept = self.record.kept();
-        let mut first = kept.end;
-        // Damage is found only by reading.
-        while first > kept.start {
-            progress("checking the usage record", kept.end - first, kept.end - kept.start);
-            let Some(block) = self.record.block(first - 1)? else { break };
-            first = block.numbers().start.max(kept.start);
-        }
-        self.found.usage_gaps = self.record.missing(kept.clone());
-        self.found.usage_left_out = kept.start..first;
-        Ok(first..kept.end)
-    }
-
-    fn head(&self) -> v1::BackupHead {
+    fn head(&self, book: &BookSnapshot) -> v1::BackupHead {
         let v1::Membership { configs, nodes } = &self.membership;
         let member = |node: &v1::MembershipNode| v1::BackupMember {
             id: node.id,
@@ -198,14 +184,14 @@ impl Survivor {
             cluster_id: self.found.identity.cluster_id.clone(),
             // The backup knows nothing of the time since then.
             taken_at_ms: self.found.last_ms,
-            program: env!("CARGO_PKG_VERSION").to_owned(),
             members: nodes.iter().map(member).collect(),
+            ..head_of(book, &self.record)
         }
     }
 
-    fn write(mut self, path: &Path, progress: Progress<'_>) -> Result<Salvaged, Problem> {
-        let rows = self.whole_rows(progress)?;
-        let head = self.head();
+    fn write(self, path: &Path, progress: Progress<'_>) -> Result<Salvaged, Problem> {
+        let (rows, book) = (self.record.kept(), self.replica.begin_snapshot());
+        let head = self.head(&book);
         let head = |snapshot_bytes| match rows.end {
             // The record has not begun, and releases without one can read this form.
             1 => encode_head(&head),
@@ -214,21 +200,21 @@ impl Survivor {
         let file = open_to_write(path)?;
         // The length of the head does not depend on that of the snapshot.
         let from = head(0).len() as u64;
-        let book = self.replica.begin_snapshot();
         let after_head = Arc::new(Stretch { file: Arc::clone(&file), from, bytes: 0 });
         let writer = SnapshotWriter::onto(&self.disk, after_head, snapshot_meta(&book))?;
         let snapshot_bytes = write_book(&book, writer, progress)?;
         file.write_at(0, &head(snapshot_bytes))?;
-        let (mut reader, mut next, mut bytes) =
-            (Reader::new(&self.record, None), rows.start, from + snapshot_bytes);
-        while next < rows.end {
-            progress("writing the usage record", next - rows.start, rows.end - rows.start);
-            let block = reader.block(next)?.part(next..rows.end);
-            let stored = block.encode()?;
+        let (mut left, mut bytes) = (rows.clone(), from + snapshot_bytes);
+        while let Some(piece) = Piece::take(&self.record, &mut left)? {
+            progress("writing the usage record", left.start - rows.start, rows.end - rows.start);
+            let stored = piece.encode()?;
             file.write_at(bytes, &stored)?;
-            (next, bytes) = (block.numbers().end, bytes + stored.len() as u64);
+            bytes += stored.len() as u64;
         }
-        Ok(Salvaged { bytes, ..self.found })
+        let usage_gaps = self.record.missing(rows.clone());
+        let usage_left_out =
+            usage_gaps.first().filter(|gap| gap.start == rows.start).cloned().unwrap_or_default();
+        Ok(Salvaged { bytes, usage_gaps, usage_left_out, ..self.found })
     }
 }
 

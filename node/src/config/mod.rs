@@ -211,13 +211,21 @@ pub struct BackupPolicy {
     pub every_ms: u64,
     /// How many of this node's backups stay.
     pub keep: u64,
-    /// Whether they include the usage record.
+    /// Whether each includes the whole usage record.
     pub with_usage: bool,
+    /// Otherwise: whether the usage record is in files beside them, each row once.
+    pub usage_files: bool,
 }
 
 impl Default for BackupPolicy {
     fn default() -> Self {
-        BackupPolicy { dir: PathBuf::new(), every_ms: 3_600_000, keep: 24, with_usage: false }
+        BackupPolicy {
+            dir: PathBuf::new(),
+            every_ms: 3_600_000,
+            keep: 24,
+            with_usage: false,
+            usage_files: true,
+        }
     }
 }
 

@@ -236,6 +236,12 @@ pub const BACKUP_RETRY_MAX: Duration = Duration::from_secs(600);
 /// A backup whose time is further ahead than this does not delay the next one, seconds.
 pub const BACKUP_AHEAD_S: u64 = 60;
 
+/// A file of rows in `backup.dir` ends at this size. It is made in memory.
+pub(crate) const BACKUP_ROW_FILE_BYTES: usize = 8 << 20;
+
+/// How many such files each scheduled backup reads again, chosen at random.
+pub(crate) const BACKUP_ROW_FILES_CHECKED: usize = 32;
+
 /// How often a member that does not lead checks whether it has applied what a backup must have.
 pub const BACKUP_POLL: Duration = Duration::from_millis(5);
 

@@ -58,6 +58,8 @@ pub struct Metrics {
     backup_at: Gauge,
     /// Seconds between two scheduled backups.
     pub(crate) backup_interval: Gauge<f64, AtomicU64>,
+    /// 1 if scheduled backups lack rows that this node has.
+    pub(crate) backup_lacks_usage: Gauge,
     /// Scheduled backups that failed.
     pub(crate) backup_failures: Counter,
 }
@@ -134,6 +136,7 @@ impl Metrics {
             access_unproven: Counter::default(),
             backup_at: Gauge::default(),
             backup_interval: Gauge::default(),
+            backup_lacks_usage: Gauge::default(),
             backup_failures: Counter::default(),
         };
         metrics.register(by_command);
@@ -169,6 +172,11 @@ impl Metrics {
         r.register_with_unit("backup_last_success_timestamp", newest, Unit::Seconds, self.backup_at.clone());
         let interval = "Time between two scheduled backups; 0 without a schedule";
         r.register_with_unit("backup_interval", interval, Unit::Seconds, self.backup_interval.clone());
+        r.register(
+            "backup_lacks_usage",
+            "1 if scheduled backups lack usage rows that this node has",
+            self.backup_lacks_usage.clone(),
+        );
         r.register("backup_failures", "Scheduled backups that failed", self.backup_failures.clone());
         r.register_collector(Box::new(Arc::clone(&self.sample)));
     }

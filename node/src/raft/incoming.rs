@@ -168,7 +168,12 @@ impl<R: AsyncRuntime> PeerServer<R> {
         let read = self.offload.run::<R, _>(read).await;
         let (blocks, first_kept) =
             read.map_err(|error| PeerError::Unreachable(format!("cannot read the usage record: {error}")))?;
-        Ok(v1::CopyRowsResponse { envelope: Some(self.answer_to(&from)), blocks, first_kept })
+        Ok(v1::CopyRowsResponse {
+            envelope: Some(self.answer_to(&from)),
+            blocks,
+            first_kept,
+            lost_before: self.record.segments.lost_before(),
+        })
     }
 
     async fn handle_transfer(

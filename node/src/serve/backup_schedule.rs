@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use crate::api::Context;
-use crate::backup::Folder;
+use crate::backup::{Folder, RowFiles};
 use crate::config::BackupPolicy;
 use crate::limits::{BACKUP_AHEAD_S, BACKUP_DUE_POLL, BACKUP_RETRY_MAX, BACKUP_RETRY_MIN};
 use crate::storage::backup_note;
@@ -26,6 +26,7 @@ pub(super) async fn keep_schedule(cx: Arc<Context>, policy: BackupPolicy) {
         return;
     }
     cx.metrics.backup_interval.set(Duration::from_millis(policy.every_ms).as_secs_f64());
+    cx.metrics.backup_lacks_usage.set((!policy.usage_files && !policy.with_usage).into());
     let folder = Folder::new(policy.dir.clone(), &cx.cluster_id, cx.node_id);
     let schedule = Schedule { cx, policy, folder };
     tokio::select! {
@@ -35,6 +36,7 @@ pub(super) async fn keep_schedule(cx: Arc<Context>, policy: BackupPolicy) {
     }
 }
 
+#[derive(Clone)]
 struct Schedule {
     cx: Arc<Context>,
     policy: BackupPolicy,
@@ -80,7 +82,10 @@ impl Schedule {
         let node = &self.cx.node;
         let mut wanted = u64::MAX;
         loop {
-            if node.leader().is_some() {
+            // Until its first command, a restored ledger has nothing new, and no id for the files of its rows.
+            let is_as_restored =
+                node.replica().read(|book| book.last_row() > 0 && book.record_began_ms() == 0);
+            if node.leader().is_some() && !is_as_restored {
                 // A new leader may have removed the end of the log.
                 wanted = wanted.min(node.newest_acknowledged());
                 if node.status().applied_index >= Some(wanted) {
@@ -106,20 +111,38 @@ impl Schedule {
         let begun = cx.begin_backup(place, self.policy.with_usage, Instant::now() + cx.bounds.deadline).await;
         let (sending, book, mut parts) = begun.map_err(|failure| io::Error::other(failure.message))?;
         let (at_s, revision) = (sending.head.taken_at_ms / 1_000, book.header().revision);
+        let rows = RowFiles::new(&self.policy.dir, &sending.head);
         drop(spawn_blocking(move || sending.run(book)));
         // The directory may be on the node's own disk, which needs room for the log and the next snapshot.
         let needed_bytes = cx.node.disk_usage().map_or(0, |usage| usage.needed_bytes);
         let free_bytes_min = needed_bytes.max(cx.backups.free_bytes_min());
-        let folder = self.folder.clone();
-        let add = move || folder.add(at_s, std::iter::from_fn(|| parts.blocking_recv()), free_bytes_min);
+        let (schedule, files) = (self.clone(), rows.clone());
+        let add = move || {
+            // The rows leave room for the next backup of the ledger, which may be larger.
+            let with_rows = |bytes: u64| schedule.add_rows(&files, free_bytes_min.saturating_add(2 * bytes));
+            schedule.folder.add(at_s, std::iter::from_fn(|| parts.blocking_recv()), free_bytes_min, with_rows)
+        };
         let path = blocking(add).await?;
         tracing::info!(file = %path.display(), revision, "wrote and checked a backup");
         let (folder, keep) = (self.folder.clone(), self.policy.keep);
-        if let Err(error) = blocking(move || folder.prune(at_s, keep)).await {
+        if let Err(error) = blocking(move || folder.prune(at_s, keep).and_then(|()| rows.prune())).await {
             self.fail("old backups cannot be removed", &error);
         }
         cx.metrics.note_backup(at_s);
         Ok(at_s)
+    }
+
+    /// Writes the files of rows. If that fails, the ledger is saved without them.
+    fn add_rows(&self, files: &RowFiles, free_bytes_min: u64) -> io::Result<()> {
+        let stops = || *self.cx.stop.borrow();
+        if self.policy.usage_files && !self.policy.with_usage {
+            let written = files.complete(&self.folder, self.cx.node.record(), free_bytes_min, stops);
+            self.cx.metrics.backup_lacks_usage.set(written.is_err().into());
+            if let Err(error) = written {
+                tracing::warn!(directory = %self.policy.dir.display(), "this backup lacks rows of the usage record: {error}");
+            }
+        }
+        if stops() { Err(io::Error::other("the node stops")) } else { Ok(()) }
     }
 
     fn fail(&self, what: &str, error: &io::Error) {

@@ -114,13 +114,15 @@ impl<R: AsyncRuntime> Keeper<R> {
     ) -> io::Result<Result<u64, PeerError>> {
         let mut appender = Appender::new(Arc::clone(&self.record.segments), self.record.bounds);
         let ended = loop {
-            let (first_kept, blocks) = match self.ask(peer, to, &numbers).await {
-                Ok(answer) => (answer.first_kept, answer.blocks),
-                Err(error) => break Err(error),
-            };
+            let v1::CopyRowsResponse { first_kept, lost_before, blocks, .. } =
+                match self.ask(peer, to, &numbers).await {
+                    Ok(answer) => answer,
+                    Err(error) => break Err(error),
+                };
             let (record, wanted, now_ms) =
                 (Arc::clone(&self.record), numbers.clone(), self.shared.replica.clock_ms());
             let append = move || {
+                record.segments.note_lost_before(lost_before)?;
                 let mut next = wanted.start;
                 for block in
                     blocks.into_iter().map_while(Block::decode).map(|block| block.part(wanted.clone()))

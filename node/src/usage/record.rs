@@ -115,7 +115,12 @@ impl UsageRecord {
 
     /// The id that new rows of a book get; 0: its record has not begun.
     pub fn id_for(&self, book: &Book) -> u64 {
-        match book.record_began_ms() {
+        self.id_since(book.record_began_ms())
+    }
+
+    /// The same for a book whose record began at this time.
+    pub(crate) fn id_since(&self, began_ms: u64) -> u64 {
+        match began_ms {
             0 => 0,
             began_ms => xxh3_64_with_seed(self.cluster_id.as_bytes(), began_ms).max(1),
         }

@@ -173,6 +173,7 @@ fn backup() {
         taken_at_ms: 1_800_000_000_500,
         program: "0.1.0".into(),
         members: vec![member],
+        ..Default::default()
     };
     let golden = listing(BACKUP);
     let written = encode_head(&head);
@@ -197,6 +198,7 @@ fn backup() {
         shards: 0,
         shards_open: 0,
         usage_rows: None,
+        usage_gaps: Vec::new(),
     };
     assert_eq!(inspect(&path).unwrap(), expected);
 }

@@ -11267,6 +11267,9 @@ pub struct SaveBackupRequest {
     /// of version 1, which has no rows.
     #[prost(bool, tag = "1")]
     pub with_usage: bool,
+    /// Do not refuse if rows are missing, but mark them as gaps. Damage that the backup itself finds is always marked.
+    #[prost(bool, tag = "2")]
+    pub with_gaps: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SaveBackupResponse {
@@ -11333,6 +11336,17 @@ pub struct BackupHead {
     /// The members of the cluster, by id. For people: a restored cluster does not have them.
     #[prost(message, repeated, tag = "4")]
     pub members: ::prost::alloc::vec::Vec<BackupMember>,
+    /// The id of the usage record, by which a restore finds files of rows beside the backup. 0: not known.
+    #[prost(fixed64, tag = "5")]
+    pub record: u64,
+    /// The rows that the member kept.
+    #[prost(uint64, tag = "6")]
+    pub first_row: u64,
+    #[prost(uint64, tag = "7")]
+    pub last_row: u64,
+    /// An earlier restore has lost the rows before this one.
+    #[prost(uint64, tag = "8")]
+    pub lost_before: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupMember {
@@ -12433,6 +12447,21 @@ pub struct UsagePage {
     /// The number of the record's last row.
     #[prost(uint64, tag = "4")]
     pub last: u64,
+    #[prost(message, optional, tag = "5")]
+    pub coverage: ::core::option::Option<UsageCoverage>,
+}
+/// The part of a requested time range for which the record keeps its rows. A member of an earlier release does not say it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UsageCoverage {
+    /// 0: from the beginning of all usage.
+    #[prost(uint64, tag = "1")]
+    pub from_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub until_ms: u64,
+    /// Why `from_ms` is later than requested: "beginning" (the record began with an upgrade), "retention", or "restore" (the restored
+    /// backup lacked the earlier rows). Empty: it is not later.
+    #[prost(string, tag = "3")]
+    pub cause: ::prost::alloc::string::String,
 }
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -12480,6 +12509,8 @@ pub struct UsageReport {
     /// The sums of the chosen adjustments, with the limit as the only value. They are no usage, so `lines` leaves them out.
     #[prost(message, repeated, tag = "7")]
     pub adjustments: ::prost::alloc::vec::Vec<UsageLine>,
+    #[prost(message, optional, tag = "8")]
+    pub coverage: ::core::option::Option<UsageCoverage>,
 }
 /// Sums of rows. They are decimal text, since they have 128 bits and may be negative.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -14703,6 +14734,9 @@ pub struct CopyRowsResponse {
     /// Retention has removed the member's rows before this one.
     #[prost(uint64, tag = "3")]
     pub first_kept: u64,
+    /// A restore has lost the rows before this one.
+    #[prost(uint64, tag = "4")]
+    pub lost_before: u64,
 }
 /// Generated client implementations.
 pub mod raft_client {

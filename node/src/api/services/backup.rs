@@ -12,7 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status};
 
 use crate::api::{Context, access, deadline, failures};
-use crate::backup::Sending;
+use crate::backup::{Sending, head_of};
 use crate::limits::{BACKUP_MESSAGES_WAITING, BACKUP_POLL};
 use crate::propose::LeaderAt;
 use crate::raft::{MemberStatus, ReadError};
@@ -60,7 +60,15 @@ impl BackupsService {
             Failure::new(ErrorReason::Overloaded, message).with_metadata("ceiling", "backups")
         })?;
         self.reach_point(at).await?;
-        let (sending, book, parts) = self.cx.begin_backup(place, request.get_ref().with_usage, at).await?;
+        let (v1::SaveBackupRequest { with_usage, with_gaps }, record) =
+            (request.into_inner(), self.cx.node.record());
+        if with_usage
+            && !with_gaps
+            && let Some(numbers) = record.missing(record.kept()).into_iter().next()
+        {
+            return Err(RowsError::Lacks(numbers).into());
+        }
+        let (sending, book, parts) = self.cx.begin_backup(place, with_usage, at).await?;
         let (metrics, disk) = (Arc::clone(&self.cx.metrics), self.cx.backups.disk());
         let (at_s, revision) = (sending.head.taken_at_ms / 1_000, book.header().revision);
         // The task ends by itself when the caller has gone, and when the node stops.
@@ -153,15 +161,11 @@ impl Context {
         let members = self.settled_members(at).await?;
         let book = self.replica().begin_snapshot();
         let record = with_usage.then(|| Arc::clone(self.node.record()));
-        let missing = record.iter().flat_map(|record| record.missing(1..book.header().last_row + 1)).next();
-        if let Some(numbers) = missing {
-            return Err(RowsError::Lacks(numbers).into());
-        }
         let head = v1::BackupHead {
             cluster_id: self.cluster_id.clone(),
             taken_at_ms: self.now_ms(),
-            program: env!("CARGO_PKG_VERSION").to_owned(),
             members: members.iter().map(encode_member).collect(),
+            ..head_of(&book, self.node.record())
         };
         let (parts, stream) = mpsc::channel(BACKUP_MESSAGES_WAITING);
         let backups = &self.backups;

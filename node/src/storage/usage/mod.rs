@@ -13,4 +13,5 @@ mod segments;
 pub use block::Block;
 pub use index::{Tree, UsageIndex};
 pub use ranges::{Numbers, without};
+pub(crate) use segments::intact_blocks;
 pub use segments::{Appender, SegmentBounds, Segments};

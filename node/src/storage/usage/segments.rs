@@ -13,6 +13,9 @@ use crate::storage::disk::{Disk, DiskFile, read_up_to};
 /// The beginning of the name of an empty file. The rest is the first number that is kept.
 const FIRST: &str = "first-";
 
+/// The same for the first row that a restore has not lost.
+const LOST: &str = "lost-before-";
+
 /// When a segment is closed.
 #[derive(Clone, Copy, Debug)]
 pub struct SegmentBounds {
@@ -32,6 +35,7 @@ pub struct Segments {
 }
 
 struct State {
+    lost_before: u64,
     first_kept: u64,
     next_serial: u64,
     all: Vec<Segment>,
@@ -55,9 +59,11 @@ impl Segments {
     /// Finds the segments. Changes nothing, since the node may yet refuse to start.
     pub fn open(disk: Arc<dyn Disk>) -> io::Result<Segments> {
         let names = if disk.list("")?.iter().any(|name| name == DIR) { disk.list(DIR)? } else { Vec::new() };
-        let first_kept =
-            names.iter().filter_map(|name| name.strip_prefix(FIRST)?.parse().ok()).max().unwrap_or(1);
-        let mut state = State { first_kept, next_serial: 1, all: Vec::new(), left_open: Vec::new() };
+        let marked =
+            |mark| names.iter().filter_map(|name| name.strip_prefix(mark)?.parse().ok()).max().unwrap_or(1);
+        let (first_kept, lost_before) = (marked(FIRST), marked(LOST));
+        let mut state =
+            State { lost_before, first_kept, next_serial: 1, all: Vec::new(), left_open: Vec::new() };
         for mut segment in names.iter().filter_map(|name| Segment::named(name)) {
             state.next_serial = state.next_serial.max(segment.serial.saturating_add(1));
             let file = disk.open(&segment.path())?;
@@ -108,6 +114,19 @@ impl Segments {
     /// Retention has removed the rows before this one.
     pub fn first_kept(&self) -> u64 {
         self.state.lock().first_kept
+    }
+
+    /// A restore has lost the rows before this one.
+    pub(crate) fn lost_before(&self) -> u64 {
+        self.state.lock().lost_before
+    }
+
+    pub(crate) fn note_lost_before(&self, number: u64) -> io::Result<()> {
+        if number > self.lost_before() {
+            self.create(&format!("{DIR}/{LOST}{number:020}"))?;
+            self.state.lock().lost_before = number;
+        }
+        Ok(())
     }
 
     /// The size of all segments.
@@ -218,6 +237,13 @@ impl Segments {
         self.disk.sync_dir(DIR)?;
         Ok(file)
     }
+}
+
+/// The intact blocks of any file with blocks.
+pub(crate) fn intact_blocks(file: &dyn DiskFile) -> io::Result<impl Iterator<Item = io::Result<Block>>> {
+    Ok(find_blocks(file)?
+        .into_iter()
+        .filter_map(|(offset, head)| read_block(file, offset, &head).transpose()))
 }
 
 /// `None`: the block is damaged.

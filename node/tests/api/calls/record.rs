@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use futures_util::future::join_all;
 use holdfast_client::usage::{self, is};
 use holdfast_client::{Amounts, CallError, Client, Request, Unit};
+use holdfast_node::backup::{inspect, newest_in};
 use holdfast_proto::ErrorReason;
 use holdfast_proto::v1::usage_record_client::UsageRecordClient;
 use holdfast_proto::v1::{self, UsageKind};
@@ -179,6 +180,36 @@ async fn a_member_copies_what_a_snapshot_skipped_and_what_is_damaged() {
     segments(&cluster, behind).iter().for_each(|file| std::fs::remove_file(file).unwrap());
     clean(&client).await;
     assert_eq!(rows(&client.at(&address).with_stale_reads(), filtered(Vec::new())).await.unwrap(), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_in_a_shared_backup_directory_age_out_unless_a_backup_needs_them() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::found(2, |config| {
+        (config.usage.bytes_max, config.backup.dir) = (1 << 20, folder.path().to_owned());
+        (config.backup.every_ms, config.backup.keep) = (1_000, 1);
+    });
+    let (client, kept) = (connected(&cluster).await, folder.path().join("kept.backup"));
+    let whole = |file: &PathBuf| inspect(file).ok().filter(|found| found.usage_gaps.is_empty())?.usage_rows;
+    let rows = eventually("a backup is put aside", async || {
+        std::fs::copy(newest_in(folder.path()).ok().filter(|(file, _)| *file != kept)?.0, &kept)
+            .ok()
+            .and_then(|_| whole(&kept))
+    })
+    .await;
+    settle_many(&client, 1_200, 1_750).await;
+    let named = |part: &str| {
+        let all = folder.path().read_dir().unwrap().map(|entry| entry.unwrap().path());
+        Vec::from_iter(all.filter(|path| path.to_str().unwrap().contains(part)))
+    };
+    eventually("all scheduled backups begin later", async || {
+        named("Z.backup").iter().all(|file| whole(file).is_some_and(|new| new.start > rows.end)).then_some(())
+    })
+    .await;
+    assert_eq!(whole(&kept), Some(rows.clone()));
+    std::fs::remove_file(kept).unwrap();
+    let first = format!("-{:012}.rows", rows.end - 1);
+    eventually("its rows are removed", async || named(&first).is_empty().then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

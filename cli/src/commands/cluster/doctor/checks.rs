@@ -306,6 +306,15 @@ fn backups(seen: &Seen, found: &mut Findings) {
             (now_s - last_s, found.positive(who, page, "holdfast_backup_interval_seconds"));
         cares.push(interval_s.is_some() || age_s <= BACKUP_AGE_MAX_S);
         let Some(interval_s) = interval_s else { continue };
+        if page.value("holdfast_backup_lacks_usage").is_some_and(|lacks| lacks > 0.0) {
+            let text = "Its backups lack the usage record, so a restore would lose the data for billing.";
+            found.add_of(
+                who,
+                Warning,
+                text,
+                "Set `backup.usage_files = true`. If that is set, the node's log has the reason.",
+            );
+        }
         let last = if last_s > 0.0 {
             format!("The last one is {} old.", seconds(age_s))
         } else {

@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use holdfast_client::{Client, v1};
 use holdfast_config::Layer;
-use holdfast_node::backup::{self, Contents};
+use holdfast_node::backup::{self, BackupError, Contents};
 use holdfast_node::config::NodeConfig;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::{Map, Value, json};
 use tempfile::NamedTempFile;
 
 use crate::calls;
+use crate::commands::warnings;
 use crate::failure::{Failure, Kind, Outcome};
 use crate::output::{Rows, document, grouped};
 use crate::service;
@@ -52,14 +53,14 @@ pub struct SaveArgs {
 /// The backup.
 #[derive(Debug, clap::Args)]
 pub struct FileArgs {
-    /// The backup's file
+    /// The backup's file, or a directory: then its newest backup
     file: PathBuf,
 }
 
 /// Options of `snapshot restore`.
 #[derive(Debug, clap::Args)]
 pub struct RestoreArgs {
-    /// The backup's file
+    /// The backup's file, or a directory: then its newest backup
     file: PathBuf,
     /// The configuration file of the new cluster's first node, with a new cluster_id
     #[arg(long, value_name = "FILE")]
@@ -129,13 +130,13 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Outcome {
     bar.set_message("checking the file");
     bar.enable_steady_tick(Duration::from_secs(1));
     partial.as_file().sync_all().map_err(|error| cannot(&error))?;
-    let rows = backup::verify(partial.path()).map_err(|error| cannot(&error))?;
+    let (rows, gaps) = backup::verify_with_gaps(partial.path()).map_err(|error| cannot(&error))?;
     bar.finish_and_clear();
     put_in_place(partial, folder, path).map_err(|error| cannot(&error))?;
     let (survivor, notes) = salvaged.as_ref().map(survivor::report).unzip();
     let (file, notes) = (path.display().to_string(), notes.unwrap_or_default());
-    let document = document! { ..rows.as_ref().map(rows_document), ..survivor, file, revision, bytes };
-    settings.output.show(&document, || {
+    let document = document! { ..rows.as_ref().map(|rows| rows_document(rows, &gaps)), ..survivor, file, revision, bytes };
+    warnings::show(settings, document, &gap_warnings(&gaps), || {
         let (revision, bytes) = (grouped(revision), grouped(bytes));
         let rows = rows.as_ref().map_or(String::new(), |rows| format!(", usage record: {}", rows_text(rows)));
         format!("{}: backup at revision {revision}, {bytes} bytes{rows}\n{notes}", path.display())
@@ -143,8 +144,39 @@ async fn save(settings: &Settings, args: &SaveArgs) -> Outcome {
 }
 
 /// The rows of the usage record in a backup.
-fn rows_document(rows: &Range<u64>) -> Map<String, Value> {
-    document! { usage_rows: rows.end - rows.start, usage_last_row: rows.end - 1 }
+fn rows_document(rows: &Range<u64>, gaps: &[Range<u64>]) -> Map<String, Value> {
+    let missing: u64 = gaps.iter().map(|gap| gap.end - gap.start).sum();
+    let usage_gaps = Vec::from_iter(gaps.iter().map(|gap| document! { first: gap.start, last: gap.end - 1 }));
+    document! { usage_rows: rows.end - rows.start - missing, usage_last_row: rows.end - 1, usage_gaps? }
+}
+
+fn gap_warnings(gaps: &[Range<u64>]) -> Vec<String> {
+    gaps.iter()
+        .map(|gap| {
+            format!(
+                "the backup lacks {} of the usage record; the balances include their usage",
+                rows_text(gap)
+            )
+        })
+        .collect()
+}
+
+/// Reads a backup, or the newest one in a directory. Returns its path, what it has, and warnings.
+fn read(
+    path: &Path,
+    with: impl FnOnce(&Path) -> Result<Contents, BackupError>,
+) -> Result<(PathBuf, Contents, Vec<String>), BackupError> {
+    let bar =
+        ProgressBar::new_spinner().with_message("reading the backup").with_finish(ProgressFinish::AndClear);
+    bar.enable_steady_tick(Duration::from_secs(1));
+    let (path, passed) = if path.is_dir() { backup::newest_in(path)? } else { (path.to_owned(), Vec::new()) };
+    let contents = with(&path)?;
+    let warnings = passed
+        .iter()
+        .map(|error| format!("skipped a file: {error}"))
+        .chain(gap_warnings(&contents.usage_gaps))
+        .collect();
+    Ok((path, contents, warnings))
 }
 
 fn rows_text(rows: &Range<u64>) -> String {
@@ -205,9 +237,10 @@ async fn receive(
 }
 
 fn status(settings: &Settings, path: &Path) -> Outcome {
-    let contents = backup::inspect(path).map_err(|error| Failure::failed(error.to_string()))?;
+    let (path, contents, warnings) =
+        read(path, backup::inspect).map_err(|error| Failure::failed(error.to_string()))?;
     let document = document! { ..contents_document(&contents), file: path.display().to_string() };
-    settings.output.show(&document, || contents_text(path, &contents))
+    warnings::show(settings, document, &warnings, || contents_text(&path, &contents))
 }
 
 fn restore(settings: &Settings, args: RestoreArgs) -> Outcome {
@@ -221,16 +254,22 @@ fn restore(settings: &Settings, args: RestoreArgs) -> Outcome {
         let document = json!({"restored": false, "why": why});
         return settings.output.show(&document, || format!("nothing to restore: {why}\n"));
     }
-    let contents = backup::restore(&file, &config).map_err(cannot)?;
+    let (file, contents, mut warnings) =
+        read(&file, |file| backup::restore(file, &config)).map_err(cannot)?;
+    if contents.usage_rows.is_none() {
+        let warning = "the backup has no usage record, and no files of rows (*.rows) lie beside it, so reports will lack all earlier usage";
+        warnings.push(warning.to_owned());
+    }
     let NodeConfig { cluster_id, node_id, data_dir, .. } = &config;
     let document = json!({
         "restored": true,
+        "file": file.display().to_string(),
         "cluster_id": cluster_id,
         "node_id": node_id,
         "data_dir": data_dir.display().to_string(),
         "backup": contents_document(&contents),
     });
-    settings.output.show(&document, || {
+    warnings::show(settings, document, &warnings, || {
         format!(
             "{} begins cluster {cluster_id:?} with the ledger of cluster {:?} at {}.\n\
              Start node {node_id} with `holdfast serve` and the same configuration, then add the other members.\n",
@@ -253,7 +292,7 @@ fn contents_document(contents: &Contents) -> Map<String, Value> {
     let Contents { head, rules_version, revision, index, term, book_ms, generation, bytes, .. } = contents;
     let Contents { tenants, reservations, reservations_open, shards, shards_open, .. } = contents;
     document! {
-        ..contents.usage_rows.as_ref().map(rows_document),
+        ..contents.usage_rows.as_ref().map(|rows| rows_document(rows, &contents.usage_gaps)),
         rules_version, revision, index, term, book_ms, generation, bytes,
         tenants, reservations, reservations_open, shards, shards_open,
         cluster_id: head.cluster_id,

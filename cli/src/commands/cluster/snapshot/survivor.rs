@@ -8,7 +8,6 @@ use indicatif::ProgressBar;
 use serde_json::{Map, Value};
 use tokio::sync::oneshot;
 
-use super::rows_text;
 use crate::failure::{Failure, Outcome};
 use crate::output::{document, grouped};
 use crate::show::instant;
@@ -84,13 +83,5 @@ fn notes(found: &Salvaged) -> Vec<String> {
         None => "Entries that only the other members had are missing. If these went on after that time, so is all that they booked."
             .to_owned(),
     });
-    if !found.usage_left_out.is_empty() {
-        let gaps: Vec<String> = found.usage_gaps.iter().map(rows_text).collect();
-        notes.push(format!(
-            "The node lacks {} of the usage record. A backup has no gaps, so it leaves out {}. The balances include them.",
-            gaps.join(", "),
-            rows_text(&found.usage_left_out)
-        ));
-    }
     notes
 }

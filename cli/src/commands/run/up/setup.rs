@@ -46,7 +46,7 @@ pub fn node(directory: &Directory, admin: &str, gateway: &GatewayConfig) -> Outc
     }
     (config.access.mode, config.access.admin_hash) =
         (AccessMode::Closed, bytes_hex(&SecretHash::of(admin).0));
-    (config.backup.dir, config.backup.with_usage) = (directory.path.join("backups"), true);
+    config.backup.dir = directory.path.join("backups");
     (config.oidc, config.log_format) = (gateway.oidc.clone(), gateway.log_format);
     service::configuration_over(&config, None, Vec::new())
 }

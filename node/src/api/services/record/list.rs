@@ -153,7 +153,7 @@ impl Listing {
             record: reader.row(passed).map_or(0, |row| row.record),
             number: passed,
         });
-        Ok(v1::UsagePage { rows, next: next.or(after), more: !scan.numbers.is_empty(), last })
+        Ok(v1::UsagePage { rows, next: next.or(after), more: !scan.numbers.is_empty(), last, coverage: None })
     }
 }
 

@@ -1,0 +1,169 @@
+//! The usage record in `backup.dir`: files of consecutive rows, which all backups and all nodes of a cluster share.
+//!
+//! A row never changes, so the names say what the directory has, and files may overlap. A restored cluster uses row numbers again, so
+//! each name and each file has the id of its record.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use holdfast_proto::v1;
+use rand::seq::SliceRandom;
+
+use super::folder::{Folder, escaped, heads_in};
+use super::rows::Piece;
+use crate::limits::{BACKUP_ROW_FILE_BYTES, BACKUP_ROW_FILES_CHECKED};
+use crate::storage::disk::read_up_to;
+use crate::storage::usage::{Block, Numbers, intact_blocks, without};
+use crate::storage::{Disk, RealDisk, open_to_read};
+use crate::usage::UsageRecord;
+
+/// The last byte is the version of the format.
+const MAGIC: [u8; 4] = *b"HBR\x01";
+
+/// The files for one backup. Every method waits for the disk.
+#[derive(Clone)]
+pub(crate) struct RowFiles {
+    directory: PathBuf,
+    prefix: String,
+    record: u64,
+    /// The rows that the backup needs.
+    pub(super) wanted: Numbers,
+}
+
+impl RowFiles {
+    pub(crate) fn new(directory: &Path, head: &v1::BackupHead) -> RowFiles {
+        RowFiles {
+            // The parent of a bare file name is empty.
+            directory: Path::new(".").join(directory),
+            prefix: format!("{}-{:016x}-", escaped(&head.cluster_id), head.record),
+            record: head.record,
+            wanted: head.first_row.max(1)..head.last_row.saturating_add(1),
+        }
+    }
+
+    fn name(&self, rows: &Numbers) -> String {
+        format!("{}{:012}-{:012}.rows", self.prefix, rows.start, rows.end - 1)
+    }
+
+    fn first_bytes(&self) -> Vec<u8> {
+        [&MAGIC[..], &self.record.to_le_bytes()].concat()
+    }
+
+    /// The rows that the names promise, oldest first.
+    fn list(&self) -> io::Result<Vec<Numbers>> {
+        let rows_of = |name: &String| {
+            let (first, last) = name.strip_prefix(&self.prefix)?.strip_suffix(".rows")?.split_once('-')?;
+            let rows = first.parse().ok()?..last.parse::<u64>().ok()?.checked_add(1)?;
+            (self.name(&rows) == *name).then_some(rows)
+        };
+        Ok(RealDisk::new(&self.directory)?.list("")?.iter().filter_map(rows_of).collect())
+    }
+
+    /// Passes the intact blocks of a file to `take`. A file of another record has none.
+    fn read_file(&self, name: &str, mut take: impl FnMut(Block) -> io::Result<()>) -> io::Result<()> {
+        let (file, own) = (open_to_read(&self.directory.join(name))?, self.first_bytes());
+        if read_up_to(file.as_ref(), 0, own.len())? != own {
+            return Ok(());
+        }
+        intact_blocks(file.as_ref())?.try_for_each(|block| take(block?))
+    }
+
+    fn is_whole(&self, name: &str, rows: &Numbers) -> io::Result<bool> {
+        let mut found = Vec::new();
+        self.read_file(name, |block| {
+            found.push(block.numbers());
+            Ok(())
+        })?;
+        Ok(without(rows.clone(), found).is_empty())
+    }
+
+    /// Passes what the files have of these rows to `take`, perhaps twice. Returns the rows that they lack.
+    pub(super) fn read(
+        &self,
+        ranges: &[Numbers],
+        mut take: impl FnMut(&Block) -> io::Result<()>,
+    ) -> io::Result<Vec<Numbers>> {
+        let (files, mut lacking) = (if ranges.is_empty() { Vec::new() } else { self.list()? }, Vec::new());
+        for range in ranges {
+            let mut found = Vec::new();
+            for file in files.iter().filter(|file| overlap(file, range)) {
+                self.read_file(&self.name(file), |block| {
+                    found.push(block.numbers());
+                    if overlap(&block.numbers(), range) { take(&block.part(range.clone())) } else { Ok(()) }
+                })?;
+            }
+            lacking.extend(without(range.clone(), found));
+        }
+        Ok(lacking)
+    }
+
+    /// Writes the rows that the directory lacks and this node has. Rows are written only once, so it also reads some old files, and
+    /// writes the rows of a damaged file again.
+    pub(crate) fn complete(
+        &self,
+        folder: &Folder,
+        record: &UsageRecord,
+        free_bytes_min: u64,
+        stops: impl Fn() -> bool,
+    ) -> io::Result<()> {
+        let mut files = self.list()?;
+        files.shuffle(&mut rand::rng());
+        let sample = ..files.len().min(BACKUP_ROW_FILES_CHECKED);
+        for damaged in
+            files.extract_if(sample, |rows| !self.is_whole(&self.name(rows), rows).unwrap_or(false))
+        {
+            tracing::warn!(
+                file = self.name(&damaged),
+                "a file in backup.dir is damaged; its rows are written again if no other file has them"
+            );
+        }
+        for mut left in without(self.wanted.clone(), files) {
+            while !left.is_empty() && !stops() {
+                let (mut bytes, mut rows) = (self.first_bytes(), left.start..left.start);
+                while bytes.len() < BACKUP_ROW_FILE_BYTES
+                    && let Some(Piece::Rows(block)) = Piece::take(record, &mut left)?
+                {
+                    bytes.extend_from_slice(&block.encode()?);
+                    rows.end = block.numbers().end;
+                }
+                let check = |partial: &str, _| match self.is_whole(partial, &rows)? {
+                    true => Ok(()),
+                    false => Err(io::Error::other("a new file of rows cannot be read back")),
+                };
+                if !rows.is_empty() {
+                    folder.put(
+                        &self.name(&rows),
+                        "rows",
+                        [Ok(bytes.into())].into_iter(),
+                        free_bytes_min,
+                        check,
+                    )?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the files that retention has ended, unless a backup in the directory needs them: an older one, a renamed one, or that of
+    /// a node with a longer retention.
+    pub(crate) fn prune(&self) -> io::Result<()> {
+        let heads = heads_in(&self.directory)?.into_iter().filter_map(|(_, head)| head.ok());
+        let needed = heads
+            .filter(|head| head.record == self.record)
+            .map(|head| RowFiles::new(&self.directory, &head).wanted);
+        let (needed, disk) = (Vec::from_iter(needed), RealDisk::new(&self.directory)?);
+        for file in self.list()? {
+            if file.end <= self.wanted.start && !needed.iter().any(|rows| overlap(rows, &file)) {
+                // Another node may do the same.
+                disk.remove(&self.name(&file)).or_else(|error| {
+                    if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) }
+                })?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn overlap(one: &Numbers, other: &Numbers) -> bool {
+    one.start < other.end && other.start < one.end
+}
