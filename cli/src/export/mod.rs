@@ -21,9 +21,9 @@ pub fn failure(what: &str, error: CallError) -> Failure {
     match failure.reason {
         _ if needs_rules => failure.advise("The usage record begins with `holdfast upgrade finish`."),
         _ if lacks_rows => failure
-            .advise("No member that answers has these rows. `holdfast usage verify` shows who lacks what."),
+            .advise("No member that answers has these rows. Use --from or --until to read the time before or after the gap."),
         Some(ErrorReason::EventsGone) => {
-            failure.advise("Retention has removed rows that you ask for. Leave out --after, or begin later with --from.")
+            failure.advise("Pass that time or a later one with --from, and leave out --after.")
         }
         Some(ErrorReason::Conflict) => failure.advise(
             "The cursor is from another cluster, or from this one before a restore. Check --endpoints, or leave out --after.",

@@ -62,17 +62,20 @@ pub struct Exported {
     pub cursor: Option<Cursor>,
     /// Shows how many rows of the record it has passed.
     pub bar: ProgressBar,
+    /// What the first page has said.
+    pub coverage: Option<v1::UsageCoverage>,
 }
 
 impl Exported {
     /// An export that begins after this row.
     pub fn new(cursor: Option<Cursor>, bar: ProgressBar) -> Exported {
-        Exported { rows: 0, cursor, bar }
+        Exported { rows: 0, cursor, bar, coverage: None }
     }
 
     /// Notes that all is written up to the end of this page, with so many new rows.
     pub fn add(&mut self, rows: u64, page: &v1::UsagePage) {
         self.rows += rows;
+        self.coverage = self.coverage.take().or_else(|| page.coverage.clone());
         self.cursor = page.next.map(Cursor).or(self.cursor);
         self.bar.set_length(page.last);
         self.bar.set_position(page.next.map_or(0, |next| next.number));

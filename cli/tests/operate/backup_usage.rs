@@ -149,10 +149,41 @@ fn without_them_the_earlier_rows_are_gone() {
     assert_eq!(page(&node, Some(lost.late)).unwrap_err().reason(), Some(ErrorReason::Conflict));
     assert_is_clean(&node, 1);
 
+    // Every answer names the true cause.
+    let old = &lost.rows.iter().find(|row| row.kind() == v1::UsageKind::Settlement).unwrap().id;
+    for (words, succeeds) in [
+        (&["report", "--by", "month"][..], true),
+        (&["list"], true),
+        (&["export"], true),
+        (&["report", "--since", "1h"], false),
+        (&["list", old], false),
+        (&["reverse", old, "--reason", "wrong"], false),
+    ] {
+        let answer = node.ask(&[&["usage"], words].concat());
+        let said = answer.stdout + &answer.stderr;
+        assert!(
+            said.contains("restored from a backup without") && !said.contains("etention"),
+            "{words:?}: {said}"
+        );
+        assert_eq!(
+            (answer.code == 0, said.contains(r#""cause":"restore""#)),
+            (succeeds, succeeds),
+            "{words:?}: {said}"
+        );
+    }
+
     // A backup of this cluster has the rows that it has.
     let again = lost.folder.path().join("again.backup");
     let saved = node.ask(&["snapshot", "save", "--with-usage", again.to_str().unwrap()]).document();
     assert_eq!(saved["usage_rows"], rows_at(&node, &saved).len(), "{saved}");
+
+    let second = Place::new(lost.folder.path(), 2);
+    let joined = serve(&second, &["--join"]);
+    node.ask(&["member", "add", "2", "--peer", &second.peer]).document();
+    let copied = joined.with_client(async |client| {
+        client.at(joined.address()).with_stale_reads().usage_page(Default::default()).await
+    });
+    assert_eq!(copied.unwrap().coverage.unwrap().cause, "restore");
 }
 
 #[test]
@@ -201,4 +232,8 @@ fn a_member_that_lacks_rows_says_so() {
     let second = folder.path().join("second.backup");
     let saved = node.ask(&["snapshot", "save", "--with-usage", second.to_str().unwrap()]).document();
     assert!(saved["warnings"].to_string().contains("lacks rows 1 to"), "{saved}");
+    eventually("status shows the gap", || {
+        let said = node.ask(&["status"]).stdout;
+        if said.contains("rows of the usage record are missing") { Ok(()) } else { Err(said) }
+    });
 }

@@ -70,7 +70,7 @@ fn a_cursor_that_retention_has_passed_is_refused() {
     });
     let node = later(node, 20);
     eventually("the old rows are removed", || is_refused(&node).then_some(()).ok_or(String::new()));
-    assert_fails(&node, &after, 3, "Retention has removed");
+    assert_fails(&node, &after, 3, "retention has removed");
     assert!(export(&node, "").0[0]["number"].as_u64() > Some(1));
 }
 

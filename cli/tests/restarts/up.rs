@@ -374,4 +374,45 @@ fn a_lost_ledger_is_not_founded_again_but_restored_with_its_rows() {
         (home.post(CHAT, &key, &body).status == 200).then_some(()).ok_or_else(String::new)
     });
     assert_eq!(home.rows().matches("\"reported\"").count(), 2);
+
+    // The backup's file alone has no rows. The gateway says so.
+    drop(_up);
+    std::fs::remove_dir_all(home.path("node")).unwrap();
+    let alone = home.folder.path().join("alone.backup");
+    std::fs::copy(newest, &alone).unwrap();
+    let restored = home.ask(&[
+        "snapshot",
+        "restore",
+        alone.to_str().unwrap(),
+        "--set",
+        &data,
+        "--set",
+        "cluster_id=holdfast-3",
+    ]);
+    assert!(restored.stdout.contains("the backup has no usage record"), "{}", restored.stdout);
+    let _up = home.start(home.up("sk"));
+    let bearer = format!("Bearer {}", std::fs::read_to_string(home.path("admin.key")).unwrap().trim());
+    let get = |path: &str| {
+        send(
+            &home.ports[0].address(),
+            "GET",
+            &format!("/api/admin/usage/{path}"),
+            &[("authorization", &bearer)],
+            "",
+        )
+    };
+    home.ask(&["key", "create", "new", "--operator"]).document();
+    let gone = get("report?from=2020-01-01").document();
+    for coverage in [
+        get("report").document()["coverage"].take(),
+        get("rows").document()["coverage"].take(),
+        get("export").header("x-holdfast-coverage").parse().unwrap(),
+        get("report?format=csv").header("x-holdfast-coverage").parse().unwrap(),
+    ] {
+        assert_eq!(
+            [&coverage["cause"], &gone["cause"], &coverage["from"]],
+            [&json!("restore"), &json!("restore"), &gone["covered_from"]]
+        );
+    }
+    assert_eq!(get(&format!("report?from={}", gone["covered_from"].as_str().unwrap())).status, 200);
 }

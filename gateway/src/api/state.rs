@@ -45,6 +45,8 @@ pub(crate) struct JsonApi {
     pub(super) quota_reads: Ceiling,
     /// The same for rows and reports of the usage record.
     pub(super) record_reads: Ceiling,
+    /// An export lasts as long as its caller takes to read it, so it must not take the place of a read.
+    pub(super) record_exports: Ceiling,
     /// The same for the admin API.
     pub(super) admin_calls: Ceiling,
 }
@@ -75,6 +77,7 @@ impl JsonApi {
             owners: Owners::new(),
             on_shards: OnShards::new(ceilings),
             quota_reads: ceilings.add("quota_reads", QUOTA_READS_MAX),
+            record_exports: ceilings.add("record_exports", RECORD_READS_MAX),
             record_reads: ceilings.add("record_reads", RECORD_READS_MAX),
             admin_calls: ceilings.add("admin_calls", ADMIN_CALLS_MAX),
         }

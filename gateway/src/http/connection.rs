@@ -29,6 +29,8 @@ enum Phase {
     Arriving(Instant),
     /// A request is being answered.
     Answering,
+    /// The same, and the caller takes no more bytes. The body is not polled then, so only the connection can end it.
+    Unread(Instant),
     /// The last answer is over, except for bytes that the caller has not taken yet.
     Idle(Instant),
 }
@@ -49,14 +51,15 @@ impl Phases {
     }
 
     /// Completes when the connection has to be closed.
-    pub(crate) async fn overdue(self, arrival: Duration, idle: Duration) {
+    pub(crate) async fn overdue(self, arrival: Duration, idle: Duration, unread: Duration) {
         loop {
             let now = Instant::now();
             // A phase that begins later cannot be overdue before this time. So no change of the phase has to wake the task.
-            let next_look = now + arrival.min(idle);
+            let next_look = now + arrival.min(idle).min(unread);
             let until = match *self.0.lock() {
                 Phase::Arriving(since) => since + arrival,
                 Phase::Idle(since) => since + idle,
+                Phase::Unread(since) => since + unread,
                 Phase::Answering => now + arrival.max(idle),
             };
             if until <= now {
@@ -64,6 +67,16 @@ impl Phases {
             }
             sleep_until(until.min(next_look)).await;
         }
+    }
+
+    fn note_write(&self, is_taken: bool) {
+        let mut phase = self.0.lock();
+        *phase = match (*phase, is_taken) {
+            (Phase::Idle(_), true) => Phase::Idle(Instant::now()),
+            (Phase::Unread(_), true) => Phase::Answering,
+            (Phase::Answering, false) => Phase::Unread(Instant::now()),
+            (same, _) => same,
+        };
     }
 
     /// If the connection is idle, changes its phase to the result of `next`.
@@ -166,9 +179,7 @@ impl AsyncWrite for Stream {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(context, bytes);
-        if written.is_ready() {
-            self.phases.if_idle(Phase::Idle);
-        }
+        self.phases.note_write(written.is_ready());
         written
     }
 
@@ -178,9 +189,7 @@ impl AsyncWrite for Stream {
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write_vectored(context, parts);
-        if written.is_ready() {
-            self.phases.if_idle(Phase::Idle);
-        }
+        self.phases.note_write(written.is_ready());
         written
     }
 

@@ -69,7 +69,9 @@ impl Listener {
         let peer = stream.peer().cloned();
         let (phases, paths) = (Phases::new(), Arc::clone(&self.paths));
         let arrival = Duration::from_millis(self.bounds.arrival_ms);
-        let overdue = phases.clone().overdue(arrival, Duration::from_millis(self.bounds.idle_ms));
+        // A forwarded stream ends by itself after `unread_ms`, and its caller may still read why.
+        let unread = Duration::from_millis(self.bounds.unread_ms.saturating_mul(2));
+        let overdue = phases.clone().overdue(arrival, Duration::from_millis(self.bounds.idle_ms), unread);
         let stream = Stream::new(stream, phases.clone());
         // A token of its own, so that connections do not share a lock.
         let leaving = Arc::new(self.leaving.child_token());

@@ -135,3 +135,54 @@ async fn the_cluster_shows_its_last_audit() {
     let last = &company.get("/cluster").await["members"][0]["last_audit"];
     assert_eq!((&last["ok"], &last["revision"]), (&json!(true), &audit["nodes"][0]["revision"]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_330_exports_that_nobody_reads_block_no_tenant_and_are_cut_off() {
+    use holdfast_client::{Amounts, Unit, usage, v1};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let mut company = Company::new().await;
+    // Some megabytes more than the buffers of a connection take.
+    let spend = async |number: u32| {
+        let mut running = company.start("acme", &number.to_string()).await;
+        let fees =
+            (0..7).map(|at| v1::UsageItem { name: format!("{at:250}"), quantity: 1, price: None }).collect();
+        running.set_details(usage::details(v1::UsageDetails { fees, ..Default::default() }));
+        running.settle(Amounts::NONE.with(Unit::Tokens, 0).with(Unit::Micros, 0)).await.unwrap();
+    };
+    for _ in 0..80 {
+        join_all((0..50).map(spend)).await;
+    }
+    let export = async |address| {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.set_recv_buffer_size(1 << 16).unwrap();
+        let (mut stream, mut status) = (socket.connect(address).await.unwrap(), [0; 12]);
+        let head = format!(
+            "GET /api/admin/usage/export?format=jsonl HTTP/1.1\r\nhost: a\r\nauthorization: Bearer {OPERATOR}\r\n\r\n"
+        );
+        stream.write_all(head.as_bytes()).await.unwrap();
+        stream.read_exact(&mut status).await.unwrap();
+        (stream, status.ends_with(b"200"))
+    };
+    let mut unread = Vec::new();
+    for _ in 0..32 {
+        unread.push(export(company.door.address).await);
+    }
+    assert!(unread[0].1 && !unread[31].1);
+    let member = company.member("acme", "7");
+    for (secret, route) in
+        [(&*member, "GET /usage/report"), (&*member, "GET /usage/export"), (OPERATOR, "GET /usage/rows")]
+    {
+        assert_eq!(company.send(secret, route, &[], &Value::Null).await.status, 200, "{route}");
+    }
+    drop(unread);
+
+    company.door = company.world.door("b", |config| config.requests.unread_ms = 100).await;
+    let ((mut stream, is_begun), mut rest) = (export(company.door.address).await, Vec::new());
+    crate::cluster::eventually("its place is free", async || {
+        let metrics = company.door.get("/metrics", &[]).await.text;
+        metrics.contains("used{ceiling=\"record_exports\"} 0").then_some(())
+    })
+    .await;
+    stream.read_to_end(&mut rest).await.ok();
+    assert!(is_begun && !rest.ends_with(b"\r\n0\r\n\r\n"), "the export must not look whole");
+}

@@ -380,6 +380,9 @@ pub const USAGE_FOLLOW_POLL: Duration = Duration::from_millis(200);
 
 /// Most reads of the record that run at the same time.
 pub const USAGE_READS_AT_ONCE: usize = 3;
+/// A caller that reads nothing of a stream or a report for this long does not get the rest.
+pub(crate) const USAGE_UNREAD: Duration = Duration::from_secs(60);
+
 /// Most reads that run or wait.
 pub const USAGE_READS_MAX: u64 = 256;
 /// Most streams of rows.

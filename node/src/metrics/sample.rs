@@ -109,6 +109,10 @@ pub struct Sample {
     pub usage_bytes_max: u64,
     /// Segments that were removed for that reason.
     pub usage_removed_early: u64,
+    /// The age of the record's oldest block, ms.
+    pub usage_span_ms: u64,
+    /// How long rows are kept, ms.
+    pub usage_retention_ms: u64,
     /// Records that the history index skipped.
     pub history_left_out: u64,
     /// How often the history index was dropped and rebuilt.
@@ -221,6 +225,16 @@ impl Page<'_> {
             "usage_bytes_max",
             "The size at which the oldest segments are removed",
             s.usage_bytes_max,
+        )?;
+        self.seconds(
+            "usage_span",
+            "Age of the usage record's oldest rows",
+            i64::try_from(s.usage_span_ms).ok(),
+        )?;
+        self.seconds(
+            "usage_retention",
+            "How long usage rows are kept",
+            i64::try_from(s.usage_retention_ms).ok(),
         )?;
         self.gauge("log_bytes", "Bytes of the log's files", s.log_bytes)?;
         self.gauge("log_unsynced_bytes", "Bytes appended but not synced yet", s.log_unsynced_bytes)?;

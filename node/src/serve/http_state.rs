@@ -138,6 +138,8 @@ impl StatusSource for NodeStatusSource {
                 .map(|numbers| numbers.end - numbers.start)
                 .sum(),
             usage_rows_copied: record.copied.load(Ordering::Relaxed),
+            usage_span_ms: record.span_ms.load(Ordering::Relaxed),
+            usage_retention_ms: record.retention.age_ms,
             usage_bytes: record.bytes(),
             usage_bytes_max: record.bytes_max(),
             usage_removed_early: record.removed_early.load(Ordering::Relaxed),

@@ -35,6 +35,8 @@ impl<R: AsyncRuntime> Keeper<R> {
                 record.segments.close_left()?;
                 record.write_old(now_ms)?;
                 record.remove_old(now_ms)?;
+                let oldest_ms = record.segments.time_of(record.kept().start).unwrap_or(now_ms);
+                record.span_ms.store(now_ms.saturating_sub(oldest_ms), Ordering::Relaxed);
                 Ok((record.check_next(checked), record.count_missing()))
             };
             let missing;

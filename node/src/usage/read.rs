@@ -140,12 +140,48 @@ impl<'a> Reader<'a> {
     /// The rows that may have been booked in a time range. 0 stands for an open end.
     ///
     /// # Errors
-    /// Also if retention may have removed some of them.
+    /// Also if some of them may be removed, unless both ends are open.
     pub fn between(&mut self, from_ms: u64, until_ms: u64) -> Result<Numbers, RowsError> {
-        let start = if from_ms == 0 { self.kept.start } else { self.search_time(from_ms)? };
-        if from_ms > 0 && start == self.kept.start && start > 1 {
-            return Err(RowsError::Gone(start));
+        match self.kept_between(from_ms, until_ms)? {
+            Numbers { start, .. }
+                if (from_ms, until_ms) != (0, 0) && start == self.kept.start && start > 1 =>
+            {
+                Err(RowsError::Gone(start))
+            }
+            numbers => Ok(numbers),
         }
+    }
+
+    /// The part of a time range for which the record keeps its rows.
+    pub(crate) fn coverage(
+        &mut self,
+        from_ms: u64,
+        until_ms: u64,
+        now_ms: u64,
+    ) -> Result<v1::UsageCoverage, RowsError> {
+        let first = self.first_from(0)?;
+        let (whole_ms, cause) = if self.kept.start > 1 {
+            let is_lost = self.kept.start <= self.record.segments.lost_before();
+            // Removed rows may have the same time as the first row.
+            (
+                first.map_or(now_ms, |row| row.at_ms + 1),
+                if is_lost { v1::UsageCoverage::RESTORE } else { v1::UsageCoverage::RETENTION },
+            )
+        } else {
+            // Without a plan before the first row, nothing was used then.
+            (
+                first.filter(|row| row.number == 1 && row.generation > 0).map_or(0, |row| row.at_ms),
+                v1::UsageCoverage::BEGINNING,
+            )
+        };
+        let (from_ms, cause) = if from_ms < whole_ms { (whole_ms, cause) } else { (from_ms, "") };
+        let until_ms = if until_ms == 0 { now_ms } else { until_ms.min(now_ms) };
+        Ok(v1::UsageCoverage { from_ms, until_ms: until_ms.max(from_ms), cause: cause.to_owned() })
+    }
+
+    /// As [`Reader::between`], without the removed rows.
+    pub(crate) fn kept_between(&mut self, from_ms: u64, until_ms: u64) -> Result<Numbers, RowsError> {
+        let start = if from_ms == 0 { self.kept.start } else { self.search_time(from_ms)? };
         let later = if until_ms == 0 { self.kept.end } else { self.search_time(until_ms)? };
         let end = self.first_from(later)?.map_or(self.kept.end, |row| row.number);
         Ok(start..end.max(start))

@@ -66,7 +66,7 @@ impl Waiting {
 /// A node's copy of the usage record.
 pub struct UsageRecord {
     cluster_id: String,
-    pub(super) retention: Retention,
+    pub(crate) retention: Retention,
     pub(crate) segments: Arc<Segments>,
     pub(crate) bounds: SegmentBounds,
     waiting: Mutex<Waiting>,
@@ -78,6 +78,8 @@ pub struct UsageRecord {
     pub copied: AtomicU64,
     /// Segments that were removed before their time, because the record was too large.
     pub removed_early: AtomicU64,
+    /// The age of the oldest block, ms. Metrics must not wait for the disk.
+    pub(crate) span_ms: AtomicU64,
 }
 
 impl UsageRecord {
@@ -103,6 +105,7 @@ impl UsageRecord {
             is_writing: AtomicBool::new(false),
             failed: OnceLock::new(),
             copied: AtomicU64::new(0),
+            span_ms: AtomicU64::new(0),
             removed_early: AtomicU64::new(0),
         })
     }

@@ -20,7 +20,7 @@ use crate::answer::ErrorAnswer;
 use crate::api::csv;
 use crate::api::description::{Entry, of};
 use crate::api::usage::selection::of_record;
-use crate::api::usage::{Reader, Table, UsageRows, UsageSums, accepted};
+use crate::api::usage::{Reader, Table, UsageRows, UsageSums, accepted, coverage_header};
 
 /// Most rows of one request that are read.
 const REQUEST_ROWS_MAX: u32 = 100;
@@ -58,16 +58,21 @@ pub(super) async fn request(call: &Call) -> Answer<RequestRows> {
         whole: true,
         ..Default::default()
     };
-    let (mut pages, mut rows) = (call.client.usage_rows(request, false), Vec::new());
+    let (mut pages, mut rows, mut lacks) = (call.client.usage_rows(request, false), Vec::new(), None);
     while rows.len() < REQUEST_ROWS_MAX as usize
         && let Some(page) = pages.next().await.map_err(of_read)?
     {
         rows.extend(page.rows);
+        lacks = lacks.or(page
+            .coverage
+            .filter(|coverage| id.time_ms() < coverage.from_ms)
+            .and_then(|coverage| coverage.warning()));
     }
     match rows.is_empty() {
-        true => Err(Problem::not_found(
-            "you can see no request with this id; a request gets its row when it ends",
-        )),
+        true => Err(Problem::not_found(format!(
+            "you can see no request with this id; {}",
+            lacks.as_deref().unwrap_or("a request gets its row when it ends")
+        ))),
         false => Ok(RequestRows::of(&rows)),
     }
 }
@@ -100,9 +105,11 @@ pub(super) async fn export(call: &Call) -> Answer<File> {
         _ => (Layout::Csv, csv::CONTENT_TYPE, "usage.csv"),
     };
     let request = v1::ListUsageRequest { selection: Some(selection), ..Default::default() };
-    let (mut pages, permit) = (call.client.usage_rows(request, false), reader(call).permit()?);
+    let (mut pages, permit) =
+        (call.client.usage_rows(request, false), reader(call).permit_of(&call.api.record_exports)?);
     // The first page is read before the answer begins, so that a refusal has its status.
     let first = pages.next().await.map_err(of_read)?;
+    let coverage = coverage_header(first.as_ref().and_then(|page| page.coverage.as_ref()));
     let later = stream::try_unfold((pages, permit), async |(mut pages, permit)| {
         Ok::<_, CallError>(pages.next().await?.map(|page| (page, (pages, permit))))
     });
@@ -119,7 +126,7 @@ pub(super) async fn export(call: &Call) -> Answer<File> {
         (CONTENT_TYPE, content_type.to_owned()),
         (CONTENT_DISPOSITION, format!("attachment; filename=\"{file}\"")),
     ];
-    Ok(File((headers, Body::from_stream(chunks)).into_response()))
+    Ok(File((coverage, headers, Body::from_stream(chunks)).into_response()))
 }
 
 page!(Events { events: Event });

@@ -41,7 +41,10 @@ const OF_USAGE: &[(&str, &str)] = &[
 const OF_RECORD: &[(&str, &str)] = &[
     MALFORMED,
     UNKNOWN_CALLER,
-    ("410", "Retention has removed some of the rows. `first_kept` is the number of the oldest row"),
+    (
+        "410",
+        "Some of the rows are removed, for the reason in `cause`. `first_kept` is the number of the oldest row, and `covered_from` the earliest possible `from`",
+    ),
     ("501", "The upgrade of the cluster is not finished, so it has no usage record"),
     ("503", "The ledger is out of reach or busy, or no member has the rows now"),
 ];

@@ -14,12 +14,13 @@ use axum::Json;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
-use axum::http::header::{ACCEPT, CONTENT_TYPE, HeaderMap};
+use axum::http::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderName};
 use axum::response::{IntoResponse, Response};
-use holdfast_client::{CallError, ErrorReason};
+use holdfast_client::{CallError, ErrorReason, v1};
 use holdfast_proto::json::value;
 use holdfast_proto::ledger::ids::{LimitId, TenantId};
 use holdfast_proto::ledger::plan::Level;
+use holdfast_proto::usage::Coverage;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -88,14 +89,20 @@ type Figures = Result<(Usage, Vec<&'static str>), ErrorAnswer>;
 /// An answer in the format that the caller wants.
 pub(super) enum Table<T> {
     Json(T),
-    Csv(Vec<u8>),
+    Csv(Vec<u8>, HeaderMap),
+}
+
+/// The coverage of a file as JSON, since it has no place among the rows.
+pub(super) fn coverage_header(coverage: Option<&v1::UsageCoverage>) -> HeaderMap {
+    let text = coverage.and_then(|coverage| value(Coverage::from(coverage)).to_string().parse().ok());
+    HeaderMap::from_iter(text.map(|text| (HeaderName::from_static("x-holdfast-coverage"), text)))
 }
 
 impl<T: Serialize> IntoResponse for Table<T> {
     fn into_response(self) -> Response {
         match self {
             Table::Json(document) => Json(document).into_response(),
-            Table::Csv(text) => ([(CONTENT_TYPE, csv::CONTENT_TYPE)], text).into_response(),
+            Table::Csv(text, headers) => (headers, [(CONTENT_TYPE, csv::CONTENT_TYPE)], text).into_response(),
         }
     }
 }
@@ -157,6 +164,7 @@ pub(super) async fn get(
     Ok(match options.format.unwrap_or_else(|| accepted(&headers)) {
         Format::Csv => Table::Csv(
             csv::table(&columns, value(usage)["lines"].as_array().map_or(&[], Vec::as_slice)).into(),
+            HeaderMap::new(),
         ),
         Format::Json => Table::Json(usage),
     })

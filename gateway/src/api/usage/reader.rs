@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
-use holdfast_ceiling::Permit;
+use holdfast_ceiling::{Ceiling, Permit};
 use holdfast_client::{CallError, Client, v1};
 use holdfast_proto::ledger::ids::TenantId;
 
@@ -56,6 +56,12 @@ impl Reader {
     }
 
     pub(in crate::api) fn permit(&self) -> Result<Permit, ErrorAnswer> {
-        self.api.record_reads.take(self.share.as_ref(), 1).map_err(ErrorAnswer::gateway_busy)
+        self.permit_of(&self.api.record_reads)
+    }
+
+    /// Operators and observers together have the share of one tenant.
+    pub(in crate::api) fn permit_of(&self, ceiling: &Ceiling) -> Result<Permit, ErrorAnswer> {
+        let share = self.share.clone().unwrap_or_else(TenantId::platform);
+        ceiling.take(Some(&share), 1).map_err(ErrorAnswer::gateway_busy)
     }
 }

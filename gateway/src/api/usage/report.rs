@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use holdfast_client::usage::{is, line_sum, lines_csv};
 use holdfast_client::v1;
 use holdfast_proto::json::Instant;
-use holdfast_proto::usage::SumLine;
+use holdfast_proto::usage::{Coverage, SumLine};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{Format, Reader, Table};
+use super::{Format, Reader, Table, coverage_header};
 use crate::answer::ErrorAnswer;
 
 /// The maximum number of values that a report can keep apart from the rest.
@@ -24,6 +24,7 @@ pub(in crate::api) struct UsageSums {
     zone: String,
     /// Set if the time range begins before the record does
     record_began_at: Option<Instant>,
+    coverage: Option<Coverage>,
     lines: Vec<SumLine>,
     /// What adjustments have booked on each limit. Absent if there are none
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -64,15 +65,19 @@ impl Reader {
             None => (self.add_up(asked.clone()).await?, 0),
         };
         if is_csv {
-            return Ok(Table::Csv(lines_csv(&asked.by, &report.lines)));
+            return Ok(Table::Csv(
+                lines_csv(&asked.by, &report.lines),
+                coverage_header(report.coverage.as_ref()),
+            ));
         }
         let mut lines: Vec<_> = report.lines.iter().map(|line| SumLine::of(&asked.by, line)).collect();
         lines.iter_mut().rev().take(rest).for_each(|line| line.rest = true);
         let record_began_at = time(report.began_at_ms);
+        let coverage = report.coverage.as_ref().map(Coverage::from);
         let of_limit = |line| SumLine::of(&["limit".to_owned()], line);
         let adjustments = report.adjustments.iter().map(of_limit).collect();
         let v1::UsageReportRequest { by, zone, .. } = asked;
-        Ok(Table::Json(UsageSums { by, from, until, zone, record_began_at, lines, adjustments }))
+        Ok(Table::Json(UsageSums { by, from, until, zone, record_began_at, coverage, lines, adjustments }))
     }
 
     async fn add_up(&self, asked: v1::UsageReportRequest) -> Result<v1::UsageReport, ErrorAnswer> {

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_client::usage::is;
 use holdfast_client::{ReservationId, v1};
-use holdfast_proto::usage::UsageRow;
+use holdfast_proto::usage::{Coverage, UsageRow};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -24,6 +24,7 @@ pub(in crate::api) struct UsageRows {
     more: bool,
     /// `after` for the next page
     next: Option<String>,
+    coverage: Option<Coverage>,
 }
 
 pub(in crate::api) async fn rows(reader: Reader) -> Result<Json<UsageRows>, ErrorAnswer> {
@@ -34,11 +35,12 @@ impl Reader {
     /// Reads one page. `own`: as for [`Reader::choose`].
     pub(in crate::api) async fn rows(&self, own: &[&str]) -> Result<UsageRows, ErrorAnswer> {
         let (mut asked, _permit) = (self.page_request(own)?, self.permit()?);
-        let (mut rows, began) = (Vec::new(), Instant::now());
+        let (mut rows, mut coverage, began) = (Vec::new(), None, Instant::now());
         // A member looks at a bounded number of rows for a page, so its page may be short.
         let more = loop {
             let page = self.client.usage_page(asked.clone()).await.map_err(self.of_error)?;
             rows.extend(page.rows.iter().map(UsageRow::of));
+            coverage = coverage.or(page.coverage.as_ref().map(Coverage::from));
             asked.after = page.next.or(asked.after);
             asked.rows_max = asked.rows_max.saturating_sub(page.rows.len() as u32);
             if !page.more || asked.rows_max == 0 || began.elapsed() >= RECORD_PAGE_TIME {
@@ -48,6 +50,7 @@ impl Reader {
         Ok(UsageRows {
             rows,
             more,
+            coverage,
             next: asked.after.map(|cursor| encode_cursor(cursor, asked.newest_first)),
         })
     }

@@ -3,9 +3,10 @@
 use axum::http::StatusCode;
 use holdfast_client::usage::{COLUMNS, is, parse_filter};
 use holdfast_client::{CallError, ErrorReason, v1};
+use holdfast_proto::json::instant;
 use holdfast_proto::times;
 use jiff::tz::TimeZone;
-use serde_json::Map;
+use serde_json::{Map, Value};
 
 use super::of_read;
 use crate::answer::{ErrorAnswer, shown};
@@ -103,15 +104,35 @@ impl Parameters {
     }
 }
 
+fn known<const N: usize>(members: [(&str, Option<Value>); N]) -> Map<String, Value> {
+    members.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+}
+
 /// The answer if the record could not be read.
 pub(in crate::api) fn of_record(error: CallError) -> ErrorAnswer {
     let fact = |name: &str| error.failure()?.facts.metadata.get(name)?.parse::<u64>().ok();
     match error.reason() {
         Some(ErrorReason::EventsGone) => {
-            let detail =
-                "retention has removed some of these rows; begin without a cursor, or with a later time";
-            let members = fact("first_kept").map(|number| ("first_kept".to_owned(), number.into()));
-            ErrorAnswer::new(StatusCode::GONE, "rows_gone", detail).with_members(Map::from_iter(members))
+            let cause = error.failure().and_then(|failure| failure.facts.metadata.get("cause").cloned());
+            let from_ms = fact("first_at_ms").map(|ms| ms + 1);
+            let coverage = from_ms.zip(cause.clone()).map(|(from_ms, cause)| v1::UsageCoverage {
+                from_ms,
+                cause,
+                ..Default::default()
+            });
+            let why = coverage.and_then(|coverage| coverage.warning());
+            let why = why.as_deref().unwrap_or("some of these rows are removed");
+            let members = [
+                ("first_kept", fact("first_kept").map(Value::from)),
+                ("covered_from", from_ms.map(|ms| instant(ms).into())),
+                ("cause", cause.map(Value::from)),
+            ];
+            ErrorAnswer::new(
+                StatusCode::GONE,
+                "rows_gone",
+                format!("{why}; begin without a cursor, or with a later time"),
+            )
+            .with_members(known(members))
         }
         Some(ErrorReason::Conflict) => {
             let detail =
@@ -119,8 +140,11 @@ pub(in crate::api) fn of_record(error: CallError) -> ErrorAnswer {
             ErrorAnswer::new(StatusCode::CONFLICT, "other_record", detail)
         }
         Some(ErrorReason::Unsupported) if fact("lacks_from").is_some() => {
-            let detail = "no member that answers has all of these rows now; try again later";
-            ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "rows_missing", detail).with_retry_after(1_000)
+            let detail = "the usage record has a gap in this time range, at all members that answer; ask for another range, or try again later";
+            let time =
+                |name| (name, fact(&format!("{name}_ms")).filter(|ms| *ms > 0).map(|ms| instant(ms).into()));
+            let answer = ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "rows_missing", detail);
+            answer.with_members(known(["gap_from", "gap_until"].map(time))).with_retry_after(1_000)
         }
         // The ledger's message names members, which is not for tenants.
         Some(ErrorReason::Unsupported) => {

@@ -228,8 +228,25 @@ async fn rows_that_are_gone_or_lost_are_an_error_and_no_shorter_answer() {
     let selection = Some(v1::UsageSelection { from_ms: began_ms, ..Default::default() });
     let report =
         client.usage_report(v1::UsageReportRequest { selection, ..Default::default() }, |_, _| {}).await;
-    for error in [rows(&client, by_number).await.unwrap_err(), report.unwrap_err()] {
+    // Case 323: a range with only an end.
+    let selection = Some(v1::UsageSelection { until_ms: status.first_at_ms, ..Default::default() });
+    let until = client
+        .usage_report(
+            v1::UsageReportRequest { selection: selection.clone(), ..Default::default() },
+            |_, _| {},
+        )
+        .await;
+    let listed = rows(&client, v1::ListUsageRequest { selection, ..Default::default() }).await;
+    let all = client.usage_report(Default::default(), |_, _| {}).await.unwrap().coverage.unwrap();
+    assert_eq!((all.from_ms, all.cause.as_str()), (status.first_at_ms + 1, "retention"));
+    for error in [
+        rows(&client, by_number).await.unwrap_err(),
+        report.unwrap_err(),
+        until.unwrap_err(),
+        listed.unwrap_err(),
+    ] {
         let failure = error.failure().unwrap();
+        assert_eq!(failure.facts.metadata["cause"], "retention");
         assert_eq!(
             (failure.reason, &failure.facts.metadata["first_kept"]),
             (ErrorReason::EventsGone, &status.first_kept.to_string())
@@ -241,5 +258,10 @@ async fn rows_that_are_gone_or_lost_are_an_error_and_no_shorter_answer() {
     std::fs::remove_file(&segments(&cluster, 0)[1]).unwrap();
     let error = rows(&client, filtered(Vec::new())).await.unwrap_err();
     assert!(error.failure().unwrap().facts.metadata.contains_key("lacks_from"), "{error}");
+    let time = |name: &str| error.failure().unwrap().facts.metadata[name].parse().unwrap();
+    let selection = Some(v1::UsageSelection { from_ms: time("gap_until_ms"), ..Default::default() });
+    assert!(
+        !rows(&client, v1::ListUsageRequest { selection, ..Default::default() }).await.unwrap().is_empty()
+    );
     assert!(!client.verify_usage(|_, _, _| {}).await.unwrap().is_clean());
 }

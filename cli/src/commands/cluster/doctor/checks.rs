@@ -181,7 +181,7 @@ fn disks(seen: &Seen, found: &mut Findings) {
         found.add(Problem, format!("Node {}: {}.", member.id, present.status.lacks_why), advice);
     }
     for note in status::said_by_members(&seen.call, |status| &status.notes) {
-        if !note.contains(TLS_PAGE) {
+        if !note.contains(TLS_PAGE) && !note.contains(super::record::MISSING_PAGE) {
             found.add(Problem, note, "See docs/operate/runbook.md#what-status-says.");
         }
     }

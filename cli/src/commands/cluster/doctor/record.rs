@@ -5,10 +5,25 @@ use holdfast_client::v1;
 use super::Seen;
 use super::findings::Findings;
 use super::findings::Level::{Problem, Unchecked, Warning};
+use super::page::Page;
 use crate::calls;
 use crate::failure::Outcome;
 use crate::output::grouped;
 use crate::settings::Settings;
+
+/// A member's own note on missing rows names this page.
+pub const MISSING_PAGE: &str = "docs/operate/alerts.md#holdfastusagerowsmissing";
+
+const DAY_S: f64 = 86_400.0;
+
+/// For how many days of rows a node has room at its average rate so far, and its retention in days. `None`: it is too early to say.
+fn days_of_rows(page: &Page) -> Option<(f64, f64)> {
+    let value = |name: &str| page.value(&format!("holdfast_{name}"));
+    let (bytes, span_s) = (value("usage_bytes")?, value("usage_span_seconds")?);
+    let room = value("usage_bytes_max")?.min(bytes + value("disk_free_bytes").unwrap_or(f64::MAX));
+    let days = (room / bytes * span_s / DAY_S, value("usage_retention_seconds")? / DAY_S);
+    (span_s >= DAY_S || (span_s > 0.0 && bytes * 10.0 >= room)).then_some(days)
+}
 
 /// The ids of the shards that count as fully used because their usage is unknown. Needs no quorum.
 pub async fn lost_shards(settings: &Settings) -> Outcome<Vec<String>> {
@@ -41,7 +56,22 @@ pub fn check(seen: &Seen, found: &mut Findings) {
     for (who, rows) in missing.filter(|(_, rows)| *rows > 0) {
         let others = if level == Problem { "No member that answers" } else { "Another member" };
         let text = format!("It lacks {} rows of the usage record. {others} has all rows.", grouped(rows));
-        found.add_of(who, level, text, "See docs/operate/alerts.md#holdfastusagerowsmissing.");
+        found.add_of(who, level, text, &format!("See {MISSING_PAGE}."));
+    }
+    for node in &seen.nodes {
+        if let Some((days, wanted)) =
+            node.page().and_then(days_of_rows).filter(|(days, wanted)| days < wanted)
+        {
+            let text = format!(
+                "It has room for about {days:.0} days of usage rows, but the retention is {wanted:.0} days."
+            );
+            found.add_of(
+                &node.who,
+                Warning,
+                text,
+                "Raise `usage.bytes_max`, use a larger disk, or export the rows.",
+            );
+        }
     }
     match seen.lost_shards.as_deref() {
         Ok([]) => {}
@@ -57,5 +87,24 @@ pub fn check(seen: &Seen, found: &mut Findings) {
             );
         }
         Err(failure) => found.add(Unchecked, &failure.problem, "Try `holdfast shard list --all`."),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_days_of_rows_follow_from_the_setting_or_the_disk() {
+        let days = |span_s: u64, free: u64| {
+            days_of_rows(&Page::read(&format!(
+                "holdfast_usage_bytes 10\nholdfast_usage_bytes_max 1000\nholdfast_usage_span_seconds {span_s}\n\
+                 holdfast_usage_retention_seconds 34560000\nholdfast_disk_free_bytes {free}\n"
+            )))
+        };
+        assert_eq!(
+            [days(172_800, 5_000), days(172_800, 30), days(60, 5_000)],
+            [Some((200.0, 400.0)), Some((8.0, 400.0)), None]
+        );
     }
 }

@@ -17,7 +17,7 @@ use crate::failure::{Failure, Outcome};
 use crate::output::{Rows, document};
 use crate::provider_bill::{Figures, ProviderBill};
 use crate::settings::Settings;
-use crate::show::{instant, name, one_line, signed, signed_money};
+use crate::show::{name, one_line, signed, signed_money};
 
 /// Longest file, bytes.
 const FILE_BYTES_MAX: usize = 64 << 20;
@@ -108,12 +108,7 @@ pub async fn run(settings: &Settings, Args { files, selection: options }: Args) 
             .advise("`holdfast usage report --by day` shows the days with usage. Check the filters, too."));
     }
     let currency = currency(&bill, &reports[0].lines)?;
-    if reports[0].began_at_ms != 0 {
-        warnings.push(format!(
-            "the record begins at {}, so it lacks what was used before",
-            instant(reports[0].began_at_ms)
-        ));
-    }
+    warnings.extend(reports[0].warning());
     warnings.extend(
         bill.lacks_pages().then(|| {
             "an answer has `has_more`, so the statement is not whole; name its other pages too".into()

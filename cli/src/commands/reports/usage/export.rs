@@ -175,9 +175,12 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
             format!("table {table} at {address}")
         }
     };
+    let lacks = Vec::from_iter(exported.coverage.as_ref().and_then(v1::UsageCoverage::warning));
+    let coverage = exported.coverage.as_ref().map(holdfast_client::usage::Coverage::from);
     let (rows, cursor) = exported.finish();
-    let document = document! { to: place, rows, cursor: cursor.map(|cursor| cursor.to_string()) };
-    let document = warnings::with(document, &warnings);
+    warnings::write(settings, &lacks);
+    let document = document! { to: place, rows, coverage, cursor: cursor.map(|cursor| cursor.to_string()) };
+    let document = warnings::with(document, &[warnings, lacks].concat());
     let next = cursor.filter(|_| keeps_no_cursor).map(|cursor| format!("; continue with --after {cursor}"));
     let text = format!("{} to {place}{}\n", counted(rows as usize, "row"), next.unwrap_or_default());
     match (is_stdout, settings.output.is_json()) {

@@ -38,7 +38,7 @@ pub struct Args {
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let client = calls::client(settings)?;
     let selection = args.selection.read(&client).await?;
-    let warnings = unknown_names(&client, &selection, &[]).await;
+    let mut warnings = unknown_names(&client, &selection, &[]).await;
     if let Some(id) = &args.id {
         return show_request(settings, &client, selection, id, args.most, warnings).await;
     }
@@ -51,31 +51,34 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     };
     let titles = ["row", "time", "kind", "who", "model", "tokens", "cost", "id or detail"];
     let mut list = Listing::new(settings.output, "rows", titles);
-    let (rows, next) = read(&client, request).await?;
+    let (rows, next, coverage) = read(&client, request).await?;
+    warnings.extend(coverage.as_ref().and_then(v1::UsageCoverage::warning));
+    let coverage = coverage.as_ref().map(usage::Coverage::from);
     rows.iter().for_each(|row| list.add(|| usage::row_json(row), once_with(|| cells(row))));
     if !list.end_page()? {
         return Ok(());
     }
-    let about = warnings::with(document! { next: next.map(|next| next.to_string()) }, &warnings);
+    let about = warnings::with(document! { next: next.map(|next| next.to_string()), coverage }, &warnings);
     let more = next.map(|next| format!("there may be more rows: continue with --after {next}\n"));
     list.end(about, "no rows found\n", &more.unwrap_or_default())?;
     warnings::write(settings, &warnings);
     Ok(())
 }
 
-/// Reads pages until there are `rows_max` rows. Returns them, and a cursor if the record goes on.
+/// Reads pages until there are `rows_max` rows. Returns them, a cursor if the record goes on, and the time that they cover.
 async fn read(
     client: &Client,
     mut request: v1::ListUsageRequest,
-) -> Outcome<(Vec<v1::UsageRow>, Option<Cursor>)> {
-    let (bar, mut rows) = (super::progress("searching"), Vec::new());
+) -> Outcome<(Vec<v1::UsageRow>, Option<Cursor>, Option<v1::UsageCoverage>)> {
+    let (bar, mut rows, mut coverage) = (super::progress("searching"), Vec::new(), None);
     loop {
         let page = client.usage_page(request.clone()).await.map_err(|error| failure("usage list", error))?;
         request.rows_max = request.rows_max.saturating_sub(page.rows.len() as u32);
         request.after = page.next;
         rows.extend(page.rows);
+        coverage = coverage.or(page.coverage);
         if !page.more || request.rows_max == 0 {
-            return Ok((rows, page.next.filter(|_| page.more).map(Cursor)));
+            return Ok((rows, page.next.filter(|_| page.more).map(Cursor), coverage));
         }
         let at = page.next.map_or(0, |next| next.number);
         super::advance(&bar, if request.newest_first { page.last.saturating_sub(at) } else { at }, page.last);
@@ -125,12 +128,13 @@ async fn show_request(
     if id.is_empty() {
         return Err(Failure::usage("the id is empty"));
     }
-    let mut is_cut = false;
+    let (mut is_cut, mut lacks) = (false, None);
     let mut find = async |mut selection: v1::UsageSelection, filter, most| {
         selection.filters.push(filter);
         let selection = Some(selection);
         let request = v1::ListUsageRequest { selection, rows_max: most, whole: true, ..Default::default() };
-        let (rows, next) = read(client, request).await?;
+        let (rows, next, coverage) = read(client, request).await?;
+        lacks = coverage.and_then(|coverage| coverage.warning());
         is_cut |= next.is_some();
         Outcome::Ok(rows)
     };
@@ -148,8 +152,9 @@ async fn show_request(
     }
     if rows.is_empty() {
         return Err(Failure::failed(format!(
-            "the usage record has no request with the id {}",
-            one_line(&name(id))
+            "the usage record has no request with the id {}{}",
+            one_line(&name(id)),
+            lacks.map(|why| format!("; {why}")).unwrap_or_default()
         ))
         .advise("A request gets its row when it ends; `holdfast get ID` shows one that is still open."));
     }

@@ -48,10 +48,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let report = client.usage_report(request, |done, rows| super::advance(&bar, done, rows)).await;
     drop(bar);
     let report = report.map_err(|error| failure("usage report", error))?;
-    if report.began_at_ms != 0 {
-        let began = instant(report.began_at_ms);
-        warnings.push(format!("the record begins at {began}, so the report lacks what was used before"));
-    }
+    warnings.extend(report.warning().map(|why| format!("the report lacks earlier usage: {why}")));
     if csv {
         output::write(&usage::lines_csv(&by, &report.lines))?;
         eprint!("{}", left_out(&report.adjustments));
@@ -63,6 +60,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         document! {
             from: bound(from_ms), until: bound(until_ms), zone, by, last: report.last,
             record_began_at: bound(report.began_at_ms),
+            coverage: report.coverage.as_ref().map(usage::Coverage::from),
             lines: Vec::from_iter(report.lines.iter().map(|line| usage::SumLine::of(&by, line))),
             adjustments?: usage::SumLine::of_adjustments(&report),
         }

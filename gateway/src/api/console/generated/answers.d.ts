@@ -119,6 +119,12 @@ export type Cluster = {
   rules_version: Count | null;
 };
 
+export type Coverage = {
+  cause: string | null;
+  from: Instant | null;
+  until: Instant;
+};
+
 export type Decimal = string;
 
 export type Dispute = {
@@ -759,6 +765,7 @@ export type UsageRow = {
 };
 
 export type UsageRows = {
+  coverage: Coverage | null;
   more: boolean;
   next: string | null;
   rows: Array<UsageRow>;
@@ -767,6 +774,7 @@ export type UsageRows = {
 export type UsageSums = {
   adjustments?: Array<SumLine>;
   by: Array<string>;
+  coverage: Coverage | null;
   from: Instant | null;
   lines: Array<SumLine>;
   record_began_at: Instant | null;

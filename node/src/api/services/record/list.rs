@@ -9,9 +9,10 @@ use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
 use tonic::Status;
 
 use super::reading::Selection;
+use super::turns::share_of;
 use crate::api::{Context, failures};
 use crate::limits::{PAGE_BYTES_MAX, USAGE_FOLLOW_POLL, USAGE_PAGE_ROWS_MAX, USAGE_PAGE_TIME};
-use crate::usage::{Needle, Reader, RowsError, Scan};
+use crate::usage::{Needle, Reader, Scan};
 
 /// A checked request for rows, without its cursor.
 pub(super) struct Listing {
@@ -49,7 +50,7 @@ impl Listing {
         cx.read_record(tenant.as_ref(), move |cx, reader| self.read(cx, reader, after)).await
     }
 
-    /// All pages from a cursor on. The connection drives the stream, so a caller that does not read costs nothing.
+    /// All pages from a cursor on.
     pub(super) fn pages(
         mut self,
         cx: &Arc<Context>,
@@ -62,7 +63,7 @@ impl Listing {
         if !follow {
             self.end = self.end.min(cx.node.record().completeness().0 + 1);
         }
-        let place = cx.shares.usage_streams.take(self.selection.tenant.as_ref(), 1)?;
+        let place = cx.shares.usage_streams.take(Some(&share_of(self.selection.tenant.as_ref())), 1)?;
         let state = Arc::new((Arc::new(self), Arc::clone(cx), place));
         Ok(unfold(Some((after, false)), move |next| {
             let state = Arc::clone(&state);
@@ -112,10 +113,17 @@ impl Listing {
             return Err(FieldError::new("after", problem).into());
         }
         // Rows before a cursor need not be kept any more.
-        let mut numbers = match (reader.between(*from_ms, *until_ms), after) {
-            (Err(RowsError::Gone(_)), Some(_)) if !self.newest_first => reader.between(0, *until_ms)?,
-            (numbers, _) => numbers?,
+        let continues = after.is_some() && !self.newest_first;
+        let mut numbers = if continues {
+            reader.kept_between(*from_ms, *until_ms)?
+        } else {
+            reader.between(*from_ms, *until_ms)?
         };
+        let after_ms = after
+            .filter(|_| continues)
+            .and_then(|after| reader.row(after.number).ok())
+            .map_or(0, |row| row.at_ms);
+        let coverage = Some(reader.coverage(after_ms.max(*from_ms), *until_ms, cx.now_ms())?);
         match after {
             Some(after) if self.newest_first => numbers.end = numbers.end.min(after.number),
             Some(after) if numbers.start == reader.kept.start => {
@@ -153,7 +161,7 @@ impl Listing {
             record: reader.row(passed).map_or(0, |row| row.record),
             number: passed,
         });
-        Ok(v1::UsagePage { rows, next: next.or(after), more: !scan.numbers.is_empty(), last, coverage: None })
+        Ok(v1::UsagePage { rows, next: next.or(after), more: !scan.numbers.is_empty(), last, coverage })
     }
 }
 

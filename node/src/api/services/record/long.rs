@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use futures_util::StreamExt;
 use holdfast_ledger::ids::TenantId;
 use holdfast_proto::usage::{SUMS, Sums};
 use holdfast_proto::{Failure, FieldError, v1};
@@ -13,6 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::Answers;
 use super::reading::Selection;
+use super::turns::{share_of, while_read};
 use crate::api::{Context, failures};
 use crate::limits::{PAGE_BYTES_MAX, USAGE_LINES_MAX, USAGE_PAGE_TIME};
 use crate::usage::{Grouping, Lines, Reader, Verifier};
@@ -34,7 +34,7 @@ fn run<W: Work>(
     tenant: Option<TenantId>,
     begin: impl FnOnce(&Context, &mut Reader<'_>) -> Result<W, Failure> + Send + 'static,
 ) -> Result<Answers<W::Message>, Failure> {
-    let (place, cx) = (cx.shares.usage_reports.take(tenant.as_ref(), 1)?, Arc::clone(cx));
+    let (place, cx) = (cx.shares.usage_reports.take(Some(&share_of(tenant.as_ref())), 1)?, Arc::clone(cx));
     let (sender, receiver) = mpsc::channel(1);
     tokio::spawn(async move {
         let working = async {
@@ -71,7 +71,7 @@ fn run<W: Work>(
         }
         drop(place);
     });
-    Ok(ReceiverStream::new(receiver).boxed())
+    Ok(while_read(ReceiverStream::new(receiver)))
 }
 
 struct Report {
@@ -86,17 +86,14 @@ pub(super) fn report(
 ) -> Result<Answers<v1::UsageReport>, Failure> {
     let Selection { from_ms, until_ms, selector, tenant } = Selection::new(cx, wire.selection.as_ref())?;
     let grouping = Grouping::new(&wire.by, &wire.zone)?;
-    run(cx, tenant, move |_, reader| {
+    run(cx, tenant, move |cx, reader| {
         let numbers = reader.between(from_ms, until_ms)?;
-        // Without a plan before the first row, nothing was used then.
-        let first = reader
-            .first_from(0)?
-            .filter(|first| first.number == 1 && first.generation > 0 && first.at_ms > from_ms);
-        let (rows, last, began_at_ms) =
-            (numbers.end - numbers.start, numbers.end - 1, first.map_or(0, |first| first.at_ms));
+        let coverage = reader.coverage(from_ms, until_ms, cx.now_ms())?;
+        let began_at_ms = if coverage.cause.is_empty() { 0 } else { coverage.from_ms };
+        let (rows, last, coverage) = (numbers.end - numbers.start, numbers.end - 1, Some(coverage));
         Ok(Report {
             lines: Lines::new(numbers, selector, grouping),
-            head: v1::UsageReport { rows, last, began_at_ms, ..Default::default() },
+            head: v1::UsageReport { rows, last, began_at_ms, coverage, ..Default::default() },
         })
     })
 }

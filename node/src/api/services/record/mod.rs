@@ -7,10 +7,10 @@ mod reading;
 mod reverse;
 pub(super) mod statements;
 pub(super) mod traffic;
+mod turns;
 
 use std::sync::Arc;
 
-use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use holdfast_ledger::rules::ONE_BILL;
 use holdfast_ledger::usage::AddRuns;
@@ -63,7 +63,7 @@ impl v1::usage_record_server::UsageRecord for RecordService {
             let first = request.get_ref().list.clone().unwrap_or_default();
             let listing = list::Listing::new(&self.cx, &first)?;
             self.point_of_record(&request, first.stale).await?;
-            Ok(listing.pages(&self.cx, first.after, request.get_ref().follow)?.boxed())
+            Ok(turns::while_read(listing.pages(&self.cx, first.after, request.get_ref().follow)?))
         };
         self.cx.answer(pages.await)
     }

@@ -8,29 +8,22 @@ use holdfast_ledger::rules::RECORD_NEED;
 use holdfast_proto::json::instant;
 use holdfast_proto::usage::{Selector, is, kind_name};
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
-use tokio::sync::Semaphore;
 
+use super::turns::{Turns, share_of};
 use crate::api::{Context, access, failures, fields};
-use crate::limits::{USAGE_GAPS_MAX, USAGE_READS_AT_ONCE};
+use crate::limits::USAGE_GAPS_MAX;
 use crate::storage::usage::UsageIndex;
 use crate::usage::{Reader, RowsError};
 
 /// The readers of the record on this node.
 pub(crate) struct Readers {
     index: Arc<UsageIndex>,
-    /// Reads take turns, so that they take few cores.
-    turns: Arc<Semaphore>,
-    /// All tenants together have one of the turns at most.
-    of_tenants: Arc<Semaphore>,
+    turns: Turns,
 }
 
 impl Readers {
     pub(crate) fn new(index: Arc<UsageIndex>) -> Readers {
-        Readers {
-            index,
-            turns: Arc::new(Semaphore::new(USAGE_READS_AT_ONCE)),
-            of_tenants: Arc::new(Semaphore::new(1)),
-        }
+        Readers { index, turns: Turns::new() }
     }
 }
 
@@ -98,6 +91,23 @@ impl From<RowsError> for Failure {
     }
 }
 
+/// Says of missing rows which time they are of, and of removed rows why they are removed. `None`: the failure is another one.
+fn with_times(mut failure: Failure, reader: &mut Reader<'_>, now_ms: u64) -> Option<Failure> {
+    if failure.reason == ErrorReason::EventsGone {
+        let coverage = reader.coverage(0, 0, now_ms).ok()?;
+        failure.message += &format!(": {}", coverage.warning()?);
+        return Some(
+            failure.with_metadata("first_at_ms", coverage.from_ms - 1).with_metadata("cause", coverage.cause),
+        );
+    }
+    let first: u64 = failure.facts.metadata.get("lacks_from")?.parse().ok()?;
+    let from_ms = reader.row(first - 1).map_or(0, |row| row.at_ms);
+    let until_ms = reader.first_from(first).ok()?.map_or(now_ms, |row| row.at_ms + 1);
+    let from = if from_ms == 0 { "the record's beginning".to_owned() } else { instant(from_ms) };
+    failure.message += &format!(". The gap lies between {from} and {}", instant(until_ms));
+    Some(failure.with_metadata("gap_from_ms", from_ms).with_metadata("gap_until_ms", until_ms))
+}
+
 impl Context {
     /// Whether the rules in force have the record. An empty book has no rules yet, and an empty record.
     pub(in crate::api) fn is_recording(&self) -> bool {
@@ -116,26 +126,12 @@ impl Context {
         tenant: Option<&TenantId>,
         read: impl FnOnce(&Context, &mut Reader<'_>) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
-        let _place = self.shares.usage_reads.take(tenant, 1)?;
-        // Nobody closes the semaphores.
-        let of_tenants = match tenant {
-            Some(_) => Arc::clone(&self.readers.of_tenants).acquire_owned().await.ok(),
-            None => None,
-        };
-        let (turns, cx) =
-            ((of_tenants, Arc::clone(&self.readers.turns).acquire_owned().await.ok()), Arc::clone(self));
+        let _place = self.shares.usage_reads.take(Some(&share_of(tenant)), 1)?;
+        let (turn, cx) = (self.readers.turns.take(tenant).await, Arc::clone(self));
         let read = move || {
-            let (_turns, mut reader) = (turns, Reader::new(cx.node.record(), Some(&cx.readers.index)));
-            read(&cx, &mut reader).map_err(|mut failure| {
-                let first = (failure.reason == ErrorReason::EventsGone)
-                    .then(|| reader.first_from(0).ok().flatten())
-                    .flatten();
-                if let Some(first) = first {
-                    failure.message += &format!(", of {}. Begin after that", instant(first.at_ms));
-                    failure = failure.with_metadata("first_at_ms", first.at_ms);
-                }
-                failure
-            })
+            let (_turn, mut reader) = (turn, Reader::new(cx.node.record(), Some(&cx.readers.index)));
+            read(&cx, &mut reader)
+                .map_err(|failure| with_times(failure.clone(), &mut reader, cx.now_ms()).unwrap_or(failure))
         };
         tokio::task::spawn_blocking(read).await.map_err(|error| failures::node_failed(error.to_string()))?
     }

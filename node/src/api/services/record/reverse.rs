@@ -30,11 +30,15 @@ pub(super) async fn propose(
     let mut attempts = 1;
     loop {
         let (open_ends, last_row) = cx.replica().read(|book| (book.open_ends(id), book.last_row()));
-        let rows = cx.read_record(None, move |_, reader| rows_of(reader, id, last_row)).await?;
+        let read = move |cx: &Context, reader: &mut Reader<'_>| {
+            Ok((rows_of(reader, id, last_row)?, reader.coverage(id.time_ms(), 0, cx.now_ms())?))
+        };
+        let (rows, coverage) = cx.read_record(None, read).await?;
         let reverse = reversal_of(request.get_ref(), &rows, cx.reversal_window_ms, open_ends)?.ok_or_else(|| {
             let message = "the usage record has no booked request or report with this id; `holdfast usage list` shows the ids. \
                            A request gets its row when it ends. To undo an adjustment, book the opposite one";
-            Failure::new(ErrorReason::NotFound, message)
+            let too_old = |why| format!("this id is older than the usage record: {why}. `holdfast adjust` can still correct a balance");
+            Failure::new(ErrorReason::NotFound, coverage.warning().map_or(message.to_owned(), too_old))
         })?;
         let booking = reverse.booking.clone();
         match cx.propose_one(Command::Reverse(Box::new(reverse)), at).await? {

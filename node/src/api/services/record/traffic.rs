@@ -81,7 +81,7 @@ fn add_rows(
     hours: &mut BTreeMap<u64, Hour>,
 ) -> Result<u64, Failure> {
     let first_ms = reader.row(start)?.at_ms;
-    let end = reader.between(0, first_ms - first_ms % TRAFFIC_HOUR_MS + TRAFFIC_KEPT_MS)?.end;
+    let end = reader.kept_between(0, first_ms - first_ms % TRAFFIC_HOUR_MS + TRAFFIC_KEPT_MS)?.end;
     let selector = Selector::new(&Vec::from_iter(tenant.map(|tenant| is("tenant", [tenant.as_str()]))))?;
     let by = ["hour", "kind", "tenant", "answered_model", "model", "limit", "reason"];
     let mut lines = Lines::new(start..end, selector, Grouping::new(&by, "")?);

@@ -1,0 +1,102 @@
+//! Keeps one reader of the record from blocking the others.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+
+use futures_util::{Stream, StreamExt, stream};
+use holdfast_ledger::ids::TenantId;
+use holdfast_proto::{ErrorReason, Failure};
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+use super::Answers;
+use crate::limits::{USAGE_READS_AT_ONCE, USAGE_UNREAD};
+
+/// Operators and observers together have the share of one tenant.
+pub(super) fn share_of(tenant: Option<&TenantId>) -> TenantId {
+    tenant.cloned().unwrap_or_else(TenantId::platform)
+}
+
+/// Reads take turns, so that they take few cores. One read at a time is for tenants, and the others are for the platform.
+pub(super) struct Turns {
+    of_platform: Arc<Semaphore>,
+    of_tenants: Arc<Semaphore>,
+    /// Only one read of each tenant waits for `of_tenants`, so tenants alternate.
+    of_each: Mutex<HashMap<TenantId, Weak<Semaphore>>>,
+}
+
+impl Turns {
+    pub(super) fn new() -> Turns {
+        let [of_platform, of_tenants] =
+            [USAGE_READS_AT_ONCE - 1, 1].map(|turns| Arc::new(Semaphore::new(turns)));
+        Turns { of_platform, of_tenants, of_each: Mutex::default() }
+    }
+
+    /// Waits for a turn, which lasts until the result is dropped.
+    pub(super) async fn take(&self, tenant: Option<&TenantId>) -> [Option<OwnedSemaphorePermit>; 2] {
+        // Nobody closes the semaphores.
+        let Some(tenant) = tenant else {
+            return [Arc::clone(&self.of_platform).acquire_owned().await.ok(), None];
+        };
+        let own = {
+            let mut all = self.of_each.lock();
+            all.retain(|_, own| own.strong_count() > 0);
+            let own = all.get(tenant).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(Semaphore::new(1)));
+            all.insert(tenant.clone(), Arc::downgrade(&own));
+            own
+        };
+        [own.acquire_owned().await.ok(), Arc::clone(&self.of_tenants).acquire_owned().await.ok()]
+    }
+}
+
+/// Drops `messages` if the caller stops reading, and then ends with an error. A task does this, since a stream that nobody reads is not
+/// polled.
+pub(super) fn while_read<T: Send + 'static>(
+    messages: impl Stream<Item = Result<T, Status>> + Send + 'static,
+) -> Answers<T> {
+    let (sender, receiver) = mpsc::channel(1);
+    let is_whole = tokio::spawn(async move {
+        let mut messages = std::pin::pin!(messages.take_until(sender.closed()));
+        while let Ok(Ok(place)) = tokio::time::timeout(USAGE_UNREAD, sender.reserve()).await {
+            let Some(message) = messages.next().await else { return true };
+            place.send(message);
+        }
+        false
+    });
+    let end = stream::once(is_whole).filter_map(async |is_whole| {
+        let message = format!("the caller has read nothing for {USAGE_UNREAD:?}; ask again, with the last cursor if there is one");
+        (!is_whole.unwrap_or(false)).then(|| Err(Failure::new(ErrorReason::Overloaded, message).to_status()))
+    });
+    ReceiverStream::new(receiver).chain(end).boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use futures_util::future::join_all;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_tenant_waits_for_one_read_of_another_and_for_none_of_the_platform() {
+        let (turns, order) = (Turns::new(), Mutex::new(String::new()));
+        let _of_platform = (turns.take(None).await, turns.take(None).await);
+        let read = async |tenant: &str| {
+            let _turn = turns.take(Some(&tenant.parse().unwrap())).await;
+            order.lock().push_str(tenant);
+            tokio::task::yield_now().await;
+        };
+        join_all(["a", "a", "a", "a", "b"].map(read)).await;
+        assert_eq!(*order.lock(), "abaaa");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_that_nobody_polls_frees_its_place_and_does_not_look_whole() {
+        let (place, freed) = tokio::sync::oneshot::channel::<()>();
+        let unread = while_read(stream::repeat_with(move || Ok(place.is_closed())));
+        freed.await.unwrap_err();
+        assert!(matches!(unread.collect::<Vec<_>>().await[..], [Ok(_), Err(_)]));
+    }
+}

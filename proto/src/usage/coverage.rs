@@ -1,0 +1,58 @@
+//! Which time an answer from the record covers.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::json::{Instant, instant};
+use crate::v1;
+
+/// The part of the requested time range that the usage record covers
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Coverage {
+    /// Null: from the beginning of all usage
+    from: Option<Instant>,
+    until: Instant,
+    /// Why `from` is later than requested: `beginning`, `retention` or `restore`
+    cause: Option<String>,
+}
+
+impl From<&v1::UsageCoverage> for Coverage {
+    fn from(wire: &v1::UsageCoverage) -> Coverage {
+        let cause = Some(wire.cause.clone()).filter(|cause| !cause.is_empty());
+        Coverage {
+            from: (wire.from_ms > 0).then_some(Instant(wire.from_ms)),
+            until: Instant(wire.until_ms),
+            cause,
+        }
+    }
+}
+
+impl v1::UsageCoverage {
+    /// A value of `cause`: the record began with an upgrade.
+    pub const BEGINNING: &str = "beginning";
+    /// A value of `cause`: retention has removed the earlier rows.
+    pub const RETENTION: &str = "retention";
+    /// A value of `cause`: a restored backup lacked the earlier rows.
+    pub const RESTORE: &str = "restore";
+
+    /// What is missing and why, for people. `None`: nothing.
+    pub fn warning(&self) -> Option<String> {
+        let why = match self.cause.as_str() {
+            "" => return None,
+            Self::BEGINNING => "the cluster kept no record before its upgrade",
+            Self::RETENTION => "retention has removed the earlier rows",
+            Self::RESTORE => "the cluster was restored from a backup without the earlier rows",
+            other => other,
+        };
+        Some(format!("the record begins at {}, because {why}", instant(self.from_ms)))
+    }
+}
+
+impl v1::UsageReport {
+    /// As [`v1::UsageCoverage::warning`], also from a member of an earlier release.
+    pub fn warning(&self) -> Option<String> {
+        let earlier =
+            || (self.began_at_ms > 0).then(|| format!("the record begins at {}", instant(self.began_at_ms)));
+        self.coverage.as_ref().map_or_else(earlier, v1::UsageCoverage::warning)
+    }
+}
