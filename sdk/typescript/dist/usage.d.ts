@@ -40,6 +40,12 @@ export interface UsageRows {
 export interface UsageReport {
     /** Set if the time range begins before the record does. */
     record_began_at: string | null;
+    /** The part of the time range that the record covers. `cause` says why it begins late: `beginning`, `retention` or `restore`. */
+    coverage?: {
+        from: string | null;
+        until: string;
+        cause: string | null;
+    } | null;
     lines: ({
         by: Record<string, string | null>;
         currency: string | null;

@@ -124,9 +124,9 @@ with subprocess.Popen(sys.argv[1:], stdout=terminal), contextlib.suppress(OSErro
         os.write(1, shown)
 `;
 
-/** `holdfast up` on a terminal, in an empty home folder, with the variables of these providers. */
-export async function startUp(providers) {
-  const env = { PATH: process.env.PATH, HOME: mkdtempSync(join(WORK, "up-")), HOLDFAST_LOG_LEVEL: "debug", ...providers };
+/** `holdfast up` on a terminal, in an empty home folder, with these environment variables. */
+export async function startUp(variables) {
+  const env = { PATH: process.env.PATH, HOME: mkdtempSync(join(WORK, "up-")), HOLDFAST_LOG_LEVEL: "debug", ...variables };
   for (const port of ["GATEWAY", "CLIENT", "PEER", "HTTP"]) env[`HOLDFAST_${port}_LISTEN`] = await freeAddress();
   const log = join(env.HOME, "up.log");
   const stdio = ["pipe", "pipe", openSync(log, "a")];
@@ -134,13 +134,14 @@ export async function startUp(providers) {
   const ended = once(child, "exit");
   const stop = () => (child.stdin.end(), ended);
   const said = () => readFileSync(log, "utf8");
-  const newLink = async () => JSON.parse((await promisify(execFile)(HOLDFAST_BIN, ["console", "--json"], { env })).stdout).link;
+  const holdfast = async (...options) => JSON.parse((await promisify(execFile)(HOLDFAST_BIN, ["--json", ...options], { env })).stdout);
+  const newLink = async () => (await holdfast("console")).link;
   const giveUp = setTimeout(stop, PATIENCE_MS).unref();
   for await (const line of createInterface(child.stdout)) {
     const link = /http\S+\?link=\S+/.exec(line)?.[0];
     if (!link) continue;
     clearTimeout(giveUp);
-    return { gateway: new URL(link).origin, link, newLink, said, stop };
+    return { gateway: new URL(link).origin, link, newLink, holdfast, said, stop };
   }
   throw new Error(`holdfast up printed no link:\n${said().slice(-2000)}`);
 }

@@ -12,6 +12,7 @@ export const startBrowser = () => chromium.launch({ executablePath: CHROMIUM, ar
 export class Person {
   /** What the browser's console has shown as an error, and requests that have left loopback. */
   #errors = [];
+  #expected;
 
   /** Each person has their own cookies. `screen` has options of Playwright, such as `colorScheme`. */
   static async at(browser, gateway, screen = {}) {
@@ -23,7 +24,10 @@ export class Person {
   constructor(page, gateway) {
     Object.assign(this, { page, gateway });
     page.on("pageerror", (error) => this.#errors.push(String(error.stack ?? error)));
-    page.on("console", (message) => message.type() === "error" && this.#errors.push(`${message.location().url}: ${message.text()}`));
+    page.on("console", (message) => {
+      const error = `${message.location().url}: ${message.text()}`;
+      if (message.type() === "error" && !this.#expected?.test(error)) this.#errors.push(error);
+    });
     page.on("request", (request) => /^https?:\/\/(?!(127\.0\.0\.1|localhost):)/.test(request.url()) && this.#errors.push(request.url()));
   }
 
@@ -68,6 +72,11 @@ export class Person {
     const isIt = (error) => error.startsWith(`${this.gateway}${path}: `) && error.includes(`status of ${status}`);
     await eventually(() => assert.ok(this.#errors.some(isIt), `no ${status} for ${path}, but: ${this.#errors}`));
     this.#errors = this.#errors.filter((error) => !isIt(error));
+  }
+
+  /** From now on, errors that fit the pattern are no failure. */
+  expects(pattern) {
+    this.#expected = pattern;
   }
 
   /** Opens an address without a session. */

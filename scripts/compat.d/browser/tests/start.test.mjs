@@ -1,11 +1,13 @@
-// From `holdfast up` to the first request on a budget, with each provider alone.
+// From `holdfast up` to the first request on a budget, with each provider alone. Then a restore.
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { copyFileSync, mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
 import { createServer } from "node:http";
+import { join } from "node:path";
 import { json } from "node:stream/consumers";
 import { after, before, test } from "node:test";
 import OpenAI from "openai";
-import { startUp } from "./cluster.mjs";
+import { chat, eventually, startUp } from "./cluster.mjs";
 import { Person, startBrowser } from "./person.mjs";
 
 const PROVIDER_KEY = "sk-of-the-provider";
@@ -33,8 +35,7 @@ let browser;
 before(async () => void (browser = await startBrowser()));
 after(() => browser?.close());
 
-/** Starts a mock provider and `up`, and opens the printed link. */
-async function begin(context, keyVariable, urlVariable, path, screen) {
+async function startMockProvider(context) {
   const provider = { key: PROVIDER_KEY };
   const server = createServer(async (request, response) => {
     const { model } = request.method === "POST" ? await json(request) : {};
@@ -47,7 +48,13 @@ async function begin(context, keyVariable, urlVariable, path, screen) {
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   context.after(() => void server.close());
-  const up = await startUp({ [keyVariable]: PROVIDER_KEY, [urlVariable]: `http://127.0.0.1:${server.address().port}${path}` });
+  return Object.assign(provider, { url: `http://127.0.0.1:${server.address().port}` });
+}
+
+/** Starts a mock provider and `up`, and opens the printed link. */
+async function begin(context, keyVariable, urlVariable, path, screen) {
+  const provider = await startMockProvider(context);
+  const up = await startUp({ [keyVariable]: PROVIDER_KEY, [urlVariable]: provider.url + path });
   context.after(up.stop);
   const admin = await Person.at(browser, up.gateway, screen);
   await admin.page.goto(up.link);
@@ -153,5 +160,68 @@ test("the prefilled values work with only Gemini, in the dark theme", async (con
   // The gateway leaves names with Gemini's prefix out of its list, so the page asks for one model of each maker.
   await sendsRequest(admin, "gemini-2.5-flash", "0.000053 USD");
   await admin.inspects("start dark");
+  await admin.leaves();
+});
+
+test("after a restore without rows, one banner says what the figures cover", async (context) => {
+  const folder = mkdtempSync(join(process.env.WORK, "restored-"));
+  const [node, saved, alone] = ["up/node", "up/backups", "alone.backup"].map((name) => join(folder, name));
+  const { key, url } = await startMockProvider(context);
+  const variables = { HOLDFAST_DIR: join(folder, "up"), OPENAI_API_KEY: key, OPENAI_BASE_URL: `${url}/openai/v1` };
+  const lost = await startUp({ ...variables, HOLDFAST_BACKUP_EVERY_MS: "1000", HOLDFAST_BACKUP_KEEP: "200" });
+  context.after(lost.stop);
+  const uses = async (up, tenant) => {
+    const { secret } = await up.holdfast("key", "create", tenant, "--tenant", tenant);
+    await eventually(async () => assert.equal((await chat(up.gateway, secret, 20, { model: "gpt-5" })).status, 200));
+  };
+  await uses(lost, "earlier");
+  const backups = () => readdirSync(saved).filter((name) => name.endsWith(".backup"));
+  const known = (await eventually(backups)).length;
+  await eventually(() => assert.ok(backups().length > known));
+  await lost.stop();
+  copyFileSync(join(saved, backups().sort().at(-1)), alone);
+  for (const gone of [node, saved]) rmSync(gone, { recursive: true });
+  await lost.holdfast("snapshot", "restore", alone, "--set", `data_dir=${node}`, "--set", "cluster_id=restored");
+  const up = await startUp(variables);
+  context.after(up.stop);
+  await uses(up, "later");
+
+  const admin = await Person.at(browser, up.gateway);
+  const { page } = admin;
+  const banner = () => page.locator(".callout").innerText();
+  admin.expects(/\/api\/admin\/usage\/.*status of (410|503)/);
+  await page.goto(up.link);
+  await admin.arrives("Get started");
+  await admin.awaits("overview", "Overview", /^later$/);
+  assert.match(await banner(), /only the time since.*restored from a backup/s);
+  assert.doesNotMatch(await page.locator(".tiles").innerText(), /a day/);
+  await admin.inspects("coverage");
+
+  await admin.find("link", "Requests").click();
+  await admin.sees(/^gpt-5$/);
+  await admin.press("Export");
+  const [file] = await Promise.all([page.waitForEvent("download"), admin.press("Download")]);
+  assert.match(readFileSync(await file.path(), "utf8"), /,"later",/);
+
+  const chooses = (day) => page.goto(`${up.gateway}/console/#/overview?from=${day}&to=${day}`);
+  await chooses("2020-01-01");
+  await admin.sees("No figures");
+  assert.match(await banner(), /record begins.*restored from a backup/s);
+  assert.equal(await page.locator(".tiles").count(), 0);
+  await chooses("2999-01-01");
+  await admin.sees("Nothing was used on these days");
+  assert.equal(await page.locator(".callout").count(), 0);
+
+  const [from, until] = ["2020-02-01T00:00:00Z", "2020-02-02T00:00:00Z"];
+  for (const [day, status, body, cause] of [
+    ["2020-02-01", 503, { code: "rows_missing", gap_from: from, gap_until: until }, /has a gap from .* until /],
+    ["2020-01-01", 200, { lines: [], coverage: { from, until: from, cause: "beginning" } }, /before its upgrade/],
+  ]) {
+    await page.route(/usage\/report/, (route) => route.fulfill({ status, json: body }));
+    await chooses(day);
+    await admin.sees(cause);
+    assert.match(await banner(), cause);
+    assert.equal(await page.locator(".tiles").count(), 0);
+  }
   await admin.leaves();
 });

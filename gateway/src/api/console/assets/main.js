@@ -6,6 +6,7 @@ import { frame, restoreTheme } from "./app/frame.js";
 import { may, me, readMe } from "./app/session.js";
 import { signInPage, takeFailure, useLink } from "./app/sign-in.js";
 import { VIEWS, offered } from "./app/views.js";
+import { coverageBanner } from "./panels/range.js";
 import { empty, heading, notify, stack } from "./parts/blocks.js";
 import { closeDialogs } from "./parts/dialog.js";
 import { h, replace } from "./parts/dom.js";
@@ -115,7 +116,9 @@ async function show() {
   const { view: id, parameters } = here();
   const view = VIEWS.find((one) => one.id === id);
   mark(view?.below ?? id);
+  const banner = coverageBanner();
   const content = h("div", { class: "view" }, contentOf(view, parameters));
+  content.querySelector(".heading")?.after(banner);
   const patienceMs = titleOf(content) === titleOf(main) ? PATIENCE_MS.sameView : PATIENCE_MS.otherView;
   await Promise.race([settled(), new Promise((done) => setTimeout(done, patienceMs))]);
   if (own === turn) swap(main, content);

@@ -4,17 +4,23 @@ import { toQuery } from "./address.js";
 
 /** @import { Query } from "./address.js" */
 
+/**
+ * What the usage record lacks: the time before `covered_from`, or a gap.
+ * @typedef {{ covered_from?: string, cause?: string, gap_from?: string, gap_until?: string }} Lack
+ */
+
 /** An answer that says no, or no answer. */
 export class Problem extends Error {
   /**
    * @param {number} status 0 without an answer.
-   * @param {{ code?: string, detail?: string, problems?: { line: number | null, problem: string }[] }} document
+   * @param {Lack & { code?: string, detail?: string, problems?: { line: number | null, problem: string }[] }} document
    */
   constructor(status, document) {
     super(document.detail ?? `the gateway answered with the status ${status}`);
     this.status = status;
     this.code = document.code ?? "";
     this.problems = document.problems ?? [];
+    this.document = document;
   }
 }
 
@@ -54,6 +60,45 @@ export async function documentOf(response) {
   return JSON.parse(await (await response).text(), exactly);
 }
 
+/** @type {(lack: Lack, hasFigures: boolean) => void} */
+let lackListener = () => {};
+
+/** @param {typeof lackListener} listener Hears only of the calls that begin from now on. */
+export function onLack(listener) {
+  lackListener = listener;
+}
+
+/**
+ * Reads usage from where the record begins. If no true figures exist for the time, fails with the code `not_covered`.
+ * @param {string} path
+ * @param {Query} query
+ * @returns {Promise<Response>}
+ */
+async function read(path, query, tell = lackListener, retries = 2) {
+  const asked = call("GET", `../api/admin/${path}${toQuery(query)}`);
+  if (!/^usage\/(report|rows|export)$/.test(path)) return asked;
+  /** @type {(lack: Lack, mayGoOn: boolean) => void} */
+  const note = (lack, mayGoOn) => {
+    const hasFigures = mayGoOn && (!query.until || Date.parse(lack.covered_from ?? "") < Date.parse(String(query.until)));
+    tell(lack, hasFigures);
+    if (!hasFigures) throw new Problem(410, { code: "not_covered", detail: "the usage record does not cover this time" });
+  };
+  try {
+    const response = await asked;
+    /** @type {import("../../generated/answers.js").Coverage | null} */
+    const coverage = query.format
+      ? JSON.parse(response.headers.get("X-Holdfast-Coverage") ?? "null")
+      : (await response.clone().json()).coverage;
+    if (coverage?.cause && coverage.from) note({ covered_from: coverage.from, cause: coverage.cause }, true);
+    return response;
+  } catch (error) {
+    if (!(error instanceof Problem && (error.code === "rows_missing" || error.document.covered_from))) throw error;
+    // The beginning can move between two calls: by retention, and with the clock while the record is empty.
+    note(error.document, error.code === "rows_gone" && retries > 0);
+    return read(path, { ...query, from: error.document.covered_from }, tell, retries - 1);
+  }
+}
+
 /**
  * @template T
  * @param {string} path Below /api/admin/.
@@ -61,7 +106,7 @@ export async function documentOf(response) {
  * @returns {Promise<T>}
  */
 export function get(path, query = {}) {
-  return documentOf(call("GET", `../api/admin/${path}${toQuery(query)}`));
+  return documentOf(read(path, query));
 }
 
 /**
@@ -118,7 +163,7 @@ export function absent(error) {
  * @param {Query} query
  */
 export async function download(name, path, query) {
-  const response = await call("GET", `../api/admin/${path}${toQuery(query)}`);
+  const response = await read(path, query);
   const content = await response.blob().catch(() => {
     throw new Problem(0, { detail: "the transfer broke, so nothing was saved; try again, or with fewer days" });
   });

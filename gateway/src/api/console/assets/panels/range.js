@@ -1,8 +1,11 @@
 // The days that a view is about. They are days of UTC, so that everybody who opens an address sees the same sums.
 
 import { change } from "../app/address.js";
+import { onLack } from "../app/api.js";
 import { now } from "../app/session.js";
+import { callout } from "../parts/blocks.js";
 import { inline, input, menu } from "../parts/controls.js";
+import { h, replace } from "../parts/dom.js";
 import { LOCALE } from "../text/amounts.js";
 import { DAY_MS, HOUR_MS } from "../text/times.js";
 
@@ -74,6 +77,41 @@ export function rangeText({ fromMs, untilMs }) {
   return `${inUtc({ dateStyle: "medium" }).formatRange(fromMs, untilMs - DAY_MS)} (UTC)`;
 }
 
+const CAUSES = new Map([
+  ["beginning", "The cluster kept no usage record before its upgrade."],
+  ["retention", "Retention has removed the earlier rows."],
+  ["restore", "The cluster was restored from a backup without the earlier rows."],
+]);
+
+/** @type {{ from?: string }} Where the record begins, if that is later than the current view has asked for. */
+let covered = {};
+
+/** @param {string} instant */
+const instantText = (instant) => `${inUtc({ dateStyle: "medium", timeStyle: "short", hourCycle: "h23" }).format(Date.parse(instant))} UTC`;
+
+/** Such as `since Nov 3, 2026, 14:05 UTC`, if the figures that the view has read begin late. */
+export const coveredSince = () => covered.from && `since ${instantText(covered.from)}`;
+
+/** Appears if the usage record lacks some of the time that a view reads. Call it before the view is made. */
+export function coverageBanner() {
+  const banner = h("div", { role: "status", hidden: true });
+  /** @type {typeof covered} */
+  const own = (covered = {});
+  let hasGap = false;
+  onLack(({ covered_from: from, cause = "", gap_from, gap_until }, hasFigures) => {
+    own.from = from ?? own.from;
+    if (hasGap) return;
+    hasGap = !from;
+    const late = hasFigures ? "Usage figures cover only the time since" : "There are no usage figures for this time. The record begins on";
+    const gap = [gap_from && ` from ${instantText(gap_from)}`, gap_until && ` until ${instantText(gap_until)}`];
+    const what = from ? `${late} ${instantText(from)}.` : ["The usage record has a gap", gap, "."];
+    const why = from ? CAUSES.get(cause) : "No node that answers has these rows. Choose other dates, or refresh later.";
+    replace(banner, callout("warn", h("b", {}, what), h("span", {}, why, " Budgets and their forecasts do not depend on these rows.")));
+    banner.hidden = false;
+  });
+  return banner;
+}
+
 /** @param {Range} range */
 export function rangePicker(range) {
   const presets = menu("Dates", PRESETS, range.id, (id) => change(rangeParameters({ ...range, id })));
@@ -119,7 +157,7 @@ const STEPS = {
 };
 
 /**
- * The columns of a plot. A report's value for the step begins with the key of its column.
+ * The columns of a plot. A report's value for the step begins with the key of its column. The time before the record has none.
  * @param {Range} range
  */
 export function columnsOf({ fromMs, untilMs }) {
@@ -129,6 +167,7 @@ export function columnsOf({ fromMs, untilMs }) {
   const [short, long] = [inUtc(STEPS[step].short), inUtc(STEPS[step].long)];
   const columns = [];
   for (let ms = fromMs; ms < untilMs; ms = next(ms)) {
+    if (covered.from && next(ms) <= Date.parse(covered.from)) continue;
     columns.push({ key: new Date(ms).toISOString().slice(0, keyLength), short: short.format(ms), long: long.format(ms) });
   }
   return { step, keyLength, columns };

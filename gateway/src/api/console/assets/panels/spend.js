@@ -7,7 +7,7 @@ import { ranking } from "../parts/bars.js";
 import { callout, card, empty, tiles } from "../parts/blocks.js";
 import { button, choices, menu } from "../parts/controls.js";
 import { ask } from "../parts/dialog.js";
-import { h } from "../parts/dom.js";
+import { h, joined } from "../parts/dom.js";
 import { loaded } from "../parts/loading.js";
 import { columnPlot, sum } from "../parts/plot.js";
 import { table } from "../parts/table.js";
@@ -16,7 +16,7 @@ import { capital, name } from "../text/names.js";
 import { DAY_MS } from "../text/times.js";
 import { exact, withUnit } from "../text/units.js";
 import { fitsRefusals, narrowed, selection } from "./filters.js";
-import { columnsOf, rangeParameters, rangeQuery, rangeText } from "./range.js";
+import { columnsOf, coveredSince, rangeParameters, rangeQuery, rangeText } from "./range.js";
 import { SERIES_MAX, grouped, isForeign, plotOf, report, total, wholeReport } from "./sums.js";
 
 /** @import { Measure, Sums } from "../app/types.js" */
@@ -41,7 +41,7 @@ function spendTiles(lines, range, filters) {
     me.currency !== null && {
       title: "Spend",
       figure: exact(micros, "micros"),
-      note: days > 1n && `${money(micros / days, me.currency)} a day`,
+      note: coveredSince() ?? (days > 1n && `${money(micros / days, me.currency)} a day`),
     },
     { title: "Requests", figure: count(requests), note: link("requests", "See the requests") },
     {
@@ -96,7 +96,7 @@ function showTable(range, filters, column, title) {
   };
   ask({
     title: `Usage by ${title}`,
-    content: [h("p", { class: "soft" }, rangeText(range)), content],
+    content: [h("p", { class: "soft" }, joined([rangeText(range), coveredSince()], ", only ")), content],
     confirm: "Download all as CSV",
     isWide: true,
     act,
@@ -132,7 +132,8 @@ export function spendPanel({ parameters, range, filters, splits, advice, open })
     const note =
       (await lines).some(isForeign) &&
       callout("warn", "Some of this usage was booked in another currency. The sums of money leave it out; the CSV file has it.");
-    return [note, plot.series.length > 0 ? columnPlot(plot) : empty("Nothing was used on these days", advice), leftOut((await whole).adjustments)];
+    const none = empty(`Nothing was used ${coveredSince() ?? "on these days"}`, advice);
+    return [note, plot.series.length > 0 ? columnPlot(plot) : none, leftOut((await whole).adjustments)];
   });
   const ranked = loaded(async () => {
     const { series } = plotOf(measured, range, await lines, column, measure);

@@ -3,7 +3,7 @@
 import { Problem, page } from "../app/api.js";
 import { sentence } from "../text/names.js";
 import { inMoney } from "../text/units.js";
-import { callout, row, stack } from "./blocks.js";
+import { callout, row, soft, stack } from "./blocks.js";
 import { button } from "./controls.js";
 import { h, replace } from "./dom.js";
 
@@ -60,7 +60,8 @@ export function load(element, make) {
   const own = (element.dataset.turn = String(Number(element.dataset.turn ?? 0) + 1));
   element.ariaBusy = "true";
   const work = make()
-    .catch((error) => problemBox(error, () => load(element, make)))
+    // The view's banner says why a time is not covered.
+    .catch((error) => (error?.code === "not_covered" ? soft("No figures") : problemBox(error, () => load(element, make))))
     .then((content) => {
       running.delete(work);
       if (element.dataset.turn !== own) return;

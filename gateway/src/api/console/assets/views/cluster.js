@@ -6,6 +6,7 @@ import { get, page, send } from "../app/api.js";
 import { may, now } from "../app/session.js";
 import { eventsCard } from "../panels/events.js";
 import { freezeItem } from "../panels/freezes.js";
+import { coveredSince } from "../panels/range.js";
 import { total } from "../panels/sums.js";
 import { badge, callout, card, columns, empty, heading, items, soft, tiles } from "../parts/blocks.js";
 import { button, rowButton } from "../parts/controls.js";
@@ -146,7 +147,8 @@ async function gateways() {
   ]);
   const started = new Map(registered.entries.map((gateway) => [gateway.name, gateway.registered_at]));
   const names = new Set([...started.keys(), ...lines.flatMap(({ by }) => by.gateway ?? [])]);
-  if (names.size === 0) return empty("No gateway has booked a request today", "A gateway appears here with its first request.");
+  if (names.size === 0)
+    return empty(`No gateway has booked a request ${coveredSince() ?? "today"}`, "A gateway appears here with its first request.");
   /** @param {string} gateway */
   const requests = (gateway) =>
     count(
@@ -158,7 +160,7 @@ async function gateways() {
   return table("Gateways", [...names].sort(), [
     { title: "Gateway", cell: (gateway) => h("a", { href: addressOf("requests", { gateway }) }, name(gateway)) },
     started.size > 0 && { title: "Registered", cell: (gateway) => started.has(gateway) && time(started.get(gateway) ?? "") },
-    { title: "Requests in 24 hours", kind: "number", cell: requests },
+    { title: `Requests ${coveredSince() ?? "in 24 hours"}`, kind: "number", cell: requests },
   ]);
 }
 

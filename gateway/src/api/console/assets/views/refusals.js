@@ -4,7 +4,7 @@ import { addressWith } from "../app/address.js";
 import { may } from "../app/session.js";
 import { askAbout, explainCard } from "../panels/explain.js";
 import { chips, filterButton, filtersOf, fitsRefusals } from "../panels/filters.js";
-import { columnsOf, rangeOf, rangePicker, rangeText } from "../panels/range.js";
+import { columnsOf, coveredSince, rangeOf, rangePicker, rangeText } from "../panels/range.js";
 import { SERIES_MAX, plotOf, report, total } from "../panels/sums.js";
 import { ranking } from "../parts/bars.js";
 import { card, empty, heading } from "../parts/blocks.js";
@@ -69,8 +69,8 @@ export function refusals(parameters) {
       report(range, filters, [step, "limit"], SERIES_MAX),
       report(range, filters, ["tenant", "user", "key", "limit", "reason"], ROWS_MAX),
     ]);
-    if (byWho.length === 0)
-      return h("div", { class: "card" }, empty("No request was refused on these days", "A refusal appears here after about ten seconds."));
+    const none = `No request was refused ${coveredSince() ?? "on these days"}`;
+    if (byWho.length === 0) return h("div", { class: "card" }, empty(none, "A refusal appears here after about ten seconds."));
     const plot = plotOf("Refusals", range, overTime, "limit", "refused");
     const entries = plot.series.map(({ value, name: text, total: own, colour }) => {
       return { name: value ? h("a", { href: addressWith({ limit: value }) }, text) : text, value: own, shown: count(own), colour };

@@ -4,7 +4,7 @@ import { addressOf, change } from "../app/address.js";
 import { download } from "../app/api.js";
 import { may, me } from "../app/session.js";
 import { chips, filterButton, filtersOf, selection } from "../panels/filters.js";
-import { columnsOf, rangeOf, rangePicker, rangeQuery, rangeText } from "../panels/range.js";
+import { columnsOf, coveredSince, rangeOf, rangePicker, rangeQuery, rangeText } from "../panels/range.js";
 import { SERIES_MAX, plotOf, report, total } from "../panels/sums.js";
 import { badge, card, empty, heading, soft } from "../parts/blocks.js";
 import { button, field, form, input, menu, select } from "../parts/controls.js";
@@ -62,7 +62,8 @@ function exportRows(range, filters) {
     await download(`usage-${days.from}${ending}`, "usage/export", { ...days, ...selection(filters), format: format.value });
     return "The file is saved.";
   };
-  const about = h("p", {}, `The file has all rows of ${rangeText(range)} that meet the filters, not only those on the screen.`);
+  const late = coveredSince() && ` The record has only the rows ${coveredSince()}.`;
+  const about = h("p", {}, `The file has all rows of ${rangeText(range)} that meet the filters, not only those on the screen.`, late);
   const hint = "The browser keeps the file until it is whole. For millions of rows, use “holdfast usage export”.";
   ask({ title: "Export the usage record", content: [about, field("Format", format, hint)], confirm: "Download", act });
 }
@@ -101,16 +102,16 @@ export function requests(parameters) {
     box,
     h("button", { type: "submit" }, "Search"),
   );
-  const none = search
-    ? empty(
-        "No request has this id",
-        "Paste the whole id. A request gets its row when it ends.",
-        button("Show all requests", () => change({ search: null })),
-      )
-    : empty("No requests on these days", "Remove a filter, or choose other dates. A request appears here when it ends.");
+  const unknown = empty(
+    "No request has this id",
+    "Paste the whole id. A request gets its row when it ends.",
+    button("Show all requests", () => change({ search: null })),
+  );
+  const advice = "Remove a filter, or choose other dates. A request appears here when it ends.";
+  const none = () => (search ? unknown : empty(`No requests ${coveredSince() ?? "on these days"}`, advice));
   // Whoever has an id may not know its day.
   const query = search ? { search } : { ...rangeQuery(range), ...selection(filters) };
-  const rows = paged("usage/rows", query, (/** @type {Row[]} */ all) => (all.length > 0 ? rowTable(all) : none));
+  const rows = paged("usage/rows", query, (/** @type {Row[]} */ all) => (all.length > 0 ? rowTable(all) : none()));
   const kinds = menu(
     "Rows",
     [
