@@ -1,5 +1,6 @@
 //! The usage record in `backup.dir`, and backups of a record with gaps.
 
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
@@ -102,6 +103,31 @@ fn case_322_each_row_is_written_once_and_comes_back() {
 }
 
 #[test]
+fn a_start_does_not_trust_a_backup_that_lacks_rows_or_is_of_another_ledger() {
+    let folder = tempfile::tempdir().unwrap();
+    let (node, directory) = used(folder.path(), 1);
+    node.stop();
+    std::fs::remove_file(&files(&directory, "rows")[0]).unwrap();
+    let site = Site::new(folder.path(), &format!("backup.dir = {directory:?}\n"));
+    let node = site.start(&[]);
+    let shows = |is_it: fn(&crate::common::Answer) -> bool| {
+        eventually("a new backup", || {
+            Some(snapshot(&["status"], &directory)).filter(is_it).ok_or_else(String::new)
+        });
+    };
+    shows(|found| found.stdout.contains("usage_rows") && !found.stdout.contains("usage_gaps"));
+    node.stop();
+    std::fs::copy(files(&directory, "backup").last().unwrap(), directory.join("old.backup")).unwrap();
+
+    std::fs::remove_dir_all(&site.data).unwrap();
+    let node = site.start(&["--bootstrap", "--set=backup.dir="]);
+    node.publish(folder.path(), PLAN);
+    node.stop();
+    let _node = site.start(&[]);
+    shows(|found| found.stderr.contains("several clusters"));
+}
+
+#[test]
 fn a_missing_cut_or_foreign_file_costs_only_its_own_rows() {
     let folder = tempfile::tempdir().unwrap();
     let (node, directory) = used(folder.path(), 7);
@@ -112,7 +138,7 @@ fn a_missing_cut_or_foreign_file_costs_only_its_own_rows() {
     // The id of another record.
     edit(&all[4], |bytes| bytes[5] ^= 1);
     edit(files(&directory, "backup").last().unwrap(), |bytes| bytes.truncate(bytes.len() - 1));
-    for name in ["notes.rows", "._test.backup"] {
+    for name in [&b"caf\xe9.rows"[..], b"._test.backup"].map(std::ffi::OsStr::from_bytes) {
         std::fs::write(directory.join(name), "something else").unwrap();
     }
     let place = Place::new(folder.path(), 1);

@@ -52,6 +52,10 @@ impl Folder {
         Ok(names.iter().filter_map(|name| self.time_of(name)).collect())
     }
 
+    pub(crate) fn head(&self, at_s: u64) -> Option<v1::BackupHead> {
+        head_at(&self.path.join(self.name(at_s))).ok()
+    }
+
     /// Adds a backup, and returns its path. `prepare` gets its size when it is checked, but has no name yet.
     pub(crate) fn add(
         &self,
@@ -114,11 +118,14 @@ pub(super) fn escaped(cluster_id: &str) -> String {
     cluster_id.bytes().map(plain).collect()
 }
 
+fn head_at(path: &Path) -> Result<v1::BackupHead, BackupError> {
+    Ok(read_head(open_to_read(path)?.as_ref(), &path.display().to_string())?.0)
+}
+
 /// Every `*.backup` in a directory, with its head.
 pub(super) fn heads_in(directory: &Path) -> io::Result<Vec<(PathBuf, Result<v1::BackupHead, BackupError>)>> {
-    let head = |path: &Path| Ok(read_head(open_to_read(path)?.as_ref(), &path.display().to_string())?.0);
     let names = RealDisk::new(directory)?.list("")?.into_iter().filter(|name| name.ends_with(".backup"));
-    Ok(names.map(|name| directory.join(name)).map(|path| (path.clone(), head(&path))).collect())
+    Ok(names.map(|name| directory.join(name)).map(|path| (path.clone(), head_at(&path))).collect())
 }
 
 /// The newest intact backup in a directory, and what is wrong with the files that were passed over.
@@ -131,15 +138,19 @@ pub fn newest_in(directory: &Path) -> Result<(PathBuf, Vec<BackupError>), Backup
         |error: &BackupError| matches!(error, BackupError::Damaged { .. } | BackupError::NotABackup { .. });
     for (path, head) in heads_in(directory)? {
         match head {
-            Ok(head) => found.push((head.taken_at_ms, head.cluster_id, path)),
+            Ok(head) => found.push((head.taken_at_ms, (head.cluster_id, head.record), path)),
             Err(error) if is_broken(&error) => passed.push(error),
             Err(error) => return Err(error),
         }
     }
     found.sort();
     let refused = |why: &str| BackupError::Refused(format!("{} has {why}", directory.display()));
-    let newest =
+    let mut newest =
         BTreeMap::from_iter(found.iter().map(|(_, cluster, path)| (cluster, path.display().to_string())));
+    // Two ledgers may have had the same cluster id, but not the same record. A backup without a record's id may be of either.
+    newest.retain(|(cluster, record), _| {
+        *record != 0 || !found.iter().any(|(_, other, _)| other.0 == *cluster && other.1 != 0)
+    });
     if newest.len() > 1 {
         let files = Vec::from_iter(newest.into_values()).join(", ");
         return Err(refused(&format!(

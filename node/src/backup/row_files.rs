@@ -97,6 +97,13 @@ impl RowFiles {
         Ok(lacking)
     }
 
+    /// Whether the names lack rows that a node has.
+    pub(crate) fn lack_rows_of(&self, record: &UsageRecord) -> bool {
+        let wanted = self.wanted.start.max(record.kept().start)..self.wanted.end;
+        !without(wanted.clone(), self.list().unwrap_or_default().into_iter().chain(record.missing(wanted)))
+            .is_empty()
+    }
+
     /// Writes the rows that the directory lacks and this node has. Rows are written only once, so it also reads some old files, and
     /// writes the rows of a damaged file again.
     pub(crate) fn complete(

@@ -1,6 +1,6 @@
 //! Takes backups by itself.
 //!
-//! Each node with `backup.dir` writes its own files, whoever leads. The names of these files are all the state of the schedule. So
+//! Each node with `backup.dir` writes its own files, whoever leads. These files are all the state of the schedule. So
 //! a restart or another leader causes neither an extra backup nor a gap.
 
 use std::io;
@@ -50,6 +50,11 @@ impl Schedule {
         let times = blocking(move || folder.times()).await.unwrap_or_default();
         let mut last_s = times.into_iter().rfind(|at_s| !self.is_ahead(*at_s)).unwrap_or(0);
         self.cx.metrics.note_backup(last_s);
+        self.catch_up().await;
+        let schedule = self.clone();
+        if blocking(move || Ok(schedule.needs_another(last_s))).await.unwrap_or(false) {
+            last_s = 0;
+        }
         let mut pause = BACKUP_RETRY_MIN;
         loop {
             while !self.is_due(last_s) {
@@ -64,6 +69,16 @@ impl Schedule {
                 }
             }
         }
+    }
+
+    /// Whether a backup from before the start is of another ledger with this cluster's id, or lacks rows that this node has.
+    fn needs_another(&self, at_s: u64) -> bool {
+        let (record, policy) = (self.cx.node.record(), &self.policy);
+        let Some(head) = self.folder.head(at_s).filter(|head| head.record != 0) else { return false };
+        head.record != self.cx.node.replica().read(|book| record.id_for(book))
+            || (policy.usage_files
+                && !policy.with_usage
+                && RowFiles::new(&policy.dir, &head).lack_rows_of(record))
     }
 
     /// Whether a time comes from a clock that was ahead. The schedule must not wait for it.

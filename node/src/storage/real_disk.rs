@@ -86,16 +86,8 @@ impl Disk for RealDisk {
         let path = self.path(dir)?;
         let mut names = Vec::new();
         for entry in fs::read_dir(&path).map_err(|error| at(&path, error))? {
-            let entry = entry?;
-            match entry.file_name().into_string() {
-                Ok(name) => names.push(name),
-                Err(name) => {
-                    return Err(io::Error::new(
-                        io::ErrorKind::InvalidData,
-                        format!("{}: file name {name:?} is not UTF-8", path.display()),
-                    ));
-                }
-            }
+            // No file of a node has a name that is not UTF-8, but other files in `backup.dir` may.
+            names.push(entry?.file_name().to_string_lossy().into_owned());
         }
         names.sort_unstable();
         Ok(names)

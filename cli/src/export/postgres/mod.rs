@@ -299,7 +299,7 @@ impl Export<'_> {
                 Fault::Passing(failure)
             }
             (_, Some(ErrorReason::EventsGone)) => {
-                advise(failure, "Retention has removed rows that the table lacks.")
+                advise(failure, "The cluster no longer has rows that the table lacks.")
             }
             (_, Some(ErrorReason::Conflict)) => advise(
                 failure,

@@ -258,7 +258,12 @@ async fn rows_that_are_gone_or_lost_are_an_error_and_no_shorter_answer() {
     std::fs::remove_file(&segments(&cluster, 0)[1]).unwrap();
     let error = rows(&client, filtered(Vec::new())).await.unwrap_err();
     assert!(error.failure().unwrap().facts.metadata.contains_key("lacks_from"), "{error}");
-    let time = |name: &str| error.failure().unwrap().facts.metadata[name].parse().unwrap();
+    let time = |name: &str| error.failure().unwrap().facts.metadata[name].parse::<u64>().unwrap();
+    let after = Some(v1::UsageCursor { record: status.record, number: time("lacks_until") });
+    assert_eq!(
+        rows(&client, v1::ListUsageRequest { after, ..Default::default() }).await.unwrap()[0].number,
+        time("lacks_until") + 1
+    );
     let selection = Some(v1::UsageSelection { from_ms: time("gap_until_ms"), ..Default::default() });
     assert!(
         !rows(&client, v1::ListUsageRequest { selection, ..Default::default() }).await.unwrap().is_empty()

@@ -170,7 +170,8 @@ fn read(
         ProgressBar::new_spinner().with_message("reading the backup").with_finish(ProgressFinish::AndClear);
     bar.enable_steady_tick(Duration::from_secs(1));
     let (path, passed) = if path.is_dir() { backup::newest_in(path)? } else { (path.to_owned(), Vec::new()) };
-    let contents = with(&path)?;
+    // The files of rows lie beside the target of a link.
+    let contents = with(&if path.is_symlink() { path.canonicalize()? } else { path.clone() })?;
     let warnings = passed
         .iter()
         .map(|error| format!("skipped a file: {error}"))
@@ -272,7 +273,8 @@ fn restore(settings: &Settings, args: RestoreArgs) -> Outcome {
     warnings::show(settings, document, &warnings, || {
         format!(
             "{} begins cluster {cluster_id:?} with the ledger of cluster {:?} at {}.\n\
-             Start node {node_id} with `holdfast serve` and the same configuration, then add the other members.\n",
+             Start node {node_id} with `holdfast serve` and the same configuration, then add the other members.\n\
+             If the directory belongs to `holdfast up`, start `holdfast up` instead.\n",
             data_dir.display(),
             contents.head.cluster_id,
             instant(contents.head.taken_at_ms)

@@ -167,7 +167,11 @@ impl Listing {
 
 /// Refuses the cursor of another cluster. That may be the lost cluster whose backup this one began with.
 fn check_cursor(cx: &Context, reader: &mut Reader<'_>, cursor: &v1::UsageCursor) -> Result<(), Failure> {
-    if cursor.record == 0 {
+    // The cursor's own row may be the last one of a gap.
+    let is_before_own = |reader: &mut Reader<'_>| {
+        reader.row(cursor.number.saturating_add(1)).is_ok_and(|row| row.record == cursor.record)
+    };
+    if cursor.record == 0 || (reader.row(cursor.number).is_err() && is_before_own(reader)) {
         return Ok(());
     }
     let own = match cursor.number {
