@@ -11,6 +11,7 @@ use crate::labels::{Labels, LineageId};
 use crate::loss::LimitLoss;
 use crate::plan::Level;
 use crate::record::{Lane, Leg, Subject};
+use crate::registry::Written;
 use crate::rules::Need;
 use crate::shadow::ShadowDecision;
 use crate::shard::{GatewayRow, Shard, ShardState};
@@ -107,6 +108,8 @@ pub enum Answer {
     },
     /// The command changed nothing, for this reason.
     Refused(Refusal),
+    /// What a write to the registry has done.
+    Written(Box<Written>),
 }
 
 /// The durable facts of a reservation.

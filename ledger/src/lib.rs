@@ -27,6 +27,7 @@ pub mod member;
 pub mod plan;
 pub mod query;
 pub mod record;
+pub mod registry;
 pub mod rules;
 pub mod shadow;
 pub mod shard;

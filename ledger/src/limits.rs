@@ -130,6 +130,36 @@ pub const REVERSED_BOOKINGS_MAX: usize = 65_536;
 /// The maximum of reversals of one booking that leave something of it. The book remembers each of them.
 pub const REVERSALS_IN_PART_MAX: usize = 16;
 
+/// The size at which a space of the registry refuses new entries: 130 000 entries of 500 bytes.
+pub const REGISTRY_SPACE_BYTES: usize = 128 << 20;
+
+/// Further room in each space for the acts of operators.
+pub const REGISTRY_OPERATOR_BYTES: usize = 8 << 20;
+
+/// What a row counts beside its name and its value, for itself and its indexes.
+pub const REGISTRY_ROW_BYTES: usize = 512;
+
+/// Most spaces that have rows.
+pub const REGISTRY_SPACES_MAX: usize = 16;
+
+/// Longest name of a space.
+pub const REGISTRY_SPACE_NAME_BYTES_MAX: usize = 32;
+
+/// Longest name of an entry: room for a user, an upstream and a provider's id.
+pub const REGISTRY_NAME_BYTES_MAX: usize = 1_024;
+
+/// Largest value of an entry.
+pub const REGISTRY_VALUE_BYTES_MAX: usize = 32 << 10;
+
+/// How far ahead the deadline of a write may be. A removed entry keeps its row until then.
+pub const REGISTRY_DEADLINE_MS_MAX: u64 = 300_000;
+
+/// How often one entry can be created while the deadlines of these writes last.
+pub const REGISTRY_CREATIONS_MAX: usize = 16;
+
+/// Most rows of the registry that one log entry forgets.
+pub const REGISTRY_FORGOTTEN_PER_ENTRY: usize = 128;
+
 /// Most boosts that run on one lineage at the same time.
 pub const BOOSTS_PER_LINEAGE_MAX: usize = 16;
 

@@ -25,6 +25,7 @@ use crate::ids::{
 use crate::member::RetiredMember;
 use crate::plan::{Calendar, Ladder, Level, Limit, Rule};
 use crate::query::{PublishedPlan, TenantVersion};
+use crate::registry::EntryRow;
 use crate::shadow::{ShadowCounts, ShadowDecision};
 use crate::shard::{GatewayRow, Shard, ShardKeyRow};
 use crate::traffic::{TrafficHour, TrafficReporter};
@@ -82,6 +83,8 @@ pub enum Record {
     LastRun(LastRun),
     /// A booking that was taken back, whole or in part.
     ReversedBooking(ReversedBooking),
+    /// A row of the registry.
+    Entry(Box<EntryRow>),
     /// A member that was removed.
     RetiredMember(RetiredMember),
     /// The statement of an archived account.

@@ -25,6 +25,7 @@
 //! |   | events of acts on the cluster |
 //! | 11 | the plan key `input_max` |
 //! |   | reversals; an operator's report neither freezes nor is disputed; the used part of an ended boost becomes a grant |
+//! | 12 | the registry |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -41,7 +42,7 @@ use crate::webhook::Webhook;
 pub const RULES_VERSION_FIRST: u32 = 1;
 
 /// The newest version that this ledger knows.
-pub const RULES_VERSION_MAX: u32 = ONE_BILL;
+pub const RULES_VERSION_MAX: u32 = REGISTRY;
 
 /// The version that brought the plan key `statements_kept`.
 pub const STATEMENTS_KEPT: u32 = 2;
@@ -85,6 +86,9 @@ pub const NEIGHBOURS: u32 = 10;
 
 /// The version since which the cost of requests is one figure that can be passed on.
 pub const ONE_BILL: u32 = 11;
+
+/// The version that brought the registry.
+pub const REGISTRY: u32 = 12;
 
 /// What every use of the usage record needs.
 pub static RECORD_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("the usage record") };

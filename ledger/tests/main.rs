@@ -11,4 +11,5 @@ mod plan_format;
 mod plan_fuzz;
 mod plan_labels;
 mod price_form;
+mod registry;
 mod usage_rows;

@@ -475,3 +475,19 @@ fn labels_and_amounts() {
         "08011a5afa03570a330a026b3112280a200707070707070707070707070707070707070707070707070707070707070707120461636d651a036f70731215080110011a0f0a0770726f6a656374120473686f701a090a036361701a020832",
     );
 }
+
+#[test]
+fn write_to_the_registry() {
+    use holdfast_ledger::registry::{EntryKey, EntryValue, WriteEntry, WriteId};
+    let key = EntryKey { space: "work".into(), tenant: "acme".parse().ok(), name: "a".into() };
+    let (value, write) =
+        (Some(EntryValue { bytes: [7].into(), ends_at_ms: Some(8) }), WriteId { id: ID.0, deadline_ms: 9 });
+    let event =
+        Some(holdfast_ledger::event::Act { kind: "K".into(), actor: "o".parse().unwrap(), what: "w".into() });
+    let write = WriteEntry { key, expected: Some(3), value, write, by_operator: true, event };
+    check(
+        Command::WriteEntry(Box::new(write)),
+        "08011a40e2053d0a0f0a04776f726b120461636d651a016110031a050a0107100822140a10012345\
+         6789abcdef00112233445566771009280132090a014b12016f1a0177",
+    );
+}

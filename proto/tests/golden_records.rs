@@ -662,3 +662,17 @@ fn labels_and_amounts() {
         "c204170803120461636d651a090a0372756e1202723120012809",
     );
 }
+
+#[test]
+fn row_of_the_registry() {
+    use holdfast_ledger::registry::{EntryKey, EntryRow, EntryValue, WriteId};
+    let key = EntryKey { space: "work".into(), tenant: "acme".parse().ok(), name: "a".into() };
+    let (value, write) =
+        (Some(EntryValue { bytes: [7].into(), ends_at_ms: Some(8) }), WriteId { id: ID.0, deadline_ms: 9 });
+    let row = EntryRow { key, version: 3, value, last: write, creations: vec![write] };
+    check(
+        Record::Entry(Box::new(row)),
+        "9205460a0f0a04776f726b120461636d651a016110031a050a0107100822140a100123456789abcd\
+         ef001122334455667710092a140a100123456789abcdef00112233445566771009",
+    );
+}

@@ -17,9 +17,10 @@ use crate::ids::{ActorName, OperationId, ReservationId};
 use crate::labels::{Labels, SentLabels, SetAmount, SetTenantLabels};
 use crate::limits::{ID_AHEAD_MS, LABEL_BYTES_PER_COST};
 use crate::member::RetireMember;
+use crate::registry::WriteEntry;
 use crate::rules::{
-    LABELS_NEED, MEMBER_CHANGES, NEIGHBOURS, Need, ONE_BILL, RECORD_NEED, TRAFFIC_REPORTS, need_of_holder,
-    need_of_shards, need_of_webhook, since,
+    LABELS_NEED, MEMBER_CHANGES, NEIGHBOURS, Need, ONE_BILL, RECORD_NEED, REGISTRY, TRAFFIC_REPORTS,
+    need_of_holder, need_of_shards, need_of_webhook, since,
 };
 use crate::shard::{CloseShard, IssueShard, RegisterGateway, SetShardKey, ShardCloser, ShardHolder};
 use crate::traffic::ReportTraffic;
@@ -62,6 +63,7 @@ mod table;
 mod tick;
 mod trim;
 mod unfreeze;
+mod write_entry;
 
 // `table.rs` explains the entries. Who may send a command is in `proto/src/access.rs`.
 table::commands! {
@@ -215,6 +217,13 @@ table::commands! {
         apply: book.apply_record_act(it),
         needs: since(NEIGHBOURS, "the event of an act"),
         actor: Some(&mut it.actor),
+    }
+    /// Set or remove an entry of the registry, if it has the expected version.
+    WriteEntry(Box<WriteEntry>) {
+        apply: book.apply_write_entry(it),
+        needs: since(REGISTRY, "the registry"),
+        actor: it.event.as_mut().map(|event| &mut event.actor),
+        cost: 3,
     }
 }
 

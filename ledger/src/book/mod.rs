@@ -77,6 +77,7 @@ use crate::member::RetiredMember;
 use crate::plan::Calendar;
 use crate::query::{PublishedPlan, TenantVersion};
 use crate::record::{ClosedAccount, Freeze, FreezeScope, Header, Lineage, Tombstone};
+use crate::registry::{EntryKey, EntryRow};
 use crate::rules::RULES_VERSION_FIRST;
 use crate::shard::{Fence, GatewayRow, Shard, ShardKeyId, ShardKeyRow};
 use crate::usage::LastRun;
@@ -96,6 +97,7 @@ mod members;
 mod neighbours;
 mod plans;
 mod query;
+mod registry;
 mod reservations;
 mod shards;
 mod snapshot;
@@ -155,6 +157,7 @@ pub struct Book {
     pub(crate) adjustments: SharedMap<AdjustmentId, AdjustmentRow>,
     /// Bookings that were taken back, whole or in part.
     pub(crate) reversals: SharedMap<ReservationId, ReversedBooking>,
+    pub(crate) registry: SharedMap<EntryKey, EntryRow>,
     /// Webhooks by tenant.
     pub(crate) webhooks: SharedMap<TenantId, WebhookRow>,
     pub(crate) credentials: SharedMap<CredentialId, CredentialRow>,
@@ -174,7 +177,7 @@ pub struct Book {
     pub(crate) statements: accounts::statement_rows::Statements,
     /// The part of the digest that covers everything outside the tables: plans, tenants, amounts, calendars,
     /// freezes, disputes, shadow counts,
-    /// adjustments, reversals, webhooks, credentials, gateways, shard keys, traffic, last runs, removed members, statements and events.
+    /// adjustments, reversals, the registry, webhooks, credentials, gateways, shard keys, traffic, last runs, removed members, statements and events.
     pub(crate) small_sum: u128,
     pub(crate) derived: store::derived::Derived,
 }
@@ -194,6 +197,7 @@ impl Default for Book {
             disputes: SharedMap::default(),
             shadows: Arc::default(),
             adjustments: SharedMap::default(),
+            registry: SharedMap::default(),
             reversals: SharedMap::default(),
             webhooks: SharedMap::default(),
             credentials: SharedMap::default(),

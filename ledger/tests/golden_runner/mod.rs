@@ -3,6 +3,7 @@
 mod labels;
 #[path = "../model/reverse/recorded.rs"]
 mod recorded;
+mod registry;
 pub mod run;
 mod script;
 mod shards;

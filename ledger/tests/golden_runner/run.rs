@@ -518,6 +518,7 @@ impl Run {
                 reason: "wrong".to_owned(),
                 booking: self.read.take().unwrap_or_else(|| self.booking(words)),
             })),
+            "entry" => super::registry::write(words, self.now_ms),
             "webhook" => {
                 let webhook = words.option("url").map(|url| Webhook {
                     url: WebhookUrl::new(url).unwrap(),

@@ -57,6 +57,7 @@ pub fn answer(answer: &Answer) -> String {
         }
         Answer::DisputeResolved => "decided".to_owned(),
         Answer::Done { changed } => if *changed { "done" } else { "unchanged" }.to_owned(),
+        Answer::Written(written) => super::registry::show(written),
         Answer::ActRecorded => "recorded".to_owned(),
         Answer::TrafficReported => "reported".to_owned(),
         Answer::Refused(found) => refusal(found),

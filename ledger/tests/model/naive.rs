@@ -226,6 +226,7 @@ impl Model {
             | Command::IssueShard(_)
             | Command::CloseShard(_)
             | Command::SetShardKey(_) => unreachable!("golden scripts have the shards"),
+            Command::WriteEntry(_) => unreachable!("tests/registry.rs has the model of the registry"),
             Command::RetireMember(_) => unreachable!("the book's own tests have the members"),
             Command::RecordAct(_) => unreachable!("golden scripts have the acts"),
             Command::ReportTraffic(report) => self.report_traffic(report),

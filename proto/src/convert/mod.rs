@@ -15,6 +15,7 @@ pub mod operators;
 pub mod plans;
 pub mod queries;
 pub mod receipt;
+mod registry;
 pub mod shadow;
 pub mod shards;
 pub mod tenants;

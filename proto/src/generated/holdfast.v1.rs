@@ -15583,6 +15583,36 @@ pub mod raft_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Where an entry is.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EntryKey {
+    /// The feature that owns the entry.
+    #[prost(string, tag = "1")]
+    pub space: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "2")]
+    pub tenant: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+}
+/// What an entry has.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EntryValue {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub bytes: ::prost::bytes::Bytes,
+    /// From this time of the ledger on, the entry is absent.
+    #[prost(uint64, optional, tag = "2")]
+    pub ends_at_ms: ::core::option::Option<u64>,
+}
+/// Tells a write from others. A repeat has the same.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WriteId {
+    /// 16 random bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: ::prost::bytes::Bytes,
+    /// From this time of the ledger on, the write is refused.
+    #[prost(uint64, tag = "2")]
+    pub deadline_ms: u64,
+}
 /// The payload of a Raft entry. Index and term are in the frame around it.
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -15700,7 +15730,7 @@ pub struct LogCommand {
     pub operator: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(
         oneof = "log_command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 26, 30, 31, 40, 41, 42, 43, 50, 55, 60, 61, 63, 70, 71, 80, 90, 91"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 26, 30, 31, 40, 41, 42, 43, 50, 55, 60, 61, 63, 70, 71, 80, 90, 91, 92"
     )]
     pub command: ::core::option::Option<log_command::Command>,
 }
@@ -15782,6 +15812,9 @@ pub mod log_command {
         /// Since rules version 11.
         #[prost(message, tag = "91")]
         Reverse(super::LogReverse),
+        /// Since rules version 12.
+        #[prost(message, tag = "92")]
+        WriteEntry(super::LogWriteEntry),
     }
 }
 #[derive(Eq, Hash)]
@@ -16192,13 +16225,31 @@ pub struct LogSetTenantLabels {
     #[prost(string, tag = "4")]
     pub actor: ::prost::alloc::string::String,
 }
+/// Sets or removes an entry of the registry.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LogWriteEntry {
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<EntryKey>,
+    /// Absent: the entry must be absent.
+    #[prost(uint64, optional, tag = "2")]
+    pub expected: ::core::option::Option<u64>,
+    /// Absent: removes it.
+    #[prost(message, optional, tag = "3")]
+    pub value: ::core::option::Option<EntryValue>,
+    #[prost(message, optional, tag = "4")]
+    pub write: ::core::option::Option<WriteId>,
+    #[prost(bool, tag = "5")]
+    pub by_operator: bool,
+    #[prost(message, optional, tag = "6")]
+    pub event: ::core::option::Option<StoredAct>,
+}
 /// One row.
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SnapshotRecord {
     #[prost(
         oneof = "snapshot_record::Record",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 25, 30, 40, 41, 42, 50, 51, 55, 60, 70, 71, 72, 80, 81"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 25, 30, 40, 41, 42, 50, 51, 55, 60, 70, 71, 72, 80, 81, 82"
     )]
     pub record: ::core::option::Option<snapshot_record::Record>,
 }
@@ -16267,6 +16318,9 @@ pub mod snapshot_record {
         /// Since rules version 11.
         #[prost(message, tag = "81")]
         ReversedBooking(super::StoredReversedBooking),
+        /// Since rules version 12.
+        #[prost(message, tag = "82")]
+        Entry(super::StoredEntry),
     }
 }
 /// A 128-bit number: high · 2^64 + low. Absent: 0.
@@ -17433,6 +17487,22 @@ pub struct StoredReversal {
     pub returned: ::core::option::Option<Amounts>,
     #[prost(message, optional, tag = "4")]
     pub left: ::core::option::Option<Amounts>,
+}
+/// A row of the registry.
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredEntry {
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<EntryKey>,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// Absent: the entry was removed.
+    #[prost(message, optional, tag = "3")]
+    pub value: ::core::option::Option<EntryValue>,
+    #[prost(message, optional, tag = "4")]
+    pub last: ::core::option::Option<WriteId>,
+    #[prost(message, repeated, tag = "5")]
+    pub creations: ::prost::alloc::vec::Vec<WriteId>,
 }
 /// The kind of a lineage's limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -30,6 +30,7 @@ variants! {
         RollBack, SetTenant, SetTenantLabels, SetAmount, Freeze, Unfreeze, Adjust, Reverse,
         SetWebhook, AdvanceWebhook, SetCredential, SetKey, RemoveCredential,
         RegisterGateway, IssueShard, CloseShard, SetShardKey, ReportTraffic, AddRuns, RetireMember, RecordAct,
+        WriteEntry,
     }
     encode {
         Command::Sent { command, .. } => encode_variant(command),

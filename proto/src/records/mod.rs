@@ -61,7 +61,7 @@ variants! {
     wrapped {
         Header "header", Plan "plan", Tenant "tenant", TenantLabels "tenant_labels", Amount "amount",
         Calendar "calendar", Freeze "freeze", Dispute "dispute", Shadow "shadow", Adjustment "adjustment",
-        ReversedBooking "reversed_booking",
+        ReversedBooking "reversed_booking", Entry "entry",
         Webhook "webhook", Credential "credential", Gateway "gateway", ShardKey "shard_key",
         TrafficHour "traffic_hour", LastRun "last_run", TrafficReporter "traffic_reporter",
         RetiredMember "retired_member", Statement "statement", Event "event",

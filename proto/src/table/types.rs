@@ -19,6 +19,7 @@ field_types! {
     u64 as u64: |it| *it, |_, wire| Ok(*wire);
     String as String: |it| it.clone(), |_, wire| Ok(wire.clone());
     Arc<str> as String: |it| it.as_ref().to_owned(), |_, wire| Ok(wire.as_str().into());
+    Arc<[u8]> as Bytes: |it| Bytes::copy_from_slice(it), |_, wire| Ok(wire.as_ref().into());
     u8 as u32: |it| (*it).into(), |field, wire| {
         u8::try_from(*wire).map_err(|_| FieldError::new(field, format!("is {wire}, not below 256")))
     };

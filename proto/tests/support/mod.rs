@@ -815,7 +815,8 @@ impl Random {
     /// Any row of a snapshot.
     pub fn record(&mut self) -> Record {
         let slot = self.0.random();
-        match self.0.random_range(0..20) {
+        match self.0.random_range(0..21) {
+            20 => Record::Entry(Box::new(self.entry_row())),
             19 => Record::ReversedBooking(self.reversed_booking()),
             18 => match self.flip() {
                 true => Record::Dispute(self.dispute()),

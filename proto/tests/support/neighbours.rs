@@ -7,6 +7,7 @@ use holdfast_ledger::dispute::{
 use holdfast_ledger::event::{Act, EventKind};
 use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::record::{Lane, LineageKey};
+use holdfast_ledger::registry::{EntryKey, EntryRow, EntryValue, WriteEntry, WriteId};
 use holdfast_ledger::usage::Who;
 use holdfast_ledger::usage::reversal::{OpenEnds, Part, Recorded, RecordedLeg, Reverse, ReversedBooking};
 use holdfast_ledger::{AdjustmentId, Amounts, Command, Details, Unit};
@@ -32,8 +33,38 @@ impl Random {
         Box::new(Act { kind: self.text(), actor: self.name(), what: self.text() })
     }
 
+    pub fn entry_row(&mut self) -> EntryRow {
+        let write = |it: &mut Random| WriteId { id: it.wide(), deadline_ms: it.number() };
+        EntryRow {
+            key: EntryKey {
+                space: self.text().into(),
+                tenant: self.maybe(Random::name),
+                name: self.text().into(),
+            },
+            version: self.number(),
+            value: self.maybe(|it| EntryValue {
+                bytes: it.text().as_bytes().into(),
+                ends_at_ms: it.maybe(Random::number),
+            }),
+            last: write(self),
+            creations: Vec::from_iter(self.maybe(write)),
+        }
+    }
+
     pub fn neighbours_command(&mut self) -> Command {
-        match self.0.random_range(0..7) {
+        match self.0.random_range(0..8) {
+            7 => {
+                let EntryRow { key, value, last: write, .. } = self.entry_row();
+                let (expected, event) = (self.maybe(Random::number), self.maybe(|it| *it.act()));
+                Command::WriteEntry(Box::new(WriteEntry {
+                    key,
+                    expected,
+                    value,
+                    write,
+                    by_operator: self.flip(),
+                    event,
+                }))
+            }
             5 => self.report().sent_by(Some(&Sender::Operator(self.name()))),
             6 => Command::Reverse(Box::new(self.reverse())),
             0 => self.report().sent_by(self.maybe(Random::sender).as_ref()),

@@ -25,6 +25,7 @@ pub(super) fn word(answer: &Answer, revision: u64) -> &'static str {
         Answer::Shard(shard) => shard.state.as_str(),
         Answer::ShardKey { .. } => "shard key",
         Answer::RunsAdded { .. } | Answer::TrafficReported | Answer::ActRecorded => "reported",
+        Answer::Written(_) => "written",
         Answer::MemberRetired { .. } => "member retired",
         Answer::Ticked { .. } => "ticked",
         Answer::Rules { .. } => "rules",

@@ -324,6 +324,7 @@ impl Tally {
             | Command::RemoveCredential(_)
             | Command::ReportTraffic(_)
             | Command::AddRuns(_)
+            | Command::WriteEntry(_)
             | Command::RetireMember(_)
             | Command::RecordAct(_)
             | Command::Tick

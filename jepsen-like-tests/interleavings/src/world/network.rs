@@ -375,6 +375,7 @@ pub fn words(command: &Command) -> String {
         Command::ReportTraffic(report) => {
             format!("report {} of the traffic of {}", report.sequence, report.gateway)
         }
+        Command::WriteEntry(write) => format!("write {:?}", write.key),
         Command::RetireMember(retire) => format!("retire member {}", retire.node_id),
         Command::RecordAct(act) => format!("record {}", act.kind),
         Command::Tick => "tick".to_owned(),

@@ -34,6 +34,7 @@ use crate::member::RetiredMember;
 use crate::plan::Calendar;
 use crate::query::{AuditReport, TenantVersion, ViolatedRule, Violation};
 use crate::record::{Account, ClosedAccount, Columns, Header, Lane, Lineage, Tombstone};
+use crate::registry::{EntryKey, EntryRow};
 use crate::shard::{GatewayRow, Shard, ShardKeyId, ShardKeyRow};
 use crate::usage::LastRun;
 use crate::usage::reversal::ReversedBooking;
@@ -106,6 +107,7 @@ impl Book {
             disputes: &self.disputes,
             shadows: &self.shadows,
             adjustments: &self.adjustments,
+            registry: &self.registry,
             reversals: &self.reversals,
             webhooks: &self.webhooks,
             credentials: &self.credentials,
@@ -209,6 +211,7 @@ impl BookSnapshot {
             disputes: &self.disputes,
             shadows: &self.shadows,
             adjustments: &self.adjustments,
+            registry: &self.registry,
             reversals: &self.reversals,
             webhooks: &self.webhooks,
             credentials: &self.credentials,
@@ -244,6 +247,7 @@ struct Everything<'a> {
     disputes: &'a SharedMap<ReservationId, Dispute>,
     shadows: &'a Shadows,
     adjustments: &'a SharedMap<AdjustmentId, AdjustmentRow>,
+    registry: &'a SharedMap<EntryKey, EntryRow>,
     reversals: &'a SharedMap<ReservationId, ReversedBooking>,
     webhooks: &'a SharedMap<TenantId, WebhookRow>,
     credentials: &'a SharedMap<CredentialId, CredentialRow>,
@@ -397,6 +401,7 @@ impl Everything<'_> {
         let small = small.chain(self.tenant_labels.values().map(TenantLabels::hash));
         let small = small.chain(self.amounts.values().flatten().map(Version::hash));
         let small = small.chain(self.disputes.values().map(Dispute::hash));
+        let small = small.chain(self.registry.values().map(EntryRow::hash));
         let small = small.chain(self.reversals.values().map(ReversedBooking::hash));
         let small = small.chain(self.gateways.values().map(GatewayRow::hash));
         let small = small.chain(self.shard_keys.values().map(ShardKeyRow::hash));

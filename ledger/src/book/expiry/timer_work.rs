@@ -34,6 +34,7 @@ impl Book {
         self.forget_events(now_ms);
         self.forget_statements(now_ms);
         self.forget_traffic(now_ms);
+        self.forget_entries(now_ms);
         self.forget_generations();
         let EntryWork { drops, generations, .. } = self.entry_work();
         self.derived.work.checked = self.drop_due_lineages(now_ms, drops, generations);
@@ -245,6 +246,7 @@ impl Book {
             derived.tombstone_timers.next_ms(),
             derived.lineage_timers.next_ms(),
             derived.adjustments_due.first().map(|(due_ms, _)| *due_ms),
+            derived.registry.next_ms(),
             derived.wakes.next_ms(),
             derived.shards.next_ms(),
             self.next_unknown_ms(),

@@ -13,8 +13,8 @@ use crate::exact::Exact;
 use crate::ids::TenantId;
 use crate::limits::{
     ADJUSTMENTS_KEPT_MAX, AMOUNTS_MAX, EVENTS_KEPT_MAX, EVENTS_KEPT_MS_MIN, GATEWAYS_MAX,
-    RESERVATIONS_KEPT_MAX_EARLIER, RETIRED_MEMBERS_MAX, SHARD_KEYS_MAX, SHARDS_MAX, TENANTS_MAX,
-    WEBHOOKS_MAX,
+    REGISTRY_SPACE_BYTES, RESERVATIONS_KEPT_MAX_EARLIER, RETIRED_MEMBERS_MAX, SHARD_KEYS_MAX, SHARDS_MAX,
+    TENANTS_MAX, WEBHOOKS_MAX,
 };
 use crate::plan::Ceilings;
 use crate::query::CeilingUse;
@@ -213,6 +213,7 @@ impl Book {
             ("amounts", self.generations.amounts.versions.rows.len(), AMOUNTS_MAX),
             ("shard_keys", self.shard_keys.len(), SHARD_KEYS_MAX),
             ("removed_members", self.retired.len(), RETIRED_MEMBERS_MAX),
+            ("registry", self.derived.registry.bytes_of_fullest(), REGISTRY_SPACE_BYTES),
         ];
         let bounded = of_tenants.into_iter().chain(others).filter(|(.., most)| *most < usize::MAX);
         bounded.map(|(name, used, most)| CeilingUse { name, used: used as u64, max: most as u64 }).collect()

@@ -230,6 +230,9 @@ impl Book {
         if !self.are_shares_right() {
             return differ("the rows of each tenant", "their numbers are not those of the rows".to_owned());
         }
+        if !self.is_registry_index_right() {
+            return differ("the index of the registry", "it is not that of the rows".to_owned());
+        }
         if !self.are_values_right() {
             return differ("the index of the values of labels", "it is not that of the rows".to_owned());
         }

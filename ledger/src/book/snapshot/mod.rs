@@ -27,6 +27,7 @@ use crate::member::RetiredMember;
 use crate::plan::Calendar;
 use crate::query::TenantVersion;
 use crate::record::{CalendarRow, ClosedAccount, Header, Lineage, Record, Tombstone};
+use crate::registry::{EntryKey, EntryRow};
 use crate::shard::{GatewayRow, Shard, ShardKeyId, ShardKeyRow};
 use crate::usage::LastRun;
 use crate::usage::reversal::ReversedBooking;
@@ -51,6 +52,7 @@ pub struct BookSnapshot {
     pub(super) shadows: Arc<Shadows>,
     pub(super) adjustments: SharedMap<AdjustmentId, AdjustmentRow>,
     pub(super) reversals: SharedMap<ReservationId, ReversedBooking>,
+    pub(super) registry: SharedMap<EntryKey, EntryRow>,
     pub(super) webhooks: SharedMap<TenantId, WebhookRow>,
     pub(super) credentials: SharedMap<CredentialId, CredentialRow>,
     pub(super) gateways: SharedMap<GatewayName, GatewayRow>,
@@ -84,6 +86,7 @@ impl Book {
             disputes: self.disputes.clone(),
             shadows: Arc::clone(&self.shadows),
             adjustments: self.adjustments.clone(),
+            registry: self.registry.clone(),
             reversals: self.reversals.clone(),
             webhooks: self.webhooks.clone(),
             credentials: self.credentials.clone(),
@@ -118,6 +121,7 @@ impl BookSnapshot {
         let small = small.plus(self.gateways.len()).plus(self.shard_keys.len()).plus(self.shards.len());
         let small = small.plus(self.traffic.records()).plus(self.retired.len()).plus(self.last_runs.len());
         let small = small.plus(self.tenant_labels.len()).plus(self.values.len()).plus(self.reversals.len());
+        let small = small.plus(self.registry.len());
         let versions: usize =
             self.tenants.values().map(Vec::len).chain(self.amounts.values().map(Vec::len)).exact_sum();
         let rows = self.lineages.len().plus(self.closed.len()).plus(self.tombstones.len());
@@ -174,6 +178,7 @@ impl BookSnapshot {
             .chain(reporters)
             .chain(self.last_runs.values().map(|row| Record::LastRun(row.clone())))
             .chain(retired)
+            .chain(self.registry.values().map(|row| Record::Entry(Box::new(row.clone()))))
             .chain(statements)
             .chain(events)
     }

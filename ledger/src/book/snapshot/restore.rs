@@ -71,6 +71,10 @@ impl Restoring {
                 self.book.put_reversed(row);
                 Ok(())
             }
+            Record::Entry(row) => {
+                self.book.put_entry(*row);
+                Ok(())
+            }
             Record::Webhook(row) => self.add_webhook(row),
             Record::Credential(row) => self.add_credential(row),
             Record::Gateway(row) => self.add_gateway(row),

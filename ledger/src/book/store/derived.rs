@@ -106,6 +106,7 @@ const TOMBSTONE: u32 = 1 << 31;
 
 #[derive(Debug, Default)]
 pub(crate) struct Derived {
+    pub(crate) registry: crate::book::registry::RegistryIndex,
     ids: IdIndex,
     pub(crate) keys: Keys,
     pub(crate) holds: Holds,
