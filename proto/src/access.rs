@@ -313,7 +313,12 @@ const RPCS: &[(&str, &[(&str, Rule)])] = &[
             ("Verify", only(&[Observer])),
             ("AddRuns", only(&[Gateway])),
             ("Reverse", only(&[Operator])),
+            ("AcceptGaps", only(&[Admin])),
         ],
+    ),
+    (
+        "holdfast.v1.Registry",
+        &[("Write", only(&[Gateway])), ("Get", only(&[Gateway])), ("List", only(&[Gateway]))],
     ),
     (
         "holdfast.v1.Search",

@@ -21,7 +21,7 @@ pub fn failure(what: &str, error: CallError) -> Failure {
     match failure.reason {
         _ if needs_rules => failure.advise("The usage record begins with `holdfast upgrade finish`."),
         _ if lacks_rows => failure
-            .advise("No member that answers has these rows. Use --from or --until to read the time before or after the gap."),
+            .advise("No member that answers has these rows. Ask for another time. If the rows are lost, an admin can run `holdfast usage accept-gaps`."),
         Some(ErrorReason::EventsGone) => {
             failure.advise("Pass that time or a later one with --from, and leave out --after.")
         }

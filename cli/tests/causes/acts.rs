@@ -14,7 +14,8 @@ use super::site::{Place, Site, until_says};
 use crate::common::node::SOON;
 
 /// Each call that only admins may make, with its event and who makes it in the test below.
-const ACTS: [(&str, &str, &str); 9] = [
+const ACTS: [(&str, &str, &str); 10] = [
+    ("holdfast.v1.UsageRecord/AcceptGaps", "GAPS_ACCEPTED", "lee"),
     ("holdfast.v1.Upgrades/Finish", "RULES_RAISED", "kim"),
     ("holdfast.v1.Backups/Save", "BACKUP_TAKEN", "kim"),
     ("holdfast.v1.Members/Add", "MEMBER_ADDED", "kim"),
@@ -92,6 +93,7 @@ fn case_250_acts_have_names_and_removed_members_end_cleanly() {
         site.done(&second.client, admin, &format!("snapshot save {file}.backup"));
     }
     site.done(at, &kim, "clock accept");
+    site.done(at, &lee, "usage accept-gaps --reason drill");
 
     // This member is down while it is removed.
     check_text(&three.kill());

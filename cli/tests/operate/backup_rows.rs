@@ -3,6 +3,7 @@
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
+use holdfast_client::{ErrorReason, v1};
 use serde_json::{Value, json};
 
 use crate::common::node::{Node, Site, eventually};
@@ -145,10 +146,49 @@ fn a_missing_cut_or_foreign_file_costs_only_its_own_rows() {
     let restored = restore(&directory, &place);
     assert_eq!(restored["backup"]["usage_gaps"], json!([0, 2, 4].map(|at| range(&all[at]))));
     assert_eq!(restored["warnings"].as_array().unwrap().len(), 5, "{restored}");
-    let status = serve(&place, &[]).with_client(async |client| client.record_status().await).unwrap();
+    let node = serve(&place, &[]);
+    let status = node.with_client(async |client| client.record_status().await).unwrap();
     assert_eq!(range(&all[1])["first"], status.first_kept);
     let missing = status.missing.iter().map(|gap| json!({"first": gap.first, "last": gap.last}));
     assert_eq!(Vec::from_iter(missing), [range(&all[2]), range(&all[4])]);
+
+    // Until an admin accepts the gaps, they are errors. Refunds always refuse them.
+    let is_alarmed = || node.ask(&["status"]).stdout.contains("rows of the usage record are missing");
+    assert!(node.ask(&["usage", "report"]).stderr.contains("accept-gaps") && is_alarmed());
+    let accept = |gaps| {
+        node.with_client(async |client| {
+            client.accept_gaps(v1::AcceptGapsRequest { gaps, reason: "lost".into() }).await
+        })
+    };
+    let too_much = v1::RowRange { last: status.missing[0].last + 1, ..status.missing[0] };
+    assert_eq!(accept(vec![too_much]).unwrap_err().reason(), Some(ErrorReason::Conflict));
+    accept(vec![status.missing[0]]).unwrap();
+    assert_ne!(node.ask(&["usage", "report"]).code, 0);
+    let accepted = node.ask(&["usage", "accept-gaps", "--reason", "two files were damaged"]).document();
+    assert_eq!(accepted["gaps"], json!([range(&all[2]), range(&all[4])]));
+    let lost: u64 = status.missing.iter().map(|gap| gap.last + 1 - gap.first).sum();
+    let rows = page(&node, None).unwrap().rows;
+    assert_eq!(rows.len() as u64 + lost, rows.last().unwrap().number + 1 - status.first_kept);
+    let settled = Vec::from_iter(rows.iter().filter(|row| row.kind() == v1::UsageKind::Settlement));
+    let (report, listed) =
+        (node.ask(&["usage", "report"]).document(), node.ask(&["usage", "list"]).document());
+    assert_eq!(
+        (&report["lines"][0]["requests"], listed["rows"].as_array().unwrap().len()),
+        (&json!(settled.len()), rows.len())
+    );
+    for answer in [report, listed] {
+        assert!(
+            answer["coverage"]["rows_in_gaps"] == lost
+                && answer["warnings"].to_string().contains("has accepted"),
+            "{answer}"
+        );
+    }
+    let refund = node.ask(&["usage", "reverse", &settled[0].id, "--reason", "wrong"]);
+    assert!(
+        refund.stderr.contains("lacks rows") && !refund.stderr.contains("accept-gaps") && !is_alarmed(),
+        "{}",
+        refund.stderr
+    );
 }
 
 #[test]

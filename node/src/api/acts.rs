@@ -19,7 +19,7 @@ fn backup_text(node_id: u64) -> String {
 
 impl Context {
     /// `said` counts only if the caller has proved no name of its own.
-    fn actor(&self, said: Option<&str>) -> Option<ActorName> {
+    pub(super) fn actor(&self, said: Option<&str>) -> Option<ActorName> {
         self.proven_name().or_else(|| said?.parse().ok()).or_else(|| ANONYMOUS.parse().ok())
     }
 

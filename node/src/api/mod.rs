@@ -291,6 +291,9 @@ pub(crate) fn routes(cx: &Arc<Context>) -> Result<(Routes, HealthTeller), tonic_
     }));
     serve!(v1::backups_server::BackupsServer::new(services::backup::BackupsService { cx: Arc::clone(cx) }));
     serve!(v1::limits_server::LimitsServer::new(services::limits::LimitsService { cx: Arc::clone(cx) }));
+    serve!(v1::registry_server::RegistryServer::new(services::registry::RegistryService {
+        cx: Arc::clone(cx)
+    }));
     serve!(v1::search_server::SearchServer::new(services::search::SearchService::new(Arc::clone(cx))));
     serve!(v1::usage_server::UsageServer::new(services::usage::UsageService::new(Arc::clone(cx))));
     serve!(v1::usage_record_server::UsageRecordServer::new(services::record::RecordService {

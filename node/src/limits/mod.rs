@@ -383,6 +383,9 @@ pub const USAGE_READS_AT_ONCE: usize = 3;
 /// A caller that reads nothing of a stream or a report for this long does not get the rest.
 pub(crate) const USAGE_UNREAD: Duration = Duration::from_secs(60);
 
+/// Most rows of the registry that one page looks at.
+pub(crate) const REGISTRY_PAGE_ROWS_MAX: usize = 1_000;
+
 /// Most reads that run or wait.
 pub const USAGE_READS_MAX: u64 = 256;
 /// Most streams of rows.

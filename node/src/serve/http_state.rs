@@ -132,11 +132,7 @@ impl StatusSource for NodeStatusSource {
             misses_revocations: certificates.is_some_and(Certificates::misses_revocations),
             handshakes_refused: certificates.map_or(0, Certificates::refused),
             usage_rows: record.completeness().0,
-            usage_rows_missing: record
-                .missing(record.kept())
-                .iter()
-                .map(|numbers| numbers.end - numbers.start)
-                .sum(),
+            usage_rows_missing: self.cx.rows_missing(),
             usage_rows_copied: record.copied.load(Ordering::Relaxed),
             usage_span_ms: record.span_ms.load(Ordering::Relaxed),
             usage_retention_ms: record.retention.age_ms,

@@ -5,7 +5,7 @@
 //! - The record gets the rows of an entry before anybody can see the book after it.
 //! - A row is never dropped. If too many wait for the disk, apply waits.
 //! - Rows are synced before the node publishes a snapshot that covers them. Later rows come again from the log after a crash.
-//! - A reader gets all rows that it asks for, or an error.
+//! - A reader gets all rows that it asks for, or an error. Only gaps that an admin has accepted are passed.
 //! - No reader holds a lock that apply needs while it reads a file.
 
 mod index;

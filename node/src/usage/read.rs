@@ -35,6 +35,8 @@ pub struct Reader<'a> {
     pub kept: Numbers,
     pub(super) record: &'a UsageRecord,
     pub(super) index: Option<&'a UsageIndex>,
+    /// The gaps that [`Reader::step`] passes without an error.
+    pub(crate) accepted: Vec<Numbers>,
     /// The block that was read last.
     block: Block,
 }
@@ -53,7 +55,7 @@ pub struct Scan {
 impl<'a> Reader<'a> {
     /// Without an index, it gives the same answers more slowly.
     pub fn new(record: &'a UsageRecord, index: Option<&'a UsageIndex>) -> Reader<'a> {
-        Reader { kept: record.kept(), record, index, block: Block::default() }
+        Reader { kept: record.kept(), record, index, accepted: Vec::new(), block: Block::default() }
     }
 
     /// The block with a row.
@@ -176,7 +178,20 @@ impl<'a> Reader<'a> {
         };
         let (from_ms, cause) = if from_ms < whole_ms { (whole_ms, cause) } else { (from_ms, "") };
         let until_ms = if until_ms == 0 { now_ms } else { until_ms.min(now_ms) };
-        Ok(v1::UsageCoverage { from_ms, until_ms: until_ms.max(from_ms), cause: cause.to_owned() })
+        Ok(v1::UsageCoverage {
+            from_ms,
+            until_ms: until_ms.max(from_ms),
+            cause: cause.to_owned(),
+            rows_in_gaps: 0,
+        })
+    }
+
+    /// How many of these rows are in accepted gaps.
+    pub(crate) fn accepted_in(&self, numbers: &Numbers) -> u64 {
+        self.accepted
+            .iter()
+            .map(|gap| gap.end.min(numbers.end).saturating_sub(gap.start.max(numbers.start)))
+            .sum()
     }
 
     /// As [`Reader::between`], without the removed rows.
@@ -203,6 +218,12 @@ impl<'a> Reader<'a> {
             .and_then(|index| scan.needles.iter().find_map(|needle| needle.absent_around(index, next)));
         if let Some(skipped) = skipped {
             scan.pass(skipped);
+            return Ok(true);
+        }
+        if let Some(accepted) = self.accepted.iter().find(|gap| gap.contains(&next)).cloned()
+            && let Err(RowsError::Lacks(missing)) = self.block(next)
+        {
+            scan.pass(missing.start.max(accepted.start)..missing.end.min(accepted.end));
             return Ok(true);
         }
         let mut rows = self.block(next)?.rows(scan.numbers.clone());

@@ -12170,6 +12170,22 @@ pub mod history_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AcceptGapsRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub gaps: ::prost::alloc::vec::Vec<RowRange>,
+    /// For the event.
+    #[prost(string, tag = "2")]
+    pub reason: ::prost::alloc::string::String,
+}
+/// Also stored: the value of the registry's entry `gaps` in the space `record`.
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AcceptedGaps {
+    #[prost(message, repeated, tag = "1")]
+    pub gaps: ::prost::alloc::vec::Vec<RowRange>,
+}
 /// A row never changes. Empty text and 0 mean that the row has no such value.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UsageRow {
@@ -12462,6 +12478,9 @@ pub struct UsageCoverage {
     /// backup lacked the earlier rows). Empty: it is not later.
     #[prost(string, tag = "3")]
     pub cause: ::prost::alloc::string::String,
+    /// How many rows of the time range are in gaps that an admin has accepted. They may be of any tenant.
+    #[prost(uint64, tag = "4")]
+    pub rows_in_gaps: u64,
 }
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -13021,6 +13040,29 @@ pub mod usage_record_client {
                 .insert(GrpcMethod::new("holdfast.v1.UsageRecord", "Reverse"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lets lists and reports go on without rows that no member has. It removes nothing, and needs rules version 12. Returns all
+        /// accepted gaps. CONFLICT: the leader has some of the rows.
+        pub async fn accept_gaps(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AcceptGapsRequest>,
+        ) -> std::result::Result<tonic::Response<super::AcceptedGaps>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.UsageRecord/AcceptGaps",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.UsageRecord", "AcceptGaps"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -13111,6 +13153,14 @@ pub mod usage_record_server {
             tonic::Response<super::ReverseResponse>,
             tonic::Status,
         > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Lets lists and reports go on without rows that no member has. It removes nothing, and needs rules version 12. Returns all
+        /// accepted gaps. CONFLICT: the leader has some of the rows.
+        async fn accept_gaps(
+            &self,
+            request: tonic::Request<super::AcceptGapsRequest>,
+        ) -> std::result::Result<tonic::Response<super::AcceptedGaps>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
     }
@@ -13498,6 +13548,51 @@ pub mod usage_record_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReverseSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.UsageRecord/AcceptGaps" => {
+                    #[allow(non_camel_case_types)]
+                    struct AcceptGapsSvc<T: UsageRecord>(pub Arc<T>);
+                    impl<
+                        T: UsageRecord,
+                    > tonic::server::UnaryService<super::AcceptGapsRequest>
+                    for AcceptGapsSvc<T> {
+                        type Response = super::AcceptedGaps;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AcceptGapsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as UsageRecord>::accept_gaps(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AcceptGapsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -15583,6 +15678,70 @@ pub mod raft_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WriteEntryRequest {
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<EntryKey>,
+    /// Absent: the entry must be absent.
+    #[prost(uint64, optional, tag = "2")]
+    pub expected: ::core::option::Option<u64>,
+    /// Absent: removes it.
+    #[prost(message, optional, tag = "3")]
+    pub value: ::core::option::Option<EntryValue>,
+    #[prost(message, optional, tag = "4")]
+    pub write: ::core::option::Option<WriteId>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WriteEntryResponse {
+    /// The version that the write has made. Absent: the entry has another version than expected, or a later write has followed this one.
+    #[prost(uint64, optional, tag = "1")]
+    pub version: ::core::option::Option<u64>,
+    /// In that case, the entry, if it is present.
+    #[prost(message, optional, tag = "2")]
+    pub conflict: ::core::option::Option<RegistryEntry>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetEntryRequest {
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<EntryKey>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetEntryResponse {
+    /// Absent if there is none.
+    #[prost(message, optional, tag = "1")]
+    pub entry: ::core::option::Option<RegistryEntry>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListEntriesRequest {
+    /// The page begins after this key. An empty name is before all names.
+    #[prost(message, optional, tag = "1")]
+    pub after: ::core::option::Option<EntryKey>,
+    /// Go on with the following tenants.
+    #[prost(bool, tag = "2")]
+    pub all_tenants: bool,
+    /// 0: the member's maximum.
+    #[prost(uint32, tag = "3")]
+    pub entries_max: u32,
+}
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListEntriesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<RegistryEntry>,
+    /// `after` for the next page. Absent after the last one.
+    #[prost(message, optional, tag = "2")]
+    pub next: ::core::option::Option<EntryKey>,
+}
+/// An entry that is present.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RegistryEntry {
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<EntryKey>,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    #[prost(message, optional, tag = "3")]
+    pub value: ::core::option::Option<EntryValue>,
+}
 /// Where an entry is.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EntryKey {
@@ -15612,6 +15771,467 @@ pub struct WriteId {
     /// From this time of the ledger on, the write is refused.
     #[prost(uint64, tag = "2")]
     pub deadline_ms: u64,
+}
+/// Generated client implementations.
+pub mod registry_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// For gateways, and only for the spaces `running_work` and `stored_objects`. Reads are linearizable.
+    #[derive(Debug, Clone)]
+    pub struct RegistryClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl RegistryClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> RegistryClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> RegistryClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            RegistryClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Sets or removes an entry, if it has the expected version. Repeat a call with the same `write`. ID_TOO_OLD: its deadline has
+        /// passed; an earlier attempt may have been applied.
+        pub async fn write(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WriteEntryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteEntryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Registry/Write",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Registry", "Write"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// One entry.
+        pub async fn get(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetEntryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetEntryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.Registry/Get");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Registry", "Get"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// One page of a space, by tenant and name. A page may be empty and still have a next one.
+        pub async fn list(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListEntriesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListEntriesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Registry/List",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Registry", "List"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod registry_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with RegistryServer.
+    #[async_trait]
+    pub trait Registry: std::marker::Send + std::marker::Sync + 'static {
+        /// Sets or removes an entry, if it has the expected version. Repeat a call with the same `write`. ID_TOO_OLD: its deadline has
+        /// passed; an earlier attempt may have been applied.
+        async fn write(
+            &self,
+            request: tonic::Request<super::WriteEntryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteEntryResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// One entry.
+        async fn get(
+            &self,
+            request: tonic::Request<super::GetEntryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetEntryResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// One page of a space, by tenant and name. A page may be empty and still have a next one.
+        async fn list(
+            &self,
+            request: tonic::Request<super::ListEntriesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListEntriesResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+    }
+    /// For gateways, and only for the spaces `running_work` and `stored_objects`. Reads are linearizable.
+    #[derive(Debug)]
+    pub struct RegistryServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> RegistryServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for RegistryServer<T>
+    where
+        T: Registry,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/holdfast.v1.Registry/Write" => {
+                    #[allow(non_camel_case_types)]
+                    struct WriteSvc<T: Registry>(pub Arc<T>);
+                    impl<
+                        T: Registry,
+                    > tonic::server::UnaryService<super::WriteEntryRequest>
+                    for WriteSvc<T> {
+                        type Response = super::WriteEntryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WriteEntryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Registry>::write(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WriteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Registry/Get" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSvc<T: Registry>(pub Arc<T>);
+                    impl<T: Registry> tonic::server::UnaryService<super::GetEntryRequest>
+                    for GetSvc<T> {
+                        type Response = super::GetEntryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetEntryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Registry>::get(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Registry/List" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSvc<T: Registry>(pub Arc<T>);
+                    impl<
+                        T: Registry,
+                    > tonic::server::UnaryService<super::ListEntriesRequest>
+                    for ListSvc<T> {
+                        type Response = super::ListEntriesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListEntriesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Registry>::list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for RegistryServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "holdfast.v1.Registry";
+    impl<T> tonic::server::NamedService for RegistryServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
 }
 /// The payload of a Raft entry. Index and term are in the frame around it.
 #[derive(Eq, Hash)]
@@ -17678,6 +18298,8 @@ pub mod methods {
         Method::new("/holdfast.v1.UsageRecord/AddRuns");
     pub const USAGE_RECORD_REVERSE: Method<super::ReverseRequest, super::ReverseResponse> =
         Method::new("/holdfast.v1.UsageRecord/Reverse");
+    pub const USAGE_RECORD_ACCEPT_GAPS: Method<super::AcceptGapsRequest, super::AcceptedGaps> =
+        Method::new("/holdfast.v1.UsageRecord/AcceptGaps");
     pub const SEARCH_TENANTS: Method<super::SearchTenantsRequest, super::SearchTenantsResponse> =
         Method::new("/holdfast.v1.Search/Tenants");
     pub const SEARCH_KEYS: Method<super::SearchKeysRequest, super::ListCredentialsResponse> =
@@ -17700,10 +18322,18 @@ pub mod methods {
         Method::new("/holdfast.v1.Raft/Identify");
     pub const RAFT_COPY_ROWS: Method<super::CopyRowsRequest, super::CopyRowsResponse> =
         Method::new("/holdfast.v1.Raft/CopyRows");
+    pub const REGISTRY_WRITE: Method<super::WriteEntryRequest, super::WriteEntryResponse> =
+        Method::new("/holdfast.v1.Registry/Write");
+    pub const REGISTRY_GET: Method<super::GetEntryRequest, super::GetEntryResponse> =
+        Method::new("/holdfast.v1.Registry/Get");
+    pub const REGISTRY_LIST: Method<super::ListEntriesRequest, super::ListEntriesResponse> =
+        Method::new("/holdfast.v1.Registry/List");
 }
 crate::unary::messages! {
     AcceptClocksRequest
     AcceptClocksResponse
+    AcceptGapsRequest
+    AcceptedGaps
     AddMemberRequest
     AddRunsRequest
     AddRunsResponse
@@ -17728,6 +18358,8 @@ crate::unary::messages! {
     FreezeRequest
     FreezeResponse
     GetCredentialRequest
+    GetEntryRequest
+    GetEntryResponse
     GetPlanRequest
     GetPlanResponse
     GetQuotaRequest
@@ -17752,6 +18384,8 @@ crate::unary::messages! {
     ListCredentialsResponse
     ListDisputesRequest
     ListDisputesResponse
+    ListEntriesRequest
+    ListEntriesResponse
     ListMembersRequest
     ListMembersResponse
     ListOpenRequest
@@ -17840,4 +18474,6 @@ crate::unary::messages! {
     UsagePage
     VoteRequest
     VoteResponse
+    WriteEntryRequest
+    WriteEntryResponse
 }

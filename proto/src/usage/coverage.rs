@@ -14,6 +14,8 @@ pub struct Coverage {
     until: Instant,
     /// Why `from` is later than requested: `beginning`, `retention` or `restore`
     cause: Option<String>,
+    /// At most so many rows are missing, in gaps that an admin has accepted
+    rows_in_gaps: u64,
 }
 
 impl From<&v1::UsageCoverage> for Coverage {
@@ -23,6 +25,7 @@ impl From<&v1::UsageCoverage> for Coverage {
             from: (wire.from_ms > 0).then_some(Instant(wire.from_ms)),
             until: Instant(wire.until_ms),
             cause,
+            rows_in_gaps: wire.rows_in_gaps,
         }
     }
 }
@@ -37,6 +40,13 @@ impl v1::UsageCoverage {
 
     /// What is missing and why, for people. `None`: nothing.
     pub fn warning(&self) -> Option<String> {
+        let rows = self.rows_in_gaps;
+        let gaps =
+            (rows > 0).then(|| format!("up to {rows} rows are missing, in gaps that an admin has accepted"));
+        self.late_beginning().into_iter().chain(gaps).reduce(|one, other| format!("{one}; {other}"))
+    }
+
+    fn late_beginning(&self) -> Option<String> {
         let why = match self.cause.as_str() {
             "" => return None,
             Self::BEGINNING => "the cluster kept no record before its upgrade",

@@ -167,6 +167,11 @@ impl Client {
         Ok(Verified { differences: differences(&members), members })
     }
 
+    /// Lets lists and reports go on without rows that no member has. [`Client::verify_usage`] finds them. Returns all accepted gaps.
+    pub async fn accept_gaps(&self, request: v1::AcceptGapsRequest) -> Result<v1::AcceptedGaps, CallError> {
+        self.later_unary(Kind::Repeatable, request, methods::USAGE_RECORD_ACCEPT_GAPS).await
+    }
+
     /// Adds rows for requests that a gateway ran without the ledger. Repeating the call adds nothing twice.
     pub async fn add_runs(&self, runs: v1::AddRunsRequest) -> Result<v1::AddRunsResponse, CallError> {
         self.later_unary(Kind::Repeatable, runs, methods::USAGE_RECORD_ADD_RUNS).await

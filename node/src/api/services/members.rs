@@ -143,8 +143,7 @@ impl MembersService {
         notes.extend(self.cx.node.disk_hang().map(|hang| hang.to_string()));
         notes.extend(self.cx.node.copied_disks());
         notes.extend(self.cx.transport.refusals());
-        let (_, rows) = self.cx.node.record().completeness();
-        if (1..u64::MAX).contains(&rows) {
+        if let rows @ 1.. = self.cx.rows_missing() {
             notes.push(format!("{rows} rows of the usage record are missing (docs/operate/alerts.md#holdfastusagerowsmissing)"));
         }
         notes

@@ -15,6 +15,7 @@ mod places;
 pub(super) mod plans;
 pub(super) mod quotas;
 pub(super) mod record;
+pub(super) mod registry;
 pub(super) mod search;
 pub(super) mod upgrades;
 pub(super) mod usage;

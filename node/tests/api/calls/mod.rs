@@ -9,6 +9,7 @@ mod history;
 mod lists;
 mod members;
 mod record;
+mod registry;
 mod reservations;
 mod usage;
 mod webhooks;

@@ -223,5 +223,9 @@ test("after a restore without rows, one banner says what the figures cover", asy
     assert.match(await banner(), cause);
     assert.equal(await page.locator(".tiles").count(), 0);
   }
+  const accepted = { lines: [], coverage: { from, until, cause: null, rows_in_gaps: 3 } };
+  await page.route(/usage\/report/, (route) => route.fulfill({ json: accepted }));
+  await chooses("2020-02-01");
+  await admin.sees(/An admin has accepted the gap/);
   await admin.leaves();
 });

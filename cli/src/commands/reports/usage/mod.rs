@@ -1,5 +1,6 @@
 //! `holdfast usage`: commands on the usage record.
 
+mod accept_gaps;
 mod compare;
 mod export;
 mod list;
@@ -28,6 +29,8 @@ pub enum Command {
     Reverse(reverse::Args),
     /// Check that every member has the same rows, and that they add up to the accounts
     Verify,
+    /// Find the rows that no member has, and let reports go on without them; for admins
+    AcceptGaps(accept_gaps::Args),
 }
 
 /// Runs the command.
@@ -38,6 +41,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
         Command::Export(args) => export::run(settings, args).await,
         Command::Compare(args) => compare::run(settings, args).await,
         Command::Reverse(args) => reverse::run(settings, args).await,
+        Command::AcceptGaps(args) => accept_gaps::run(settings, args).await,
         Command::Verify => verify::run(settings).await,
     }
 }

@@ -48,7 +48,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let report = client.usage_report(request, |done, rows| super::advance(&bar, done, rows)).await;
     drop(bar);
     let report = report.map_err(|error| failure("usage report", error))?;
-    warnings.extend(report.warning().map(|why| format!("the report lacks earlier usage: {why}")));
+    warnings.extend(report.warning().map(|why| format!("the report lacks some usage: {why}")));
     if csv {
         output::write(&usage::lines_csv(&by, &report.lines))?;
         eprint!("{}", left_out(&report.adjustments));

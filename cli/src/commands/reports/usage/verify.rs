@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_client::{CallError, v1};
+use holdfast_client::{CallError, Client, Verified, v1};
 use serde_json::{Value, json};
 
 use crate::calls;
@@ -16,15 +16,7 @@ type Checked = (u64, Result<v1::UsageCheck, CallError>);
 
 /// Fails if a member lacks rows, finds a problem or does not answer, or if members have different rows.
 pub async fn run(settings: &Settings) -> Outcome {
-    let client = calls::client(settings)?;
-    let (bar, mut of_members) = (super::progress("verifying"), BTreeMap::new());
-    let verified = client.verify_usage(|node, done, rows| {
-        of_members.insert(node, (done, rows));
-        let (done, rows) = of_members.values().fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
-        super::advance(&bar, done, rows);
-    });
-    let verified = verified.await.map_err(|error| failure("usage verify", error))?;
-    drop(bar);
+    let verified = verify(&calls::client(settings)?).await?;
     let problems: Vec<String> =
         verified.members.iter().flat_map(problems).chain(verified.differences.iter().cloned()).collect();
     let is_clean = verified.is_clean() && problems.is_empty();
@@ -57,11 +49,21 @@ pub async fn run(settings: &Settings) -> Outcome {
     })
 }
 
-fn missing(check: &v1::UsageCheck) -> &[v1::RowRange] {
+pub(super) async fn verify(client: &Client) -> Outcome<Verified> {
+    let (bar, mut of_members) = (super::progress("verifying"), BTreeMap::new());
+    let verified = client.verify_usage(|node, done, rows| {
+        of_members.insert(node, (done, rows));
+        let (done, rows) = of_members.values().fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
+        super::advance(&bar, done, rows);
+    });
+    verified.await.map_err(|error| failure("usage verify", error))
+}
+
+pub(super) fn missing(check: &v1::UsageCheck) -> &[v1::RowRange] {
     check.status.as_ref().map_or(&[], |status| &status.missing)
 }
 
-fn range_text(first: u64, last: u64) -> String {
+pub(super) fn range_text(first: u64, last: u64) -> String {
     if last < first.max(1) { "none".to_owned() } else { format!("{} to {}", grouped(first), grouped(last)) }
 }
 

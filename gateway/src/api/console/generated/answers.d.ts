@@ -122,6 +122,7 @@ export type Cluster = {
 export type Coverage = {
   cause: string | null;
   from: Instant | null;
+  rows_in_gaps: Count;
   until: Instant;
 };
 

@@ -12,7 +12,7 @@ use super::reading::Selection;
 use super::turns::share_of;
 use crate::api::{Context, failures};
 use crate::limits::{PAGE_BYTES_MAX, USAGE_FOLLOW_POLL, USAGE_PAGE_ROWS_MAX, USAGE_PAGE_TIME};
-use crate::usage::{Needle, Reader, Scan};
+use crate::usage::{Needle, Reader, RowsError, Scan};
 
 /// A checked request for rows, without its cursor.
 pub(super) struct Listing {
@@ -123,7 +123,7 @@ impl Listing {
             .filter(|_| continues)
             .and_then(|after| reader.row(after.number).ok())
             .map_or(0, |row| row.at_ms);
-        let coverage = Some(reader.coverage(after_ms.max(*from_ms), *until_ms, cx.now_ms())?);
+        let coverage = reader.coverage(after_ms.max(*from_ms), *until_ms, cx.now_ms())?;
         match after {
             Some(after) if self.newest_first => numbers.end = numbers.end.min(after.number),
             Some(after) if numbers.start == reader.kept.start => {
@@ -133,6 +133,7 @@ impl Listing {
             None => {}
         }
         numbers.end = numbers.end.min(self.end);
+        let coverage = Some(v1::UsageCoverage { rows_in_gaps: reader.accepted_in(&numbers), ..coverage });
         let mut scan =
             Scan { numbers: numbers.clone(), newest_first: self.newest_first, needles: Needle::of(selector) };
         let (mut rows, mut bytes, began) = (Vec::new(), 0, Instant::now());
@@ -167,11 +168,14 @@ impl Listing {
 
 /// Refuses the cursor of another cluster. That may be the lost cluster whose backup this one began with.
 fn check_cursor(cx: &Context, reader: &mut Reader<'_>, cursor: &v1::UsageCursor) -> Result<(), Failure> {
-    // The cursor's own row may be the last one of a gap.
-    let is_before_own = |reader: &mut Reader<'_>| {
-        reader.row(cursor.number.saturating_add(1)).is_ok_and(|row| row.record == cursor.record)
+    // The cursor's own row may be in a gap. Then a row beside the gap tells the record.
+    let is_in_own_gap = |reader: &mut Reader<'_>| match reader.row(cursor.number) {
+        Err(RowsError::Lacks(gap)) => [gap.end, gap.start - 1]
+            .into_iter()
+            .any(|beside| reader.row(beside).is_ok_and(|row| row.record == cursor.record)),
+        _ => false,
     };
-    if cursor.record == 0 || (reader.row(cursor.number).is_err() && is_before_own(reader)) {
+    if cursor.record == 0 || is_in_own_gap(reader) {
         return Ok(());
     }
     let own = match cursor.number {

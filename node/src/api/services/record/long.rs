@@ -88,7 +88,8 @@ pub(super) fn report(
     let grouping = Grouping::new(&wire.by, &wire.zone)?;
     run(cx, tenant, move |cx, reader| {
         let numbers = reader.between(from_ms, until_ms)?;
-        let coverage = reader.coverage(from_ms, until_ms, cx.now_ms())?;
+        let mut coverage = reader.coverage(from_ms, until_ms, cx.now_ms())?;
+        coverage.rows_in_gaps = reader.accepted_in(&numbers);
         let began_at_ms = if coverage.cause.is_empty() { 0 } else { coverage.from_ms };
         let (rows, last, coverage) = (numbers.end - numbers.start, numbers.end - 1, Some(coverage));
         Ok(Report {
@@ -156,6 +157,8 @@ impl Work for Verifier {
     type Message = v1::UsageCheck;
 
     fn step(&mut self, reader: &mut Reader<'_>) -> Result<bool, Failure> {
+        // The sums must begin again after a gap.
+        reader.accepted.clear();
         Ok(Verifier::step(self, reader)?)
     }
 

@@ -1,5 +1,6 @@
 //! The `UsageRecord` service, and the older calls that are answered from the record.
 
+mod gaps;
 pub(crate) mod history;
 mod list;
 mod long;
@@ -118,6 +119,13 @@ impl v1::usage_record_server::UsageRecord for RecordService {
             }
         };
         self.cx.answer(added.await)
+    }
+
+    async fn accept_gaps(
+        &self,
+        request: Request<v1::AcceptGapsRequest>,
+    ) -> Result<Response<v1::AcceptedGaps>, Status> {
+        self.cx.answer(self.cx.accept_gaps(request).await)
     }
 
     async fn reverse(

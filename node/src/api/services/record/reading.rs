@@ -130,6 +130,7 @@ impl Context {
         let (turn, cx) = (self.readers.turns.take(tenant).await, Arc::clone(self));
         let read = move || {
             let (_turn, mut reader) = (turn, Reader::new(cx.node.record(), Some(&cx.readers.index)));
+            reader.accepted = cx.accepted_gaps().0;
             read(&cx, &mut reader)
                 .map_err(|failure| with_times(failure.clone(), &mut reader, cx.now_ms()).unwrap_or(failure))
         };

@@ -6,7 +6,7 @@ import { toQuery } from "./address.js";
 
 /**
  * What the usage record lacks: the time before `covered_from`, or a gap.
- * @typedef {{ covered_from?: string, cause?: string, gap_from?: string, gap_until?: string }} Lack
+ * @typedef {{ covered_from?: string, cause?: string, gap_from?: string, gap_until?: string, rows_in_gaps?: number }} Lack
  */
 
 /** An answer that says no, or no answer. */
@@ -90,6 +90,7 @@ async function read(path, query, tell = lackListener, retries = 2) {
       ? JSON.parse(response.headers.get("X-Holdfast-Coverage") ?? "null")
       : (await response.clone().json()).coverage;
     if (coverage?.cause && coverage.from) note({ covered_from: coverage.from, cause: coverage.cause }, true);
+    if (coverage?.rows_in_gaps) tell({ rows_in_gaps: Number(coverage.rows_in_gaps) }, true);
     return response;
   } catch (error) {
     if (!(error instanceof Problem && (error.code === "rows_missing" || error.document.covered_from))) throw error;

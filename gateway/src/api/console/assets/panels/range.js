@@ -98,14 +98,17 @@ export function coverageBanner() {
   /** @type {typeof covered} */
   const own = (covered = {});
   let hasGap = false;
-  onLack(({ covered_from: from, cause = "", gap_from, gap_until }, hasFigures) => {
+  onLack(({ covered_from: from, cause = "", gap_from, gap_until, rows_in_gaps }, hasFigures) => {
     own.from = from ?? own.from;
     if (hasGap) return;
     hasGap = !from;
     const late = hasFigures ? "Usage figures cover only the time since" : "There are no usage figures for this time. The record begins on";
     const gap = [gap_from && ` from ${instantText(gap_from)}`, gap_until && ` until ${instantText(gap_until)}`];
     const what = from ? `${late} ${instantText(from)}.` : ["The usage record has a gap", gap, "."];
-    const why = from ? CAUSES.get(cause) : "No node that answers has these rows. Choose other dates, or refresh later.";
+    const ofGap = rows_in_gaps
+      ? "An admin has accepted the gap, so these figures may be too low."
+      : "No node that answers has these rows. Choose other dates, or refresh later.";
+    const why = from ? CAUSES.get(cause) : ofGap;
     replace(banner, callout("warn", h("b", {}, what), h("span", {}, why, " Budgets and their forecasts do not depend on these rows.")));
     banner.hidden = false;
   });

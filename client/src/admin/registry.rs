@@ -1,0 +1,34 @@
+//! The registry, for gateways. It is no public store, so these calls are hidden. registry.proto describes them.
+
+use holdfast_proto::v1::{self, methods};
+
+use crate::client::Client;
+use crate::core::Kind;
+use crate::error::CallError;
+
+#[doc(hidden)]
+impl Client {
+    /// Sets or removes an entry, if it has the expected version. After an *unknown* outcome, repeat the same request.
+    pub async fn write_entry(
+        &self,
+        request: v1::WriteEntryRequest,
+    ) -> Result<v1::WriteEntryResponse, CallError> {
+        self.later_unary(Kind::Repeatable, request, methods::REGISTRY_WRITE).await
+    }
+
+    /// One entry.
+    pub async fn entry(&self, key: v1::EntryKey) -> Result<Option<v1::RegistryEntry>, CallError> {
+        Ok(self
+            .later_unary(Kind::Read, v1::GetEntryRequest { key: Some(key) }, methods::REGISTRY_GET)
+            .await?
+            .entry)
+    }
+
+    /// One page of a space.
+    pub async fn entries(
+        &self,
+        request: v1::ListEntriesRequest,
+    ) -> Result<v1::ListEntriesResponse, CallError> {
+        self.later_unary(Kind::Read, request, methods::REGISTRY_LIST).await
+    }
+}

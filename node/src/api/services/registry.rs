@@ -1,0 +1,121 @@
+//! The `Registry` service: the spaces that gateways may use. Only the node writes the others.
+
+use std::sync::Arc;
+
+use holdfast_ledger::registry::{EntryKey, WriteEntry, Written};
+use holdfast_ledger::{Answer, Command};
+use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
+use prost::Message;
+use tokio::time::Instant;
+use tonic::{Request, Response, Status};
+
+use crate::api::{Context, deadline, failures};
+use crate::limits::{PAGE_BYTES_MAX, REGISTRY_PAGE_ROWS_MAX};
+
+const SPACES_OF_GATEWAYS: [&str; 2] = ["running_work", "stored_objects"];
+
+pub(crate) struct RegistryService {
+    pub(crate) cx: Arc<Context>,
+}
+
+#[tonic::async_trait]
+impl v1::registry_server::Registry for RegistryService {
+    async fn write(
+        &self,
+        request: Request<v1::WriteEntryRequest>,
+    ) -> Result<Response<v1::WriteEntryResponse>, Status> {
+        let written = async {
+            let (_, at) = self.check(&request, "key", request.get_ref().key.as_ref())?;
+            self.cx.write_entry(request.get_ref().try_into()?, at).await
+        };
+        self.cx.answer(written.await)
+    }
+
+    async fn get(
+        &self,
+        request: Request<v1::GetEntryRequest>,
+    ) -> Result<Response<v1::GetEntryResponse>, Status> {
+        let found = async {
+            let (key, at) = self.check(&request, "key", request.get_ref().key.as_ref())?;
+            self.cx.point(false, at).await?;
+            let now_ms = self.cx.now_ms();
+            let entry = self.cx.replica().read(|book| book.entry(&key, now_ms));
+            Ok(v1::GetEntryResponse { entry: entry.as_ref().map(Into::into) })
+        };
+        self.cx.answer(found.await)
+    }
+
+    async fn list(
+        &self,
+        request: Request<v1::ListEntriesRequest>,
+    ) -> Result<Response<v1::ListEntriesResponse>, Status> {
+        let page = async {
+            let v1::ListEntriesRequest { after, all_tenants, entries_max } = request.get_ref();
+            let (after, at) = self.check(&request, "after", after.as_ref())?;
+            self.cx.point(false, at).await?;
+            let most = Some(*entries_max as usize)
+                .filter(|most| (1..REGISTRY_PAGE_ROWS_MAX).contains(most))
+                .unwrap_or(REGISTRY_PAGE_ROWS_MAX);
+            let now_ms = self.cx.now_ms();
+            let (found, next) =
+                self.cx.replica().read(|book| book.entries_after(&after, *all_tenants, most, now_ms));
+            let (mut page, mut bytes) =
+                (v1::ListEntriesResponse { entries: Vec::new(), next: next.as_ref().map(Into::into) }, 0);
+            for entry in found.iter().map(v1::RegistryEntry::from) {
+                if bytes >= PAGE_BYTES_MAX {
+                    page.next = page.entries.last().and_then(|last| last.key.clone());
+                    break;
+                }
+                bytes += entry.encoded_len();
+                page.entries.push(entry);
+            }
+            Ok(page)
+        };
+        self.cx.answer(page.await)
+    }
+}
+
+impl RegistryService {
+    /// The key and the deadline of a call.
+    fn check<T>(
+        &self,
+        request: &Request<T>,
+        field: &str,
+        key: Option<&v1::EntryKey>,
+    ) -> Result<(EntryKey, Instant), Failure> {
+        let key = EntryKey::try_from(key.ok_or_else(|| FieldError::missing(field))?)?;
+        if !SPACES_OF_GATEWAYS.contains(&&*key.space) {
+            return Err(Failure::new(
+                ErrorReason::Denied,
+                format!("{field}.space must be {}", SPACES_OF_GATEWAYS.join(" or ")),
+            ));
+        }
+        Ok((key, deadline::of_call(request.metadata(), self.cx.bounds.deadline)?))
+    }
+}
+
+impl Context {
+    /// Writes to any space. The caller's rights must be checked before.
+    pub(super) async fn write_entry(
+        &self,
+        write: WriteEntry,
+        at: Instant,
+    ) -> Result<v1::WriteEntryResponse, Failure> {
+        match self.propose_one(Command::WriteEntry(Box::new(write)), at).await? {
+            (Answer::Written(written), _) => match *written {
+                Written::Done(version) => {
+                    Ok(v1::WriteEntryResponse { version: Some(version), conflict: None })
+                }
+                Written::Conflict(entry) => {
+                    Ok(v1::WriteEntryResponse { version: None, conflict: entry.as_ref().map(Into::into) })
+                }
+                _ => Err(Failure::new(
+                    ErrorReason::IdTooOld,
+                    "the deadline of this write has passed; read the entry, and decide again",
+                )),
+            },
+            (Answer::Refused(refusal), revision) => Err(Failure::from(&refusal).at_revision(revision)),
+            _ => Err(failures::lost_answer()),
+        }
+    }
+}
