@@ -21,9 +21,9 @@ pub fn failure(what: &str, error: CallError) -> Failure {
     match failure.reason {
         _ if needs_rules => failure.advise("The usage record begins with `holdfast upgrade finish`."),
         _ if lacks_rows => failure
-            .advise("No member that answers has these rows. Ask for another time. If the rows are lost, an admin can run `holdfast usage accept-gaps`."),
+            .advise("No member that answers has these rows. Choose another time range. If the rows are lost, an admin can run `holdfast usage accept-gaps`."),
         Some(ErrorReason::EventsGone) => {
-            failure.advise("Pass that time or a later one with --from, and leave out --after.")
+            failure.advise("Set --from to the record's beginning or later, and leave out --after.")
         }
         Some(ErrorReason::Conflict) => failure.advise(
             "The cursor is from another cluster, or from this one before a restore. Check --endpoints, or leave out --after.",

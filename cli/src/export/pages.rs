@@ -62,27 +62,63 @@ pub struct Exported {
     pub cursor: Option<Cursor>,
     /// Shows how many rows of the record it has passed.
     pub bar: ProgressBar,
-    /// What the first page has said.
+    /// What the first page has said, with the gaps of all pages.
     pub coverage: Option<v1::UsageCoverage>,
+    /// Each page counts all gaps that are still ahead. These are counted already.
+    gap_rows_ahead: u64,
 }
 
 impl Exported {
     /// An export that begins after this row.
     pub fn new(cursor: Option<Cursor>, bar: ProgressBar) -> Exported {
-        Exported { rows: 0, cursor, bar, coverage: None }
+        Exported { rows: 0, cursor, bar, coverage: None, gap_rows_ahead: 0 }
     }
 
-    /// Notes that all is written up to the end of this page, with so many new rows.
-    pub fn add(&mut self, rows: u64, page: &v1::UsagePage) {
+    /// Notes that all is written up to the end of these pages, with so many new rows. Returns whether they tell of missing rows that no
+    /// earlier page has told of.
+    pub fn add(&mut self, rows: u64, pages: &[v1::UsagePage]) -> bool {
+        let warned = self.warning();
         self.rows += rows;
-        self.coverage = self.coverage.take().or_else(|| page.coverage.clone());
-        self.cursor = page.next.map(Cursor).or(self.cursor);
-        self.bar.set_length(page.last);
-        self.bar.set_position(page.next.map_or(0, |next| next.number));
+        for page in pages {
+            if let Some(said) = &page.coverage {
+                let all = self
+                    .coverage
+                    .get_or_insert_with(|| v1::UsageCoverage { rows_in_gaps: 0, ..said.clone() });
+                all.rows_in_gaps += said.rows_in_gaps.saturating_sub(self.gap_rows_ahead);
+                self.gap_rows_ahead = if page.more { said.rows_in_gaps } else { 0 };
+            }
+            self.cursor = page.next.map(Cursor).or(self.cursor);
+            self.bar.set_length(page.last);
+            self.bar.set_position(page.next.map_or(0, |next| next.number));
+        }
+        self.warning() != warned
+    }
+
+    /// What the export lacks so far.
+    pub fn warning(&self) -> Option<String> {
+        self.coverage.as_ref()?.warning()
     }
 
     /// Removes the bar. Returns the rows and the cursor.
     pub fn finish(self) -> (u64, Option<Cursor>) {
         (self.rows, self.cursor)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gap_in_any_page_is_told_once() {
+        let page = |rows_in_gaps, more| {
+            let coverage = Some(v1::UsageCoverage { rows_in_gaps, ..Default::default() });
+            v1::UsagePage { coverage, more, ..Default::default() }
+        };
+        let mut exported = Exported::new(None, ProgressBar::hidden());
+        assert!(exported.add(1, &[page(5, true), page(5, true), page(0, true)]));
+        assert!(!exported.add(1, &[page(0, false)]));
+        assert!(exported.add(1, &[page(3, false)]) && exported.add(1, &[page(2, false)]));
+        assert_eq!(exported.coverage.map(|all| all.rows_in_gaps), Some(10));
     }
 }

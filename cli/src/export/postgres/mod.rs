@@ -82,15 +82,18 @@ impl Export<'_> {
     /// Exports over one connection.
     async fn attempt(&mut self, exported: &mut Exported, as_json: bool) -> Result<(), Fault> {
         let mut database = self.connect().await?;
-        let mut has_warned = false;
+        let (mut has_warned, bar) = (false, exported.bar.clone());
+        let warn = |warning: String| {
+            bar.suspend(|| match as_json {
+                true => eprintln!("{}", serde_json::json!({"warnings": [{"problem": warning}]})),
+                false => eprintln!("warning: {warning}"),
+            });
+        };
         'seek: loop {
             let mut cursor = self.prepare(&mut database).await?;
             let (columns, warning) = self.within(TRANSACTION_MAX, self.complete(&mut database)).await?;
             if let Some(warning) = warning.filter(|_| !std::mem::replace(&mut has_warned, true)) {
-                exported.bar.suspend(|| match as_json {
-                    true => eprintln!("{}", serde_json::json!({"warnings": [{"problem": warning}]})),
-                    false => eprintln!("warning: {warning}"),
-                });
+                warn(warning);
             }
             let request =
                 v1::ListUsageRequest { after: cursor.map(|cursor| cursor.0), ..self.request.clone() };
@@ -115,7 +118,13 @@ impl Export<'_> {
                     }
                 };
                 let Some(added) = added else { continue 'seek };
-                exported.add(added, last);
+                // Other exports warn when they end.
+                if exported.add(added, &batch)
+                    && self.follow
+                    && let Some(warning) = exported.warning()
+                {
+                    warn(warning);
+                }
                 cursor = next;
             }
         }

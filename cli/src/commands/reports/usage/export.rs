@@ -175,7 +175,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
             format!("table {table} at {address}")
         }
     };
-    let lacks = Vec::from_iter(exported.coverage.as_ref().and_then(v1::UsageCoverage::warning));
+    let lacks = Vec::from_iter(exported.warning());
     let coverage = exported.coverage.as_ref().map(holdfast_client::usage::Coverage::from);
     let (rows, cursor) = exported.finish();
     warnings::write(settings, &lacks);
@@ -216,7 +216,7 @@ async fn copy(
             return Ok(false);
         }
         bytes.clear();
-        exported.add(rows as u64, &page);
+        exported.add(rows as u64, &[page]);
     }
     write(&bytes)
 }
