@@ -102,6 +102,8 @@ test("the link works once, and leads to a budget and a key that OpenAI's SDK can
   const { data, response } = await asked.withResponse();
   assert.equal(data.choices[0].message.content, HELLO);
   assert.equal(response.headers.get("x-quota-limit"), "75000000");
+  const listed = await admin.page.evaluate(async () => (await fetch("../api/admin/keys", { headers: { "X-Holdfast-Console": "1" } })).json());
+  assert.equal(listed.keys.find(({ id }) => id === "laptop").forward_only, true, "the key's holder cannot state usage");
 
   provider.key = "another";
   for (const [model, status, advice] of [

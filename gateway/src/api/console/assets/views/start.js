@@ -100,8 +100,9 @@ function keyStep(tenant, done) {
   const [id, user] = [needed("first-key"), input()];
   const fields = [field("Key name", id), field("User", user, "Optional. The key then also spends this user’s budget.")];
   return stepForm(fields, "Create key", async () => {
+    const key = { id: id.value.trim(), tenant, user: user.value.trim() || undefined, forward_only: true };
     /** @type {{ secret: string }} */
-    const { secret } = await send("POST", "keys", { id: id.value.trim(), tenant, user: user.value.trim() || undefined });
+    const { secret } = await send("POST", "keys", key);
     // A provider's faulty list must not cost the person the secret.
     const models = await findModels(secret).catch(() => []);
     done(secretOnce(secret, models[0]), secret, models);
