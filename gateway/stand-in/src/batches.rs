@@ -1,9 +1,11 @@
 //! Batches: OpenAI's `/v1/batches` with `/v1/files`, and Anthropic's `/v1/messages/batches`.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, Path, RawQuery, State};
 use axum::http::header::{CONTENT_TYPE, HOST};
 use axum::http::{HeaderMap, Method, StatusCode};
@@ -33,6 +35,8 @@ struct Store {
     made: u64,
     files: VecDeque<(Value, Bytes)>,
     batches: VecDeque<Batch>,
+    /// The input and output tokens of all batches that have ended, by model.
+    bill: BTreeMap<String, [u64; 2]>,
 }
 
 struct Batch {
@@ -52,6 +56,7 @@ struct Line {
     /// When it has run. `None`: never.
     after: Option<Duration>,
     expires: bool,
+    results_delay: Duration,
 }
 
 /// The routes.
@@ -60,7 +65,8 @@ pub fn routes(habits: Orders) -> Router {
         .route("/v1/files", post(upload).get(files))
         .route("/v1/files/{id}", get(file).delete(file))
         .route("/v1/files/{id}/content", get(content))
-        .route("/v1/messages/batches/{id}/results", get(results));
+        .route("/v1/messages/batches/{id}/results", get(results))
+        .route("/stand-in/batch-bill", get(bill));
     for (path, provider) in [("/v1/batches", Provider::OpenAi), ("/v1/messages/batches", Provider::Anthropic)]
     {
         let list = async move |State(store): Shared, RawQuery(query): RawQuery| {
@@ -124,8 +130,25 @@ async fn file(State(store): Shared, method: Method, Path(id): Path<String>) -> A
     Ok(Json(json!({"id": id, "object": "file", "deleted": true})))
 }
 
-async fn content(State(store): Shared, Path(id): Path<String>) -> Result<Bytes, ProviderError> {
-    Ok(store.lock().file(&id)?.1.clone())
+async fn content(State(store): Shared, Path(id): Path<String>) -> Result<Body, ProviderError> {
+    let store = store.lock();
+    let bytes = store.file(&id)?.1.clone();
+    Ok(match store.batches.iter().find(|batch| batch.fixed["output_file_id"] == id) {
+        Some(batch) => batch.delayed(bytes),
+        None => bytes.into(),
+    })
+}
+
+async fn bill(State(store): Shared) -> Json<Value> {
+    let mut store = store.lock();
+    store.advance();
+    Json(json!(store.bill))
+}
+
+/// The input and output tokens of an answer.
+fn tokens(answer: &Value) -> [u64; 2] {
+    [["prompt_tokens", "input_tokens"], ["completion_tokens", "output_tokens"]]
+        .map(|names| names.iter().find_map(|name| answer["usage"][name].as_u64()).unwrap_or(0))
 }
 
 /// Reads, cancels or deletes a batch.
@@ -159,7 +182,7 @@ async fn results(State(store): Shared, Path(id): Path<String>) -> Result<Respons
         format!("{}\n", json!({"custom_id": line.custom_id, "result": result}))
     };
     let text: String = batch.lines.iter().rev().map(result).collect();
-    Ok(([(CONTENT_TYPE, "application/x-jsonl")], text).into_response())
+    Ok(([(CONTENT_TYPE, "application/x-jsonl")], batch.delayed(text.into())).into_response())
 }
 
 impl Store {
@@ -226,7 +249,13 @@ impl Store {
         let answer = run();
         let expires = orders.cut_after.is_some();
         let after = (orders.stall_after.is_none() && !expires).then_some(orders.delay);
-        Line { custom_id: line["custom_id"].clone(), answer, after, expires }
+        Line {
+            custom_id: line["custom_id"].clone(),
+            answer,
+            after,
+            expires,
+            results_delay: orders.results_delay,
+        }
     }
 
     /// Ends the batches that have nothing left to run.
@@ -244,6 +273,10 @@ impl Store {
     fn end(&mut self, at: usize, status: &'static str) {
         let batch = &mut self.batches[at];
         batch.ended = Some((status, batch.began.elapsed()));
+        for answer in batch.lines.iter().filter_map(|line| batch.outcome(line)).flatten() {
+            let sum = self.bill.entry(answer["model"].as_str().unwrap_or_default().to_owned()).or_default();
+            *sum = [0, 1].map(|at| sum[at] + tokens(answer)[at]);
+        }
         let result = |line: &Line| {
             let response = json!({"status_code": 200, "body": batch.outcome(line)?.as_ref().ok()?});
             Some(format!("{}\n", json!({"custom_id": line.custom_id, "response": response, "error": null})))
@@ -258,6 +291,18 @@ impl Store {
 }
 
 impl Batch {
+    /// The body with its results, as late as a line has ordered.
+    fn delayed(&self, results: Bytes) -> Body {
+        let delay = self.lines.iter().map(|line| line.results_delay).max().unwrap_or_default();
+        if delay.is_zero() {
+            return results.into();
+        }
+        Body::from_stream(futures_util::stream::once(async move {
+            tokio::time::sleep(delay).await;
+            Ok::<_, Infallible>(results)
+        }))
+    }
+
     /// `None` if the line has not run.
     fn outcome<'a>(&self, line: &'a Line) -> Option<&'a Result<Value, ProviderError>> {
         (line.after? <= self.ended?.1).then_some(&line.answer)
@@ -273,12 +318,8 @@ impl Batch {
         if self.provider == Provider::OpenAi {
             object["status"] = status.into();
             object["request_counts"] = json!({"total": total, "completed": good, "failed": failed});
-            let sum = |names: [&str; 2]| -> u64 {
-                let tokens = |answer: &Value| names.iter().find_map(|name| answer["usage"][name].as_u64());
-                outcomes().flatten().filter_map(tokens).sum()
-            };
-            let (input, output) =
-                (sum(["prompt_tokens", "input_tokens"]), sum(["completion_tokens", "output_tokens"]));
+            let [input, output] =
+                [0, 1].map(|at| outcomes().flatten().map(|answer| tokens(answer)[at]).sum::<u64>());
             object["usage"] =
                 json!({"input_tokens": input, "output_tokens": output, "total_tokens": input + output});
             return object;

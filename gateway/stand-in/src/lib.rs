@@ -14,7 +14,8 @@
 //! with `whisper` in its name reports seconds. In a multipart body, an order is a field such as `metadata[stand_in_status]`.
 //!
 //! It keeps the last files and batches of both providers. A line of a batch has run after its `stand_in_delay_ms`. With
-//! `stand_in_stall_after` it never runs, and with `stand_in_cut_after` it expires.
+//! `stand_in_stall_after` it never runs, and with `stand_in_cut_after` it expires. `GET /stand-in/batch-bill` has the input and output
+//! tokens of all batches that have ended, by model.
 //!
 //! `GET /stand-in/requests` shows the requests that have arrived: counts by path, and the last requests with model,
 //! `max_tokens`, names of all fields, headers, and how each ended.
@@ -31,6 +32,7 @@
 //! | name | |
 //! | --- | --- |
 //! | `stand_in_delay_ms` | pause before the first byte |
+//! | `stand_in_results_delay_ms` | in a line of a batch: pause between the head and the body of the batch's results |
 //! | `stand_in_tokens_per_s` | pace of the answer; an answer without a stream comes when its last token would. Default: no pause |
 //! | `stand_in_tokens` | length of the answer, whatever `max_tokens` says: for very long streams, and for overruns |
 //! | `stand_in_status` | fail with this status, 400 to 599, before the first byte |

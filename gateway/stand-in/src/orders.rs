@@ -31,6 +31,8 @@ pub enum UsageOrder {
 pub struct Orders {
     /// Pause before the first byte.
     pub delay: Duration,
+    /// Pause between the head and the body of a batch's results.
+    pub results_delay: Duration,
     /// Pause between two tokens.
     pub pause: Duration,
     /// Length of the answer in tokens. Overrides the request.
@@ -85,6 +87,7 @@ impl Orders {
     fn take(&mut self, order: &str, value: &Value) -> Result<(), &'static str> {
         match order {
             "delay_ms" => self.delay = Duration::from_millis(number(value)?),
+            "results_delay_ms" => self.results_delay = Duration::from_millis(number(value)?),
             "tokens_per_s" => self.pause = pause(number(value)?)?,
             "tokens" => self.tokens = Some(number(value)?),
             "status" => self.status = Some(status(number(value)?)?),
