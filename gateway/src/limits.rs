@@ -272,13 +272,41 @@ pub const RESPONSE_AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// How long the gateway polls a batch. Providers end batches within a day, and some within a week.
 pub(crate) const BATCH_AGE_MAX: Duration = Duration::from_secs(8 * 24 * 3_600);
 
-/// How long a caller that has found its batch ended waits for the settlement.
+/// How long a caller waits for the settlement of work that it has found ended, or that it wants to delete.
 pub(crate) const BATCH_SETTLE_WAIT: Duration = Duration::from_secs(5);
 
 /// Requests of one batch, as at the provider that takes the most.
 pub(crate) const BATCH_LINES_MAX: usize = 100_000;
 
-/// Lists of batches or files that the gateway remembers, the ids in each, and the objects on one page. Each object of a page is a
+/// How long a batch or an upload stays in its list.
+pub(crate) const BATCH_LIST_KEPT_MS: u64 = 30 * 24 * 3_600_000;
+
+/// Downloads of results at the same time: from one upstream, and of one tenant. They take no slots of the polls.
+pub(crate) const BATCH_DOWNLOADS_MAX: usize = 32;
+pub(crate) const BATCH_TENANT_DOWNLOADS_MAX: usize = 4;
+
+/// How long a write to the registry stays valid. The ledger takes at most 5 minutes, and its clock may differ from the gateway's.
+pub(crate) const REGISTRY_WRITE_MS: u64 = 120_000;
+
+/// How long the registry keeps work that nobody renews.
+pub(crate) const WORK_KEPT_MS: u64 = 10 * 24 * 3_600_000;
+const _: () = assert!(WORK_KEPT_MS as u128 > BATCH_AGE_MAX.as_millis());
+
+/// How long the registry keeps room for something that the provider has not named.
+pub(crate) const WORK_UNANSWERED_MS: u64 = 3_600_000;
+
+/// What the provider's answer and the claim may add to the entry of running work.
+pub(crate) const WORK_GROWTH_BYTES: usize = 4_096;
+
+/// Links that are read in one call. An id has one link, unless a provider uses it twice.
+pub(crate) const WORK_LINKS_PAGE: u32 = 4;
+
+/// How often a gateway looks for work to adopt within the shortest usage deadline, and the bounds of the pause.
+pub(crate) const ADOPTION_ROUNDS_PER_DEADLINE: u32 = 10;
+pub(crate) const ADOPTION_PAUSE_MIN: Duration = Duration::from_millis(500);
+pub(crate) const ADOPTION_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// Lists with ids that the ledger does not have yet, these ids in each list, and the objects on one page. Each object of a page is a
 /// request to the provider.
 pub(crate) const BATCH_LISTS_MAX: usize = 3_000;
 pub(crate) const BATCH_LIST_IDS_MAX: usize = 200;

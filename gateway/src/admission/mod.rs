@@ -2,7 +2,8 @@
 //! how many requests wait for the ledger.
 //!
 //! The modules here are all that the doors share about the ledger: the plan ([`policy`]), its [`members`] and whether they answer ([`reach`]),
-//! what runs ([`operations`]) and its record on disk ([`journal`]), emergency [`shards`], usage without a hold ([`reports`]), and
+//! what runs ([`operations`]) and its record on disk ([`journal`]), work that all gateways
+//! know ([`registry`]), emergency [`shards`], usage without a hold ([`reports`]), and
 //! for the usage record: [`details`], requests that ran without the ledger ([`runs`]) and the counts of refusals ([`traffic`]).
 
 mod accounting;
@@ -15,6 +16,7 @@ pub(crate) mod operations;
 pub(crate) mod outage;
 pub(crate) mod policy;
 pub(crate) mod reach;
+pub(crate) mod registry;
 pub(crate) mod reports;
 pub(crate) mod runs;
 pub(crate) mod shards;
@@ -35,7 +37,7 @@ use holdfast_proto::v1::QuotaLine;
 use self::journal::Journal;
 use self::operations::Operations;
 use self::policy::{Latest, Policy};
-use self::reach::{NotAsked, Reach};
+use self::reach::Reach;
 use self::shards::{ShardRun, Shards};
 use self::traffic::Traffic;
 use crate::metrics::Metrics;
@@ -199,10 +201,7 @@ impl Admission {
     ) -> Result<Admitted, Refusal> {
         let policy =
             self.policy().ok_or_else(|| Refusal::Unavailable(self.reach.why_no_plan().to_owned()))?;
-        let _permit = self.reach.enter(Some(&request.tenant)).map_err(|why| match why {
-            NotAsked::Busy(full) => Refusal::Full(full),
-            NotAsked::Away(_) => Refusal::Unavailable(why.as_str().to_owned()),
-        })?;
+        let _permit = self.reach.enter(Some(&request.tenant))?;
         let (began, asked) =
             (Instant::now(), key.into_iter().fold(request.clone().into(), Request::idempotency_key));
         let outcome = Asked::from(self.client_for(labels, deadline).reserve(asked).await);

@@ -42,7 +42,7 @@ pub(crate) struct BatchState {
     pub(crate) id: String,
     #[serde(alias = "processing_status")]
     status: String,
-    output_file_id: Option<String>,
+    pub(crate) output_file_id: Option<String>,
     request_counts: Value,
     /// The tokens of all its requests, if the provider adds them up.
     pub(crate) usage: Value,

@@ -36,7 +36,7 @@ pub(super) const COST: &str = "x-holdfast-cost";
 /// What the gateway adds to every answer to one request.
 pub(super) struct Answering {
     standing: Standing,
-    reservation: Option<ReservationId>,
+    pub(super) reservation: Option<ReservationId>,
     shard: Option<ShardId>,
     key: Option<Key>,
     ids: Option<TenantIds>,

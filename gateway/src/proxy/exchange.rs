@@ -14,7 +14,7 @@ use holdfast_client::usage::Details;
 use holdfast_client::{CallError, Reservation, SentLabels, Turn, v1};
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::ids::OperationId;
-use holdfast_proto::ledger::plan::{Price, Route};
+use holdfast_proto::ledger::plan::{OnUnavailable, Price, Route};
 use tokio::sync::oneshot;
 
 use super::KeyInUse;
@@ -99,7 +99,10 @@ impl Exchange {
         };
         let Some(slot) = slot else { return Ok(None) };
         let has_ledger = self.admitted.at_once.is_some() || self.admitted.reservation.is_some();
-        if self.parsed.batch.is_some() && self.parsed.is_background && !has_ledger {
+        let is_batch = self.parsed.batch.is_some() && self.parsed.is_background;
+        let needs_ledger =
+            is_batch || route.is_none_or(|route| route.on_unavailable == OnUnavailable::Closed);
+        if is_batch && !has_ledger {
             return Err(ErrorAnswer::ledger_unavailable(
                 "a batch runs too long for an emergency shard or an open route",
             ));
@@ -129,7 +132,10 @@ impl Exchange {
             may_run_twice,
             may_run: false,
             unreported: 0,
+            needs_ledger,
             background: None,
+            shared: None,
+            made: None,
         });
         Ok(Some((job, running, slot)))
     }

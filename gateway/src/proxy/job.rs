@@ -19,7 +19,8 @@ use tokio::time::timeout;
 use super::Proxy;
 use super::answering::{Answering, Last, collect};
 use super::attempts::{Attempt, Outcome};
-use super::background::{self, RunsAt};
+use super::background::{self, RunsAt, SharedWork};
+use super::batches::ObjectEntry;
 use super::exchange::{Caller, Counted, stopping};
 use super::failure::{Failure, bad_upstream, broke_off, is_ours};
 use super::models::Models;
@@ -27,6 +28,7 @@ use super::outgoing::Outgoing;
 use super::request::ParsedRequest;
 use super::tally::UsageTally;
 use super::upstream_errors;
+use crate::admission::operations::Running;
 use crate::answer::ErrorAnswer;
 use crate::llm::{
     Api, Expected, Form, ProviderError, ResponseState, Verdict, forbidden, is_error, without_account_ids,
@@ -60,6 +62,12 @@ pub(super) struct Job {
     pub(super) unreported: u64,
     /// Set if the provider has answered and still works on the request.
     pub(super) background: Option<RunsAt>,
+    /// Whether the request fails if the ledger does not answer.
+    pub(super) needs_ledger: bool,
+    /// The entry of a batch or a background response in the registry.
+    pub(super) shared: Option<Box<SharedWork>>,
+    /// The batch or file that the request has made, until the registry has it.
+    pub(super) made: Option<Box<ObjectEntry>>,
     pub(super) tally: UsageTally,
 }
 
@@ -69,21 +77,26 @@ impl Job {
         let proxy = Arc::clone(&self.proxy);
         let began = Instant::now();
         proxy.metrics.running.inc();
-        let (mut ending, last) = match &counted {
+        let (mut ending, mut last) = match &counted {
             Counted::Not(_) | Counted::ByShard(_) => self.forward(slot, caller).await,
             Counted::ByLedger(running) => tokio::select! {
-                ended = self.forward(slot, caller) => ended,
+                ended = self.forward_with_room(running, slot, caller) => ended,
                 never = proxy.operations.renew(running.id(), running.usage_deadline_ms()) => match never {},
             },
         };
         proxy.metrics.running.dec();
-        proxy.metrics.count(last.outcome());
         if let Some(runs_at) = self.background.take() {
             proxy.replays.has_answer(self.fingerprint);
-            // Write the response to the journal before the caller learns its id.
-            Box::pin(background::follow(&proxy, counted, self.tally.clone(), runs_at)).await;
+            match Box::pin(self.follow(counted, runs_at)).await {
+                Ok(()) => Box::pin(self.add_to_list()).await,
+                Err(problem) => {
+                    last = last.take_caller().map_or(Last::Nobody, |caller| Last::Problem(caller, problem))
+                }
+            }
+            proxy.metrics.count(last.outcome());
             return last.deliver(&self.answering, &proxy.replays, &self.tenant).await;
         }
+        proxy.metrics.count(last.outcome());
         if !last.is_unanswered() {
             proxy.replays.has_answer(self.fingerprint);
         } else if ending.estimated
@@ -107,8 +120,24 @@ impl Job {
         let details = self.tally.end(&proxy, &ending, last.error());
         // Settles before the last part goes to the caller, so that a quota call right after the answer includes this request.
         let quota = counted.end(&proxy, ending, details).await;
+        self.unshare(quota.is_some() && !ending.estimated);
         self.answering.renew(&quota.unwrap_or_default());
         last.deliver(&self.answering, &proxy.replays, &self.tenant).await;
+    }
+
+    /// As [`Job::forward`]. A request that stores something at the provider first gets its room in the registry.
+    async fn forward_with_room(
+        &mut self,
+        running: &Running,
+        slot: UpstreamSlot,
+        caller: Caller,
+    ) -> (OperationEnd, Last) {
+        if (self.parsed.is_background || self.parsed.batch.is_some())
+            && let Err(problem) = Box::pin(self.take_room(running, &slot.upstream)).await
+        {
+            return (OperationEnd::unused(), Last::Problem(caller, problem));
+        }
+        self.forward(slot, caller).await
     }
 
     /// The model that answers, or an empty text.
@@ -280,9 +309,14 @@ impl Job {
         }
         let ending = match refused {
             Some(refused) => refused,
-            None if self.parsed.batch.is_some() => Box::pin(self.told_of_batch(upstream, &mut body)).await,
+            None if self.parsed.batch.is_some() => {
+                match Box::pin(self.told_of_batch(upstream, &mut body)).await {
+                    Ok(ending) => ending,
+                    Err(problem) => return Outcome::GivenUp.unused(problem).tell(caller),
+                }
+            }
             None if self.parsed.form == Form::Plain => {
-                Box::pin(background::told(&proxy, upstream.index, &self.head.uri, &body)).await;
+                Box::pin(background::told(&proxy, &self.tenant, upstream.index, &self.head.uri, &body)).await;
                 OperationEnd::used(Amounts::NONE)
             }
             None => {

@@ -31,7 +31,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::header::CONTENT_ENCODING;
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::Response;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
@@ -61,7 +61,8 @@ use replay::{Begun, InProgress};
 use request::Key;
 
 pub(crate) use azure::make_usual;
-pub(crate) use background::resume;
+pub(crate) use background::{adopt, resume};
+pub(crate) use batches::complete_lists;
 pub(crate) use path::{right_path, stored_rule};
 pub(crate) use state::{CurrentProxy, Proxy};
 
@@ -148,6 +149,11 @@ async fn handle(
         let (request, price, upstreams) = (&mut request, &mut price, &mut upstreams);
         let asking = batches::Asking { proxy, policy: &policy, labels: &labels, request, price, upstreams };
         Box::pin(batches::prepare(objects, &mut head, &mut parsed, asking)).await?;
+    }
+    if let Some(response) =
+        ids.as_ref().and_then(|ids| ids.response()).filter(|_| head.method == Method::DELETE)
+    {
+        Box::pin(background::before_delete(proxy, tenant, response)).await?;
     }
     if parsed.is_background {
         proxy.background.check_capacity(tenant).map_err(ErrorAnswer::gateway_busy)?;

@@ -199,15 +199,20 @@ impl UsageTally {
     /// Counts the request when it has ended, and returns its details. `error`: the gateway's code or the provider's status, if it
     /// has failed.
     pub(super) fn end(&self, proxy: &Proxy, end: &OperationEnd, error: Option<Cow<'static, str>>) -> Details {
+        self.add_to_figures(proxy, end, error);
+        proxy.admission.details(self.details(end))
+    }
+
+    /// Adds the request to the metrics and the traffic.
+    pub(super) fn add_to_figures(&self, proxy: &Proxy, end: &OperationEnd, error: Option<Cow<'static, str>>) {
         self.measure(proxy, error);
         self.count(proxy, end);
         if let Some((_, bill)) = self.price.as_ref().and(self.bill_of(end)) {
             proxy.metrics.unpriced.note(self.model.as_ref().map_or("", |model| model.as_str()), bill);
         }
-        proxy.admission.details(self.details(end))
     }
 
-    fn details(&self, end: &OperationEnd) -> v1::UsageDetails {
+    pub(super) fn details(&self, end: &OperationEnd) -> v1::UsageDetails {
         let Facts { upstream, status, provider_id, model, trace_id, price_generation, free_attempts } =
             self.facts.clone();
         let items = match self.bill_of(end) {

@@ -226,6 +226,10 @@ impl Gateway {
         begin(reporting.boxed());
         let current = CurrentProxy::new(Arc::clone(&proxy));
         begin(stop.clone().run_until_cancelled_owned(current.clone().follow_keys()).map(drop).boxed());
+        begin(stop.clone().run_until_cancelled_owned(proxy::adopt(current.clone())).map(drop).boxed());
+        begin(
+            stop.clone().run_until_cancelled_owned(proxy::complete_lists(current.clone())).map(drop).boxed(),
+        );
         background.close();
         metrics.access_open.set((config.access.mode == AccessMode::Open).into());
         log_start(&config, &listener, certificates.callers.is_some());

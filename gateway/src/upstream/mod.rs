@@ -30,7 +30,8 @@ use self::waits::Waits;
 use crate::breaker::Breaker;
 use crate::config::{self, CompletionBound};
 use crate::limits::{
-    RESPONSE_QUESTIONS_MAX, UPSTREAM_FAILURES_MAX, UPSTREAM_MODELS_LEARNED_MAX, UPSTREAM_PAUSE,
+    BATCH_DOWNLOADS_MAX, RESPONSE_QUESTIONS_MAX, UPSTREAM_FAILURES_MAX, UPSTREAM_MODELS_LEARNED_MAX,
+    UPSTREAM_PAUSE,
 };
 use crate::llm::Api;
 use crate::metrics::gen_ai::provider_at;
@@ -49,6 +50,8 @@ pub(crate) struct Upstream {
     pub(crate) provider: Option<&'static str>,
     /// Permits for polls of background responses.
     pub(crate) polls: Scheduler,
+    /// Permits for downloads of the results of batches.
+    pub(crate) downloads: Scheduler,
     pool: Pool,
     url: Uri,
     takes: Match,
@@ -105,6 +108,7 @@ impl Upstream {
             index,
             provider: url.host().and_then(provider_at),
             polls: Scheduler::new(RESPONSE_QUESTIONS_MAX, usize::MAX),
+            downloads: Scheduler::new(BATCH_DOWNLOADS_MAX, usize::MAX),
             scheduler: Scheduler::new(config.slots as usize, config.waiting_max as usize),
             pool: Pool::trusting(url.clone(), Duration::from_millis(config.connect_ms), trust),
             url,

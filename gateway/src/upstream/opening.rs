@@ -101,7 +101,7 @@ impl Upstream {
         if (now.slots, now.waiting_max) == (before.slots, before.waiting_max) {
             self.scheduler = earlier.scheduler.clone();
         }
-        self.polls = earlier.polls.clone();
+        (self.polls, self.downloads) = (earlier.polls.clone(), earlier.downloads.clone());
         Arc::new(self)
     }
 

@@ -77,11 +77,11 @@ impl Upstreams {
         self.all.iter().position(|other| other.index == upstream.index)
     }
 
-    /// Finds an upstream by name. An empty name selects the first upstream that stores responses, since that upstream may have been
-    /// named later.
+    /// Finds an upstream by name. An empty name selects the upstream without a name, or else the first upstream that stores
+    /// responses, since that upstream may have been named later.
     pub(crate) fn named(&self, name: &str) -> Option<Arc<Upstream>> {
         let is_meant = |upstream: &&Arc<Upstream>| match name {
-            "" => upstream.config.stores_responses(),
+            "" => upstream.config.name.is_empty() || upstream.config.stores_responses(),
             _ => upstream.config.name == name,
         };
         self.all.iter().find(is_meant).cloned()

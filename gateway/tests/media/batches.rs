@@ -3,18 +3,19 @@
 use holdfast_gateway::{Dialect, GatewayConfig};
 use serde_json::{Value, json};
 
+use super::two_gateways::delete_at_provider;
 use super::{assert_refused, upload, world};
 use crate::client::{Answer, read};
 use crate::cluster::eventually;
 use crate::world::{Door, World};
 
-const CHATS: &str = "/v1/chat/completions";
+pub(super) const CHATS: &str = "/v1/chat/completions";
 pub(super) const BATCHES: &str = "/v1/batches";
 pub(super) const MESSAGE_BATCHES: &str = "/v1/messages/batches";
 
 /// What [`request`] costs in a batch.
 pub(super) const LARGE: u64 = 7_000;
-const SMALL: u64 = 700;
+pub(super) const SMALL: u64 = 700;
 
 /// The gateway asks for batches all the time.
 pub(super) fn asks(config: &mut GatewayConfig) {
@@ -43,7 +44,7 @@ pub(super) async fn send(door: &Door, tenant: &str, method: &str, path: &str) ->
     read(door.send(method, path, &[("x-tenant", tenant)], String::new()).await).await
 }
 
-async fn upload_lines(door: &Door, tenant: &str, url: &str, requests: &[Value]) -> Answer {
+pub(super) async fn upload_lines(door: &Door, tenant: &str, url: &str, requests: &[Value]) -> Answer {
     let line = |(at, body)| {
         format!("{}\n", json!({"custom_id": format!("r{at}"), "method": "POST", "url": url, "body": body}))
     };
@@ -118,7 +119,7 @@ async fn a_cancelled_batch_is_settled_before_its_results_can_be_deleted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn results_that_are_gone_or_have_no_usage_cost_their_share_of_the_hold() {
     let world = world().await;
-    let (door, other) = (world.door("a", never_asks).await, world.door("b", never_asks).await);
+    let door = world.door("a", never_asks).await;
     let silent = request("large", json!({"stand_in_usage": "none"}));
     let id = id_of(&create(&door, "acme", BATCHES, &[plain("large"), silent]).await);
     let share = held(&world, "acme").await.div_ceil(2);
@@ -130,7 +131,7 @@ async fn results_that_are_gone_or_have_no_usage_cost_their_share_of_the_hold() {
         id_of(&create(&door, "beta", MESSAGE_BATCHES, &[plain("large")]).await)
     );
     let whole = held(&world, "beta").await;
-    assert_eq!(send(&other, "beta", "DELETE", &batch).await.status, 200);
+    delete_at_provider(&world, &batch).await;
     door.stop().await;
     let _door = world.door("a", asks).await;
     assert_eq!(world.used("beta", "money").await, whole);

@@ -1,6 +1,8 @@
 //! Tests of images, audio, rerank, moderation and batches, with a real node and a stand-in provider.
 
+mod adoption;
 mod batches;
+mod lists;
 mod requests;
 pub mod two_gateways;
 mod unseen;

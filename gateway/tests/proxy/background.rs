@@ -1,14 +1,14 @@
 //! Field case 111: responses on which the provider works in the background. What they use is settled when it is known, whoever asks
 //! for it first.
 
-use holdfast_gateway::llm::Form;
-use holdfast_gateway::{GatewayConfig, Method, PathRule};
+use holdfast_gateway::GatewayConfig;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use crate::client::{Answer, read};
 use crate::cluster::eventually;
+use crate::media::two_gateways::delete_at_provider;
 use crate::world::{Door, World, plan};
 
 const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 100_000, every: day } }\n";
@@ -139,16 +139,7 @@ async fn case_111_the_next_start_asks_for_what_still_runs() {
     begin(&door, "beta", json!({})).await;
     // Ends the gateway as a crash would.
     drop(door);
-    let config = world.config("a", |config| {
-        asks(config);
-        config.paths.push(PathRule {
-            path: "/v1/responses/*".into(),
-            route: "responses".into(),
-            form: Form::Plain,
-            methods: vec![Method::Delete],
-            min_tokens: 0,
-        });
-    });
+    let config = world.config("a", asks);
     let door =
         eventually("the journal is free again", async || world.serve(config.clone(), None).await).await;
     for tenant in ["acme", "beta"] {
@@ -157,7 +148,7 @@ async fn case_111_the_next_start_asks_for_what_still_runs() {
 
     // If the provider does not have it any more, the held amounts are all that is known.
     let deleted = begin(&door, "gamma", json!({"stand_in_tokens_per_s": 1})).await;
-    assert_eq!(send(&door, "DELETE", &deleted, "gamma").await.status, 200);
+    delete_at_provider(&world, &deleted).await;
     assert!(world.used("gamma", "tokens").await > 3_000);
     world.audit().await;
 }

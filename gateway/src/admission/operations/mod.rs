@@ -8,6 +8,7 @@
 //! 3. The reconciler ends operations that no task works on any more. After a crash, these are all operations in the journal.
 
 mod announced;
+mod background;
 mod book;
 mod receipts;
 mod reconcile;
@@ -29,6 +30,7 @@ use parking_lot::Mutex;
 use tokio_util::task::TaskTracker;
 
 pub(crate) use announced::Announced;
+pub(crate) use background::SharedEnd;
 pub use receipts::{NoReceipts, OperationReceipts};
 
 use crate::admission::journal::{Entry, Journal, JournalError};
@@ -197,33 +199,6 @@ impl Operations {
         if let Err(error) = self.client.submit_brief(renew).await {
             tracing::warn!(%id, %error, "a running operation could not be renewed");
         }
-    }
-
-    /// Records in the journal that the provider keeps working after its answer. `record`: the data needed to resume the operation
-    /// after a restart.
-    pub(crate) async fn goes_on(&self, running: &mut Running, record: Vec<u8>) -> Result<(), JournalError> {
-        let kept = &mut running.kept;
-        kept.record.background = Some(record);
-        self.journal.put(kept.id, &kept.record).await
-    }
-
-    /// The operations of an earlier start on which a provider may still work, with what [`Operations::goes_on`] has noted.
-    pub(crate) fn going_on(&self) -> Vec<(ReservationId, Vec<u8>)> {
-        let left = self.left.lock();
-        let background = |(id, record): &(ReservationId, Record)| Some((*id, record.background.clone()?));
-        left.iter().filter_map(background).collect()
-    }
-
-    /// Resumes a running operation from before a restart. The reconciler then does not end this operation.
-    pub(crate) fn resume(&self, id: ReservationId, usage_deadline_ms: u64) -> Option<Box<Running>> {
-        let mut left = self.left.lock();
-        let place = left.iter().position(|(other, _)| *other == id)?;
-        let name = left[place].1.operation.parse::<OperationId>().ok()?;
-        let (id, record) = left.swap_remove(place);
-        // The ledger knows its start, or learns it from the reconciler.
-        let (operation, _) = Operation::begin(id, name);
-        let kept = Journaled { id, record, is_over: false, left: Arc::clone(&self.left) };
-        Some(Box::new(Running { operation, usage_deadline_ms, kept }))
     }
 
     fn keep(&self, id: ReservationId, record: Record) -> Journaled {

@@ -16,7 +16,6 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use holdfast_client::{CallError, Client, ErrorReason, v1};
 use holdfast_proto::ledger::plan::Plan;
-use holdfast_proto::ledger::rules::RECORD_NEED;
 use quick_cache::sync::Cache;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -193,8 +192,10 @@ async fn renew(
                 if let Ok(plans) = plans {
                     due.everything = generations.check(plans.generation);
                 }
-                let lacks_record = latest.borrow().as_ref().is_some_and(|policy| !policy.has_record);
-                due.plan |= lacks_record && has_record(client).await == Ok(true);
+                let known = latest.borrow().as_ref().map(|policy| policy.rules_version);
+                if let Some(known) = known.filter(|known| *known < supports) {
+                    due.plan |= rules_version(client).await.is_ok_and(|active| active > known);
+                }
             }
         }
     }
@@ -271,7 +272,7 @@ async fn read_plan(
 ) -> Result<Policy, String> {
     let published = client.plan(None).await.map_err(|error| error.to_string())?;
     // After the plan: a new cluster gets its rules with its first command.
-    let has_record = has_record(client).await?;
+    let rules_version = rules_version(client).await?;
     let of = |generation: u64, plan: Plan, unreadable: Option<Unreadable>, records: Records| Policy {
         generation,
         plan: Arc::new(plan),
@@ -279,7 +280,7 @@ async fn read_plan(
         aliases: Arc::default(),
         unreadable,
         records,
-        has_record,
+        rules_version,
     };
     let generation = published.head.as_ref().map_or(0, |head| head.generation);
     let problem = match parse(&published.document, supports) {
@@ -288,7 +289,7 @@ async fn read_plan(
     };
     let unreadable = Some(Unreadable { generation, problem: problem.clone() });
     if let Some(before) = before {
-        return Ok(Policy { unreadable, records, has_record, ..before.clone() });
+        return Ok(Policy { unreadable, records, rules_version, ..before.clone() });
     }
     let kept = client.plans().await.map_err(|error| error.to_string())?;
     for earlier in kept.plans.iter().filter(|plan| plan.generation < generation) {
@@ -303,12 +304,12 @@ async fn read_plan(
     ))
 }
 
-/// Whether the rules in force have the usage record. The record's own status might wait behind long reports. Members of the first
-/// release do not know the call.
-async fn has_record(client: &Client) -> Result<bool, String> {
+/// The active rules version. The status of the usage record might wait behind long reports. Members of the first release do not
+/// know the call.
+async fn rules_version(client: &Client) -> Result<u32, String> {
     match client.rules_in_force().await {
-        Ok(in_force) => Ok(in_force >= RECORD_NEED.rules_version),
-        Err(CallError::Rejected(_) | CallError::Invalid(_)) => Ok(false),
+        Ok(active) => Ok(active),
+        Err(CallError::Rejected(_) | CallError::Invalid(_)) => Ok(0),
         Err(error) => Err(error.to_string()),
     }
 }

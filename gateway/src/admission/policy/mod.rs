@@ -12,6 +12,7 @@ use holdfast_proto::ledger::plan::{
     Audience, Emergency, LabelSource, Level, Limit, Plan, Price, Route, Rule, TenantRecord,
 };
 use holdfast_proto::ledger::record::{Lane, LineageKey};
+use holdfast_proto::ledger::rules::{RECORD_NEED, REGISTRY};
 use holdfast_proto::ledger::shard::ShardSubject;
 use holdfast_proto::ledger::{SentLabels, Unit};
 use holdfast_proto::v1::QuotaLine;
@@ -35,7 +36,8 @@ pub(crate) struct Policy {
     /// Set if `plan` is an earlier one, because the plan in force cannot be read.
     unreadable: Option<Unreadable>,
     records: Records,
-    has_record: bool,
+    /// The active rules version. 0 if the members do not tell it.
+    rules_version: u32,
 }
 
 /// A limit that counts a request, with its present figures for the tenant or user.
@@ -68,7 +70,7 @@ impl Policy {
             aliases: Arc::default(),
             unreadable: None,
             records: Records::default(),
-            has_record,
+            rules_version: if has_record { RECORD_NEED.rules_version } else { 0 },
         }
     }
 
@@ -84,7 +86,12 @@ impl Policy {
 
     /// Whether the cluster keeps a usage record. It does from rules version 10 on.
     pub(crate) fn has_record(&self) -> bool {
-        self.has_record
+        self.rules_version >= RECORD_NEED.rules_version
+    }
+
+    /// Whether the cluster has the registry.
+    pub(crate) fn has_registry(&self) -> bool {
+        self.rules_version >= REGISTRY
     }
 
     /// The route that decides about a request.

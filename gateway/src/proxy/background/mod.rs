@@ -1,49 +1,53 @@
 //! Background responses: the provider answers at once, and then works on the request. The reservation stays open meanwhile. The
 //! gateway asks the provider for the response until it has ended, and settles with its usage.
 //!
-//! If a caller asks for the response first, or cancels it, the gateway reads that answer and settles at once. The journal has what is
-//! needed to go on after a restart.
-//!
 //! A batch is followed in the same way. Its usage is in its results, which only the poller reads.
+//!
+//! The journal has what is needed to go on after a restart, and the registry has the same for other gateways (`shared.rs`). If a
+//! caller finds its work ended, or wants to delete it, the gateway that it has reached settles the work at once.
 
+mod adoption;
+mod beginning;
+mod following;
 mod poll;
 mod price;
 mod record;
+mod shared;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Weak};
 
-use axum::http::Uri;
-use holdfast_ceiling::{Ceiling, Ceilings, Full, Permit};
-use holdfast_client::TenantId;
+use axum::http::{StatusCode, Uri};
+use bytes::Bytes;
+use futures_util::future::join_all;
+use holdfast_ceiling::{Ceiling, Ceilings, Full};
+use holdfast_client::{ReservationId, TenantId};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::Notify;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio::sync::{Semaphore, watch};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tracing::Instrument;
 
 use super::Proxy;
-use super::batches::BatchUsage;
-use super::exchange::Counted;
 use super::stored::is_about_stored;
-use super::tally::UsageTally;
-use crate::limits::{
-    BATCH_AGE_MAX, BATCH_SETTLE_WAIT, RESPONSE_AGE_MAX, RESPONSE_ASKED_MIN, RESPONSE_ON_SHARD_MAX,
-    RESPONSES_MAX,
-};
+use crate::admission::Refusal;
+use crate::admission::registry::Registry;
+use crate::answer::ErrorAnswer;
+use crate::limits::{BATCH_SETTLE_WAIT, BATCH_TENANT_DOWNLOADS_MAX, RESPONSES_MAX, SETTLE_TIMEOUT};
 use crate::llm::{ResponseState, Seen};
 use crate::upstream::{Upstream, headers};
-use poll::{Found, Poller};
+use poll::Hint;
 use record::Record;
 
+pub(crate) use adoption::{adopt, resume};
 pub(super) use poll::{get, poll_slot};
+pub(super) use shared::SharedWork;
 
-/// The responses on which providers still work.
+/// The batches and responses on which providers still work.
 pub(crate) struct Background {
-    running: Mutex<BTreeMap<Key, Response>>,
+    running: Mutex<BTreeMap<Key, Followed>>,
     ceiling: Ceiling,
+    downloads: Mutex<HashMap<TenantId, Weak<Semaphore>>>,
     last_number: AtomicU64,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -51,6 +55,9 @@ pub(crate) struct Background {
 
 /// The index of the upstream, the provider's id, and a number, since a provider may use an id twice.
 type Key = (usize, String, u64);
+
+/// The index of an upstream, and its id of a batch or a response.
+type WorkId<'a> = (usize, &'a str);
 
 /// Where a response runs.
 pub(super) struct RunsAt {
@@ -62,30 +69,12 @@ pub(super) struct RunsAt {
     address: Uri,
 }
 
-/// A response on which the provider still works.
-struct Response {
-    counted: Counted,
-    tally: UsageTally,
-    /// Dropping this guard ends the task that polls the response.
-    watched: DropGuard,
-    /// Makes that task ask at once.
-    wake: Arc<Notify>,
-    /// Cancelled when it has been settled.
-    settled: CancellationToken,
-    _permit: Permit,
-}
-
-/// What is known of a response that has ended.
-#[derive(Clone, Copy)]
-enum Ended<'a> {
-    /// The response, as the provider stores it.
-    Whole(&'a [u8]),
-    /// A stream of its events, up to its end.
-    Stream(&'a Seen),
-    /// What the requests of a batch have used.
-    Batch(&'a BatchUsage),
-    /// The provider no longer has the response, or did not end it in time.
-    Gone,
+/// What requests need of the task that follows some work.
+struct Followed {
+    reservation: Option<ReservationId>,
+    hint: Arc<Hint>,
+    /// Closed if the task has ended.
+    is_settled: watch::Receiver<bool>,
 }
 
 impl RunsAt {
@@ -102,6 +91,11 @@ impl RunsAt {
         let address = format!("{path}/{id}{mark}{query}").parse().ok()?;
         Some(RunsAt { upstream: upstream.index, id: id.to_owned(), address })
     }
+
+    fn cancel_address(&self) -> String {
+        let query = self.address.query().map(|query| format!("?{query}")).unwrap_or_default();
+        format!("{}/cancel{query}", self.address.path())
+    }
 }
 
 impl Background {
@@ -109,6 +103,7 @@ impl Background {
         Background {
             running: Mutex::default(),
             ceiling: ceilings.add("background_responses", RESPONSES_MAX),
+            downloads: Mutex::default(),
             last_number: AtomicU64::new(0),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
@@ -125,99 +120,158 @@ impl Background {
         self.stop.cancel();
         self.tasks.close();
         self.tasks.wait().await;
-        // Only operations that the ledger counts can be resumed. The others end here, so that their shards can be closed.
-        self.running().retain(|_, response| matches!(response.counted, Counted::ByLedger(_)));
     }
 
-    /// Takes out all responses with an id.
-    fn take_all(&self, upstream: usize, id: &str) -> Vec<Response> {
-        let mut running = self.running();
-        let from = running.range((upstream, id.to_owned(), 0)..);
-        let keys = from.take_while(|((index, own, _), _)| *index == upstream && own == id);
-        let keys: Vec<Key> = keys.map(|(key, _)| key.clone()).collect();
-        keys.iter().filter_map(|key| running.remove(key)).collect()
+    /// The permits for a tenant's downloads of results. They last while the tenant has work.
+    fn downloads_of(&self, tenant: &TenantId) -> Arc<Semaphore> {
+        let mut all = self.downloads.lock();
+        all.get(tenant).and_then(Weak::upgrade).unwrap_or_else(|| {
+            if all.len() == all.capacity() {
+                all.retain(|_, permits| permits.strong_count() > 0);
+            }
+            let permits = Arc::new(Semaphore::new(BATCH_TENANT_DOWNLOADS_MAX));
+            all.insert(tenant.clone(), Arc::downgrade(&permits));
+            permits
+        })
     }
 
-    fn running(&self) -> MutexGuard<'_, BTreeMap<Key, Response>> {
+    fn running(&self) -> MutexGuard<'_, BTreeMap<Key, Followed>> {
         self.running.lock()
     }
 }
 
-/// Starts to track a background response. Returns when the response is in the journal.
-pub(super) async fn follow(proxy: &Arc<Proxy>, mut counted: Counted, tally: UsageTally, runs_at: RunsAt) {
-    if let (Counted::ByLedger(running), Some(upstream)) = (&mut counted, proxy.upstreams.at(runs_at.upstream))
-    {
-        let record = Record::of(&tally, &upstream.config.name, &runs_at, running.usage_deadline_ms());
-        if let Err(error) = proxy.operations.goes_on(running, record.to_bytes()).await {
-            let id = running.id();
-            tracing::error!(%id, %error, "this background response cannot be written to the journal");
-        }
-    }
-    watch(proxy, counted, tally, runs_at);
+fn with_id<'a>(
+    running: &'a BTreeMap<Key, Followed>,
+    upstream: usize,
+    id: &str,
+) -> impl Iterator<Item = &'a Followed> + use<'a> {
+    running
+        .range((upstream, id.to_owned(), 0)..=(upstream, id.to_owned(), u64::MAX))
+        .map(|(_, followed)| followed)
 }
 
-/// Resumes the responses from before a restart. Call this before the reconciler starts, or it would settle them by an estimate.
-pub(crate) fn resume(proxy: &Arc<Proxy>) {
-    for (id, bytes) in proxy.operations.going_on() {
-        let resumed = Record::read(&bytes).and_then(|record| {
-            let upstream = proxy.upstreams.named(&record.upstream);
-            let upstream = upstream.ok_or_else(|| {
-                format!("the configuration has no upstream with the name {:?} any more", record.upstream)
-            })?;
-            let (tally, runs_at) = record.resumed(&upstream)?;
-            Ok((tally, runs_at, record.usage_deadline_ms))
-        });
-        match resumed {
-            Ok((tally, runs_at, usage_deadline_ms)) => {
-                if let Some(running) = proxy.operations.resume(id, usage_deadline_ms) {
-                    if let Some(batches) = tally.batch.as_ref().and_then(|hold| hold.batches()) {
-                        proxy.lists.note(&tally.tenant, batches.path, runs_at.upstream, &runs_at.id);
-                    }
-                    watch(proxy, Counted::ByLedger(running), tally, runs_at);
-                }
-            }
-            Err(why) => tracing::warn!(
-                %id,
-                why,
-                "the gateway cannot ask for a background response of an earlier start, and settles the held amounts as an estimate"
-            ),
+/// The answer if the registry cannot be read or written.
+pub(super) fn refused(refusal: Refusal) -> ErrorAnswer {
+    match refusal {
+        Refusal::Busy(failure) if failure.facts.metadata.get("ceiling").is_some_and(|name| name == "registry") => {
+            ErrorAnswer::limiter_busy(&failure)
+                .with_help("the registry has the running batches and background responses, and the batches and uploads of 30 days")
+        }
+        Refusal::Busy(failure) => ErrorAnswer::limiter_busy(&failure),
+        Refusal::Full(full) => ErrorAnswer::limiter_busy(&full.into()),
+        Refusal::Unavailable(why) => ErrorAnswer::ledger_unavailable(&why),
+        Refusal::Limit(_) | Refusal::Invalid(_) | Refusal::KeyConflict => super::failed(),
+    }
+}
+
+/// Whether any gateway may still have to settle some work.
+pub(super) async fn is_unsettled(
+    proxy: &Proxy,
+    registry: Option<&Registry>,
+    (upstream, id): WorkId<'_>,
+) -> Result<bool, Refusal> {
+    if let Some(registry) = registry {
+        return Ok(!shared::reservations_of(registry, id).await?.is_empty());
+    }
+    Ok(with_id(&proxy.background.running(), upstream, id).next().is_some())
+}
+
+/// Asks the provider for some work at once, and waits a short time for its settlement. Returns whether it is settled. `response`: the
+/// ended response, if the caller has read it.
+///
+/// # Errors
+/// The ledger does not say whether another gateway follows the work.
+pub(super) async fn hurry(
+    proxy: &Arc<Proxy>,
+    tenant: &TenantId,
+    (upstream, id): WorkId<'_>,
+    response: Option<&Bytes>,
+) -> Result<bool, Refusal> {
+    let of_registry = take_up_all(proxy, tenant, (upstream, id)).await;
+    let woken = |followed: &Followed| {
+        if let Some(response) = response {
+            *followed.hint.response.lock() = Some(response.clone());
+        }
+        followed.hint.wake.notify_one();
+        (followed.reservation, followed.is_settled.clone())
+    };
+    let (followed, waits): (Vec<_>, Vec<_>) =
+        with_id(&proxy.background.running(), upstream, id).map(woken).unzip();
+    let waits = join_all(
+        waits.into_iter().map(async |mut wait| wait.wait_for(|is_settled| *is_settled).await.is_ok()),
+    );
+    let is_away = of_registry.is_err() || !proxy.admission.reach().is_reachable();
+    let settled = tokio::time::timeout(if is_away { SETTLE_TIMEOUT } else { BATCH_SETTLE_WAIT }, waits).await;
+    let are_followed = of_registry?.into_iter().all(|reservation| followed.contains(&Some(reservation)));
+    Ok(are_followed && settled.is_ok_and(|settled| !settled.contains(&false)))
+}
+
+/// Takes up the tenant's unsettled work with an id from the registry. Returns its reservations.
+async fn take_up_all(
+    proxy: &Arc<Proxy>,
+    tenant: &TenantId,
+    (upstream, id): WorkId<'_>,
+) -> Result<Vec<ReservationId>, Refusal> {
+    let mut unsettled = Vec::new();
+    let Some((registry, upstream)) = proxy.admission.registry_for(tenant)?.zip(proxy.upstreams.at(upstream))
+    else {
+        return Ok(unsettled);
+    };
+    for reservation in shared::reservations_of(&registry, id).await? {
+        let Some(stored) = shared::read(&registry, tenant, reservation).await? else { continue };
+        let record = Record::read(&stored.record).map_err(Refusal::Unavailable)?;
+        // A name that this gateway does not know may be an earlier name of this upstream.
+        if proxy.upstreams.named(&record.upstream).is_none_or(|named| named.index == upstream.index) {
+            unsettled.push(reservation);
+            adoption::take_up(proxy, &upstream, reservation, stored, &record);
         }
     }
+    Ok(unsettled)
+}
+
+/// Call this before the provider deletes something that holds the usage of some work.
+///
+/// # Errors
+/// The work is not settled, or the ledger does not say so.
+pub(super) async fn before_delete(
+    proxy: &Arc<Proxy>,
+    tenant: &TenantId,
+    work: WorkId<'_>,
+) -> Result<(), ErrorAnswer> {
+    if hurry(proxy, tenant, work, None).await.map_err(refused)? {
+        return Ok(());
+    }
+    let detail = "the usage of this batch or response has not been booked yet, so it cannot be deleted; if it still runs, cancel it \
+                  first; then try again";
+    Err(ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "not_settled", detail).with_retry_after(1_000))
 }
 
 /// Settles a response if a whole answer to a caller says that it has ended. `asked`: the address that the upstream got.
-pub(super) async fn told(proxy: &Arc<Proxy>, upstream: usize, asked: &Uri, body: &[u8]) {
-    if !is_about_stored(asked.path()) || proxy.background.running().is_empty() {
+pub(super) async fn told(proxy: &Arc<Proxy>, tenant: &TenantId, upstream: usize, asked: &Uri, body: &Bytes) {
+    if !is_about_stored(asked.path()) {
         return;
     }
     let state = ResponseState::read(body).filter(|state| !state.is_running() && names(asked, &state.id));
     if let Some(state) = state {
-        settle_all(proxy, upstream, &state.id, Ended::Whole(body)).await;
-    }
-}
-
-/// Asks for a batch at once, and waits a short time for its settlement. So a caller cannot delete its results first.
-pub(super) async fn hurry(proxy: &Proxy, upstream: usize, id: &str) {
-    let woken = |(_, response): (_, &Response)| {
-        response.wake.notify_one();
-        response.settled.clone()
-    };
-    let keys = (upstream, id.to_owned(), 0)..=(upstream, id.to_owned(), u64::MAX);
-    let settled = proxy.background.running().range(keys).next().map(woken);
-    if let Some(settled) = settled {
-        let _ = tokio::time::timeout(BATCH_SETTLE_WAIT, settled.cancelled()).await;
+        drop(hurry(proxy, tenant, (upstream, &state.id), Some(body)).await);
     }
 }
 
 /// Settles a response if a stream to a caller has reported its end.
-pub(super) async fn told_by_stream(proxy: &Arc<Proxy>, upstream: usize, asked: &Uri, seen: &Seen) {
+pub(super) async fn told_by_stream(
+    proxy: &Arc<Proxy>,
+    tenant: &TenantId,
+    upstream: usize,
+    asked: &Uri,
+    seen: &Seen,
+) {
     if let Some(id) = ended_in(asked, seen) {
-        settle_all(proxy, upstream, id, Ended::Stream(seen)).await;
+        drop(hurry(proxy, tenant, (upstream, id), None).await);
     }
 }
 
-/// The id of a response, if a stream has reported its end and its usage. The events alone do not show the usage, because a caller
-/// may have read only the last ones. So without a reported usage, the gateway fetches the whole response.
+/// The id of a response, if a stream has reported its end and its usage. The gateway then fetches the whole response, because a caller
+/// may have read only the last events.
 fn ended_in<'a>(asked: &Uri, seen: &'a Seen) -> Option<&'a str> {
     let id = seen.response.as_deref().filter(|id| names(asked, id));
     id.filter(|_| seen.is_over && seen.usage.is_some())
@@ -229,99 +283,6 @@ fn names(asked: &Uri, id: &str) -> bool {
     let path = asked.path();
     let named = path.strip_suffix("/cancel").unwrap_or(path).strip_suffix(id);
     is_about_stored(path) && named.is_some_and(|before| before.ends_with("/responses/"))
-}
-
-async fn settle_all(proxy: &Arc<Proxy>, upstream: usize, id: &str, ended: Ended<'_>) {
-    for response in proxy.background.take_all(upstream, id) {
-        response.settle(proxy, ended).await;
-    }
-}
-
-/// Spawns a task that polls a response until it ends, and that keeps its reservation open.
-fn watch(proxy: &Arc<Proxy>, counted: Counted, tally: UsageTally, runs_at: RunsAt) {
-    let Some(upstream) = proxy.upstreams.at(runs_at.upstream) else { return };
-    let RunsAt { upstream: index, id, address } = runs_at;
-    let held = match &counted {
-        Counted::ByLedger(running) => Some((running.id(), running.usage_deadline_ms())),
-        Counted::ByShard(_) | Counted::Not(_) => None,
-    };
-    let age_max = if tally.batch.is_some() { BATCH_AGE_MAX } else { RESPONSE_AGE_MAX };
-    let poll_timeout = match &counted {
-        Counted::ByShard(_) => RESPONSE_ON_SHARD_MAX,
-        _ => age_max.saturating_sub(tally.began.elapsed()).max(RESPONSE_ASKED_MIN),
-    };
-    let (tenant, pause) = (tally.tenant.clone(), Duration::from_millis(proxy.config.response_pause_ms));
-    let (wake, settled) = (Arc::new(Notify::new()), CancellationToken::new());
-    let of_batch = tally.batch.is_some().then(|| Box::new(tally.clone()));
-    let poller = Poller {
-        upstream,
-        tenant,
-        address,
-        id: id.clone(),
-        pause,
-        poll_timeout,
-        wake: wake.clone(),
-        of_batch,
-    };
-    let is_taken = CancellationToken::new();
-    let watched = is_taken.clone().drop_guard();
-    let number = proxy.background.last_number.fetch_add(1, Ordering::Relaxed);
-    let response = Response {
-        _permit: proxy.background.ceiling.count(Some(&tally.tenant), 1),
-        counted,
-        tally,
-        watched,
-        wake,
-        settled,
-    };
-    proxy.background.running().insert((index, id.clone(), number), response);
-    proxy.metrics.background.inc();
-    let shared = Arc::clone(proxy);
-    let task = async move {
-        let renewed = async {
-            match held {
-                Some((id, deadline_ms)) => {
-                    // Most of the last deadline may have passed before the gateway was started again.
-                    shared.operations.renew_now(id, deadline_ms).await;
-                    shared.operations.renew(id, deadline_ms).await
-                }
-                None => std::future::pending().await,
-            }
-        };
-        let ended = tokio::select! {
-            biased;
-            () = is_taken.cancelled() => return,
-            () = shared.background.stop.cancelled() => return,
-            ended = poller.until_ended() => ended,
-            never = renewed => match never {},
-        };
-        let ended = match &ended {
-            Some(Found::Response(body)) => Ended::Whole(body),
-            Some(Found::Batch(usage)) => Ended::Batch(usage),
-            None => Ended::Gone,
-        };
-        settle_all(&shared, index, &id, ended).await;
-    };
-    proxy.background.tasks.spawn(task.in_current_span());
-}
-
-impl Response {
-    async fn settle(self, proxy: &Proxy, ended: Ended<'_>) {
-        let Response { counted, mut tally, watched, settled, _permit, .. } = self;
-        let _settled = settled.drop_guard();
-        // After a restart, other models have the prices of the plan in force.
-        tally.prices.policy = tally.prices.policy.take().or_else(|| proxy.admission.policy());
-        drop(watched);
-        proxy.metrics.background.dec();
-        let end = match ended {
-            Ended::Whole(body) => tally.ending_of(body),
-            Ended::Stream(seen) => tally.ending_of_stream(seen, seen.has_unread),
-            Ended::Batch(usage) => usage.clone().ending(&mut tally),
-            Ended::Gone => tally.unknown(),
-        };
-        let details = tally.end(proxy, &end, None);
-        counted.end(proxy, end, details).await;
-    }
 }
 
 #[cfg(test)]

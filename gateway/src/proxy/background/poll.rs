@@ -1,14 +1,16 @@
 //! Polls a provider for a background response or a batch until it has ended.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use axum::http::{Request, StatusCode, Uri};
+use axum::http::{Method, Request, StatusCode, Uri};
 use bytes::Bytes;
 use holdfast_client::{Slot, Turn};
 use holdfast_https::PooledBody;
 use holdfast_proto::ledger::ids::TenantId;
-use tokio::sync::Notify;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::timeout;
 
 use crate::limits::{RESPONSE_GONE_TIMES, RESPONSE_PAUSE_MAX, RESPONSE_TIMEOUT};
@@ -18,6 +20,7 @@ use crate::proxy::batches::BatchUsage;
 use crate::proxy::tally::UsageTally;
 use crate::upstream::{NoAnswer, Upstream};
 
+const TOO_MANY: &str = "too many polls wait for it";
 const TOO_SLOW: &str = "it took too long";
 
 /// The response to poll, and the upstream that has it.
@@ -32,16 +35,33 @@ pub(super) struct Poller {
     pub(super) pause: Duration,
     /// How long to keep polling.
     pub(super) poll_timeout: Duration,
-    /// Ends a pause.
-    pub(super) wake: Arc<Notify>,
+    pub(super) hint: Arc<Hint>,
+    /// Set while another gateway follows the work. The poller then gives up after one answer, and never guesses.
+    pub(super) is_guest: AtomicBool,
+    /// Permits for the tenant's downloads of results.
+    pub(super) downloads: Arc<Semaphore>,
     /// The prices and the hold, if it is a batch.
     pub(super) of_batch: Option<Box<UsageTally>>,
 }
 
-/// What has ended.
+/// Lets a caller's request end a pause of the poller.
+#[derive(Default)]
+pub(super) struct Hint {
+    pub(super) wake: Notify,
+    /// The ended response, if the caller has just read it.
+    pub(super) response: Mutex<Option<Bytes>>,
+}
+
+/// Why the polls have ended.
 pub(super) enum Found {
     Response(Bytes),
     Batch(BatchUsage),
+    /// The provider no longer has the work, or did not end it in time.
+    Gone,
+    /// Another gateway has settled the work.
+    Settled,
+    /// A guest has not found the usage.
+    NotYet,
 }
 
 /// What an answer says about the response.
@@ -53,9 +73,9 @@ enum Told {
 }
 
 impl Poller {
-    /// Returns the response when it has ended, or `None` if the provider does not have it any more, or does not end it in time.
-    pub(super) async fn until_ended(&self) -> Option<Found> {
-        match timeout(self.poll_timeout, self.repeat()).await {
+    /// Polls until the work has ended. `is_settled` asks the ledger, which saves a download and a wrong guess.
+    pub(super) async fn until_ended<F: Future<Output = bool>>(&self, is_settled: impl Fn() -> F) -> Found {
+        match timeout(self.poll_timeout, self.repeat(&is_settled)).await {
             Ok(ended) => ended,
             Err(_) => {
                 tracing::warn!(
@@ -64,21 +84,24 @@ impl Poller {
                     seconds = self.poll_timeout.as_secs(),
                     "the upstream has not ended this background response in time; its held amounts are charged"
                 );
-                None
+                Found::Gone
             }
         }
     }
 
-    async fn repeat(&self) -> Option<Found> {
+    async fn repeat<F: Future<Output = bool>>(&self, is_settled: &impl Fn() -> F) -> Found {
         let (mut pause, mut gone, mut failed) = (self.pause, 0, 0_u64);
         loop {
-            let _ = timeout(pause, self.wake.notified()).await;
+            let _ = timeout(pause, self.hint.wake.notified()).await;
             pause = (pause * 2).min(RESPONSE_PAUSE_MAX);
-            let Some(slot) = poll_slot(&self.upstream, &self.tenant).await else { continue };
-            let told = self.ask(gone + 1 == RESPONSE_GONE_TIMES).await;
-            drop(slot);
+            if let Some(body) = self.hint.response.lock().take().filter(|_| self.of_batch.is_none()) {
+                return Found::Response(body);
+            }
+            let told = Box::pin(self.ask(gone + 1 == RESPONSE_GONE_TIMES, is_settled)).await;
             match told {
-                Ok(Told::Ended(found)) => return Some(found),
+                Ok(Told::Ended(found)) => return found,
+                Ok(Told::Gone) if is_settled().await => return Found::Settled,
+                _ if self.is_guest.load(Ordering::Relaxed) => return Found::NotYet,
                 Ok(Told::Running) => (gone, failed) = (0, 0),
                 // Some providers know a new response only after a moment.
                 Ok(Told::Gone) => {
@@ -89,7 +112,7 @@ impl Poller {
                             response = self.id,
                             "the upstream does not have this background response any more; its held amounts are charged"
                         );
-                        return None;
+                        return Found::Gone;
                     }
                 }
                 Err(why) => {
@@ -109,7 +132,12 @@ impl Poller {
     }
 
     /// `is_last`: the provider has often said that it lacks something, so do not wait for it any longer.
-    async fn ask(&self, is_last: bool) -> Result<Told, String> {
+    async fn ask<F: Future<Output = bool>>(
+        &self,
+        is_last: bool,
+        is_settled: &impl Fn() -> F,
+    ) -> Result<Told, String> {
+        let slot = poll_slot(&self.upstream, &self.tenant).await.ok_or(TOO_MANY)?;
         let batch = self.of_batch.as_deref().and_then(|tally| Some((tally, tally.batch.as_deref()?)));
         let batches = batch.and_then(|(_, hold)| hold.batches());
         let api = batches.map_or(BACKGROUND_FORM.spec().api, |batches| batches.api);
@@ -119,6 +147,7 @@ impl Poller {
         };
         let body =
             timeout(RESPONSE_TIMEOUT, collect(body, &self.upstream.config)).await.map_err(|_| TOO_SLOW)??;
+        drop(slot);
         let Some((batch, batches)) = batch.zip(batches) else {
             let state = ResponseState::read(&body).filter(|state| state.id == self.id);
             let is_running = state.ok_or("its answer is not this response")?.is_running();
@@ -130,6 +159,11 @@ impl Poller {
         if !state.has_ended() {
             return Ok(Told::Running);
         }
+        let _permit = self.downloads.acquire().await;
+        if is_settled().await {
+            return Ok(Told::Ended(Found::Settled));
+        }
+        let _slot = self.upstream.downloads.turn(turn_of(&self.tenant)).await.map_err(|_| TOO_MANY)?;
         let results = match state.results(batches) {
             Some(address) => get(self.upstream.newest(), &self.tenant, api, &address).await?,
             None => None,
@@ -146,7 +180,11 @@ impl Poller {
 /// Waits until the gateway may ask an upstream on its own. Tenants take turns, so that one with many responses does not delay the
 /// settlements of others.
 pub(in crate::proxy) async fn poll_slot(upstream: &Upstream, tenant: &TenantId) -> Option<Slot> {
-    upstream.polls.turn(Turn { tenant: tenant.clone(), weight: 1, priority: 0, cost: 1 }).await.ok()
+    upstream.polls.turn(turn_of(tenant)).await.ok()
+}
+
+fn turn_of(tenant: &TenantId) -> Turn {
+    Turn { tenant: tenant.clone(), weight: 1, priority: 0, cost: 1 }
 }
 
 /// Asks an upstream for an object. `None` if it does not have it.
@@ -159,7 +197,23 @@ pub(in crate::proxy) async fn get(
     api: &Api,
     address: &str,
 ) -> Result<Option<PooledBody>, String> {
-    let (head, ()) = Request::get(address).body(()).map_err(|error| error.to_string())?.into_parts();
+    call(upstream, tenant, api, Method::GET, address).await
+}
+
+/// As [`get`], with any method.
+pub(super) async fn call(
+    upstream: &Upstream,
+    tenant: &TenantId,
+    api: &Api,
+    method: Method,
+    address: &str,
+) -> Result<Option<PooledBody>, String> {
+    let (head, ()) = Request::builder()
+        .method(method)
+        .uri(address)
+        .body(())
+        .map_err(|error| error.to_string())?
+        .into_parts();
     let answer = timeout(RESPONSE_TIMEOUT, upstream.send(&head, Bytes::new().into(), tenant, api)).await;
     let answer = answer
         .map_err(|_| TOO_SLOW)?
@@ -190,9 +244,12 @@ mod tests {
             id: "resp_1".to_owned(),
             pause: Duration::from_millis(1),
             poll_timeout: Duration::from_millis(20),
-            wake: Arc::default(),
+            hint: Arc::default(),
+            is_guest: false.into(),
+            downloads: Arc::new(Semaphore::new(1)),
             of_batch: None,
         };
-        assert!(timeout(RESPONSE_TIMEOUT, poller.until_ended()).await.unwrap().is_none());
+        let found = timeout(RESPONSE_TIMEOUT, poller.until_ended(async || false)).await;
+        assert!(matches!(found, Ok(Found::Gone)));
     }
 }

@@ -1,55 +1,24 @@
 //! Lists of batches and files. The provider's list has those of all tenants, and does not say whose each is. So the gateway
-//! remembers the last ids of each tenant, and asks the provider for these objects.
-
-use std::collections::VecDeque;
-use std::sync::Arc;
+//! reads the tenant's ids (`registered.rs`), and asks the provider for these objects.
 
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use futures_util::future::try_join_all;
+use holdfast_client::Amounts;
 use holdfast_client::core::OperationEnd;
-use holdfast_client::{Amounts, TenantId};
-use parking_lot::Mutex;
-use quick_cache::sync::Cache;
 use serde_json::{Value, json};
 
-use super::{BatchCall, for_tenant};
+use super::BatchCall;
+use super::answers::for_tenant;
+use super::registered::{ObjectEntry, StoredObject};
 use crate::answer::ErrorAnswer;
-use crate::limits::{BATCH_LIST_IDS_MAX, BATCH_LISTS_MAX, BATCH_PAGE_MAX};
+use crate::limits::BATCH_PAGE_MAX;
 use crate::llm::Body;
 use crate::proxy::answering::{Last, collect};
-use crate::proxy::background::{get, poll_slot};
+use crate::proxy::background::{get, poll_slot, refused};
 use crate::proxy::exchange::{Caller, stopping};
 use crate::proxy::failure::bad_upstream;
 use crate::proxy::job::Job;
-
-/// The index of an upstream, and its id of an object.
-type Object = (usize, String);
-
-/// For each tenant and path, the objects that were made through this gateway, the newest first.
-pub(in crate::proxy) struct Lists(Cache<(TenantId, &'static str), Arc<Mutex<VecDeque<Object>>>>);
-
-impl Default for Lists {
-    fn default() -> Lists {
-        Lists(Cache::new(BATCH_LISTS_MAX))
-    }
-}
-
-impl Lists {
-    pub(in crate::proxy) fn note(
-        &self,
-        tenant: &TenantId,
-        collection: &'static str,
-        upstream: usize,
-        id: &str,
-    ) {
-        let new = || Ok::<_, std::convert::Infallible>(Arc::default());
-        let Ok(list) = self.0.get_or_insert_with(&(tenant.clone(), collection), new);
-        let mut list = list.lock();
-        list.push_front((upstream, id.to_owned()));
-        list.truncate(BATCH_LIST_IDS_MAX);
-    }
-}
 
 impl Job {
     /// Answers a request for a list.
@@ -82,45 +51,73 @@ impl Job {
             )));
         }
         let mut ids = self.proxy.stored_ids.of_batches(&self.tenant);
-        // All files that the gateway remembers are for batches.
-        let list = self.proxy.lists.0.get(&(self.tenant.clone(), call.collection));
-        let list = list.filter(|_| named("purpose").is_none_or(|purpose| purpose == "batch"));
-        let mut all = Vec::from(list.map(|list| list.lock().clone()).unwrap_or_default());
-        if named("order") == Some("asc") {
-            all.reverse();
-        }
-        if let Some(after) = named(call.batches.cursor) {
-            let (own, _) = ids.find(after)?;
-            all.drain(..all.iter().position(|(_, id)| id == own).map_or(all.len(), |at| at + 1));
-        }
+        let after = named(call.batches.cursor).map(|after| ids.find(after)).transpose()?.map(|(own, _)| own);
         let limit = named("limit").and_then(|limit| limit.parse().ok()).unwrap_or(BATCH_PAGE_MAX);
-        let (mut pages, mut data) = (all.chunks(limit.clamp(1, BATCH_PAGE_MAX)), Vec::<Value>::new());
-        // SDKs take an empty page for the end, and all objects of a page may have been deleted.
-        while data.is_empty()
-            && let Some(page) = pages.next()
-        {
-            let objects = try_join_all(page.iter().map(|object| self.object(call, object))).await?;
-            for ((upstream, _), object) in page.iter().zip(objects) {
-                let shown = object.map(|object| for_tenant(object, call, &mut ids, *upstream).to_bytes());
-                data.extend(shown.and_then(|shown| serde_json::from_slice::<Value>(&shown).ok()));
+        let (limit, is_ascending) = (limit.clamp(1, BATCH_PAGE_MAX), named("order") == Some("asc"));
+        // All files of a list are for batches.
+        let mut has_more = named("purpose").is_none_or(|purpose| purpose == "batch");
+        let (mut data, mut asked) = (Vec::<Value>::new(), 0);
+        // SDKs take an empty page for the end, and all objects of a page may be gone.
+        while data.is_empty() && has_more {
+            let all = self.objects_after(call, after, is_ascending, asked + limit + 1).await?;
+            let page = all.iter().skip(asked).take(limit);
+            let objects = try_join_all(page.map(|object| self.object(call, object))).await?;
+            for (upstream, object) in objects.into_iter().flatten() {
+                data.extend(
+                    serde_json::from_slice(&for_tenant(object, call, &mut ids, upstream).to_bytes()).ok(),
+                );
             }
+            asked += limit;
+            has_more = all.len() > asked;
         }
         let (first, last) = (data.first().map(|one| &one["id"]), data.last().map(|one| &one["id"]));
-        Ok(
-            json!({"object": "list", "first_id": first, "last_id": last, "has_more": pages.len() > 0, "data": data}),
-        )
+        Ok(json!({"object": "list", "first_id": first, "last_id": last, "has_more": has_more, "data": data}))
     }
 
-    /// `None` if the provider does not have it any more.
-    async fn object(&self, call: &BatchCall, (upstream, id): &Object) -> Result<Option<Body>, ErrorAnswer> {
-        let Some(upstream) = self.proxy.upstreams.at(*upstream) else { return Ok(None) };
+    /// The objects that follow an id: at least `wanted` of them, or all.
+    async fn objects_after(
+        &self,
+        call: &BatchCall,
+        after: Option<&str>,
+        is_ascending: bool,
+        wanted: usize,
+    ) -> Result<Vec<StoredObject>, ErrorAnswer> {
+        let start = |all: &[ObjectEntry]| match after {
+            Some(after) => all.iter().position(|entry| entry.object.id == after).map(|at| at + 1),
+            None => Some(0),
+        };
+        let is_enough = |all: &[ObjectEntry]| {
+            let left = |at: usize| all[at..].iter().filter(|entry| !entry.object.is_deleted).count();
+            !is_ascending && start(all).is_some_and(|at| left(at) >= wanted)
+        };
+        let registry = self.proxy.admission.registry_for(&self.tenant).map_err(refused)?;
+        let all = self.proxy.lists.read(registry.as_ref(), &self.tenant, call.collection, is_enough).await;
+        let mut all = all.map_err(refused)?;
+        if is_ascending {
+            all.reverse();
+        }
+        // An id that is no longer in the list is older than all others.
+        let start = start(&all).unwrap_or(if is_ascending { 0 } else { all.len() });
+        Ok(all.drain(start..).map(|entry| entry.object).filter(|object| !object.is_deleted).collect())
+    }
+
+    /// An object with the index of its upstream. `None` if the provider does not have it any more, or its upstream was removed.
+    async fn object(
+        &self,
+        call: &BatchCall,
+        object: &StoredObject,
+    ) -> Result<Option<(usize, Body)>, ErrorAnswer> {
+        let Some(upstream) = self.proxy.upstreams.named(&object.upstream) else { return Ok(None) };
         let failed = |_| bad_upstream("it did not return an object of the list");
-        let _slot = poll_slot(&upstream, &self.tenant).await;
-        let address = format!("{}/{id}", call.collection);
+        let slot = poll_slot(&upstream, &self.tenant).await;
+        let address = format!("{}/{}", call.collection, object.id);
         let Some(body) = get(&upstream, &self.tenant, call.batches.api, &address).await.map_err(failed)?
         else {
             return Ok(None);
         };
-        Ok(Body::parse(&collect(body, &upstream.config).await.map_err(failed)?).ok())
+        let body = collect(body, &upstream.config).await.map_err(failed)?;
+        drop(slot);
+        self.protect_output(&upstream, &body).await?;
+        Ok(Body::parse(&body).ok().map(|body| (upstream.index, body)))
     }
 }

@@ -2,39 +2,39 @@
 //!
 //! A batch is one reservation. Making the batch holds what all its lines may cost (`lines.rs`, `hold.rs`). The gateway then follows
 //! it like a background response, and settles it from its results (`results.rs`). Ids get a tag of their tenant, and a list has only
-//! the tenant's own objects (`list.rs`).
+//! the tenant's own objects (`list.rs`, `registered.rs`).
 
+mod answers;
 mod hold;
 mod lines;
 mod list;
+mod registered;
 mod results;
 
 use std::sync::Arc;
 
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, Uri};
-use bytes::Bytes;
-use holdfast_client::core::OperationEnd;
-use holdfast_client::{Amounts, SentLabels, TenantId};
+use holdfast_client::{SentLabels, TenantId};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::Price;
 use serde_json::value::RawValue;
 
-use super::background::{self, RunsAt, get};
+use super::background::{self, get, refused};
 use super::failure::bad_upstream;
-use super::job::Job;
 use super::request::ParsedRequest;
 use super::stored::BatchIds;
 use super::{Proxy, arrive};
 use crate::admission::policy::Policy;
 use crate::answer::{ErrorAnswer, shown};
 use crate::config::PathRule;
-use crate::llm::{BATCH_ID_FIELDS, BatchApi, BatchRequests, BatchState, Body, PathKind};
+use crate::llm::{BatchApi, BatchRequests, Body, PathKind};
 use crate::upstream::{Home, Upstream};
 use lines::Lines;
 
 pub(super) use hold::BatchHold;
-pub(super) use list::Lists;
+pub(crate) use registered::complete_lists;
+pub(super) use registered::{Lists, ObjectEntry};
 pub(super) use results::BatchUsage;
 
 /// A request to a path of batches or their files.
@@ -51,8 +51,9 @@ enum Action {
     Upload,
     Create(Arc<BatchHold>),
     List,
-    /// Reads, cancels or deletes the object with this id at the provider.
+    /// Reads or cancels the object with this id at the provider.
     Manage(String),
+    Delete(String),
     Download,
 }
 
@@ -74,6 +75,10 @@ impl BatchCall {
 
     pub(super) fn is_list(&self) -> bool {
         matches!(self.action, Action::List)
+    }
+
+    fn makes_object(&self) -> bool {
+        matches!(self.action, Action::Upload | Action::Create(_))
     }
 
     /// What is held, if the request makes a batch.
@@ -116,12 +121,22 @@ pub(super) async fn prepare(
             let address =
                 head.uri.path_and_query().map_or("", |address| address.as_str()).replacen(id, own, 1);
             head.uri = address.parse::<Uri>().map_err(|error| ErrorAnswer::invalid(&error.to_string()))?;
-            if is_batch && head.method == Method::DELETE {
-                // Its results are deleted with it.
-                background::hurry(proxy, index, own).await;
+            if head.method == Method::DELETE {
+                let tenant = &asking.request.tenant;
+                // The results of a batch are deleted with it, or they are a file.
+                let batch = match is_batch {
+                    true => Some(own.to_owned()),
+                    false => proxy.lists.batch_of(proxy, tenant, own).await.map_err(refused)?,
+                };
+                if let Some(batch) = batch {
+                    background::before_delete(proxy, tenant, (index, &batch)).await?;
+                }
+                Action::Delete(own.to_owned())
+            } else if segments.len() == 2 && head.method == Method::GET {
+                Action::Download
+            } else {
+                Action::Manage(own.to_owned())
             }
-            let is_download = segments.len() == 2 && head.method == Method::GET;
-            if is_download { Action::Download } else { Action::Manage(own.to_owned()) }
         }
         _ => {
             let detail = format!("this gateway does not forward {} {}", head.method, shown(&path));
@@ -218,51 +233,6 @@ async fn fetch(
             Err(bad_upstream("it did not return the file of the batch"))
         }
     }
-}
-
-impl Job {
-    /// Reads a successful answer, and gives it the tenant's ids.
-    pub(super) async fn told_of_batch(&mut self, upstream: &Upstream, body: &mut Bytes) -> OperationEnd {
-        let mut ending = OperationEnd::used(Amounts::NONE);
-        let Some(call) = self.parsed.batch.take() else { return ending };
-        let object = Body::parse(body).ok();
-        let id = object.as_ref().and_then(|object| object.read::<String>("id").ok().flatten());
-        if let (Action::Upload | Action::Create(_), Some(id)) = (&call.action, &id) {
-            self.proxy.lists.note(&self.tenant, call.collection, upstream.index, id);
-        }
-        match &call.action {
-            Action::Create(_) => {
-                self.background = id.as_ref().and_then(|id| RunsAt::of(upstream, &self.head.uri, id));
-                self.tally.facts.provider_id = id.filter(|_| self.background.is_some()).unwrap_or_default();
-                // This counts only if the gateway cannot follow the batch.
-                ending = self.tally.unknown();
-            }
-            Action::Manage(id) if BatchState::read(body).is_some_and(|state| state.has_ended()) => {
-                background::hurry(&self.proxy, upstream.index, id).await;
-            }
-            _ => {}
-        }
-        let mut ids = self.proxy.stored_ids.of_batches(&self.tenant);
-        if let Some(object) = object {
-            *body = for_tenant(object, &call, &mut ids, upstream.index).to_bytes();
-        }
-        ending
-    }
-}
-
-/// A batch or a file as its tenant sees it.
-fn for_tenant(mut object: Body, call: &BatchCall, ids: &mut BatchIds, upstream: usize) -> Body {
-    for field in BATCH_ID_FIELDS {
-        let id = object.read::<String>(field).ok().flatten().filter(|id| !id.is_empty());
-        if let Some(tagged) = id.and_then(|id| ids.tagged(upstream, &id)) {
-            object.set(field, &tagged);
-        }
-    }
-    // SDKs send their key to this address, so it must lead to the gateway. They put their base URL in front of a path.
-    if let (Some(_), Ok(Some(id))) = (object.raw("results_url"), object.read::<String>("id")) {
-        object.set("results_url", &format!("{}/{id}/results", call.batches.path));
-    }
-    object
 }
 
 /// The upstreams that take all these models, in order.

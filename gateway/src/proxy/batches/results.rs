@@ -28,6 +28,8 @@ pub(in crate::proxy) struct BatchUsage {
     tokens: Usage,
     bill: Option<Bill>,
     is_estimate: bool,
+    /// Whether it is from the results themselves.
+    is_read: bool,
 }
 
 /// The price for the summed tokens of so many requests. A price for long prompts applies only if their average is that long.
@@ -48,7 +50,7 @@ impl BatchUsage {
         (tally, hold): (&UsageTally, &BatchHold),
         state: &BatchState,
     ) -> Result<BatchUsage, String> {
-        let (mut usage, mut line) = (BatchUsage::default(), Vec::new());
+        let (mut usage, mut line) = (BatchUsage { is_read: true, ..BatchUsage::default() }, Vec::new());
         let pause = Duration::from_millis(bounds.pause_ms);
         while let Some(frame) = timeout(pause, body.frame()).await.map_err(|_| "its results stalled")? {
             let bytes = frame.map_err(|error| with_causes(&error))?.into_data().unwrap_or_default();
@@ -82,7 +84,12 @@ impl BatchUsage {
         {
             return BatchUsage { reported: answered, is_estimate: true, ..usage };
         }
-        BatchUsage { unreported: answered, ..usage }
+        BatchUsage { unreported: answered, is_read: answered == 0, ..usage }
+    }
+
+    /// False if the results were gone, so that the usage is a guess.
+    pub(in crate::proxy) fn is_read(&self) -> bool {
+        self.is_read
     }
 
     fn add_line(&mut self, line: &[u8], tally: &UsageTally, hold: &BatchHold) {

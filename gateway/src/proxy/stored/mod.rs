@@ -52,6 +52,8 @@ pub(super) struct TenantIds {
     in_answer: Option<&'static IdFields>,
     /// Whether the body is one of the API for responses and conversations.
     has_items: bool,
+    /// The provider's id of the response that the address names.
+    response: Option<String>,
 }
 
 impl StoredIds {
@@ -77,7 +79,13 @@ impl StoredIds {
     }
 
     fn tagging(&self, tenant: &TenantId, in_answer: Option<&'static IdFields>) -> TenantIds {
-        TenantIds { tags: self.tags.of(tenant), home: Home::default(), in_answer, has_items: false }
+        TenantIds {
+            tags: self.tags.of(tenant),
+            home: Home::default(),
+            in_answer,
+            has_items: false,
+            response: None,
+        }
     }
 
     /// Puts the provider's ids into a request. `ids`: those of its path; set if only its body is about stored objects.
@@ -156,6 +164,11 @@ impl TenantIds {
         (*self.home.stored_at.get_or_insert(index) == index).then_some(own)
     }
 
+    /// The response that the address names: the index of its upstream, and the provider's id.
+    pub(super) fn response(&self) -> Option<(usize, &str)> {
+        self.home.stored_at.zip(self.response.as_deref())
+    }
+
     /// Adds tags to the ids in an answer, or in whole events of a stream.
     pub(super) fn tagged(&self, text: Bytes) -> Bytes {
         let tagged = self.in_answer.and_then(|fields| with_ids(&text, fields, |id| self.tags.add_to(id)));
@@ -176,7 +189,11 @@ impl TenantIds {
                 collection = if is_collection(&plain) { plain.to_ascii_lowercase() } else { String::new() };
                 continue;
             }
-            let own = self.provider_id(&plain).and_then(|own| segment.strip_suffix(plain.get(own.len()..)?));
+            let own = self.provider_id(&plain);
+            if collection == "responses" {
+                self.response = own.map(str::to_owned);
+            }
+            let own = own.and_then(|own| segment.strip_suffix(plain.get(own.len()..)?));
             let what = match collection.as_str() {
                 "responses" => "Response",
                 "conversations" => "Conversation",

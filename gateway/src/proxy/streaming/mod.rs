@@ -55,7 +55,7 @@ impl Job {
         began: Instant,
     ) -> Attempt {
         let abandoned = || Outcome::GivenUp.with((OperationEnd::guessed(Amounts::NONE), Last::Nobody));
-        // The id of a background response must reach the journal at once, and the gateway polls for its end.
+        // The id of a background response must reach the ledger at once, and the gateway polls for its end.
         let expected =
             if self.parsed.is_background { Expected::Anything } else { self.expected(answer.headers()) };
         let opening = tokio::select! {
@@ -173,7 +173,14 @@ impl Job {
         let (seen, is_in_order) = (&passed.seen, passed.end == End::InOrder);
         (self.tally.first_token, self.unreported) = (passed.first_token, seen.completion_estimate());
         let ending = if self.parsed.form == Form::Plain {
-            Box::pin(background::told_by_stream(&self.proxy, upstream.index, &self.head.uri, seen)).await;
+            Box::pin(background::told_by_stream(
+                &self.proxy,
+                &self.tenant,
+                upstream.index,
+                &self.head.uri,
+                seen,
+            ))
+            .await;
             // The request reserved no tokens, so the ledger would refuse token usage.
             OperationEnd::used(Amounts::NONE)
         } else if seen.usage.is_none()

@@ -12,6 +12,7 @@ use crate::lazy_timeout::lazy_timeout;
 use crate::limits::{DONE_TIMEOUT, USAGE_TIMEOUT};
 use crate::llm::{Events, Expected, Seen, data_of, redacted_event};
 use crate::proxy::answering::Part;
+use crate::proxy::background::RunsAt;
 use crate::proxy::job::Job;
 use crate::proxy::upstream_errors::{self, OF_ACCOUNT};
 use crate::upstream::Upstream;
@@ -48,7 +49,7 @@ pub(super) struct Passed {
 impl Job {
     /// `began`: the start of the attempt.
     pub(super) async fn pass_on(
-        &self,
+        &mut self,
         body: PooledBody,
         parts: &mpsc::Sender<Part>,
         expected: Expected,
@@ -120,6 +121,15 @@ impl Job {
             if !has_answer && seen.progress.has_answer(expected) {
                 has_answer = true;
                 upstream.answered();
+            }
+            if self.shared.as_ref().is_some_and(|shared| shared.lacks_id())
+                && let Some(id) = seen.response.as_deref().filter(|_| !seen.is_over)
+                && let Some(runs_at) = RunsAt::of(upstream, &self.head.uri, id)
+                && Box::pin(self.share(&runs_at)).await.is_err()
+            {
+                // The caller must get no event with the id.
+                events = Events::default();
+                break End::Broken;
             }
             if !part.is_empty() && left_at.is_none() {
                 let room = tokio::select! {

@@ -1,0 +1,163 @@
+//! The steps of the request that begins a batch or a background response.
+
+use std::sync::Arc;
+
+use axum::http::Method;
+use holdfast_client::ReservationId;
+
+use super::following::Following;
+use super::poll::{call, poll_slot};
+use super::record::Record;
+use super::shared::{SharedWork, StoredWork};
+use super::{RunsAt, refused};
+use crate::admission::Refusal;
+use crate::admission::operations::Running;
+use crate::answer::ErrorAnswer;
+use crate::proxy::exchange::{Counted, stopping};
+use crate::proxy::job::Job;
+use crate::proxy::tally::UsageTally;
+use crate::upstream::{Upstream, headers};
+
+impl SharedWork {
+    pub(super) fn of(
+        running: &Running,
+        tally: &UsageTally,
+        upstream: &Upstream,
+        runs_at: &RunsAt,
+    ) -> SharedWork {
+        let (reservation, usage_deadline_ms) = (running.id(), running.usage_deadline_ms());
+        SharedWork::new((reservation, running.name(), usage_deadline_ms), tally, upstream, runs_at)
+    }
+
+    fn new(
+        (reservation, operation, usage_deadline_ms): (ReservationId, &str, u64),
+        tally: &UsageTally,
+        upstream: &Upstream,
+        runs_at: &RunsAt,
+    ) -> SharedWork {
+        let stored = StoredWork {
+            operation: operation.to_owned(),
+            record: Record::of(tally, &upstream.config.name, runs_at, usage_deadline_ms).to_bytes(),
+            upstream_url: upstream.config.address(""),
+            claim: None,
+        };
+        SharedWork {
+            tenant: tally.tenant.clone(),
+            reservation,
+            usage_deadline_ms,
+            id: runs_at.id.clone(),
+            stored,
+        }
+    }
+}
+
+impl Job {
+    /// Makes the entries that the request needs in the registry, before the provider is called.
+    ///
+    /// # Errors
+    /// The registry has no room, or the ledger does not answer and the request may not run without it.
+    pub(in crate::proxy) async fn take_room(
+        &mut self,
+        running: &Running,
+        upstream: &Upstream,
+    ) -> Result<(), ErrorAnswer> {
+        let mut taken = self.take_place_in_list(running.id()).await;
+        if self.parsed.is_background && taken.is_ok() && self.proxy.admission.registry().is_some() {
+            // The query of a caller may have a secret.
+            let address =
+                self.head.uri.path_and_query().and_then(|asked| headers::address(asked).parse().ok());
+            let unnamed =
+                RunsAt { upstream: upstream.index, id: String::new(), address: address.unwrap_or_default() };
+            let shared = SharedWork::of(running, &self.tally, upstream, &unnamed);
+            if !shared.fits() {
+                return Err(ErrorAnswer::invalid(
+                    "the prices and the address of this request are too large for the ledger; use fewer models or a shorter query",
+                ));
+            }
+            taken = self.announce(&shared).await;
+            self.shared = Some(Box::new(shared));
+        }
+        self.unless_optional(taken)
+    }
+
+    async fn announce(&self, shared: &SharedWork) -> Result<(), Refusal> {
+        match self.proxy.admission.registry_for(&self.tenant)? {
+            Some(registry) => shared.announce(&self.proxy, &registry).await,
+            None => Ok(()),
+        }
+    }
+
+    /// A request that may run without the ledger goes on in an outage. Its entries are written later.
+    pub(in crate::proxy) fn unless_optional(&self, written: Result<(), Refusal>) -> Result<(), ErrorAnswer> {
+        match written {
+            Err(Refusal::Unavailable(_)) if !self.needs_ledger => Ok(()),
+            written => written.map_err(refused),
+        }
+    }
+
+    /// Gives the ledger what any gateway needs to settle the work. Call this before the caller learns the provider's id.
+    ///
+    /// # Errors
+    /// The ledger does not have it. The caller must not learn the id then, so the work is cancelled.
+    pub(in crate::proxy) async fn share(&mut self, runs_at: &RunsAt) -> Result<(), ErrorAnswer> {
+        let proxy = Arc::clone(&self.proxy);
+        let (Some(shared), Some(upstream), Some(registry)) = (
+            self.shared.as_deref_mut().filter(|shared| shared.lacks_id()),
+            proxy.upstreams.at(runs_at.upstream),
+            proxy.admission.registry(),
+        ) else {
+            return Ok(());
+        };
+        let named = (shared.reservation, shared.stored.operation.as_str(), shared.usage_deadline_ms);
+        *shared = SharedWork::new(named, &self.tally, &upstream, runs_at);
+        if !self.needs_ledger && !proxy.admission.reach().is_reachable() {
+            return Ok(());
+        }
+        let claimed = shared.claim(&proxy, &registry).await.map(drop);
+        let Err(problem) = self.unless_optional(claimed) else { return Ok(()) };
+        tracing::warn!(
+            upstream = upstream.label(),
+            response = runs_at.id,
+            "the ledger has not stored this batch or background response, so the gateway cancels it; what has run is charged"
+        );
+        let _slot = poll_slot(&upstream, &self.tenant).await;
+        drop(call(&upstream, &self.tenant, self.api, Method::POST, &runs_at.cancel_address()).await);
+        Err(problem)
+    }
+
+    /// Begins to follow the work. Returns when it is in the journal and in the registry.
+    ///
+    /// # Errors
+    /// As [`Job::share`]. The gateway follows the work all the same.
+    pub(in crate::proxy) async fn follow(
+        &mut self,
+        mut counted: Counted,
+        runs_at: RunsAt,
+    ) -> Result<(), ErrorAnswer> {
+        let (proxy, mut shared) = (Arc::clone(&self.proxy), None);
+        if let (Counted::ByLedger(running), Some(upstream)) =
+            (&mut counted, proxy.upstreams.at(runs_at.upstream))
+        {
+            let work = shared.insert(SharedWork::of(running, &self.tally, &upstream, &runs_at));
+            if let Err(error) = proxy.operations.goes_on(running, work.stored.record.clone()).await {
+                let id = running.id();
+                tracing::error!(%id, %error, "this background response cannot be written to the journal");
+            }
+        }
+        // The task comes second, or it might settle the work and remove its entry before the entry is complete.
+        let stored = proxy.cut.run_until_cancelled(self.share(&runs_at)).await;
+        Following { counted: Some(counted), shared, tally: self.tally.clone(), runs_at }.spawn(&proxy, false);
+        stored.unwrap_or_else(|| Err(stopping()))
+    }
+
+    /// Removes the entry of work that has ended with its request. `is_exact`: the ledger has confirmed its real usage. Otherwise an
+    /// entry with the provider's id stays, so that a gateway adopts it and asks the provider.
+    pub(in crate::proxy) fn unshare(&mut self, is_exact: bool) {
+        let shared = self.shared.take().filter(|shared| is_exact || shared.lacks_id());
+        if let Some(shared) = shared
+            && let Some(registry) = self.proxy.admission.registry()
+        {
+            self.proxy.tasks.spawn(async move { drop(shared.remove(&registry).await) });
+        }
+    }
+}

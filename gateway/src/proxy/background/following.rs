@@ -1,0 +1,180 @@
+//! The task of one batch or background response: it polls the provider, keeps the reservation open, and settles it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use holdfast_client::ReservationId;
+use tokio::sync::watch;
+use tracing::Instrument;
+
+use super::poll::{Found, Hint, Poller};
+use super::shared::{Follower, SharedWork};
+use super::{Followed, Key, RunsAt};
+use crate::admission::operations::SharedEnd;
+use crate::limits::{
+    BATCH_AGE_MAX, RENEWALS_PER_DEADLINE, RESPONSE_AGE_MAX, RESPONSE_ASKED_MIN, RESPONSE_ON_SHARD_MAX,
+    RESPONSE_PAUSE_MAX,
+};
+use crate::proxy::Proxy;
+use crate::proxy::exchange::Counted;
+use crate::proxy::tally::UsageTally;
+
+/// Work that this gateway follows.
+pub(super) struct Following {
+    /// `None` if this gateway knows the work only from the registry.
+    pub(super) counted: Option<Counted>,
+    /// `None` on an emergency shard or an open route.
+    pub(super) shared: Option<SharedWork>,
+    pub(super) tally: UsageTally,
+    pub(super) runs_at: RunsAt,
+}
+
+impl Following {
+    /// Spawns the task. `is_guest`: another gateway follows the work, so this gateway asks the provider only once.
+    pub(super) fn spawn(self, proxy: &Arc<Proxy>, is_guest: bool) {
+        let RunsAt { upstream: index, id, address } = &self.runs_at;
+        let Some(upstream) = proxy.upstreams.at(*index) else { return };
+        let (tally, background) = (&self.tally, &proxy.background);
+        let age_max = if tally.batch.is_some() { BATCH_AGE_MAX } else { RESPONSE_AGE_MAX };
+        let poll_timeout = match &self.counted {
+            Some(Counted::ByShard(_)) => RESPONSE_ON_SHARD_MAX,
+            _ => age_max.saturating_sub(tally.began.elapsed()).max(RESPONSE_ASKED_MIN),
+        };
+        let (hint, (tell, is_settled)) = (Arc::<Hint>::default(), watch::channel(false));
+        let reservation = self.shared.as_ref().map(|shared| shared.reservation);
+        let key = (*index, id.clone(), background.last_number.fetch_add(1, Ordering::Relaxed));
+        {
+            let mut running = background.running();
+            let is_known = super::with_id(&running, *index, id).any(|one| one.reservation == reservation);
+            if is_known && self.counted.is_none() {
+                return;
+            }
+            running.insert(key.clone(), Followed { reservation, hint: Arc::clone(&hint), is_settled });
+        }
+        proxy.metrics.background.inc();
+        let listed = Listed { proxy: Arc::clone(proxy), key };
+        let permit = background.ceiling.count(Some(&tally.tenant), 1);
+        let poller = Poller {
+            upstream,
+            tenant: tally.tenant.clone(),
+            address: address.clone(),
+            id: id.clone(),
+            pause: Duration::from_millis(proxy.config.response_pause_ms),
+            poll_timeout,
+            hint,
+            is_guest: AtomicBool::new(is_guest),
+            downloads: background.downloads_of(&tally.tenant),
+            of_batch: tally.batch.is_some().then(|| Box::new(tally.clone())),
+        };
+        let task = async move {
+            let (mut following, proxy, _permit) = (self, &listed.proxy, permit);
+            let ended = proxy.background.stop.run_until_cancelled(following.run(proxy, &poller, &tell)).await;
+            // Only operations that the ledger counts can be resumed. The others end here, so that their shards can be closed.
+            if let (None, Some(Counted::ByLedger(running))) = (ended, following.counted) {
+                running.suspend();
+            }
+        };
+        background.tasks.spawn(task.in_current_span());
+    }
+
+    async fn run(&mut self, proxy: &Proxy, poller: &Poller, tell: &watch::Sender<bool>) {
+        let reservation = self.shared.as_ref().map(|shared| shared.reservation);
+        let found = tokio::select! {
+            found = poller.until_ended(|| is_final(proxy, reservation)) => found,
+            () = self.keep(proxy, &poller.is_guest) => Found::Settled,
+        };
+        let is_settled = !matches!(found, Found::NotYet);
+        if is_settled {
+            // Boxed, since few of the many tasks are at this step.
+            Box::pin(self.settle(proxy, found)).await;
+            tell.send_replace(true);
+        }
+        if let Some(Counted::ByLedger(running)) = self.counted.take() {
+            proxy.operations.leave(running).await;
+        }
+        if is_settled && let Some((shared, registry)) = self.shared.as_ref().zip(proxy.admission.registry()) {
+            drop(Box::pin(shared.remove(&registry)).await);
+        }
+    }
+
+    /// Renews the claim and the usage deadline. Returns if another gateway has settled the work.
+    async fn keep(&self, proxy: &Proxy, is_guest: &AtomicBool) {
+        let Some(shared) = &self.shared else { return std::future::pending().await };
+        let pause = Duration::from_millis(shared.usage_deadline_ms) / RENEWALS_PER_DEADLINE;
+        loop {
+            let registry = proxy.admission.registry();
+            let claimed = match &registry {
+                Some(registry) => Box::pin(shared.claim(proxy, registry)).await.ok(),
+                None => Some(Follower::This),
+            };
+            match claimed {
+                Some(Follower::Nobody) => return,
+                Some(follower) => is_guest.store(follower == Follower::Other, Ordering::Relaxed),
+                None => {}
+            }
+            if !is_guest.load(Ordering::Relaxed) {
+                Box::pin(proxy.operations.renew_now(shared.reservation, shared.usage_deadline_ms)).await;
+            }
+            tokio::select! {
+                () = tokio::time::sleep(if claimed.is_some() { pause } else { pause.min(RESPONSE_PAUSE_MAX) }) => {}
+                () = proxy.admission.until_registry(), if registry.is_none() => {}
+            }
+        }
+    }
+
+    async fn settle(&mut self, proxy: &Proxy, found: Found) {
+        let tally = &mut self.tally;
+        // After a restart, other models have the prices of the plan in force.
+        tally.prices.policy = tally.prices.policy.take().or_else(|| proxy.admission.policy());
+        let (is_read, end) = match found {
+            Found::Response(body) => (true, tally.ending_of(&body)),
+            Found::Batch(usage) => (usage.is_read(), usage.ending(tally)),
+            Found::Gone => (false, tally.unknown()),
+            Found::Settled | Found::NotYet => return,
+        };
+        let details = proxy.admission.details(tally.details(&end));
+        let named = self
+            .shared
+            .as_ref()
+            .and_then(|shared| Some((shared.reservation, shared.stored.operation.parse().ok()?)));
+        let Some(named) = named else {
+            tally.add_to_figures(proxy, &end, None);
+            if let Some(counted) = self.counted.take() {
+                counted.end(proxy, end, details).await;
+            }
+            return;
+        };
+        if let Some(Counted::ByLedger(running)) = &mut self.counted {
+            proxy.operations.note_end(running, end, &details).await;
+        }
+        match proxy.operations.settle_shared(named, end, &details, is_read && !end.actual.is_empty()).await {
+            SharedEnd::First => tally.add_to_figures(proxy, &end, None),
+            SharedEnd::Later => {}
+            // The reconciler keeps trying.
+            SharedEnd::Refused => self.counted = None,
+        }
+    }
+}
+
+async fn is_final(proxy: &Proxy, reservation: Option<ReservationId>) -> bool {
+    // Without the registry, no other gateway knows the work.
+    let may_ask = proxy.admission.registry().is_some() && proxy.admission.reach().is_reachable();
+    match reservation.filter(|_| may_ask) {
+        Some(id) => Box::pin(proxy.operations.is_final(id)).await,
+        None => false,
+    }
+}
+
+/// Keeps work in the table of [`Background`](super::Background) while its task lives.
+struct Listed {
+    proxy: Arc<Proxy>,
+    key: Key,
+}
+
+impl Drop for Listed {
+    fn drop(&mut self) {
+        self.proxy.background.running().remove(&self.key);
+        self.proxy.metrics.background.dec();
+    }
+}

@@ -1,0 +1,129 @@
+//! What the gateway does with a provider's answer about a batch or a file, before the caller gets it.
+
+use bytes::Bytes;
+use holdfast_client::core::OperationEnd;
+use holdfast_client::{Amounts, ReservationId};
+
+use super::registered::ObjectEntry;
+use super::{Action, BatchCall};
+use crate::admission::Refusal;
+use crate::answer::ErrorAnswer;
+use crate::llm::{BATCH_ID_FIELDS, BatchState, Body};
+use crate::proxy::background::{self, RunsAt};
+use crate::proxy::job::Job;
+use crate::proxy::stored::BatchIds;
+use crate::upstream::Upstream;
+
+impl Job {
+    /// Keeps room in the tenant's list, if the request makes a batch or a file.
+    pub(in crate::proxy) async fn take_place_in_list(&self, made: ReservationId) -> Result<(), Refusal> {
+        let Some(call) = self.parsed.batch.as_ref().filter(|call| call.makes_object()) else { return Ok(()) };
+        let Some(registry) = self.proxy.admission.registry_for(&self.tenant)? else { return Ok(()) };
+        ObjectEntry::unanswered(call.collection, made).write(&registry, &self.tenant).await
+    }
+
+    /// Adds what the request has made to the list that all gateways read. If this fails, the entry is written later.
+    pub(in crate::proxy) async fn add_to_list(&mut self) {
+        if let (Some(entry), Ok(Some(registry))) =
+            (self.made.take(), self.proxy.admission.registry_for(&self.tenant))
+        {
+            drop(self.proxy.lists.write(&registry, &self.tenant, &entry).await);
+        }
+    }
+
+    /// Reads a successful answer, and gives it the tenant's ids.
+    ///
+    /// # Errors
+    /// As [`Job::protect_output`].
+    pub(in crate::proxy) async fn told_of_batch(
+        &mut self,
+        upstream: &Upstream,
+        body: &mut Bytes,
+    ) -> Result<OperationEnd, ErrorAnswer> {
+        let mut ending = OperationEnd::used(Amounts::NONE);
+        let Some(call) = self.parsed.batch.take() else { return Ok(ending) };
+        let object = Body::parse(body).ok();
+        let id = object.as_ref().and_then(|object| object.read::<String>("id").ok().flatten());
+        if let Some(id) = id.as_ref().filter(|_| call.makes_object()) {
+            let unreserved = || ReservationId::from_parts(self.proxy.admission.ledger_ms(), rand::random());
+            let made = self.answering.reservation.unwrap_or_else(unreserved);
+            let entry = self.proxy.lists.note_made(&self.tenant, call.collection, made, upstream, id);
+            self.made = Some(Box::new(entry));
+        }
+        match &call.action {
+            Action::Create(_) => {
+                self.background = id.as_ref().and_then(|id| RunsAt::of(upstream, &self.head.uri, id));
+                self.tally.facts.provider_id = id.filter(|_| self.background.is_some()).unwrap_or_default();
+                // This counts only if the gateway cannot follow the batch.
+                ending = self.tally.unknown();
+            }
+            Action::Upload => self.add_to_list().await,
+            Action::Delete(id) => drop(self.mark_deleted(call.collection, id).await),
+            Action::Manage(id) => {
+                if BatchState::read(body).is_some_and(|state| state.has_ended()) {
+                    drop(background::hurry(&self.proxy, &self.tenant, (upstream.index, id), None).await);
+                }
+                self.protect_output(upstream, body).await?;
+            }
+            Action::List | Action::Download => {}
+        }
+        let mut ids = self.proxy.stored_ids.of_batches(&self.tenant);
+        if let Some(object) = object {
+            *body = for_tenant(object, &call, &mut ids, upstream.index).to_bytes();
+        }
+        Ok(ending)
+    }
+
+    /// Call this before a caller gets a batch. If the batch is not settled, a DELETE of its output file must find the batch.
+    ///
+    /// # Errors
+    /// The ledger does not have the id of the file, so the caller must not learn it.
+    pub(super) async fn protect_output(&self, upstream: &Upstream, batch: &[u8]) -> Result<(), ErrorAnswer> {
+        let Some(BatchState { id, output_file_id: Some(file), .. }) = BatchState::read(batch) else {
+            return Ok(());
+        };
+        let (proxy, tenant) = (&self.proxy, &self.tenant);
+        let entry = ObjectEntry::output(proxy, &file, upstream, &id);
+        let written = async {
+            let registry = proxy.admission.registry_for(tenant)?;
+            if background::is_unsettled(proxy, registry.as_ref(), (upstream.index, &id)).await? {
+                match &registry {
+                    Some(registry) => entry.write(registry, tenant).await?,
+                    None => proxy.lists.note(tenant, entry.clone()),
+                }
+            }
+            Ok(())
+        };
+        let written = written.await;
+        if matches!(written, Err(Refusal::Unavailable(_))) && !self.needs_ledger {
+            proxy.lists.note(tenant, entry);
+        }
+        self.unless_optional(written)
+    }
+
+    /// Saves lists a question to the provider. Looks only at the newest objects, since the others cost more calls than they save.
+    async fn mark_deleted(&self, collection: &'static str, id: &str) -> Result<(), Refusal> {
+        let Some(registry) = self.proxy.admission.registry_for(&self.tenant)? else { return Ok(()) };
+        let newest = self.proxy.lists.read(Some(&registry), &self.tenant, collection, |_| true).await?;
+        let upstream = &self.tally.facts.upstream;
+        let is_meant = |entry: &ObjectEntry| entry.object.id == id && entry.object.upstream == *upstream;
+        let Some(mut entry) = newest.into_iter().find(is_meant) else { return Ok(()) };
+        entry.object.is_deleted = true;
+        entry.write(&registry, &self.tenant).await
+    }
+}
+
+/// A batch or a file as its tenant sees it.
+pub(super) fn for_tenant(mut object: Body, call: &BatchCall, ids: &mut BatchIds, upstream: usize) -> Body {
+    for field in BATCH_ID_FIELDS {
+        let id = object.read::<String>(field).ok().flatten().filter(|id| !id.is_empty());
+        if let Some(tagged) = id.and_then(|id| ids.tagged(upstream, &id)) {
+            object.set(field, &tagged);
+        }
+    }
+    // SDKs send their key to this address, so it must lead to the gateway. They put their base URL in front of a path.
+    if let (Some(_), Ok(Some(id))) = (object.raw("results_url"), object.read::<String>("id")) {
+        object.set("results_url", &format!("{}/{id}/results", call.batches.path));
+    }
+    object
+}

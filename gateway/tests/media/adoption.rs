@@ -1,0 +1,256 @@
+//! Batches and background responses whose gateway is lost.
+
+use holdfast_client::{Amounts, Command, Done, Unit};
+use holdfast_gateway::{Dialect, GatewayConfig};
+use holdfast_proto::ledger::command::Settle;
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+use serde_json::json;
+
+use super::batches::{BATCHES, LARGE, MESSAGE_BATCHES, asks, create, id_of, never_asks, request, send};
+use super::lists::ids;
+use super::two_gateways::{
+    KINDS, RESPONSES, begin, begin_stream, delete, deletes, entries, holder, nothing_runs, response, slow,
+};
+use super::{LIMITS, world};
+use crate::client::read;
+use crate::cluster::{Cluster, eventually};
+use crate::world::{Door, World, plan};
+
+async fn hasty_world() -> World {
+    World::new(&plan("    usage_deadline: 4s\n", LIMITS)).await
+}
+
+/// Starts a gateway on an empty directory.
+async fn anew(world: &World, name: &str, adjust: fn(&mut GatewayConfig)) -> Door {
+    let door = world.door(name, |config| {
+        adjust(config);
+        config.data_dir.set_extension(rand::random::<u64>().to_string());
+    });
+    door.await
+}
+
+async fn all_are_settled(world: &World) {
+    for (tenant, _) in KINDS {
+        assert_eq!(world.used(tenant, "money").await, 2 * LARGE, "{tenant}");
+    }
+    nothing_runs(world).await;
+    world.audit().await;
+}
+
+/// The receipts of the work that the registry has.
+async fn running(world: &World) -> Vec<holdfast_client::Receipt> {
+    let mut receipts = Vec::new();
+    for key in entries(world, "running_work").await.into_iter().filter_map(|entry| entry.key) {
+        if key.tenant.is_some() {
+            let decided = world.ledger.get(key.name.parse().unwrap()).await.unwrap();
+            let Done::Receipt(receipt) = decided.done else { panic!("no receipt") };
+            receipts.push(*receipt);
+        }
+    }
+    receipts
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_311_a_gateway_with_an_empty_directory_settles_its_earlier_work() {
+    let world = world().await;
+    let door = world.door("a", never_asks).await;
+    for kind in KINDS {
+        begin(&door, kind, json!({})).await;
+    }
+    drop(door);
+    let _door = anew(&world, "a", asks).await;
+    all_are_settled(&world).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_311_another_gateway_adopts_the_work_of_a_lost_one() {
+    let world = hasty_world().await;
+    let (lost, _other) = (world.door("a", never_asks).await, world.door("b", asks).await);
+    for kind in KINDS {
+        begin(&lost, kind, json!({})).await;
+    }
+    let (_stream, _) = begin_stream(&lost, "streams", json!({"stand_in_tokens_per_s": 20})).await;
+    drop(lost);
+    all_are_settled(&world).await;
+    assert_eq!(world.used("streams", "money").await, 2 * LARGE);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_311_adopted_work_is_renewed_before_its_usage_is_unknown() {
+    let world = World::new(&plan("    usage_deadline: 12s\n", LIMITS)).await;
+    let (lost, other) = (world.door("a", never_asks).await, world.door("b", asks).await);
+    let path = begin(&lost, ("acme", BATCHES), slow(BATCHES)).await;
+    // A gateway that has another provider must leave the work alone.
+    let elsewhere = holdfast_stand_in::StandIn::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", elsewhere.address());
+    tokio::spawn(elsewhere.run(std::future::pending()));
+    drop(lost);
+    let foreign = world.door("a", |config| {
+        asks(config);
+        config.upstream.url = url;
+        config.data_dir.set_extension("new");
+    });
+    let _foreign = foreign.await;
+    let first_ms = running(&world).await[0].expires_at_ms;
+    eventually("the first deadline has passed", async || (world.ledger.ledger_ms() > first_ms).then_some(()))
+        .await;
+    assert_eq!(running(&world).await[0].state, holdfast_client::State::Started);
+    assert_eq!(send(&other, "acme", "POST", &format!("{path}/cancel")).await.status, 200);
+    assert_eq!(world.used("acme", "money").await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_311_real_usage_corrects_an_estimate() {
+    let world = world().await;
+    let door = world.door("a", never_asks).await;
+    for kind in KINDS {
+        begin(&door, kind, json!({})).await;
+    }
+    drop(door);
+    for receipt in running(&world).await {
+        let (id, operation) = (receipt.id, receipt.operation.unwrap());
+        let guess = Settle { id, operation, actual: Amounts::NONE, estimated: true };
+        world.ledger.submit(Command::Settle(guess)).await.unwrap();
+        assert!(receipt.reserved.get(Unit::Micros) > Some(10 * LARGE));
+    }
+    assert!(world.used("acme", "money").await > 10 * LARGE);
+    let _door = anew(&world, "a", asks).await;
+    nothing_runs(&world).await;
+    all_are_settled(&world).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn work_from_before_the_upgrade_moves_into_the_ledger() {
+    let mut world = World::with(Cluster::found(1, |node| node.rules_version = 11), &plan("", LIMITS)).await;
+    let (first, second) = (world.door("a", deletes).await, world.door("b", deletes).await);
+    let mut paths = Vec::new();
+    for kind in KINDS {
+        paths.push(begin(&first, kind, json!({})).await);
+    }
+    let listed = async |door: &Door| {
+        let page = send(door, "beta", "GET", MESSAGE_BATCHES).await;
+        if page.status == 200 { ids(&page.document()).len() } else { 0 }
+    };
+    assert_eq!((listed(&first).await, listed(&second).await), (1, 0));
+    world.upgrade().await;
+    eventually("the ledger has the work and the lists", async || {
+        let stored = entries(&world, "stored_objects").await.len();
+        (running(&world).await.len() == 3 && stored == 3 && listed(&second).await == 1).then_some(())
+    })
+    .await;
+    drop(first);
+    for ((tenant, _), path) in KINDS.into_iter().zip(paths) {
+        delete(&second, tenant, &holder(&second, tenant, &path).await).await;
+    }
+    all_are_settled(&world).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_whose_only_upstream_stores_no_responses_resumes_its_batches() {
+    let world = world().await;
+    let anthropic = |pause_ms: u64| {
+        move |config: &mut GatewayConfig| {
+            (config.upstream.dialect, config.response_pause_ms) = (Dialect::Anthropic, pause_ms);
+        }
+    };
+    let door = world.door("a", anthropic(3_600_000)).await;
+    begin(&door, ("acme", MESSAGE_BATCHES), json!({})).await;
+    door.stop().await;
+    let _door = world.door("a", anthropic(20)).await;
+    assert_eq!(world.used("acme", "money").await, 2 * LARGE);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn work_that_the_ledger_cannot_store_is_cancelled_and_its_id_is_not_told() {
+    let mut world = world().await;
+    let door = world.door("a", asks).await;
+    let post = async |tenant: &str, streams: bool| {
+        let mut body = response(tenant, json!({"stand_in_delay_ms": 4_000, "stand_in_tokens_per_s": 1}));
+        body["stream"] = streams.into();
+        door.post(&format!("{RESPONSES}?key=hunter2"), &[("x-tenant", tenant)], &body).await
+    };
+    let fails = async {
+        eventually("the provider has both", async || (world.seen.count() == 2).then_some(())).await;
+        let stored = entries(&world, "running_work").await;
+        crate::cluster::apart(|| world.cluster.stop(0));
+        stored
+    };
+    let (whole, streamed, stored) = tokio::join!(post("acme", false), post("beta", true), fails);
+    assert_eq!(stored.len(), 2);
+    for entry in stored {
+        assert!(!String::from_utf8_lossy(&entry.value.unwrap().bytes).contains("hunter2"));
+    }
+    assert_eq!((whole.status.as_u16(), streamed.is_whole), (503, false));
+    assert!(!whole.text.contains("resp_") && !streamed.text.contains("resp_"));
+    world.cluster.start(0);
+    for tenant in ["acme", "beta"] {
+        assert!((1_000..1_100).contains(&world.used(tenant, "tokens").await), "{tenant}");
+    }
+    nothing_runs(&world).await;
+}
+
+/// `SEED` repeats a run, or tries another one.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_ledger_equals_the_bill_of_the_provider() {
+    let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap());
+    println!("SEED={seed}");
+    let (world, mut random) = (hasty_world().await, ChaCha8Rng::seed_from_u64(seed));
+    // The first gateway never polls by itself, so it has unsettled batches when it is lost.
+    let mut doors = vec![world.door("a", never_asks).await, world.door("b", asks).await];
+    let (tenants, mut batches) = (["acme", "beta"], Vec::new());
+    let lost_at = random.random_range(20..40);
+    for step in 0..60 {
+        if step == lost_at {
+            drop(doors.remove(0));
+            doors.insert(0, anew(&world, "c", asks).await);
+        }
+        let door = &doors[step % 2];
+        if batches.is_empty() || random.random_bool(0.5) {
+            let (tenant, path) =
+                (tenants[random.random_range(0..2)], [BATCHES, MESSAGE_BATCHES][random.random_range(0..2)]);
+            let lines = Vec::from_iter((0..random.random_range(1..5)).map(|_| {
+                let orders = match random.random_range(0..6) {
+                    0 => json!({"stand_in_status": 400}),
+                    1 => json!({"stand_in_stall_after": 0}),
+                    _ => json!({"stand_in_delay_ms": random.random_range(0..300)}),
+                };
+                let mut line = request(["large", "small"][random.random_range(0..2)], orders);
+                line["metadata"]["stand_in_tokens"] = random.random_range(1..500).into();
+                line["metadata"]["stand_in_prompt_tokens"] = (2 * random.random_range(1..500)).into();
+                line
+            }));
+            let stalls = lines.iter().any(|line| line["metadata"]["stand_in_stall_after"] == 0);
+            batches.push((
+                tenant,
+                format!("{path}/{}", id_of(&create(door, tenant, path, &lines).await)),
+                stalls,
+            ));
+            continue;
+        }
+        let (tenant, path, _) = batches.swap_remove(random.random_range(0..batches.len()));
+        let ended = send(door, tenant, "POST", &format!("{path}/cancel")).await.document();
+        let file = ended["output_file_id"].as_str().map(|id| format!("/v1/files/{id}"));
+        if random.random_bool(0.7) {
+            delete(&doors[(step + 1) % 2], tenant, &file.unwrap_or(path)).await;
+        }
+    }
+    for (tenant, path, _) in batches.iter().filter(|(.., stalls)| *stalls) {
+        assert_eq!(send(&doors[0], tenant, "POST", &format!("{path}/cancel")).await.status, 200);
+    }
+
+    let (mut micros, mut tokens) = (0, 0);
+    for tenant in tenants {
+        micros += world.used(tenant, "money").await;
+        tokens += world.used(tenant, "tokens").await;
+    }
+    let url = format!("{}/stand-in/batch-bill", world.config("a", |_| {}).upstream.url);
+    let http = hyper_util::client::legacy::Client::builder(hyper_util::rt::TokioExecutor::new());
+    let bill = http.build_http::<http_body_util::Empty<bytes::Bytes>>().get(url.parse().unwrap()).await;
+    let bill = read(bill.unwrap()).await.document();
+    let [large, small] = ["large", "small"].map(|model| [0, 1].map(|at| bill[model][at].as_u64().unwrap()));
+    assert_eq!(tokens, large.iter().chain(&small).sum::<u64>());
+    assert_eq!(micros, 5 * large[0] + 20 * large[1] + small[0] / 2 + 2 * small[1]);
+    nothing_runs(&world).await;
+    world.audit().await;
+}
