@@ -16,11 +16,20 @@ nodes:
   # the certificate of node 4 to the secret, and upgrade the release. If the pod has started with its old id meanwhile, delete it and
   # its claim. Then run `holdfast member replace 2 --with 4 --peer …`.
   ids: {}
+  # To change the size later, follow "Grow a volume" in docs/operate/kubernetes.md.
   storage: { size: 20Gi, class: "" }
+  # RollingUpdate: Kubernetes restarts the nodes in turn. `helm upgrade` fails if that would stop a ready node while another is down.
+  # OnDelete: a node gets a change only when you delete its pod. See "Updates" in docs/operate/kubernetes.md.
+  updateStrategy: RollingUpdate
   resources:
     requests: { cpu: 500m, memory: 1Gi }
   # Further keys of docs/reference/configuration.md, as TOML.
   config: ""
+  # Further variables and volumes, as `env`, `envFrom`, `volumes` and `volumeMounts` in a pod's spec.
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
   # Where the pods run, as in a pod's spec. Without constraints, they are spread over the machines if possible. A constraint without a
   # labelSelector selects these pods.
   nodeSelector: {}
@@ -73,6 +82,10 @@ gateway:
   resources:
     requests: { cpu: 500m, memory: 512Mi }
   # As for the nodes.
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
   nodeSelector: {}
   tolerations: []
   affinity: {}

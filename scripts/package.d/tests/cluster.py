@@ -1,4 +1,4 @@
-"""As much of the API of Kubernetes as Helm needs, on loopback. It counts ready pods and runs none."""
+"""As much of the API of Kubernetes as Helm needs, on loopback. It counts ready gateways, keeps the nodes' pods, and runs none."""
 
 import http.server
 import json
@@ -8,12 +8,15 @@ import threading
 import yaml
 
 KINDS = {
-    "v1": {"configmaps": "ConfigMap", "services": "Service"},
+    "v1": {"configmaps": "ConfigMap", "pods": "Pod", "services": "Service"},
     "apps/v1": {"deployments": "Deployment", "statefulsets": "StatefulSet"},
     "policy/v1": {"poddisruptionbudgets": "PodDisruptionBudget"},
 }
 # The fields of `spec` that an update must not change.
 FIXED = {"Deployment": ["selector"], "StatefulSet": ["selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"]}
+# Kubernetes stores a size in its canonical form.
+REWRITTEN = {"20480Mi": "20Gi", "1.5Gi": "1536Mi"}
+NODES = ("StatefulSet", "holdfast")
 OBJECT = re.compile(r"/apis?/(.*)/namespaces/default/(\w+)/([\w.-]+)")
 
 
@@ -42,11 +45,12 @@ def discovery():
 
 
 class Cluster(http.server.HTTPServer):
-    """New pods become ready only with `settle`. `serving_min` is the lowest number of ready gateways behind their service."""
+    """New pods become ready only with `settle`. `serving_min` is the lowest number of ready gateways behind their service.
+    `stopped` lists the ready nodes that were stopped while another was down."""
 
     def __init__(self):
         super().__init__(("127.0.0.1", 0), Handler)
-        self.objects, self.serving_min = {}, 0
+        self.objects, self.serving_min, self.stopped = {}, 0, []
         self.kubeconfig = json.dumps({
             "clusters": [{"name": "test", "cluster": {"server": f"http://127.0.0.1:{self.server_port}"}}],
             "contexts": [{"name": "test", "context": {"cluster": "test", "namespace": "default"}}],
@@ -63,6 +67,43 @@ class Cluster(http.server.HTTPServer):
             if kind in FIXED:
                 document["status"] = {"availableReplicas": document["spec"]["replicas"]}
 
+    def ready(self, name):
+        return self.objects["Pod", name]["status"]["conditions"][0]["status"] == "True"
+
+    def set_ready(self, ready, *names):
+        for name in names:
+            self.objects["Pod", name]["status"] = {"conditions": [{"type": "Ready", "status": str(ready)}]}
+        self.control()
+
+    def delete_pod(self, name):
+        others = (other for kind, other in self.objects if kind == "Pod" and other != name)
+        if self.ready(name) and not all(map(self.ready, others)):
+            self.stopped.append(name)
+        del self.objects["Pod", name]
+        self.control()
+
+    def outdated(self, name):
+        pod, template = self.objects["Pod", name], self.objects[NODES]["spec"]["template"]
+        return (pod["spec"], pod["metadata"]["annotations"]) != (template["spec"], template["metadata"]["annotations"])
+
+    def control(self):
+        """What the StatefulSet controller does for the nodes, with podManagementPolicy Parallel. New pods are not ready."""
+        if NODES not in self.objects:
+            return
+        spec = self.objects[NODES]["spec"]
+        assert spec["podManagementPolicy"] == "Parallel", "no node is ready before another runs"
+        names, template = [f"holdfast-{number}" for number in range(spec["replicas"])], spec["template"]
+        for name in names:
+            new = {"apiVersion": "v1", "kind": "Pod", "metadata": template["metadata"] | {"name": name}, "spec": template["spec"]}
+            self.objects.setdefault(("Pod", name), new | {"status": {"conditions": [{"type": "Ready", "status": "False"}]}})
+        if surplus := [name for kind, name in self.objects if kind == "Pod" and name not in names]:
+            self.delete_pod(surplus[-1])
+        elif spec.get("updateStrategy", {}).get("type") != "OnDelete":
+            # It waits only for the pods above the next one.
+            name = next((name for name in reversed(names) if self.outdated(name) or not self.ready(name)), None)
+            if name and self.outdated(name):
+                self.delete_pod(name)
+
     def serving(self, service):
         if ("Service", service) not in self.objects:
             return 0
@@ -75,6 +116,9 @@ class Cluster(http.server.HTTPServer):
         """Stores an object, unless it changes a fixed field. An update of pods stops as many as it may, and waits."""
         kind, old = key[0], self.objects.get(key)
         new["status"] = dict(old["status"]) if old else {}
+        for claim in new.get("spec", {}).get("volumeClaimTemplates", []):
+            requests = claim["spec"]["resources"]["requests"]
+            requests["storage"] = REWRITTEN.get(requests["storage"], requests["storage"])
         if old and kind in FIXED:
             if any(old["spec"].get(field) != new["spec"].get(field) for field in FIXED[kind]):
                 return False
@@ -82,6 +126,7 @@ class Cluster(http.server.HTTPServer):
                 stopped = new["spec"]["strategy"]["rollingUpdate"]["maxUnavailable"] if kind == "Deployment" else 1
                 new["status"]["availableReplicas"] = min(old["status"].get("availableReplicas", 0), new["spec"]["replicas"] - stopped)
         self.objects[key] = new
+        self.control()
         return True
 
 

@@ -1,6 +1,7 @@
 """Plays a release of the Helm chart with processes, and the commands of `helm` and `kubectl` that the manual uses."""
 
 import os
+import pathlib
 import re
 import shlex
 import shutil
@@ -25,6 +26,22 @@ def render(values):
 
 def merged(values, more):
     return values | {key: merged(values.get(key, {}), value) if isinstance(value, dict) else value for key, value in more.items()}
+
+
+def with_flags(values, flags):
+    """The values after Helm's `--set` flags."""
+    for flag, setting in zip(flags[::2], flags[1::2], strict=True):
+        table, key, value = re.fullmatch(r"(\w+)\.(\w+)=(.*)", setting).groups()
+        assert flag == "--set"
+        values = merged(values, {table: {key: value}})
+    return values
+
+
+def section(title):
+    """The values and the commands in a section of the page."""
+    text = pathlib.Path("docs/operate/kubernetes.md").read_text().split(f"\n## {title}\n")[1].split("\n## ")[0]
+    values = re.search(r"```yaml\n(.*?)```", text, re.DOTALL) or re.search(r"Add `(.*?)` to", text)
+    return yaml.safe_load(values[1]) if values else {}, re.findall(r"^\$ (.*)$", text, re.MULTILINE)
 
 
 class Release:
@@ -75,12 +92,7 @@ class Release:
                 raise AssertionError(f"cannot play: {line}")
 
     def rendered(self, flags):
-        values = self.values
-        for flag, setting in zip(flags[::2], flags[1::2], strict=True):
-            table, key, value = re.fullmatch(r"(\w+)\.(\w+)=(.*)", setting).groups()
-            assert flag == "--set"
-            values = merged(values, {table: {key: value}})
-        return render(values)
+        return render(with_flags(self.values, flags))
 
     def names(self, owner):
         """The pods of a StatefulSet, the last first."""

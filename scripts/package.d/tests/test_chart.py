@@ -11,11 +11,12 @@ import socket
 import ssl
 import subprocess
 
+import helm_python
 import kubernetes_validate
 import test_upgrade
 import yaml
 from place import answers, scratch, wait_for
-from pods import CHART, NODE, PROGRAM, Release, merged, render
+from pods import CHART, NODE, PROGRAM, Release, merged, render, section
 from test_image import unpack, variables
 
 EARLIEST = "1.25"
@@ -39,6 +40,7 @@ def run(made):
     chart = yaml.safe_load(pathlib.Path(CHART, "Chart.yaml").read_text())
     assert chart["version"] == chart["appVersion"] == released, f"Chart.yaml must have the version {released}"
     check_values()
+    check_extras()
     test_upgrade.run()
     with scratch() as place:
         try:
@@ -84,11 +86,37 @@ def check_values():
         assert gateways["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] == seconds, config
 
 
-def section(title):
-    """The values and the commands in a section of the page."""
-    text = pathlib.Path("docs/operate/kubernetes.md").read_text().split(f"\n## {title}\n")[1].split("\n## ")[0]
-    values = re.search(r"```yaml\n(.*?)```", text, re.DOTALL) or re.search(r"Add `(.*?)` to", text)
-    return yaml.safe_load(values[1]) if values else {}, re.findall(r"^\$ (.*)$", text, re.MULTILINE)
+def check_extras():
+    """Field case 361: further variables and volumes come after the chart's own, in each container of their component only."""
+    base = {"backups": {"volume": {"emptyDir": {}}, "restore": "a.backup"}, "gateway": {"keepDeployment": True}}
+    extras = {
+        key: {
+            "extraEnv": [{"name": "PORT", "value": "1"}, {"name": "TOKEN", "valueFrom": {"secretKeyRef": {"name": key, "key": "token"}}}],
+            "extraEnvFrom": [{"configMapRef": {"name": key}}],
+            "extraVolumes": [{"name": key, "secret": {"secretName": key}}, {"name": "scratch", "emptyDir": {}}],
+            "extraVolumeMounts": [{"name": key, "mountPath": f"/etc/{key}", "readOnly": True}],
+        }
+        for key in ("nodes", "gateway")
+    }
+    plain, objects = render(base), checked(merged(base, extras))
+    for owner, key in ((test_upgrade.NODES, "nodes"), (test_upgrade.STATEFUL_SET, "gateway"), (test_upgrade.DEPLOYMENT, "gateway")):
+        old, new = (found[owner]["spec"]["template"]["spec"] for found in (plain, objects))
+        assert new["volumes"] == old["volumes"] + extras[key]["extraVolumes"], owner
+        for before, after in zip(*(pod["containers"] + pod.get("initContainers", []) for pod in (old, new)), strict=True):
+            for field, value in (("env", "extraEnv"), ("envFrom", "extraEnvFrom"), ("volumeMounts", "extraVolumeMounts")):
+                assert after[field] == before.get(field, []) + extras[key][value], (owner, field)
+    checked(merged(section("Further variables and volumes")[0], {"nodes": {"updateStrategy": "OnDelete"}}))
+
+    for values, words in (
+        ({"gateway": {"extraVolumes": [{"name": "data", "emptyDir": {}}]}}, "uses the name data"),
+        ({"nodes": {"updateStrategy": "Recreate"}}, "RollingUpdate or OnDelete"),
+    ):
+        try:
+            render(values)
+        except helm_python.HelmError as error:
+            assert words in str(error), error
+        else:
+            raise AssertionError(f"{values} are accepted")
 
 
 def follow(release, title, played=lambda _: True):

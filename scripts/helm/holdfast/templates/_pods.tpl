@@ -36,6 +36,15 @@ topologySpreadConstraints:
 {{- end }}
 {{- end }}
 
+{{- define "holdfast.extra-volumes" -}}
+{{- range .values.extraVolumes }}
+{{- if has .name (list "data" "config" "tls" "backups" "certificate") }}
+{{- fail (printf "extraVolumes: the chart uses the name %s itself, so choose another" .name) }}
+{{- end }}
+- {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
 {{- define "holdfast.container-security" -}}
 allowPrivilegeEscalation: false
 readOnlyRootFilesystem: true

@@ -4,6 +4,8 @@
 {{- $pods := dict "root" . "component" "gateway" "values" .Values.gateway }}
 {{- $notReady := include "holdfast.gateway-ms" (dict "root" . "key" "not_ready_ms" "default" 5000) }}
 {{- $drain := include "holdfast.gateway-ms" (dict "root" . "key" "drain_ms" "default" 30000) }}
+{{- $storage := .Values.gateway.storage | default (dict "size" "1Gi") }}
+{{- include "holdfast.check-storage" (dict "root" . "name" $name "key" "gateway" "storage" $storage) }}
 {{- range $kind := compact (list "StatefulSet" (include "holdfast.kept-deployment" .)) }}
 {{- with $ }}
 ---
@@ -17,7 +19,7 @@ spec:
   {{- if eq $kind "StatefulSet" }}
   # A gateway keeps its name and its journal when its pod is replaced, so it ends what it began, such as background responses.
   serviceName: {{ $name }}
-  volumeClaimTemplates: {{- include "holdfast.claim" (.Values.gateway.storage | default (dict "size" "1Gi")) | nindent 4 }}
+  volumeClaimTemplates: {{- include "holdfast.claim" $storage | nindent 4 }}
   # Updates still take one pod after the other.
   podManagementPolicy: Parallel
   {{- else }}
@@ -61,9 +63,17 @@ spec:
             - { name: HOLDFAST_GATEWAY_LEDGER_CRL, value: /etc/holdfast/tls/{{ . }} }
             {{- end }}
             {{- end }}
-          {{- with .Values.gateway.secret }}
+            {{- with .Values.gateway.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- if or .Values.gateway.secret .Values.gateway.extraEnvFrom }}
           envFrom:
+            {{- with .Values.gateway.secret }}
             - secretRef: { name: {{ . }} }
+            {{- end }}
+            {{- with .Values.gateway.extraEnvFrom }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           {{- end }}
           ports:
             - { name: http, containerPort: 8080 }
@@ -88,6 +98,9 @@ spec:
             {{- if .Values.gateway.certificate }}
             - { name: certificate, mountPath: /etc/holdfast/certificate, readOnly: true }
             {{- end }}
+            {{- with .Values.gateway.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         {{- if eq $kind "Deployment" }}
         - { name: data, emptyDir: {} }
@@ -111,6 +124,7 @@ spec:
         - name: certificate
           secret: { secretName: {{ .Values.gateway.certificate }}, defaultMode: 0440 }
         {{- end }}
+        {{- include "holdfast.extra-volumes" $pods | nindent 8 }}
 {{- end }}
 {{- end }}
 ---

@@ -1,8 +1,16 @@
 {{- $name := include "holdfast.name" . }}
-{{- $scheme := ternary "HTTPS" "HTTP" (not (empty .Values.tls.secret)) }}
 {{- $backups := .Values.backups | default dict }}
 {{- if and $backups.restore (not $backups.volume) }}{{ fail "backups.restore names a file in backups.volume, which is empty" }}{{ end }}
 {{- $pods := dict "root" . "component" "node" "values" .Values.nodes }}
+{{- $strategy := .Values.nodes.updateStrategy | default "RollingUpdate" | toString }}
+{{- if not (has $strategy (list "RollingUpdate" "OnDelete")) }}{{ fail "nodes.updateStrategy must be RollingUpdate or OnDelete" }}{{ end }}
+{{- $template := include "holdfast.node" . | fromYaml }}
+{{- with $template.Error }}{{ fail (printf "the values give no valid pod for the nodes: %s" .) }}{{ end }}
+{{- /* A pod carries the digest of its template, so that an upgrade can tell whether it would replace the pod. */}}
+{{- $digest := toJson $template | sha256sum }}
+{{- $_ := set $template.metadata.annotations "holdfast/template" $digest }}
+{{- include "holdfast.check-storage" (dict "root" . "name" $name "key" "nodes" "storage" .Values.nodes.storage) }}
+{{- include "holdfast.check-quorum" (dict "root" . "digest" $digest "rolls" (eq $strategy "RollingUpdate")) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -11,92 +19,19 @@ metadata:
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.nodes.replicas }}
-  # A cluster begins when all its first nodes run, so none can wait for another to be ready. Updates still take one after the other.
+  # A node is ready only with a leader, so none can wait for another to be ready. Updates still take one after the other.
   podManagementPolicy: Parallel
+  {{- if eq $strategy "OnDelete" }}
+  # Kubernetes refuses rollingUpdate with this type. null removes the one that it has filled in for an earlier chart.
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
+  {{- else }}
+  # The defaults. A server-side apply can remove only what it has set.
+  updateStrategy: { type: RollingUpdate, rollingUpdate: { partition: 0 } }
+  {{- end }}
   minReadySeconds: 10
   selector:
     matchLabels: {{- include "holdfast.selector" $pods | nindent 6 }}
-  template:
-    metadata:
-      labels: {{- include "holdfast.pod-labels" $pods | nindent 8 }}
-      annotations:
-        # Another configuration restarts the nodes. Other replicas or ids do not: they are for nodes that start anyway.
-        holdfast/configuration: {{ list .Values.cluster .Values.nodes.config .Values.tls | toJson | sha256sum }}
-        {{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" "7441" "prometheus.io/scheme" (lower $scheme) }}
-        {{- merge (dict) (.Values.nodes.podAnnotations | default dict) $scrape | toYaml | nindent 8 }}
-    spec:
-      # A leader that is asked to stop hands leadership over first, while it still answers. A node stops within 10 s.
-      terminationGracePeriodSeconds: 30
-      {{- include "holdfast.pod" $pods | nindent 6 }}
-      containers:
-        - name: node
-          {{- include "holdfast.image" . | nindent 10 }}
-          # --bootstrap creates a cluster only if no node has data. A node that has lost its volume is refused under its old id.
-          args: [serve, --bootstrap, --config, /etc/holdfast/config/$(POD_NAME).toml]
-          env: &env
-            - name: POD_NAME
-              valueFrom: { fieldRef: { fieldPath: metadata.name } }
-            # For commands in the pod, such as `kubectl exec {{ $name }}-0 -- holdfast status`.
-            - name: HOLDFAST_ENDPOINTS
-              value: {{ include "holdfast.endpoints" . }}
-            {{- if .Values.tls.secret }}
-            - { name: HOLDFAST_CACERT, value: /etc/holdfast/tls/ca.pem }
-            - { name: HOLDFAST_CERT, value: /etc/holdfast/tls/admin-kubectl.pem }
-            {{- end }}
-            {{- if $backups.volume }}
-            - { name: HOLDFAST_BACKUP_DIR, value: /var/backups/holdfast }
-            {{- end }}
-          ports:
-            - { name: client, containerPort: 7401 }
-            - { name: peer, containerPort: 7421 }
-            - { name: http, containerPort: 7441 }
-          # A node answers when it has loaded its ledger, for which a large one may need minutes.
-          startupProbe:
-            httpGet: { path: /livez, port: http, scheme: {{ $scheme }} }
-            periodSeconds: 2
-            failureThreshold: 900
-          livenessProbe:
-            httpGet: { path: /livez, port: http, scheme: {{ $scheme }} }
-            periodSeconds: 10
-            timeoutSeconds: 5
-            failureThreshold: 6
-          readinessProbe:
-            httpGet: { path: /readyz, port: http, scheme: {{ $scheme }} }
-            periodSeconds: 2
-            timeoutSeconds: 2
-            failureThreshold: 2
-          resources: {{- toYaml .Values.nodes.resources | nindent 12 }}
-          securityContext: {{- include "holdfast.container-security" . | nindent 12 }}
-          volumeMounts: &mounts
-            - { name: data, mountPath: /var/lib/holdfast }
-            - { name: config, mountPath: /etc/holdfast/config, readOnly: true }
-            {{- if .Values.tls.secret }}
-            - { name: tls, mountPath: /etc/holdfast/tls, readOnly: true }
-            {{- end }}
-            {{- if $backups.volume }}
-            - { name: backups, mountPath: /var/backups/holdfast }
-            {{- end }}
-      {{- with $backups.restore }}
-      # Only the first node takes the backup, and only once. The others get the ledger from it.
-      initContainers:
-        - name: restore
-          {{- include "holdfast.image" $ | nindent 10 }}
-          args: [snapshot, restore, {{ printf "/var/backups/holdfast/%s" . | quote }}, --if-needed, --config, /etc/holdfast/config/$(POD_NAME).toml]
-          env: *env
-          resources: {{- toYaml $.Values.nodes.resources | nindent 12 }}
-          securityContext: {{- include "holdfast.container-security" $ | nindent 12 }}
-          volumeMounts: *mounts
-      {{- end }}
-      volumes:
-        {{- with $backups.volume }}
-        - {{- merge (dict "name" "backups") . | toYaml | nindent 10 }}
-        {{- end }}
-        - name: config
-          configMap: { name: {{ $name }}-nodes }
-        {{- if .Values.tls.secret }}
-        - name: tls
-          secret: { secretName: {{ .Values.tls.secret }}, defaultMode: 0440 }
-        {{- end }}
+  template: {{- toYaml $template | nindent 4 }}
   volumeClaimTemplates: {{- include "holdfast.claim" .Values.nodes.storage | nindent 4 }}
 ---
 apiVersion: policy/v1
