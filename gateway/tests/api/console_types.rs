@@ -62,9 +62,15 @@ impl<'a> Types<'a> {
             ("object", Some(members)) => {
                 let required =
                     |name: &str| schema["required"].as_array().is_some_and(|all| all.contains(&name.into()));
-                let members = members.iter().map(|(name, member)| {
-                    format!("{gap}{name}{}: {};", if required(name) { "" } else { "?" }, self.of(member, " "))
-                });
+                // The console puts the text of a large number in its place.
+                let members =
+                    members.iter().filter(|(name, _)| !name.ends_with("_str")).map(|(name, member)| {
+                        format!(
+                            "{gap}{name}{}: {};",
+                            if required(name) { "" } else { "?" },
+                            self.of(member, " ")
+                        )
+                    });
                 format!("{{{}{}}}", members.collect::<String>(), &gap[..1])
             }
             _ => kind.to_owned(),

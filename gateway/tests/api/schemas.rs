@@ -36,6 +36,21 @@ impl Schemas {
         self.check(schema["$ref"].as_str().unwrap().rsplit('/').next().unwrap(), &answer.document());
     }
 
+    /// The addresses of the GET operations without parameters in their paths, with the defaults of their queries.
+    pub fn with_defaults(&self) -> Vec<String> {
+        let paths = self.0["paths"].as_object().unwrap().iter().filter(|(path, _)| !path.contains('{'));
+        let address = |(path, operations): (&String, &Value)| {
+            let parameters = operations["get"]["parameters"].as_array()?.iter();
+            let pairs = parameters.filter_map(|one| {
+                let value = one["schema"].get("default").map(|value| value.to_string().replace('"', ""));
+                let value = value.or((one["required"] == true).then(|| "tokens".to_owned()))?;
+                Some(format!("{}={value}", one["name"].as_str()?))
+            });
+            Some(format!("{path}?{}", pairs.collect::<Vec<_>>().join("&")))
+        };
+        paths.filter_map(address).filter(|address| !address.ends_with('?')).collect()
+    }
+
     fn named(&self, name: &str) -> &Value {
         self.0["components"]["schemas"].get(name).unwrap()
     }
@@ -61,6 +76,16 @@ impl Schemas {
                     names.all(|name| value.get(name).is_some())
                 }
                 "properties" => {
+                    // Generated clients know only the members that are declared.
+                    let is_own = |name: &&String| {
+                        schema["additionalProperties"] == true
+                            || name.strip_suffix("_str").is_some_and(|name| rule.get(name).is_some())
+                    };
+                    let names =
+                        value.as_object().into_iter().flat_map(|members| members.keys()).filter(is_own);
+                    found.extend(
+                        names.filter(|name| rule.get(name).is_none()).map(|name| format!("{at} has {name}")),
+                    );
                     for (name, schema) in rule.as_object().unwrap() {
                         let member = value.get(name).into_iter();
                         found.extend(

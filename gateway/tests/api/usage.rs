@@ -206,3 +206,36 @@ async fn headers_of_a_trace_reach_the_provider() {
         assert_eq!(seen.headers[name], value);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_425_the_defaults_of_the_description_work_together() {
+    let world = World::new(&plan("", LIMITS)).await;
+    let door = world.door("a", |_| {}).await;
+    let addresses = Schemas::of(&door).await.with_defaults();
+    assert!(addresses.iter().any(|address| address.starts_with("/api/usage?")));
+    for address in addresses {
+        let answer = door.get(&address, &[]).await;
+        assert_eq!(answer.status, 200, "{address}: {}", answer.text);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_426_the_description_has_every_column_and_every_text_of_a_large_number() {
+    let huge = "  huge: { scope: tenant, unit: micros, period: { limit: 18_000_000_000_000_000_000, every: day } }\n";
+    let world = World::new(&plan("", &format!("{huge}{LIMITS}"))).await;
+    let door = world.door("a", |_| {}).await;
+    assert_eq!(door.chat("acme/ada", hundred_tokens(json!({}))).await.status, 200);
+    let schemas = Schemas::of(&door).await;
+    let rows = eventually("the record has the request", async || {
+        let rows = door.get("/api/usage/rows?tenant=acme&legs=true", &[]).await;
+        rows.text.contains("balance").then(|| rows.document())
+    });
+    schemas.check("UsageRows", &rows.await);
+    let quota = door.get("/api/quota/acme", &[]).await;
+    assert!(quota.text.contains("_str"));
+    schemas.check("Quota", &quota.document());
+    let row = &door.get("/openapi.json", &[]).await.document()["components"]["schemas"]["UsageRow"];
+    for column in holdfast_proto::usage::COLUMNS {
+        assert!(row["properties"][column.name].get("type").is_some(), "{}", column.name);
+    }
+}

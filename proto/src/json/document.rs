@@ -65,7 +65,7 @@ macro_rules! documents {
     })*) => {$(
         #[derive(Clone, Debug, ::schemars::JsonSchema)]
         $(#[$meta])*
-        #[schemars(transform = $crate::json::absent_is_not_null)]
+        #[schemars(transform = $crate::json::absent_is_not_null, transform = $crate::json::declare_twins)]
         #[allow(missing_docs, non_snake_case)]
         #[non_exhaustive]
         $vis struct $name {
@@ -162,6 +162,16 @@ pub fn absent_is_not_null(schema: &mut Schema) {
         } else if member.get("anyOf").is_some_and(|any| any[1] == json!({"type": "null"})) {
             member.remove("anyOf").into_iter().for_each(|any| member.extend(object(&any[0])));
         }
+    }
+}
+
+/// Declares `NAME_str` for each member that may be a number over 2^53.
+#[doc(hidden)]
+pub fn declare_twins(schema: &mut Schema) {
+    let Some(members) = schema.get_mut("properties").and_then(Value::as_object_mut) else { return };
+    let large = members.iter().filter(|(_, member)| member["format"] == "uint64");
+    for name in Vec::from_iter(large.map(|(name, _)| format!("{name}_str"))) {
+        members.entry(name).or_insert_with(|| json!({"type": "string"}));
     }
 }
 

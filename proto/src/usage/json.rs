@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde::ser::SerializeMap;
-use serde_json::{Map, Value as Json};
+use serde_json::{Map, Value as Json, json};
 
 use super::{COLUMNS, ColumnType, Value};
 use crate::json::words::unit;
@@ -17,11 +17,48 @@ fn number(number: i128) -> Json {
 
 /// The columns of the usage record that have a value
 #[derive(Clone, Debug, Serialize, JsonSchema)]
-#[schemars(extend(
-    "properties" = {"number": {"type": "integer", "format": "uint64", "minimum": 0}, "kind": {"type": "string"}},
-    "required" = ["number", "kind"]
-))]
+#[schemars(extend("properties" = schemas_of_members(), "required" = ["number", "kind"]))]
 pub struct UsageRow(#[schemars(with = "Map<String, Json>")] Json);
+
+/// The schema of each member that [`put_row_json`] writes.
+fn schemas_of_members() -> Json {
+    let of = |kind: &str| json!({"type": kind});
+    let object = |members: Json| json!({"type": "object", "properties": members});
+    let by_name = |kind: &str| json!({"type": "object", "additionalProperties": of(kind)});
+    let list = |item: Json| json!({"type": "array", "items": item});
+    // A difference of two amounts may be below -2^63, and is text then.
+    let signed = || json!({"type": ["integer", "string"]});
+    let account = |mut members: Json| {
+        for name in ["limit", "tenant", "user", "route", "model", "region", "unit", "epoch_start"] {
+            members[name] = of("string");
+        }
+        (members["labels"], members["generation"]) = (by_name("string"), of("integer"));
+        object(members)
+    };
+    let price = json!({"type": ["string", "null"]});
+    let items =
+        list(object(json!({"name": of("string"), "quantity": of("integer"), "price_per_million": price})));
+    let factors = list(object(json!({"name": of("string"), "percent": of("integer")})));
+    let mut members = json!({
+        "micros": signed(),
+        "prices": object(json!({"tokens": items, "fees": items, "factors": factors})),
+        "legs": list(account(json!({"change": signed(), "balance": of("integer"), "balance_str": of("string")}))),
+        "disputed": by_name("integer"),
+        "statement": account(json!({"columns": of("object")})),
+    });
+    for column in COLUMNS {
+        members[column.name] = match (column.kind, column.name) {
+            (ColumnType::Number, "number") => json!({"type": "integer", "minimum": 0, "maximum": u64::MAX}),
+            (ColumnType::Number, "requests" | "tokens" | "adjusted") => signed(),
+            (ColumnType::Number, _) => of("integer"),
+            (ColumnType::Json, "labels") => by_name("string"),
+            (ColumnType::Json, "fees") => by_name("integer"),
+            (ColumnType::Json, _) => of("object"),
+            (ColumnType::Text | ColumnType::Time | ColumnType::Money, _) => of("string"),
+        };
+    }
+    members
+}
 
 impl UsageRow {
     /// Makes the document.

@@ -47,7 +47,9 @@ impl SumLine {
 /// A member for each of [`SUMS`]. Beyond 64 bits, only the text is exact.
 #[derive(Clone, Debug, JsonSchema)]
 #[schemars(extend(
-    "properties" = SUMS.into_iter().map(|name| (name, json!({"type": "integer"}))).collect::<Json>(),
+    "properties" = SUMS.into_iter()
+        .flat_map(|name| [(name.to_owned(), json!({"type": "integer"})), (format!("{name}_str"), json!({"type": "string"}))])
+        .collect::<Json>(),
     "required" = SUMS
 ))]
 pub struct LineSums(#[schemars(with = "BTreeMap<String, Json>")] pub Sums);

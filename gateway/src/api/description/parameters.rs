@@ -6,6 +6,7 @@
 use holdfast_proto::json::{ID_PATTERN, NAME_PATTERN};
 use serde_json::{Value, json};
 
+use crate::api::usage::HOURS;
 use crate::limits::{USAGE_HOURS_MAX, USAGE_LINES_MAX};
 
 pub(super) fn describe(place: &str, words: &str) -> Vec<Value> {
@@ -82,7 +83,7 @@ fn meaning(kind: &str) -> (Value, &'static str) {
         "usedLimit" => (exact(ID_PATTERN, 128), "For tenants and users. By default the plan's main total"),
         "onlyTenant" => (exact(NAME_PATTERN, 256), "Only this tenant. Not for `by=global`"),
         "hours" => {
-            (count(24, USAGE_HOURS_MAX), "For models and refusals: so many hours, with the running one")
+            (count(HOURS, USAGE_HOURS_MAX), "For models and refusals: so many hours, with the running one")
         }
         "lines" => (count(20, USAGE_LINES_MAX), "The maximum number of lines"),
 

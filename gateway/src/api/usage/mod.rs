@@ -32,6 +32,9 @@ use super::csv;
 use crate::answer::ErrorAnswer;
 use crate::limits::{USAGE_HOURS_MAX, USAGE_LINES_MAX};
 
+/// The default of `hours`.
+pub(super) const HOURS: u64 = 24;
+
 /// The query parameters.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -121,13 +124,18 @@ impl Options {
         let is_of_traffic = matches!(self.by, By::Models | By::Refusals);
         let unused = [
             ("limit", self.limit.is_some() && !is_of_subjects, "tenants and users"),
-            ("hours", self.hours.is_some() && !is_of_traffic, "models and refusals"),
+            // Generated clients send the default of each parameter.
+            (
+                "hours",
+                self.hours.is_some_and(|hours| hours != HOURS) && !is_of_traffic,
+                "models and refusals",
+            ),
             ("tenant", self.tenant.is_some() && self.by == By::Global, "tenants, users, models and refusals"),
         ];
         if let Some((name, _, of)) = unused.into_iter().find(|(_, is_unused, _)| *is_unused) {
             return Err(ErrorAnswer::invalid(&format!("{name} is only for usage by {of}; leave it out")));
         }
-        let (hours, most) = (self.hours.unwrap_or(24), self.most.unwrap_or(20));
+        let (hours, most) = (self.hours.unwrap_or(HOURS), self.most.unwrap_or(20));
         for (name, value, at_most) in
             [("hours", hours, USAGE_HOURS_MAX), ("most", u64::from(most), USAGE_LINES_MAX)]
         {
