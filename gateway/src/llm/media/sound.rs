@@ -16,7 +16,14 @@ const MPEG_KBITS: [[u64; 14]; 2] = [
 /// The tracks of an MP4 file that are measured. Each takes one pass over the fragments.
 const TRACKS_MAX: usize = 8;
 
-/// The length in whole seconds, rounded up. `None` if the format is not known, or does not say.
+/// Encoders fill up the last frame. So the first of so many parts of a second does not begin a further second.
+const PARTS_PER_SECOND: u64 = 20;
+
+/// The longest packet of Opus. Those of Vorbis are usually shorter.
+const OGG_PACKET_MS_MAX: u64 = 120;
+
+/// The length in whole seconds, rounded up. A part that was cut from a longer recording may keep its times there, and counts from its
+/// own start. `None` if the format is not known, or does not say.
 pub(super) fn seconds_of(file: &[u8]) -> Option<u64> {
     let (count, per_second) = match file.get(..8)? {
         [b'R', b'I', b'F', b'F', ..] => wave(file),
@@ -26,7 +33,8 @@ pub(super) fn seconds_of(file: &[u8]) -> Option<u64> {
         [0x1a, 0x45, 0xdf, 0xa3, ..] => webm(file),
         _ => frames(file),
     }?;
-    (count > 0 && per_second > 0).then(|| count.div_ceil(per_second))
+    (count > 0 && per_second > 0)
+        .then(|| count.saturating_sub(per_second / PARTS_PER_SECOND).div_ceil(per_second).max(1))
 }
 
 fn big(bytes: &[u8], at: usize, length: usize) -> Option<u64> {
@@ -54,19 +62,30 @@ fn wave(file: &[u8]) -> Option<(u64, u64)> {
     Some((if length <= there && there - length < 1_024 { length } else { there }, per_second))
 }
 
-/// An encoder that writes to a pipe leaves the number of samples open. Then the last frame has its own number.
+/// An encoder that writes to a pipe leaves the number of samples open, and a part has that of the whole. Then the numbers of the
+/// first and the last frame count.
 fn flac(file: &[u8]) -> Option<(u64, u64)> {
     let (info, block) = (big(file, 18, 8)?, big(file, 10, 2)?);
     let by_frames = || {
-        let heads = || memchr::memchr_iter(0xff, file).map(|at| &file[at..]);
-        // The first frame has the number 0. All frames have the same codes for rate and depth.
+        // The frames follow the last block of metadata.
+        let (mut start, mut is_last) = (4, false);
+        while !is_last {
+            is_last = file.get(start)? & 0x80 != 0;
+            start += 4 + big(file, start + 1, 3)? as usize;
+        }
+        let frames = file.get(start..)?;
+        // All frames have the same codes for rate and depth.
         let codes = |head: &[u8]| Some(big(head, 0, 4)? & 0xffff_0f0f);
-        let first = codes(heads().find(|head| flac_frame(head) == Some(0))?)?;
-        let last = heads().rev().filter(|head| codes(head) == Some(first)).find_map(flac_frame)?;
+        let (first, heads) = (flac_frame(frames)?, memchr::memchr_iter(0xff, frames).map(|at| &frames[at..]));
+        let last = heads.rev().filter(|head| codes(head) == codes(frames)).find_map(flac_frame)?;
         // With blocks of several sizes, a frame has the number of its first sample.
-        Some(if first & 0x1_0000 == 0 { last * block } else { last } + 1)
+        let each = if codes(frames)? & 0x1_0000 == 0 { block } else { 1 };
+        Some((first, last.checked_sub(first)? * each + 1))
     };
-    Some((Some(info & ((1 << 36) - 1)).filter(|samples| *samples > 0).or_else(by_frames)?, info >> 44))
+    let samples = match (by_frames(), info & ((1 << 36) - 1)) {
+        (Some((1.., samples)), _) | (Some((_, samples)), 0) | (_, samples) => samples,
+    };
+    Some((samples, info >> 44))
 }
 
 /// The number in the head of a frame, if the head's checksum is right.
@@ -84,7 +103,7 @@ fn flac_frame(head: &[u8]) -> Option<u64> {
     (whole.iter().fold(0, |sum, byte| (0..8).fold(sum ^ byte, step)) == 0).then_some(number)
 }
 
-/// The last page has the number of samples up to its end.
+/// Each page has the number of samples up to its end.
 fn ogg(file: &[u8]) -> Option<(u64, u64)> {
     let head = &file[..file.len().min(128)];
     let (skipped, rate) = match after(head, b"OpusHead") {
@@ -92,7 +111,28 @@ fn ogg(file: &[u8]) -> Option<(u64, u64)> {
         None => (0, little(after(head, b"\x01vorbis")?, 5, 4)?),
     };
     let last = memmem::rfind(file, b"OggS\0")?;
-    Some((little(file, last + 6, 8).filter(|samples| *samples != u64::MAX)?.saturating_sub(skipped), rate))
+    let end = little(file, last + 6, 8).filter(|samples| *samples != u64::MAX)?;
+    // Where the first page of sound begins is not written. Its packets are taken to be as long as those of the next page.
+    let mut pages = ogg_pages(file).filter(|(samples, packets)| *samples > 0 && *packets > 0);
+    let start = pages.next().map_or(0, |(first, packets)| {
+        let length = match pages.next() {
+            Some((second, more)) => second.saturating_sub(first).saturating_mul(packets) / more,
+            None => packets * rate * OGG_PACKET_MS_MAX / 1_000,
+        };
+        first.saturating_sub(length)
+    });
+    let start = if (rate..end).contains(&start) { start } else { skipped };
+    Some((end.saturating_sub(start), rate))
+}
+
+/// For each page, its number of samples and the packets that end on it.
+fn ogg_pages(mut rest: &[u8]) -> impl Iterator<Item = (u64, u64)> {
+    std::iter::from_fn(move || {
+        let sizes = rest.strip_prefix(b"OggS")?.get(23..)?.get(..usize::from(*rest.get(26)?))?;
+        let page = (little(rest, 6, 8)?, sizes.iter().filter(|size| **size < 255).count() as u64);
+        rest = rest.get(27 + sizes.len() + sizes.iter().map(|size| usize::from(*size)).sum::<usize>()..)?;
+        Some(page)
+    })
 }
 
 /// A file that is written in fragments has no length in its head, or only that of its first part.
@@ -108,19 +148,17 @@ fn mp4(file: &[u8]) -> Option<(u64, u64)> {
         let head = boxes(track, b"tkhd").next()?;
         let id = big(head, if *head.first()? == 1 { 20 } else { 12 }, 4);
         let defaults =
-            boxes(boxes(movie, b"mvex").next()?, b"trex").find(|defaults| big(defaults, 4, 4) == id);
+            boxes(movie, b"mvex").flat_map(|all| boxes(all, b"trex")).find(|one| big(one, 4, 4) == id);
         let fragments = boxes(file, b"moof").flat_map(|fragment| boxes(fragment, b"traf"));
         let each = fragments.filter_map(|fragment| fragment_ticks(fragment, id?, big(defaults?, 12, 4)?));
-        Some((
-            each.fold(0, u64::saturating_add),
-            ticks(boxes(boxes(track, b"mdia").next()?, b"mdhd").next()?)?.1,
-        ))
+        let (count, per_second) = ticks(boxes(boxes(track, b"mdia").next()?, b"mdhd").next()?)?;
+        Some((each.fold(0, u64::saturating_add).max(count), per_second)).filter(|(count, _)| *count > 0)
     };
-    let all = boxes(movie, b"trak")
-        .take(TRACKS_MAX)
-        .filter_map(of_track)
-        .chain(after(file, b"mvhd").and_then(ticks));
-    all.max_by_key(|(count, per_second)| count.div_ceil(*per_second))
+    // The length of the movie includes the silence before a part.
+    let tracks = boxes(movie, b"trak").take(TRACKS_MAX).filter_map(of_track);
+    tracks
+        .max_by_key(|(count, per_second)| count.div_ceil(*per_second))
+        .or_else(|| ticks(after(file, b"mvhd")?))
 }
 
 /// The contents of the boxes of one kind.
@@ -157,7 +195,7 @@ fn fragment_ticks(fragment: &[u8], track: u64, of_a_sample: u64) -> Option<u64> 
 
 /// Browsers record without a duration. Then the time of the last block counts.
 fn webm(mut rest: &[u8]) -> Option<(u64, u64)> {
-    let (mut tick_ns, mut cluster, mut ticks) = (1_000_000, 0_u64, 0);
+    let (mut tick_ns, mut cluster, mut ticks, mut first) = (1_000_000, 0_u64, 0, None);
     // The first byte of an id or a size tells its length.
     let length_at = |bytes: &[u8], at: usize| {
         Some(bytes.get(at)?.leading_zeros() as usize + 1).filter(|length| *length <= 8)
@@ -182,13 +220,14 @@ fn webm(mut rest: &[u8]) -> Option<(u64, u64)> {
             (0xe7, _) => cluster = number()?,
             (0xa1 | 0xa3, _) => {
                 let offset = big(content, length_at(content, 0)?, 2)? as i16;
-                ticks = ticks.max(cluster.saturating_add_signed(offset.into()));
+                let at = cluster.saturating_add_signed(offset.into());
+                (ticks, first) = (ticks.max(at), Some(at.min(first.unwrap_or(at))));
             }
             _ => {}
         }
         rest = later;
     }
-    Some((ticks.saturating_mul(tick_ns), 1_000_000_000))
+    Some(((ticks - first.unwrap_or(0)).saturating_mul(tick_ns), 1_000_000_000))
 }
 
 /// Adds up the frames of MP3 or AAC. They must fill most of the file.
@@ -278,9 +317,75 @@ mod tests {
             [&b"\x1a\x45\xdf\xa3\x80\x18\x53\x80\x67\xff"[..], &cluster(0), &cluster(4_000)].concat(),
             [part(b"ftyp", &[b"iso5"]), movie, fragments.concat()].concat(),
             // Frames 0 and 25, and bytes of sound that look like a later one.
-            [&info[..], b"\xff\xf8\xc5\x08\x00\x6f", b"\xff\xf8\xc5\x08\x19\x20", b"\xff\xf8\xc5\x08\x70\0"]
-                .concat(),
+            [
+                &info[..],
+                &[0; 16],
+                b"\xff\xf8\xc5\x08\x00\x6f",
+                b"\xff\xf8\xc5\x08\x19\x20",
+                b"\xff\xf8\xc5\x08\x70\0",
+            ]
+            .concat(),
         ]
+    }
+
+    /// Parts of 30 seconds that begin in the tenth minute of a recording, and keep their times.
+    fn parts() -> Vec<Vec<u8>> {
+        let page = |samples: u64, packets: &[&[u8]]| {
+            let sizes = Vec::from_iter(packets.iter().map(|packet| packet.len() as u8));
+            [
+                &b"OggS\0\0"[..],
+                &samples.to_le_bytes(),
+                &[0; 12],
+                &[sizes.len() as u8],
+                &sizes,
+                &packets.concat(),
+            ]
+            .concat()
+        };
+        let ogg = |head: &[u8], rate: u64| {
+            let sound = (571..=600).flat_map(|second| page(second * rate + 312, &[&b"a"[..]; 50]));
+            [page(0, &[head]), page(0, &[b"tags"]), sound.collect()].concat()
+        };
+        let cluster = |ms: u32| {
+            [&b"\x1f\x43\xb6\x75\xff\xe7\x84"[..], &ms.to_be_bytes(), b"\xa3\x84\x81\0\0\x80"].concat()
+        };
+        let webm = [
+            &b"\x1a\x45\xdf\xa3\x80\x44\x89\x88"[..],
+            &600_008_f64.to_be_bytes(),
+            &cluster(569_999),
+            &cluster(599_980),
+        ];
+        let part = |kind: &[u8], content: &[u8]| {
+            [&(content.len() as u32 + 8).to_be_bytes()[..], kind, content].concat()
+        };
+        let head =
+            |kind, ms: u32| part(kind, &[&[0; 12][..], &1_000_u32.to_be_bytes(), &ms.to_be_bytes()].concat());
+        let track = part(b"trak", &[head(b"tkhd", 0), part(b"mdia", &head(b"mdhd", 30_016))].concat());
+        let frame = |number: char| {
+            let head = [&b"\xff\xf8\xc5\x08"[..], number.to_string().as_bytes()].concat();
+            (0..=255)
+                .map(|sum| [&head[..], &[sum]].concat())
+                .find(|head| flac_frame(head).is_some())
+                .unwrap_or_default()
+        };
+        let info = [
+            &b"fLaC\x80\0\0\x22\x10\0\x10\0"[..],
+            &[0; 6],
+            &(16_000_u64 << 44 | 9_600_000).to_be_bytes(),
+            &[0; 16],
+        ];
+        vec![
+            ogg(b"OpusHead\x01\x01\x38\x01", 48_000),
+            ogg(b"\x01vorbis\0\0\0\0\x01\x80\x3e\0\0", 16_000),
+            webm.concat(),
+            [part(b"ftyp", b"M4A "), part(b"moov", &[head(b"mvhd", 600_016), track].concat())].concat(),
+            [info.concat(), frame('\u{8b3}'), frame('\u{927}')].concat(),
+        ]
+    }
+
+    #[test]
+    fn case_408_a_part_of_a_recording_counts_from_its_own_start() {
+        assert_eq!(parts().iter().map(|file| seconds_of(file)).collect::<Vec<_>>(), [Some(30); 5]);
     }
 
     #[test]
@@ -299,7 +404,7 @@ mod tests {
     #[test]
     fn a_damaged_recording_has_a_length_or_none() {
         let mut random = ChaCha8Rng::seed_from_u64(36);
-        for whole in recordings().into_iter().chain(streamed()) {
+        for whole in recordings().into_iter().chain(streamed()).chain(parts()) {
             for _ in 0..2_000 {
                 let mut file = whole[..random.random_range(1..=whole.len().min(900))].to_vec();
                 for _ in 0..random.random_range(0..12) {
