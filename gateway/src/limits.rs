@@ -20,6 +20,9 @@ pub const LARGE_BODY_BYTES: usize = 128 << 10;
 /// memory. The length alone must not get room, since announcing costs a caller nothing.
 pub const BODY_ROOM_FACTOR: u64 = 16;
 
+/// An upload gets one more millisecond to arrive for so many bytes that have arrived: 2 Mbit/s are fast enough for any size.
+pub(crate) const UPLOAD_BYTES_PER_MS_MIN: u64 = 250;
+
 /// While all connections are taken, the gateway checks this often whether one has been silent for too long.
 pub const SEAT_PAUSE: Duration = Duration::from_millis(100);
 

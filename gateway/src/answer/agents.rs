@@ -2,6 +2,7 @@
 
 use axum::http::header::{HeaderMap, HeaderValue, USER_AGENT};
 use axum::response::{IntoResponse, Response};
+use holdfast_proto::ledger::plan::pattern_matches;
 use serde_json::Value;
 
 use super::{ErrorAnswer, Style};
@@ -16,7 +17,10 @@ pub(crate) enum Agent {
 
 impl Agent {
     pub(crate) fn of(headers: &HeaderMap) -> Option<Agent> {
-        let name = headers.get(USER_AGENT)?.as_bytes();
+        Agent::named(headers.get(USER_AGENT)?.as_bytes())
+    }
+
+    fn named(name: &[u8]) -> Option<Agent> {
         let begins = |start: &str| {
             name.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start.as_bytes()))
         };
@@ -24,17 +28,28 @@ impl Agent {
         known.into_iter().find(|(start, _)| begins(start)).map(|(_, agent)| agent)
     }
 
-    /// An error, in the form that makes this agent wait if that helps, and else show the reason.
-    pub(crate) fn respond(self, problem: &ErrorAnswer, style: Style) -> Response {
-        if !problem.is_of_total() {
-            return problem.respond(style);
-        }
-        if problem.is_held() {
+    /// An error, in the form that makes the caller wait if that helps, and else show the reason. `name`: its `User-Agent`.
+    /// `status_402_for`: the names of callers that repeat every 429.
+    pub(crate) fn respond(
+        name: &str,
+        status_402_for: &[String],
+        problem: &ErrorAnswer,
+        style: Style,
+    ) -> Response {
+        let agent = Agent::named(name.as_bytes());
+        let repeats = status_402_for.iter().any(|pattern| pattern_matches(pattern, name));
+        if problem.is_of_total() && problem.is_held() && (repeats || agent.is_some()) {
             // Its own sub-agents may hold the rest of the budget. It would give up on a wait until the end of the month.
             return problem.as_rate(AGENT_HELD_PAUSE_MS).respond(style);
         }
-        if self != Agent::Codex {
-            return problem.respond(style);
+        if agent != Some(Agent::Codex) || !problem.is_of_total() {
+            let Some(problem) = problem.as_unpaid().filter(|_| repeats) else {
+                return problem.respond(style);
+            };
+            let mut response = problem.respond(style);
+            // opencode repeats any error with digits such as 500 in its text, five times, and after the pause in this header.
+            response.headers_mut().insert("retry-after-ms", 0.into());
+            return response;
         }
         // Codex shows no message of a 429, except the text of this header for this type.
         let (mut headers, body) = problem.told(style);

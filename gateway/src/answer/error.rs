@@ -222,6 +222,16 @@ impl ErrorAnswer {
         ErrorAnswer { code: OF_RATE, retry_after_ms, should_retry: Some(true), ..self.clone() }
     }
 
+    /// The same refusal with the status 402. `None` if it is no refusal, or a short wait may help.
+    pub(super) fn as_unpaid(&self) -> Option<Self> {
+        let is_lasting = self.status == StatusCode::TOO_MANY_REQUESTS && self.should_retry() == Some(false);
+        is_lasting.then(|| ErrorAnswer {
+            status: StatusCode::PAYMENT_REQUIRED,
+            code: OF_TOTAL,
+            ..self.clone()
+        })
+    }
+
     /// The unit of the limit that has refused.
     pub(crate) fn unit(&self) -> Option<Unit> {
         self.refused_by().map(|no| no.unit)

@@ -70,6 +70,11 @@ pub(crate) fn console(forwarded: &[PathRule]) -> Router<Arc<JsonApi>> {
     console::routes().merge(session::routes())
 }
 
+/// The answer to a browser that opens the gateway's own address.
+pub(crate) fn lead_to_console(forwarded: &[PathRule]) -> Response {
+    console::lead(!forwarded.iter().any(takes_console))
+}
+
 fn takes_console(rule: &PathRule) -> bool {
     rule.path.split('/').nth(1) == Some("console")
 }

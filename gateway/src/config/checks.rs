@@ -167,6 +167,13 @@ impl GatewayConfig {
             );
             findings.say("requests.bodies_bytes_max", problem);
         }
+        let Requests { upload_bytes_max, uploads_bytes_max, .. } = self.requests;
+        if uploads_bytes_max < upload_bytes_max && findings.is_usable("requests.upload_bytes_max") {
+            let problem = format!(
+                "is {uploads_bytes_max}; must be at least requests.upload_bytes_max, {upload_bytes_max}: one upload must fit"
+            );
+            findings.say("requests.uploads_bytes_max", problem);
+        }
     }
 
     pub(super) fn check_paths(&self, findings: &mut Findings) {

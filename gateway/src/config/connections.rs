@@ -94,6 +94,10 @@ pub struct Requests {
     pub body_bytes_max: u64,
     /// The maximum total size of request bodies that are not forwarded yet, bytes. Further bodies wait before they are read.
     pub bodies_bytes_max: u64,
+    /// Largest body of an upload, bytes: a recording, pictures, a batch or its file.
+    pub upload_bytes_max: u64,
+    /// As `bodies_bytes_max`, for uploads that are larger than `body_bytes_max`. Further uploads are refused.
+    pub uploads_bytes_max: u64,
     /// Largest request line and headers together, bytes.
     pub header_bytes_max: u64,
     /// How long headers, and then the body, may take to arrive, ms.
@@ -104,6 +108,13 @@ pub struct Requests {
     pub connections_max: u32,
     /// How long a caller may leave its stream unread, ms. Then the gateway cuts the stream, because others wait for the upstream.
     pub unread_ms: u64,
+    /// The silence after which a stream gets a comment line, so that no proxy cuts it, ms. 0: never.
+    pub keep_alive_ms: u64,
+    /// How long the caller of a stream may get no headers, ms. Then it gets the status 200 and keep-alives, and a later error is an
+    /// event. 0: no limit.
+    pub stream_head_ms: u64,
+    /// Whether streams may have comment lines: keep-alives, the cost, and those of the provider.
+    pub stream_comments: bool,
     /// Tokens that are held for a completion if the request names no bound.
     pub completion_tokens: u64,
     /// How long `holdfast gateway` says "not ready" and still accepts requests after SIGTERM, ms.
@@ -119,6 +130,8 @@ pub struct Requests {
     pub refuse_unpriced: bool,
     /// The providers' ids of files that any tenant may name in a request. `*` stands for any text.
     pub shared_files: Vec<String>,
+    /// The `User-Agent` of callers that repeat every 429. If waiting does not help, they get 402. `*` stands for any text.
+    pub status_402_for: Vec<String>,
 }
 
 impl Default for Ledger {
@@ -145,12 +158,18 @@ impl Default for Requests {
         Requests {
             body_bytes_max: 16 << 20,
             bodies_bytes_max: 512 << 20,
+            upload_bytes_max: 256 << 20,
+            uploads_bytes_max: 512 << 20,
             header_bytes_max: 64 << 10,
             arrival_ms: 30_000,
             // Longer than the usual load balancers, which keep idle connections for 60 to 75 s.
             idle_ms: 120_000,
             connections_max: 8_192,
             unread_ms: 30_000,
+            keep_alive_ms: 15_000,
+            // Proxies and load balancers usually wait for 60 s.
+            stream_head_ms: 45_000,
+            stream_comments: true,
             completion_tokens: 4_096,
             not_ready_ms: 5_000,
             drain_ms: 30_000,
@@ -158,6 +177,8 @@ impl Default for Requests {
             user_header: "x-holdfast-user".into(),
             refuse_unpriced: false,
             shared_files: Vec::new(),
+            // With Anthropic's API, Qwen Code sends Claude Code's name with its own version.
+            status_402_for: ["opencode/*", "QwenCode/*", "claude-cli/0.*"].map(String::from).into(),
         }
     }
 }

@@ -49,10 +49,11 @@ pub(super) async fn check(State(guard): State<Guard>, request: Request, next: Ne
     if is_consoles && let Err(problem) = guard.site.check_origin(&head.headers) {
         return problem.respond(Style::Problem);
     }
-    let of_browser = match guard.credentials.secret(&head.headers) {
-        _ if is_page && head.method == Method::GET => password(&head.headers),
-        None if is_consoles => guard.site.session(&head.headers),
-        _ => None,
+    let of_browser = match () {
+        () if is_page && head.method == Method::GET => password(&head.headers),
+        // The session comes before `Authorization`, which a proxy that signs people in may fill with a token of its own.
+        () if is_consoles => guard.site.session(&head.headers),
+        () => None,
     };
     let visitor = match of_browser {
         Some(secret) => guard.credentials.visitor_with(&secret).await,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::header::UPGRADE;
+use axum::http::header::{ACCEPT, UPGRADE};
 use axum::http::{self, StatusCode};
 use axum::response::Response;
 use axum::routing::{MethodFilter, on};
@@ -98,6 +98,10 @@ fn router(
             let mut usual = usual;
             let Ok(response) = usual.call(request).await;
             return response;
+        }
+        let accepted = request.headers().get(ACCEPT).and_then(|kinds| kinds.to_str().ok());
+        if asked == "/" && accepted.is_some_and(|kinds| kinds.contains("text/html")) {
+            return api::lead_to_console(&rules);
         }
         let right = proxy::right_path(&asked, &rules);
         ErrorAnswer::no_path(&shown(&asked), right.as_deref()).respond(Style::Both)

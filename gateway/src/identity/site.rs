@@ -28,6 +28,8 @@ pub(crate) fn is_of_console(path: &str) -> bool {
 pub(crate) struct Site {
     /// `None`: each request tells it.
     origin: Option<String>,
+    /// The path before all paths of the gateway, if `origin` is set.
+    prefix: String,
     has_tls: bool,
 }
 
@@ -42,8 +44,17 @@ pub(crate) enum SameSite {
 
 impl Site {
     pub(crate) fn of(config: &GatewayConfig) -> Site {
-        let origin = config.oidc.gateway_url.trim_end_matches('/');
-        Site { origin: (!origin.is_empty()).then(|| origin.to_owned()), has_tls: !config.tls.is_empty() }
+        let url = config.oidc.gateway_url.trim_end_matches('/');
+        let (origin, prefix) = url.split_at(url.match_indices('/').nth(2).map_or(url.len(), |(at, _)| at));
+        let origin = (!origin.is_empty()).then(|| origin.to_owned());
+        Site { origin, prefix: prefix.to_owned(), has_tls: !config.tls.is_empty() }
+    }
+
+    /// The path that browsers see before all paths of the gateway, such as `/llm`. A proxy removes it from each request.
+    pub(crate) fn prefix<'a>(&'a self, request: &'a HeaderMap) -> &'a str {
+        let told = text(request, "x-forwarded-prefix").map(|prefix| prefix.trim_end_matches('/'));
+        told.filter(|prefix| self.prefix.is_empty() && holdfast_oidc::is_prefix(prefix))
+            .unwrap_or(&self.prefix)
     }
 
     /// Whether the browser uses TLS, perhaps to a load balancer.
@@ -69,9 +80,13 @@ impl Site {
             origin.eq_ignore_ascii_case(&self.origin(request))
                 || host.is_some() && host == text(request, HOST.as_str())
         };
-        let is_from_here =
-            request.get("sec-fetch-site").is_none_or(|site| site == "same-origin" || site == "none");
-        match is_from_here && request.get(ORIGIN).is_none_or(is_own) {
+        // No page can set this header. It also holds if a proxy has changed `Host`.
+        let is_from_here = match text(request, "sec-fetch-site") {
+            Some("same-origin") => true,
+            None | Some("none") => request.get(ORIGIN).is_none_or(is_own),
+            Some(_) => false,
+        };
+        match is_from_here {
             true => Ok(()),
             false => Err(cross_site(
                 "the request comes from a page of another site. If a proxy changes the header Host, set oidc.gateway_url",

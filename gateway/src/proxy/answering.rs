@@ -33,6 +33,10 @@ pub(super) type Part = Result<Bytes, std::io::Error>;
 /// The header that says what a request has cost.
 pub(super) const COST: &str = "x-holdfast-cost";
 
+/// Makes nginx pass each part of a response on at once.
+pub(super) const UNBUFFERED: (HeaderName, HeaderValue) =
+    (HeaderName::from_static("x-accel-buffering"), HeaderValue::from_static("no"));
+
 /// What the gateway adds to every answer to one request.
 pub(super) struct Answering {
     standing: Standing,
@@ -206,7 +210,9 @@ impl Answering {
         mut parts: mpsc::Receiver<Part>,
     ) -> Response {
         let body = Body::from_stream(stream::poll_fn(move |context| parts.poll_recv(context)));
-        respond(status, self.headers(upstream), body)
+        let mut headers = self.headers(upstream);
+        headers.extend([UNBUFFERED]);
+        respond(status, headers, body)
     }
 }
 

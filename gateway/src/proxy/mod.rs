@@ -1,6 +1,7 @@
 //! Forwarded requests: identify the caller, estimate, reserve, wait for a slot, forward, and settle.
 
 mod answering;
+mod arrival;
 mod attempts;
 mod azure;
 mod background;
@@ -26,34 +27,26 @@ mod tally;
 mod upstream_errors;
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use axum::body::Body;
 use axum::extract::Request;
-use axum::http::header::CONTENT_ENCODING;
+use axum::http::header::{CONTENT_ENCODING, USER_AGENT};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::Response;
-use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
-use holdfast_ceiling::Permit;
-use holdfast_client::{Amounts, Reservation, SentLabels, State, TenantId, Unit};
+use holdfast_client::{Amounts, Reservation, SentLabels, State, Unit};
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::plan::Route;
-use http_body_util::BodyExt;
-use hyper::body::Body as _;
 use tokio::sync::oneshot;
-use tokio::time::Instant;
 use tracing::{Instrument, Span};
 
 use crate::admission::details::trace_id;
 use crate::admission::policy::Policy;
 use crate::admission::{Admitted, Refusal};
 use crate::answer::{Agent, ErrorAnswer, Style, shown};
-use crate::config::{PathRule, Requests};
+use crate::config::PathRule;
 use crate::identity::{Caller, seat};
-use crate::lazy_timeout::lazy_timeout;
-use crate::limits::{BODY_ROOM_FACTOR, KEY_TRIES_MAX};
-use crate::llm::{Api, Form, PathKind, estimator_digest, satisfies_estimator};
+use crate::limits::KEY_TRIES_MAX;
+use crate::llm::{Api, Form, Multipart, PathKind, estimator_digest, satisfies_estimator};
 use crate::upstream::FreeSlot;
 use exchange::Exchange;
 use reading::{Arrived, Read, Sender};
@@ -72,14 +65,15 @@ pub(crate) async fn forward(proxy: Arc<Proxy>, rule: &PathRule, request: Request
     let span = trace_id(request.headers())
         .map_or_else(Span::none, |trace_id| tracing::error_span!("request", %trace_id));
     let api = rule.api().unwrap_or_else(|| Api::of_headers(request.headers()));
-    let agent = Agent::of(request.headers());
+    let agent = request.headers().get(USER_AGENT).cloned();
     match Box::pin(handle(&proxy, rule, api, request)).instrument(span).await {
-        Ok(response) => response,
+        Ok(response) => streaming::with_comments(response, &proxy.config.requests),
         Err(problem) => {
             proxy.metrics.count(problem.code());
             let (problem, style) =
                 (problem.with_longest_wait(proxy.config.retry_after_max_ms), Style::Api(api));
-            agent.map_or_else(|| problem.respond(style), |agent| agent.respond(&problem, style))
+            let agent = String::from_utf8_lossy(agent.as_ref().map_or(&[], HeaderValue::as_bytes));
+            Agent::respond(&agent, &proxy.config.requests.status_402_for, &problem, style)
         }
     }
 }
@@ -111,9 +105,11 @@ async fn handle(
     if rule.form != Form::Plain || kind.is_some() || ids.is_some() {
         check_encoding(&head.headers)?;
     }
-    let (bytes, memory) = arrive(proxy, tenant, body).await?;
+    let is_upload =
+        kind.is_some_and(|kind| kind.objects().is_some() || Multipart::is_announced(&head.headers));
+    let (bytes, memory) = arrival::arrive(proxy, tenant, body, is_upload).await?;
     let (bytes, upload) = match kind {
-        Some(_) => Box::pin(media::unpack(&mut head.headers, bytes)).await?,
+        Some(_) => Box::pin(media::unpack(&mut head.headers, bytes, &proxy.config.requests)).await?,
         None => (bytes, None),
     };
     let policy = proxy.admission.awaited_policy().await.map(|policy| policy.with_aliases(proxy.aliases()));
@@ -175,6 +171,7 @@ async fn handle(
         }
     };
     let slots = proxy.shards.running(&request, &policy);
+    let stream_of = parsed.streams.then_some((api, parsed.form));
     let exchange = Box::new(Exchange {
         proxy: Arc::clone(proxy),
         head,
@@ -196,7 +193,11 @@ async fn handle(
     // The exchange continues if the caller hangs up, since what runs has to be settled.
     let (answer, answered) = oneshot::channel();
     proxy.tasks.spawn(Box::pin(exchange.run(answer)).map(|()| drop(slots)).in_current_span());
-    answered.await.map_err(|_| failed())?
+    let answered = answered.map(|answer| answer.unwrap_or_else(|_| Err(failed())));
+    match stream_of {
+        Some(of) => Box::pin(streaming::begin_in_time(answered, &proxy.config.requests, of)).await,
+        None => answered.await,
+    }
 }
 
 /// The answer if a task of the request has ended without a result.
@@ -232,43 +233,6 @@ fn check_estimator(policy: &Policy, request: &command::Request) -> Result<(), Er
                 estimator_digest()
             );
             Err(ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "other_estimator", detail))
-        }
-    }
-}
-
-/// Reads the whole body, within its limits. The permit is for the memory of the bytes that have arrived, not for the announced
-/// length.
-async fn arrive(proxy: &Proxy, tenant: &TenantId, mut body: Body) -> Result<(Bytes, Permit), ErrorAnswer> {
-    let Requests { body_bytes_max, arrival_ms, .. } = proxy.config.requests;
-    let too_large = || {
-        let detail = format!("the body is too large: it has more than {body_bytes_max} bytes");
-        ErrorAnswer::new(StatusCode::PAYLOAD_TOO_LARGE, "body_too_large", detail)
-    };
-    let announced = body.size_hint().lower();
-    if announced > body_bytes_max {
-        return Err(too_large());
-    }
-    let until = Instant::now() + Duration::from_millis(arrival_ms);
-    let (mut whole, mut memory) = (BytesMut::new(), proxy.body_memory.nothing(Some(tenant)));
-    loop {
-        let frame = lazy_timeout(until - Instant::now(), body.frame()).await.map_err(|_| {
-            ErrorAnswer::new(StatusCode::REQUEST_TIMEOUT, "body_too_slow", "the body did not arrive in time")
-        })?;
-        let Some(frame) = frame else { return Ok((whole.freeze(), memory)) };
-        let broken = |error| ErrorAnswer::invalid(&format!("the body did not arrive completely: {error}"));
-        let Ok(data) = frame.map_err(broken)?.into_data() else { continue };
-        let length = (whole.len() + data.len()) as u64;
-        if length > body_bytes_max {
-            return Err(too_large());
-        }
-        let grown = lazy_timeout(until - Instant::now(), memory.grow(data.len() as u64)).await;
-        grown.unwrap_or_else(|_| Err(proxy.body_memory.no_room())).map_err(ErrorAnswer::gateway_busy)?;
-        if length.saturating_mul(BODY_ROOM_FACTOR) >= announced {
-            whole.reserve((announced as usize).saturating_sub(whole.len()));
-        }
-        whole.extend_from_slice(&data);
-        if body.is_end_stream() {
-            return Ok((whole.freeze(), memory));
         }
     }
 }

@@ -83,6 +83,8 @@ pub(crate) struct Proxy {
     pub(super) lists: Arc<Lists>,
     /// Memory for request bodies that are not forwarded yet.
     pub(super) body_memory: Ceiling,
+    /// The same for uploads that are larger than other bodies may be.
+    pub(super) upload_memory: Ceiling,
     pub(super) replays: Arc<Replays>,
     pub(super) notices: Arc<Notices>,
     /// Cancelled when the time to stop is over.
@@ -118,6 +120,7 @@ impl Proxy {
             background: Arc::new(Background::new(ceilings)),
             lists: Arc::default(),
             body_memory: ceilings.add("body_bytes", config.requests.bodies_bytes_max),
+            upload_memory: ceilings.add("upload_bytes", config.requests.uploads_bytes_max),
             replays: Arc::new(Replays::new(ceilings)),
             notices: Arc::default(),
             cut: CancellationToken::new(),

@@ -30,7 +30,9 @@ const OWN_HEADERS: [HeaderName; 14] = [
 ];
 
 /// Prefixes of headers that concern only caller and gateway, or only gateway and provider. Each API adds its own.
-const PRIVATE_PREFIXES: [&str; 8] = [
+const PRIVATE_PREFIXES: [&str; 9] = [
+    // Orders for an nginx in front of the gateway.
+    "x-accel-",
     "x-tenant",
     "x-user",
     LABELS_HEADER,
@@ -40,6 +42,29 @@ const PRIVATE_PREFIXES: [&str; 8] = [
     "idempotency-key",
     "x-goog-user-project",
 ];
+
+/// Prefixes of the headers in which front ends and proxies say who the person is, or where.
+const PERSONAL_PREFIXES: [&str; 16] = [
+    "forwarded",
+    "x-forwarded-",
+    "x-real-ip",
+    "true-client-ip",
+    "remote-",
+    "x-openwebui-",
+    "x-auth-request-",
+    "x-authentik-",
+    "x-pomerium-",
+    "x-webauth-",
+    "cf-",
+    "tailscale-",
+    "x-amzn-oidc-",
+    "x-goog-iap-",
+    "x-ms-client-principal",
+    "x-ms-token-",
+];
+
+/// Words in the names of other such headers.
+const PERSONAL_WORDS: [&str; 5] = ["user", "userid", "username", "email", "groups"];
 
 /// Ends of the names of headers and query parameters that carry secrets, without punctuation: `X-Api-Key`, `access_token`.
 const SECRET_ENDS: [&str; 14] = [
@@ -76,6 +101,12 @@ fn is_private(name: &str) -> bool {
     has_one_of(&PRIVATE_PREFIXES) || APIS.iter().any(|api| has_one_of(api.private_headers))
 }
 
+fn names_person(name: &str) -> bool {
+    PERSONAL_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+        || (!name.ends_with("user-agent")
+            && name.split(['-', '_']).any(|word| PERSONAL_WORDS.contains(&word)))
+}
+
 /// Whether a header of a request has the prefix of an API, and is not one of those that say how to read the request.
 fn may_choose_account(name: &str) -> bool {
     let mut known = APIS.iter().map(|api| api.request_headers);
@@ -92,10 +123,11 @@ pub(crate) fn names_model(name: &str) -> bool {
         .is_some_and(is_one)
 }
 
-/// The headers of a request that go upstream: without the caller's secrets, and without a say in the model or the platform's account.
+/// The headers of a request that go upstream: without the caller's secrets and name, and without a say in the model or the platform's account.
 pub(crate) fn for_upstream(headers: &HeaderMap) -> HeaderMap {
     let public = passed_on(headers).filter(|(name, _)| {
-        !names_secret(name.as_str()) && !may_choose_account(name.as_str()) && !names_model(name.as_str())
+        let name = name.as_str();
+        !(names_secret(name) || names_person(name) || may_choose_account(name) || names_model(name))
     });
     public.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
@@ -168,6 +200,36 @@ mod tests {
             names,
             ["content-type", "traceparent", "tracestate", "baggage", "anthropic-beta", "request-id"]
         );
+    }
+
+    #[test]
+    fn case_357_the_provider_does_not_learn_who_the_person_is() {
+        let passes = |name: &'static str| {
+            let headers =
+                HeaderMap::from_iter([(HeaderName::from_static(name), HeaderValue::from_static("a"))]);
+            !for_upstream(&headers).is_empty()
+        };
+        for personal in [
+            "x-openwebui-user-name",
+            "x-openwebui-chat-id",
+            "x-forwarded-email",
+            "x-forwarded-for",
+            "x-auth-request-preferred-username",
+            "remote-name",
+            "cf-access-authenticated-user-email",
+            "x-goog-authenticated-user-id",
+            "x-amzn-oidc-identity",
+            "x-ms-client-principal-name",
+            "tailscale-user-login",
+            "x-my-chat-userid",
+        ] {
+            assert!(!passes(personal), "{personal}");
+        }
+        for other in
+            ["user-agent", "x-ms-useragent", "x-amz-user-agent", "x-stainless-lang", "x-run-id", "session-id"]
+        {
+            assert!(passes(other), "{other}");
+        }
     }
 
     #[test]

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Largest request body, bytes: more than the longest prompts, pictures included.
-pub const BODY_BYTES_MAX: usize = 64 << 20;
+/// Largest request body, bytes: more than the largest batches of providers.
+pub const BODY_BYTES_MAX: usize = 300 << 20;
 /// Tokens of an answer if the request sets no limit.
 pub const TOKENS_DEFAULT: u64 = 20;
 /// Tokens of the longest answer. At 8 bytes per token, a whole answer stays under 10 MB.

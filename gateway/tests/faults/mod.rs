@@ -3,6 +3,7 @@
 mod abandoned;
 mod credentials;
 mod retries;
+mod silence;
 mod status_200;
 
 use std::sync::Arc;

@@ -6,6 +6,7 @@ mod lists;
 mod requests;
 pub mod two_gateways;
 mod unseen;
+mod uploads;
 
 use bytes::Bytes;
 use http_body_util::Full;

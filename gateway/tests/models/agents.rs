@@ -1,11 +1,14 @@
 //! The end of a budget, as coding agents meet it.
 
 use holdfast_gateway::Dialect;
+use holdfast_proto::ledger::command::Freeze;
+use holdfast_proto::ledger::record::FreezeScope;
 use serde_json::json;
 
 use super::{ACME, Provider, answered, door, message, refusal};
 use crate::api::reservations::{new_id, reserve};
 use crate::client::chat;
+use crate::cluster::eventually;
 use crate::world::{Door, World, plan};
 
 const CLAUDE: [(&str, &str); 2] = [ACME[0], ("user-agent", "claude-cli/2.1.358 (external, cli)")];
@@ -123,4 +126,46 @@ async fn codex_is_told_why_it_has_to_stop_and_to_leave_websockets() {
     assert_eq!(refused.headers["x-codex-promo-message"], text);
     let upgrade = [ACME[0], ("connection", "Upgrade"), ("upgrade", "websocket")];
     refusal(&door.get("/v1/responses", &upgrade).await, 426, "no_websockets");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_356_agents_that_repeat_every_429_get_402_if_waiting_does_not_help() {
+    let rate = "  rate: { scope: tenant, unit: requests, match: { tenant: fast }, bucket: { amount: 1, per: 10s } }\n";
+    let world = World::new(&budget("", "lifetime", rate)).await;
+    let provider = Provider::answering(json!({})).await;
+    let usual = door(&world, "a", vec![provider.named("a", &[])]).await;
+    let for_all = world.door("b", |config| config.requests.status_402_for = vec!["*".into()]).await;
+    spend(&world, &usual, 1_000_000).await;
+    let scope = FreezeScope::of_route("frozen".parse().unwrap(), None, "all".parse().unwrap());
+    world
+        .ledger
+        .freeze(&Freeze { scope, actor: "ops".parse().unwrap(), reason: "leaked".into() })
+        .await
+        .unwrap();
+    let ask = async |door: &Door, tenant: &str, agent: &str| {
+        door.post("/v1/chat/completions", &[("x-tenant", tenant), ("user-agent", agent)], &chat(json!({})))
+            .await
+    };
+    for (door, agent) in
+        [(&usual, "opencode/1.19.5 ai-sdk"), (&usual, "QwenCode/0.24.4 (linux; x64)"), (&for_all, "x")]
+    {
+        for (tenant, words) in [("acme", "money"), ("frozen", "frozen")] {
+            let answer = ask(door, tenant, agent).await;
+            assert!(refusal(&answer, 402, "insufficient_quota").contains(words), "{}", answer.text);
+            // opencode repeats a request if the body has such words, or the digits of a status.
+            assert!(
+                !answer.text.contains("rate_limit") && answer.headers["retry-after-ms"] == "0",
+                "{}",
+                answer.text
+            );
+        }
+    }
+    for agent in ["OpenAI/Python 2.8.1", CLAUDE[1].1] {
+        refusal(&ask(&usual, "acme", agent).await, 429, "insufficient_quota");
+    }
+    assert_eq!(ask(&for_all, "acme", CODEX[1].1).await.document()["error"]["type"], "usage_limit_reached");
+    let refused = eventually("the rate refuses", async || {
+        Some(ask(&for_all, "fast", "x").await).filter(|answer| answer.status != 200)
+    });
+    refusal(&refused.await, 429, "rate_limit_exceeded");
 }

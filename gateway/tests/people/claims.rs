@@ -158,6 +158,7 @@ fn a_wrong_table_is_refused_with_its_key() {
         (with("algorithms = [\"none\"]"), "oidc.algorithms"),
         (with("scopes = [\"email\"]"), "oidc.scopes"),
         (with("gateway_url = \"https://llm.my.internal/console\""), "oidc.gateway_url"),
+        (with("gateway_url = \"https://llm.my.internal/llm?a\""), "oidc.gateway_url"),
         (good.to_owned(), "oidc.rules"),
         (rule("claim = \"team\""), "oidc.rules[0]"),
         (rule("tenant = \"acme\""), "oidc.rules[0].claim"),

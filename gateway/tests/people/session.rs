@@ -17,6 +17,13 @@ const CONSOLE: (&str, &str) = ("x-holdfast-console", "1");
 /// What a client must encode in its secret (RFC 6749, 2.3.1).
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
+/// The address to which a page of the provider sends the browser.
+async fn sent_back(page: &str) -> String {
+    let http =
+        hyper_util::client::legacy::Client::builder(TokioExecutor::new()).build_http::<Empty<bytes::Bytes>>();
+    http.get(page.parse().unwrap()).await.unwrap().headers()["location"].to_str().unwrap().to_owned()
+}
+
 /// Keeps cookies, and follows no redirect by itself.
 #[derive(Clone, Default)]
 struct Browser(BTreeMap<String, String>);
@@ -61,15 +68,7 @@ impl Browser {
     /// Goes to the provider. Returns the path and the query with which it sends the browser back.
     async fn begin(&mut self, door: &Door, query: &str) -> String {
         let page = self.open(door, &format!("/console/sign-in{query}")).await;
-        let http = hyper_util::client::legacy::Client::builder(TokioExecutor::new())
-            .build_http::<Empty<bytes::Bytes>>();
-        let back = http.get(page.parse().unwrap()).await.unwrap();
-        back.headers()["location"]
-            .to_str()
-            .unwrap()
-            .strip_prefix(&format!("http://{}", door.address))
-            .unwrap()
-            .to_owned()
+        sent_back(&page).await.strip_prefix(&format!("http://{}", door.address)).unwrap().to_owned()
     }
 
     async fn sign_in(&mut self, door: &Door, query: &str) -> String {
@@ -109,6 +108,62 @@ async fn the_code_flow_gives_a_session_that_any_gateway_takes() {
     assert_eq!(browser.send(door, "POST", "/console/sign-out", &[CONSOLE], Value::Null).await.status, 204);
     assert!(browser.0.is_empty());
     assert_eq!(browser.me(door, &[CONSOLE]).await.status, 401);
+}
+
+#[tokio::test]
+async fn case_353_a_browser_finds_the_console_also_under_a_prefix() {
+    let Company { world, door, provider } = &Company::new().await;
+    let start = door.get("/", &[("accept", "text/html,*/*")]).await;
+    assert!(start.status == 307 && start.headers["location"] == "console/");
+    assert_eq!(door.get("/", &[]).await.status, 404);
+
+    provider.orders(|orders| orders.signs_in = json!({"sub": "ada", "tenant": "acme"}));
+    let public = "https://apps.my.internal/llm";
+    let below = world.door("two", |config| {
+        trust(config, provider);
+        config.oidc.gateway_url = format!("{public}/");
+    });
+    let told = [("x-forwarded-prefix", "/llm"), ("x-forwarded-proto", "https"), ("host", "apps.my.internal")];
+    for (door, headers) in [(&below.await, &[][..]), (door, &told)] {
+        let mut browser = Browser::default();
+        let mut open = async |path: &str| {
+            let answer = browser.send(door, "GET", path, headers, Value::Null).await;
+            answer.headers["location"].to_str().unwrap().to_owned()
+        };
+        assert_eq!(open("/console/callback").await, "/llm/console/?sign_in_error=stale_attempt");
+        let callback = sent_back(&open("/console/sign-in?return=/console/%23/mine").await).await;
+        assert_eq!(open(callback.strip_prefix(public).unwrap()).await, "/llm/console/#/mine");
+        let own = [CONSOLE, ("origin", "https://apps.my.internal")];
+        assert_eq!(browser.me(door, &[headers, &own].concat()).await.status, 200);
+    }
+    for foreign in ["//other.internal", "/\\other.internal", "https://other.internal", "/a/../b", "/a?b"] {
+        let answer = door.get("/console/callback", &[("x-forwarded-prefix", foreign)]).await;
+        assert_eq!(answer.headers["location"], "/console/?sign_in_error=stale_attempt", "{foreign}");
+    }
+}
+
+#[tokio::test]
+async fn case_353_a_session_counts_behind_a_proxy_that_signs_people_in_and_changes_the_host() {
+    let Company { world, door, provider } = &Company::new().await;
+    world.set_key("kim", "hf_kim", Holder::Operator).await;
+    let proxy = |token| {
+        [
+            CONSOLE,
+            ("authorization", token),
+            ("origin", "https://llm.my.internal"),
+            ("sec-fetch-site", "same-origin"),
+        ]
+    };
+    let trusted = format!("Bearer {}", provider.token(json!({"sub": "ada", "tenant": "acme"})));
+    let mut browser = Browser::default();
+    assert!(browser.me(door, &proxy(&trusted)).await.text.contains("oidc:ada"));
+    let foreign = proxy("Bearer of.the.proxy");
+    assert_eq!(browser.me(door, &foreign).await.status, 401);
+    assert_eq!(
+        browser.send(door, "POST", "/console/session", &foreign, json!({"key": "hf_kim"})).await.status,
+        204
+    );
+    assert_eq!(browser.me(door, &foreign).await.document()["name"], "kim");
 }
 
 #[tokio::test]

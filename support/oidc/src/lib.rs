@@ -24,5 +24,5 @@ mod verifier;
 pub use names::{ACTOR_PREFIX, KEY_PREFIX, actor_name, key_prefix};
 pub use person::{Leads, Person};
 pub use provider::{Attempt, SignInError};
-pub use settings::{Rule, Settings};
+pub use settings::{Rule, Settings, is_prefix};
 pub use verifier::{TokenError, Verifier, is_token};

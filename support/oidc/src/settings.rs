@@ -110,11 +110,13 @@ impl Settings {
     /// Reports every value that is wrong.
     pub fn check(&self, findings: &mut Findings) {
         let mut say = |key: &str, problem: &str| findings.say(&format!("oidc.{key}"), problem);
-        let has_no_path = self.gateway_url.trim_end_matches('/').matches('/').count() == 2;
-        if !(self.gateway_url.is_empty() || is_safe_address(&self.gateway_url) && has_no_path) {
+        let url = self.gateway_url.trim_end_matches('/');
+        let path = url.match_indices('/').nth(2).map_or("", |(at, _)| &url[at..]);
+        let is_right = is_safe_address(url) && is_prefix(path) && !path.ends_with("/console");
+        if !(url.is_empty() || is_right) {
             say(
                 "gateway_url",
-                "must be like https://llm.my.internal, without a path (http:// only on this machine)",
+                "must be like https://llm.my.internal or https://my.internal/llm, without /console (http:// only on this machine)",
             );
         }
         if !self.is_on() {
@@ -227,4 +229,14 @@ pub(crate) fn is_safe_address(address: &str) -> bool {
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
     let is_local = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
     !host.is_empty() && (uri.scheme_str() == Some("https") || uri.scheme_str() == Some("http") && is_local)
+}
+
+/// Whether a text is empty, or a plain path below which a proxy may serve the gateway, such as `/llm`.
+#[doc(hidden)]
+pub fn is_prefix(path: &str) -> bool {
+    let is_plain = |segment: &str| {
+        segment.starts_with(|first| first != '.')
+            && segment.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte))
+    };
+    path.is_empty() || path.strip_prefix('/').is_some_and(|rest| rest.split('/').all(is_plain))
 }

@@ -90,7 +90,7 @@ pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
         .route("/console/assets/{*name}", get(asset))
 }
 
-/// `GET /usage`. The address is relative, for a proxy that serves the gateway below a path. Browsers must not remember it, since the
+/// `GET /usage`, and `GET /` of a browser. The address is relative, for a proxy that serves the gateway below a path. Browsers must not remember it, since the
 /// configuration may change.
 pub(super) fn lead(has_console: bool) -> Response {
     const NO_CONSOLE: &str = "<!doctype html><title>Holdfast</title><p>This gateway has no console, since its configuration forwards \

@@ -64,12 +64,13 @@ pub(super) async fn begin(
 ) -> (HeaderMap, Redirect) {
     let (site, mut answer) = (Site::of(&api.config), HeaderMap::new());
     let secret = URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>());
-    let attempt = Attempt { secret: &secret, callback: &(site.origin(&request) + CALLBACK) };
+    let attempt =
+        Attempt { secret: &secret, callback: &(site.origin(&request) + site.prefix(&request) + CALLBACK) };
     let back = return_address(query_of(&uri).get("return").map_or(HOME, String::as_str));
     let cookie = format!("{secret}.{}", URL_SAFE_NO_PAD.encode(back));
     site.set_cookie(&request, (ATTEMPT, &cookie), (SameSite::Lax, SIGN_IN_LIFE), &mut answer);
     let address = async { Ok(verifier(&api).ok_or_else(not_configured)?.sign_in_address(&attempt).await?) };
-    (answer, redirect(address.await))
+    (answer, redirect(address.await, site.prefix(&request)))
 }
 
 /// Takes the provider's code, and sends the browser back with a session.
@@ -85,7 +86,8 @@ pub(super) async fn finish(
             || Failed("stale_attempt", "this browser has not begun this sign-in, or too long ago".into());
         let (secret, back) =
             site.cookie(&request, ATTEMPT).and_then(|cookie| cookie.split_once('.')).ok_or_else(stale)?;
-        let attempt = Attempt { secret, callback: &(site.origin(&request) + CALLBACK) };
+        let attempt =
+            Attempt { secret, callback: &(site.origin(&request) + site.prefix(&request) + CALLBACK) };
         if query.get("state") != Some(&attempt.state()) {
             return Err(stale());
         }
@@ -99,9 +101,11 @@ pub(super) async fn finish(
         let (token, person) = verifier.redeem(&attempt, code, client_secret.as_deref()).await?;
         site.set_session(&request, &token, super::life_of(&person), &mut answer);
         tracing::info!(who = %person.name, role = person.rights().as_str(), "somebody has signed in at the console");
-        Ok(return_address(&String::from_utf8_lossy(&URL_SAFE_NO_PAD.decode(back).unwrap_or_default())))
+        let back =
+            return_address(&String::from_utf8_lossy(&URL_SAFE_NO_PAD.decode(back).unwrap_or_default()));
+        Ok(format!("{}{back}", site.prefix(&request)))
     };
-    let next = redirect(signing_in.await);
+    let next = redirect(signing_in.await, site.prefix(&request));
     (answer, next)
 }
 
@@ -121,11 +125,11 @@ fn return_address(wanted: &str) -> String {
     }
 }
 
-fn redirect(address: Result<String, Failed>) -> Redirect {
+fn redirect(address: Result<String, Failed>, prefix: &str) -> Redirect {
     Redirect::to(&address.unwrap_or_else(|Failed(code, why)| {
         if let Some(times) = FAILURES.due(code) {
             tracing::warn!(code, times, why, "a sign-in at the console has failed");
         }
-        format!("{HOME}?sign_in_error={code}")
+        format!("{prefix}{HOME}?sign_in_error={code}")
     }))
 }

@@ -43,16 +43,19 @@ struct Part {
 }
 
 impl Multipart {
-    /// Reads a body, and puts the gateway's boundary into the headers. `None` if the headers name another type of body.
+    /// Whether the headers name this type of body.
+    pub(crate) fn is_announced(headers: &HeaderMap) -> bool {
+        let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.as_bytes().get(.."multipart/".len()));
+        kind.is_some_and(|start| start.eq_ignore_ascii_case(b"multipart/"))
+    }
+
+    /// Reads a body, and puts the gateway's boundary into the headers.
     ///
     /// # Errors
     /// The body is not what its headers say, or has two values for a field that the gateway reads.
-    pub(crate) async fn read(headers: &mut HeaderMap, body: &Bytes) -> Result<Option<Multipart>, BodyError> {
+    pub(crate) async fn read(headers: &mut HeaderMap, body: Bytes) -> Result<Multipart, BodyError> {
         let kind = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        if !kind.get(.."multipart/".len()).is_some_and(|start| start.eq_ignore_ascii_case("multipart/")) {
-            return Ok(None);
-        }
-        let parts = parts_of(kind, body.clone()).await.map_err(|why| BodyError::Field {
+        let parts = parts_of(kind, body).await.map_err(|why| BodyError::Field {
             field: "the body",
             problem: format!("is not valid multipart/form-data: {why}"),
         })?;
@@ -70,7 +73,12 @@ impl Multipart {
         if let Ok(kind) = HeaderValue::from_str(&format!("multipart/form-data; boundary={boundary}")) {
             headers.insert(CONTENT_TYPE, kind);
         }
-        Ok(Some(Multipart { parts, boundary }))
+        Ok(Multipart { parts, boundary })
+    }
+
+    /// The size of all parts that are no files.
+    pub(crate) fn text_bytes(&self) -> u64 {
+        self.parts.iter().filter_map(Part::text).map(|text| text.len() as u64).sum()
     }
 
     /// A JSON object that stands for the body: its fields as texts, and a digest of all parts. It does not depend on the boundary,
@@ -182,7 +190,7 @@ mod tests {
 
     async fn read(boundary: &str, body: Bytes) -> Result<Multipart, BodyError> {
         let kind = format!("multipart/form-data; boundary={boundary}").parse().unwrap();
-        Multipart::read(&mut HeaderMap::from_iter([(CONTENT_TYPE, kind)]), &body).await.map(Option::unwrap)
+        Multipart::read(&mut HeaderMap::from_iter([(CONTENT_TYPE, kind)]), body).await
     }
 
     fn part(name: &str, file_name: Option<&str>, bytes: impl Into<Bytes>) -> Part {

@@ -197,13 +197,16 @@ pub(super) async fn hurry(
     };
     let (followed, waits): (Vec<_>, Vec<_>) =
         with_id(&proxy.background.running(), upstream, id).map(woken).unzip();
-    let waits = join_all(
-        waits.into_iter().map(async |mut wait| wait.wait_for(|is_settled| *is_settled).await.is_ok()),
-    );
+    let waits = join_all(waits.into_iter().map(until_settled));
     let is_away = of_registry.is_err() || !proxy.admission.reach().is_reachable();
     let settled = tokio::time::timeout(if is_away { SETTLE_TIMEOUT } else { BATCH_SETTLE_WAIT }, waits).await;
     let are_followed = of_registry?.into_iter().all(|reservation| followed.contains(&Some(reservation)));
     Ok(are_followed && settled.is_ok_and(|settled| !settled.contains(&false)))
+}
+
+/// False if the task has ended without a settlement.
+async fn until_settled(mut is_settled: watch::Receiver<bool>) -> bool {
+    is_settled.wait_for(|is_settled| *is_settled).await.is_ok()
 }
 
 /// Takes up the tenant's unsettled work with an id from the registry. Returns its reservations.

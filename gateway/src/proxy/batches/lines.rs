@@ -14,6 +14,7 @@ use crate::answer::{ErrorAnswer, shown};
 use crate::config::PathRule;
 use crate::limits::{BATCH_LINES_MAX, MODELS_PER_REQUEST_MAX};
 use crate::llm::{BatchApi, BatchRequests, Body};
+use crate::proxy::arrival::too_large;
 use crate::proxy::request::ParsedRequest;
 use crate::proxy::{Proxy, media};
 use crate::upstream::{Home, Upstream};
@@ -71,6 +72,11 @@ impl<'a> Lines<'a> {
         let Some(first) = texts.first().filter(|_| texts.len() <= BATCH_LINES_MAX) else {
             return Err(ErrorAnswer::invalid(&format!("a batch must have 1 to {BATCH_LINES_MAX} requests")));
         };
+        // A line is read in one step, on the thread of other requests.
+        let bytes_max = proxy.config.requests.body_bytes_max;
+        if let Some(at) = texts.iter().position(|text| text.len() as u64 > bytes_max) {
+            return Err(in_line(at)(too_large("a line", bytes_max)));
+        }
         let url = Body::parse(first).map_err(ErrorAnswer::from).and_then(|line| url_of(batches, &line));
         let url = url.map_err(in_line(0))?;
         let is_meant =
@@ -176,9 +182,16 @@ impl<'a> Lines<'a> {
         Ok(())
     }
 
-    /// All lines, each with `end` behind it.
-    pub(super) fn joined(&self, end: &[u8]) -> Vec<u8> {
-        self.texts.iter().flat_map(|text| [text, end]).collect::<Vec<&[u8]>>().concat()
+    /// All lines, between a start and an end.
+    pub(super) fn join(self, [start, between, end]: [&[u8]; 3]) -> Vec<u8> {
+        let mut all =
+            Vec::with_capacity(self.texts.iter().map(|text| text.len() + between.len()).sum::<usize>() + 2);
+        for (at, text) in self.texts.into_iter().enumerate() {
+            all.extend_from_slice(if at == 0 { start } else { between });
+            all.extend_from_slice(&text);
+        }
+        all.extend_from_slice(end);
+        all
     }
 
     fn note_models(&mut self, parsed: &ParsedRequest) -> Result<(), ErrorAnswer> {

@@ -15,16 +15,17 @@ use std::sync::Arc;
 
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, Uri};
+use bytes::Bytes;
 use holdfast_client::{SentLabels, TenantId};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::Price;
-use serde_json::value::RawValue;
 
+use super::Proxy;
+use super::arrival::arrive;
 use super::background::{self, get, refused};
 use super::failure::bad_upstream;
 use super::request::ParsedRequest;
 use super::stored::BatchIds;
-use super::{Proxy, arrive};
 use crate::admission::policy::Policy;
 use crate::answer::{ErrorAnswer, shown};
 use crate::config::PathRule;
@@ -160,9 +161,12 @@ async fn upload(
     }
     let [file] = upload.files("file").cloned().collect::<Vec<_>>().try_into().map_err(|_| not_multipart())?;
     let mut lines = Lines::of_file(asking.proxy, batches, &file)?;
+    // A file may have hundreds of megabytes, so each copy is freed as soon as the next one is made.
+    upload.set_file("file", &Bytes::new());
+    drop(file);
     let upstream = lines.claim(&asking.request.tenant).await?;
     lines.rename_models(&upstream).await?;
-    upload.set_file("file", &lines.joined(b"\n").into());
+    upload.set_file("file", &lines.join([b"", b"\n", b"\n"]).into());
     (parsed.bytes, *asking.upstreams) = (upload.write(&parsed.bytes), vec![upstream]);
     Ok(Action::Upload)
 }
@@ -177,18 +181,17 @@ async fn create(
     if parsed.upload.is_some() {
         return Err(ErrorAnswer::invalid("send the batch as a JSON object"));
     }
-    let mut body = Body::parse(&parsed.bytes)?;
+    let mut body = Body::of(std::mem::take(&mut parsed.bytes))?;
     let (hold, upstream) = match batches.requests {
         BatchRequests::Inline => {
             let mut lines = Lines::of_list(proxy, batches, body.raw("requests").unwrap_or_default())?;
             let upstream = lines.claim(&tenant).await?;
             let hold = BatchHold::of(&lines, &upstream, parsed, asking).await?;
             lines.rename_models(&upstream).await?;
-            let list = format!("[{}]", String::from_utf8_lossy(&lines.joined(b",")).trim_end_matches(','));
-            body.set(
-                "requests",
-                &RawValue::from_string(list).map_err(|error| ErrorAnswer::invalid(&error.to_string()))?,
-            );
+            let list = String::from_utf8(lines.join([b"[", b",", b"]"])).unwrap_or_default();
+            if !body.set_raw("requests", list) {
+                return Err(ErrorAnswer::invalid("requests must be a list of JSON objects"));
+            }
             (hold, upstream)
         }
         BatchRequests::InFile(files) => {
@@ -198,7 +201,7 @@ async fn create(
             let upstream = proxy.upstreams.at(index).ok_or_else(|| bad_upstream("it is not configured"))?;
             // Another gateway may have taken the upload, so the lines come from the provider.
             let file = fetch(&upstream, &tenant, batches, &format!("{files}/{own}/content"), &id).await?;
-            let (file, _memory) = arrive(proxy, &tenant, file).await?;
+            let (file, _memory) = arrive(proxy, &tenant, file, true).await?;
             let mut lines = Lines::of_file(proxy, batches, &file)?;
             lines.survey().await?;
             lines.check_endpoint(&body.read::<String>("endpoint")?.unwrap_or_default())?;

@@ -9,12 +9,13 @@ use bytes::Bytes;
 use holdfast_client::core::OperationEnd;
 use holdfast_proto::ledger::plan::{Bill, Metered, Price};
 
+use super::arrival::too_large;
 use super::prices::{Prices, no_price};
 use super::request::ParsedRequest;
 use super::tally::UsageTally;
 use crate::admission::policy::Policy;
 use crate::answer::{ErrorAnswer, shown};
-use crate::config::PathRule;
+use crate::config::{PathRule, Requests};
 use crate::llm::{Body, BodyError, Estimate, Form, MEDIA_FORM, Media, MediaAnswer, Multipart, PathKind};
 
 /// Tokens that are held for the model that writes an SVG.
@@ -24,11 +25,16 @@ const AUTHOR: Estimate = Estimate { prompt: 2_000, completion: 8_000, choices: 1
 pub(super) async fn unpack(
     headers: &mut HeaderMap,
     bytes: Bytes,
+    bounds: &Requests,
 ) -> Result<(Bytes, Option<Box<Multipart>>), ErrorAnswer> {
-    Ok(match Multipart::read(headers, &bytes).await? {
-        Some(upload) => (upload.fields(), Some(Box::new(upload))),
-        None => (bytes, None),
-    })
+    if !Multipart::is_announced(headers) {
+        return Ok((bytes, None));
+    }
+    let upload = Multipart::read(headers, bytes).await?;
+    if upload.text_bytes() > bounds.body_bytes_max {
+        return Err(too_large("the text beside the files", bounds.body_bytes_max));
+    }
+    Ok((upload.fields(), Some(Box::new(upload))))
 }
 
 /// Parses a body, unless its path forwards it unread.

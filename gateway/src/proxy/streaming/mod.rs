@@ -1,6 +1,7 @@
 //! Streamed answers. A stream is held back until it has content, is passed on, and ends so that the caller knows whether it is whole.
 
 mod coalesce;
+mod comments;
 mod passing;
 
 use std::time::{Duration, Instant};
@@ -24,6 +25,8 @@ use crate::lazy_timeout::lazy_timeout;
 use crate::limits::{ANSWER_PARTS_WAITING, EVENT_BYTES_MAX};
 use crate::llm::{Events, Expected, Form, ProviderError, Seen, Verdict};
 use crate::upstream::Upstream;
+
+pub(super) use comments::{begin_in_time, with_comments};
 
 /// Why a stream is no longer held back.
 enum Opening {

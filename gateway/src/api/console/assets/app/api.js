@@ -43,10 +43,14 @@ function exactly(name, value) {
 export async function call(method, path, body, headers = {}) {
   const content = body === undefined ? undefined : { "Content-Type": "application/json" };
   const request = { method, headers: { "X-Holdfast-Console": "1", ...content, ...headers }, body: JSON.stringify(body) };
-  const response = await fetch(path, request).catch(() => {
+  const response = await fetch(path, { ...request, redirect: "manual" }).catch(() => {
     throw new Problem(0, { code: method === "GET" ? "no_answer" : "outcome_unknown", detail: "the gateway does not answer" });
   });
   if (response.ok) return response;
+  // The gateway redirects none of these calls.
+  if (response.type === "opaqueredirect") {
+    throw new Problem(0, { detail: "a proxy in front of the gateway wants you to sign in again; reload this page" });
+  }
   if (response.status === 401 && path.startsWith("../api/admin/")) dispatchEvent(new Event("signed-out"));
   throw new Problem(response.status, await response.json().catch(() => ({})));
 }
