@@ -1,3 +1,5 @@
+import os
+
 import anthropic
 import pytest
 from conftest import Tenant
@@ -23,6 +25,15 @@ def test_a_stream(tenant):
         message = stream.get_final_message()
     assert text == message.content[0].text and text.startswith("large counts tokens")
     assert total(message.usage) == tenant.used()
+
+
+def test_keep_alives_change_nothing_of_a_stream(tenant):
+    client = tenant.client(os.environ["HASTY_GATEWAY"])
+    slow = {"stand_in_delay_ms": "100", "stand_in_tokens_per_s": "50"}
+    with client.messages.stream(**HELLO, metadata=slow) as stream:
+        assert "".join(stream.text_stream) == client.messages.create(**HELLO).content[0].text
+    with pytest.raises(anthropic.APIStatusError, match="as ordered"):
+        list(client.messages.create(**HELLO, stream=True, metadata={**slow, "stand_in_status": "400"}))
 
 
 @pytest.mark.parametrize("stream", [False, True])

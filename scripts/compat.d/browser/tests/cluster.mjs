@@ -30,7 +30,7 @@ export async function eventually(check) {
 const drawn = new Set();
 
 /** A free address, below the ports that the kernel gives to connections. */
-async function freeAddress() {
+export async function freeAddress() {
   const port = randomInt(10_000, 20_000);
   if (drawn.has(port)) return freeAddress();
   drawn.add(port);
@@ -49,12 +49,15 @@ function start(options, log, environment = {}) {
   return { child, stop, said: () => readFileSync(log, "utf8") };
 }
 
-/** Three nodes and a gateway that need a credential for every call, a stand-in for a model, and the provider. */
-export async function startClosedCluster() {
+/**
+ * Three nodes and a gateway that need a credential for every call, a stand-in for a model, and the provider.
+ * `url` is the gateway's address behind a proxy, and `settings` are further lines of its configuration.
+ */
+export async function startClosedCluster({ url, settings = "" } = {}) {
   const folder = mkdtempSync(join(WORK, "closed-"));
   const [listen, upstream, admin] = [await freeAddress(), await freeAddress(), randomUUID()];
   const gateway = `http://${listen}`;
-  const provider = await startProvider(gateway);
+  const provider = await startProvider(url ?? gateway);
   const members = [];
   for (const id of [1, 2, 3]) members.push({ id, client: await freeAddress(), peer: await freeAddress(), http: await freeAddress() });
   const endpoints = members.map(({ client }) => client);
@@ -92,8 +95,10 @@ export async function startClosedCluster() {
       endpoints = ${JSON.stringify(endpoints)}
       access.mode = "closed"
       ledger.token_env = "LEDGER_TOKEN"
-      upstream = { url = "http://${upstream}", dialect = "both" }`;
-    configured("gateway", ["gateway"], text, { LEDGER_TOKEN: (await holdfast("key", "create", "gateway", "--gateway")).secret });
+      upstream = { url = "http://${upstream}", dialect = "both" }
+      ${settings}`;
+    const { secret } = await holdfast("key", "create", "gateway", "--gateway");
+    configured("gateway", ["gateway"], text, { LEDGER_TOKEN: secret, ...(url && { HOLDFAST_GATEWAY_OIDC_GATEWAY_URL: url }) });
     await eventually(async () => assert.ok((await fetch(`${gateway}/readyz`)).ok));
   } catch (error) {
     await stop();

@@ -40,6 +40,14 @@ for (const asked of [true, false]) {
   });
 }
 
+test("keep-alives change nothing of a stream", async () => {
+  const client = tenantOf("node-keep-alives").client({ baseURL: `${process.env.HASTY_GATEWAY}/v1` });
+  const metadata = { stand_in_delay_ms: "100", stand_in_tokens_per_s: "50" };
+  const chunks = await listOf(await client.chat.completions.create({ ...hello, stream: true, metadata }));
+  const whole = await client.chat.completions.create(hello);
+  assert.equal(chunks.map((chunk) => chunk.choices[0]?.delta.content ?? "").join(""), whole.choices[0].message.content);
+});
+
 test("a stream that is cancelled gives the rest back", async () => {
   const tenant = tenantOf("node-cancelled");
   const pace = { stand_in_tokens: "100000", stand_in_tokens_per_s: "50" };

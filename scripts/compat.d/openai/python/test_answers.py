@@ -1,6 +1,7 @@
 """Every kind of answer arrives as the provider sent it, and is charged with its usage."""
 
 import asyncio
+import os
 
 import openai
 import pytest
@@ -28,6 +29,18 @@ def test_a_stream_tells_its_usage_only_if_asked(tenant, asked):
     # The chunk with the usage has no choices. Clients that did not request it may fail on that.
     assert [bool(chunk.choices) for chunk in chunks].count(False) == asked
     assert tenant.used() == 2 * whole.usage.total_tokens
+
+
+def test_keep_alives_change_nothing_of_a_stream(tenant):
+    client = tenant.client(gateway=os.environ["HASTY_GATEWAY"])
+    slow = {"stand_in_delay_ms": "100", "stand_in_tokens_per_s": "50"}
+    whole = client.chat.completions.create(**HELLO).choices[0].message.content
+    chunks = client.chat.completions.create(**HELLO, stream=True, metadata=slow)
+    assert "".join(choice.delta.content or "" for chunk in chunks for choice in chunk.choices) == whole
+    with client.responses.stream(model="large", input="Hello", metadata=slow) as stream:
+        assert stream.get_final_response().output_text == whole
+    with pytest.raises(openai.APIError, match="as ordered"):
+        list(client.chat.completions.create(**HELLO, stream=True, metadata={**slow, "stand_in_status": "400"}))
 
 
 def test_a_stream_that_is_cancelled_is_charged_with_what_came(tenant):
