@@ -74,6 +74,10 @@ fn flac(file: &[u8]) -> Option<(u64, u64)> {
             start += 4 + big(file, start + 1, 3)? as usize;
         }
         let frames = file.get(start..)?;
+        if frames.is_empty() {
+            // The last part may be empty.
+            return Some((1, 1));
+        }
         // All frames have the same codes for rate and depth.
         let codes = |head: &[u8]| Some(big(head, 0, 4)? & 0xffff_0f0f);
         let (first, heads) = (flac_frame(frames)?, memchr::memchr_iter(0xff, frames).map(|at| &frames[at..]));
@@ -386,6 +390,7 @@ mod tests {
     #[test]
     fn case_408_a_part_of_a_recording_counts_from_its_own_start() {
         assert_eq!(parts().iter().map(|file| seconds_of(file)).collect::<Vec<_>>(), [Some(30); 5]);
+        assert_eq!(seconds_of(&parts()[4][..42]), Some(1), "a FLAC file without frames");
     }
 
     #[test]
