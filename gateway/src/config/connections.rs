@@ -125,6 +125,8 @@ pub struct Requests {
     pub tenant_share_percent: u64,
     /// The header in which a key that may name users names the user of a forwarded request.
     pub user_header: String,
+    /// Whether what a request stores at a provider belongs to the user in that header. For a user's own key or token, it always does.
+    pub user_header_owns_ids: bool,
     /// Whether a request is refused if it asks for a tier, a speed, a region or a tool that its price does not name. Otherwise it runs,
     /// and what has no price is counted and marked.
     pub refuse_unpriced: bool,
@@ -175,6 +177,7 @@ impl Default for Requests {
             drain_ms: 30_000,
             tenant_share_percent: SHARE_PERCENT,
             user_header: "x-holdfast-user".into(),
+            user_header_owns_ids: false,
             refuse_unpriced: false,
             shared_files: Vec::new(),
             // With Anthropic's API, Qwen Code sends Claude Code's name with its own version.

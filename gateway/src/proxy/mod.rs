@@ -52,6 +52,7 @@ use exchange::Exchange;
 use reading::{Arrived, Read, Sender};
 use replay::{Begun, InProgress};
 use request::Key;
+use stored::Owner;
 
 pub(crate) use azure::make_usual;
 pub(crate) use background::{adopt, resume};
@@ -97,7 +98,17 @@ async fn handle(
         return Err(ErrorAnswer::new(StatusCode::FORBIDDEN, "no_tenant", detail));
     };
     seat(&mut head.extensions, Some(tenant))?;
-    let mut ids = proxy.stored_ids.of(tenant, rule.form, head.uri.path());
+    let owner = match (user, &proxy.config.requests) {
+        (Some(user), _) => Some(Owner::of(tenant, user)),
+        (None, bounds) if *names_users && bounds.user_header_owns_ids => {
+            named::user(&head.headers, &bounds.user_header, rule.form, None)?
+                .map(|user| Owner::of(tenant, &user))
+        }
+        (None, _) => None,
+    };
+    // Gateways of earlier releases may run until rules version 12 is active, and cannot read the tags of users.
+    let owner = owner.filter(|_| proxy.admission.policy().is_none_or(|policy| policy.has_registry()));
+    let mut ids = proxy.stored_ids.of(tenant, owner, rule.form, head.uri.path());
     if let Some(ids) = &mut ids {
         head.uri = ids.address(&head.uri)?;
     }
@@ -114,7 +125,7 @@ async fn handle(
     };
     let policy = proxy.admission.awaited_policy().await.map(|policy| policy.with_aliases(proxy.aliases()));
     let (user, of_credential) = (user.clone(), of_credential.clone());
-    let sender = Sender { tenant: tenant.clone(), user, names_users: *names_users, of_credential };
+    let sender = Sender { tenant: tenant.clone(), user, names_users: *names_users, of_credential, owner };
     let arrived = Arrived { head, api, sender, ids, bytes, upload, memory, policy };
     let Read {
         mut head,

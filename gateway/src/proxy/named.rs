@@ -3,13 +3,16 @@
 use std::borrow::Cow;
 
 use axum::http::{HeaderMap, HeaderValue};
-use holdfast_client::Labels;
+use holdfast_client::{Labels, SentLabels};
 use holdfast_proto::ledger::ids::UserId;
-use holdfast_proto::ledger::plan::{LABELS_HEADER, Plan};
+use holdfast_proto::ledger::plan::{LABELS_HEADER, LabelSource, Plan};
 use percent_encoding::percent_decode_str;
 
 use crate::answer::{ErrorAnswer, shown};
 use crate::llm::{Body, Form};
+
+/// The value of a required label in calls that cost nothing.
+const OF_FREE_CALLS: &str = "free-calls";
 
 /// The labels in the headers of a request. Whether the plan allows them is decided with the admission.
 pub(super) fn labels(headers: &HeaderMap, plan: &Plan) -> Result<Labels, ErrorAnswer> {
@@ -28,6 +31,18 @@ pub(super) fn labels(headers: &HeaderMap, plan: &Plan) -> Result<Labels, ErrorAn
         }
     }
     Labels::new(pairs).map_err(|error| ErrorAnswer::invalid(&error.to_string()))
+}
+
+/// The labels of a call that costs nothing. A tenant has only so many values of a label, and one member could otherwise take them all
+/// for free. So a label that takes any value is left out, or has one fixed value if it is required.
+pub(super) fn without_new_values(labels: SentLabels, plan: &Plan) -> SentLabels {
+    let kept = labels.named.iter().filter_map(|(name, value)| match plan.labels.get(name) {
+        Some(label) if label.source == LabelSource::Caller && label.values.is_empty() => {
+            label.required.then_some((name, OF_FREE_CALLS))
+        }
+        _ => Some((name, value)),
+    });
+    SentLabels { named: Labels::new(kept).unwrap_or_default(), ..labels }
 }
 
 /// Reads `NAME=VALUE`.

@@ -17,13 +17,13 @@ use tracing::Span;
 
 use super::models::Models;
 use super::request::{Key, ParsedRequest, fingerprint};
-use super::stored::TenantIds;
+use super::stored::{Owner, TenantIds};
 use super::{Proxy, azure, budget_end, failed, media, named};
 use crate::admission::policy::Policy;
 use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
 use crate::limits::LARGE_BODY_BYTES;
-use crate::llm::{Api, Multipart};
+use crate::llm::{Api, Form, Multipart};
 use crate::upstream::{Target, Upstream};
 
 /// About how much of a usual body is read in a microsecond.
@@ -36,6 +36,7 @@ pub(super) struct Sender {
     /// Whether the request may name its user.
     pub(super) names_users: bool,
     pub(super) of_credential: Labels,
+    pub(super) owner: Option<Owner>,
 }
 
 /// A request whose body is in memory.
@@ -94,7 +95,7 @@ impl Arrived {
 
     fn read_here(self, proxy: &Proxy, rule: &PathRule) -> Result<Read, ErrorAnswer> {
         let Arrived { mut head, api, sender, mut ids, bytes, upload, memory, policy } = self;
-        let Sender { tenant, user, names_users, of_credential } = sender;
+        let Sender { tenant, user, names_users, of_credential, owner } = sender;
         let bytes = azure::with_model(&head, bytes);
         let named = policy.as_ref().map(|policy| named::labels(&head.headers, policy.plan())).transpose()?;
         let labels = SentLabels { named: named.unwrap_or_default(), of_credential };
@@ -115,6 +116,7 @@ impl Arrived {
         let fingerprint = fingerprint(&head, &whose, &labels, &bytes);
         let mut parsed =
             media::read(rule, &head.headers, (bytes, body, upload), proxy.config.requests.completion_tokens)?;
+        parsed.owner = owner;
         proxy.stored_ids.claim(
             &mut ids,
             (&tenant, api),
@@ -147,6 +149,8 @@ impl Arrived {
         let models = Models::of(&policy, &request, &labels, &parsed);
         let note = |problem: &ErrorAnswer| proxy.notices.refused(&tenant, models.said(), problem);
         models.choose(&mut head.uri, &mut parsed, &mut request, &mut upstreams).inspect_err(note)?;
+        let is_free = rule.read_as() == Form::Plain && budget_end::costs_nothing(proxy, &head, rule);
+        let labels = if is_free { named::without_new_values(labels, policy.plan()) } else { labels };
         Ok(Read { head, parsed, request, upstreams, models, labels, policy, key, fingerprint, ids, memory })
     }
 }

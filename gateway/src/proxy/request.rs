@@ -13,6 +13,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use super::batches::BatchCall;
 use super::prices::Prices;
+use super::stored::Owner;
 use crate::answer::ErrorAnswer;
 use crate::limits::KEY_BYTES_MAX;
 use crate::llm::{Asked, Body, Estimate, Form, Media, Multipart, bound_of, estimate};
@@ -48,6 +49,8 @@ pub(super) struct ParsedRequest {
     pub(super) upload: Option<Box<Multipart>>,
     /// Set if the request is about batches or their files.
     pub(super) batch: Option<Box<BatchCall>>,
+    /// The user whose objects at the provider the request makes or uses. `None`: the whole tenant.
+    pub(super) owner: Option<Owner>,
 }
 
 /// The header for [`ParsedRequest::least`].
@@ -72,6 +75,7 @@ impl ParsedRequest {
             media: None,
             upload: None,
             batch: None,
+            owner: None,
         }
     }
 
@@ -109,6 +113,7 @@ impl ParsedRequest {
             media: None,
             upload: None,
             batch: None,
+            owner: None,
             body: Some(body),
             bytes: Bytes::new(),
             model,

@@ -18,6 +18,7 @@ use super::batches::BatchHold;
 use super::facts::Facts;
 use super::prices::Prices;
 use super::request::ParsedRequest;
+use super::stored::Owner;
 use crate::llm::{Answer, AnswerNames, Estimate, Form, Pricing, Seen, Usage, read_named_answer};
 use crate::metrics::gen_ai::{Measured, Operation};
 
@@ -25,6 +26,7 @@ use crate::metrics::gen_ai::{Measured, Operation};
 #[derive(Clone)]
 pub(super) struct UsageTally {
     pub(super) tenant: TenantId,
+    pub(super) owner: Option<Owner>,
     pub(super) form: Form,
     /// The model that answers.
     pub(super) model: Option<ModelName>,
@@ -60,6 +62,7 @@ impl UsageTally {
     ) -> UsageTally {
         UsageTally {
             tenant,
+            owner: parsed.owner,
             // Metrics have no name for the operations of media.
             form: if parsed.media.is_some() { Form::Plain } else { parsed.form },
             batch: parsed.batch.as_ref().and_then(|call| call.hold()),

@@ -2,6 +2,7 @@
 
 mod adoption;
 mod batches;
+mod colleagues;
 mod lists;
 mod requests;
 pub mod two_gateways;

@@ -32,7 +32,7 @@ pub(crate) fn resume(proxy: &Arc<Proxy>) {
             Ok((tally, runs_at, upstream, usage_deadline_ms)) => {
                 if let Some(running) = proxy.operations.resume(id, usage_deadline_ms) {
                     if let Some(batches) = tally.batch.as_ref().and_then(|hold| hold.batches()) {
-                        proxy.lists.note_made(&tally.tenant, batches.path, id, &upstream, &runs_at.id);
+                        proxy.lists.note_made(&tally, batches.path, id, &upstream, &runs_at.id);
                     }
                     let shared = Some(SharedWork::of(&running, &tally, &upstream, &runs_at));
                     Following { counted: Some(Counted::ByLedger(running)), shared, tally, runs_at }

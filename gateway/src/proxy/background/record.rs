@@ -15,6 +15,7 @@ use crate::llm::{BACKGROUND_FORM, Estimate, Form};
 use crate::proxy::batches::BatchHold;
 use crate::proxy::facts::Facts;
 use crate::proxy::prices::Prices;
+use crate::proxy::stored::Owner;
 use crate::proxy::tally::UsageTally;
 use crate::unix_ms;
 use crate::upstream::Upstream;
@@ -54,6 +55,8 @@ pub(super) struct Record {
     /// Set for a batch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     batch: Option<BatchHold>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    owner: Option<Owner>,
 }
 
 impl Record {
@@ -81,6 +84,7 @@ impl Record {
                 .map(|(model, price)| (model.clone(), StoredPrice::of(price)))
                 .collect(),
             batch: tally.batch.as_deref().cloned(),
+            owner: tally.owner,
         }
     }
 
@@ -100,6 +104,7 @@ impl Record {
         let model = self.model.as_ref().map(|model| model.parse::<ModelName>()).transpose();
         let tally = UsageTally {
             tenant: self.tenant.parse().map_err(|_| wrong("tenant"))?,
+            owner: self.owner,
             form: if self.batch.is_some() { Form::Plain } else { BACKGROUND_FORM },
             batch: self.batch.clone().map(Arc::new),
             model: model.map_err(|_| wrong("model"))?,
@@ -154,6 +159,7 @@ mod tests {
             options: BTreeMap::new(),
             others: BTreeMap::new(),
             batch: None,
+            owner: None,
         }
     }
 

@@ -47,7 +47,7 @@ impl Job {
         if let Some(id) = id.as_ref().filter(|_| call.makes_object()) {
             let unreserved = || ReservationId::from_parts(self.proxy.admission.ledger_ms(), rand::random());
             let made = self.answering.reservation.unwrap_or_else(unreserved);
-            let entry = self.proxy.lists.note_made(&self.tenant, call.collection, made, upstream, id);
+            let entry = self.proxy.lists.note_made(&self.tally, call.collection, made, upstream, id);
             self.made = Some(Box::new(entry));
         }
         match &call.action {
@@ -67,7 +67,7 @@ impl Job {
             }
             Action::List | Action::Download => {}
         }
-        let mut ids = self.proxy.stored_ids.of_batches(&self.tenant);
+        let mut ids = self.proxy.stored_ids.of_batches(&self.tenant, self.parsed.owner);
         if let Some(object) = object {
             *body = for_tenant(object, &call, &mut ids, upstream.index).to_bytes();
         }

@@ -16,6 +16,7 @@ use crate::limits::{BATCH_LINES_MAX, MODELS_PER_REQUEST_MAX};
 use crate::llm::{BatchApi, BatchRequests, Body};
 use crate::proxy::arrival::too_large;
 use crate::proxy::request::ParsedRequest;
+use crate::proxy::stored::Owner;
 use crate::proxy::{Proxy, media};
 use crate::upstream::{Home, Upstream};
 
@@ -140,7 +141,11 @@ impl<'a> Lines<'a> {
     }
 
     /// Puts the provider's ids into the lines, and finds their models. Returns the upstream for all of them.
-    pub(super) async fn claim(&mut self, tenant: &TenantId) -> Result<Arc<Upstream>, ErrorAnswer> {
+    pub(super) async fn claim(
+        &mut self,
+        tenant: &TenantId,
+        owner: Option<Owner>,
+    ) -> Result<Arc<Upstream>, ErrorAnswer> {
         let (stored, mut home) = (&self.proxy.stored_ids, Home::default());
         let apart = || {
             ErrorAnswer::invalid(
@@ -149,7 +154,8 @@ impl<'a> Lines<'a> {
         };
         for at in 0..self.len() {
             let (line, mut parsed) = self.read(at).await?;
-            let mut ids = stored.of(tenant, parsed.form, &self.rule.path);
+            parsed.owner = owner;
+            let mut ids = stored.of(tenant, owner, parsed.form, &self.rule.path);
             stored.claim(&mut ids, (tenant, self.batches.api), &mut parsed, false).map_err(in_line(at))?;
             let own = ids.map(|ids| ids.home).unwrap_or_default();
             if own.stored_at.zip(home.stored_at).is_some_and(|(own, others)| own != others) {

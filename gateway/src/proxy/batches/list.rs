@@ -19,6 +19,7 @@ use crate::proxy::background::{get, poll_slot, refused};
 use crate::proxy::exchange::{Caller, stopping};
 use crate::proxy::failure::bad_upstream;
 use crate::proxy::job::Job;
+use crate::proxy::stored::Owner;
 
 impl Job {
     /// Answers a request for a list.
@@ -50,7 +51,7 @@ impl Job {
                 call.batches.cursor
             )));
         }
-        let mut ids = self.proxy.stored_ids.of_batches(&self.tenant);
+        let ids = self.proxy.stored_ids.of_batches(&self.tenant, self.parsed.owner);
         let after = named(call.batches.cursor).map(|after| ids.find(after)).transpose()?.map(|(own, _)| own);
         let limit = named("limit").and_then(|limit| limit.parse().ok()).unwrap_or(BATCH_PAGE_MAX);
         let (limit, is_ascending) = (limit.clamp(1, BATCH_PAGE_MAX), named("order") == Some("asc"));
@@ -62,11 +63,7 @@ impl Job {
             let all = self.objects_after(call, after, is_ascending, asked + limit + 1).await?;
             let page = all.iter().skip(asked).take(limit);
             let objects = try_join_all(page.map(|object| self.object(call, object))).await?;
-            for (upstream, object) in objects.into_iter().flatten() {
-                data.extend(
-                    serde_json::from_slice(&for_tenant(object, call, &mut ids, upstream).to_bytes()).ok(),
-                );
-            }
+            data.extend(objects.into_iter().flatten());
             asked += limit;
             has_more = all.len() > asked;
         }
@@ -86,8 +83,11 @@ impl Job {
             Some(after) => all.iter().position(|entry| entry.object.id == after).map(|at| at + 1),
             None => Some(0),
         };
+        let is_shown = |object: &StoredObject| {
+            !object.is_deleted && Owner::reaches(self.parsed.owner, object.owner.map(Owner))
+        };
         let is_enough = |all: &[ObjectEntry]| {
-            let left = |at: usize| all[at..].iter().filter(|entry| !entry.object.is_deleted).count();
+            let left = |at: usize| all[at..].iter().filter(|entry| is_shown(&entry.object)).count();
             !is_ascending && start(all).is_some_and(|at| left(at) >= wanted)
         };
         let registry = self.proxy.admission.registry_for(&self.tenant).map_err(refused)?;
@@ -98,15 +98,11 @@ impl Job {
         }
         // An id that is no longer in the list is older than all others.
         let start = start(&all).unwrap_or(if is_ascending { 0 } else { all.len() });
-        Ok(all.drain(start..).map(|entry| entry.object).filter(|object| !object.is_deleted).collect())
+        Ok(all.drain(start..).map(|entry| entry.object).filter(is_shown).collect())
     }
 
-    /// An object with the index of its upstream. `None` if the provider does not have it any more, or its upstream was removed.
-    async fn object(
-        &self,
-        call: &BatchCall,
-        object: &StoredObject,
-    ) -> Result<Option<(usize, Body)>, ErrorAnswer> {
+    /// An object as the caller sees it. `None` if the provider does not have it any more, or its upstream was removed.
+    async fn object(&self, call: &BatchCall, object: &StoredObject) -> Result<Option<Value>, ErrorAnswer> {
         let Some(upstream) = self.proxy.upstreams.named(&object.upstream) else { return Ok(None) };
         let failed = |_| bad_upstream("it did not return an object of the list");
         let slot = poll_slot(&upstream, &self.tenant).await;
@@ -118,6 +114,9 @@ impl Job {
         let body = collect(body, &upstream.config).await.map_err(failed)?;
         drop(slot);
         self.protect_output(&upstream, &body).await?;
-        Ok(Body::parse(&body).ok().map(|body| (upstream.index, body)))
+        let mut ids = self.proxy.stored_ids.of_batches(&self.tenant, object.owner.map(Owner));
+        let shown =
+            Body::parse(&body).ok().map(|body| for_tenant(body, call, &mut ids, upstream.index).to_bytes());
+        Ok(shown.and_then(|shown| serde_json::from_slice(&shown).ok()))
     }
 }

@@ -107,7 +107,7 @@ pub(super) async fn prepare(
     mut asking: Asking<'_>,
 ) -> Result<(), ErrorAnswer> {
     let (proxy, is_batch) = (asking.proxy, collection == batches.path);
-    let ids = proxy.stored_ids.of_batches(&asking.request.tenant);
+    let ids = proxy.stored_ids.of_batches(&asking.request.tenant, parsed.owner);
     let path = head.uri.path().to_owned();
     let segments: Vec<&str> = path.get(collection.len()..).unwrap_or_default().split('/').skip(1).collect();
     let action = match (head.method.as_str(), &segments[..], is_batch) {
@@ -118,6 +118,8 @@ pub(super) async fn prepare(
         | ("POST", [id, "cancel"], true)
         | ("GET", [id, "content" | "results"], _) => {
             let (own, index) = ids.find(id)?;
+            // The ids in the answer stay those of the object's owner, whoever asks.
+            parsed.owner = ids.owner_of(id);
             *asking.upstreams = proxy.upstreams.at(index).into_iter().collect();
             let address =
                 head.uri.path_and_query().map_or("", |address| address.as_str()).replacen(id, own, 1);
@@ -164,7 +166,7 @@ async fn upload(
     // A file may have hundreds of megabytes, so each copy is freed as soon as the next one is made.
     upload.set_file("file", &Bytes::new());
     drop(file);
-    let upstream = lines.claim(&asking.request.tenant).await?;
+    let upstream = lines.claim(&asking.request.tenant, parsed.owner).await?;
     lines.rename_models(&upstream).await?;
     upload.set_file("file", &lines.join([b"", b"\n", b"\n"]).into());
     (parsed.bytes, *asking.upstreams) = (upload.write(&parsed.bytes), vec![upstream]);
@@ -185,7 +187,7 @@ async fn create(
     let (hold, upstream) = match batches.requests {
         BatchRequests::Inline => {
             let mut lines = Lines::of_list(proxy, batches, body.raw("requests").unwrap_or_default())?;
-            let upstream = lines.claim(&tenant).await?;
+            let upstream = lines.claim(&tenant, parsed.owner).await?;
             let hold = BatchHold::of(&lines, &upstream, parsed, asking).await?;
             lines.rename_models(&upstream).await?;
             let list = String::from_utf8(lines.join([b"[", b",", b"]"])).unwrap_or_default();

@@ -17,6 +17,7 @@ use crate::limits::{
     BATCH_LIST_IDS_MAX, BATCH_LIST_KEPT_MS, BATCH_LISTS_MAX, RECONCILE_INTERVAL, WORK_KEPT_MS,
     WORK_UNANSWERED_MS,
 };
+use crate::proxy::tally::UsageTally;
 use crate::proxy::{CurrentProxy, Proxy};
 use crate::upstream::Upstream;
 
@@ -37,6 +38,9 @@ pub(super) struct StoredObject {
     /// A deleted object stays in its list, since a caller may continue the list after it.
     #[prost(bool, tag = "3")]
     pub(super) is_deleted: bool,
+    /// The hash of its user. Absent: it is the whole tenant's.
+    #[prost(uint64, optional, tag = "4")]
+    pub(super) owner: Option<u64>,
 }
 
 /// An entry of a tenant.
@@ -75,7 +79,12 @@ impl ObjectEntry {
 
 impl StoredObject {
     fn at(upstream: &Upstream, id: &str) -> StoredObject {
-        StoredObject { upstream: upstream.config.name.clone(), id: id.to_owned(), is_deleted: false }
+        StoredObject {
+            upstream: upstream.config.name.clone(),
+            id: id.to_owned(),
+            is_deleted: false,
+            owner: None,
+        }
     }
 }
 
@@ -95,14 +104,16 @@ impl Lists {
     /// Notes a new batch or upload.
     pub(in crate::proxy) fn note_made(
         &self,
-        tenant: &TenantId,
+        tally: &UsageTally,
         collection: &'static str,
         made: ReservationId,
         upstream: &Upstream,
         id: &str,
     ) -> ObjectEntry {
-        let entry = ObjectEntry::listed(collection, made, StoredObject::at(upstream, id));
-        self.note(tenant, entry.clone());
+        let object =
+            StoredObject { owner: tally.owner.map(|owner| owner.0), ..StoredObject::at(upstream, id) };
+        let entry = ObjectEntry::listed(collection, made, object);
+        self.note(&tally.tenant, entry.clone());
         entry
     }
 
@@ -212,8 +223,8 @@ mod tests {
 
     #[test]
     fn stored_bytes_do_not_change_by_accident() {
-        let object = StoredObject { upstream: "u".into(), id: "i".into(), is_deleted: true };
-        assert_eq!(object.encode_to_vec(), b"\x0a\x01u\x12\x01i\x18\x01");
+        let object = StoredObject { upstream: "u".into(), id: "i".into(), is_deleted: true, owner: Some(5) };
+        assert_eq!(object.encode_to_vec(), b"\x0a\x01u\x12\x01i\x18\x01\x20\x05");
         let entry = ObjectEntry::listed("/v1/files", ReservationId::from_parts(1, 2), object);
         assert_eq!(entry.name, "/v1/files fffffffffffefffffffffffffffffffd");
     }

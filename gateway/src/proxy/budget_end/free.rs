@@ -14,7 +14,8 @@ use holdfast_proto::ledger::plan::{Level, Limit};
 use crate::admission::policy::Policy;
 use crate::admission::reports::Origin;
 use crate::admission::{Admitted, Refusal};
-use crate::llm::Form;
+use crate::config::PathRule;
+use crate::llm::{Form, PathKind};
 use crate::proxy::Proxy;
 use crate::proxy::path::maker_of;
 use crate::upstream::MODELS_PATH;
@@ -32,6 +33,12 @@ fn is_free(proxy: &Proxy, head: &Parts) -> bool {
         || crate::proxy::batches::is_free(&proxy.config.forwarded(), head)
         || (is_about_models && head.method == Method::GET)
         || maker_of(path, &proxy.config.forwarded()).is_some_and(|(_, method)| method == head.method)
+}
+
+/// Whether no provider bills a request whose body is not read. An upload costs nothing either, but a caller in debt may not make one.
+pub(in crate::proxy) fn costs_nothing(proxy: &Proxy, head: &Parts, rule: &PathRule) -> bool {
+    let objects = rule.kind().and_then(PathKind::objects);
+    objects.is_some_and(|(batches, collection)| collection != batches.path) || is_free(proxy, head)
 }
 
 /// Admits a cancel, and a free request that was refused only for a debt in tokens or money. Any other refusal stays.

@@ -2,7 +2,7 @@
 
 use holdfast_proto::ledger::ids::TenantId;
 
-use super::tags::Tags;
+use super::tags::{Owner, Tags};
 use super::{StoredIds, absent};
 use crate::answer::ErrorAnswer;
 
@@ -10,8 +10,8 @@ use crate::answer::ErrorAnswer;
 pub(in crate::proxy) struct BatchIds(Tags);
 
 impl StoredIds {
-    pub(in crate::proxy) fn of_batches(&self, tenant: &TenantId) -> BatchIds {
-        BatchIds(self.tags.of(tenant).within("batches"))
+    pub(in crate::proxy) fn of_batches(&self, tenant: &TenantId, caller: Option<Owner>) -> BatchIds {
+        BatchIds(self.tags.of(tenant, caller).within("batches"))
     }
 }
 
@@ -19,9 +19,14 @@ impl BatchIds {
     /// The provider's id, and the index of the upstream that has the object.
     ///
     /// # Errors
-    /// The tenant did not make the object.
+    /// The object is another tenant's, or a colleague's.
     pub(in crate::proxy) fn find<'a>(&self, id: &'a str) -> Result<(&'a str, usize), ErrorAnswer> {
         self.0.find(id).ok_or_else(|| absent("Object", id, "not_found"))
+    }
+
+    /// The owner of an object that [`BatchIds::find`] has found.
+    pub(in crate::proxy) fn owner_of(&self, id: &str) -> Option<Owner> {
+        self.0.find_owned(id)?.2
     }
 
     /// The id that the tenant gets for an object of an upstream.

@@ -4,6 +4,8 @@
 //! gateway adds a tag to these ids in every answer, and accepts only ids with the tag of the tenant that sends them. The tag is an
 //! HMAC of tenant and id. So nothing has to be kept, and all gateways with the same secret agree.
 //!
+//! The tag of a user's object also names the user, so colleagues are kept apart in the same way.
+//!
 //! With several upstreams, the tag also has the name of the one that stores the object. Requests about the object go only there.
 
 mod batches;
@@ -30,6 +32,7 @@ use crate::llm::{Api, Body, Form, IdFields};
 use crate::upstream::{Home, Keeper};
 
 pub(super) use batches::BatchIds;
+pub(super) use tags::Owner;
 
 /// Characters of an unknown id that an error repeats.
 const SHOWN_CHARS: usize = 128;
@@ -69,18 +72,29 @@ impl StoredIds {
     }
 
     /// The ids for a request. `None` if its path has nothing to do with stored objects.
-    pub(super) fn of(&self, tenant: &TenantId, form: Form, path: &str) -> Option<TenantIds> {
+    pub(super) fn of(
+        &self,
+        tenant: &TenantId,
+        caller: Option<Owner>,
+        form: Form,
+        path: &str,
+    ) -> Option<TenantIds> {
         if form.spec().is_stored || (form == Form::Plain && is_about_stored(path)) {
-            return Some(TenantIds { has_items: true, ..self.tagging(tenant, Some(&RESPONSES)) });
+            return Some(TenantIds { has_items: true, ..self.tagging(tenant, caller, Some(&RESPONSES)) });
         }
         let is_about_containers = form == Form::Plain && is_below(path, &["containers"]);
         is_about_containers
-            .then(|| self.tagging(tenant, path.ends_with("/containers").then_some(&NEW_CONTAINER)))
+            .then(|| self.tagging(tenant, caller, path.ends_with("/containers").then_some(&NEW_CONTAINER)))
     }
 
-    fn tagging(&self, tenant: &TenantId, in_answer: Option<&'static IdFields>) -> TenantIds {
+    fn tagging(
+        &self,
+        tenant: &TenantId,
+        caller: Option<Owner>,
+        in_answer: Option<&'static IdFields>,
+    ) -> TenantIds {
         TenantIds {
-            tags: self.tags.of(tenant),
+            tags: self.tags.of(tenant, caller),
             home: Home::default(),
             in_answer,
             has_items: false,
@@ -100,6 +114,7 @@ impl StoredIds {
         asked: &mut ParsedRequest,
         counts_tokens: bool,
     ) -> Result<(), ErrorAnswer> {
+        let caller = asked.owner;
         let has_items = ids.as_ref().is_some_and(|ids| ids.has_items);
         let mut unread = match &asked.body {
             // A new container may get files. Other bodies of its paths need not be JSON.
@@ -111,7 +126,7 @@ impl StoredIds {
         };
         let Some(body) = asked.body.as_mut().or(unread.as_mut()) else { return Ok(()) };
         if let Some(in_answer) = (asked.form.spec().stored_ids)(body) {
-            *ids = Some(self.tagging(tenant, Some(in_answer)));
+            *ids = Some(self.tagging(tenant, caller, Some(in_answer)));
         }
         let mut is_changed = has_items;
         for reference in api.references {
@@ -120,7 +135,7 @@ impl StoredIds {
                 if id == "auto" {
                     return Ok(None);
                 }
-                let ids = ids.get_or_insert_with(|| self.tagging(tenant, None));
+                let ids = ids.get_or_insert_with(|| self.tagging(tenant, caller, None));
                 if reference.is_hint {
                     return Ok(Some(ids.tags.find(id).map_or(Value::Null, |(own, _)| own.into())));
                 }
@@ -133,9 +148,9 @@ impl StoredIds {
             {
                 return Ok(None);
             }
-            let home = &mut ids.get_or_insert_with(|| self.tagging(tenant, None)).home;
+            let home = &mut ids.get_or_insert_with(|| self.tagging(tenant, caller, None)).home;
             let own = self
-                .of_batches(tenant)
+                .of_batches(tenant, caller)
                 .find(id)
                 .ok()
                 .filter(|(_, index)| home.stored_at.get_or_insert(*index) == index);
@@ -190,6 +205,8 @@ impl TenantIds {
                 continue;
             }
             let own = self.provider_id(&plain);
+            // What the answer says of an object has the owner of that object, whoever asks.
+            self.tags.owner = self.tags.find_owned(&plain).and_then(|(.., owner)| owner);
             if collection == "responses" {
                 self.response = own.map(str::to_owned);
             }
@@ -302,7 +319,7 @@ mod tests {
             secret: secret.map_or_else(|| rand::random::<[u8; 32]>().to_vec(), |secret| secret.into()),
         };
         let all = StoredIds::new(["one", "two"].into_iter().enumerate().map(keeper).collect());
-        all.of(&tenant.parse().unwrap(), Form::Responses, "/").unwrap()
+        all.of(&tenant.parse().unwrap(), None, Form::Responses, "/").unwrap()
     }
 
     fn ids(tenant: &str) -> TenantIds {
@@ -341,7 +358,7 @@ mod tests {
             assert_eq!(address(&wrong), None, "{wrong}");
         }
         let all = StoredIds::new(Vec::new());
-        let is_about = |path| all.of(&"acme".parse().unwrap(), Form::Plain, path).is_some();
+        let is_about = |path| all.of(&"acme".parse().unwrap(), None, Form::Plain, path).is_some();
         for path in [
             "/v1/%72esponses/x",
             "/v1/conversations",

@@ -1,8 +1,11 @@
 //! Tags of stored objects: they say which tenant made an object, and which upstream stores it.
+//!
+//! The tag of a user's object begins with a hash of the user, and has a shorter signature. So a request without a user can check it too.
 
 use hmac::{Hmac, Mac};
-use holdfast_proto::ledger::ids::TenantId;
-use sha2::Sha256;
+use holdfast_proto::ledger::ids::{TenantId, UserId};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 
 use crate::upstream::Keeper;
 
@@ -12,12 +15,39 @@ const MARK: &str = "_hf_";
 /// Characters of a tag: the mark, then 112 bits in hexadecimal digits.
 const TAG_CHARS: usize = 32;
 
+/// Bytes of a tag after its prefix, and how many of them name an owner.
+const TAG_BYTES: usize = (TAG_CHARS - MARK.len()) / 2;
+const OWNER_BYTES: usize = 7;
+
+/// The user that an object belongs to, as a hash. Registry and journal have this number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::proxy) struct Owner(pub(in crate::proxy) u64);
+
+impl Owner {
+    pub(in crate::proxy) fn of(tenant: &TenantId, user: &UserId) -> Owner {
+        Owner::at_start_of(&Sha256::digest(format!("{tenant}\n{user}")))
+    }
+
+    fn at_start_of(bytes: &[u8]) -> Owner {
+        Owner(bytes.iter().take(OWNER_BYTES).fold(0, |number, byte| number << 8 | u64::from(*byte)))
+    }
+
+    /// Whether a caller may use an object. `None` is the whole tenant: such a caller reaches everything, and all reach such an object.
+    pub(in crate::proxy) fn reaches(caller: Option<Owner>, object: Option<Owner>) -> bool {
+        caller.zip(object).is_none_or(|(caller, object)| caller == object)
+    }
+}
+
 /// Makes tags and finds out who made one.
 #[derive(Clone)]
 pub(super) struct Tags {
     taggers: Vec<Tagger>,
     /// The index of the upstream whose objects get tags.
     pub(super) answering: usize,
+    /// Who sends the ids.
+    caller: Option<Owner>,
+    /// Whose objects get tags.
+    pub(super) owner: Option<Owner>,
 }
 
 /// Makes the tags for what one upstream stores.
@@ -25,6 +55,19 @@ pub(super) struct Tags {
 struct Tagger {
     index: usize,
     mac: Hmac<Sha256>,
+}
+
+impl Tagger {
+    fn signing(&self, id: &str, owner: Option<Owner>) -> Hmac<Sha256> {
+        let mut mac = self.mac.clone();
+        mac.update(id.as_bytes());
+        if let Some(Owner(number)) = owner {
+            // No id has this byte, since ids are UTF-8.
+            mac.update(&[0xff]);
+            mac.update(&number.to_be_bytes());
+        }
+        mac
+    }
 }
 
 impl Tags {
@@ -47,12 +90,12 @@ impl Tags {
         }
         named.extend(nameless);
         let answering = named.first().map_or(0, |tagger| tagger.index);
-        Tags { taggers: named, answering }
+        Tags { taggers: named, answering, caller: None, owner: None }
     }
 
-    /// The tags of a tenant.
-    pub(super) fn of(&self, tenant: &TenantId) -> Tags {
-        self.clone().within(tenant.as_str())
+    /// The tags of a tenant, or of a user of it.
+    pub(super) fn of(&self, tenant: &TenantId, caller: Option<Owner>) -> Tags {
+        Tags { caller, owner: caller, ..self.clone() }.within(tenant.as_str())
     }
 
     /// Tags that fit only where the same name is given.
@@ -66,29 +109,36 @@ impl Tags {
 
     /// An id with its tag. `None` if the upstream stores nothing.
     pub(super) fn add_to(&self, id: &str) -> Option<String> {
-        let mut mac = self.taggers.iter().find(|tagger| tagger.index == self.answering)?.mac.clone();
-        mac.update(id.as_bytes());
+        let tagger = self.taggers.iter().find(|tagger| tagger.index == self.answering)?;
+        let owner =
+            self.owner.iter().flat_map(|owner| owner.0.to_be_bytes().into_iter().skip(8 - OWNER_BYTES));
         let mut tagged = String::with_capacity(id.len() + TAG_CHARS);
         tagged.push_str(id);
         tagged.push_str(MARK);
-        for byte in mac.finalize().into_bytes().iter().take((TAG_CHARS - MARK.len()) / 2) {
+        for byte in owner.chain(tagger.signing(id, self.owner).finalize().into_bytes()).take(TAG_BYTES) {
             tagged.push_str(&format!("{byte:02x}"));
         }
         Some(tagged)
     }
 
     /// The provider's id, and the index of the upstream that stores the object. `None` if the tenant did not get this id from a
-    /// gateway.
+    /// gateway, or if the object is a colleague's.
     pub(super) fn find<'a>(&self, id: &'a str) -> Option<(&'a str, usize)> {
+        self.find_owned(id).map(|(own, index, _)| (own, index))
+    }
+
+    /// As [`Tags::find`], with the owner of the object.
+    pub(super) fn find_owned<'a>(&self, id: &'a str) -> Option<(&'a str, usize, Option<Owner>)> {
         let (own, digits) = split(id)?;
-        let tag = u128::from_str_radix(digits, 16).ok()?.to_be_bytes();
-        let has_made = |tagger: &&Tagger| {
-            let mut mac = tagger.mac.clone();
-            mac.update(own.as_bytes());
-            // The number has 16 bytes, the tag fewer.
-            mac.verify_truncated_left(&tag[MARK.len() / 2..]).is_ok()
-        };
-        self.taggers.iter().find(has_made).map(|tagger| (own, tagger.index))
+        // The number has 16 bytes, the tag fewer.
+        let tag = &u128::from_str_radix(digits, 16).ok()?.to_be_bytes()[16 - TAG_BYTES..];
+        let readings = [(None, tag), (Some(Owner::at_start_of(tag)), &tag[OWNER_BYTES..])];
+        let mut reached = readings.into_iter().filter(|(owner, _)| Owner::reaches(self.caller, *owner));
+        reached.find_map(|(owner, signature)| {
+            let has_made =
+                |tagger: &&Tagger| tagger.signing(own, owner).verify_truncated_left(signature).is_ok();
+            self.taggers.iter().find(has_made).map(|tagger| (own, tagger.index, owner))
+        })
     }
 }
 
@@ -112,7 +162,7 @@ mod tests {
             name: (*name).to_owned(),
             secret: b"a secret".to_vec(),
         };
-        Tags::new(names.iter().enumerate().map(keeper).collect()).of(&tenant.parse().unwrap())
+        Tags::new(names.iter().enumerate().map(keeper).collect()).of(&tenant.parse().unwrap(), None)
     }
 
     #[test]
@@ -134,6 +184,24 @@ mod tests {
         let random = || Tags::new(opened().keepers);
         assert_eq!(random().find(&random().add_to("resp_1").unwrap()), None);
         assert_eq!(Tags::new(Vec::new()).add_to("resp_1"), None);
+    }
+
+    #[test]
+    fn case_336_no_digit_of_a_users_tag_can_be_changed() {
+        let of = |user: &str| {
+            let owner = Some(Owner::of(&"acme".parse().unwrap(), &user.parse().unwrap()));
+            Tags { caller: owner, owner, ..tags(&[""], "acme") }
+        };
+        let (team, id) = (tags(&[""], "acme"), of("ada").add_to("resp_1").unwrap());
+        // Callers keep such ids, so a tag never changes.
+        assert_eq!(id, "resp_1_hf_637d8b41cc9044958302ebeed9f8");
+        assert!(of("ada").find(&id).is_some() && team.find(&id).is_some());
+        assert!(of("bob").find(&id).is_none() && tags(&[""], "beta").find(&id).is_none());
+        for at in id.len() - 2 * TAG_BYTES..id.len() {
+            let mut changed = id.clone();
+            changed.replace_range(at..=at, if &id[at..=at] == "0" { "1" } else { "0" });
+            assert_eq!(team.find(&changed), None, "{changed}");
+        }
     }
 
     #[test]

@@ -56,6 +56,7 @@ pub fn chosen(file: Option<&Path>, listen: Option<SocketAddr>) -> Outcome<Gatewa
     let (name, log_level) = (GATEWAY.to_owned(), "warn,holdfast::acts=info".to_owned());
     let mut defaults = GatewayConfig { name, log_level, ..GatewayConfig::default() };
     (defaults.access.mode, defaults.requests.refuse_unpriced) = (holdfast_gateway::AccessMode::Closed, true);
+    defaults.requests.user_header_owns_ids = true;
     let listen =
         listen.map(|at| Layer { source: "--listen".into(), key: "listen".into(), text: at.to_string() });
     let mut config = service::configuration_over(&defaults, file, Vec::from_iter(listen))?;

@@ -1,0 +1,185 @@
+//! What a member stores at a provider is that member's.
+
+use holdfast_gateway::GatewayConfig;
+use holdfast_proto::ledger::command::{SetCredential, SetKey};
+use holdfast_proto::ledger::credential::{Credential, Holder, KeyOptions, SecretHash};
+use serde_json::{Value, json};
+
+use super::batches::{BATCHES, CHATS, MESSAGE_BATCHES, id_of, plain};
+use super::lists::ids;
+use super::two_gateways::{RESPONSES, deletes, entries};
+use super::{LIMITS, world};
+use crate::client::{Answer, read};
+use crate::cluster::{Cluster, eventually};
+use crate::world::{Door, World, plan};
+
+const FILES: &str = "/v1/files";
+
+/// The headers of a caller.
+type Who<'a> = &'a [(&'a str, &'a str)];
+
+const ADA: Who<'_> = &[("x-tenant", "acme"), ("x-user", "ada")];
+const BOB: Who<'_> = &[("x-tenant", "acme"), ("x-user", "bob")];
+const TEAM: Who<'_> = &[("x-tenant", "acme")];
+
+async fn send(door: &Door, who: Who<'_>, method: &str, path: &str) -> Answer {
+    read(door.send(method, path, who, String::new()).await).await
+}
+
+async fn upload(door: &Door, who: Who<'_>, request: Value) -> Answer {
+    let line = json!({"custom_id": "a", "method": "POST", "url": CHATS, "body": request});
+    let part = "--b\r\nContent-Disposition: form-data; name=";
+    let body = format!("{part}purpose\r\n\r\nbatch\r\n{part}file; filename=a\r\n\r\n{line}\r\n--b--\r\n");
+    let headers = [who, &[("content-type", "multipart/form-data; boundary=b")]].concat();
+    read(door.send("POST", FILES, &headers, body).await).await
+}
+
+async fn batch(door: &Door, who: Who<'_>, file: &str) -> Answer {
+    door.post(BATCHES, who, &json!({"input_file_id": file, "endpoint": CHATS})).await
+}
+
+async fn respond(door: &Door, who: Who<'_>, previous: Option<&str>) -> Answer {
+    door.post(RESPONSES, who, &json!({"model": "large", "input": "a", "previous_response_id": previous}))
+        .await
+}
+
+/// Makes one object of each kind. Returns their collections and ids.
+async fn store(door: &Door, who: Who<'_>) -> [(&'static str, String); 4] {
+    let file = id_of(&upload(door, who, plain("small")).await);
+    let messages = json!({"requests": [{"custom_id": "a", "params": plain("small")}]});
+    [
+        (BATCHES, id_of(&batch(door, who, &file).await)),
+        (FILES, file),
+        (MESSAGE_BATCHES, id_of(&door.post(MESSAGE_BATCHES, who, &messages).await)),
+        (RESPONSES, id_of(&respond(door, who, None).await)),
+    ]
+}
+
+/// Asserts that a caller reads and lists all these objects under the same ids, or none of them.
+async fn assert_reaches(door: &Door, who: Who<'_>, objects: &[(&str, String)], reaches: bool) {
+    for (path, id) in objects {
+        let answer = send(door, who, "GET", &format!("{path}/{id}")).await;
+        assert_eq!(
+            (answer.status == 200).then(|| id_of(&answer)).as_ref(),
+            reaches.then_some(id),
+            "{who:?} {path}"
+        );
+        if *path != RESPONSES {
+            assert_eq!(
+                ids(&send(door, who, "GET", path).await.document()).contains(id),
+                reaches,
+                "{who:?} {path}"
+            );
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_336_a_colleague_can_neither_read_list_cancel_delete_nor_use_them() {
+    let world = world().await;
+    let first = world.door("a", deletes).await;
+    let (own, common) = (store(&first, ADA).await, store(&first, TEAM).await);
+    // The next start writes the entries of running batches again.
+    first.stop().await;
+    let (_first, door) = (world.door("a", deletes).await, world.door("b", deletes).await);
+    assert_eq!(entries(&world, "stored_objects").await.len(), 6);
+    for (who, reaches) in [(BOB, false), (ADA, true), (TEAM, true)] {
+        assert_reaches(&door, who, &own, reaches).await;
+        assert_reaches(&door, who, &common, true).await;
+    }
+
+    // The output is hers too, also if the team's key has read its id.
+    let ended = send(&door, TEAM, "GET", &format!("{BATCHES}/{}", own[0].1)).await.document();
+    let output = (FILES, ended["output_file_id"].as_str().unwrap().to_owned());
+    assert_eq!(send(&door, ADA, "GET", &format!("{FILES}/{}/content", output.1)).await.status, 200);
+    for (path, id) in own.iter().chain([&output]) {
+        for (method, end) in
+            [("GET", ""), ("DELETE", ""), ("POST", "/cancel"), ("GET", "/content"), ("GET", "/results")]
+        {
+            let answer = send(&door, BOB, method, &format!("{path}/{id}{end}")).await;
+            assert!(answer.status == 404 && !answer.text.contains("no such object"), "{method} {path}{end}");
+        }
+    }
+    let mut quoting = plain("small");
+    quoting["messages"][0]["content"] = json!([{"type": "file", "file": {"file_id": own[1].1}}]);
+    for (who, status) in [(BOB, 404), (ADA, 200)] {
+        for answer in [
+            batch(&door, who, &own[1].1).await,
+            respond(&door, who, Some(&own[3].1)).await,
+            door.post(CHATS, who, &quoting).await,
+            upload(&door, who, quoting.clone()).await,
+        ] {
+            assert_eq!(answer.status, status, "{who:?}: {}", answer.text);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_users_of_a_front_end_are_kept_apart_by_a_setting() {
+    let world = world().await;
+    let holder = Holder::Tenant { tenant: "acme".parse().unwrap(), user: None };
+    let credential = Credential {
+        secret_hash: SecretHash::of("hf_chat"),
+        holder,
+        label: String::new(),
+        expires_at_ms: None,
+    };
+    let set = SetCredential { id: "chat".parse().unwrap(), credential, actor: "test".parse().unwrap() };
+    let options = KeyOptions { names_users: true, ..KeyOptions::default() };
+    world.ledger.set_key(&SetKey { set, options, amounts: Vec::new() }).await.unwrap();
+    let named = |user| [("authorization", "Bearer hf_chat"), ("x-holdfast-user", user)];
+    for (name, is_on) in [("a", false), ("b", true)] {
+        let adjust = |config: &mut GatewayConfig| {
+            deletes(config);
+            config.requests.user_header_owns_ids = is_on;
+        };
+        let door = world.door(name, adjust).await;
+        let own = store(&door, &named("ada")).await;
+        assert_reaches(&door, ADA, &own, true).await;
+        assert_reaches(&door, &named("bob"), &own, !is_on).await;
+        // Only a key for a front end can name a user.
+        assert_reaches(&door, &[BOB, &[("x-holdfast-user", "ada")]].concat(), &own, !is_on).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ids_from_before_the_upgrade_stay_those_of_the_tenant() {
+    let mut world = World::with(Cluster::found(1, |node| node.rules_version = 11), &plan("", LIMITS)).await;
+    let door = world.door("a", deletes).await;
+    let earlier = store(&door, ADA).await;
+    world.upgrade().await;
+    eventually("the ledger has the lists", async || {
+        (entries(&world, "stored_objects").await.len() == 3).then_some(())
+    })
+    .await;
+    assert_reaches(&door, BOB, &earlier, true).await;
+    assert_reaches(&door, BOB, &store(&door, ADA).await, false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn case_337_a_call_that_costs_nothing_opens_no_value_of_a_label() {
+    for (required, opened) in [(false, 0), (true, 1)] {
+        let limits = format!(
+            "  run: {{ scope: tenant+run, unit: requests, period: {{ limit: 50, every: lifetime }} }}\n{LIMITS}\
+             labels:\n  run: {{ from: caller, header: x-run-id, required: {required}, idle: 7d, values_max: {} }}\n",
+            opened + 1
+        );
+        let world = World::new(&plan("", &limits)).await;
+        let door = world.door("a", deletes).await;
+        for run in ["1", "2"] {
+            let bob = [BOB, &[("x-run-id", run)]].concat();
+            for answer in [
+                send(&door, &bob, "GET", "/v1/models").await,
+                send(&door, &bob, "GET", BATCHES).await,
+                door.post("/v1/messages/count_tokens", &bob, &plain("small")).await,
+                upload(&door, &bob, plain("small")).await,
+            ] {
+                assert_eq!(answer.status, 200, "{}", answer.text);
+            }
+        }
+        for (run, status) in [("session", 200), ("another", 429)] {
+            let answer = door.post(CHATS, &[ADA, &[("x-run-id", run)]].concat(), &plain("small")).await;
+            assert_eq!(answer.status, status, "{}", answer.text);
+        }
+    }
+}
