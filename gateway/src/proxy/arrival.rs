@@ -38,12 +38,13 @@ pub(super) async fn arrive(
     if announced > bytes_max {
         return Err(too_large("the body", bytes_max));
     }
-    let until = Instant::now() + Duration::from_millis(arrival_ms);
+    let arrival = Duration::from_millis(arrival_ms);
+    let until = Instant::now() + arrival;
     let (mut whole, mut memory) = (BytesMut::new(), proxy.body_memory.nothing(Some(tenant)));
     let mut is_large = false;
     loop {
         let earned_ms = if is_upload { whole.len() as u64 / UPLOAD_BYTES_PER_MS_MIN } else { 0 };
-        let left = || until + Duration::from_millis(earned_ms) - Instant::now();
+        let left = || (until + Duration::from_millis(earned_ms) - Instant::now()).min(arrival);
         let frame = lazy_timeout(left(), body.frame()).await.map_err(|_| {
             ErrorAnswer::new(StatusCode::REQUEST_TIMEOUT, "body_too_slow", "the body did not arrive in time")
         })?;

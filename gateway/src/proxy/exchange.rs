@@ -71,10 +71,14 @@ impl Exchange {
     /// Takes the request from its admission to its end.
     pub(super) async fn run(mut self: Box<Self>, mut caller: Caller) {
         let _in_progress = self.in_progress.take();
+        let metrics = Arc::clone(&self.proxy.metrics);
         match self.prepare(&mut caller).await {
             Ok(Some((mut job, counted, slot))) => job.run(counted, slot, caller).await,
             Ok(None) => {}
-            Err(problem) => drop(caller.send(Err(problem))),
+            Err(problem) => {
+                metrics.count(problem.code());
+                drop(caller.send(Err(problem)));
+            }
         }
     }
 

@@ -205,10 +205,14 @@ async fn handle(
     let (answer, answered) = oneshot::channel();
     proxy.tasks.spawn(Box::pin(exchange.run(answer)).map(|()| drop(slots)).in_current_span());
     let answered = answered.map(|answer| answer.unwrap_or_else(|_| Err(failed())));
-    match stream_of {
+    let answer = match stream_of {
         Some(of) => Box::pin(streaming::begin_in_time(answered, &proxy.config.requests, of)).await,
         None => answered.await,
-    }
+    };
+    // The exchange has counted its own errors.
+    Ok(answer.unwrap_or_else(|problem| {
+        problem.with_longest_wait(proxy.config.retry_after_max_ms).respond(Style::Api(api))
+    }))
 }
 
 /// The answer if a task of the request has ended without a result.

@@ -45,6 +45,9 @@ async fn case_350_a_stream_that_is_held_back_gets_no_keep_alives() {
     let door = door(&world, "a", &[&failing.upstream], |_| {}).await;
     let answer = door.post(CHAT, ACME, &request()).await;
     assert!(answer.status == 502 && !answer.text.contains(KEEP_ALIVE), "{}", answer.text);
+    let metrics = door.get("/metrics", &[]).await.text;
+    let counted = metrics.lines().find(|line| line.contains("requests_total{outcome=\"upstream_failed\"}"));
+    assert!(counted.is_some_and(|line| line.ends_with(" 1")), "{counted:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
