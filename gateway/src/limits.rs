@@ -101,6 +101,9 @@ pub const TWO_STEPS_AFTER_REFUSAL: u8 = 16;
 /// While the gateway ends so many started requests that did not run, it starts no request with its admission.
 pub const UNUSED_ENDINGS_MAX: usize = 256;
 
+/// How long a spare operation waits for a request. Its id has the time of its creation, so this is a small part of the shortest id window.
+pub(crate) const SPARE_OPERATION_AGE_MAX: Duration = Duration::from_secs(2);
+
 /// How long a removal waits for other changes to be written with it.
 pub const JOURNAL_FORGET_DELAY: Duration = Duration::from_millis(100);
 

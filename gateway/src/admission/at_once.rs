@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
-use holdfast_client::{Brief, CallError, ErrorReason, ReservationId, SentLabels};
+use holdfast_client::{Brief, CallError, ErrorReason, SentLabels};
 use holdfast_proto::ledger::command::Request;
 use tokio::time::timeout;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -14,7 +14,6 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::{Admission, Admitted, Refusal};
 use crate::admission::operations::Announced;
 use crate::admission::reach::NotAsked;
-use crate::config::operation_id;
 use crate::limits::{JOURNAL_SHARE_OF_DEADLINE, REFUSED_CALLERS, TWO_STEPS_AFTER_REFUSAL};
 
 /// A reservation whose operation is in the journal already.
@@ -99,14 +98,16 @@ impl Admission {
             Err(NotAsked::Busy(full)) => return Some(Err(Refusal::Full(full))),
             Err(NotAsked::Away(_)) => return None,
         };
-        let id = ReservationId::from_parts(self.client.ledger_ms(), rand::random());
-        let name = operation_id(&self.name, id).ok()?;
-        let mut operation =
-            timeout(journal_timeout, self.operations.announce(id, name.clone())).await.ok()?.ok()?;
+        let mut operation = timeout(journal_timeout, self.operations.announce(&self.name)).await.ok()??;
+        let (id, name) = operation.ids();
         let client = self.client_for(labels, deadline.saturating_sub(began.elapsed()));
         operation.may_be_held = true;
         let outcome = client.reserve_started_brief(id, request.clone(), name).await;
         operation.may_be_held = matches!(outcome, Ok(_) | Err(CallError::Unknown(_)));
+        // Not earlier, since the gateway may share its disk with a node.
+        if outcome.is_ok() {
+            self.operations.want_spare();
+        }
         // The client has learned the ledger's time from such a refusal.
         if matches!(
             outcome.as_ref().err().and_then(CallError::reason),

@@ -170,7 +170,10 @@ async fn handle(
     if parsed.is_background {
         proxy.background.check_capacity(tenant).map_err(ErrorAnswer::gateway_busy)?;
     }
-    let first = upstreams.first().filter(|_| may_start_at_once(proxy, &policy, &request, &labels, key));
+    // Lists of batches and files are sorted by the ids of their reservations, and the id of a spare operation is a little older.
+    let first = upstreams
+        .first()
+        .filter(|_| parsed.batch.is_none() && may_start_at_once(proxy, &policy, &request, &labels, key));
     let model = parsed.model.as_ref().map_or("", |model| model.as_str());
     let free = first.and_then(|first| FreeSlot::at(first, model, parsed.estimate.total().max(1)));
     let admitted = match free {

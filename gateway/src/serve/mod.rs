@@ -213,6 +213,7 @@ impl Gateway {
         }
         proxy::resume(&proxy);
         begin(Arc::clone(&accounting.operations).reconcile(stop.clone()).boxed());
+        begin(Arc::clone(&accounting.operations).keep_spare(accounting.name.clone(), stop.clone()).boxed());
         begin(Arc::clone(&accounting.shards).keep(stop.clone()).boxed());
         begin(api::hand_over(Arc::clone(&api), stop.clone()).boxed());
         begin(Arc::clone(&accounting.reports).run(stop.clone()).boxed());

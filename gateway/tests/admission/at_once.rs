@@ -75,7 +75,42 @@ async fn only_the_first_of_many_refusals_is_written_to_the_journal() {
     }
     journal_is_empty(&door).await;
     door.stop().await;
+    // The beginning and the end of the admitted request, and the beginning of the first refused one. If the spare operation came too
+    // late for that request, it is there too.
+    assert!(matches!(written(&world).len(), 3 | 4), "{:?}", written(&world));
+}
+
+/// The reservation of each record in the journal's file, also of removed records.
+fn written(world: &World) -> Vec<String> {
     let journal = std::fs::read(world.config("a", |_| {}).data_dir.join("journal/entries.log")).unwrap();
-    // The beginning and the end of the admitted request, and the beginning of the first refused one.
-    assert_eq!(String::from_utf8_lossy(&journal).matches("a/01").count(), 3);
+    let names = journal.windows(28).filter(|name| name.starts_with(b"a/01"));
+    names.map(|name| String::from_utf8_lossy(&name[2..]).into_owned()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_takes_an_id_that_the_journal_has_already_and_an_unused_one_costs_nothing() {
+    let world = World::new(&plan(ROUTE, &LIMIT.replace("limit: 1,", "limit: 100000,"))).await;
+    let (door, chats) = (world.door("a", |_| {}).await, std::cell::Cell::new(0));
+    let chat = async || {
+        assert_eq!(door.chat("acme", json!({})).await.status, 200);
+        chats.set(chats.get() + 1);
+    };
+    let spare = async || {
+        let ids = written(&world);
+        ids.iter().rfind(|id| ids.iter().filter(|other| other == id).count() == 1).cloned()
+    };
+    chat().await;
+    eventually("a request has the id of the spare", async || {
+        let spare = eventually("the journal has a spare", spare).await;
+        chat().await;
+        (written(&world).iter().filter(|id| **id == spare).count() == 2).then_some(())
+    })
+    .await;
+    eventually("the journal has a spare", spare).await;
+    // Ends the gateway as a crash would.
+    drop(door);
+    let config = world.config("a", |_| {});
+    let door = eventually("the journal is free", async || world.serve(config.clone(), None).await).await;
+    journal_is_empty(&door).await;
+    assert_eq!(world.used("acme", "calls").await, chats.get());
 }

@@ -57,9 +57,10 @@ async fn after_a_crash_the_journal_ends_what_ran() {
     let used = world.used("acme", "tokens").await;
     assert!(used >= 20 * 100, "their usage is not known, so the held amounts count: {used}");
     // All of them were unknown for less than ten minutes, and the metric shows it.
-    let unknown = "holdfast_gateway_unknown_seconds_bucket{le=\"512\"} 20\n";
-    eventually("all are counted as reconciled", async || {
-        door.get("/metrics", &[]).await.text.contains(unknown).then_some(())
+    let unknown = |count| format!("holdfast_gateway_unknown_seconds_bucket{{le=\"512\"}} {count}\n");
+    eventually("all are counted as reconciled, and perhaps the spare operation", async || {
+        let metrics = door.get("/metrics", &[]).await.text;
+        (metrics.contains(&unknown(20)) || metrics.contains(&unknown(21))).then_some(())
     })
     .await;
     world.audit().await;

@@ -11,7 +11,6 @@ use holdfast_proto::ledger::ids::OperationId;
 
 use super::record::Record;
 use super::{Journaled, NotBegun, Operations, Running};
-use crate::admission::journal::JournalError;
 use crate::limits::UNUSED_ENDINGS_MAX;
 
 /// An operation that has not run. If this is dropped, a task ends the reservation as unused, or closes its id.
@@ -31,20 +30,26 @@ impl Operations {
             && self.giving_up.load(Ordering::Relaxed) < UNUSED_ENDINGS_MAX
     }
 
-    /// Writes an operation to the journal. Its reserve may be sent only if this succeeds.
-    pub(crate) async fn announce(
-        self: &Arc<Self>,
-        id: ReservationId,
-        name: OperationId,
-    ) -> Result<Announced, JournalError> {
+    /// Takes the spare operation, or writes a new one to the journal. `None`: there is no operation, so no reserve may be sent.
+    pub(crate) async fn announce(self: &Arc<Self>, gateway: &str) -> Option<Announced> {
+        let spare = self.spare.take();
+        let is_written = spare.is_some();
+        let (id, name) = spare.or_else(|| self.new_operation(gateway))?;
         let kept = self.keep(id, Record::new(&name, None));
         let announced = Announced { operations: Arc::clone(self), name, kept, may_be_held: false };
-        self.journal.put(id, &announced.kept.record).await?;
-        Ok(announced)
+        if !is_written {
+            self.journal.put(id, &announced.kept.record).await.ok()?;
+        }
+        Some(announced)
     }
 }
 
 impl Announced {
+    /// The id of its reservation, and its own name.
+    pub(crate) fn ids(&self) -> (ReservationId, OperationId) {
+        (self.kept.id, self.name.clone())
+    }
+
     /// As [`Operations::begin`]. `state`: the state in the answer to the reserve.
     pub(crate) async fn begin(
         mut self,

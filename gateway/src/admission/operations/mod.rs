@@ -14,6 +14,7 @@ mod receipts;
 mod reconcile;
 mod record;
 mod records;
+mod spare;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -38,6 +39,7 @@ use crate::limits::{END_DEADLINE, RENEWALS_PER_DEADLINE, SETTLE_TIMEOUT};
 use crate::metrics::Metrics;
 use record::{Record, StoredEnd};
 use records::Records;
+use spare::Spare;
 
 /// An operation that runs on a started reservation.
 pub(crate) struct Running {
@@ -89,6 +91,7 @@ pub(crate) struct Operations {
     left: Arc<UnattendedOperations>,
     /// The number of tasks that end announced operations which did not run.
     giving_up: AtomicUsize,
+    spare: Spare,
     receipts: Arc<dyn OperationReceipts>,
     tasks: TaskTracker,
     metrics: Arc<Metrics>,
@@ -144,6 +147,7 @@ impl Operations {
             journal: Records(journal),
             left: Arc::new(Mutex::new(left)),
             giving_up: AtomicUsize::new(0),
+            spare: Spare::default(),
             receipts,
             tasks,
             metrics,
