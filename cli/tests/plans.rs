@@ -250,6 +250,18 @@ fn a_match_on_a_tier_or_a_value_that_cannot_occur_is_warned_of() {
 }
 
 #[test]
+fn the_sample_plans_end_unknown_usage_within_ten_minutes() {
+    let samples = [
+        include_str!("../plans/three-level.yaml"),
+        include_str!("../plans/up.yaml"),
+        include_str!("../plans/company.yaml"),
+    ];
+    for route in samples.iter().flat_map(|text| holdfast_ledger::Plan::parse(text).unwrap().routes) {
+        assert!(route.settle_unknown_after_ms.is_some_and(|ms| ms < 600_000), "{}", route.name);
+    }
+}
+
+#[test]
 fn the_sample_plans_have_no_warning() {
     assert_warns(include_str!("../plans/three-level.yaml"), &[]);
     assert_warns(include_str!("../plans/up.yaml"), &[]);

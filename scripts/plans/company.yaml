@@ -20,6 +20,7 @@ labels:
 routes:
   - name: all
     match: { route: "*" }
+    settle_unknown_after: 5m # what a lost gateway has left open is then booked as held
     reservation_max: { micros: 50 USD } # a larger request is invalid
     # Without these two, one person's wrong number can use up the limits that others share.
     execution_max: { micros: 100 USD }

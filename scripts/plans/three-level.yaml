@@ -10,6 +10,7 @@ routes:
     hold_ttl: 60s # a reservation that is not started by then returns its units
     usage_deadline: 15m # a started one without a settlement by then has unknown usage and stays held
     usage_deadline_max: 26h # limit for jobs that renew their deadline
+    settle_unknown_after: 5m # unknown usage is then booked as held; a late settlement corrects it
     debt_max: { tokens: 1_000_000, micros: 100 CNY } # more debt freezes the subject on this route
     execution_max: { tokens: 1_000_000, micros: 100 CNY } # a single execution over this freezes it too
     priority: 10
@@ -21,12 +22,14 @@ routes:
 
   - name: embeddings
     match: { route: [embeddings, "embeddings.*"] }
+    settle_unknown_after: 5m
     reservation_max: { tokens: 2_000_000, micros: 50 CNY }
     debt_max: { tokens: 1_000_000, micros: 100 CNY }
     execution_max: { tokens: 2_500_000, micros: 100 CNY }
 
   - name: other
     match: { route: "*" }
+    settle_unknown_after: 5m
     # Every route needs these maxima. Without them, one user's wrong number can use up the limits that others share.
     debt_max: { tokens: 1_000_000, micros: 100 CNY }
     execution_max: { tokens: 1_000_000, micros: 100 CNY }
