@@ -46,6 +46,7 @@ fn a_cluster_of_processes_keeps_its_word_under_faults() {
     let run = runtime.block_on(run(&options)).expect("a run");
     assert_eq!(run.summary.verdict, Verdict::Pass, "{:#?}", run.summary.findings);
     assert!(run.summary.faults.len() >= 3, "{:?}", run.summary.faults);
+    assert!(run.porcupine.as_ref().is_some_and(|judged| judged.refused > 0), "{:?}", run.porcupine);
     assert!(run.gateways.admitted > 0, "{:?}", run.gateways);
 }
 

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Parser;
+use holdfast_porcupine::Judgement;
 use jepsen_like_tests::report;
 use jepsen_like_tests::summary::{Percentiles, Summary, Verdict};
 use jepsen_like_tests::torment::{FaultKind, GatewayCounts, Options, Run, hostile, run};
@@ -218,6 +219,7 @@ struct Document<'a> {
     /// Faults that are not possible here, with the reason.
     left_out: BTreeMap<&'static str, &'static str>,
     gateways: GatewayCounts,
+    porcupine: Option<&'a Judgement>,
     reproduce: &'a str,
 }
 
@@ -229,6 +231,7 @@ impl<'a> Document<'a> {
             silence_ms: run.silence_ms.iter().map(|(kind, silence)| (kind.word(), *silence)).collect(),
             left_out: run.left_out.iter().map(|(kind, why)| (kind.word(), *why)).collect(),
             gateways: run.gateways,
+            porcupine: run.porcupine.as_ref(),
             reproduce: command,
         }
     }
@@ -242,6 +245,11 @@ fn show(run: &Run, command: &str) {
     println!(
         "  gateways admitted {admitted} of {asked} requests, {from_shards} of them from emergency shards"
     );
+    if let Some(Judgement { budgets, calls, refused, unknown, .. }) = &run.porcupine {
+        println!(
+            "  Porcupine judged {calls} calls on {budgets} budgets: {refused} refused, {unknown} unknown"
+        );
+    }
     println!("  longest time without service, ms:");
     for (kind, silence) in &run.silence_ms {
         let times = summary.faults.get(kind.word()).copied().unwrap_or(0);

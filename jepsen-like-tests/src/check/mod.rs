@@ -12,7 +12,7 @@
 //! | [`keys`] | two reservations of one idempotency key |
 //! | [`granted`] | a grant that is not between the minimum and the requested amount, or a receipt that hides the difference |
 //! | [`frozen`] | an admission for a frozen subject |
-//! | [`linear`] | answers about a few slots that no order of the calls explains |
+//! | [`porcupine`] | answers about a small budget that no order of the calls explains. It reads the history file of `torment` |
 //! | [`totals`] | usage that does not match the sum of the clients' answers |
 //! | [`record`] | a usage record that lacks or doubles a booking, or differs from the book or between members |
 //! | [`equation`] | a violation in a node's audit |
@@ -26,9 +26,9 @@ pub mod error_codes;
 pub mod frozen;
 pub mod granted;
 pub mod keys;
-pub mod linear;
 pub mod no_effect;
 pub mod one_leader;
+pub mod porcupine;
 pub mod real_time;
 pub mod receipts;
 pub mod record;
@@ -101,7 +101,7 @@ impl Findings {
     }
 }
 
-/// Runs every checker.
+/// Runs every checker that needs only the evidence.
 pub fn judge(evidence: &Evidence) -> Vec<Finding> {
     let mut findings = same_command::check(&evidence.applied);
     findings.extend(digests::check(&evidence.applied, &evidence.audits));
@@ -112,7 +112,6 @@ pub fn judge(evidence: &Evidence) -> Vec<Finding> {
     findings.extend(keys::check(&evidence.operations));
     findings.extend(granted::check(&evidence.operations));
     findings.extend(frozen::check(&evidence.operations));
-    findings.extend(linear::check(&evidence.operations));
     findings.extend(totals::check(&evidence.operations, &evidence.usage));
     findings.extend(record::check(&evidence.operations, &evidence.applied, &evidence.records));
     findings.extend(equation::check(&evidence.audits));

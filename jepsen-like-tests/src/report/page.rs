@@ -175,6 +175,7 @@ mod tests {
             rate_before: 900,
             faults: vec![fault],
             gateways: GatewayCounts::default(),
+            porcupine: None,
             evidence: Evidence { operations, ..Evidence::default() },
             excerpts: vec![Excerpt { node: 2, lines: "WARN \"a\" & <b>".to_owned() }],
         }

@@ -1,4 +1,4 @@
-//! The clients of a run: reservations of all kinds, accounts with few slots, one id at two clients, and limits that change.
+//! The clients of a run: reservations of all kinds, small budgets, one id at two clients, and limits that change.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ use super::nemesis::TIMEOUT;
 use super::options::{Options, PLAN_PAUSE};
 use crate::drive::{Recorder, call_once, drive};
 use crate::history::{Call, Outcome};
-use crate::workload::locks::{ask_twice, take_locks};
+use crate::workload::budgets::{ask_twice, spend_budgets};
 use crate::workload::processes::document_for_processes;
 use crate::workload::{Mix, PlanShape, Session, document, tenant_names};
 
@@ -22,17 +22,17 @@ pub(super) const TENANTS: u32 = 64;
 /// Percentage of reservations on the hot tenant.
 const HOT_PERCENT: u32 = 40;
 
-/// Numbers of the clients that compete for few slots, of those that ask twice, and of the one that publishes plans.
-const LOCKS_FROM: u32 = 1_000_000;
+/// Numbers of the clients that compete for small budgets, of those that ask twice, and of the one that publishes plans.
+const BUDGETS_FROM: u32 = 1_000_000;
 const TWICE: u32 = 2_000_000;
 const PUBLISHER: u32 = 3_000_000;
 
-/// Accounts with few slots, and the clients of each.
-const LOCK_TENANTS: u32 = 2;
-const LOCK_CLIENTS: u32 = 4;
+/// Groups that share a small budget, and the clients of each.
+const BUDGET_GROUPS: u32 = 2;
+const BUDGET_CLIENTS: u32 = 4;
 
 /// These clients need not be fast.
-const LOCKS_THINK: Duration = Duration::from_millis(40);
+const BUDGETS_THINK: Duration = Duration::from_millis(40);
 
 /// The running clients.
 pub(super) struct Load {
@@ -71,16 +71,17 @@ impl Load {
             clients.push((format!("client {client}"), tokio::spawn(driven)));
         }
         let slow = |test_client: &ClusterClient| ClusterClient {
-            think: LOCKS_THINK + test_client.think,
+            think: BUDGETS_THINK + test_client.think,
             ..test_client.clone()
         };
-        let lock_clients = if options.beside.is_some() { 0 } else { LOCK_TENANTS * LOCK_CLIENTS };
-        for at in 0..lock_clients {
-            let (client, tenant) = (LOCKS_FROM + at, format!("locks-{}", at % LOCK_TENANTS));
-            let rng = seed::stream(options.seed, "locks", u64::from(at));
+        let budget_clients = if options.beside.is_some() { 0 } else { BUDGET_GROUPS * BUDGET_CLIENTS };
+        for at in 0..budget_clients {
+            let (client, group) = (BUDGETS_FROM + at, at / BUDGET_CLIENTS);
+            let rng = seed::stream(options.seed, "budgets", u64::from(at));
             let (test_client, recorder) = (slow(test_clients[at as usize % 2]), recorder.clone());
-            let taking = take_locks(client, tenant, test_client, recorder, rng, is_set(&down), is_set(&over));
-            clients.push((format!("client {client}"), tokio::spawn(taking)));
+            let spending =
+                spend_budgets(client, group, test_client, recorder, rng, is_set(&down), is_set(&over));
+            clients.push((format!("client {client}"), tokio::spawn(spending)));
         }
         let pair = (slow(test_clients[0]), slow(test_clients[1]));
         let rng = seed::stream(options.seed, "twice", 0);

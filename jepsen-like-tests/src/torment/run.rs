@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_client::Client;
 use holdfast_interleavings::seed;
+use holdfast_porcupine::Judgement;
 
 use super::abilities::Abilities;
 use super::binary::{BinaryError, holdfast_binary};
@@ -27,6 +28,8 @@ use crate::network::Network;
 use crate::recovery::{acknowledged_us, silence_ms};
 use crate::summary::{Percentiles, Summary, Verdict, outcome_counts};
 use crate::workload::{PlanShape, tenant_names};
+
+const HISTORY: &str = "history.jsonl";
 
 /// Why a run failed without a verdict.
 #[derive(Debug, thiserror::Error)]
@@ -65,6 +68,8 @@ pub struct Run {
     pub faults: Vec<Fault>,
     /// What the gateways did.
     pub gateways: GatewayCounts,
+    /// What Porcupine's algorithm has judged. Beside another release, there are no small budgets.
+    pub porcupine: Option<Judgement>,
     /// The evidence.
     pub evidence: Evidence,
     /// Lines of the nodes' logs. Empty after a pass.
@@ -162,7 +167,7 @@ pub async fn run(options: &Options) -> Result<Run, RunError> {
     for client in clients {
         client.close().await;
     }
-    write_history(&options.directory.join("history.jsonl"), &evidence.operations)?;
+    write_history(&options.directory.join(HISTORY), &evidence.operations)?;
     let mut run = judge(options, evidence, faults, rate_before);
     (run.left_out, run.gateways) = (left_out, gateway_counts);
     if run.summary.verdict != Verdict::Pass {
@@ -204,6 +209,11 @@ async fn resolve_unknown(operator: &mut ClusterClient, recorder: &Recorder) {
 
 fn judge(options: &Options, evidence: Evidence, faults: Vec<Fault>, rate_before: u64) -> Run {
     let mut findings = check::judge(&evidence);
+    let (porcupine, found) = match options.beside {
+        Some(_) => (None, Vec::new()),
+        None => check::porcupine::check(&options.directory.join(HISTORY)),
+    };
+    findings.extend(found);
     let mut inconclusive = |detail: String| {
         findings.push(Finding { check: "load", severity: Severity::Inconclusive, detail });
     };
@@ -242,6 +252,7 @@ fn judge(options: &Options, evidence: Evidence, faults: Vec<Fault>, rate_before:
         rate_before,
         faults,
         gateways: GatewayCounts::default(),
+        porcupine,
         evidence,
         excerpts: Vec::new(),
     }

@@ -2,7 +2,7 @@
 //!
 //! A [`Session`] is the state machine of a client, without I/O. The simulator and torment both use it.
 
-pub mod locks;
+pub mod budgets;
 mod plan;
 pub mod processes;
 mod session;

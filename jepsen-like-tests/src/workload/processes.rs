@@ -1,7 +1,8 @@
-//! The plan for real processes. Beside the limits of all runs it has epochs that end all the time, accounts with few slots, and a
+//! The plan for real processes. Beside the limits of all runs it has epochs that end all the time, small budgets, and a
 //! route for gateways with emergency shards.
 
-use super::locks::{LOCKS_LIMIT, LOCKS_ROUTE, LOCKS_SLOTS};
+use holdfast_porcupine::{BUDGET_LIMIT, BUDGET_ROUTE, BUDGET_TOKENS};
+
 use super::plan::{PlanShape, ROUTE, TOKENS_MAX, limit_names};
 
 /// The route of gateways. Its times are short, so that a short run sees the end of what a gateway has lost with its journal.
@@ -22,7 +23,7 @@ pub const SCARCE_TENANT: &str = "scarce";
 /// The most requests of this tenant in a run.
 pub const SCARCE_LIMIT: u64 = 300;
 
-/// The plan document. The limits on tokens are so large that they refuse nothing.
+/// The plan document. Apart from the small budgets, the limits on tokens are so large that they refuse nothing.
 pub fn document_for_processes(shape: PlanShape) -> String {
     let PlanShape { hold_ttl_ms, usage_deadline_ms, slots_per_tenant } = shape;
     let total = 2 * PER_GATEWAY_MAX;
@@ -33,8 +34,9 @@ routes:
     reservation_max: {{ tokens: {TOKENS_MAX} }}
     hold_ttl: {hold_ttl_ms}ms
     usage_deadline: {usage_deadline_ms}ms
-  - name: {LOCKS_ROUTE}
+  - name: {BUDGET_ROUTE}
     hold_ttl: {hold_ttl_ms}ms
+    usage_deadline: {usage_deadline_ms}ms
   - name: {GATEWAY_ROUTE}
     usage_deadline: 5s
     usage_deadline_max: 15s
@@ -67,11 +69,12 @@ limits:
     unit: requests
     match: {{ route: {ROUTE} }}
     bucket: {{ amount: 100_000, per: 1s }}
-  {LOCKS_LIMIT}:
+  {BUDGET_LIMIT}:
     scope: tenant
-    unit: slots
-    match: {{ route: {LOCKS_ROUTE} }}
-    concurrency: {{ limit: {LOCKS_SLOTS} }}
+    unit: tokens
+    match: {{ route: {BUDGET_ROUTE} }}
+    period: {{ limit: {BUDGET_TOKENS}, every: lifetime }}
+    ladder: none
   {GATEWAY_LIMIT}:
     scope: tenant
     unit: requests

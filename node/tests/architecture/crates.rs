@@ -28,7 +28,11 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("jepsen-like-tests/interleavings", &["client", "ledger", "proto"]),
-    ("jepsen-like-tests", &["client", "interleavings", "ledger", "node", "ports", "proto", "stand-in"]),
+    ("jepsen-like-tests/porcupine", &[]),
+    (
+        "jepsen-like-tests",
+        &["client", "interleavings", "ledger", "node", "porcupine", "ports", "proto", "stand-in"],
+    ),
 ];
 
 fn manifest(folder: &str) -> Table {
