@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use holdfast_ledger::Book;
-use holdfast_proto::usage::{RowContext, put_any_row};
+use holdfast_proto::usage::{RowContext, put_row_by_rules};
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -145,9 +145,9 @@ impl UsageRecord {
             if waiting.open.bytes() == 0 {
                 waiting.opened_ms = at_ms;
             }
-            waiting
-                .open
-                .push(at_ms, |out| put_any_row(out, row, rows.reversal(row), book.rules_version(), &context));
+            waiting.open.push(at_ms, |out| {
+                put_row_by_rules(out, row, rows.reversal(row), book.rules_version(), &context)
+            });
         }
         waiting.last = book.last_row();
     }

@@ -89,12 +89,18 @@ fn put_any(out: &mut Vec<u8>, field: u32, amounts: &Amounts) {
 
 /// Appends a row that is no reversal.
 pub fn put_row(out: &mut Vec<u8>, row: &Row, of: &RowContext<'_>) {
-    put_any_row(out, row, None, 0, of);
+    put_any_row(out, row, None, of);
 }
 
-/// Appends a row, with what `Rows::reversal` has for it. It is for nodes, and no part of the client crate's promise.
+/// Appends a row as rules versions before 12 store it, with what `Rows::reversal` has for it.
 #[doc(hidden)]
-pub fn put_any_row(
+pub fn put_any_row(out: &mut Vec<u8>, row: &Row, reversal: Option<&Reverse>, of: &RowContext<'_>) {
+    put_row_by_rules(out, row, reversal, 0, of);
+}
+
+/// Appends a row as a rules version stores it, with what `Rows::reversal` has for it. It is for nodes.
+#[doc(hidden)]
+pub fn put_row_by_rules(
     out: &mut Vec<u8>,
     row: &Row,
     reversal: Option<&Reverse>,

@@ -110,7 +110,7 @@ impl Sum {
             #[cfg(before_0_4_0)]
             usage::put_row(&mut bytes, row, &context);
             #[cfg(not(before_0_4_0))]
-            usage::put_any_row(&mut bytes, row, rows.reversal(row), book.rules_version(), &context);
+            usage::put_row_by_rules(&mut bytes, row, rows.reversal(row), book.rules_version(), &context);
             self.add(&bytes);
         }
     }
