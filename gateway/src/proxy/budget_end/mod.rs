@@ -64,7 +64,7 @@ fn money_help(request: &Request, remaining: Amounts, policy: &Policy) -> Option<
     let currency = policy.plan().currency.as_deref()?;
     let most = short_decimal(request.amounts.get(Unit::Micros)?);
     let mut help = format!("the request may cost {most} {currency}");
-    if let Some(least) = request.minimum.get(Unit::Micros) {
+    if let Some(least) = request.minimum.get(Unit::Micros).filter(|least| short_decimal(*least) != most) {
         help.push_str(&format!(", or {} {currency} with its shortest answer", short_decimal(least)));
     }
     if let Some(left) = remaining.get(Unit::Micros) {
