@@ -243,7 +243,7 @@ fn money_without_its_currency_is_noted() {
         &text.replace("tenant-money-month: 4000 CNY", "tenant-money-month: 4000"),
     );
     let output = holdfast(&["plan", "check", &path]);
-    let note = "note: line 97: tenants.acme.limits.tenant-money-month: 4000 is 0.004 CNY";
+    let note = "note: line 100: tenants.acme.limits.tenant-money-month: 4000 is 0.004 CNY";
     assert!(code(&output) == 0 && stdout(&output).contains(note), "{}", stdout(&output));
 }
 

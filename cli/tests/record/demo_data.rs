@@ -45,8 +45,11 @@ fn all_members_begin_with_the_same_past_and_keep_it() {
     assert_eq!(json!(names(&dev, "department")), json!(["engineering", "research", "sales"]));
     assert_eq!(names(&dev, "model").len(), 6);
     assert!(names(&dev, "limit").contains("run-cap") && names(&dev, "reason").contains("frozen"));
-    let unknown = dev.ask(&["unknown", "list"]).stdout;
-    assert!(unknown.contains("code-review"), "{unknown}");
+    // The plan has settled a request that was never answered.
+    let lost = dev
+        .ask(&["usage", "list", "--key", "code-review", "--where", "kind=estimate", "--since", "4h"])
+        .document();
+    assert_eq!(lost["rows"].as_array().unwrap().len(), 1, "{lost}");
 
     let before = report(&dev, "tenant");
     assert_eq!(dev.stop(), Some(0));

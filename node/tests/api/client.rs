@@ -11,6 +11,11 @@ use crate::cluster::eventually;
 
 pub const PLAN: &str = include_str!("../../../scripts/plans/three-level.yaml");
 
+/// [`PLAN`] without the key that needs rules version 10.
+pub fn plan_for_earlier_rules() -> String {
+    PLAN.split_inclusive('\n').filter(|line| !line.contains("settle_unknown_after")).collect()
+}
+
 pub type Ledger = v1::ledger_client::LedgerClient<Channel>;
 pub type Plans = v1::plans_client::PlansClient<Channel>;
 pub type Quotas = v1::quotas_client::QuotasClient<Channel>;

@@ -49,7 +49,7 @@ async fn found_under(rules_version: u32) -> Cluster {
     let mut cluster =
         Cluster::found(1, |config| (config.history.enabled, config.rules_version) = (true, rules_version));
     let channel = cluster.channel(cluster.leader().await);
-    publish(channel.clone(), PLAN).await;
+    publish(channel.clone(), &plan_for_earlier_rules()).await;
     let mut ledger = Ledger::new(channel.clone());
     let id = id();
     ledger.reserve(reserve(&id, "acme", 600)).await.unwrap();
@@ -84,7 +84,7 @@ async fn found_under(rules_version: u32) -> Cluster {
 async fn a_node_without_an_index_says_so() {
     let cluster = Cluster::found(1, |config| config.rules_version = 9);
     let channel = cluster.channel(cluster.leader().await);
-    publish(channel.clone(), PLAN).await;
+    publish(channel.clone(), &plan_for_earlier_rules()).await;
     let said = History::new(channel).read(ask(Of::Tenant("acme".into()))).await.unwrap_err();
     assert_eq!(failure(&said).reason, ErrorReason::Unsupported);
 }

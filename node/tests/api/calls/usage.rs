@@ -19,7 +19,7 @@ async fn who_uses_how_much_and_what_gateways_have_counted() {
 async fn counts_under(rules_version: u32) {
     let cluster = Cluster::found(1, |config| config.rules_version = rules_version);
     let channel = cluster.channel(cluster.leader().await);
-    publish(channel.clone(), PLAN).await;
+    publish(channel.clone(), &plan_for_earlier_rules()).await;
     let mut ledger = Ledger::new(channel.clone());
     for (tenant, tokens) in [("acme", 600), ("beta", 700)] {
         ledger.reserve(reserve(&id(), tenant, tokens)).await.unwrap();
