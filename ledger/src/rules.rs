@@ -91,7 +91,7 @@ pub const ONE_BILL: u32 = 11;
 pub const REGISTRY: u32 = 12;
 
 /// The version since which a full bucket stays full when it is raised, and a reversal arms thresholds, waits for a dispute, and names its
-/// tenant in its event.
+/// tenant in its event. Also, nothing comes back of a shard whose usage an operator reports as unknown.
 pub const PLAIN_CHANGES: u32 = 12;
 
 /// What every use of the usage record needs.

@@ -11,6 +11,7 @@ use crate::book::RowBytes;
 use crate::event::EventKind;
 use crate::ids::ActorName;
 use crate::limits::SHARD_RUNS_MAX;
+use crate::rules::PLAIN_CHANGES;
 use crate::shard::{
     CloseShard, RunTwice, Shard, ShardCloser, ShardCorrection, ShardHolder, ShardRun, ShardState, ShardStep,
     ShardUsage,
@@ -22,7 +23,10 @@ impl Book {
         let slot = self.derived.shards.find(close.id).ok_or(Refusal::NoShard)?;
         let row = self.shards.get(slot);
         check_closer(row, &close.by)?;
-        let said = check_usage(row, close)?;
+        let mut said = check_usage(row, close)?;
+        if matches!(close.by, ShardCloser::Operator { .. }) && self.header.rules_version >= PLAIN_CHANGES {
+            widen_unknown(row, &mut said);
+        }
         let conflict = Refusal::ShardConflict { state: row.state };
         let (actor, reason) = match &close.by {
             ShardCloser::Gateway { .. } => (None, ""),
@@ -193,6 +197,18 @@ fn check_usage(row: &Shard, close: &CloseShard) -> Result<ShardUsage, Refusal> {
         },
         false => ShardUsage { spent: used(&row.amounts), ..ShardUsage::default() },
     })
+}
+
+/// If any usage is unknown, makes all of the shard unknown that is not known to be spent. An operator's amounts can be out of date:
+/// the gateway may have extended the shard after the operator read them.
+fn widen_unknown(row: &Shard, said: &mut ShardUsage) {
+    if said.unknown.is_empty() {
+        return;
+    }
+    let (rest, _) = balance(row, said);
+    for (unit, rest) in rest.iter().filter(|(unit, _)| *unit != Unit::Slots) {
+        said.unknown.set(unit, Some(said.unknown.get(unit).unwrap_or(0) + rest));
+    }
 }
 
 /// What comes back of each unit, and what was used beyond what the shard had.

@@ -415,8 +415,15 @@ impl Tally {
         if is_operator && row.state == ShardState::Issued {
             return Err(No::Invalid);
         }
-        let said =
+        let mut said =
             Said { spent: used(&close.spent), unknown: used(&close.unknown), runs: close.runs.clone() };
+        // An operator who does not know all usage gets nothing back.
+        if is_operator && !said.unknown.is_empty() {
+            for (unit, given) in used(&row.amounts).iter() {
+                let rest = given.checked_sub(said.spent.get(unit).unwrap_or(0)).filter(|rest| *rest > 0);
+                said.unknown.set(unit, said.unknown.get(unit).max(rest));
+            }
+        }
         if row.state.is_open() {
             let tenant = row.subject.tenant.clone();
             let is_told = is_operator || !said.spent.is_empty() || !said.unknown.is_empty();
