@@ -207,7 +207,7 @@ fn widen_unknown(row: &Shard, said: &mut ShardUsage) {
     }
     let (rest, _) = balance(row, said);
     for (unit, rest) in rest.iter().filter(|(unit, _)| *unit != Unit::Slots) {
-        said.unknown.set(unit, Some(said.unknown.get(unit).unwrap_or(0) + rest));
+        said.unknown.set(unit, Some(said.unknown.get(unit).unwrap_or(0).saturating_add(rest)));
     }
 }
 
