@@ -25,7 +25,8 @@ def build(target):
         subprocess.run(["cc", "-c", "-O2", "-fPIC", "-fvisibility=hidden", "-o", earlier, HERE / "glibc.c"], check=True)
         # Until glibc 2.34, threads and dlsym were in libraries of their own. The linker would leave them out as unused.
         links = [earlier, "-Wl,--push-state,--no-as-needed", "-l:libpthread.so.0", "-l:libdl.so.2", "-Wl,--pop-state"]
-        # Each crate has its own copies of generic functions. lld keeps one of all functions with the same machine code.
+        # Each crate has its own copies of generic functions. If functions have the same machine code, lld keeps only one.
+        # So a backtrace can name another function with the same code.
         links.append("-Wl,--icf=all")
     home = os.environ.get("CARGO_HOME", os.path.expanduser("~/.cargo"))
     flags = [f"--remap-path-prefix={home}=/cargo", f"--remap-path-prefix={pathlib.Path.cwd()}=/holdfast"]
