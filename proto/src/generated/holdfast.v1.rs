@@ -10346,6 +10346,7 @@ pub struct CloseShardRequest {
     #[prost(message, optional, tag = "6")]
     pub spent: ::core::option::Option<Amounts>,
     /// Amounts whose use is unknown. They count as used. An operator can correct this once.
+    /// If an operator names any amount here, the whole shard counts as used (from rules version 12).
     #[prost(message, optional, tag = "7")]
     pub unknown: ::core::option::Option<Amounts>,
     /// At most 256.
