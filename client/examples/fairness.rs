@@ -1,5 +1,5 @@
 //! Measures how many turns per second the core of the scheduler gives, and how far tenants get from their weighted shares, for
-//! a few mixes of traffic. docs/reference/performance.md explains the columns.
+//! a few mixes of traffic. ledger/BENCHMARKS.md explains the columns.
 //!
 //! `cargo run --release -p holdfast-client --example fairness`
 
