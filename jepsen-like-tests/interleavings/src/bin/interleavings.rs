@@ -1,5 +1,6 @@
 //! Release check of tier 1: a million seeded interleavings of gateways and members.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -71,7 +72,15 @@ fn main() -> ExitCode {
         bar.set_style(style);
     }
     let options = Options { seed: args.seed, count: args.count, threads: args.threads, until_found: false };
-    let report = run(&options, |done| bar.set_position(done));
+    let shown_tenths = Cell::new(0);
+    let report = run(&options, |done| {
+        bar.set_position(done);
+        // The bar is only drawn on a terminal. A log gets a line for each tenth of the run.
+        let tenths = done / args.count.div_ceil(10);
+        if bar.is_hidden() && shown_tenths.replace(tenths) < tenths {
+            eprintln!("{done} of {} worlds", args.count);
+        }
+    });
     bar.finish_and_clear();
     show(&report, args.seed);
     let first = report.failing.first();
