@@ -217,34 +217,30 @@ async fn rows_that_are_gone_or_lost_are_an_error_and_no_shorter_answer() {
     let cluster = Cluster::found(1, |config| config.usage.bytes_max = 1 << 20);
     let (client, began_ms) = (connected(&cluster).await, 1);
     settle_many(&client, 1_200, 1_750).await;
-    let status = eventually("the oldest rows are removed", async || {
-        client.record_status().await.ok().filter(|status| status.first_kept > 1 && status.bytes <= 1 << 20)
+    let report = async |selection| {
+        client.usage_report(v1::UsageReportRequest { selection, ..Default::default() }, |_, _| {}).await
+    };
+    // The node writes and removes segments in the background. The answers count only if it has removed none while they were read.
+    let (status, errors, all, kept) = eventually("the oldest rows are removed", async || {
+        let status = client.record_status().await.ok();
+        let status = status.filter(|status| status.first_kept > 1 && status.bytes <= 1 << 20)?;
+        let after = Some(v1::UsageCursor { record: status.record, number: 1 });
+        // Case 323: a range with only an end.
+        let until = Some(v1::UsageSelection { until_ms: status.first_at_ms, ..Default::default() });
+        let errors = [
+            rows(&client, v1::ListUsageRequest { after, ..Default::default() }).await.err(),
+            report(Some(v1::UsageSelection { from_ms: began_ms, ..Default::default() })).await.err(),
+            report(until.clone()).await.err(),
+            rows(&client, v1::ListUsageRequest { selection: until, ..Default::default() }).await.err(),
+        ];
+        let (all, kept) = (report(None).await, rows(&client, filtered(Vec::new())).await);
+        let is_stable = client.record_status().await.ok()?.first_kept == status.first_kept;
+        is_stable.then_some((status, errors, all, kept))
     })
     .await;
-    let by_number = v1::ListUsageRequest {
-        after: Some(v1::UsageCursor { record: status.record, number: 1 }),
-        ..Default::default()
-    };
-    let selection = Some(v1::UsageSelection { from_ms: began_ms, ..Default::default() });
-    let report =
-        client.usage_report(v1::UsageReportRequest { selection, ..Default::default() }, |_, _| {}).await;
-    // Case 323: a range with only an end.
-    let selection = Some(v1::UsageSelection { until_ms: status.first_at_ms, ..Default::default() });
-    let until = client
-        .usage_report(
-            v1::UsageReportRequest { selection: selection.clone(), ..Default::default() },
-            |_, _| {},
-        )
-        .await;
-    let listed = rows(&client, v1::ListUsageRequest { selection, ..Default::default() }).await;
-    let all = client.usage_report(Default::default(), |_, _| {}).await.unwrap().coverage.unwrap();
+    let all = all.unwrap().coverage.unwrap();
     assert_eq!((all.from_ms, all.cause.as_str()), (status.first_at_ms + 1, "retention"));
-    for error in [
-        rows(&client, by_number).await.unwrap_err(),
-        report.unwrap_err(),
-        until.unwrap_err(),
-        listed.unwrap_err(),
-    ] {
+    for error in errors.map(Option::unwrap) {
         let failure = error.failure().unwrap();
         assert_eq!(failure.facts.metadata["cause"], "retention");
         assert_eq!(
@@ -252,10 +248,11 @@ async fn rows_that_are_gone_or_lost_are_an_error_and_no_shorter_answer() {
             (ErrorReason::EventsGone, &status.first_kept.to_string())
         );
     }
-    assert_eq!(rows(&client, filtered(Vec::new())).await.unwrap()[0].number, status.first_kept);
+    assert_eq!(kept.unwrap()[0].number, status.first_kept);
     clean(&client).await;
 
-    std::fs::remove_file(&segments(&cluster, 0)[1]).unwrap();
+    // Not the second segment, which becomes the oldest if the node removes one more.
+    std::fs::remove_file(&segments(&cluster, 0)[2]).unwrap();
     let error = rows(&client, filtered(Vec::new())).await.unwrap_err();
     assert!(error.failure().unwrap().facts.metadata.contains_key("lacks_from"), "{error}");
     let time = |name: &str| error.failure().unwrap().facts.metadata[name].parse::<u64>().unwrap();
