@@ -8,6 +8,8 @@ mod paths_of_0_2_0;
 mod paths_of_0_3_0;
 #[path = "released/0.4.0/paths.rs"]
 mod paths_of_0_4_0;
+#[path = "released/0.5.0/paths.rs"]
+mod paths_of_0_5_0;
 mod surface;
 
 use std::path::{Path, PathBuf};
@@ -43,7 +45,7 @@ fn recorded(release: &str) -> PathBuf {
 }
 
 /// A new folder with the data of a release.
-fn unpacked(release: &str, archive: &str) -> TempDir {
+pub fn unpacked(release: &str, archive: &str) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     let archive = recorded(release).join(archive);
     let status = Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(folder.path()).status().unwrap();
@@ -52,13 +54,13 @@ fn unpacked(release: &str, archive: &str) -> TempDir {
 }
 
 /// Output that the release gave for its data.
-fn expected(folder: &Path, name: &str) -> Value {
+pub fn expected(folder: &Path, name: &str) -> Value {
     let text = std::fs::read_to_string(folder.join("expected").join(name).with_extension("json")).unwrap();
     serde_json::from_str(&text).unwrap()
 }
 
 /// Whether a document has all that an earlier one had. It may have further fields.
-fn still_says(now: &Value, earlier: &Value) -> bool {
+pub fn still_says(now: &Value, earlier: &Value) -> bool {
     match (now, earlier) {
         (Value::Object(now), Value::Object(earlier)) => {
             earlier.iter().all(|(key, earlier)| now.get(key).is_some_and(|now| still_says(now, earlier)))

@@ -11,7 +11,7 @@ use crate::common::node::eventually;
 use crate::common::{Answer, Dev};
 
 /// The releases that have such data, each with its rules version.
-pub const RELEASES: [(&str, u32); 2] = [("0.3.0", 10), ("0.4.0", 11)];
+pub const RELEASES: [(&str, u32); 3] = [("0.3.0", 10), ("0.4.0", 11), ("0.5.0", 12)];
 
 /// Where the recorded webhook sends its events.
 const WEBHOOK: &str = "127.0.0.1:24599";
@@ -32,6 +32,9 @@ fn has_the_recorded_company(folder: &Path, rules_version: u32, ask: impl Fn(&[&s
     same(&ask(&["key", "list"]).document()["keys"], &said("keys")["keys"]);
     same(&ask(&["limit", "list"]).document()["amounts"], &said("amounts")["amounts"]);
     same(&ask(&["shard", "list", "--all"]).document(), &said("shards"));
+    if folder.join("expected/people.json").exists() {
+        same(&ask(&["person", "list"]).document(), &said("people"));
+    }
     let webhooks = ask(&["tenant", "webhook", "list"]).document();
     for field in ["tenant", "url", "format", "secret_fingerprint"] {
         same(&webhooks["webhooks"][0][field], &said("webhooks")["webhooks"][0][field]);

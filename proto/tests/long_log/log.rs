@@ -28,10 +28,11 @@ use super::sum::Sum;
 
 const TENANTS: u64 = 30;
 
-/// The rules versions that brought emergency shards, reports and refunds.
+/// The rules versions that brought emergency shards, reports, refunds and the registry.
 const SHARDS: u32 = 3;
 const REPORTS: u32 = 10;
 const REFUNDS: u32 = 11;
+const REGISTRY: u32 = 12;
 
 /// Limits that refuse nobody.
 const WIDE: &str = "
@@ -303,6 +304,8 @@ impl Log {
             0..8 if self.rules_version >= REPORTS => self.report_or_verdict(id),
             #[cfg(not(before_0_4_0))]
             8..20 if self.rules_version >= REFUNDS => self.refund_or_report(id),
+            #[cfg(not(before_0_5_0))]
+            20..25 if self.rules_version >= REGISTRY => self.write_entry(),
             0..55 => {
                 let tenant = self.random.random_range(0..TENANTS);
                 let user = self.random.random_ratio(3, 4).then(|| self.random.random_range(0..9));
@@ -369,6 +372,30 @@ impl Log {
             actor: actor(),
             reason: "test".to_owned(),
             booking,
+        }))
+    }
+
+    /// A write to the registry. Some expect a wrong version, or come too late.
+    #[cfg(not(before_0_5_0))]
+    fn write_entry(&mut self) -> Command {
+        use holdfast_ledger::registry::{EntryKey, EntryValue, WriteEntry, WriteId};
+
+        let tenant = format!("t{}", self.random.random_range(0..3)).parse().ok();
+        let key = EntryKey { space: "test".into(), tenant, name: format!("e{}", self.made % 4).into() };
+        let version = self.book.entry(&key, self.now_ms).map(|entry| entry.version);
+        let expected = version.filter(|_| self.random.random_ratio(4, 5));
+        let ends_at_ms = self.random.random_bool(0.5).then_some(self.now_ms + 20_000);
+        let value = EntryValue { bytes: self.made.to_le_bytes().into(), ends_at_ms };
+        let value = self.random.random_ratio(3, 4).then_some(value);
+        let deadline_ms = self.now_ms + self.random.random_range(0..5_000) - 500;
+        let write = WriteId { id: self.number(), deadline_ms };
+        Command::WriteEntry(Box::new(WriteEntry {
+            key,
+            expected,
+            value,
+            write,
+            by_operator: false,
+            event: None,
         }))
     }
 
@@ -477,13 +504,11 @@ impl Log {
             false => ShardCloser::Operator { actor: actor(), reason: "test".to_owned() },
         };
         let spent = Amounts::NONE.with(Unit::Requests, self.random.random_range(0..3));
-        Some(Command::CloseShard(Box::new(CloseShard {
-            id,
-            by,
-            spent,
-            unknown: Amounts::NONE,
-            runs: Vec::new(),
-        })))
+        let unknown = match self.rules_version >= REGISTRY && self.random.random_bool(0.5) {
+            true => Amounts::NONE.with(Unit::Tokens, 1),
+            false => Amounts::NONE,
+        };
+        Some(Command::CloseShard(Box::new(CloseShard { id, by, spent, unknown, runs: Vec::new() })))
     }
 }
 

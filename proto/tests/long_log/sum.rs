@@ -86,6 +86,16 @@ impl Sum {
                     self.add_numbers("ended", &[leg.epoch_start_ms.into(), leg.amount.into()]);
                 }
             }
+            #[cfg(not(before_0_5_0))]
+            Answer::Written(written) => match *written {
+                holdfast_ledger::registry::Written::Done(version) => {
+                    self.add_numbers("written", &[version.into()])
+                }
+                holdfast_ledger::registry::Written::Conflict(entry) => {
+                    self.add_numbers("conflict", &[entry.map_or(0, |entry| entry.version.into())]);
+                }
+                _ => self.add_numbers("late", &[]),
+            },
             other => panic!("no command of the log has this answer: {other:?}"),
         }
     }

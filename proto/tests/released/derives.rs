@@ -1,4 +1,4 @@
-//! The messages that releases 0.2.0 to 0.4.0 had with `Eq` and `Hash`, or with `Copy`. If one loses a trait, this does not build.
+//! The messages that releases 0.2.0 to 0.5.0 had with `Eq` and `Hash`, or with `Copy`. If one loses a trait, this does not build.
 //!
 //! Never remove a name. A message with `Copy` can gain only numbers and flags; no message can gain a map.
 
@@ -96,4 +96,17 @@ each! { is_copy:
     StoredDisputedLeg, StoredLadder, StoredLeg, TransferLeaderRequest, UnfreezeResponse, UnitAmount,
     Unlimited, UpgradeStatusRequest, UsageCursor, VerifyUsageRequest, Wide, append_entries_response::Outcome,
     limit_amount::Rule, limit_override::Rule,
+}
+
+// Since 0.5.0.
+each! { is_hashable:
+    EntryKey, EntryValue, FindPersonRequest, GetEntryRequest, GetEntryResponse, GetPersonRequest, LatePeriod,
+    ListEntriesRequest, ListPeopleRequest, LogWriteEntry, PersonClaim, PersonSession, PersonStop,
+    RegistryEntry, SignInRequest, SignInResponse, SignOutRequest, SignOutResponse, StopPersonRequest,
+    UsageCoverage, WriteEntryRequest, WriteEntryResponse, WriteId,
+}
+
+// Since 0.5.0.
+each! { is_copy:
+    SignOutResponse,
 }
