@@ -33,8 +33,8 @@ fn the_same_seed_gives_the_same_trace() {
 
 #[test]
 fn clusters_keep_their_word_under_faults() {
-    for seed in 1..=3 {
-        assert_passes(&simulate(&short(seed)));
+    for seed in holdfast_seeds::below(3) {
+        assert_passes(&simulate(&short(seed + 1)));
     }
 }
 
@@ -131,7 +131,7 @@ fn assert_is_found(mutant: Mutant) {
             trap.seeds_max,
             trap.what
         );
-        for seed in 1..=trap.seeds_max {
+        for seed in holdfast_seeds::below(trap.seeds_max).map(|seed| seed + 1) {
             assert_eq!((trap.run)(seed, None), vec![], "{}, seed {seed}", trap.what);
         }
     }

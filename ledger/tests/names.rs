@@ -66,7 +66,7 @@ fn read_quoted(text: &str) -> (String, &str) {
 
 #[test]
 fn the_text_of_a_lineage_can_be_read_again() {
-    for seed in 0..20_000 {
+    for seed in holdfast_seeds::below(20_000) {
         let random = &mut ChaCha8Rng::seed_from_u64(seed);
         let key = LineageKey {
             limit: LimitId::new("tokens").unwrap(),
@@ -105,7 +105,7 @@ fn in_yaml(text: &str) -> String {
 
 #[test]
 fn a_plan_can_name_everybody() {
-    for seed in 0..2_000 {
+    for seed in holdfast_seeds::below(2_000) {
         let random = &mut ChaCha8Rng::seed_from_u64(seed);
         let request = Request {
             tenant: name(random),

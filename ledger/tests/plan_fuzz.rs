@@ -109,11 +109,10 @@ fn mutate(random: &mut ChaCha8Rng) -> String {
 
 #[test]
 fn no_document_makes_the_reader_panic() {
-    let documents =
-        std::env::var("HOLDFAST_FUZZ_DOCUMENTS").ok().and_then(|n| n.parse().ok()).unwrap_or(3_000_u64);
+    let documents = std::env::var("HOLDFAST_FUZZ_DOCUMENTS").ok().and_then(|n| n.parse().ok());
     let [sample, company] = [THREE_LEVEL, COMPANY].map(|text| Plan::parse(text).unwrap());
     let (mut plans, mut refused) = (0, 0);
-    for seed in 0..documents {
+    for seed in documents.map_or_else(|| holdfast_seeds::below(3_000), |count| 0..count) {
         let text = mutate(&mut ChaCha8Rng::seed_from_u64(seed));
         let lines = text.lines().count() + text.matches(['\r', '\u{85}', '\u{2028}']).count() + 1;
         let _ = TenantRecord::parse(&text, &sample);

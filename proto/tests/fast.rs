@@ -103,7 +103,7 @@ fn generated(head: &Head, command: &Command) -> v1::FastCommand {
 
 #[test]
 fn commands_have_the_bytes_of_the_generated_code() {
-    for seed in 0..3_000 {
+    for seed in holdfast_seeds::below(3_000) {
         let mut random = Random::new(seed);
         let commands = random.list(4, |random| {
             let command = random.batched();
@@ -128,7 +128,7 @@ fn commands_have_the_bytes_of_the_generated_code() {
 /// Other writers may put the fields in another order, and newer ones add fields.
 #[test]
 fn other_forms_of_a_command_are_read_alike() {
-    for seed in 0..500 {
+    for seed in holdfast_seeds::below(500) {
         let mut random = Random::new(seed);
         let command = random.batched();
         let head = Head { correlation: 7, ..head(&mut random, &command) };
@@ -268,7 +268,7 @@ fn detailed(receipt: &Receipt, detail: Detail) -> v1::Receipt {
 
 #[test]
 fn answers_are_those_of_the_generated_code_and_bring_a_receipt_up_to_date() {
-    for seed in 0..3_000 {
+    for seed in holdfast_seeds::below(3_000) {
         let mut random = Random::new(seed);
         let (answer, revision, correlation) = (random.answer(), random.number(), random.number());
         let detail = random.one_of(&[Detail::Whole, Detail::Changes, Detail::Unnamed]);

@@ -18,7 +18,7 @@ fn generated(commands: &[Command]) -> v1::LogEntry {
 
 #[test]
 fn the_bytes_are_those_of_the_generated_code() {
-    for seed in 0..3_000 {
+    for seed in holdfast_seeds::below(3_000) {
         let mut random = Random::new(seed);
         let commands = random.list(4, Random::command);
         let bounds = random.list(2, Random::epoch_bounds);
@@ -30,7 +30,7 @@ fn the_bytes_are_those_of_the_generated_code() {
 
 #[test]
 fn other_forms_of_the_same_entry_are_read_alike() {
-    for seed in 0..1_000 {
+    for seed in holdfast_seeds::below(1_000) {
         let mut random = Random::new(seed);
         let commands = vec![random.batched(), random.batched()];
         let entry = generated(&commands).encode_to_vec();

@@ -27,7 +27,7 @@ fn travel<M: Message + Default>(message: &M) -> M {
 
 #[test]
 fn batched_commands() {
-    for seed in 0..ROUNDS {
+    for seed in holdfast_seeds::below(ROUNDS) {
         let mut random = Random::new(seed);
         let command = random.batched();
         let wire =
@@ -38,7 +38,7 @@ fn batched_commands() {
 
 #[test]
 fn operators_commands() {
-    for seed in 0..200 {
+    for seed in holdfast_seeds::below(200) {
         let mut random = Random::new(seed);
         let publish = random.publish();
         let wire = travel(&v1::PublishRequest::from(&publish));
@@ -69,7 +69,7 @@ fn operators_commands() {
 
 #[test]
 fn entries() {
-    for seed in 0..ROUNDS / 10 {
+    for seed in holdfast_seeds::below(ROUNDS / 10) {
         let mut random = Random::new(seed);
         let stamp_ms = random.number();
         let bounds = random.list(3, Random::epoch_bounds);
@@ -85,7 +85,7 @@ fn entries() {
 #[test]
 fn records() {
     let mut buffer = Vec::new();
-    for seed in 0..ROUNDS {
+    for seed in holdfast_seeds::below(ROUNDS) {
         let record = Random::new(seed).record();
         buffer.clear();
         encode_record(&record, &mut buffer);
@@ -96,7 +96,7 @@ fn records() {
 
 #[test]
 fn quota_lines() {
-    for seed in 0..ROUNDS {
+    for seed in holdfast_seeds::below(ROUNDS) {
         let line = Random::new(seed).quota_line();
         let wire = travel(&v1::QuotaLine::from(&line));
         assert_eq!(QuotaLine::try_from(&wire), Ok(line), "seed {seed}");
@@ -120,7 +120,7 @@ fn expected(answer: &Answer, revision: u64, digest: Option<DigestAt>) -> Result<
 
 #[test]
 fn answers_in_a_stream() {
-    for seed in 0..ROUNDS {
+    for seed in holdfast_seeds::below(ROUNDS) {
         let mut random = Random::new(seed);
         let answer = random.answer();
         let revision = random.number();
@@ -140,7 +140,7 @@ fn answers_in_a_stream() {
 
 #[test]
 fn refusals_as_a_status() {
-    for seed in 0..ROUNDS {
+    for seed in holdfast_seeds::below(ROUNDS) {
         let mut random = Random::new(seed);
         let failure = Failure::from(&random.refusal()).at_revision(random.number());
         assert_eq!(Failure::from_status(&failure.to_status()), Some(failure), "seed {seed}");

@@ -8,7 +8,8 @@ use holdfast_interleavings::{Options, run};
 
 #[test]
 fn a_thousand_worlds() {
-    let options = Options { seed: 11, count: 1_000, threads: 2, until_found: false };
+    let options =
+        Options { seed: 11, count: holdfast_seeds::below(1_000).end, threads: 2, until_found: false };
     let report = run(&options, |_| {});
     let found: Vec<_> = report
         .failing
@@ -16,6 +17,9 @@ fn a_thousand_worlds() {
         .flat_map(|failing| failing.found.iter().map(|found| format!("world {}: {found}", failing.number)))
         .collect();
     assert!(found.is_empty(), "{found:#?}\nreproduce: interleavings --seed 11 --only WORLD");
+    if !holdfast_seeds::all_run() {
+        return;
+    }
     assert!(report.unknown_ms.len() > 100, "too few outcomes were unknown: {:?}", report.counts);
     assert!(report.passes(), "unknown usage has a p99 of {} ms", report.usage_unknown_p99_ms());
     let Ok(serde_json::Value::Object(protections)) = serde_json::to_value(report.counts.protections) else {
@@ -34,9 +38,12 @@ fn a_thousand_worlds() {
 
 #[test]
 fn worlds_with_labels_have_every_case() {
-    let options = Options { seed: 11, count: 600, threads: 2, until_found: false };
+    let options = Options { seed: 11, count: holdfast_seeds::below(600).end, threads: 2, until_found: false };
     let report = run_with(|_| Variant::Labelled.families(), &options, |_| {});
     assert_eq!(report.violations(), 0, "{:#?}", report.failing);
+    if !holdfast_seeds::all_run() {
+        return;
+    }
     let Ok(serde_json::Value::Object(cases)) = serde_json::to_value(report.counts.labels) else {
         panic!("the counts are not an object")
     };
@@ -57,7 +64,9 @@ fn a_run_fails_if_journals_are_lost_and_no_route_settles_unknown_usage() {
 fn every_order_of_some_scripts() {
     let scripts = exhaustive::all();
     assert!(scripts.len() >= 50, "{} scripts", scripts.len());
-    for script in scripts.iter().step_by(18) {
+    for script in
+        scripts.iter().step_by(18).take(holdfast_seeds::below(scripts.len().div_ceil(18) as u64).count())
+    {
         let explored = exhaustive::explore(script);
         assert!(explored.failures.is_empty(), "{}: {:#?}", script.name, explored.failures);
         assert_eq!(explored.orders, 369_600, "{}", script.name);

@@ -81,17 +81,10 @@ fn profile_directory(here: &Path) -> PathBuf {
 }
 
 fn build(profile_directory: &Path) -> Result<(), BinaryError> {
-    let mut command;
-    match profile_directory.file_name().and_then(|name| name.to_str()) {
-        Some("debug") | None => {
-            command = Command::new(workspace().join("scripts/run"));
-            command.args(["holdfast", "--version"]);
-        }
-        Some(profile) => {
-            command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-            command.current_dir(workspace()).args(["build", "--quiet", "--bins", "--profile", profile]);
-        }
-    }
+    let name = profile_directory.file_name().and_then(|name| name.to_str());
+    let profile = name.filter(|name| *name != "debug").unwrap_or("dev");
+    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    command.current_dir(workspace()).args(["build", "--quiet", "--bin", "holdfast", "--profile", profile]);
     if let Some(target) = profile_directory.parent() {
         command.env("CARGO_TARGET_DIR", target);
     }

@@ -37,7 +37,7 @@ use holdfast_ledger::{Answer, Refusal};
 
 use script::Script;
 
-/// The number of seeds by default.
+/// The number of seeds in the gate.
 const SEEDS: u64 = 300;
 
 fn number(variable: &str) -> Option<u64> {
@@ -58,7 +58,7 @@ fn run_seed(seed: u64, script: &Script) -> naive::Model {
 fn run_seeds(script_of: fn(u64) -> Script, wanted: &[&str]) {
     let seeds = match number("HOLDFAST_MODEL_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("HOLDFAST_MODEL_SEEDS").unwrap_or(SEEDS),
+        None => number("HOLDFAST_MODEL_SEEDS").map_or_else(|| holdfast_seeds::below(SEEDS), |count| 0..count),
     };
     let whole = seeds.end - seeds.start >= SEEDS;
     let mut seen: BTreeSet<&'static str> = BTreeSet::new();
@@ -202,14 +202,18 @@ fn book_and_model_agree_on_labels() {
 #[test]
 fn the_shadow_lane_leaves_no_trace_in_the_enforced_one() {
     let mut in_shadow = 0;
-    let labelled = (0..20).map(|seed| (seed, Script::with_labels(seed)));
-    for (seed, script) in (0..80).map(|seed| (seed, Script::generate(seed))).chain(labelled) {
+    let labelled = holdfast_seeds::below(20).map(|seed| (seed, Script::with_labels(seed)));
+    for (seed, script) in holdfast_seeds::below(80).map(|seed| (seed, Script::generate(seed))).chain(labelled)
+    {
         match drive::shadow_leaves_no_trace(&script) {
             Ok(found) => in_shadow += found,
             Err(difference) => panic!("{}", shrink::report(seed, &script, &difference)),
         }
     }
-    assert!(in_shadow > 100, "only {in_shadow} reservations were in the shadow lane");
+    assert!(
+        in_shadow > holdfast_seeds::below(100).end as usize,
+        "only {in_shadow} reservations were in the shadow lane"
+    );
 }
 
 /// The same comparison without the enforced lane does find differences.
@@ -229,7 +233,7 @@ fn the_enforced_lane_leaves_its_trace() {
 /// The model itself satisfies the account equation, so it is a valid reference for the book.
 #[test]
 fn the_model_keeps_the_equation() {
-    for seed in 0..60 {
+    for seed in holdfast_seeds::below(60) {
         let script = Script::generate(seed);
         let mut model = naive::Model::default();
         let mut stamp_ms = epochs::BEGIN_MS;

@@ -1,5 +1,7 @@
 //! Dependencies between the crates point one way, and no manifest hides a test.
 
+use std::collections::BTreeSet;
+
 use toml::Table;
 
 use crate::{root, sources};
@@ -9,6 +11,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("support/config", &[]),
     ("support/http-client", &[]),
     ("support/ports", &[]),
+    ("support/seeds", &[]),
     ("support/tls", &[]),
     ("support/yaml", &[]),
     ("ledger", &["yaml"]),
@@ -31,7 +34,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("jepsen-like-tests/porcupine", &[]),
     (
         "jepsen-like-tests",
-        &["client", "interleavings", "ledger", "node", "porcupine", "ports", "proto", "stand-in"],
+        &["client", "interleavings", "ledger", "node", "oidc", "porcupine", "ports", "proto", "stand-in"],
     ),
 ];
 
@@ -57,6 +60,30 @@ fn every_library_has_a_row() {
     for folder in dependencies.filter_map(|dependency| dependency.get("path")?.as_str()) {
         assert!(ARROWS.iter().any(|(known, _)| *known == folder), "{folder} needs a row in {}", file!());
     }
+}
+
+/// A feature that only a test turns on would make `cargo test` compile the program's crates a second time.
+#[test]
+fn the_program_and_the_tests_share_one_build() {
+    let features = |edges: &str| {
+        let mut tree = std::process::Command::new(env!("CARGO"));
+        tree.current_dir(root()).args([
+            "tree",
+            "--frozen",
+            "--workspace",
+            "--prefix=none",
+            "--format={p} [{f}]",
+        ]);
+        let output = tree.args(["--edges", edges]).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let text = String::from_utf8(output.stdout).unwrap();
+        text.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect::<BTreeSet<_>>()
+    };
+    let changed: Vec<_> = features("no-dev").difference(&features("normal,build,dev")).cloned().collect();
+    assert!(
+        changed.is_empty(),
+        "tests add features to {changed:?}: add them to jepsen-like-tests/Cargo.toml too"
+    );
 }
 
 /// `test = false` and `doctest = false` save the build of an empty program. A test that is added there later would never run.

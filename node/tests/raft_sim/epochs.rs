@@ -109,7 +109,7 @@ fn quota(sim: &Sim) -> Vec<QuotaLine> {
 /// Field case 28: a hold of 26 h, a power loss of all members, and midnight. Settled usage counts in the day of the hold.
 #[test]
 fn a_long_hold_survives_a_restart_of_all_and_settles_in_its_own_epoch() {
-    for seed in 0..4 {
+    for seed in holdfast_seeds::below(4) {
         run(seed, async move {
             let (mut sim, _, _) = founded(seed).await;
             publish(&sim, "  day: { scope: tenant, unit: tokens, period: { limit: 100, every: day, zone: Asia/Tokyo } }\n").await;

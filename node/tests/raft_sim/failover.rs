@@ -9,7 +9,7 @@ use crate::harness::{Now, SOON, converged, founded, mark, of, put_acked, run, se
 
 #[test]
 fn a_killed_leader_is_replaced_before_its_lease_ends() {
-    for seed in 0..12 {
+    for seed in holdfast_seeds::below(12) {
         run(seed, async move {
             let (mut sim, _) = of(if seed % 3 == 0 { &[1, 2, 3, 4, 5] } else { &[1, 2, 3] }, seed);
             sim.found().await.unwrap();
@@ -30,7 +30,7 @@ fn a_killed_leader_is_replaced_before_its_lease_ends() {
 
 #[test]
 fn followers_notice_a_killed_leader_before_they_miss_heartbeats() {
-    for seed in 0..6 {
+    for seed in holdfast_seeds::below(6) {
         run(seed, async move {
             let (mut sim, _, leader) = founded(seed).await;
             let term = put_acked(&sim, 1).await.term;

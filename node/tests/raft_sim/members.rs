@@ -150,7 +150,7 @@ fn a_replacement_is_completed_although_the_leader_dies_in_the_middle_of_any_step
 
 #[test]
 fn a_leader_that_is_removed_hands_over_first() {
-    for seed in 0..5 {
+    for seed in holdfast_seeds::below(5) {
         run(seed, async move {
             let (mut sim, _, leader) = founded(seed).await;
             put_acked(&sim, 1).await;
@@ -206,7 +206,7 @@ fn a_removed_member_that_comes_back_is_told_so_and_disturbs_nobody() {
 
 #[test]
 fn growing_to_five_and_back_under_load_loses_nothing() {
-    for seed in 0..2 {
+    for seed in holdfast_seeds::below(2) {
         run(seed, async move {
             let (mut sim, _, _) = founded(seed).await;
             put_acked(&sim, 1).await;

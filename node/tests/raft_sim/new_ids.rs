@@ -65,7 +65,7 @@ fn only_a_new_id_is_reserved_and_started_at_once() {
 /// The new leader may have the other request in its log and not in its book yet.
 #[test]
 fn a_new_leader_knows_the_ids_of_the_one_before() {
-    for seed in 0..20 {
+    for seed in holdfast_seeds::below(20) {
         run(seed, async move {
             let (sim, _, leader) = founded(seed).await;
             publish(&sim, LIMITS).await;

@@ -7,7 +7,7 @@ use holdfast_node::testing::sim_disk::Loss;
 
 use crate::harness::{SOON, Sim, converged, put, put_acked, run, settled, soon, three};
 
-const SEEDS: std::ops::Range<u64> = 0..20;
+const SEEDS: u64 = 20;
 
 /// Cuts the leader off from both followers and restarts them, so that they forget the leader's lease. They may elect a new
 /// leader before the lease ends. Returns whether a read at the old leader missed a command that the new leader had
@@ -41,13 +41,14 @@ async fn reads_stale(seed: u64, unsafe_lease_reads: bool) -> bool {
 
 #[test]
 fn no_read_is_stale_after_quick_restarts() {
-    let stale: Vec<u64> = SEEDS.filter(|seed| run(*seed, reads_stale(*seed, false))).collect();
+    let stale: Vec<u64> =
+        holdfast_seeds::below(SEEDS).filter(|seed| run(*seed, reads_stale(*seed, false))).collect();
     assert!(stale.is_empty(), "stale reads with seeds {stale:?}");
 }
 
 /// The same scenario with reads by lease. Some of them must be stale, or the test above would prove nothing.
 #[test]
 fn reads_by_lease_would_be_stale_after_quick_restarts() {
-    let stale = SEEDS.filter(|seed| run(*seed, reads_stale(*seed, true))).count();
+    let stale = (0..SEEDS).filter(|seed| run(*seed, reads_stale(*seed, true))).count();
     assert!(stale > 0, "the scenario does not see the bug that it is there for");
 }

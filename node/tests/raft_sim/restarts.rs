@@ -14,7 +14,7 @@ use crate::harness::{SOON, Sim, converged, founded, put, put_acked, run, settled
 
 #[test]
 fn everything_acknowledged_survives_power_loss_of_all_nodes_at_once() {
-    for seed in 0..10 {
+    for seed in holdfast_seeds::below(10) {
         run(seed, async move {
             let (mut sim, _, _) = founded(seed).await;
             for n in 1..=40 {
@@ -81,7 +81,7 @@ pub async fn quick_leader_restart(seed: u64, unsafe_restore: bool) -> Result<(),
 
 #[test]
 fn a_leader_that_lost_an_unsynced_tail_reuses_no_index() {
-    for seed in 0..10 {
+    for seed in holdfast_seeds::below(10) {
         run(seed, quick_leader_restart(seed, false)).unwrap();
     }
 }

@@ -28,7 +28,7 @@ async fn founded_keeping_little(seed: u64) -> Sim {
 
 #[test]
 fn a_follower_behind_a_purged_log_gets_a_snapshot() {
-    for seed in 0..5 {
+    for seed in holdfast_seeds::below(5) {
         run(seed, async move {
             let mut sim = founded_keeping_little(seed).await;
             let leader = settled(&sim).await;

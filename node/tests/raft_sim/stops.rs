@@ -40,7 +40,7 @@ fn a_stopping_leader_hands_over_to_a_member_that_is_there() {
 /// The network delays each message by up to 2 ms, and a sync takes up to 3 ms.
 #[test]
 fn a_planned_change_of_leader_delays_a_caller_by_less_than_50_ms() {
-    for seed in 0..20 {
+    for seed in holdfast_seeds::below(20) {
         run(seed, async move {
             let (sim, _, leader) = founded(seed).await;
             put_acked(&sim, 1).await;
@@ -62,7 +62,7 @@ fn a_planned_change_of_leader_delays_a_caller_by_less_than_50_ms() {
 
 #[test]
 fn a_stopping_leader_is_followed_by_another_at_once() {
-    for seed in 0..10 {
+    for seed in holdfast_seeds::below(10) {
         run(seed, async move {
             let (mut sim, _, leader) = founded(seed).await;
             put_acked(&sim, 1).await;
@@ -96,7 +96,7 @@ fn a_leader_that_is_left_alone_does_not_wait_for_anybody_to_take_over() {
 
 #[test]
 fn all_nodes_stop_together_within_an_election() {
-    for seed in 0..10 {
+    for seed in holdfast_seeds::below(10) {
         run(seed, async move {
             let (sim, _, _) = founded(seed).await;
             put_acked(&sim, 1).await;

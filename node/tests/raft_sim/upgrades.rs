@@ -154,7 +154,7 @@ fn a_name_that_an_earlier_member_cannot_read_is_refused_before_the_log() {
 /// After a restart, the leader of an empty cluster has no report of a member that has just come back.
 #[test]
 fn a_new_cluster_refuses_no_name_because_a_report_is_late() {
-    for seed in 0..5 {
+    for seed in holdfast_seeds::below(5) {
         run(seed, async move {
             let mut sim = mixed(seed, &[]).await;
             for id in 1..=3 {
@@ -192,7 +192,7 @@ fn what_an_earlier_member_does_not_know_makes_no_books_differ_in_the_log_either(
 
 #[test]
 fn plans_and_snapshots_go_both_ways_while_members_change_places() {
-    for seed in 0..3 {
+    for seed in holdfast_seeds::below(3) {
         run(seed, async move {
             let mut sim = mixed(seed, &[1, 3]).await;
             let mut n = 0;

@@ -15,7 +15,7 @@ fn random(random: &mut SplitMix) -> Acknowledged {
 
 #[test]
 fn what_was_saved_is_loaded_and_anything_else_counts_as_nothing() {
-    for seed in 0..200 {
+    for seed in holdfast_seeds::below(200) {
         let mut seeded = SplitMix::new(seed);
         let known = random(&mut seeded);
         let disk = SimDisk::new();
@@ -62,7 +62,7 @@ fn the_power_may_go_at_any_call_of_a_save() {
     let calls = clean.calls();
     for nth in 1..=calls {
         for loss in [Loss::All, Loss::Suffix, Loss::Random, Loss::Nothing] {
-            for seed in 0..8 {
+            for seed in holdfast_seeds::below(8) {
                 let disk = SimDisk::new();
                 save(&disk, &before).unwrap();
                 disk.crash_at(nth, seed % 2 == 0);

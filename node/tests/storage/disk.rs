@@ -65,7 +65,7 @@ fn everything_but_the_named_can_be_removed() {
 
 #[test]
 fn what_was_synced_survives_and_the_rest_does_not() {
-    for seed in 0..50 {
+    for seed in holdfast_seeds::below(50) {
         for loss in [Loss::All, Loss::Suffix, Loss::Random] {
             let disk = SimDisk::new();
             let file = disk.create("f").unwrap();

@@ -93,7 +93,7 @@ fn the_power_may_go_at_any_call_of_its_creation() {
     for nth in 1..=clean.calls() {
         for effect in [false, true] {
             for loss in [Loss::All, Loss::Suffix, Loss::Random, Loss::Nothing] {
-                for seed in 0..8 {
+                for seed in holdfast_seeds::below(8) {
                     let disk = SimDisk::new();
                     disk.crash_at(nth, effect);
                     identity().create(&disk).unwrap_err();

@@ -22,7 +22,7 @@ fn crash_everywhere(script: &[Step]) {
     for nth in 1..=calls {
         for effect in [false, true] {
             for loss in LOSSES {
-                for seed in 0..SEEDS {
+                for seed in holdfast_seeds::below(SEEDS) {
                     let context = format!(
                         "power lost at call {nth} of {calls}, effect {effect}, {loss:?}, seed {seed}"
                     );

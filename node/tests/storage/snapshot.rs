@@ -252,7 +252,7 @@ fn the_power_may_go_at_any_call() {
     for nth in 1..=clean.calls() {
         for effect in [false, true] {
             for loss in [Loss::All, Loss::Suffix, Loss::Random] {
-                for seed in 0..4 {
+                for seed in holdfast_seeds::below(4) {
                     let context = format!("call {nth}, effect {effect}, {loss:?}, seed {seed}");
                     let disk = SimDisk::new();
                     disk.crash_at(nth, effect);

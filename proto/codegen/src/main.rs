@@ -1,4 +1,4 @@
-//! Writes the Rust code of the `.proto` files: `scripts/run holdfast-codegen` after a change of a definition.
+//! Writes the Rust code of the `.proto` files: `cargo run --bin holdfast-codegen` after a change of a definition.
 //!
 //! The generated files are committed, so a build of Holdfast needs neither `protoc` nor the crates that generate code. A test
 //! checks that they match the definitions.
@@ -117,7 +117,7 @@ mod tests {
                 let same = committed[&name] == content;
                 assert!(
                     same,
-                    "{place}/{name} is out of date: run scripts/run holdfast-codegen, and commit it"
+                    "{place}/{name} is out of date: run cargo run --bin holdfast-codegen, and commit it"
                 );
             }
         }

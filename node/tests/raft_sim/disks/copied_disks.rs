@@ -93,7 +93,7 @@ fn of_two_copies_that_take_turns_at_one_address_the_later_one_stops() {
 /// The member was cut off, and a copy of its disk has won an election. The third member notices it when both call.
 #[test]
 fn a_copy_that_leads_is_refused_when_the_member_is_back() {
-    for seed in 0..3 {
+    for seed in holdfast_seeds::below(3) {
         run(seed, async move {
             let (mut sim, wires, leader) = founded(seed).await;
             put_acked(&sim, 1).await;

@@ -85,7 +85,7 @@ fn restoring_leadership_without_an_election_is_caught() {
 
 #[test]
 fn a_crash_of_each_node_in_turn_loses_nothing() {
-    for seed in 0..5 {
+    for seed in holdfast_seeds::below(5) {
         run(seed, async move {
             let (mut sim, _, _) = founded(seed).await;
             let mut acked = 0;

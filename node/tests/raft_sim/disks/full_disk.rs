@@ -29,7 +29,7 @@ fn with_full_disk(sim: &Sim) -> Vec<u64> {
 
 #[test]
 fn of_two_members_with_full_disks_one_stops_and_the_other_keeps_the_quorum() {
-    for seed in 0..2 {
+    for seed in holdfast_seeds::below(2) {
         run(seed, async move {
             let (mut sim, _) = three(seed);
             sim.settings_mut().free_bytes_min = 64 << 20;

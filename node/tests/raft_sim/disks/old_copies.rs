@@ -119,7 +119,7 @@ fn lacks(sim: &Sim, node: u64) -> Option<u64> {
 
 #[test]
 fn case_125_the_disk_is_put_back_and_then_the_leader_dies() {
-    for seed in 0..5 {
+    for seed in holdfast_seeds::below(5) {
         run(seed, async move {
             let mut restored = Restored::new(seed).await;
             // The leader dies before it has sent the missing entries.
@@ -134,7 +134,7 @@ fn case_125_the_disk_is_put_back_and_then_the_leader_dies() {
 
 #[test]
 fn case_125_the_leader_dies_and_then_the_disk_is_put_back() {
-    for seed in 0..5 {
+    for seed in holdfast_seeds::below(5) {
         run(seed, async move {
             let mut restored = Restored::new(seed).await;
             // What the third member knows is on its disk, so it may lose power, too.
@@ -159,7 +159,7 @@ fn case_125_the_leader_dies_and_then_the_disk_is_put_back() {
 
 #[test]
 fn case_125_the_leader_sends_the_rest_to_an_older_copy() {
-    for seed in 0..5 {
+    for seed in holdfast_seeds::below(5) {
         run(seed, async move {
             let mut restored = Restored::new(seed).await;
             restored.links.feed_all();
@@ -207,7 +207,7 @@ fn a_leader_goes_on_while_no_other_member_can_lead() {
 /// Also cuts a leader off with entries that no other member gets, so that the next leader removes them from its log.
 #[test]
 fn a_power_loss_never_looks_like_an_older_copy() {
-    for seed in 0..4 {
+    for seed in holdfast_seeds::below(4) {
         run(seed, async move {
             let (mut sim, wires, _) = founded(seed).await;
             for round in 0..5u64 {
