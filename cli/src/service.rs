@@ -4,15 +4,33 @@ use std::ffi::OsString;
 use std::io::Read;
 use std::path::Path;
 
-use holdfast_config::{ConfigProblem, Configuration, Layer, Source};
+use holdfast_config::{ConfigProblem, Configuration, Layer, LogFormat, Source};
 use serde_json::json;
 
 use crate::failure::{Failure, Kind, Outcome};
-pub use crate::logs::log_to_stderr;
+use crate::logs::LogLevel;
 use crate::settings::Settings;
 
 /// Longest configuration file, bytes. Without a limit, a device such as `/dev/zero` would be read forever.
 const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// What a program of the profile `dev` says about itself. The profile `simulate` has debug assertions too, but aborts at a panic.
+pub const UNOPTIMISED: Option<&str> = if cfg!(all(debug_assertions, panic = "unwind")) {
+    Some(
+        "this build is not optimised and is many times slower; for real use or measurements, build with --release",
+    )
+} else {
+    None
+};
+
+/// Starts the log of a server.
+pub fn start_log(filter: &str, format: LogFormat) -> Outcome<LogLevel> {
+    let level = crate::logs::log_to_stderr(filter, format)?;
+    if let Some(notice) = UNOPTIMISED {
+        tracing::warn!("{notice}");
+    }
+    Ok(level)
+}
 
 /// Reads `--set KEY=VALUE`.
 pub fn layer(text: &str) -> Result<Layer, String> {

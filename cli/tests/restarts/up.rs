@@ -416,3 +416,31 @@ fn a_lost_ledger_is_not_founded_again_but_restored_with_its_rows() {
     }
     assert_eq!(get(&format!("report?from={}", gone["covered_from"].as_str().unwrap())).status, 200);
 }
+
+#[test]
+fn the_directory_of_a_release_keeps_its_keys_rows_and_budgets() {
+    use crate::released::{expected, still_says, unpacked};
+    let (home, recorded) = (Home::new(), unpacked("0.5.0", "company.tar.gz"));
+    std::fs::create_dir_all(home.folder.path().join(".local/share")).unwrap();
+    std::fs::rename(recorded.path().join("up"), home.path("")).unwrap();
+    let (_up, said) = (home.start(home.up("sk")), expected(recorded.path(), "up"));
+    let reply = home.post(CHAT, said["secret"].as_str().unwrap(), &chat("gpt-5.4-mini", false, json!({})));
+    assert_eq!(reply.status, 200, "{}", reply.body);
+    let (rows, earlier) = (home.rows(), said["rows"].as_array().unwrap());
+    let rows: Value = rows.lines().take(earlier.len()).map(|row| row.parse::<Value>().unwrap()).collect();
+    assert!(still_says(&rows, &said["rows"]), "{rows}");
+    assert!(home.ask(&["limit", "list"]).stdout.contains("77000000"));
+    assert_eq!(home.ask(&["plan", "get"]).document()["generation"], 1);
+}
+
+#[test]
+fn a_build_that_is_not_optimised_says_so_once() {
+    let home = Home::new();
+    let _up = home.start(home.up("sk"));
+    let log = std::fs::read_to_string(home.folder.path().join("log")).unwrap();
+    let bench = ["bench", "--dev", "--nodes=1", "--clients=1", "--seconds=1", "--warm-up-ms=0"];
+    let bench = Answer::of(program().args(bench).output().unwrap()).stderr;
+    for said in [log, bench] {
+        assert_eq!(said.matches("not optimised").count(), usize::from(cfg!(debug_assertions)), "{said}");
+    }
+}

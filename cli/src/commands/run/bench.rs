@@ -216,6 +216,9 @@ fn gateway_at(settings: &Settings, given: &str) -> Outcome<(String, Option<Conne
 }
 
 async fn report(settings: &Settings, plan: &Plan) -> Outcome {
+    if let Some(notice) = crate::service::UNOPTIMISED {
+        eprintln!("warning: {notice}");
+    }
     let report = bench::measure(plan).await?;
     settings.output.show(&report.document(), || report.text())?;
     if report.tally.operations == 0 {

@@ -53,7 +53,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let secret = directory.secret(GATEWAY_KEY, setup::GATEWAY)?;
     let admin = directory.secret(ADMIN_KEY, "first-admin")?;
     let node_config = setup::node(&directory, &admin, &config)?;
-    let _level = service::log_to_stderr(&node_config.log_level, node_config.log_format)?;
+    let _level = service::start_log(&node_config.log_level, node_config.log_format)?;
     let ports = Ports::bind(&node_config).map_err(of_node)?;
     let endpoint = ports.addresses().client.clone();
     let config = setup::gateway(config, &directory, &endpoint)?;
