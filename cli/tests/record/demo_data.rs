@@ -1,6 +1,8 @@
 //! The made-up usage of `holdfast dev`.
 
 use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
 
 use serde_json::{Value, json};
 
@@ -83,4 +85,25 @@ fn the_tenants_of_the_first_sample_are_as_without_a_past() {
     // From 80 % of the total that all tenants share, every answer would have another tier.
     let tokens: u64 = report(&with, "tenant").iter().map(|line| line["tokens"].as_u64().unwrap()).sum();
     assert!((50_000_000..250_000_000).contains(&tokens), "{tokens}");
+}
+
+/// The console's chart has one scale for all days.
+#[test]
+fn the_demo_traffic_costs_less_than_a_working_day_of_the_past() {
+    let mut dev = program();
+    dev.args(["dev", "--nodes", "1", "--stop-with-stdin"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut dev = dev.spawn().unwrap();
+    let mut lines = BufReader::new(dev.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let endpoint = lines.find_map(|line| Some(line.split_once("HOLDFAST_ENDPOINTS=")?.1.to_owned())).unwrap();
+    assert!(lines.any(|line| line.contains("DEGRADED_HEAVY") && line.contains("answered by small")));
+    let most = |gateway: &str| {
+        let report = ["usage", "report", "--from", "2020-01-01", "--by", "day", "--where", gateway];
+        let report = program().args(["--json", "--endpoints", &endpoint]).args(report).output().unwrap();
+        let report = Answer::of(report).document();
+        report["lines"].as_array().unwrap().iter().map(|line| line["micros"].as_u64().unwrap()).max().unwrap()
+    };
+    let (today, past) = (most("gateway!=demo"), most("gateway=demo"));
+    drop(dev.stdin.take());
+    dev.wait().unwrap();
+    assert!(today < past, "{today} against {past}");
 }

@@ -14,7 +14,8 @@ use tokio::task::JoinSet;
 
 use self::log::{DemoLog, Seen};
 pub(super) use self::request::chat;
-use self::scenario::Caller;
+use self::scenario::{Caller, LADDER_LIMIT, LADDER_TOKENS};
+use super::month::set_amount;
 use crate::calls;
 use crate::failure::Outcome;
 use crate::http::Connection;
@@ -86,7 +87,8 @@ async fn call_again_and_again(mut gateway: Connection, caller: Caller, report: m
     }
 }
 
-/// The first name whose monthly quota is unused: with kept data, an earlier demo may have spent a tenant's month.
+/// The first name whose monthly quota is unused: with kept data, an earlier demo may have spent a tenant's month. If the plan has
+/// the sample's limit, this tenant gets a small amount of it.
 async fn ladder_tenant(client: &Client) -> Outcome<String> {
     for number in 1..=LADDER_TENANTS_MAX {
         let tenant = if number == 1 { "demo".to_owned() } else { format!("demo-{number}") };
@@ -94,6 +96,10 @@ async fn ladder_tenant(client: &Client) -> Outcome<String> {
         let quota = quota.map_err(|error| calls::failure(&format!("quota of {tenant}"), error))?;
         let own = v1::Level::Tenant as i32;
         if quota.lines.iter().all(|line| line.level != own || line.used + line.held == 0) {
+            if quota.lines.iter().any(|line| line.limit_id == LADDER_LIMIT) {
+                let set = set_amount((LADDER_LIMIT, Some(&tenant), None, None), LADDER_TOKENS)?;
+                client.set_amount(&set).await.map_err(|error| calls::failure("setting an amount", error))?;
+            }
             return Ok(tenant);
         }
     }

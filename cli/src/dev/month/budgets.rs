@@ -22,7 +22,7 @@ const GROUP_ROOM_PERCENT: u64 = 150;
 const MONEY_ROOM_MIN: u64 = 60_000_000;
 
 /// Whose budget it is: a limit, with a team, a person and a department as far as the limit has them.
-type Subject = (&'static str, Option<&'static str>, Option<&'static str>, Option<&'static str>);
+type Subject<'a> = (&'a str, Option<&'a str>, Option<&'a str>, Option<&'a str>);
 
 /// The budgets of teams, departments and the company, as far as the plan has such limits.
 pub fn for_all(plan: &Plan, schedule: &Schedule) -> Outcome<Vec<Command>> {
@@ -35,12 +35,12 @@ pub fn for_all(plan: &Plan, schedule: &Schedule) -> Outcome<Vec<Command>> {
         }
     }
     let days = ((schedule.time_ms.end - schedule.time_ms.start) / DAY_MS).max(1);
-    let mut budgets: BTreeMap<Subject, u64> = BTreeMap::new();
+    let mut budgets: BTreeMap<Subject<'_>, u64> = BTreeMap::new();
     for team in &TEAMS {
         let (tokens, micros) =
             used.get(team.name).map_or((0, 0), |sum| (sum.0 * 30 / days, sum.1 * 30 / days));
         let money = |percent: u64| (micros * percent / 100).max(micros + MONEY_ROOM_MIN);
-        let mut add = |subject: Subject, amount: u64| *budgets.entry(subject).or_default() += amount;
+        let mut add = |subject: Subject<'static>, amount: u64| *budgets.entry(subject).or_default() += amount;
         for limit in TEAM_MONEY {
             add((limit, Some(team.name), None, None), money(team.room_percent));
         }
@@ -49,7 +49,10 @@ pub fn for_all(plan: &Plan, schedule: &Schedule) -> Outcome<Vec<Command>> {
         add(("company-month", None, None, None), money(GROUP_ROOM_PERCENT));
     }
     budgets.retain(|subject, _| plan.limits.iter().any(|limit| limit.id.as_str() == subject.0));
-    budgets.into_iter().map(|(subject, amount)| set(subject, round_up(amount))).collect()
+    budgets
+        .into_iter()
+        .map(|(subject, amount)| set_amount(subject, round_up(amount)).map(Command::SetAmount))
+        .collect()
 }
 
 /// See [`Step::Tighten`]. `None`: nothing is spent yet in this month.
@@ -61,10 +64,14 @@ pub fn tightened(book: &Book, caller: &Caller, percent: u64, at_ms: u64) -> Outc
         let line = lines.iter().find(|line| line.limit.as_str() == limit && line.used > 0)?;
         Some(((limit, Some(caller.team.name), person, None), line.used * 100 / percent))
     });
-    found.map(|(subject, amount)| set(subject, amount.next_multiple_of(1_000_000))).transpose()
+    found
+        .map(|(subject, amount)| {
+            set_amount(subject, amount.next_multiple_of(1_000_000)).map(Command::SetAmount)
+        })
+        .transpose()
 }
 
-fn set((limit, team, person, department): Subject, amount: u64) -> Outcome<Command> {
+pub fn set_amount((limit, team, person, department): Subject<'_>, amount: u64) -> Outcome<SetAmount> {
     let (tenant, user) = (team.map(name).transpose()?, person.map(name).transpose()?);
     let key = LineageKey {
         limit: name(limit)?,
@@ -76,11 +83,11 @@ fn set((limit, team, person, department): Subject, amount: u64) -> Outcome<Comma
         lane: Lane::Enforced,
     };
     let labels = department.map_or(Ok(Labels::NONE), |department| labels("department", department))?;
-    Ok(Command::SetAmount(SetAmount {
+    Ok(SetAmount {
         subject: Arc::new(LineageId::new(&key, &labels)),
         amount: Some(Override::Amount { amount, burst: None }),
         actor: name(OPERATOR)?,
-    }))
+    })
 }
 
 /// To a figure that a person would choose: 230 becomes 250, and 1 730 becomes 2 000.

@@ -9,6 +9,7 @@ mod schedule;
 use holdfast_node::backup::Past;
 use holdfast_node::clock::{Clock, RealClock};
 
+pub(super) use self::budgets::set_amount;
 use super::layout::{CLUSTER_ID, Layout, cannot};
 use super::sample::Sample;
 use super::starts::member;
