@@ -1,0 +1,41 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  gate:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    # .ci/run installs Debian's packages as root. Some tests make namespaces and mounts, which needs the privileges.
+    container:
+      image: rust:1.95-bookworm
+      options: --init --privileged
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The tests of upgrades take the charts of earlier releases from the history.
+          fetch-depth: 0
+      # Debian 12 has only Node.js 18.
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: rustup component add clippy rustfmt
+      - run: bash .ci/run
+
+  dependencies:
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+      - uses: EmbarkStudios/cargo-deny-action@v2
