@@ -8,6 +8,7 @@ mod epochs;
 mod export;
 mod history;
 mod reading;
+mod readme;
 mod reversals;
 
 use holdfast_client::{Amounts, Request, ReservationId, Unit, usage, v1};
