@@ -61,7 +61,7 @@ impl GatewayProcess {
             ),
         )?;
         let log = new_log(&folder);
-        let process = Command::new(program)
+        let process = crate::torment::binary::isolated(program)
             .args(["gateway", "--stop-with-stdin", "--config"])
             .arg(&config)
             .args(key.iter().flat_map(|_| ["--set", "ledger.token_env=LEDGER_TOKEN"]))

@@ -1,7 +1,7 @@
 //! Which faults this machine and this program allow.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use super::faults::FaultKind;
 use crate::network::can_tell_processes_apart;
@@ -77,7 +77,7 @@ impl Abilities {
 
 /// Whether the program knows a command or flag.
 fn knows(program: &Path, words: &[&str]) -> bool {
-    let mut command = Command::new(program);
+    let mut command = super::binary::isolated(program);
     command.args(words).arg("--help").stdin(Stdio::null());
     command.output().is_ok_and(|output| output.status.success())
 }

@@ -7,6 +7,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::SystemTime;
 
+/// A command for the program, without the user's own settings. HOLDFAST_ENDPOINTS could lead it to a real cluster.
+pub(crate) fn isolated(program: &Path) -> Command {
+    let mut command = Command::new(program);
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("HOLDFAST_")) {
+        command.env_remove(name);
+    }
+    command
+}
+
 /// Why the program is not available.
 #[derive(Debug, thiserror::Error)]
 pub enum BinaryError {

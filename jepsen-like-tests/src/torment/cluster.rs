@@ -194,7 +194,7 @@ impl Cluster {
             Some(other) if (node + seat.starts).is_multiple_of(2) => other,
             _ => &self.program,
         };
-        let mut command = Command::new(program);
+        let mut command = super::binary::isolated(program);
         command.arg("serve").arg("--config").arg(seat.config_path()).arg("--applied-log").arg(seat.applied());
         // The node stops when the harness ends, however it ends.
         command.arg("--stop-with-stdin").stdin(Stdio::piped()).stdout(Stdio::null()).stderr(stderr);

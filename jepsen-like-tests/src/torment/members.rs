@@ -118,7 +118,7 @@ impl Cluster {
         timeout: Duration,
     ) -> Result<(), ClusterError> {
         let command = format!("holdfast {}", words.join(" "));
-        let mut running = tokio::process::Command::new(&self.program);
+        let mut running = tokio::process::Command::from(super::binary::isolated(&self.program));
         running.args(["--endpoints", endpoints]).args(words).stdin(Stdio::null()).kill_on_drop(true);
         let Ok(output) = tokio::time::timeout(timeout, running.output()).await else {
             return Err(ClusterError::Command { command, said: format!("it took more than {timeout:?}") });

@@ -3,7 +3,7 @@
 //! A run starts a cluster with gateways, puts load on it, causes faults, collects the evidence and checks it.
 
 mod abilities;
-mod binary;
+pub(crate) mod binary;
 mod client;
 mod cluster;
 mod collect;
