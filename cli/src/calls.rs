@@ -118,6 +118,9 @@ fn kind_of_invalid(reason: ErrorReason) -> Kind {
 }
 
 fn advice(kind: Kind, answered: &Answered) -> Option<String> {
+    if answered.reason == ErrorReason::RejectedHeld {
+        return Some("Other reservations hold this capacity. Try again when they have ended.".to_owned());
+    }
     if let Some(ms) = answered.facts.retry_after_ms {
         return Some(format!("Try again in {}.", hours_minutes(ms)));
     }
@@ -248,6 +251,11 @@ mod tests {
         let failure =
             failure("x", CallError::Rejected(answered(ErrorReason::RejectedSpent).with_retry_after(1_500)));
         assert_eq!(failure.to_string(), "holdfast: x: why (REJECTED_SPENT)\nTry again in 1.5 s.");
+        let held = super::failure(
+            "x",
+            CallError::Rejected(answered(ErrorReason::RejectedHeld).with_retry_after(9_000_000)),
+        );
+        assert!(held.to_string().ends_with("Try again when they have ended."), "a hold may end at any time");
     }
 
     #[test]

@@ -18,7 +18,7 @@ pub struct Args {
     /// The operation that the reservation was started with
     #[arg(long)]
     operation: OperationId,
-    /// Usage of a unit, for example tokens=800; may be repeated
+    /// Usage of a unit, for example tokens=800; may be repeated. Tokens and money that are not given count as 0
     #[arg(long = "actual", value_name = "UNIT=AMOUNT", value_parser = parse::unit_amount)]
     actual: Vec<UnitAmount>,
     /// The usage is an estimate: units that are not given count with their reserved amount. `holdfast correct` can correct it once
