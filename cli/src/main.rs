@@ -13,6 +13,7 @@ mod import;
 mod installation;
 mod listing;
 mod logs;
+mod open_files;
 mod output;
 mod parse;
 mod prices;
@@ -50,6 +51,7 @@ fn end_at_panic() {
 
 fn main() -> ExitCode {
     end_at_panic();
+    holdfast_open_files::raise();
     let args::Cli { global, command: (name, matches) } = args::Cli::read();
     let (outcome, is_json) = match Settings::resolve(&global) {
         Ok(settings) => (commands::run(&settings, &name, &matches), settings.output.is_json()),

@@ -23,6 +23,9 @@ pub const BODY_ROOM_FACTOR: u64 = 16;
 /// An upload gets one more millisecond to arrive for so many bytes that have arrived: 2 Mbit/s are fast enough for any size.
 pub(crate) const UPLOAD_BYTES_PER_MS_MIN: u64 = 250;
 
+/// How long any new connection may take to say who calls, before another one can take its seat.
+pub(crate) const SEAT_GRACE: Duration = Duration::from_millis(400);
+
 /// While all connections are taken, the gateway checks this often whether one has been silent for too long.
 pub const SEAT_PAUSE: Duration = Duration::from_millis(100);
 

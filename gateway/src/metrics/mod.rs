@@ -11,7 +11,7 @@ use holdfast_ceiling::Ceilings;
 use prometheus_client::encoding::{EncodeLabelSet, prometheus_text};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
@@ -256,6 +256,8 @@ impl Metrics {
         r.register("build_info", build, self.build_info.clone());
         let resident = "Bytes of the process that are in memory";
         r.register_with_unit("memory_resident", resident, Unit::Bytes, self.resident_bytes.clone());
+        let open_files = ConstGauge::new(i64::try_from(holdfast_open_files::limit()).unwrap_or(i64::MAX));
+        r.register("open_files_max", "The limit on open files of the process", open_files);
         r.register_collector(Box::new(Arc::clone(&self.ceilings)));
     }
 

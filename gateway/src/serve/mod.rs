@@ -251,7 +251,8 @@ impl Gateway {
             closed.cancel();
         };
         let bounds = config.requests.clone();
-        let seats = Seats::new(metrics.ceilings.add("connections", bounds.connections_max.into()));
+        let seats = Seats::new(metrics.ceilings.add("connections", bounds.connections_max.into()))
+            .with_grace(crate::limits::SEAT_GRACE);
         let paths = Arc::new(Paths::new(&config, credentials, current, api));
         let port = Listener { bounds, seats, acceptor: http, paths, leaving: leaving.clone() };
         let failed = tokio::select! {

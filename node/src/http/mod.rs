@@ -74,6 +74,7 @@ pub async fn run(
             accepted = listener.accept(), if connections.len() < HTTP_CONNECTIONS_MAX => accepted,
         };
         match accepted {
+            Ok((stream, _)) if holdfast_open_files::check(&stream).is_err() => {}
             Ok((stream, address)) => {
                 let (acceptor, status, stop) = (acceptor.clone(), Arc::clone(&status), stopped(stop.clone()));
                 let serve = async move {

@@ -169,6 +169,7 @@ impl Page<'_> {
         self.build_info(s.rules_supported)?;
         self.gauge("rules_version", "The rules version in force", s.rules_version.into())?;
         self.gauge("memory_resident_bytes", "Bytes of the process that are in memory", s.resident_bytes)?;
+        self.gauge("open_files_max", "The limit on open files of the process", holdfast_open_files::limit())?;
         self.gauge("term", "Raft term", s.term)?;
         self.gauge("last_index", "Last index in the log", s.last_index)?;
         self.gauge("committed_index", "Last index known to be committed", s.committed_index)?;

@@ -31,7 +31,7 @@ fn parent(path: &Path) -> PathBuf {
 
 /// Makes the names in a directory durable.
 pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
+    holdfast_open_files::patiently(|| File::open(path))?.sync_all()
 }
 
 #[cfg(test)]

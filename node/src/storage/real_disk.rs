@@ -6,6 +6,8 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
+use holdfast_open_files::patiently;
+
 use super::directory::{create_directory, sync_directory};
 use super::disk::{Disk, DiskFile, DiskSpace, is_full};
 
@@ -85,7 +87,7 @@ impl Disk for RealDisk {
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
         let path = self.path(dir)?;
         let mut names = Vec::new();
-        for entry in fs::read_dir(&path).map_err(|error| at(&path, error))? {
+        for entry in patiently(|| fs::read_dir(&path)).map_err(|error| at(&path, error))? {
             // No file of a node has a name that is not UTF-8, but other files in `backup.dir` may.
             names.push(entry?.file_name().to_string_lossy().into_owned());
         }
@@ -116,7 +118,7 @@ impl Disk for RealDisk {
 }
 
 fn open(options: &OpenOptions, path: PathBuf) -> io::Result<Arc<dyn DiskFile>> {
-    let file = options.open(&path).map_err(|error| at(&path, error))?;
+    let file = patiently(|| options.open(&path)).map_err(|error| at(&path, error))?;
     Ok(Arc::new(RealFile { file, path }))
 }
 

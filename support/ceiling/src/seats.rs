@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use holdfast_proto::ledger::ids::TenantId;
 use parking_lot::Mutex;
@@ -25,6 +25,8 @@ pub struct Seats {
 struct Strangers {
     /// The number of the newest seat.
     last: u64,
+    /// How long each one keeps its seat, however many they are.
+    grace: Duration,
     by_number: BTreeMap<u64, Stranger>,
 }
 
@@ -51,6 +53,13 @@ impl Seats {
         Seats { ceiling, strangers: Arc::default() }
     }
 
+    /// Lets each stranger keep its seat for some time. For a port whose new connections can wait: in a burst, they would otherwise push
+    /// out those whose requests have not been read yet.
+    pub fn with_grace(self, grace: Duration) -> Seats {
+        self.strangers.lock().grace = grace;
+        self
+    }
+
     /// The ceiling that counts the seats.
     pub fn ceiling(&self) -> &Ceiling {
         &self.ceiling
@@ -69,9 +78,9 @@ impl Seats {
 
 impl Strangers {
     fn push_out(&mut self, now: Instant) -> Option<Permit> {
-        let are_many = self.by_number.len() > STRANGERS_SPARED;
+        let timeout = if self.by_number.len() > STRANGERS_SPARED { self.grace } else { STRANGER_TIMEOUT };
         let oldest = self.by_number.first_entry()?;
-        if !are_many && now < oldest.get().since + STRANGER_TIMEOUT {
+        if !timeout.is_zero() && now < oldest.get().since + timeout {
             return None;
         }
         let Stranger { permit, lost, .. } = oldest.remove();
@@ -136,5 +145,7 @@ mod tests {
         let seats = Seats::new(Ceiling::new("seats", STRANGERS_SPARED as u64 + 1, 10));
         let all: Vec<_> = (0..STRANGERS_SPARED + 2).map(|_| seats.take(now).unwrap()).collect();
         assert!(all[0].lost.is_cancelled() && !all[1].lost.is_cancelled());
+        let seats = seats.with_grace(STRANGER_TIMEOUT / 4);
+        assert!(seats.take(now).is_none() && seats.take(now + STRANGER_TIMEOUT / 4).is_some());
     }
 }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 use tower::Service;
 
 use crate::proxy::{Proxy, is_https};
-use crate::stream::Stream;
+use crate::stream::{Stream, tcp_of};
 use crate::trust::{Trust, config_with};
 use crate::with_causes;
 
@@ -94,6 +94,7 @@ impl Connector {
             }
             _ => MaybeHttpsStream::Http(first_hop.call(proxy.map_or(server, Proxy::uri).clone()).await?),
         };
+        holdfast_open_files::check(tcp_of(&io))?;
         // A connection takes at least one round trip. A lost packet can make it take seconds.
         let round_trips = began.elapsed().min(Duration::from_secs(1));
         Ok(Stream::new(io, proxy.is_some() && !is_https(server), round_trips + self.reset_delay))

@@ -74,6 +74,10 @@ fn below<T>(layer: &MaybeHttpsStream<T>) -> &T {
     }
 }
 
+pub(crate) fn tcp_of(io: &Layers) -> &TcpStream {
+    below(below(io)).inner()
+}
+
 impl Stream {
     pub(crate) fn new(io: Layers, is_forwarded: bool, reset_within: Duration) -> Stream {
         let watched = Watched {
@@ -109,10 +113,6 @@ impl Stream {
 }
 
 impl Watched {
-    fn tcp(&self) -> &TcpStream {
-        below(below(self.io.inner())).inner()
-    }
-
     /// Whether a reset now would be the answer to a request on a connection that was idle.
     fn expects_reset(&self) -> bool {
         self.has_answered && self.written_at.is_some_and(|at| at.elapsed() <= self.reset_within)
@@ -145,7 +145,7 @@ impl AsyncRead for Watched {
             if !this.expects_reset() {
                 return Poll::Ready(end);
             }
-            let later = this.tcp().take_error().ok().flatten();
+            let later = tcp_of(this.io.inner()).take_error().ok().flatten();
             if end.as_ref().is_err_and(is_reset) || later.as_ref().is_some_and(is_reset) {
                 return Poll::Ready(Err(unread()));
             }

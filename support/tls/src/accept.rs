@@ -199,6 +199,10 @@ impl Incoming {
         loop {
             tokio::select! {
                 accepted = self.listener.accept() => match accepted {
+                    Ok((stream, _)) if holdfast_open_files::check(&stream).is_err() => {
+                        // Handshakes of silent callers must not keep the descriptors.
+                        self.end_oldest(1);
+                    }
                     Ok((stream, address)) => {
                         // Sends small messages at once. If the socket is already closed, reading fails later.
                         let _ = stream.set_nodelay(true);
@@ -222,15 +226,20 @@ impl Incoming {
         }
     }
 
-    fn begin(&mut self, stream: TcpStream, address: SocketAddr) {
-        if self.begun.len() >= self.handshakes_max {
+    /// Ends the oldest handshake if at least `most` are running.
+    fn end_oldest(&mut self, most: usize) {
+        if self.begun.len() >= most {
             self.begun.retain(|handshake| !handshake.is_finished());
         }
-        if self.begun.len() >= self.handshakes_max
+        if self.begun.len() >= most
             && let Some(oldest) = self.begun.pop_front()
         {
             oldest.abort();
         }
+    }
+
+    fn begin(&mut self, stream: TcpStream, address: SocketAddr) {
+        self.end_oldest(self.handshakes_max);
         let acceptor = self.acceptor.clone();
         let handshake = self.running.spawn(async move { acceptor.accept(stream, address).await });
         self.begun.push_back(handshake);

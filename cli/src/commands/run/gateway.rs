@@ -10,9 +10,9 @@ use serde_json::json;
 use super::reload::{Reload, Reloads};
 use crate::failure::{Failure, Outcome};
 use crate::sd_notify::ServiceManager;
-use crate::service;
 use crate::settings::Settings;
 use crate::stopping::GatewayStop;
+use crate::{open_files, service};
 
 /// How long a gateway may need to end after it has cut its streams.
 const END_MAX: Duration = Duration::from_secs(25);
@@ -75,6 +75,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let manager = ServiceManager::from_environment();
     let ready = manager.clone();
     let loaded = config.clone();
+    open_files::GATEWAY.fit(&mut config.requests.connections_max)?;
     let not_ready = Duration::from_millis(config.requests.not_ready_ms);
     let stop_max = not_ready + Duration::from_millis(config.requests.drain_ms) + END_MAX;
     let gateway = Gateway::bind(config).await.map_err(failed)?.when_ready(move || ready.tell("READY=1"));

@@ -20,7 +20,8 @@ pub(super) struct LogFile {
 impl LogFile {
     /// Makes an empty file, and replaces one that exists. Only its user may read it, since it contains secrets.
     pub(super) fn create(path: &Path, id: FileId) -> io::Result<LogFile> {
-        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+        let create = || OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path);
+        let mut file = holdfast_open_files::patiently(create)?;
         let header = encode_header(id);
         file.write_all(&header)?;
         Ok(LogFile { file, id, bytes: header.len() as u64, frame: vec![0; FRAME_HEADER_BYTES] })

@@ -154,5 +154,5 @@ pub(super) fn create_dir(dir: &Path) -> io::Result<()> {
 
 /// Syncs the names in a directory to the device.
 pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
+    holdfast_open_files::patiently(|| File::open(dir))?.sync_all()
 }

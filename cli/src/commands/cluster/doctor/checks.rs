@@ -10,6 +10,7 @@ use super::findings::Level::{Problem, Unchecked, Warning};
 use super::findings::{Check, Findings};
 use super::sources::GATEWAY_BUILD;
 use crate::commands::cluster::{status, upgrade};
+use crate::open_files;
 use crate::output::grouped;
 use crate::show::{about, at_ms, one_line};
 
@@ -342,10 +343,22 @@ fn backups(seen: &Seen, found: &mut Findings) {
 }
 
 fn ceilings(seen: &Seen, found: &mut Findings) {
-    for (sources, prefix) in [(&seen.nodes, "holdfast"), (&seen.gateways, "holdfast_gateway")] {
+    for (sources, prefix, connections, part) in [
+        (&seen.nodes, "holdfast", "queue.connections_max", open_files::NODE),
+        (&seen.gateways, "holdfast_gateway", "connections", open_files::GATEWAY),
+    ] {
         let (of_used, of_max) = (format!("{prefix}_ceiling_used"), format!("{prefix}_ceiling_max"));
         for (who, page) in found.pages(sources) {
             found.value(who, page, &of_used);
+            // Earlier releases do not tell their limit.
+            if let Some(limit) = page.value(&format!("{prefix}_open_files_max"))
+                && let Some(most) = page.value_with(&of_max, "ceiling", connections)
+                && most as u64 >= part.within(limit as u64)
+            {
+                let text =
+                    format!("Its limit on open files is {limit}, so it takes only {most} connections.");
+                found.add_of(who, Warning, text, open_files::ADVICE);
+            }
             for used in page.all(&of_used) {
                 let name = used.label("ceiling");
                 let share = page.value_with(&of_max, "ceiling", name).map_or(0.0, |max| used.value / max);

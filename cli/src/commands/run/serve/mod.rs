@@ -13,7 +13,7 @@ use super::reload::{Reload, Reloads};
 use crate::failure::{Failure, Kind, Outcome};
 use crate::sd_notify::ServiceManager;
 use crate::settings::Settings;
-use crate::{allocator, service, stdin, stopping};
+use crate::{allocator, open_files, service, stdin, stopping};
 
 /// Options of `serve`.
 #[derive(Debug, clap::Args)]
@@ -78,6 +78,7 @@ pub fn run(settings: &Settings, args: Args) -> Outcome {
         config.rules_version = version;
     }
     let level = service::start_log(&config.log_level, config.log_format)?;
+    open_files::NODE.fit(&mut config.queue.connections_max)?;
     let mode = match (args.bootstrap, args.join) {
         (true, _) => StartMode::Bootstrap,
         (_, true) => StartMode::Join,

@@ -24,7 +24,7 @@ use crate::installation::{self, ADMIN_KEY, Installation};
 use crate::sd_notify::ServiceManager;
 use crate::settings::Settings;
 use crate::stopping::{GatewayStop, STOP_MAX};
-use crate::{allocator, service};
+use crate::{allocator, open_files, service};
 
 /// Options of `up`.
 #[derive(Debug, clap::Args)]
@@ -48,12 +48,14 @@ pub struct Args {
 
 /// Runs until it is asked to stop, or the node or the gateway fails.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
-    let config = setup::chosen(args.config.as_deref(), args.listen)?;
+    let mut config = setup::chosen(args.config.as_deref(), args.listen)?;
     let directory = Directory::open(args.dir)?;
-    let secret = directory.secret(GATEWAY_KEY, setup::GATEWAY)?;
+    directory.secret(GATEWAY_KEY, setup::GATEWAY)?;
     let admin = directory.secret(ADMIN_KEY, "first-admin")?;
-    let node_config = setup::node(&directory, &admin, &config)?;
+    let mut node_config = setup::node(&directory, &admin, &config)?;
     let _level = service::start_log(&node_config.log_level, node_config.log_format)?;
+    open_files::GATEWAY.fit(&mut config.requests.connections_max)?;
+    open_files::NODE_OF_UP.fit(&mut node_config.queue.connections_max)?;
     let ports = Ports::bind(&node_config).map_err(of_node)?;
     let endpoint = ports.addresses().client.clone();
     let config = setup::gateway(config, &directory, &endpoint)?;

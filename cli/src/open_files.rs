@@ -1,0 +1,51 @@
+//! Fits the connections of a server into its limit on open files.
+
+use holdfast_open_files::{connections_within, limit};
+
+use crate::failure::{Failure, Kind, Outcome};
+
+/// With a lower limit, a server has no room for callers.
+const LIMIT_MIN: u64 = 128;
+
+/// What to do about a low limit.
+pub const ADVICE: &str = "Raise the hard limit to 65536: with `ulimit -Hn` as root, or with LimitNOFILE in a systemd unit \
+                          (docs/operate/sizing.md#open-files).";
+
+/// The part of a process's connections that the callers of one port may have.
+#[derive(Clone, Copy, Debug)]
+pub struct Part {
+    key: &'static str,
+    sixteenths: u64,
+}
+
+/// A gateway needs as many connections again for its upstreams.
+pub const GATEWAY: Part = Part { key: "requests.connections_max", sixteenths: 7 };
+/// A node also has handshakes, and connections that it turns away.
+pub const NODE: Part = Part { key: "queue.connections_max", sixteenths: 8 };
+/// The node of `holdfast up` shares its process with a gateway.
+pub const NODE_OF_UP: Part = Part { sixteenths: 1, ..NODE };
+
+impl Part {
+    /// How many connections this part has under a limit on open files.
+    pub fn within(self, limit: u64) -> u64 {
+        connections_within(limit) / 16 * self.sixteenths
+    }
+
+    /// Lowers the configured maximum if the limit of this process is too low for it, and says so in the log.
+    pub fn fit<N: Copy + Into<u64> + TryFrom<u64>>(self, configured: &mut N) -> Outcome {
+        let (limit, wanted) = (limit(), (*configured).into());
+        if limit < LIMIT_MIN {
+            let problem = format!("the limit on open files is {limit}; a server needs at least {LIMIT_MIN}");
+            return Err(Failure::new(Kind::Configuration, problem).advise(ADVICE));
+        }
+        let most = self.within(limit);
+        if most < wanted {
+            tracing::warn!(
+                "the limit on open files is {limit}, so `{}` is {most} instead of {wanted}. {ADVICE}",
+                self.key
+            );
+            *configured = N::try_from(most).unwrap_or(*configured);
+        }
+        Ok(())
+    }
+}
