@@ -13,6 +13,15 @@ pub const EVENT_BYTES_MAX: usize = 8 << 20;
 /// than its text.
 pub const BODY_FIELDS_MAX: usize = 1_000;
 
+/// The most values that the gateway keeps of a document that it parses. They take up to 6 MB.
+pub(crate) const JSON_VALUES_MAX: usize = 1 << 14;
+
+/// The same for a provider's list of models. The longest lists have some hundred models, with about 60 values each.
+pub(crate) const MODEL_LIST_VALUES_MAX: usize = 1 << 18;
+
+/// Bodies of this size may take seconds to read. They take turns apart from the others, so that no usual prompt waits for them.
+pub(crate) const HUGE_BODY_BYTES: usize = 2 << 20;
+
 /// A body of this size is read on another thread. A smaller one usually takes less than 0.1 ms, and changing the thread takes time too.
 pub const LARGE_BODY_BYTES: usize = 128 << 10;
 

@@ -332,7 +332,7 @@ impl ErrorAnswer {
 
     /// This error as the last event of a stream. `before`: the event before it, if there was one.
     pub(crate) fn event(&self, api: &Api, form: Form, before: &[u8]) -> String {
-        let before = data_of(before).and_then(|data| serde_json::from_slice(&data).ok());
+        let before = data_of(before).and_then(|data| crate::llm::abridged(&data));
         (api.error_event)((api.error_body)(self.object(api)), form, &before.unwrap_or_default())
     }
 

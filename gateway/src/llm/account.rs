@@ -5,8 +5,12 @@
 
 use std::sync::LazyLock;
 
-use memchr::memmem;
+use memchr::{memchr, memmem};
+use serde::de::IgnoredAny;
 use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::json::abridged;
 
 /// Values of `code`, `type` or `reason`, in lower case.
 const CODES: &[&str] = &[
@@ -88,7 +92,7 @@ pub(crate) enum AccountError {
 impl AccountError {
     /// Reads a whole answer or the data of an event. `request` has the body, and the other texts that the caller has sent.
     pub(crate) fn of(answer: &[u8], request: &[&[u8]]) -> Option<AccountError> {
-        let document = may_have_error(answer).then(|| serde_json::from_slice::<Value>(answer).ok())??;
+        let document = may_have_error(answer).then(|| abridged::<Value>(answer))??;
         let document = document.get(0).unwrap_or(&document);
         let error = error_in(document);
         // OpenRouter passes the error of the provider behind it as a text.
@@ -136,38 +140,31 @@ fn has_code(error: &Value) -> bool {
 fn by_message(message: &str, request: &[&[u8]]) -> Option<AccountError> {
     let first = SENTENCES.iter().chain(BEGINNINGS).find(|words| message.starts_with(**words));
     let words = first.or_else(|| SENTENCES.iter().find(|words| message.contains(**words)))?;
-    let quotes: Vec<String> = request.iter().flat_map(|part| quotes(part, words)).collect();
-    match (first.is_some(), quotes.is_empty()) {
-        (true, true) => Some(AccountError::Certain),
-        (true, false) if quotes.iter().any(|quote| message.starts_with(quote.trim_end())) => {
-            Some(AccountError::Echo)
-        }
-        (true, false) | (false, true) => Some(AccountError::Likely),
-        (false, false) => None,
+    let quotes = request.iter().flat_map(|part| texts_in(part)).filter_map(|text| {
+        let text = text.split_whitespace().fold(String::new(), |all, word| all + word + " ").to_lowercase();
+        Some(message.starts_with(text[text.find(words)?..].trim_end()))
+    });
+    // `None`: the request does not have these words. True: the message begins with the text of the request from there to its end.
+    match (first.is_some(), quotes.max()) {
+        (true, None) => Some(AccountError::Certain),
+        (true, Some(true)) => Some(AccountError::Echo),
+        (true, Some(false)) | (false, None) => Some(AccountError::Likely),
+        (false, Some(_)) => None,
     }
 }
 
-/// The texts and names in a part of a request that contain `words`, each from there to its end.
-fn quotes(part: &[u8], words: &str) -> Vec<String> {
-    let document =
-        serde_json::from_slice(part).unwrap_or_else(|_| Value::from(String::from_utf8_lossy(part)));
-    let (mut found, mut left) = (Vec::new(), vec![&document]);
-    let mut look = |text: &str| {
-        let text = text.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase();
-        found.extend(text.find(words).map(|at| text[at..].to_owned()));
-    };
-    while let Some(value) = left.pop() {
-        match value {
-            Value::String(text) => look(text),
-            Value::Array(items) => left.extend(items),
-            Value::Object(members) => {
-                members.keys().for_each(|name| look(name));
-                left.extend(members.values());
-            }
-            _ => {}
-        }
-    }
-    found
+/// The texts and names in a part of a request, or the whole part if it is not JSON.
+fn texts_in(part: &[u8]) -> impl Iterator<Item = String> {
+    let lossy = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    let is_json = serde_json::from_slice::<IgnoredAny>(part).is_ok();
+    let mut rest = if is_json { part } else { &[] };
+    let texts = std::iter::from_fn(move || {
+        rest = &rest[memchr(b'"', rest)?..];
+        let written = serde_json::Deserializer::from_slice(rest).into_iter::<&RawValue>().next()?.ok()?.get();
+        rest = &rest[written.len()..];
+        Some(serde_json::from_str(written).unwrap_or_else(|_| written.to_owned()))
+    });
+    texts.chain((!is_json).then(|| lossy(part)))
 }
 
 #[cfg(test)]

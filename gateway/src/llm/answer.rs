@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 
 use super::apis::Form;
 use super::cost::Charges;
+use super::json::abridged;
 use super::size::{Name, Size, Written};
 use super::stream::read_as;
 use super::usage::{Usage, UsageObject};
@@ -150,7 +151,7 @@ pub(super) struct Told<'a> {
 
 /// Whether a body is a provider's error object, or a list that contains one. Intermediate proxies use other formats.
 pub fn is_error(body: &[u8]) -> bool {
-    let Ok(body) = serde_json::from_slice::<Value>(body) else { return false };
+    let Some(body) = abridged::<Value>(body) else { return false };
     let object = body.get(0).unwrap_or(&body);
     object.get("error").is_some_and(|error| !error.is_null())
 }

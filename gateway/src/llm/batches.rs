@@ -5,6 +5,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::json::abridged;
 use super::spec::Api;
 
 /// The service tier of every request in a batch, whatever its answer says.
@@ -51,9 +52,7 @@ pub(crate) struct BatchState {
 impl BatchState {
     /// `None` if the body is no batch.
     pub(crate) fn read(body: &[u8]) -> Option<BatchState> {
-        serde_json::from_slice::<BatchState>(body)
-            .ok()
-            .filter(|state| !state.id.is_empty() && !state.status.is_empty())
+        abridged::<BatchState>(body).filter(|state| !state.id.is_empty() && !state.status.is_empty())
     }
 
     /// Whether no more of its requests will run.

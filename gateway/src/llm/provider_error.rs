@@ -4,6 +4,7 @@ use axum::http::StatusCode;
 use serde_json::Value;
 
 use super::account::{error_in, names_error};
+use super::json::abridged;
 
 /// Statuses, each with the beginnings of its codes in lower case. The first row that fits decides.
 const STATUSES: [(u16, &[&str]); 5] = [
@@ -40,7 +41,7 @@ pub(crate) struct ProviderError {
 impl ProviderError {
     /// Reads what is known to be an error.
     pub(crate) fn of(said: &[u8]) -> ProviderError {
-        let document: Value = serde_json::from_slice(said).unwrap_or_default();
+        let document: Value = abridged(said).unwrap_or_default();
         let document = document.get(0).unwrap_or(&document);
         let error = error_in(document);
         let codes = [&error["code"], &error["type"], &error["status"], &document["error_type"]];
@@ -55,7 +56,7 @@ impl ProviderError {
 
     /// The error in a body or in the data of an event, if it has one. Quick enough for every event.
     pub(super) fn find(said: &[u8]) -> Option<ProviderError> {
-        let document: Value = names_error(said).then(|| serde_json::from_slice(said).ok())??;
+        let document: Value = names_error(said).then(|| abridged(said))??;
         let document = document.get(0).unwrap_or(&document);
         let is_error = match error_in(document) {
             error if std::ptr::eq(error, document) => error["type"] == "error" || error["object"] == "error",

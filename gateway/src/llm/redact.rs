@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::account::{AccountError, error_in, names_error};
-use super::{Api, ErrorFacts, ProviderError, data_of};
+use super::{Api, ErrorFacts, ProviderError, abridged, data_of};
 
 const FORBIDDEN: &str =
     "the upstream forbids this request; the gateway's operator can read the reason in the log";
@@ -16,7 +16,7 @@ const ID_PREFIXES: [(&str, &str); 4] =
 
 /// The body for the caller in place of a 403. It keeps only the code, since any other member may name a project or a role.
 pub(crate) fn forbidden(said: &[u8], api: &Api) -> Bytes {
-    let document: Value = serde_json::from_slice(said).unwrap_or_default();
+    let document: Value = abridged(said).unwrap_or_default();
     let code = error_in(&document)["code"].as_str().unwrap_or("upstream_forbidden");
     let facts =
         ErrorFacts { status: StatusCode::FORBIDDEN, code, message: FORBIDDEN, is_refusal: false, unit: None };
@@ -48,7 +48,7 @@ pub(crate) fn redacted_event(event: &Bytes, of_account: &str) -> Option<Bytes> {
 
 /// The event with `message` in place of its error.
 fn with_message(event: &[u8], data: &[u8], message: &str) -> Option<Bytes> {
-    let mut document: Value = serde_json::from_slice(data).ok()?;
+    let mut document: Value = abridged(data)?;
     let error = json!({"type": "api_error", "code": "upstream_failed", "message": message});
     let mut is_flat = true;
     for place in ["/error", "/response/error", "/choices/0/error"] {

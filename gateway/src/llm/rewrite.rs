@@ -1,7 +1,5 @@
 //! Changes to a request before it is forwarded.
 
-use std::collections::BTreeMap;
-
 use holdfast_proto::ledger::plan::Rewrite;
 use serde_json::Value;
 
@@ -66,7 +64,7 @@ pub fn ask_for_usage(form: Form, body: &mut Body) -> Result<bool, BodyError> {
     if !form.spec().hides_usage {
         return Ok(false);
     }
-    let mut options = body.read::<BTreeMap<String, Value>>("stream_options")?.unwrap_or_default();
+    let mut options = body.read_options("stream_options")?.unwrap_or_default();
     if options.get("include_usage") == Some(&Value::Bool(true)) {
         return Ok(false);
     }

@@ -4,8 +4,9 @@ use std::borrow::Cow;
 use std::fmt;
 
 use serde::Deserialize;
-use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
-use serde_json::Value;
+use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+
+use super::json::Abridged;
 
 /// Bytes of text that count as one token. Common tokenizers have more bytes per token, in prose of any script and in code. So
 /// most estimates are higher than the real count.
@@ -319,7 +320,9 @@ impl<'de> Visitor<'de> for SizeVisitor {
                 true if LABELS.contains(&name) => _ = fields.next_value::<IgnoredAny>()?,
                 true => size.add_value(name, fields.next_value_seed(inner)?),
                 false if name == MEDIA_TYPE_FIELD => {
-                    let value = fields.next_value::<Value>()?;
+                    let Abridged { value, is_whole: true } = fields.next_value::<Abridged>()? else {
+                        return Err(A::Error::custom("has a media_type with too many values"));
+                    };
                     size.add(name, Size::deserialize(&value).unwrap_or_default());
                     size.media_type = value.as_str().map(str::to_owned);
                 }

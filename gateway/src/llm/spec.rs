@@ -13,6 +13,7 @@ use super::answer::{Answer, AnswerNames};
 use super::apis::{APIS, DEFAULT_API, Form};
 use super::batches::BatchApi;
 use super::body::Body;
+use super::json::{named, scalar};
 use super::media::Medium;
 use super::stored::{IdFields, Reference};
 use super::stream::ReadEvent;
@@ -167,9 +168,8 @@ impl Api {
     pub(crate) fn user_in(&self, body: &Body) -> Option<(String, Value)> {
         self.user_fields.iter().find_map(|keys| {
             let (first, inner) = keys.split_first()?;
-            let outer: Value = serde_json::from_str(body.raw(first)?).ok()?;
-            let value = inner.iter().try_fold(&outer, |value, key| value.get(key))?;
-            (!value.is_null()).then(|| (keys.join("."), value.clone()))
+            let value = inner.iter().try_fold(body.raw(first)?, |value, key| named(value, key).last())?;
+            (value != "null").then(|| (keys.join("."), scalar(value)))
         })
     }
 }

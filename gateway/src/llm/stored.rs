@@ -4,7 +4,8 @@ use memchr::memmem;
 use serde_json::Value;
 
 use super::Api;
-use super::body::{Body, Place, elements, members};
+use super::body::{Body, Place};
+use super::json::{elements, members, named};
 
 /// The keys of the ids of files. Providers keep adding places for them, so they count at any place.
 const FILE_IDS: [&str; 2] = ["file_id", "file_ids"];
@@ -50,20 +51,23 @@ impl<'a> Member<'a, '_> {
             return;
         }
         visit(self);
-        elements(self.value).into_iter().for_each(|value| Member { value, ..*self }.walk(depth + 1, visit));
-        let members = members(self.value);
-        let kinds =
-            || members.iter().filter(|(key, _)| key == "type").map(|(_, kind)| kind.trim_matches('"'));
-        let is = |test: fn(&str) -> bool| kinds().next().is_some() && kinds().all(test);
+        elements(self.value).for_each(|value| Member { value, ..*self }.walk(depth + 1, visit));
+        let kinds = named(self.value, "type").map(|kind| kind.trim_matches('"')).map(|kind| {
+            (
+                kind.ends_with("code_execution_output"),
+                matches!(kind, "image" | "input_image" | "computer_screenshot"),
+            )
+        });
+        let (is_output, is_picture) =
+            kinds.reduce(|all, one| (all.0 && one.0, all.1 && one.1)).unwrap_or_default();
         // This only names a file that the provider's own tool has made.
-        if is(|kind| kind.ends_with("code_execution_output")) {
+        if is_output {
             return;
         }
-        let is_in_picture = self.is_in_picture
-            || matches!(self.key, "images" | "mask" | "input_image_mask")
-            || is(|kind| matches!(kind, "image" | "input_image" | "computer_screenshot"));
-        for (key, value) in &members {
-            Member { key, value, parent: self.key, is_in_picture }.walk(depth + 1, visit);
+        let is_in_picture =
+            self.is_in_picture || matches!(self.key, "images" | "mask" | "input_image_mask") || is_picture;
+        for (key, value) in members(self.value) {
+            Member { key: key.as_str(), value, parent: self.key, is_in_picture }.walk(depth + 1, visit);
         }
     }
 
@@ -78,9 +82,8 @@ impl<'a> Member<'a, '_> {
             }
             ("prompt", "id") => true,
             ("", "input") => {
-                let members = members(self.value);
                 let has = |keys: &[&str]| {
-                    members.iter().any(|(key, value)| keys.contains(&key.as_str()) && *value != "null")
+                    members(self.value).any(|(key, value)| keys.contains(&key.as_str()) && value != "null")
                 };
                 has(&["id"]) && !has(&ITEM_CONTENTS)
             }
@@ -113,12 +116,9 @@ impl Body {
         for field in
             self.fields().filter(|field| FILE_IDS.contains(field) || self.raw(field).is_some_and(may_have))
         {
-            let mut ids = Vec::new();
-            self.walk(field, |member| {
-                ids.extend(
-                    (FILE_IDS.contains(&member.key) && member.value.starts_with('"')).then_some(member.value),
-                )
-            });
+            let ids = |visit: &mut dyn FnMut(_)| {
+                self.walk(field, |member| _ = FILE_IDS.contains(&member.key).then(|| visit(member.value)));
+            };
             changed.extend(self.with_replaced(field, ids, &mut change)?.map(|text| (field.to_owned(), text)));
         }
         Ok(changed.into_iter().filter(|(field, text)| self.set_raw(field, text.clone())).count() > 0)
@@ -126,10 +126,10 @@ impl Body {
 
     /// Whether the provider adds something to the prompt that the gateway cannot measure: stored content, or a document by id or URL.
     pub(crate) fn names_unseen_content(&self, api: &Api) -> bool {
-        let is_id = |written: &&str| written.starts_with('"') && *written != "\"auto\"";
+        let is_id = |written: &str| written.starts_with('"') && written != "\"auto\"";
         let mut references = api.references.iter().filter(|reference| !reference.is_hint);
         let mut is_named = STORED_PROMPTS.iter().any(|field| self.raw(field).is_some())
-            || references.any(|reference| self.written_at(reference.place).iter().any(is_id));
+            || references.any(|reference| self.written_at(reference.place).any(is_id));
         for field in self.fields() {
             self.walk(field, |member| is_named |= member.names_unseen_content());
         }

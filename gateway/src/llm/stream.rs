@@ -8,6 +8,7 @@ use serde_json::value::RawValue;
 use super::answer::{AnswerNames, Message, Told};
 use super::apis::APIS;
 use super::events::data_of;
+use super::json::First;
 use super::size::{Name, Size, Written};
 use super::usage::{Usage, UsageObject};
 use super::verdict::{Expected, Progress, Step};
@@ -45,7 +46,7 @@ pub(super) struct Event<'a> {
     #[serde(rename = "type", borrow)]
     kind: Option<Name<'a>>,
     #[serde(borrow)]
-    choices: Option<Vec<Choice<'a>>>,
+    choices: Option<First<Choice<'a>>>,
     /// `/v1/responses`: the next piece of text. `/v1/messages`: the next piece of a block.
     #[serde(borrow)]
     pub(super) delta: Option<&'a RawValue>,
@@ -126,7 +127,11 @@ impl Event<'_> {
     /// Its step if no API has a reader for it.
     fn step(&self) -> Step {
         match (self.kind(), &self.choices) {
-            (_, choices) if self.usage.is_some() && choices.as_ref().is_none_or(Vec::is_empty) => Step::End,
+            (_, choices)
+                if self.usage.is_some() && choices.as_ref().is_none_or(|choices| choices.0.is_empty()) =>
+            {
+                Step::End
+            }
             ("ping" | "keepalive", _) | (_, Some(_)) => Step::Empty,
             ("", None) => Step::Foreign,
             _ => Step::Content,
@@ -173,7 +178,7 @@ impl Seen {
         let meaning =
             meaning.unwrap_or_else(|| Meaning { step: chunk.step(), ..Meaning::of(chunk.delta_size()) });
         let (mut written, mut step) = (meaning.written, meaning.step);
-        for choice in chunk.choices.iter().flatten() {
+        for choice in chunk.choices.iter().flat_map(|choices| &choices.0) {
             written.add(choice.text.unwrap_or_default().0);
             written.add(choice.delta.unwrap_or_default().0);
             let is_last = !matches!(read_as::<&str>(choice.finish_reason), "" | "null" | "error");
@@ -222,7 +227,7 @@ impl Seen {
         if self.has_written {
             self.usage = self.usage.filter(|usage| usage.total > 0);
         }
-        usage.is_none() || chunk.choices.is_none_or(|choices| !choices.is_empty())
+        usage.is_none() || chunk.choices.is_none_or(|choices| !choices.0.is_empty())
     }
 
     /// An estimate of the completion's tokens that the provider has not reported, from what the model has written.

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::cost::Iterations;
+use super::json::Abridged;
 
 /// Members with a part of the prompt, or of the completion.
 pub(super) const PROMPT_DETAILS: [&str; 4] =
@@ -51,7 +52,14 @@ const COUNTED: [&str; 11] = [
 
 /// A `usage` object. Providers leave members out, have their own names for some, and add others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(from = "Abridged")]
 pub(super) struct UsageObject(pub(super) Value);
+
+impl From<Abridged> for UsageObject {
+    fn from(usage: Abridged) -> UsageObject {
+        UsageObject(usage.value)
+    }
+}
 
 /// Tokens of one request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

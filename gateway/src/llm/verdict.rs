@@ -3,11 +3,10 @@
 //! Content, a finish reason or final usage is an answer, however empty. Hidden reasoning and calls of the provider's own tools count
 //! as content, because the provider bills them.
 
-use std::collections::BTreeMap;
-
 use memchr::memmem;
 use serde_json::value::RawValue;
 
+use super::json::members;
 use super::provider_error::ProviderError;
 use super::{Events, Form, ResponseState, Seen, read_answer};
 
@@ -170,9 +169,9 @@ fn has_answer(body: &[u8]) -> bool {
         return true;
     }
     let text = String::from_utf8_lossy(body);
-    let members: BTreeMap<String, &RawValue> = serde_json::from_str(&text).unwrap_or_default();
-    let mut values = ANSWER_MEMBERS.iter().filter_map(|name| members.get(*name));
-    values.any(|value| !matches!(value.get(), "null" | "[]" | "{}")) || ResponseState::read(body).is_some()
+    let whole = serde_json::from_str(&text).map_or("", RawValue::get);
+    let mut values = members(whole).filter(|(name, _)| ANSWER_MEMBERS.contains(&name.as_str()));
+    values.any(|(_, value)| !matches!(value, "null" | "[]" | "{}")) || ResponseState::read(body).is_some()
 }
 
 #[cfg(test)]

@@ -159,7 +159,7 @@ impl Answering {
     /// Marks the ids of stored objects as the tenant's. Takes a whole body or whole events.
     pub(super) fn tagged(&self, text: Bytes) -> Bytes {
         match &self.ids {
-            Some(ids) => ids.tagged(text),
+            Some(ids) => super::aside::if_large(text.len(), || ids.tagged(text)),
             None => text,
         }
     }

@@ -290,7 +290,8 @@ impl Job {
             upstream_errors::log(head.status, &body, upstream);
             failure = self.failure_of_account(head.status, &body, Some(&sent), upstream);
         } else {
-            match Verdict::of_body(self.parsed.form, expected, content_type(&head.headers), &body) {
+            let judge = || Verdict::of_body(self.parsed.form, expected, content_type(&head.headers), &body);
+            match super::aside::if_large(body.len(), judge) {
                 Verdict::Answer => {}
                 Verdict::Nothing => failure = Some(self.failure_without_answer(&body, upstream)),
                 Verdict::Error(error) => {

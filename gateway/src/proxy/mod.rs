@@ -2,6 +2,7 @@
 
 mod answering;
 mod arrival;
+mod aside;
 mod attempts;
 mod azure;
 mod background;
@@ -125,8 +126,12 @@ async fn handle(
         kind.is_some_and(|kind| kind.objects().is_some() || Multipart::is_announced(&head.headers));
     let (bytes, memory) = arrival::arrive(proxy, tenant, body, is_upload).await?;
     let (bytes, upload) = match kind {
-        Some(_) => Box::pin(media::unpack(&mut head.headers, bytes, &proxy.config.requests)).await?,
-        None => (bytes, None),
+        Some(_) if Multipart::is_announced(&head.headers) => {
+            let (length, unpacking) =
+                (bytes.len(), media::unpack(&mut head.headers, bytes, &proxy.config.requests));
+            Box::pin(aside::in_turns(proxy, tenant, length, unpacking)).await?
+        }
+        _ => (bytes, None),
     };
     let policy = proxy.admission.awaited_policy().await.map(|policy| policy.with_aliases(proxy.aliases()));
     let (user, of_credential) = (user.clone(), of_credential.clone());

@@ -110,7 +110,7 @@ impl Outgoing {
         self.adapt(&mut body, takes, added);
         rename(&mut body);
         match &self.upload {
-            Some(upload) => upload.write(&body.to_bytes()).into(),
+            Some(upload) => super::aside::if_large(upload.bytes(), || upload.write(&body.to_bytes())).into(),
             None => Pieces::from_iter(body.pieces()),
         }
     }

@@ -1,16 +1,13 @@
 //! The steps between the arrival of a body and its admission that take longer for a larger body.
 //!
-//! A large body is read on another thread, so that the small requests of this thread do not wait for it. Tenants take turns there, by
-//! the time that their bodies have taken.
+//! A large body is read on another thread, so that the small requests of this thread do not wait for it.
 
 use std::sync::Arc;
-use std::time::Instant;
 
-use axum::http::StatusCode;
 use axum::http::request::Parts;
 use bytes::Bytes;
 use holdfast_ceiling::Permit;
-use holdfast_client::{Amounts, Labels, SentLabels, TenantId, Turn};
+use holdfast_client::{Amounts, Labels, SentLabels, TenantId};
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::ids::UserId;
 use tracing::Span;
@@ -18,16 +15,13 @@ use tracing::Span;
 use super::models::Models;
 use super::request::{Key, ParsedRequest, fingerprint};
 use super::stored::{Owner, TenantIds};
-use super::{Proxy, azure, budget_end, failed, media, named};
+use super::{Proxy, aside, azure, budget_end, failed, media, named};
 use crate::admission::policy::Policy;
 use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
 use crate::limits::LARGE_BODY_BYTES;
 use crate::llm::{Api, Form, Multipart};
 use crate::upstream::{Target, Upstream};
-
-/// About how much of a usual body is read in a microsecond.
-const BYTES_PER_US: u64 = 1_000;
 
 /// Who has sent a request, by its credential.
 pub(super) struct Sender {
@@ -69,28 +63,22 @@ pub(super) struct Read {
 
 impl Arrived {
     pub(super) async fn read(self, proxy: &Arc<Proxy>, rule: &PathRule) -> Result<Read, ErrorAnswer> {
-        if self.bytes.len() < LARGE_BODY_BYTES {
+        let bytes = self.bytes.len() + self.upload.as_ref().map_or(0, |upload| upload.bytes());
+        if bytes < LARGE_BODY_BYTES {
             return self.read_here(proxy, rule);
         }
-        Box::pin(self.read_elsewhere(Arc::clone(proxy), rule.clone())).await
+        Box::pin(self.read_elsewhere(Arc::clone(proxy), rule.clone(), bytes)).await
     }
 
-    async fn read_elsewhere(self, proxy: Arc<Proxy>, rule: PathRule) -> Result<Read, ErrorAnswer> {
-        let tenant = self.sender.tenant.clone();
-        let weight = self.policy.as_ref().map_or(1, |policy| policy.weight(&tenant));
-        let turn = Turn { tenant, weight, priority: 0, cost: self.bytes.len() as u64 / BYTES_PER_US };
-        let slot = proxy.readers.turn(turn).await.map_err(|_| {
-            let detail = "the gateway is busy: too many large bodies wait to be read; try again later";
-            ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "gateway_busy", detail).with_retry_after(1_000)
-        })?;
-        let span = Span::current();
-        let reading = tokio::task::spawn_blocking(move || {
-            let began = Instant::now();
-            let read = span.in_scope(|| self.read_here(&proxy, &rule));
-            slot.finish(u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX).max(1));
-            read
-        });
-        reading.await.map_err(|_| failed())?
+    async fn read_elsewhere(
+        self,
+        proxy: Arc<Proxy>,
+        rule: PathRule,
+        bytes: usize,
+    ) -> Result<Read, ErrorAnswer> {
+        let (slot, span) = (aside::turn(&proxy, &self.sender.tenant, bytes).await?, Span::current());
+        let read = move || aside::during(slot, || span.in_scope(|| self.read_here(&proxy, &rule)));
+        tokio::task::spawn_blocking(read).await.map_err(|_| failed())?
     }
 
     fn read_here(self, proxy: &Proxy, rule: &PathRule) -> Result<Read, ErrorAnswer> {

@@ -71,8 +71,8 @@ pub(crate) struct Proxy {
     pub(super) runs: Arc<Runs>,
     pub(super) traffic: Arc<Traffic>,
     pub(super) metrics: Arc<Metrics>,
-    /// Turns to read a large body: one for each core.
-    pub(super) readers: Scheduler,
+    /// Turns to read a large body, and turns to read a huge one. Of both there is one for each core.
+    pub(super) readers: [Scheduler; 2],
     /// The gateway waits for these tasks when it stops.
     pub(super) tasks: TaskTracker,
     /// Identifies the tenant that created each object which the upstreams store.
@@ -112,7 +112,9 @@ impl Proxy {
             runs: Arc::clone(&accounting.runs),
             traffic: Arc::clone(&accounting.traffic),
             metrics: Arc::clone(&accounting.metrics),
-            readers: Scheduler::new(std::thread::available_parallelism().map_or(1, usize::from), usize::MAX),
+            readers: [(); 2].map(|()| {
+                Scheduler::new(std::thread::available_parallelism().map_or(1, usize::from), usize::MAX)
+            }),
             tasks: accounting.tasks.clone(),
             stored_ids: Arc::new(StoredIds::new(upstreams.keepers.clone()).sharing_files_of(&config)),
             upstreams: Arc::new(upstreams),

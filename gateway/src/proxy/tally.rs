@@ -83,10 +83,12 @@ impl UsageTally {
 
     /// How the operation ended, by its whole answer.
     pub(super) fn ending_of(&mut self, body: &[u8]) -> OperationEnd {
-        let (Answer { usage, completion, .. }, names) = read_named_answer(self.form, body);
+        let (Answer { usage, completion, .. }, names) =
+            super::aside::if_large(body.len(), || read_named_answer(self.form, body));
         self.facts.named(&names);
         let names = &names;
-        match (usage, completion) {
+        let lacks_completion = usage.is_none_or(|usage| usage.classes.completion() == 0);
+        match (usage, completion.max(Some(self.received).filter(|tokens| *tokens > 0 && lacks_completion))) {
             // A completion of 0 is right if the model has written nothing.
             (Some(usage), None | Some(0)) => OperationEnd::used(self.spent(usage, names, false)),
             (Some(usage), Some(completion)) if usage.total > 0 => self.partly(usage, completion, names),

@@ -8,9 +8,10 @@ use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
+use super::aside;
 use crate::answer::ErrorAnswer;
 use crate::limits::{REFUSAL_BYTES_MAX, REFUSAL_CHARS_MAX, REFUSAL_TIMEOUT};
-use crate::llm::AccountError;
+use crate::llm::{AccountError, abridged};
 use crate::upstream::Upstream;
 
 /// What the caller reads instead of an error about the platform's account.
@@ -31,7 +32,7 @@ pub(super) fn about_account(said: &[u8], head: &Parts, sent: &Pieces) -> Option<
         .into_iter()
         .chain(head.headers.values().map(HeaderValue::as_bytes))
         .collect();
-    AccountError::of(said, &request)
+    aside::if_large(request.iter().map(|part| part.len()).sum(), || AccountError::of(said, &request))
 }
 
 /// Logs an error that the caller must not see, and completes the caller's answer: whether and when to try again.
@@ -82,7 +83,7 @@ async fn beginning(mut body: PooledBody) -> Vec<u8> {
 
 /// The object that describes the error. Some providers put it into a list.
 fn error_of(body: &[u8]) -> Option<Value> {
-    let document: Value = serde_json::from_slice(body).ok()?;
+    let document: Value = abridged(body)?;
     let document = document.get(0).unwrap_or(&document);
     Some(document.get("error").unwrap_or(document).clone())
 }

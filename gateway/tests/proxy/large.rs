@@ -43,3 +43,36 @@ async fn small_requests_pass_while_a_large_body_is_being_read() {
     let direct = Upstream::start().await.post("/v1/chat/completions", &direct).await.document();
     assert_eq!(world.used("acme", "tokens").await, direct["usage"]["total_tokens"].as_u64().unwrap());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn huge_bodies_do_not_take_the_turns_of_others() {
+    let world = World::new(&plan("", TOKENS)).await;
+    let runtime =
+        Builder::new_multi_thread().worker_threads(1).max_blocking_threads(1).enable_all().build().unwrap();
+    let threads = runtime.handle().clone();
+    let door = world.serve_on(runtime, world.config("a", |_| {}), None).await.unwrap();
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    threads.spawn_blocking(move || released.recv());
+
+    let more = json!({"messages": [{"role": "user", "content": "a".repeat(4 << 20)}]});
+    let count = std::thread::available_parallelism().unwrap().get().min(16);
+    let have_arrived =
+        format!("{{ceiling=\"body_bytes\"}} {}\n", count * chat(more.clone()).to_string().len());
+    let other = async {
+        eventually("the bodies are in memory", async || {
+            door.get("/metrics", &[]).await.text.contains(&have_arrived).then_some(())
+        })
+        .await;
+        // Each multipart body takes a turn.
+        let upload = crate::media::upload(
+            &door,
+            "beta",
+            "/v1/audio/transcriptions",
+            &[("model", "whisper")],
+            ("file", b"sound"),
+        );
+        assert_eq!(tokio::time::timeout(crate::cluster::TIMEOUT, upload).await.unwrap().status, 200);
+        drop(release);
+    };
+    tokio::join!(futures_util::future::join_all((0..count).map(|_| door.chat("acme", more.clone()))), other);
+}

@@ -2,8 +2,10 @@
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
 
 use crate::llm::answer::{Answer, AnswerNames};
+use crate::llm::json::First;
 use crate::llm::size::{Sealed, Size, Written};
 use crate::llm::stream::{Event, Meaning, Seen, read_as, step_of_part};
 use crate::llm::usage::{Usage, UsageObject};
@@ -44,7 +46,7 @@ impl Block {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Blocks {
-    content: Option<Vec<Block>>,
+    content: Option<First<Block>>,
     error: Option<IgnoredAny>,
 }
 
@@ -63,7 +65,7 @@ fn completion_of(body: &[u8]) -> Option<u64> {
         return None;
     }
     let mut size = Size::default();
-    for block in answer.content.into_iter().flatten() {
+    for block in answer.content.into_iter().flat_map(|blocks| blocks.0) {
         size.add(block.written(&mut Size::default()));
     }
     Some(size.tokens())
@@ -73,7 +75,7 @@ pub(super) fn read_event<'a>(event: &Event<'a>, _data: &'a [u8], seen: &mut Seen
     let kind = match event.kind() {
         "content_block_start" => {
             seen.shown = Size::default();
-            seen.names.charges.note_item(&read_as(event.content_block));
+            seen.names.charges.note_item(event.content_block.map_or("", RawValue::get));
             let written = read_as::<Block>(event.content_block).written(&mut seen.shown);
             return Some(Meaning { step: step_of_part(event.content_block, "text"), ..Meaning::of(written) });
         }

@@ -1,6 +1,6 @@
 //! Keeps the reasoning budget of a Messages API request within `max_tokens`. `max_tokens` includes the reasoning.
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use crate::llm::body::{Body, whole_of};
 
@@ -11,7 +11,7 @@ const BUDGET_MIN: u64 = 1_024;
 /// If the smallest budget does not fit, the model answers without reasoning.
 pub(super) fn shorten(body: &mut Body, asked: u64, most: u64) {
     // What the gateway cannot read is left to the provider.
-    let Ok(Some(mut thinking)) = body.read::<Map<String, Value>>("thinking") else { return };
+    let Ok(Some(mut thinking)) = body.read_options("thinking") else { return };
     let Some(budget) = thinking.get("budget_tokens").and_then(whole_of) else { return };
     if most <= BUDGET_MIN {
         return remove(body);
@@ -27,7 +27,7 @@ pub(super) fn shorten(body: &mut Body, asked: u64, most: u64) {
 /// Removes the reasoning option, and the settings that the provider accepts only together with reasoning.
 pub(super) fn remove(body: &mut Body) {
     body.remove("thinking");
-    let Ok(Some(mut management)) = body.read::<Map<String, Value>>("context_management") else { return };
+    let Ok(Some(mut management)) = body.read_options("context_management") else { return };
     let Some(Value::Array(edits)) = management.get_mut("edits") else { return };
     let before = edits.len();
     edits.retain(|edit| {

@@ -14,15 +14,15 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use serde::Serialize;
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error, MapAccess, Visitor};
-use serde_json::Value;
 use serde_json::value::RawValue;
+use serde_json::{Map, Value};
 
 use self::scan::Outline;
+use super::json::Abridged;
 use super::size::Size;
 use crate::limits::BODY_FIELDS_MAX;
 
 pub(crate) use places::Place;
-pub(super) use places::{elements, members};
 
 /// A value of this size is not copied when the body is written. Smaller ones cost less to copy than to send apart.
 const PIECE_BYTES_MIN: usize = 4 << 10;
@@ -126,7 +126,7 @@ impl Body {
 
     /// The text of a field; `None` if it is absent or `null`.
     pub fn raw(&self, field: &str) -> Option<&str> {
-        self.0.get(field).map(|field| field.text.as_str()).filter(|text| *text != "null")
+        self.shared(field).map(|text| &**text)
     }
 
     /// The value of a field; `None` if it is absent or `null`.
@@ -136,6 +136,25 @@ impl Body {
     pub fn read<T: DeserializeOwned>(&self, field: &'static str) -> Result<Option<T>, BodyError> {
         let wrong = |error: serde_json::Error| BodyError::Field { field, problem: error.to_string() };
         self.raw(field).map(|text| serde_json::from_str(text).map_err(wrong)).transpose()
+    }
+
+    /// The members of a field with options; `None` if it is absent or `null`.
+    ///
+    /// # Errors
+    /// If the field is no object, or has thousands of values.
+    pub(super) fn read_options(&self, field: &'static str) -> Result<Option<Map<String, Value>>, BodyError> {
+        match self.read::<Abridged>(field)? {
+            None => Ok(None),
+            Some(Abridged { value: Value::Object(options), is_whole: true }) => Ok(Some(options)),
+            Some(_) => {
+                Err(BodyError::Field { field, problem: "must be an object with a few options".to_owned() })
+            }
+        }
+    }
+
+    /// The text of a field, in the memory of the body; `None` if it is absent or `null`.
+    pub(crate) fn shared(&self, field: &str) -> Option<&ByteString> {
+        self.0.get(field).map(|field| &field.text).filter(|text| *text != "null")
     }
 
     /// The whole number in a field, which may be written as `2973.0`; `None` if it is absent or `null`.

@@ -1,13 +1,13 @@
 //! Reads and replaces texts deep in a body. All other bytes stay as the caller has written them.
 
-use std::fmt;
+use std::collections::BTreeSet;
 
-use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::Value;
-use serde_json::value::RawValue;
 
 use super::Body;
+use crate::limits::MODELS_PER_REQUEST_MAX;
 use crate::llm::cost::default_picture_model;
+use crate::llm::json::{elements, named};
 
 /// The keys that lead from the top of a body to a text. `*` stands for each element of a list.
 pub(crate) type Place = &'static [&'static str];
@@ -38,27 +38,29 @@ impl Body {
         mut change: impl FnMut(&str) -> Result<Option<Value>, E>,
     ) -> Result<bool, E> {
         let Some(field) = place.first() else { return Ok(false) };
-        let changed = self.with_replaced(field, self.written_at(place), &mut change)?;
+        let changed =
+            self.with_replaced(field, |visit| self.written_at(place).for_each(visit), &mut change)?;
         Ok(changed.is_some_and(|changed| self.set_raw(field, changed)))
     }
 
-    /// The text of a field with some of its texts replaced. `parts` are parts of it, in their order. `None`: nothing has changed.
-    pub(in crate::llm) fn with_replaced<E>(
-        &self,
+    /// The text of a field with some of its texts replaced. `parts` visits parts of it, in their order. `None`: nothing has changed.
+    pub(in crate::llm) fn with_replaced<'a, E>(
+        &'a self,
         field: &str,
-        parts: Vec<&str>,
+        parts: impl FnOnce(&mut dyn FnMut(&'a str)),
         mut change: impl FnMut(&str) -> Result<Option<Value>, E>,
     ) -> Result<Option<String>, E> {
         let (whole, mut changed, mut copied) = (self.raw(field).unwrap_or_default(), String::new(), 0);
-        for written in parts {
-            let Ok(text) = serde_json::from_str::<String>(written) else { continue };
-            let Some(value) = change(&text)? else { continue };
+        let mut error = None;
+        parts(&mut |written| {
+            let Some(text) = text_of(written).filter(|_| error.is_none()) else { return };
+            let Ok(Some(value)) = change(&text).map_err(|first| error = Some(first)) else { return };
             let start = written.as_ptr().addr() - whole.as_ptr().addr();
             changed.push_str(&whole[copied..start]);
             changed.push_str(&value.to_string());
             copied = start + written.len();
-        }
-        Ok((copied > 0).then(|| changed + &whole[copied..]))
+        });
+        error.map_or_else(|| Ok((copied > 0).then(|| changed + &whole[copied..])), Err)
     }
 
     /// All models that the body names. An empty name stands for those that it lets the provider choose.
@@ -75,15 +77,17 @@ impl Body {
     }
 
     /// The models that the body names elsewhere than in `model`, and that may write a part of the answer: those to fall back to,
-    /// advisors, and that of a picture tool.
+    /// advisors, and that of a picture tool. The list ends when it has so many that the request is refused.
     pub(crate) fn other_models(&self) -> Vec<String> {
         let in_other_cases =
             self.model_fields().filter(|field| *field != MODEL).filter_map(|field| self.raw(field));
         let written = OTHER_MODELS.iter().flat_map(|place| self.written_at(place)).chain(in_other_cases);
-        let mut models: Vec<String> = written.filter_map(|text| serde_json::from_str(text).ok()).collect();
-        models.sort_unstable();
-        models.dedup();
-        models
+        let mut models = BTreeSet::new();
+        // One of them may be the request's own model, which does not count.
+        written
+            .filter_map(text_of)
+            .any(|model| models.insert(model) && models.len() > MODELS_PER_REQUEST_MAX + 1);
+        models.into_iter().collect()
     }
 
     /// Servers that are written in Go read field names in any case.
@@ -92,10 +96,12 @@ impl Body {
     }
 
     /// The values at a place, as parts of the text of its first field.
-    pub(in crate::llm) fn written_at(&self, place: Place) -> Vec<&str> {
-        let mut found = Vec::new();
-        let Some((field, keys)) = place.split_first() else { return found };
-        let Some(whole) = self.raw(field) else { return found };
+    pub(in crate::llm) fn written_at(&self, place: Place) -> Found<'_> {
+        let Some((field, keys, whole)) =
+            place.split_first().and_then(|(field, keys)| Some((field, keys, self.raw(field)?)))
+        else {
+            return Box::new(std::iter::empty());
+        };
         // The outline has the first key, so the rest of a long prompt is not read.
         let outlined = match (whole.as_bytes().first(), keys) {
             (Some(b'['), ["*", key, inner @ ..]) | (Some(b'{'), [key, inner @ ..]) if *key != "*" => {
@@ -104,10 +110,9 @@ impl Body {
             _ => None,
         };
         match outlined {
-            Some((values, inner)) => values.for_each(|value| find(value, inner, &mut found)),
-            None => find(whole, keys, &mut found),
+            Some((values, inner)) => Box::new(values.flat_map(move |value| find(value, inner))),
+            None => find(whole, keys),
         }
-        found
     }
 
     /// Replaces each model for which `other` gives a name. Returns whether there was one.
@@ -124,48 +129,20 @@ impl Body {
     }
 }
 
-/// Adds the values that the keys lead to, in the order of the text. A key that is repeated counts each time, since servers differ
-/// in which one they read.
-fn find<'a>(text: &'a str, keys: &[&str], found: &mut Vec<&'a str>) {
-    let Some((key, inner)) = keys.split_first() else { return found.push(text) };
-    let values = match *key {
-        "*" => elements(text),
-        key => members(text).into_iter().filter(|(name, _)| name == key).map(|(_, value)| value).collect(),
-    };
-    values.into_iter().for_each(|value| find(value, inner, found));
-}
+/// Values in the order of the text. They are found one at a time, since a list may have millions.
+type Found<'a> = Box<dyn Iterator<Item = &'a str> + 'a>;
 
-/// The elements of a list, as parts of its text. Other values have none.
-pub(in crate::llm) fn elements(text: &str) -> Vec<&str> {
-    // serde_json would copy a string into its error.
-    let list = text.starts_with('[').then(|| serde_json::from_str::<Vec<&RawValue>>(text).ok());
-    list.flatten().into_iter().flatten().map(RawValue::get).collect()
-}
-
-/// The keys of an object, each with its value as a part of the text. Other values have none.
-pub(in crate::llm) fn members(text: &str) -> Vec<(String, &str)> {
-    let members =
-        text.starts_with('{').then(|| serde_json::Deserializer::from_str(text).deserialize_map(Members).ok());
-    members.flatten().unwrap_or_default()
-}
-
-struct Members;
-
-impl<'de> Visitor<'de> for Members {
-    type Value = Vec<(String, &'de str)>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
+/// The values that the keys lead to. A key that is repeated counts each time.
+fn find(text: &str, keys: Place) -> Found<'_> {
+    match keys {
+        [] => Box::new(std::iter::once(text)),
+        ["*", inner @ ..] => Box::new(elements(text).flat_map(move |value| find(value, inner))),
+        [key, inner @ ..] => Box::new(named(text, key).flat_map(move |value| find(value, inner))),
     }
+}
 
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Self::Value, A::Error> {
-        let mut members = Vec::new();
-        // As raw text, since a key that is no valid Unicode must not hide the keys after it.
-        while let Some((key, value)) = entries.next_entry::<&RawValue, &RawValue>()? {
-            members.extend(serde_json::from_str(key.get()).ok().map(|key| (key, value.get())));
-        }
-        Ok(members)
-    }
+fn text_of(written: &str) -> Option<String> {
+    written.starts_with('"').then(|| serde_json::from_str(written).ok())?
 }
 
 #[cfg(test)]

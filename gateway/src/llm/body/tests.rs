@@ -217,7 +217,7 @@ fn check_against_serde(text: &[u8]) -> bool {
     let places: [Place; 6] =
         [&["a"], &["a", "a"], &["a", "*"], &["a", "*", "a"], &["a", "a", "*", "b"], &["a", "*", "*", "a"]];
     for place in places {
-        assert_eq!(body.written_at(place), plain.written_at(place), "{place:?} in {shown}");
+        assert!(body.written_at(place).eq(plain.written_at(place)), "{place:?} in {shown}");
     }
     is_scanned
 }
@@ -259,7 +259,7 @@ fn what_is_too_much_for_the_scan_is_still_read() {
     }
     assert!(!check_against_serde(format!(r#"{{"a":1{}}}"#, "0".repeat(400)).as_bytes()));
     let many = format!(r#"{{"a":[{}{{"a":"last"}}]}}"#, r#"{"b":1},"#.repeat(1 << 16));
-    assert_eq!(Body::parse(many.as_bytes()).unwrap().written_at(&["a", "*", "a"]), [r#""last""#]);
+    assert!(Body::parse(many.as_bytes()).unwrap().written_at(&["a", "*", "a"]).eq([r#""last""#]));
 }
 
 #[test]

@@ -1,12 +1,11 @@
 //! What a request asks for that costs more than the plain tokens of its model.
 
 use holdfast_proto::ledger::plan::Metered;
-use serde::Deserialize;
 use serde_json::Value;
-use serde_json::value::RawValue;
 
 use super::{CODE_RUNS, FILE_SEARCHES, IMAGE_MODEL, IMAGE_MODEL_DEFAULT, IMAGES, WEB_SEARCHES};
 use crate::llm::body::{Body, whole_of};
+use crate::llm::json::{elements, members, named, scalar};
 
 /// The provider's own tools that have a fee, by the beginning of their type.
 const TOOLS: [(&str, &str); 5] = [
@@ -30,10 +29,8 @@ pub(crate) struct Asked {
 }
 
 /// An entry of `tools`, `fallbacks` or `plugins`. Schemas of functions may be long, so they are skipped.
-#[derive(Default, Deserialize)]
-#[serde(default)]
+#[derive(Default)]
 struct Entry {
-    #[serde(rename = "type")]
     kind: Value,
     id: Value,
     model: Value,
@@ -44,36 +41,44 @@ struct Entry {
     size: Value,
 }
 
-fn entries(body: &Body, field: &str) -> Vec<Entry> {
-    let list: Vec<&RawValue> =
-        body.raw(field).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
-    list.into_iter().filter_map(|raw| entry(raw.get())).collect()
+fn entries<'a>(body: &'a Body, field: &str) -> impl Iterator<Item = Entry> + use<'a> {
+    elements(body.raw(field).unwrap_or_default()).map(entry)
 }
 
 /// An entry that names a field twice is read as a provider would: the last one counts.
-fn entry(text: &str) -> Option<Entry> {
-    let whole = || serde_json::from_str::<Value>(text).ok();
-    match text.starts_with('"') {
-        true => Some(Entry { model: whole()?, ..Entry::default() }),
-        false => serde_json::from_str(text).ok().or_else(|| Entry::deserialize(whole()?).ok()),
+fn entry(text: &str) -> Entry {
+    let mut entry = Entry::default();
+    for (name, value) in members(text) {
+        *match name.as_str() {
+            "type" => &mut entry.kind,
+            "id" => &mut entry.id,
+            "model" => &mut entry.model,
+            "speed" => &mut entry.speed,
+            "max_uses" => &mut entry.max_uses,
+            "search_context_size" => &mut entry.search_context_size,
+            "quality" => &mut entry.quality,
+            "size" => &mut entry.size,
+            _ => continue,
+        } = scalar(value);
     }
+    entry
 }
 
 /// The tools of a request, also those that items of its input add.
-fn tools(body: &Body) -> Vec<Entry> {
-    let added = body.written_at(&["input", "*", "tools", "*"]);
-    entries(body, "tools").into_iter().chain(added.into_iter().filter_map(entry)).collect()
+fn tools(body: &Body) -> impl Iterator<Item = Entry> {
+    entries(body, "tools").chain(body.written_at(&["input", "*", "tools", "*"]).map(entry))
 }
 
 /// The model that makes pictures for a tool that names none.
 pub(in crate::llm) fn default_picture_model(body: &Body) -> Option<String> {
-    let is_open = |tool: &Entry| tool.kind == "image_generation" && !tool.model.is_string();
-    tools(body).iter().any(is_open).then(|| IMAGE_MODEL_DEFAULT.to_owned())
+    let is_open = |tool: Entry| tool.kind == "image_generation" && !tool.model.is_string();
+    tools(body).any(is_open).then(|| IMAGE_MODEL_DEFAULT.to_owned())
 }
 
 impl Asked {
     pub(crate) fn of(body: &Body) -> Asked {
-        let value = |field| body.read::<Value>(field).ok().flatten().unwrap_or_default();
+        let raw = |field| body.raw(field).unwrap_or("null");
+        let value = |field| scalar(raw(field));
         let mut asked = Asked::default();
         for option in OPTIONS {
             asked.choose(option, &value(option));
@@ -82,16 +87,18 @@ impl Asked {
         if value("service_tier") == "fast" {
             asked.choose("service_tier", &"priority".into());
         }
-        asked.choose("reasoning_mode", &value("reasoning")["mode"]);
-        let fast = entries(body, "fallbacks").into_iter().find(|fallback| fallback.speed == "fast");
+        asked.choose(
+            "reasoning_mode",
+            &named(raw("reasoning"), "mode").last().map(scalar).unwrap_or_default(),
+        );
+        let fast = entries(body, "fallbacks").find(|fallback| fallback.speed == "fast");
         asked.most.options.extend(fast.map(|_| ("speed".to_owned(), "fast".to_owned())));
 
         // A chat with these fields searches once, and its usage does not say so.
-        let search = value("web_search_options");
+        let search = raw("web_search_options");
         let is_online = value("model").as_str().is_some_and(|model| model.ends_with(":online"));
-        if search.is_object() || is_online || entries(body, "plugins").iter().any(|plugin| plugin.id == "web")
-        {
-            asked.choose("search_context_size", &search["search_context_size"]);
+        if search.starts_with('{') || is_online || entries(body, "plugins").any(|plugin| plugin.id == "web") {
+            asked.choose("search_context_size", &entry(search).search_context_size);
             asked.most.quantities.insert(WEB_SEARCHES.to_owned(), 1);
             asked.assumed.quantities.insert(WEB_SEARCHES.to_owned(), 1);
         }
@@ -105,7 +112,7 @@ impl Asked {
             asked.choose(IMAGE_MODEL, &tool.model);
         }
         // The class bounds such a part, so the whole completion is held at its price.
-        if value("modalities").as_array().is_some_and(|kinds| kinds.contains(&"image".into())) {
+        if elements(raw("modalities")).any(|kind| scalar(kind) == "image") {
             asked.most.quantities.insert("image_output".to_owned(), u64::MAX);
         }
         asked

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 
 use super::{CODE_RUNS, FILE_SEARCHES, IMAGES, WEB_SEARCHES};
 use crate::llm::answer::Told;
-use crate::llm::stream::read_as;
+use crate::llm::json::{abridged, elements};
 use crate::llm::usage::{self, COMPLETION_DETAILS, PROMPT_DETAILS, is_token_field, number};
 
 /// Bounds on what an upstream can make the gateway keep of one answer.
@@ -79,7 +79,7 @@ pub(super) struct Attempt {
 /// An item of a response, or a block of a message.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(in crate::llm) struct Item {
+struct Item {
     #[serde(rename = "type")]
     kind: Value,
     name: Value,
@@ -193,13 +193,11 @@ impl Charges {
             return;
         }
         let mut whole = Charges::default();
-        for item in read_as::<Vec<&RawValue>>(told.output) {
-            whole.note_item(&read_as(Some(item)));
-        }
+        elements(told.output.map_or("", RawValue::get)).for_each(|item| whole.note_item(item));
         // A stream has brought these items before, or a part of them.
         whole.counted.iter().for_each(|(name, count)| raise(&mut self.counted, name, *count));
         self.options.append(&mut whole.options);
-        let tools = read_as::<Value>(told.tool_usage);
+        let tools = told.tool_usage.and_then(|tools| abridged(tools.get().as_bytes())).unwrap_or(Value::Null);
         if let Some(searches) = number(&tools["web_search"]["num_requests"]) {
             raise(&mut self.quantities, WEB_SEARCHES, searches);
         }
@@ -211,7 +209,8 @@ impl Charges {
     }
 
     /// Counts an item that has a fee. So a caller that hangs up before the usage comes pays it too.
-    pub(in crate::llm) fn note_item(&mut self, item: &Item) {
+    pub(in crate::llm) fn note_item(&mut self, item: &str) {
+        let item: Item = abridged(item.as_bytes()).unwrap_or_default();
         let is_search = item.kind == "server_tool_use" && item.name == "web_search";
         let of_kind = ITEMS.iter().find(|(kind, _)| item.kind == *kind).map(|(_, quantity)| *quantity);
         let Some(quantity) = of_kind.or(is_search.then_some(WEB_SEARCHES)) else { return };

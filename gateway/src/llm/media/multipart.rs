@@ -76,6 +76,11 @@ impl Multipart {
         Ok(Multipart { parts, boundary })
     }
 
+    /// The size of all parts.
+    pub(crate) fn bytes(&self) -> usize {
+        self.parts.iter().map(|part| part.bytes.len()).sum()
+    }
+
     /// The size of all parts that are no files.
     pub(crate) fn text_bytes(&self) -> u64 {
         self.parts.iter().filter_map(Part::text).map(|text| text.len() as u64).sum()

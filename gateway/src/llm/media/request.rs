@@ -6,7 +6,7 @@ use serde::de::IgnoredAny;
 use super::sound::seconds_of;
 use super::{Media, Medium, Multipart};
 use crate::llm::size::{MEDIA_TOKENS, Size};
-use crate::llm::{Body, BodyError};
+use crate::llm::{Body, BodyError, elements};
 
 /// Tokens that are assumed for an image of [`USUAL_PIXELS`], by its quality, and for each preview of a stream.
 const IMAGE_TOKENS: [(&str, u64); 4] = [("low", 500), ("medium", 2_000), ("xhigh", 14_000), ("max", 14_000)];
@@ -158,8 +158,12 @@ fn transcript(body: &Body, upload: Option<&Multipart>) -> Result<Metered, BodyEr
 fn rerank(body: &Body) -> Result<Metered, BodyError> {
     let query = tokens_in(body, &["query"])?;
     let field = if body.raw("texts").is_some() { "texts" } else { "documents" };
-    let documents: Vec<Size> = body.read(field)?.ok_or_else(|| wrong("documents", "is missing"))?;
-    let pairs = || documents.iter().map(|document| document.tokens() + query);
-    let chunks: u64 = pairs().map(|tokens| tokens.div_ceil(DOCUMENT_TOKENS)).sum();
-    Ok(of_input(pairs().sum()).with("search_units", chunks.div_ceil(DOCUMENTS_PER_SEARCH).max(1)))
+    let documents = body.raw(field).filter(|list| list.starts_with('['));
+    let (mut tokens, mut chunks) = (0, 0);
+    for document in elements(documents.ok_or_else(|| wrong("documents", "is missing, or is no list"))?) {
+        let size: Size = serde_json::from_str(document).map_err(|error| wrong(field, &error.to_string()))?;
+        tokens += size.tokens() + query;
+        chunks += (size.tokens() + query).div_ceil(DOCUMENT_TOKENS);
+    }
+    Ok(of_input(tokens).with("search_units", chunks.div_ceil(DOCUMENTS_PER_SEARCH).max(1)))
 }

@@ -9,7 +9,7 @@ use super::request::{HEARD_TOKENS_PER_S, SPOKEN_TOKENS_PER_S, with_options};
 use super::sound::seconds_of;
 use super::{Media, Medium, OF_TOKENS, QUALITIES, SIZES};
 use crate::llm::usage::{Usage, UsageObject};
-use crate::llm::{AnswerNames, tokens_of_text};
+use crate::llm::{AnswerNames, abridged, tokens_of_text};
 
 /// Nobody says more bytes of text in a second. So a recording cannot be shorter than its transcript allows, whatever its
 /// container says.
@@ -76,7 +76,7 @@ impl MediaAnswer {
 
     /// Reads the data of an event.
     pub(crate) fn look_at_event(&mut self, media: &Media, data: &[u8]) {
-        let Ok(document) = serde_json::from_slice::<Document>(data) else { return };
+        let Some(document) = abridged(data) else { return };
         let Document { kind, id, model, quality, size, text, duration, error, usage, svg_usage, meta } =
             document;
         self.has_failed |= !error.is_null() || kind == "error";

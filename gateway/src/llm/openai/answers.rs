@@ -2,8 +2,10 @@
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
 
 use crate::llm::answer::{Answer, AnswerNames, Message};
+use crate::llm::json::First;
 use crate::llm::size::{Size, Written};
 use crate::llm::stream::{Event, Meaning, Seen, read_as, step_of_part};
 use crate::llm::usage::{Usage, UsageObject};
@@ -14,7 +16,7 @@ use crate::llm::verdict::Step;
 #[serde(default)]
 struct Text {
     status: Option<String>,
-    choices: Option<Vec<Choice>>,
+    choices: Option<First<Choice>>,
     /// `/v1/responses`: messages, reasoning, calls of tools, pictures.
     output: Option<Written>,
     error: Option<IgnoredAny>,
@@ -46,7 +48,7 @@ fn completion_of(body: &[u8]) -> Option<u64> {
     }
     let mut size = Size::default();
     size.add(answer.output.unwrap_or_default().0);
-    for choice in answer.choices.iter().flatten() {
+    for choice in answer.choices.into_iter().flat_map(|choices| choices.0) {
         size.add(choice.text.unwrap_or_default().0);
         size.add(choice.message.unwrap_or_default().0);
     }
@@ -60,7 +62,7 @@ pub(super) fn read_event<'a>(event: &Event<'a>, _data: &'a [u8], seen: &mut Seen
     // The text of the part has already come in deltas.
     if kind == "output_item.done" {
         written.add(read_as::<Written>(event.item).0.without_text());
-        seen.names.charges.note_item(&read_as(event.item));
+        seen.names.charges.note_item(event.item.map_or("", RawValue::get));
     }
     seen.is_over |= matches!(kind, "completed" | "incomplete" | "failed" | "cancelled");
     seen.response = seen.response.take().or_else(|| read_as(event.response.as_ref()?.id));

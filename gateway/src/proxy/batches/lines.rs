@@ -5,20 +5,23 @@ use std::sync::Arc;
 
 use axum::http::HeaderMap;
 use bytes::Bytes;
+use bytestring::ByteString;
 use holdfast_client::TenantId;
 use serde_json::value::RawValue;
-use tokio::task::coop::consume_budget;
 
 use super::upstreams_for;
 use crate::answer::{ErrorAnswer, shown};
 use crate::config::PathRule;
-use crate::limits::{BATCH_LINES_MAX, MODELS_PER_REQUEST_MAX};
-use crate::llm::{BatchApi, BatchRequests, Body};
+use crate::limits::{BATCH_LINES_MAX, LARGE_BODY_BYTES, MODELS_PER_REQUEST_MAX};
+use crate::llm::{BatchApi, BatchRequests, Body, elements};
 use crate::proxy::arrival::too_large;
 use crate::proxy::request::ParsedRequest;
 use crate::proxy::stored::Owner;
 use crate::proxy::{Proxy, media};
 use crate::upstream::{Home, Upstream};
+
+/// After so many small lines, other tenants get their turn.
+const LINES_PER_TURN: usize = 128;
 
 /// The lines of a batch. They stay text, since parsed lines take many times the memory.
 pub(super) struct Lines<'a> {
@@ -57,11 +60,12 @@ impl<'a> Lines<'a> {
     pub(super) fn of_list(
         proxy: &'a Proxy,
         batches: &'static BatchApi,
-        list: &str,
+        list: &ByteString,
     ) -> Result<Self, ErrorAnswer> {
-        let list: Vec<&RawValue> =
-            serde_json::from_str(list).map_err(|_| ErrorAnswer::invalid("requests must be a list"))?;
-        Lines::of(proxy, batches, list.iter().map(|line| Bytes::copy_from_slice(line.get().as_bytes())))
+        if !list.starts_with('[') {
+            return Err(ErrorAnswer::invalid("requests must be a list"));
+        }
+        Lines::of(proxy, batches, elements(list).map(|line| list.slice_ref(line).into_bytes()))
     }
 
     fn of(
@@ -73,12 +77,12 @@ impl<'a> Lines<'a> {
         let Some(first) = texts.first().filter(|_| texts.len() <= BATCH_LINES_MAX) else {
             return Err(ErrorAnswer::invalid(&format!("a batch must have 1 to {BATCH_LINES_MAX} requests")));
         };
-        // A line is read in one step, on the thread of other requests.
+        // A line is read in one turn.
         let bytes_max = proxy.config.requests.body_bytes_max;
         if let Some(at) = texts.iter().position(|text| text.len() as u64 > bytes_max) {
             return Err(in_line(at)(too_large("a line", bytes_max)));
         }
-        let url = Body::parse(first).map_err(ErrorAnswer::from).and_then(|line| url_of(batches, &line));
+        let url = Body::of(first.clone()).map_err(ErrorAnswer::from).and_then(|line| url_of(batches, &line));
         let url = url.map_err(in_line(0))?;
         let is_meant =
             |rule: &PathRule| is_path(rule, &url) && rule.is_for_models() && rule.api() == Some(batches.api);
@@ -97,14 +101,15 @@ impl<'a> Lines<'a> {
 
     /// Reads a line: its own members, and its request.
     pub(super) async fn read(&self, at: usize) -> Result<(Body, ParsedRequest), ErrorAnswer> {
-        // A long batch must not keep other requests from this thread.
-        consume_budget().await;
+        if at % LINES_PER_TURN == LINES_PER_TURN - 1 || self.texts[at].len() >= LARGE_BODY_BYTES {
+            tokio::task::yield_now().await;
+        }
         let read = || {
-            let (line, field) = (Body::parse(&self.texts[at])?, self.batches.body_field);
+            let (line, field) = (Body::of(self.texts[at].clone())?, self.batches.body_field);
             self.check_endpoint(&url_of(self.batches, &line)?)?;
-            let body = line.raw(field).ok_or_else(|| ErrorAnswer::invalid(&format!("{field} is missing")))?;
-            let (bytes, default) =
-                (Bytes::copy_from_slice(body.as_bytes()), self.proxy.config.requests.completion_tokens);
+            let body =
+                line.shared(field).ok_or_else(|| ErrorAnswer::invalid(&format!("{field} is missing")))?;
+            let (bytes, default) = (body.as_bytes().clone(), self.proxy.config.requests.completion_tokens);
             let body = media::parse(&self.rule, &bytes)?;
             let parsed = media::read(&self.rule, &HeaderMap::new(), (bytes, body, None), default)?;
             let problem = match () {

@@ -13,7 +13,7 @@ use super::answers::for_tenant;
 use super::registered::{ObjectEntry, StoredObject};
 use crate::answer::ErrorAnswer;
 use crate::limits::BATCH_PAGE_MAX;
-use crate::llm::Body;
+use crate::llm::{Body, abridged};
 use crate::proxy::answering::{Last, collect};
 use crate::proxy::background::{get, poll_slot, refused};
 use crate::proxy::exchange::{Caller, stopping};
@@ -117,6 +117,6 @@ impl Job {
         let mut ids = self.proxy.stored_ids.of_batches(&self.tenant, object.owner.map(Owner));
         let shown =
             Body::parse(&body).ok().map(|body| for_tenant(body, call, &mut ids, upstream.index).to_bytes());
-        Ok(shown.and_then(|shown| serde_json::from_slice(&shown).ok()))
+        Ok(shown.and_then(|shown| abridged(&shown)))
     }
 }

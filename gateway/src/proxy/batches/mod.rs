@@ -20,15 +20,16 @@ use holdfast_client::{SentLabels, TenantId};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::Price;
 
-use super::Proxy;
 use super::arrival::arrive;
 use super::background::{self, get, refused};
 use super::failure::bad_upstream;
 use super::request::ParsedRequest;
 use super::stored::BatchIds;
+use super::{Proxy, aside};
 use crate::admission::policy::Policy;
 use crate::answer::{ErrorAnswer, shown};
 use crate::config::PathRule;
+use crate::limits::HUGE_BODY_BYTES;
 use crate::llm::{BatchApi, BatchRequests, Body, PathKind};
 use crate::upstream::{Home, Upstream};
 use lines::Lines;
@@ -107,12 +108,18 @@ pub(super) async fn prepare(
     mut asking: Asking<'_>,
 ) -> Result<(), ErrorAnswer> {
     let (proxy, is_batch) = (asking.proxy, collection == batches.path);
-    let ids = proxy.stored_ids.of_batches(&asking.request.tenant, parsed.owner);
+    let tenant = &asking.request.tenant.clone();
+    let ids = proxy.stored_ids.of_batches(tenant, parsed.owner);
     let path = head.uri.path().to_owned();
     let segments: Vec<&str> = path.get(collection.len()..).unwrap_or_default().split('/').skip(1).collect();
     let action = match (head.method.as_str(), &segments[..], is_batch) {
-        ("POST", [], false) => upload(batches, parsed, &mut asking).await?,
-        ("POST", [], true) => create(batches, &ids, parsed, &mut asking).await?,
+        ("POST", [], false) => {
+            aside::in_turns(proxy, tenant, HUGE_BODY_BYTES, upload(batches, parsed, &mut asking)).await?
+        }
+        ("POST", [], true) => {
+            aside::in_turns(proxy, tenant, HUGE_BODY_BYTES, create(batches, &ids, parsed, &mut asking))
+                .await?
+        }
         ("GET", [], _) => Action::List,
         ("GET" | "DELETE", [id], _)
         | ("POST", [id, "cancel"], true)
@@ -125,7 +132,6 @@ pub(super) async fn prepare(
                 head.uri.path_and_query().map_or("", |address| address.as_str()).replacen(id, own, 1);
             head.uri = address.parse::<Uri>().map_err(|error| ErrorAnswer::invalid(&error.to_string()))?;
             if head.method == Method::DELETE {
-                let tenant = &asking.request.tenant;
                 // The results of a batch are deleted with it, or they are a file.
                 let batch = match is_batch {
                     true => Some(own.to_owned()),
@@ -186,7 +192,8 @@ async fn create(
     let mut body = Body::of(std::mem::take(&mut parsed.bytes))?;
     let (hold, upstream) = match batches.requests {
         BatchRequests::Inline => {
-            let mut lines = Lines::of_list(proxy, batches, body.raw("requests").unwrap_or_default())?;
+            let mut lines =
+                Lines::of_list(proxy, batches, &body.shared("requests").cloned().unwrap_or_default())?;
             let upstream = lines.claim(&tenant, parsed.owner).await?;
             let hold = BatchHold::of(&lines, &upstream, parsed, asking).await?;
             lines.rename_models(&upstream).await?;

@@ -16,6 +16,7 @@ use crate::config;
 use crate::llm::{
     BATCH_TIER, BatchState, Media, MediaAnswer, Pricing, Usage, answer_in_result, read_named_answer,
 };
+use crate::proxy::aside;
 use crate::proxy::tally::UsageTally;
 
 /// The usage of the results that were read so far.
@@ -60,7 +61,7 @@ impl BatchUsage {
                     line.extend_from_slice(piece);
                 }
                 if piece.ends_with(b"\n") {
-                    usage.add_line(&std::mem::take(&mut line), tally, hold);
+                    aside::if_large(line.len(), || usage.add_line(&std::mem::take(&mut line), tally, hold));
                 }
             }
         }

@@ -27,9 +27,6 @@ pub(super) async fn unpack(
     bytes: Bytes,
     bounds: &Requests,
 ) -> Result<(Bytes, Option<Box<Multipart>>), ErrorAnswer> {
-    if !Multipart::is_announced(headers) {
-        return Ok((bytes, None));
-    }
     let upload = Multipart::read(headers, bytes).await?;
     if upload.text_bytes() > bounds.body_bytes_max {
         return Err(too_large("the text beside the files", bounds.body_bytes_max));
@@ -123,7 +120,8 @@ impl UsageTally {
     ) -> OperationEnd {
         let mut answer = MediaAnswer::default();
         let kind = headers.get(CONTENT_TYPE).map(|kind| kind.as_bytes());
-        answer.look(media, body, kind.is_some_and(|kind| kind.starts_with(b"application/json")));
+        let is_json = kind.is_some_and(|kind| kind.starts_with(b"application/json"));
+        super::aside::if_large(body.len(), || answer.look(media, body, is_json));
         self.ending_told(media, &answer)
     }
 

@@ -12,8 +12,8 @@ use holdfast_client::core::OperationEnd;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::limits::MODELS_TIMEOUT;
-use crate::llm::Api;
+use crate::limits::{MODEL_LIST_VALUES_MAX, MODELS_TIMEOUT};
+use crate::llm::{Abridged, Api};
 use crate::proxy::answering::{Last, collect};
 use crate::proxy::exchange::{Caller, stopping};
 use crate::proxy::failure::bad_upstream;
@@ -121,7 +121,8 @@ impl Job {
 }
 
 fn models_in(body: &[u8]) -> Option<Vec<Value>> {
-    match serde_json::from_slice::<Value>(body).ok()?.get_mut("data")?.take() {
+    match serde_json::from_slice::<Abridged<MODEL_LIST_VALUES_MAX>>(body).ok()?.value.get_mut("data")?.take()
+    {
         Value::Array(models) => Some(models),
         _ => None,
     }

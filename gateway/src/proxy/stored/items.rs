@@ -12,7 +12,7 @@ use super::scan_ids::{RESPONSES, with_ids};
 use super::tags::split;
 use super::{TenantIds, absent};
 use crate::answer::ErrorAnswer;
-use crate::llm::{Body, BodyError};
+use crate::llm::{Body, BodyError, elements};
 
 /// Types of items that are useless without what the provider has stored under their id, unless they are sealed.
 const STORED_ITEMS: [&str; 10] = [
@@ -35,15 +35,18 @@ impl TenantIds {
     /// Puts the provider's ids into a list of items.
     pub(super) fn claim_items(&mut self, body: &mut Body, field: &'static str) -> Result<(), ErrorAnswer> {
         let Some(text) = body.raw(field).filter(|text| text.starts_with('[')) else { return Ok(()) };
-        let items: Vec<Item<'_>> = serde_json::from_str(text)
-            .map_err(|error| BodyError::Field { field, problem: error.to_string() })?;
-        let mut sealed = items.iter().rev().filter(|item| item.is_sealed());
-        let index = sealed.find_map(|item| Some(self.tags.find(item.id.as_deref()?)?.1));
-        self.home.sealed_at = self.home.sealed_at.or(index);
         // Unknown ids keep their tag or are removed, so the provider finds nothing under them.
-        let (mut unknown, mut nameless) = (HashSet::new(), Vec::new());
-        for (at, item) in items.iter().enumerate().filter(|(_, item)| !item.is_whole()) {
+        let (mut unknown, mut nameless, mut sealed_at) = (HashSet::new(), Vec::new(), None);
+        for (at, item) in elements(text).enumerate() {
+            let wrong = |error| BodyError::Field { field, problem: format!("item {}: {error}", at + 1) };
+            let item: Item<'_> = serde_json::from_str(item).map_err(wrong)?;
             let Some(id) = item.id.as_deref() else { continue };
+            if item.is_sealed() {
+                sealed_at = self.tags.find(id).map(|(_, index)| index).or(sealed_at);
+            }
+            if item.is_whole() {
+                continue;
+            }
             // Providers do not look up reasoning that includes its text, so such an item may go to any upstream.
             let is_open = item.is_open_reasoning();
             let is_known =
@@ -51,10 +54,11 @@ impl TenantIds {
             match is_known {
                 true => {}
                 false if !item.is_stored() => nameless.push(at),
-                false if is_open && split(id).is_some() => drop(unknown.insert(id)),
+                false if is_open && split(id).is_some() => drop(unknown.insert(id.to_owned())),
                 false => return Err(absent("Item", id, "not_found")),
             }
         }
+        self.home.sealed_at = self.home.sealed_at.or(sealed_at);
         let shorter = if nameless.is_empty() { None } else { Some(without_ids(text, &nameless)?) };
         // The provider does not look up the remaining ids, so a tag from an earlier secret is simply removed. With the tag,
         // providers would refuse the id as too long.
@@ -72,17 +76,15 @@ impl TenantIds {
 
 /// A list of items without the ids of those at these positions, which are sorted.
 fn without_ids(list: &str, positions: &[usize]) -> Result<Vec<u8>, ErrorAnswer> {
-    let items: Vec<&RawValue> =
-        serde_json::from_str(list).map_err(|error| ErrorAnswer::invalid(&error.to_string()))?;
     let mut text = Vec::with_capacity(list.len());
-    for (at, item) in items.iter().enumerate() {
+    for (at, item) in elements(list).enumerate() {
         text.push(if at == 0 { b'[' } else { b',' });
         if positions.binary_search(&at).is_ok() {
-            let mut item = Body::parse(item.get().as_bytes())?;
+            let mut item = Body::parse(item.as_bytes())?;
             item.remove("id");
             text.extend_from_slice(&item.to_bytes());
         } else {
-            text.extend_from_slice(item.get().as_bytes());
+            text.extend_from_slice(item.as_bytes());
         }
     }
     text.push(b']');

@@ -52,7 +52,7 @@ pub(in crate::proxy) async fn begin_in_time(
 /// A provider's refusal as the only event of a stream.
 async fn as_event(response: Response, api: &Api, form: Form) -> String {
     let body = to_bytes(response.into_body(), EVENT_BYTES_MAX).await.unwrap_or_default();
-    match serde_json::from_slice::<Value>(&body).ok().filter(|body| body["error"].is_object()) {
+    match crate::llm::abridged::<Value>(&body).filter(|body| body["error"].is_object()) {
         Some(error) => (api.error_event)(error, form, &Value::Null),
         None => bad_upstream("it did not answer with a stream").event(api, form, &[]),
     }
