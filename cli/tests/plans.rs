@@ -108,7 +108,7 @@ fn case_202_a_shared_limit_that_nothing_protects_is_warned_of_by_line() {
         (format!("{global}{}", total("one", "user", "")), &["6 limits.all"]),
         (total("all", "global", "overdraft_max: 5"), &[]),
         (global.replace("900", "unlimited"), &[]),
-        ("  all: { scope: global, unit: slots, concurrency: 9 }\n".to_owned(), &[]),
+        ("  all: { scope: global, unit: slots, concurrency: 9, match: { route: chat } }\n".to_owned(), &[]),
         (tenant.clone(), &[]),
         (format!("{tenant}{user_rate}"), &["6 limits.each"]),
         (format!("{tenant}{}", total("one", "user", "")), &[]),
@@ -259,6 +259,16 @@ fn the_sample_plans_end_unknown_usage_within_ten_minutes() {
     for route in samples.iter().flat_map(|text| holdfast_ledger::Plan::parse(text).unwrap().routes) {
         assert!(route.settle_unknown_after_ms.is_some_and(|ms| ms < 600_000), "{}", route.name);
     }
+}
+
+#[test]
+fn a_cap_that_batches_share_with_chats_is_warned_of() {
+    let cap = |more: &str| format!("  cap: {{ scope: tenant, unit: slots, concurrency: 128, {more} }}\n");
+    let route = |pattern: &str| format!("  - {{ name: r, match: {{ route: '{pattern}' }} }}\n");
+    assert_warns(&plan(&route("*"), &cap("")), &["6 limits.cap"]);
+    assert_warns(&plan(&route("*"), &cap("match: { route: [chat.generate, 'batch.*'] }")), &["6 limits.cap"]);
+    assert_warns(&plan(&route("*"), &cap("match: { route: batch.run }")), &[]);
+    assert_warns(&plan(&route("chat.*"), &cap("")), &[]);
 }
 
 #[test]

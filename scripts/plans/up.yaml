@@ -25,7 +25,12 @@ limits:
   team-month: { scope: tenant, unit: micros, period: { limit: 500 USD, every: month } }
   person-month: { scope: tenant+user, unit: micros, period: { limit: 100 USD, every: month } }
   run-cap: { scope: tenant+run, unit: micros, period: { limit: 20 USD, every: lifetime }, ladder: none }
-  team-parallel: { scope: tenant, unit: slots, concurrency: 128 } # half of the 256 requests that may run at one provider
+  team-parallel: # half of the 256 requests that may run at one provider
+    scope: tenant
+    unit: slots
+    concurrency: 128
+    # All routes of the gateway except batch.run, since a batch would keep its slot for hours.
+    match: { route: [chat.generate, embeddings, models, images, "audio.*", rerank, moderations, batch.files, batch.manage] }
 
 # The makers' prices for a million tokens. The first plan has those of 2026-12-28, from the price list of LiteLLM 1.108.22.
 # `holdfast prices update` brings newer prices and more models. A model without a price is refused.

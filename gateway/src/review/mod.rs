@@ -12,6 +12,7 @@ mod shared;
 
 use std::collections::BTreeMap;
 
+use holdfast_proto::ledger::Unit;
 use holdfast_proto::ledger::limits::LEGS_MAX;
 use holdfast_proto::ledger::plan::{Limit, Match, Plan, PlanError};
 use holdfast_proto::ledger::rules::NEIGHBOURS;
@@ -118,6 +119,7 @@ impl Review {
         }
         for limit in &self.plan.limits {
             found.extend(self.unused(limit));
+            found.extend(self.blocked_by_batches(limit));
             found.extend(self.unprotected(limit));
             found.extend(self.badly_keyed(limit));
             found.extend(self.cannot_occur(limit));
@@ -139,6 +141,17 @@ impl Review {
         let is_used = (0..self.plan.routes.len()).any(|at| self.applies_on(at, limit));
         let problem = "never applies: no route takes a request that it matches".to_owned();
         (!is_used).then(|| self.at_limit(limit, &[], problem))
+    }
+
+    fn blocked_by_batches(&self, limit: &Limit) -> Option<PlanError> {
+        let counts = |route| {
+            let fits = |matches: &Match| requests::part_fits(&matches.route, Some(route));
+            fits(&limit.matches) && self.plan.routes.iter().any(|route| fits(&route.matches))
+        };
+        let problem = "counts batches together with chats. A batch keeps its slot for hours, so batches can block all chats. Give this \
+                       limit a `match` whose routes leave out batch.run";
+        (limit.unit == Unit::Slots && counts("batch.run") && counts("chat.generate"))
+            .then(|| self.at_limit(limit, &[], problem.to_owned()))
     }
 
     fn applies_on(&self, at: usize, limit: &Limit) -> bool {
