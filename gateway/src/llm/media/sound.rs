@@ -19,6 +19,12 @@ const TRACKS_MAX: usize = 8;
 /// Encoders fill up the last frame. So the first of so many parts of a second does not begin a further second.
 const PARTS_PER_SECOND: u64 = 20;
 
+const NANOS: u64 = 1_000_000_000;
+
+/// Each MP3 file has some frames without sound. Of files that are joined, this much does not count for each that is not short.
+const PADDING_NANOS: u64 = NANOS / 8;
+const SHORT_NANOS: u64 = 10 * NANOS;
+
 /// The longest packet of Opus. Those of Vorbis are usually shorter.
 const OGG_PACKET_MS_MAX: u64 = 120;
 
@@ -27,14 +33,28 @@ const OGG_PACKET_MS_MAX: u64 = 120;
 pub(super) fn seconds_of(file: &[u8]) -> Option<u64> {
     let (count, per_second) = match file.get(..8)? {
         [b'R', b'I', b'F', b'F', ..] => wave(file),
-        [b'f', b'L', b'a', b'C', ..] => flac(file),
-        [b'O', b'g', b'g', b'S', ..] => ogg(file),
+        [b'f', b'L', b'a', b'C', ..] => joined(file, b"fLaC", flac),
+        [b'O', b'g', b'g', b'S', ..] => joined(file, b"OggS\0\x02", ogg),
         [_, _, _, _, b'f', b't', b'y', b'p'] => mp4(file),
-        [0x1a, 0x45, 0xdf, 0xa3, ..] => webm(file),
+        [0x1a, 0x45, 0xdf, 0xa3, ..] => joined(file, &file[..4], webm),
         _ => frames(file),
     }?;
     (count > 0 && per_second > 0)
         .then(|| count.saturating_sub(per_second / PARTS_PER_SECOND).div_ceil(per_second).max(1))
+}
+
+/// Measures a file that may consist of several recordings, which each begin with `mark` and count from their own start.
+fn joined(file: &[u8], mark: &[u8], measure: fn(&[u8]) -> Option<(u64, u64)>) -> Option<(u64, u64)> {
+    let nanos = |part: &[u8]| {
+        let (count, per_second) = measure(part)?;
+        Some(
+            u64::try_from((u128::from(count) * u128::from(NANOS)).checked_div(per_second.into())?)
+                .unwrap_or(u64::MAX),
+        )
+    };
+    let (mut start, ends) = (0, memmem::find_iter(file, mark).chain([file.len()]));
+    let parts = ends.filter_map(|end| nanos(&file[std::mem::replace(&mut start, end)..end]));
+    Some((parts.reduce(u64::saturating_add).max(nanos(file))?, NANOS))
 }
 
 fn big(bytes: &[u8], at: usize, length: usize) -> Option<u64> {
@@ -231,20 +251,36 @@ fn webm(mut rest: &[u8]) -> Option<(u64, u64)> {
         }
         rest = later;
     }
-    Some(((ticks - first.unwrap_or(0)).saturating_mul(tick_ns), 1_000_000_000))
+    Some(((ticks - first.unwrap_or(0)).saturating_mul(tick_ns), NANOS))
 }
 
-/// Adds up the frames of MP3 or AAC. They must fill most of the file.
+/// Adds up the frames of MP3 or AAC. Frames and tags must fill most of the file.
 fn frames(file: &[u8]) -> Option<(u64, u64)> {
-    let tag = file.strip_prefix(b"ID3").and_then(|tag| tag.get(3..7));
-    let start =
-        tag.map_or(0, |size| 10 + size.iter().fold(0, |sum, byte| sum << 7 | usize::from(byte & 0x7f)));
-    let (mut at, mut nanos) = (start, 0);
-    while let Some((length, samples, rate)) = big(file, at, 6).and_then(frame) {
-        at += length as usize;
-        nanos += samples * 1_000_000_000 / rate;
+    let tag_end = |at: usize| {
+        let size = file.get(at..)?.strip_prefix(b"ID3")?.get(3..7)?;
+        Some(at + 10 + size.iter().fold(0, |sum, byte| sum << 7 | usize::from(byte & 0x7f)))
+    };
+    let frame_at = |at: usize| big(file, at, 6).and_then(frame);
+    let (mut at, mut in_tag_until) = (tag_end(0).unwrap_or(0), 0);
+    // `run`: the length since the last bytes that were no frame.
+    let (mut nanos, mut run, mut last_rate, mut sound_bytes, mut other_bytes) = (0, 0, 0, 0, 0);
+    while at < file.len() || run > 0 {
+        // Other bytes may look like the head of a frame.
+        let is_real = |(length, _, rate): &(u64, u64, u64)| {
+            run > 0 || sound_bytes == 0 || *rate == last_rate || frame_at(at + *length as usize).is_some()
+        };
+        if let Some((length, samples, rate)) = frame_at(at).filter(is_real) {
+            (at, sound_bytes, last_rate) = (at + length as usize, sound_bytes + length, rate);
+            run += samples * NANOS / rate;
+            continue;
+        }
+        // A decoder also looks for frames within a tag that is not at the start.
+        in_tag_until = tag_end(at).unwrap_or(0).max(in_tag_until);
+        other_bytes += u64::from(at >= in_tag_until);
+        nanos += run - if run >= SHORT_NANOS && nanos > 0 { PADDING_NANOS } else { 0 };
+        (at, run) = (at + 1, 0);
     }
-    (file.len().saturating_sub(at) <= (at - start) / 10).then_some((nanos, 1_000_000_000))
+    (other_bytes <= sound_bytes / 10).then_some((nanos, NANOS))
 }
 
 /// The bytes, the samples and the samples per second of a frame, by its first 48 bits.
@@ -404,6 +440,38 @@ mod tests {
             assert_eq!(seconds_of(&file), Some(7), "{:?}", &file[..8]);
         }
         assert_eq!(seconds_of(b"some text, and no recording"), None);
+    }
+
+    #[test]
+    fn recordings_that_are_joined_count_as_long_as_they_are_together() {
+        // 15 seconds, and the frames that an encoder adds.
+        let sound = [&b"\xff\xfb\x90\x00"[..], &[0; 413]].concat().repeat(577);
+        let tag = |content: &[u8]| {
+            let size = [21, 14, 7, 0].map(|shift| (content.len() >> shift) as u8 & 0x7f);
+            [&b"ID3\x04\0\0"[..], &size, content].concat()
+        };
+        let mut random = ChaCha8Rng::seed_from_u64(1);
+        let picture: Vec<u8> = (0..100_000).map(|_| random.random::<u8>().min(0xfe)).collect();
+        let old_tag = [&b"TAG"[..], &[b' '; 125]].concat();
+        for parts in [[&tag(b"a"), &sound, &tag(&picture), &sound], [&sound, &old_tag, &sound, &old_tag]] {
+            assert_eq!(seconds_of(&parts.map(Vec::as_slice).concat()), Some(30));
+        }
+        assert_eq!(
+            seconds_of(&[sound.clone(), tag(&sound)].concat()),
+            Some(30),
+            "a later tag hides no sound"
+        );
+
+        let mut others = parts();
+        others[0][5] = 2;
+        for part in [&others[0], &others[2], &others[4]] {
+            assert_eq!(
+                seconds_of(&part.repeat(3)).map(|seconds| seconds.abs_diff(90) <= 1),
+                Some(true),
+                "{:?}",
+                &part[..4]
+            );
+        }
     }
 
     #[test]
