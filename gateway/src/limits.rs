@@ -277,6 +277,12 @@ pub const RESPONSE_PAUSE_MS: u64 = 500;
 /// Longest pause between two polls of a background response. Each pause is twice as long as the last one.
 pub const RESPONSE_PAUSE_MAX: Duration = Duration::from_secs(15);
 
+/// Old work is polled after a quarter of its age, but at least this often. A caller who finds it ended has it settled at once.
+pub(crate) const OLD_WORK_PAUSE_MAX: Duration = Duration::from_secs(300);
+
+/// How long the settlement of a response without usage waits for the streams that callers still read.
+pub(crate) const STREAMS_WAIT_MAX: Duration = Duration::from_secs(3_600);
+
 /// How long the provider may take to answer.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -301,6 +307,9 @@ pub(crate) const BATCH_LINES_MAX: usize = 100_000;
 
 /// How long a batch or an upload stays in its list.
 pub(crate) const BATCH_LIST_KEPT_MS: u64 = 30 * 24 * 3_600_000;
+
+/// How long a deleted object keeps its place, so that a caller can continue a list after it.
+pub(crate) const DELETED_KEPT_MS: u64 = 120_000;
 
 /// Downloads of results at the same time: from one upstream, and of one tenant. They take no slots of the polls.
 pub(crate) const BATCH_DOWNLOADS_MAX: usize = 32;

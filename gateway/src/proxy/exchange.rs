@@ -113,12 +113,25 @@ impl Exchange {
         }
         let running = self.begin(route).await?;
         let Exchange {
-            proxy, head, parsed, models, request, api, price, key, fingerprint, ids, memory, ..
+            proxy,
+            head,
+            parsed,
+            models,
+            request,
+            labels,
+            api,
+            price,
+            key,
+            fingerprint,
+            ids,
+            memory,
+            ..
         } = *self;
         let of_model = || policy.price(parsed.model.as_ref().map_or("", |model| model.as_str()));
         let mut tally = UsageTally::new(request.tenant.clone(), &parsed, price, of_model);
         tally.facts.trace_id = trace_id(&head.headers).unwrap_or_default().to_owned();
         tally.facts.price_generation = policy.generation();
+        tally.report = parsed.is_background.then(|| proxy.reports.of_hold(&request, labels));
         let job = Box::new(Job {
             tally,
             proxy,

@@ -66,7 +66,7 @@ pub(super) struct Job {
     pub(super) needs_ledger: bool,
     /// The entry of a batch or a background response in the registry.
     pub(super) shared: Option<Box<SharedWork>>,
-    /// The batch or file that the request has made, until the registry has it.
+    /// The batch or file that the request has made, until the registry has it. Before that, the room that is kept for it.
     pub(super) made: Option<Box<ObjectEntry>>,
     pub(super) tally: UsageTally,
 }

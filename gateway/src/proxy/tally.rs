@@ -50,6 +50,10 @@ pub(super) struct UsageTally {
     pub(super) facts: Facts,
     /// Set if the request makes a batch.
     pub(super) batch: Option<Arc<BatchHold>>,
+    /// The estimated tokens that callers have received in the streams of a background response.
+    pub(super) received: u64,
+    /// For a batch or a background response: a report of its hold, as text. It says who pays if a restore loses the reservation.
+    pub(super) report: Option<String>,
 }
 
 impl UsageTally {
@@ -78,6 +82,8 @@ impl UsageTally {
             prices: parsed.prices.clone(),
             uses_reported_cost: false,
             facts: Facts::default(),
+            received: 0,
+            report: None,
         }
     }
 
@@ -112,8 +118,11 @@ impl UsageTally {
         }
     }
 
-    /// How the operation ended if nobody knows its usage: the held amounts count.
+    /// How the operation ended if nobody knows its usage: the held amounts count, unless callers have received more.
     pub(super) fn unknown(&mut self) -> OperationEnd {
+        if self.received > self.estimate.completion {
+            return OperationEnd::guessed(self.seen(self.received, &AnswerNames::default()));
+        }
         self.used = None;
         OperationEnd::guessed(Amounts::NONE)
     }

@@ -65,6 +65,15 @@ impl Background {
         })
     }
 
+    /// Whether a response was cancelled.
+    pub(crate) fn is_cancelled(&self, id: &str) -> bool {
+        self.lock()
+            .iter()
+            .rev()
+            .find(|running| running.id == id)
+            .is_some_and(|running| running.cancelled.is_some())
+    }
+
     /// Deletes a response. Returns its last state.
     pub fn delete(&self, id: &str) -> Found {
         let found = self.find(id);

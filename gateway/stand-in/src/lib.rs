@@ -8,7 +8,7 @@
 //!
 //! `GET` and `DELETE /v1/responses/{id}` and `POST /v1/responses/{id}/cancel` answer with the id, if it is one of the stand-in. A
 //! response with `background: true` is `queued` first, then `in_progress` as long as its last token takes at the ordered pace. It goes
-//! on if its stream is cut. The same request has the same id.
+//! on if its stream is cut, and its stream ends if it is cancelled. The same request has the same id.
 //!
 //! It also makes images, speech, transcripts, ranks and moderations. A model whose name begins with `dall-e` reports no usage, and one
 //! with `whisper` in its name reports seconds. In a multipart body, an order is a field such as `metadata[stand_in_status]`.

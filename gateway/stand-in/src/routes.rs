@@ -10,6 +10,7 @@ use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use bytes::Bytes;
+use futures_util::StreamExt;
 use serde_json::{Value, json};
 
 use super::answer::CREATED;
@@ -124,7 +125,9 @@ async fn answer(
         entry.end(RequestEnd::Failed);
         return Err(ProviderError::new(status, format!("failed with {status} as ordered")));
     }
-    if endpoint.path == responses::ENDPOINT.path && ask.fields.get("background") == Some(&Value::Bool(true)) {
+    let is_background =
+        endpoint.path == responses::ENDPOINT.path && ask.fields.get("background") == Some(&Value::Bool(true));
+    if is_background {
         let queued = shared.background.begin(&ask);
         if !ask.stream {
             entry.end(RequestEnd::Answered);
@@ -135,7 +138,12 @@ async fn answer(
         Some(events) if ask.stream => {
             let orders = ask.orders.clone();
             let headers = [(CONTENT_TYPE, "text/event-stream; charset=utf-8"), (CACHE_CONTROL, "no-cache")];
-            Ok((headers, events::body(events(ask), orders, endpoint.provider, entry)).into_response())
+            let id = is_background.then(|| responses::id(&ask));
+            let body = events::body(events(ask), orders, endpoint.provider, entry);
+            let Some(id) = id else { return Ok((headers, body).into_response()) };
+            let background = shared.background.clone();
+            let goes_on = move |_: &_| std::future::ready(!background.is_cancelled(&id));
+            Ok((headers, Body::from_stream(body.into_data_stream().take_while(goes_on))).into_response())
         }
         _ => in_one_piece(&ask, (endpoint.whole)(&ask)?, endpoint, entry).await,
     }

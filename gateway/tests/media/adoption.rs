@@ -254,3 +254,22 @@ async fn the_ledger_equals_the_bill_of_the_provider() {
     nothing_runs(&world).await;
     world.audit().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn work_that_the_ledger_has_settled_and_forgotten_is_not_booked_again() {
+    let world = World::new(&(plan("", LIMITS) + "id_window: 10s\n")).await;
+    let (lost, other) = (world.door("a", never_asks).await, world.door("b", never_asks).await);
+    let path = begin(&lost, ("acme", MESSAGE_BATCHES), json!({})).await;
+    let id = running(&world).await[0].id;
+    drop(lost);
+    send(&other, "acme", "GET", &path).await;
+    eventually("the ledger has forgotten it", async || world.ledger.get(id).await.err()).await;
+    let back = world.door("a", asks).await;
+    eventually("it follows nothing", async || {
+        back.get("/metrics", &[]).await.text.contains("background_responses 0").then_some(())
+    })
+    .await;
+    nothing_runs(&world).await;
+    back.stop().await;
+    assert_eq!(world.used("acme", "money").await, 2 * LARGE);
+}

@@ -66,7 +66,7 @@ async fn case_312_pages_may_go_to_any_gateway() {
         (entry.value.as_ref().unwrap().ends_at_ms.unwrap() - world.ledger.ledger_ms()).div_ceil(86_400_000)
     };
     let stored = entries(&world, "stored_objects").await;
-    assert_eq!(stored.iter().filter(|entry| days(entry) == 30).count(), 24);
+    assert_eq!(stored.iter().filter(|entry| days(entry) == 30).count(), 24 - 4, "four are deleted");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -144,4 +144,54 @@ async fn a_full_share_of_the_registry_refuses_work_before_the_provider_gets_it()
     assert_eq!(world.seen.count(), 0);
     // The provider numbers its objects, so this is its first one.
     assert!(make(&door, MESSAGE_BATCHES).await.starts_with("msgbatch_0000000000000001"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_and_refused_uploads_leave_their_room_to_new_ones() {
+    let world = world().await;
+    let door = world.door("a", never_asks).await;
+    let astray = world
+        .door("b", |config| {
+            never_asks(config);
+            config.upstream.url.push_str("/nowhere/v1");
+        })
+        .await;
+    assert_eq!(upload_lines(&astray, "acme", CHATS, &[plain("small")]).await.status, 404);
+    eventually("no room is kept", async || entries(&world, "stored_objects").await.is_empty().then_some(()))
+        .await;
+
+    // Removing one large entry makes room for some hundred uploads.
+    fill(&world, "stored_objects", "acme").await;
+    let mut made = Vec::new();
+    for large in entries(&world, "stored_objects").await {
+        let answer = upload_lines(&door, "acme", CHATS, &[plain("small")]).await;
+        if answer.status == 200 {
+            made.push(id_of(&answer));
+            break;
+        }
+        let write = Some(v1::WriteId {
+            id: rand::random::<[u8; 16]>().to_vec().into(),
+            deadline_ms: world.ledger.ledger_ms() + 200_000,
+        });
+        world
+            .ledger
+            .write_entry(v1::WriteEntryRequest {
+                key: large.key,
+                expected: Some(large.version),
+                value: None,
+                write,
+            })
+            .await
+            .unwrap();
+    }
+    loop {
+        match upload_lines(&door, "acme", CHATS, &[plain("small")]).await {
+            answer if answer.status == 200 => made.push(id_of(&answer)),
+            answer => break assert_refused(&answer, 503, "share of registry"),
+        }
+    }
+    for id in &made[made.len() - 3..] {
+        assert_eq!(send(&door, "acme", "DELETE", &format!("{FILES}/{id}")).await.status, 200);
+    }
+    make(&door, FILES).await;
 }

@@ -2,6 +2,7 @@
 
 mod adoption;
 mod batches;
+mod cancelled;
 mod colleagues;
 mod lists;
 mod requests;

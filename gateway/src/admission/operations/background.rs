@@ -4,14 +4,17 @@ use std::sync::Arc;
 
 use holdfast_client::core::{Operation, OperationEnd};
 use holdfast_client::usage::Details;
-use holdfast_client::{CallError, Command, Decided, Done, ErrorReason, ReservationId};
+use holdfast_client::{CallError, Command, Decided, Done, ErrorReason, ReservationId, TenantId, v1};
 use holdfast_proto::ledger::command::{Correct, Settle};
 use holdfast_proto::ledger::ids::OperationId;
+use holdfast_proto::usage::is;
 
 use super::record::Record;
 use super::{Journaled, Operations, Running};
 use crate::admission::journal::JournalError;
 use crate::limits::RECONCILE_INTERVAL;
+
+const ID_AHEAD_MS: u64 = 10_000;
 
 impl Running {
     /// The operation id that its reservation was started with.
@@ -53,16 +56,56 @@ impl Operations {
         Some(Box::new(Running { operation, usage_deadline_ms, kept }))
     }
 
-    /// Whether the ledger says that nothing can change the usage of a reservation any more.
-    pub(crate) async fn is_final(&self, id: ReservationId) -> bool {
+    /// Whether the ledger says that nothing can change the usage of a reservation any more. `None`: it does not have the reservation.
+    pub(crate) async fn is_final(&self, id: ReservationId) -> Option<bool> {
         match self.client.with_fast_failure().get(id).await {
             Ok(Decided { done: Done::Receipt(receipt), .. }) => {
                 let estimate = receipt.extras.as_ref().and_then(|extras| extras.estimate);
-                !receipt.state.is_open() && estimate.is_none_or(|estimate| estimate.correction.is_some())
+                Some(
+                    !receipt.state.is_open() && estimate.is_none_or(|estimate| estimate.correction.is_some()),
+                )
             }
-            Ok(_) => true,
-            Err(error) => is_forgotten(&error),
+            Ok(_) => Some(true),
+            Err(error) => (!is_forgotten(&error)).then_some(false),
         }
+    }
+
+    /// Whether a reservation that the ledger does not have was lost in a restore. Otherwise it has ended long ago, and the usage record
+    /// has its row, or that of a report with the provider's id. False if the record cannot tell. `None`: the ledger does not answer.
+    pub(crate) async fn is_lost(
+        &self,
+        id: ReservationId,
+        tenant: &TenantId,
+        provider_id: &str,
+    ) -> Option<bool> {
+        // The time in an id may be a little ahead of the ledger's.
+        let mut from_ms = id.time_ms().saturating_sub(ID_AHEAD_MS);
+        for filter in [is("id", [id.to_string()]), is("provider_id", [provider_id])] {
+            let (mut after, mut is_at_end) = (None, false);
+            while !is_at_end {
+                let (filters, as_tenant) = (vec![filter.clone()], Some(tenant.to_string()));
+                let selection =
+                    Some(v1::UsageSelection { from_ms, filters, as_tenant, ..Default::default() });
+                let request = v1::ListUsageRequest { selection, after, rows_max: 1, ..Default::default() };
+                let cause = |error: &CallError| error.failure()?.facts.metadata.get("cause").cloned();
+                match self.client.usage_page(request).await.map_err(CallError::without_access) {
+                    Ok(page) if !page.rows.is_empty() => return Some(false),
+                    Ok(page) => (after, is_at_end) = (page.next, !page.more),
+                    Err(CallError::Unavailable(_) | CallError::Unknown(_)) => return None,
+                    // The backup had no rows, so only later ones can be read.
+                    Err(error)
+                        if from_ms > 0 && cause(&error).as_deref() == Some(v1::UsageCoverage::RESTORE) =>
+                    {
+                        from_ms = 0
+                    }
+                    Err(error) => {
+                        tracing::warn!(%id, provider_id, %error, "the usage record cannot tell whether this work was booked");
+                        return Some(false);
+                    }
+                }
+            }
+        }
+        Some(true)
     }
 
     /// Writes the end of an operation to the journal. After a crash, the reconciler settles with it.
@@ -106,11 +149,12 @@ impl Operations {
                 }
                 SharedEnd::Later
             }
-            Err(error) if !is_forgotten(&error) => {
+            Err(error) if is_forgotten(&error) => SharedEnd::Forgotten,
+            Err(error) => {
                 tracing::warn!(%id, %error, "the ledger refuses the end of this operation");
                 SharedEnd::Refused
             }
-            _ => SharedEnd::Later,
+            Ok(_) => SharedEnd::Later,
         }
     }
 
@@ -129,10 +173,12 @@ pub(crate) enum SharedEnd {
     First,
     /// The reservation had ended before.
     Later,
+    /// The ledger does not have the reservation.
+    Forgotten,
     /// The reservation is still open.
     Refused,
 }
 
-fn is_forgotten(error: &CallError) -> bool {
+pub(super) fn is_forgotten(error: &CallError) -> bool {
     matches!(error.reason(), Some(ErrorReason::NotFound | ErrorReason::IdTooOld))
 }

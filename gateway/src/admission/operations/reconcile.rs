@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use holdfast_client::core::{Reconcile, ReconcileStep, Reconciled};
+use holdfast_client::core::{OperationEnd, Reconcile, ReconcileStep, Reconciled};
 use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::ids::OperationId;
 use tokio_util::sync::CancellationToken;
 
 use super::Operations;
+use super::background::is_forgotten;
 use super::record::Record;
 use crate::admission::details::without_items;
 use crate::limits::{RECONCILE_AT_ONCE_MAX, RECONCILE_INTERVAL, UNKNOWN_RETRY_MAX};
@@ -86,7 +87,15 @@ impl Operations {
         let (mut step, mut client) = (reconcile.begin(), self.client_with(&record.details));
         loop {
             step = match step {
-                ReconcileStep::Submit(command) => reconcile.on_answer(client.submit(*command).await),
+                ReconcileStep::Submit(command) => {
+                    let answer = client.submit(*command).await;
+                    if answer.as_ref().is_err_and(is_forgotten)
+                        && let Some(end) = ended.filter(OperationEnd::used_something)
+                    {
+                        tracing::warn!(%id, used = ?end.actual, "the ledger does not have this reservation; after a restore, its usage is not booked");
+                    }
+                    reconcile.on_answer(answer)
+                }
                 ReconcileStep::AskReceipt => {
                     // The tokens of an estimate are not those of a receipt.
                     client = self.client_with(&without_items(&record.details));

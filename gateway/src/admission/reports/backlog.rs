@@ -153,7 +153,7 @@ impl Queues {
     }
 }
 
-fn encode(usage: &Usage) -> Vec<u8> {
+pub(super) fn encode(usage: &Usage) -> Vec<u8> {
     let report = v1::ReportRequest {
         labels: encode_labels(&usage.labels.named),
         credential_labels: encode_labels(&usage.labels.of_credential),
@@ -163,7 +163,7 @@ fn encode(usage: &Usage) -> Vec<u8> {
     Stored { report: Some(report), origin: usage.origin as u32, details }.encode_to_vec()
 }
 
-fn decode(value: &[u8]) -> Result<Usage, String> {
+pub(super) fn decode(value: &[u8]) -> Result<Usage, String> {
     let stored = Stored::decode(value).map_err(|error| error.to_string())?;
     let wire = stored.report.ok_or("it has no report")?;
     let report = Report::try_from(&wire).map_err(|error| error.to_string())?;

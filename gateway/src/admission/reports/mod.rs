@@ -9,6 +9,7 @@ mod legacy;
 
 use std::sync::Arc;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::future::join_all;
 use holdfast_ceiling::Full;
 use holdfast_client::core::OperationEnd;
@@ -40,7 +41,7 @@ pub(crate) enum Origin {
     Envoy = 1,
     /// A caller of the JSON API, who has made the id and may repeat it.
     Caller = 2,
-    /// The gateway has measured more than a request held on a shard.
+    /// The gateway has measured more than a request held on a shard, or the usage of work whose reservation is lost.
     MeasuredOverrun = 3,
     /// A caller has settled more than it held on a shard.
     CallerOverrun = 4,
@@ -127,6 +128,29 @@ impl Reports {
         Usage { report: Report { id: self.new_id(), request, key }, labels, origin, details }
     }
 
+    /// A report of what a request holds, as text for [`Reports::book_lost`].
+    pub(crate) fn of_hold(&self, request: &Request, labels: SentLabels) -> String {
+        let usage = self.usage(request.clone(), labels, None, Origin::MeasuredOverrun, Details::NONE);
+        BASE64_STANDARD.encode(backlog::encode(&usage))
+    }
+
+    /// Books the end of a reservation that a restore has lost. `None`: there is no report of its hold.
+    pub(crate) async fn book_lost(
+        &self,
+        hold: Option<&str>,
+        id: ReservationId,
+        end: &OperationEnd,
+        details: Details,
+    ) -> Option<()> {
+        let Usage { report: Report { mut request, .. }, labels, origin, .. } =
+            backlog::decode(&BASE64_STANDARD.decode(hold?).ok()?).ok()?;
+        request.amounts = end.actual.iter().fold(request.amounts, |all, (unit, used)| all.with(unit, used));
+        // Two gateways may follow the same work.
+        let key = format!("lost.{id}").parse().ok();
+        self.book_later(self.usage(request, labels, key, origin, details)).await;
+        Some(())
+    }
+
     fn new_id(&self) -> ReservationId {
         ReservationId::from_parts(self.client.ledger_ms(), rand::random())
     }
@@ -140,8 +164,8 @@ impl Reports {
         };
         let client = client.with_labels(labels.clone()).with_details(details.clone());
         let mut booked = self.send(&client, usage).await;
-        if report.key.is_some() && booked.as_ref().is_err_and(|no| no.reason() == Some(ErrorReason::Conflict))
-        {
+        let is_taken = booked.as_ref().is_err_and(|no| no.reason() == Some(ErrorReason::Conflict));
+        if is_taken && report.key.is_some() && *origin != Origin::Caller {
             // Callers choose keys too. One who takes the key of Envoy's report must still pay.
             let without_key = Usage { report: Report { key: None, ..report.clone() }, ..usage.clone() };
             booked = self.send(&client, &without_key).await;

@@ -92,6 +92,10 @@ impl ResponseState {
         (has_ended || state.is_running()).then_some(state)
     }
 
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.status == "cancelled"
+    }
+
     /// Whether the provider still works on it.
     pub fn is_running(&self) -> bool {
         matches!(self.status.as_str(), "queued" | "in_progress")

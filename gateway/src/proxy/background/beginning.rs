@@ -39,7 +39,7 @@ impl SharedWork {
             operation: operation.to_owned(),
             record: Record::of(tally, &upstream.config.name, runs_at, usage_deadline_ms).to_bytes(),
             upstream_url: upstream.config.address(""),
-            claim: None,
+            ..StoredWork::default()
         };
         SharedWork {
             tenant: tally.tenant.clone(),
@@ -96,10 +96,15 @@ impl Job {
     }
 
     /// Gives the ledger what any gateway needs to settle the work. Call this before the caller learns the provider's id.
+    /// `is_streaming`: the caller reads a stream that has not ended.
     ///
     /// # Errors
     /// The ledger does not have it. The caller must not learn the id then, so the work is cancelled.
-    pub(in crate::proxy) async fn share(&mut self, runs_at: &RunsAt) -> Result<(), ErrorAnswer> {
+    pub(in crate::proxy) async fn share(
+        &mut self,
+        runs_at: &RunsAt,
+        is_streaming: bool,
+    ) -> Result<(), ErrorAnswer> {
         let proxy = Arc::clone(&self.proxy);
         let (Some(shared), Some(upstream), Some(registry)) = (
             self.shared.as_deref_mut().filter(|shared| shared.lacks_id()),
@@ -110,6 +115,7 @@ impl Job {
         };
         let named = (shared.reservation, shared.stored.operation.as_str(), shared.usage_deadline_ms);
         *shared = SharedWork::new(named, &self.tally, &upstream, runs_at);
+        shared.stored.open_streams = is_streaming.into();
         if !self.needs_ledger && !proxy.admission.reach().is_reachable() {
             return Ok(());
         }
@@ -145,7 +151,7 @@ impl Job {
             }
         }
         // The task comes second, or it might settle the work and remove its entry before the entry is complete.
-        let stored = proxy.cut.run_until_cancelled(self.share(&runs_at)).await;
+        let stored = proxy.cut.run_until_cancelled(self.share(&runs_at, false)).await;
         Following { counted: Some(counted), shared, tally: self.tally.clone(), runs_at }.spawn(&proxy, false);
         stored.unwrap_or_else(|| Err(stopping()))
     }
@@ -154,10 +160,20 @@ impl Job {
     /// entry with the provider's id stays, so that a gateway adopts it and asks the provider.
     pub(in crate::proxy) fn unshare(&mut self, is_exact: bool) {
         let shared = self.shared.take().filter(|shared| is_exact || shared.lacks_id());
-        if let Some(shared) = shared
-            && let Some(registry) = self.proxy.admission.registry()
-        {
-            self.proxy.tasks.spawn(async move { drop(shared.remove(&registry).await) });
-        }
+        let place = self.made.take_if(|made| made.is_unanswered());
+        let Some(registry) =
+            (shared.is_some() || place.is_some()).then(|| self.proxy.admission.registry()).flatten()
+        else {
+            return;
+        };
+        let tenant = self.tenant.clone();
+        self.proxy.tasks.spawn(async move {
+            if let Some(shared) = shared {
+                drop(shared.remove(&registry).await);
+            }
+            if let Some(place) = place {
+                drop(place.remove(&registry, &tenant).await);
+            }
+        });
     }
 }

@@ -4,17 +4,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use holdfast_client::ReservationId;
+use holdfast_client::core::OperationEnd;
+use holdfast_client::usage::Details;
 use tokio::sync::watch;
 use tracing::Instrument;
 
 use super::poll::{Found, Hint, Poller};
 use super::shared::{Follower, SharedWork};
+use super::streams::reports_completion;
 use super::{Followed, Key, RunsAt};
 use crate::admission::operations::SharedEnd;
 use crate::limits::{
-    BATCH_AGE_MAX, RENEWALS_PER_DEADLINE, RESPONSE_AGE_MAX, RESPONSE_ASKED_MIN, RESPONSE_ON_SHARD_MAX,
-    RESPONSE_PAUSE_MAX,
+    BATCH_AGE_MAX, RECONCILE_INTERVAL, RENEWALS_PER_DEADLINE, RESPONSE_AGE_MAX, RESPONSE_ASKED_MIN,
+    RESPONSE_ON_SHARD_MAX, RESPONSE_PAUSE_MAX,
 };
 use crate::proxy::Proxy;
 use crate::proxy::exchange::Counted;
@@ -60,6 +62,7 @@ impl Following {
             tenant: tally.tenant.clone(),
             address: address.clone(),
             id: id.clone(),
+            began: tally.began,
             pause: Duration::from_millis(proxy.config.response_pause_ms),
             poll_timeout,
             hint,
@@ -79,11 +82,11 @@ impl Following {
     }
 
     async fn run(&mut self, proxy: &Proxy, poller: &Poller, tell: &watch::Sender<bool>) {
-        let reservation = self.shared.as_ref().map(|shared| shared.reservation);
-        let found = tokio::select! {
-            found = poller.until_ended(|| is_final(proxy, reservation)) => found,
-            () = self.keep(proxy, &poller.is_guest) => Found::Settled,
+        let (found, received) = tokio::select! {
+            ended = self.until_ended(proxy, poller) => ended,
+            () = self.keep(proxy, &poller.is_guest) => (Found::Settled, 0),
         };
+        self.tally.received = self.tally.received.max(received);
         let is_settled = !matches!(found, Found::NotYet);
         if is_settled {
             // Boxed, since few of the many tasks are at this step.
@@ -96,6 +99,17 @@ impl Following {
         if is_settled && let Some((shared, registry)) = self.shared.as_ref().zip(proxy.admission.registry()) {
             drop(Box::pin(shared.remove(&registry)).await);
         }
+    }
+
+    /// How the work has ended. If that does not tell the usage, also the tokens that callers have received.
+    async fn until_ended(&self, proxy: &Proxy, poller: &Poller) -> (Found, u64) {
+        let found = poller.until_ended(|| is_final(proxy, self.shared.as_ref())).await;
+        let lacks_usage = match &found {
+            Found::Response(body) => !reports_completion(body),
+            other => matches!(other, Found::Gone) && self.tally.batch.is_none(),
+        };
+        let Some(shared) = self.shared.as_ref().filter(|_| lacks_usage) else { return (found, 0) };
+        Box::pin(shared.received(proxy)).await.map_or((Found::Gone, 0), |received| (found, received))
     }
 
     /// Renews the claim and the usage deadline. Returns if another gateway has settled the work.
@@ -128,7 +142,7 @@ impl Following {
         // After a restart, other models have the prices of the plan in force.
         tally.prices.policy = tally.prices.policy.take().or_else(|| proxy.admission.policy());
         let (is_read, end) = match found {
-            Found::Response(body) => (true, tally.ending_of(&body)),
+            Found::Response(body) => (reports_completion(&body), tally.ending_of(&body)),
             Found::Batch(usage) => (usage.is_read(), usage.ending(tally)),
             Found::Gone => (false, tally.unknown()),
             Found::Settled | Found::NotYet => return,
@@ -151,17 +165,40 @@ impl Following {
         match proxy.operations.settle_shared(named, end, &details, is_read && !end.actual.is_empty()).await {
             SharedEnd::First => tally.add_to_figures(proxy, &end, None),
             SharedEnd::Later => {}
+            SharedEnd::Forgotten => self.book_if_lost(proxy, end, details).await,
             // The reconciler keeps trying.
             SharedEnd::Refused => self.counted = None,
         }
     }
+
+    /// Books work whose reservation the ledger does not have, unless another gateway has booked it.
+    async fn book_if_lost(&self, proxy: &Proxy, end: OperationEnd, details: Details) {
+        let Some(SharedWork { tenant, reservation, id, .. }) = &self.shared else { return };
+        loop {
+            match proxy.operations.is_lost(*reservation, tenant, id).await {
+                Some(true) => break,
+                Some(false) => return,
+                None => tokio::time::sleep(RECONCILE_INTERVAL).await,
+            }
+        }
+        self.tally.add_to_figures(proxy, &end, None);
+        let (tenant, used) = (tenant.as_str(), format!("{:?}", end.actual));
+        match proxy.reports.book_lost(self.tally.report.as_deref(), *reservation, &end, details).await {
+            Some(()) => {
+                tracing::warn!(%reservation, tenant, used, "a restore has lost this reservation, so its usage is booked as a report")
+            }
+            None => {
+                tracing::error!(%reservation, tenant, used, "a restore has lost this reservation; report its usage with POST /v1/usage")
+            }
+        }
+    }
 }
 
-async fn is_final(proxy: &Proxy, reservation: Option<ReservationId>) -> bool {
+async fn is_final(proxy: &Proxy, shared: Option<&SharedWork>) -> bool {
     // Without the registry, no other gateway knows the work.
     let may_ask = proxy.admission.registry().is_some() && proxy.admission.reach().is_reachable();
-    match reservation.filter(|_| may_ask) {
-        Some(id) => Box::pin(proxy.operations.is_final(id)).await,
+    match shared.filter(|_| may_ask) {
+        Some(shared) => Box::pin(shared.is_final(proxy)).await,
         None => false,
     }
 }

@@ -13,6 +13,7 @@ mod poll;
 mod price;
 mod record;
 mod shared;
+mod streams;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::AtomicU64;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::http::{Method, Request, StatusCode, Uri};
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::timeout;
 
-use crate::limits::{RESPONSE_GONE_TIMES, RESPONSE_PAUSE_MAX, RESPONSE_TIMEOUT};
+use crate::limits::{OLD_WORK_PAUSE_MAX, RESPONSE_GONE_TIMES, RESPONSE_PAUSE_MAX, RESPONSE_TIMEOUT};
 use crate::llm::{Api, BACKGROUND_FORM, BatchState, ResponseState};
 use crate::proxy::answering::collect;
 use crate::proxy::batches::BatchUsage;
@@ -31,6 +31,8 @@ pub(super) struct Poller {
     pub(super) address: Uri,
     /// The provider's id of the response.
     pub(super) id: String,
+    /// When the provider got the work.
+    pub(super) began: Instant,
     /// The pause before the first poll.
     pub(super) pause: Duration,
     /// How long to keep polling.
@@ -93,7 +95,7 @@ impl Poller {
         let (mut pause, mut gone, mut failed) = (self.pause, 0, 0_u64);
         loop {
             let _ = timeout(pause, self.hint.wake.notified()).await;
-            pause = (pause * 2).min(RESPONSE_PAUSE_MAX);
+            pause = pause_after(pause, self.began.elapsed());
             if let Some(body) = self.hint.response.lock().take().filter(|_| self.of_batch.is_none()) {
                 return Found::Response(body);
             }
@@ -177,6 +179,11 @@ impl Poller {
     }
 }
 
+/// The next pause between two polls of work of this age.
+pub(super) fn pause_after(pause: Duration, age: Duration) -> Duration {
+    (pause * 2).min(RESPONSE_PAUSE_MAX).max((age / 4).min(OLD_WORK_PAUSE_MAX))
+}
+
 /// Waits until the gateway may ask an upstream on its own. Tenants take turns, so that one with many responses does not delay the
 /// settlements of others.
 pub(in crate::proxy) async fn poll_slot(upstream: &Upstream, tenant: &TenantId) -> Option<Slot> {
@@ -231,6 +238,18 @@ mod tests {
     use super::*;
     use crate::config;
 
+    #[test]
+    fn old_work_is_polled_less_often() {
+        let polls_until = |seconds: u64| {
+            let first = (Duration::from_secs(1), Duration::from_secs(1));
+            let polls = std::iter::successors(Some(first), |(pause, age)| {
+                Some((pause_after(*pause, *age), *age + pause_after(*pause, *age)))
+            });
+            polls.take_while(|(_, age)| age.as_secs() <= seconds).count()
+        };
+        assert_eq!([polls_until(60), polls_until(600), polls_until(7_200) - polls_until(3_600)], [7, 17, 12]);
+    }
+
     /// Otherwise its reservation would stay open for ever.
     #[tokio::test]
     async fn case_111_the_gateway_gives_up_a_response_that_does_not_end() {
@@ -242,6 +261,7 @@ mod tests {
             tenant: "acme".parse().unwrap(),
             address: "/v1/responses/resp_1".parse().unwrap(),
             id: "resp_1".to_owned(),
+            began: Instant::now(),
             pause: Duration::from_millis(1),
             poll_timeout: Duration::from_millis(20),
             hint: Arc::default(),

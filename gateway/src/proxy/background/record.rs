@@ -2,6 +2,7 @@
 //! operation's record.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -57,6 +58,10 @@ pub(super) struct Record {
     batch: Option<BatchHold>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     owner: Option<Owner>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    received: Option<NonZeroU64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    report: Option<String>,
 }
 
 impl Record {
@@ -85,6 +90,8 @@ impl Record {
                 .collect(),
             batch: tally.batch.as_deref().cloned(),
             owner: tally.owner,
+            received: NonZeroU64::new(tally.received),
+            report: tally.report.clone(),
         }
     }
 
@@ -127,6 +134,8 @@ impl Record {
             },
             uses_reported_cost: upstream.config.use_reported_cost,
             facts: self.facts.clone(),
+            received: self.received.map_or(0, u64::from),
+            report: self.report.clone(),
         };
         let address = self.address.parse().map_err(|_| wrong("address"))?;
         Ok((tally, RunsAt { upstream: upstream.index, id: self.id.clone(), address }))
@@ -160,6 +169,8 @@ mod tests {
             others: BTreeMap::new(),
             batch: None,
             owner: None,
+            received: None,
+            report: None,
         }
     }
 
@@ -168,6 +179,8 @@ mod tests {
         let wanted = r#"{"upstream":"openai","id":"resp_1","address":"/v1/responses/resp_1?a=1","usage_deadline_ms":900000,"began_ms":258,"tenant":"auth0|5f7c","model":"large","prompt":10,"completion":4096,"is_bounded":false,"price":{"classes":[1,2,3,4,5,6,7,8],"above":{"200000":[1,2,3,4,5,6,7,8]},"service_tiers":{"flex":50}},"counts_money":true}"#;
         assert_eq!(String::from_utf8(record().to_bytes()).unwrap(), wanted);
         assert_eq!(Record::read(wanted.as_bytes()), Ok(record()));
+        let streamed = Record { received: NonZeroU64::new(7), report: Some("AA==".into()), ..record() };
+        assert!(streamed.to_bytes().ends_with(br#","received":7,"report":"AA=="}"#));
         // A later release may add fields.
         let longer = wanted.replacen('{', r#"{"later":1,"#, 1);
         assert_eq!(Record::read(longer.as_bytes()), Ok(record()));

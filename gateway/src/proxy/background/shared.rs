@@ -32,6 +32,12 @@ pub(super) struct StoredWork {
     /// Absent until the provider has named the work.
     #[prost(message, optional, tag = "4")]
     pub(super) claim: Option<Claim>,
+    /// How many streams of the response callers are reading, at all gateways.
+    #[prost(uint32, tag = "5")]
+    pub(super) open_streams: u32,
+    /// The estimated tokens in the streams that have ended.
+    #[prost(uint64, tag = "6")]
+    pub(super) received: u64,
 }
 
 /// Who follows the work.
@@ -90,6 +96,24 @@ pub(super) async fn read(
     Ok(entry.as_ref().and_then(message::<StoredWork>).filter(|stored| stored.claim.is_some()))
 }
 
+/// Changes the entry of a reservation, if it has one.
+pub(super) async fn change(
+    registry: &Registry,
+    tenant: &TenantId,
+    reservation: ReservationId,
+    edit: impl Fn(&mut StoredWork),
+) -> Result<(), Refusal> {
+    let key = work_key(tenant, reservation);
+    let mut entry = registry.get(&key).await?;
+    while let Some((found, mut stored)) = entry.as_ref().and_then(|found| Some((found, message(found)?))) {
+        edit(&mut stored);
+        let ends_at_ms = found.value.as_ref().and_then(|value| value.ends_at_ms).unwrap_or_default();
+        let swapped = registry.swap(&key, Some(found.version), Some(value(&stored, ends_at_ms))).await?;
+        entry = swapped.err().flatten();
+    }
+    Ok(())
+}
+
 impl SharedWork {
     fn key(&self) -> v1::EntryKey {
         work_key(&self.tenant, self.reservation)
@@ -126,7 +150,10 @@ impl SharedWork {
             let ends_at_ms = now_ms + WORK_KEPT_MS;
             // The follower renews after a third of the usage deadline. So half of the deadline is left for an adoption.
             let overdue_at_ms = now_ms + self.usage_deadline_ms / 2;
-            match entry.as_ref().and_then(message::<StoredWork>).and_then(|stored| stored.claim) {
+            let known =
+                entry.as_ref().and_then(message::<StoredWork>).filter(|stored| stored.claim.is_some());
+            let StoredWork { open_streams, received, .. } = *known.as_ref().unwrap_or(&self.stored);
+            match known.and_then(|stored| stored.claim) {
                 Some(claim) if claim.gateway != *gateway && now_ms < claim.overdue_at_ms => {
                     return Ok(Follower::Other);
                 }
@@ -135,17 +162,26 @@ impl SharedWork {
                 }
                 Some(_) => {}
                 // Work without an entry may also have begun under earlier rules.
-                None if entry.is_none() && proxy.operations.is_final(self.reservation).await => {
+                None if entry.is_none() && self.is_final(proxy).await => {
                     return Ok(Follower::Nobody);
                 }
                 None => registry.put(&self.link(), Some(value(&(), ends_at_ms))).await?,
             }
             let claim = Some(Claim { gateway: gateway.clone(), overdue_at_ms });
-            let claimed = value(&StoredWork { claim, ..self.stored.clone() }, ends_at_ms);
+            let claimed =
+                value(&StoredWork { claim, open_streams, received, ..self.stored.clone() }, ends_at_ms);
             match registry.swap(&key, entry.map(|entry| entry.version), Some(claimed)).await? {
                 Ok(()) => return Ok(Follower::This),
                 Err(other) => entry = other,
             }
+        }
+    }
+
+    /// Whether nothing is left to book. False also if the ledger does not say.
+    pub(super) async fn is_final(&self, proxy: &Proxy) -> bool {
+        match proxy.operations.is_final(self.reservation).await {
+            Some(is_final) => is_final,
+            None => proxy.operations.is_lost(self.reservation, &self.tenant, &self.id).await == Some(false),
         }
     }
 
@@ -165,8 +201,17 @@ mod tests {
     #[test]
     fn stored_bytes_do_not_change_by_accident() {
         let claim = Some(Claim { gateway: "g".into(), overdue_at_ms: 5 });
-        let stored =
-            StoredWork { operation: "o".into(), record: b"{}".into(), upstream_url: "u".into(), claim };
-        assert_eq!(stored.encode_to_vec(), b"\x0a\x01o\x12\x02{}\x1a\x01u\x22\x05\x0a\x01g\x10\x05");
+        let stored = StoredWork {
+            operation: "o".into(),
+            record: b"{}".into(),
+            upstream_url: "u".into(),
+            claim,
+            open_streams: 1,
+            received: 7,
+        };
+        assert_eq!(
+            stored.encode_to_vec(),
+            b"\x0a\x01o\x12\x02{}\x1a\x01u\x22\x05\x0a\x01g\x10\x05\x28\x01\x30\x07"
+        );
     }
 }

@@ -8,6 +8,7 @@ use super::registered::ObjectEntry;
 use super::{Action, BatchCall};
 use crate::admission::Refusal;
 use crate::answer::ErrorAnswer;
+use crate::limits::BATCH_PAGE_MAX;
 use crate::llm::{BATCH_ID_FIELDS, BatchState, Body};
 use crate::proxy::background::{self, RunsAt};
 use crate::proxy::job::Job;
@@ -16,16 +17,27 @@ use crate::upstream::Upstream;
 
 impl Job {
     /// Keeps room in the tenant's list, if the request makes a batch or a file.
-    pub(in crate::proxy) async fn take_place_in_list(&self, made: ReservationId) -> Result<(), Refusal> {
+    pub(in crate::proxy) async fn take_place_in_list(&mut self, made: ReservationId) -> Result<(), Refusal> {
         let Some(call) = self.parsed.batch.as_ref().filter(|call| call.makes_object()) else { return Ok(()) };
         let Some(registry) = self.proxy.admission.registry_for(&self.tenant)? else { return Ok(()) };
-        ObjectEntry::unanswered(call.collection, made).write(&registry, &self.tenant).await
+        let (tenant, place) = (&self.tenant, ObjectEntry::unanswered(call.collection, made));
+        if let Err(refusal) = place.write(&registry, tenant).await {
+            let Refusal::Busy(_) = refusal else { return Err(refusal) };
+            // The tenant's share may be full of objects that it has just deleted.
+            let all = self.proxy.lists.read(Some(&registry), tenant, call.collection, |_| false).await?;
+            for entry in all.iter().rev().filter(|entry| entry.object.is_deleted).take(BATCH_PAGE_MAX) {
+                entry.remove(&registry, tenant).await?;
+            }
+            place.write(&registry, tenant).await?;
+        }
+        self.made = Some(Box::new(place));
+        Ok(())
     }
 
     /// Adds what the request has made to the list that all gateways read. If this fails, the entry is written later.
     pub(in crate::proxy) async fn add_to_list(&mut self) {
         if let (Some(entry), Ok(Some(registry))) =
-            (self.made.take(), self.proxy.admission.registry_for(&self.tenant))
+            (self.made.take_if(|made| !made.is_unanswered()), self.proxy.admission.registry_for(&self.tenant))
         {
             drop(self.proxy.lists.write(&registry, &self.tenant, &entry).await);
         }
@@ -58,7 +70,7 @@ impl Job {
                 ending = self.tally.unknown();
             }
             Action::Upload => self.add_to_list().await,
-            Action::Delete(id) => drop(self.mark_deleted(call.collection, id).await),
+            Action::Delete(id) => drop(self.mark_deleted(call.collection, id, upstream).await),
             Action::Manage(id) => {
                 if BatchState::read(body).is_some_and(|state| state.has_ended()) {
                     drop(background::hurry(&self.proxy, &self.tenant, (upstream.index, id), None).await);
@@ -101,15 +113,25 @@ impl Job {
         self.unless_optional(written)
     }
 
-    /// Saves lists a question to the provider. Looks only at the newest objects, since the others cost more calls than they save.
-    async fn mark_deleted(&self, collection: &'static str, id: &str) -> Result<(), Refusal> {
-        let Some(registry) = self.proxy.admission.registry_for(&self.tenant)? else { return Ok(()) };
-        let newest = self.proxy.lists.read(Some(&registry), &self.tenant, collection, |_| true).await?;
-        let upstream = &self.tally.facts.upstream;
-        let is_meant = |entry: &ObjectEntry| entry.object.id == id && entry.object.upstream == *upstream;
-        let Some(mut entry) = newest.into_iter().find(is_meant) else { return Ok(()) };
-        entry.object.is_deleted = true;
-        entry.write(&registry, &self.tenant).await
+    /// Frees the entries of an object that the provider has deleted.
+    async fn mark_deleted(
+        &self,
+        collection: &'static str,
+        id: &str,
+        upstream: &Upstream,
+    ) -> Result<(), Refusal> {
+        let (proxy, tenant) = (&self.proxy, &self.tenant);
+        let Some(registry) = proxy.admission.registry_for(tenant)? else { return Ok(()) };
+        let is_meant =
+            |entry: &ObjectEntry| entry.object.id == id && entry.object.upstream == upstream.config.name;
+        let read = proxy
+            .lists
+            .read(Some(&registry), tenant, collection, |all| all.iter().rev().any(is_meant))
+            .await?;
+        match read.into_iter().find(is_meant) {
+            Some(entry) => entry.deleted(proxy.admission.ledger_ms()).write(&registry, tenant).await,
+            None => ObjectEntry::output(proxy, id, upstream, "").remove(&registry, tenant).await,
+        }
     }
 }
 

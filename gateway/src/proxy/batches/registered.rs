@@ -14,8 +14,8 @@ use quick_cache::sync::Cache;
 use crate::admission::Refusal;
 use crate::admission::registry::{Registry, key, message, value};
 use crate::limits::{
-    BATCH_LIST_IDS_MAX, BATCH_LIST_KEPT_MS, BATCH_LISTS_MAX, RECONCILE_INTERVAL, WORK_KEPT_MS,
-    WORK_UNANSWERED_MS,
+    BATCH_LIST_IDS_MAX, BATCH_LIST_KEPT_MS, BATCH_LISTS_MAX, DELETED_KEPT_MS, RECONCILE_INTERVAL,
+    WORK_KEPT_MS, WORK_UNANSWERED_MS,
 };
 use crate::proxy::tally::UsageTally;
 use crate::proxy::{CurrentProxy, Proxy};
@@ -35,7 +35,7 @@ pub(super) struct StoredObject {
     /// The provider's id; for an output file, that of its batch. Empty until the provider has answered.
     #[prost(string, tag = "2")]
     pub(super) id: String,
-    /// A deleted object stays in its list, since a caller may continue the list after it.
+    /// A deleted object stays in its list for a short time, since a caller may continue the list after it.
     #[prost(bool, tag = "3")]
     pub(super) is_deleted: bool,
     /// The hash of its user. Absent: it is the whole tenant's.
@@ -74,6 +74,24 @@ impl ObjectEntry {
     pub(super) async fn write(&self, registry: &Registry, tenant: &TenantId) -> Result<(), Refusal> {
         let key = key(SPACE, Some(tenant), self.name.clone());
         registry.put(&key, Some(value(&self.object, self.ends_at_ms))).await
+    }
+
+    pub(in crate::proxy) async fn remove(
+        &self,
+        registry: &Registry,
+        tenant: &TenantId,
+    ) -> Result<(), Refusal> {
+        registry.put(&key(SPACE, Some(tenant), self.name.clone()), None).await
+    }
+
+    /// Whether it only keeps room.
+    pub(in crate::proxy) fn is_unanswered(&self) -> bool {
+        self.object.id.is_empty()
+    }
+
+    pub(super) fn deleted(self, now_ms: u64) -> ObjectEntry {
+        let object = StoredObject { is_deleted: true, ..self.object };
+        ObjectEntry { ends_at_ms: now_ms + DELETED_KEPT_MS, object, ..self }
     }
 }
 

@@ -114,7 +114,10 @@ impl BatchUsage {
             (tokens, tally.bill_of_media(&used, &told), told.names.model)
         } else {
             let (answer, mut names) = read_named_answer(hold.form, answer);
-            let Some(usage) = answer.usage else { return false };
+            let Some(usage) = answer.usage.filter(|usage| usage.total > 0) else { return false };
+            // Set if the answer has a text and reports no tokens for it.
+            let usage = usage.and_output(answer.completion.unwrap_or(0));
+            self.is_estimate |= answer.completion > Some(0);
             names.charges.choose("service_tier", Some(BATCH_TIER));
             let total = usage.total.saturating_add(Pricing::tokens_apart(&names));
             (

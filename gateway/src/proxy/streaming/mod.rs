@@ -84,14 +84,27 @@ impl Job {
             return Box::pin(self.relay(answer, caller, upstream)).await;
         }
         self.free_body();
+        let open = match self.parsed.form {
+            Form::Plain => Box::pin(self.open_stream(upstream)).await,
+            _ => Ok(Vec::new()),
+        };
+        let open = match open {
+            Ok(open) => open,
+            Err(problem) => return Outcome::GivenUp.unused(problem).tell(caller),
+        };
         let (head, body) = answer.into_parts();
         let (parts, waiting) = mpsc::channel::<Part>(ANSWER_PARTS_WAITING);
         if caller.send(Ok(self.answering.streamed(head.status, &head.headers, waiting))).is_err()
             && !self.outlives_caller(upstream)
         {
+            Box::pin(self.close_stream(open, 0)).await;
             return abandoned();
         }
         let passed = self.pass_on(body, &parts, expected, upstream, began).await;
+        if self.parsed.is_background || !open.is_empty() {
+            self.tally.received = passed.seen.completion_estimate();
+            Box::pin(self.close_stream(open, self.tally.received)).await;
+        }
         match self.failure_of_stream(&passed, expected, upstream) {
             Some(failure) => self.end_without_content(failure, &passed, parts),
             None => {

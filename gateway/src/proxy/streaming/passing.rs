@@ -125,7 +125,7 @@ impl Job {
             if self.shared.as_ref().is_some_and(|shared| shared.lacks_id())
                 && let Some(id) = seen.response.as_deref().filter(|_| !seen.is_over)
                 && let Some(runs_at) = RunsAt::of(upstream, &self.head.uri, id)
-                && Box::pin(self.share(&runs_at)).await.is_err()
+                && Box::pin(self.share(&runs_at, true)).await.is_err()
             {
                 // The caller must get no event with the id.
                 events = Events::default();
