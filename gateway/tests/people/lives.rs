@@ -12,12 +12,12 @@ use crate::client::{Answer, chat};
 use crate::cluster::{Cluster, eventually};
 use crate::world::{Door, World, plan};
 
-fn now_s() -> u64 {
+pub(super) fn now_s() -> u64 {
     std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs()
 }
 
 /// Waits until a key or a token gets this status, with these words.
-async fn until(door: &Door, secret: &str, status: u16, words: &str) {
+pub(super) async fn until(door: &Door, secret: &str, status: u16, words: &str) {
     let has_it = async || {
         Some(ask(door, secret).await).filter(|answer| answer.status == status && answer.text.contains(words))
     };
@@ -26,7 +26,7 @@ async fn until(door: &Door, secret: &str, status: u16, words: &str) {
 
 impl Company {
     /// As [`Company::new`], with room for many requests, and with the settings of the samples.
-    async fn modern(rules_version: Option<u32>) -> Company {
+    pub(super) async fn modern(rules_version: Option<u32>) -> Company {
         let provider = Provider::start().await;
         let cluster = Cluster::found(1, |node| {
             node.rules_version = rules_version.unwrap_or(node.rules_version);
@@ -44,26 +44,26 @@ impl Company {
         Company { world, door, provider }
     }
 
-    async fn signed_in(&self, claims: Value) -> Browser {
+    pub(super) async fn signed_in(&self, claims: Value) -> Browser {
         let mut browser = Browser::default();
         self.provider.orders(|orders| orders.signs_in = claims);
         assert_eq!(browser.sign_in(&self.door, "").await, "/console/");
         browser
     }
 
-    async fn by(&self, browser: &mut Browser, route: &str, body: Value) -> Answer {
+    pub(super) async fn by(&self, browser: &mut Browser, route: &str, body: Value) -> Answer {
         let (method, path) = route.split_once(' ').unwrap();
         browser.send(&self.door, method, &format!("/api/admin{path}"), &[CONSOLE], body).await
     }
 
     /// The id and the secret.
-    async fn key_by(&self, browser: &mut Browser, body: Value) -> (String, String) {
+    pub(super) async fn key_by(&self, browser: &mut Browser, body: Value) -> (String, String) {
         let answer = self.by(browser, "POST /keys", body).await;
         assert_eq!(answer.status, 201, "{}", answer.text);
         ["id", "secret"].map(|member| answer.document()[member].as_str().unwrap().to_owned()).into()
     }
 
-    async fn by_role(&self, role: &str, route: &str) -> Answer {
+    pub(super) async fn by_role(&self, role: &str, route: &str) -> Answer {
         let body = if route.starts_with("POST") { json!({"reason": "a test"}) } else { Value::Null };
         self.call(&self.provider.token(json!({"sub": format!("the-{role}"), "role": role})), route, body)
             .await
@@ -199,13 +199,17 @@ async fn case_335_keys_have_the_labels_that_their_person_has_now() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_pause_without_a_sign_in_and_come_back_with_one() {
+async fn keys_pause_without_a_sign_in_and_come_back_with_one_that_succeeds() {
     let company = Company::modern(None).await;
     let mut ada = company
         .signed_in(json!({"sub": "ada", "tenant": "acme", "iat": now_s() - 31 * DAY_MS / 1_000}))
         .await;
     let (_, key) = company.key_by(&mut ada, json!({"name": "own"})).await;
     until(&company.door, &key, 401, "has not signed in for 30 days").await;
+    // Some providers leave the claim out for a person without any group.
+    company.provider.orders(|orders| orders.signs_in = json!({"sub": "ada"}));
+    assert_eq!(Browser::default().sign_in(&company.door, "").await, "/console/?sign_in_error=no_access");
+    assert!(company.world.ledger.find_credential(&key).await.unwrap_err().to_string().contains("paused"));
     company.signed_in(json!({"sub": "ada", "tenant": "acme"})).await;
     until(&company.door, &key, 200, "").await;
 }

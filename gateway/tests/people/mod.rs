@@ -6,6 +6,7 @@ mod lives;
 mod members;
 mod session;
 mod spelling;
+mod stops;
 mod tokens;
 
 use std::fmt::Debug;

@@ -14620,6 +14620,12 @@ pub struct PersonRecord {
     /// Tokens that were issued until then are refused.
     #[prost(message, optional, tag = "9")]
     pub removed: ::core::option::Option<PersonStop>,
+    /// The tenants that knew the name at a removal. Keys and tokens with this name do not work there until an operator unfreezes it.
+    #[prost(string, repeated, tag = "10")]
+    pub stopped_in: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// When the provider issued the token of the last sign-in that gave no access.
+    #[prost(uint64, optional, tag = "11")]
+    pub refused_at_ms: ::core::option::Option<u64>,
 }
 /// What the rules make of a person's claims.
 #[derive(Eq, Hash)]

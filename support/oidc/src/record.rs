@@ -93,7 +93,7 @@ impl SignIn<'_> {
     ) -> Result<(), TokenError> {
         self.person.check_removal(record)?;
         let issued_at_ms = self.person.issued_at_ms.unwrap_or(now_ms).min(now_ms);
-        if record.signed_in_at_ms > Some(issued_at_ms) {
+        if record.signed_in_at_ms.max(record.refused_at_ms) > Some(issued_at_ms) {
             return Ok(());
         }
         let (settings, mut claims) = (&self.verifier.settings, self.claims.clone());
@@ -124,7 +124,11 @@ impl SignIn<'_> {
         record.claims = names.into_iter().map(matched).filter(|claim| !claim.values.is_empty()).collect();
         record.label_names = settings.rules.iter().flat_map(|rule| rule.labels.keys().cloned()).collect();
         (record.facts, record.rights) = (Some(known.facts()), Some(self.person.facts()));
-        record.signed_in_at_ms = Some(issued_at_ms);
+        match self.person.check_access() {
+            Ok(()) => record.signed_in_at_ms = Some(issued_at_ms),
+            // Keys that are paused must stay so.
+            Err(_) => record.refused_at_ms = Some(issued_at_ms),
+        }
         Ok(())
     }
 }
@@ -185,14 +189,19 @@ impl Person {
         person.check_access().is_ok().then_some(person)
     }
 
-    /// The person as an operator's acts leave them. A frozen person is only a member.
+    /// The person as an operator's acts leave them. A frozen person is only a member. A removed person stays frozen in their
+    /// earlier teams.
     ///
     /// # Errors
     /// The token is from before a removal, or the person is frozen and no member.
     pub fn under(self: Arc<Self>, record: &v1::PersonRecord) -> Result<Arc<Person>, TokenError> {
         self.check_removal(record)?;
         if !record.frozen.as_ref().is_some_and(|stop| self.obeys(stop)) {
-            return Ok(self);
+            let is_stopped =
+                |tenant: &TenantId| record.stopped_in.iter().any(|stopped| stopped == tenant.as_str());
+            let is_frozen = self.tenant.as_ref().is_some_and(is_stopped)
+                && record.removed.as_ref().is_some_and(|stop| self.obeys(stop));
+            return Ok(if is_frozen { Arc::new(Person { is_frozen, ..Person::clone(&self) }) } else { self });
         }
         let frozen = Person { role: None, leads: Leads::default(), is_frozen: true, ..Person::clone(&self) };
         frozen.tenant.is_some().then(|| Arc::new(frozen)).ok_or(TokenError::Frozen)

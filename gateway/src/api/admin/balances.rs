@@ -3,18 +3,17 @@
 use holdfast_client::v1;
 use holdfast_proto::documents;
 use holdfast_proto::json::{Freeze, Instant, Limit, SubjectNames};
-use holdfast_proto::ledger::labels::KEY;
-use holdfast_proto::ledger::plan::{LabelSource, Plan, runs_out_ms};
+use holdfast_proto::ledger::plan::{Plan, runs_out_ms};
 
 use super::call::{Call, cursor, page};
 use super::problem::Answer;
 
 documents! {
     pub(super) struct SubjectLimits::of(
-        call: &Call, tenant: Option<String>, user: Option<String>, quota: &v1::GetQuotaResponse, plan: Option<&Plan>
+        tenant: Option<String>, user: Option<String>, quota: &v1::GetQuotaResponse, plan: Option<&Plan>
     ) {
         limits: Vec<Balance> = lines(tenant.as_deref(), quota),
-        freezes: Vec<Freeze> = freezes_shown(call, quota, plan),
+        freezes: Vec<Freeze> = quota.freezes.iter().map(Freeze::of).collect(),
         tenant: Option<String> = tenant,
         user: Option<String> = user,
         at: Instant = Instant(quota.at_ms),
@@ -61,7 +60,7 @@ pub(super) async fn of_subject(call: &Call) -> Answer<SubjectLimits> {
         ..Default::default()
     };
     let (quota, plan) = (call.client.quota_part(request).await?, call.plan().await?);
-    Ok(SubjectLimits::of(call, tenant, user, &quota, plan.as_ref().map(|(_, plan)| plan.as_ref())))
+    Ok(SubjectLimits::of(tenant, user, &quota, plan.as_ref().map(|(_, plan)| plan.as_ref())))
 }
 
 pub(super) async fn list(call: &Call) -> Answer<Balances> {
@@ -87,21 +86,6 @@ pub(super) async fn freezes(call: &Call) -> Answer<Freezes> {
 
 pub(super) fn lines(tenant: Option<&str>, quota: &v1::GetQuotaResponse) -> Vec<Balance> {
     quota.lines.iter().map(|one| Balance::of(tenant, one, quota.at_ms)).collect()
-}
-
-/// The freezes of a quota. As in `/api/quota`, members and keys do not see those of other people's keys and projects.
-pub(super) fn freezes_shown(call: &Call, quota: &v1::GetQuotaResponse, plan: Option<&Plan>) -> Vec<Freeze> {
-    let (visitor, prefix) = (&call.visitor, super::keys::own_prefix(call));
-    let is_own = |label: &v1::Label| {
-        visitor.labels().get(&label.name) == Some(&label.value)
-            || label.name == KEY && prefix.as_ref().is_some_and(|prefix| label.value.starts_with(prefix))
-            || plan.and_then(|plan| plan.source_of(&label.name)) == Some(LabelSource::Caller)
-    };
-    let sees_all = !matches!(visitor.role_name(), "caller" | "member");
-    let is_shown = |freeze: &&v1::FreezeInForce| {
-        sees_all || freeze.scope.iter().flat_map(|scope| &scope.labels).all(is_own)
-    };
-    quota.freezes.iter().filter(is_shown).map(Freeze::of).collect()
 }
 
 pub(super) fn subject_of(tenant: Option<&str>, line: &v1::QuotaLine) -> v1::LimitSubject {

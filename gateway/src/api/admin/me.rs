@@ -12,7 +12,7 @@ use holdfast_proto::ledger::plan::Period;
 use holdfast_proto::ledger::plan::{Label, Limit, ModelList, Plan, pattern_matches};
 use holdfast_proto::words::Word;
 
-use super::balances::{Balance, freezes_shown, lines};
+use super::balances::{Balance, lines};
 use super::call::Call;
 use super::fields::RoleName;
 use super::keys::own_prefix;
@@ -45,7 +45,7 @@ documents! {
         /// `null`: the caller has no tenant, or the plan has no route for chats
         standing: Option<Standing> = standing,
         limits: Vec<Balance> = lines(visitor.tenant().map(|tenant| tenant.as_str()), quota),
-        freezes: Vec<Freeze> = freezes_shown(call, quota, plan),
+        freezes: Vec<Freeze> = quota.freezes.iter().map(Freeze::of).collect(),
         plan: Option<PlanNames> = in_force.map(|(generation, plan)| PlanNames::of(call, generation, plan)),
     }
 

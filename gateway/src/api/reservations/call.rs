@@ -118,6 +118,27 @@ pub(in crate::api) async fn arrive(
 }
 
 impl Call {
+    /// A frozen person can only end what they have begun.
+    pub(super) fn check_not_frozen(&self) -> Result<(), ErrorAnswer> {
+        if matches!(*self.caller, Caller::Tenant { is_frozen: true, .. }) {
+            Err(problem::person_frozen())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// The idempotency key: that of the body, or else that of the header. The ledger takes fewer characters than a header may have.
+    pub(super) fn key(&self, of_body: Option<IdempotencyKey>) -> Result<Option<IdempotencyKey>, ErrorAnswer> {
+        let (None, Some(header)) = (&of_body, &self.key) else { return Ok(of_body) };
+        if header.is_empty() || header.len() > KEY_BYTES_MAX {
+            return Err(problem::invalid(format!("Idempotency-Key must have 1 to {KEY_BYTES_MAX} bytes")));
+        }
+        let hashed = || {
+            Sha256::digest(header).iter().map(|byte| format!("{byte:02x}")).collect::<String>().parse().ok()
+        };
+        Ok(header.to_str().ok().and_then(|text| text.parse().ok()).or_else(hashed))
+    }
+
     /// The client for calls that the caller waits for.
     pub(super) fn client(&self) -> Client {
         let client = self.api.client.with_deadline(self.api.reach.deadline).with_fast_failure();

@@ -106,6 +106,7 @@ async fn show(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer> {
 
 /// `POST /v1/reservations/{id}/start`
 async fn start(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer> {
+    call.check_not_frozen()?;
     let begin: Begin = read(&call.body)?;
     let operation = begin.operation(id)?;
     if let Some(mut found) = call.on_shard(id).await {

@@ -63,8 +63,9 @@ const PROBLEMS: &[(&str, &str)] = &[
     ("401", "The credential is missing or not valid"),
     (
         "403",
-        "The credential is of another tenant or user (`other_subject`), or is for forwarded requests only (`forward_only`). Or a gateway \
-         runs the request itself (`run_by_gateway`), or a list of the plan lacks the model (`model_not_allowed`)",
+        "The credential is of another tenant or user (`other_subject`), of a frozen person (`person_frozen`), or for forwarded \
+         requests only (`forward_only`). Or a gateway runs the request itself (`run_by_gateway`), or a list of the plan lacks \
+         the model (`model_not_allowed`)",
     ),
     ("404", "The ledger does not have the reservation, or this credential may not see it"),
     ("408", "The body did not arrive in time"),

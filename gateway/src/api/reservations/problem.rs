@@ -79,6 +79,16 @@ pub(super) fn forward_only() -> ErrorAnswer {
     refused(StatusCode::FORBIDDEN, "forward_only", ErrorReason::Denied, detail)
 }
 
+/// The credential is of a frozen person.
+pub(super) fn person_frozen() -> ErrorAnswer {
+    refused(
+        StatusCode::FORBIDDEN,
+        "person_frozen",
+        ErrorReason::Denied,
+        holdfast_proto::people::PERSON_FROZEN,
+    )
+}
+
 /// The plan does not let the request use its model.
 pub(super) fn of_model(problem: ErrorAnswer) -> ErrorAnswer {
     let is_denied = problem.status() == StatusCode::FORBIDDEN;

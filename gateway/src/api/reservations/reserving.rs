@@ -99,6 +99,7 @@ impl Call {
         region: Option<Name<RegionName>>,
         Amounts(amounts): Amounts,
     ) -> Result<Request, ErrorAnswer> {
+        self.check_not_frozen()?;
         let user = self.api.config.access.spelling().optional(user.map(|name| name.0));
         let (tenant, user) = self.charged(tenant.map(|name| name.0), user)?;
         let (model, region, minimum) =

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_client::{CallError, Client, ErrorReason, v1};
-use holdfast_oidc::{Verifier, user_of_session};
+use holdfast_oidc::Verifier;
 
 use super::flow::Failed;
 use crate::api::JsonApi;
@@ -56,9 +56,6 @@ fn refusal_in(error: &CallError) -> Option<Failed> {
 
 /// Ends the session in a cookie, if the ledger has given it out. The browser must forget the cookie also if this fails.
 pub(super) async fn end(api: &JsonApi, secret: &str) {
-    if user_of_session(secret).is_none() {
-        return;
-    }
     let has_ended = match api.reach.enter_unnamed() {
         Ok(_permit) => client(api, ADMIN_DEADLINE).sign_out(secret).await.is_ok(),
         Err(_) => false,

@@ -3,8 +3,12 @@
 
 use axum::http::StatusCode;
 use holdfast_client::{CallError, Client, KeyError};
+use holdfast_proto::access::Role;
+use holdfast_proto::ledger::command::RemoveCredential;
 use holdfast_proto::ledger::credential::Holder;
 
+use super::JsonApi;
+use crate::admission::policy::CredentialCache;
 use crate::answer::ErrorAnswer;
 use crate::identity::Visitor;
 use crate::limits::{KEY_SESSION_LIFE, LINK_LABEL, LINK_SESSION_LABEL};
@@ -35,4 +39,27 @@ pub(super) async fn redeem(visitor: &Visitor, own: &Client) -> Result<String, Er
     key.description = LINK_SESSION_LABEL.to_owned();
     key.expires_at_ms = Some(client.ledger_ms() + KEY_SESSION_LIFE.as_secs() * 1_000);
     Ok(client.issue_key(&key, actor).await.map_err(failed)?.secret)
+}
+
+/// Removes the key of a session that a link has begun. Other keys stay: their holders have entered them, and use them elsewhere too.
+pub(super) async fn end(api: &JsonApi, secret: &str) -> Option<()> {
+    let visitor = api
+        .credentials
+        .visitor_with(secret)
+        .await
+        .ok()
+        .filter(|visitor| visitor.role() == Some(Role::Operator))?;
+    let (client, id) = (visitor.client(&api.client).ok()?, visitor.name().parse().ok()?);
+    client
+        .key(&id)
+        .await
+        .ok()
+        .filter(|key| key.holder == Holder::Admin && key.description == LINK_SESSION_LABEL)?;
+    if let Err(error) =
+        client.remove_credential(&RemoveCredential { id, actor: visitor.name().parse().ok()? }).await
+    {
+        tracing::warn!(%error, key = visitor.name(), "the key of a session was not removed, so only the browser forgets it");
+    }
+    api.credentials.forget(&[visitor.name()].into(), &[].into());
+    Some(())
 }

@@ -17,7 +17,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use bytes::Bytes;
 use holdfast_oidc::limits::TOKEN_BYTES_MAX;
-use holdfast_oidc::{TokenError, is_token};
+use holdfast_oidc::{TokenError, is_token, user_of_session};
 use serde_json::{Value, json};
 
 use super::JsonApi;
@@ -96,7 +96,11 @@ async fn sign_out(
 ) -> Result<(StatusCode, HeaderMap), ErrorAnswer> {
     let (site, mut answer) = (Site::of(&api.config), HeaderMap::new());
     site.check_console(&request)?;
-    exchange::end(&api, &site.session(&request).unwrap_or_default()).await;
+    match site.session(&request) {
+        Some(secret) if user_of_session(&secret).is_some() => exchange::end(&api, &secret).await,
+        Some(secret) => _ = link::end(&api, &secret).await,
+        None => {}
+    }
     site.set_session(&request, "", Duration::ZERO, &mut answer);
     Ok((StatusCode::NO_CONTENT, answer))
 }

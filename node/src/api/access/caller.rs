@@ -25,6 +25,8 @@ pub(in crate::api) struct Caller {
     pub(super) scope: Scope,
     /// Whether its key is for forwarded requests only.
     pub(super) forward_only: bool,
+    /// Whether its key is of a frozen person, who can only end what they have begun.
+    pub(super) is_frozen: bool,
     /// The secret that proved the role. `None`: a certificate or a token did.
     pub(super) secret: Option<SecretHash>,
     /// What its token says.
@@ -61,6 +63,7 @@ impl Caller {
             name: ActorName::new(row.id.as_str()).ok()?,
             scope,
             forward_only: row.options.forward_only,
+            is_frozen: false,
             secret: Some(row.credential.secret_hash),
             person: None,
             session: None,
@@ -103,6 +106,7 @@ impl Caller {
             name,
             scope,
             forward_only: false,
+            is_frozen: false,
             secret: None,
             person: None,
             session: None,
@@ -131,6 +135,7 @@ impl Caller {
             name: person.name.clone(),
             scope,
             forward_only: false,
+            is_frozen: false,
             secret: None,
             person: Some(person),
             session: None,
@@ -221,6 +226,7 @@ mod tests {
             name,
             scope,
             forward_only: false,
+            is_frozen: false,
             secret: None,
             person: None,
             session: None,

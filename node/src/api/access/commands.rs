@@ -12,6 +12,7 @@ use holdfast_ledger::shard::ShardCloser;
 use holdfast_ledger::{Adjustment, Book, Command, ReservationId, SentLabels};
 use holdfast_oidc::ACTOR_PREFIX;
 use holdfast_proto::access::Role;
+use holdfast_proto::people::PERSON_FROZEN;
 use holdfast_proto::{ErrorReason, Failure, FieldError, usage, v1};
 use openraft_rt::watch::WatchReceiver;
 use prost::Message;
@@ -55,6 +56,11 @@ impl Caller {
                 self.name
             );
             return Err(Failure::new(ErrorReason::Denied, message));
+        }
+        if self.is_frozen
+            && matches!(command.plain(), Command::Reserve(_) | Command::Start(_) | Command::Report(_))
+        {
+            return Err(Failure::new(ErrorReason::Denied, PERSON_FROZEN));
         }
         check_name(command, cx)?;
         let is_report = |actor: &ActorName| self.role == Role::Gateway && REPORTS.contains(&actor.as_str());

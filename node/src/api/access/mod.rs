@@ -290,6 +290,7 @@ impl Context {
                 name: name.clone(),
                 scope: Scope::All,
                 forward_only: false,
+                is_frozen: false,
                 secret: Some(secret),
                 person: None,
                 session: None,
@@ -322,11 +323,14 @@ impl Context {
         let now_ms = self.now_ms();
         let found = self.replica().read(|book| {
             let row = book.find_credential(secret, now_ms)?;
-            let listed = records::member_of(row).map(|_| self.listed_key(book, row));
-            match listed.filter(|key| !key.stopped.is_empty() && !key.person_frozen) {
-                Some(key) => Some(Err(Unproven::Refused(key.stopped))),
-                None => Caller::of_credential(row, self.access.spelling).map(Ok),
+            let key = self.listed_key(book, row);
+            if !key.stopped.is_empty() && !key.person_frozen {
+                return Some(Err(Unproven::Refused(key.stopped)));
             }
+            Some(Ok(Caller {
+                is_frozen: key.person_frozen,
+                ..Caller::of_credential(row, self.access.spelling)?
+            }))
         });
         found.unwrap_or_else(|| {
             Err(self.expired_at_ms(secret).map_or(Unproven::Unknown, |_| Unproven::Expired))

@@ -132,6 +132,16 @@ impl<'a> Reach<'a> {
         }
     }
 
+    /// Whether the caller sees a freeze on these labels, with its reason. `own`: the result of [`Reach::labels_to_read`].
+    pub(in crate::api) fn sees_freeze(self, tenant: &TenantId, frozen: &Labels, own: &Labels) -> bool {
+        let is_own = |(name, value): (&str, &str)| {
+            own.get(name) == Some(value)
+                || self.source_of(name) == Some(LabelSource::Caller)
+                || name == KEY && self.person().is_some() && self.key_in(frozen).is_some()
+        };
+        self.leads(tenant) || frozen.iter().all(is_own)
+    }
+
     /// The tenants that a person leads.
     pub(in crate::api) fn led_tenants(self) -> BTreeSet<&'a TenantId> {
         let Some(Person { leads, .. }) = self.person() else { return BTreeSet::new() };

@@ -16,6 +16,8 @@ use prost::Message;
 use super::own_keys::DAY_MS;
 use crate::api::Context;
 
+const REMOVED: &str = "an operator has removed the holder of this key";
+
 /// An empty name is before all names.
 pub(in crate::api) fn record_key(user: &str) -> EntryKey {
     EntryKey { space: "people".into(), tenant: None, name: user.into() }
@@ -51,9 +53,11 @@ pub(in crate::api) fn labels_of_key(book: &Book, row: &CredentialRow, spelling: 
 impl Context {
     /// A key as it is stored, with the reason why it does not work.
     pub(in crate::api) fn listed_key(&self, book: &Book, row: &CredentialRow) -> v1::CredentialEntry {
-        let Holder::Tenant { user: Some(user), .. } = &row.credential.holder else { return row.into() };
+        let Holder::Tenant { tenant, user: Some(user) } = &row.credential.holder else { return row.into() };
         let (record, _) = record_of(book, &self.access.spelling.user(user.clone()));
         let lapse = member_of(row).and_then(|(tenant, _)| self.why_lapsed(&record, tenant));
+        let is_stopped = record.stopped_in.iter().any(|stopped| stopped == tenant.as_str());
+        let lapse = lapse.or_else(|| is_stopped.then(|| REMOVED.to_owned()));
         let person_frozen = lapse.is_none() && record.frozen.is_some();
         let stopped =
             lapse.unwrap_or_else(|| if person_frozen { PERSON_FROZEN.to_owned() } else { String::new() });
@@ -63,10 +67,7 @@ impl Context {
     /// Why a member's keys in a team do not work.
     fn why_lapsed(&self, record: &v1::PersonRecord, tenant: &TenantId) -> Option<String> {
         let Some(facts) = &record.facts else {
-            return record
-                .removed
-                .is_some()
-                .then(|| "an operator has removed the holder of this key".to_owned());
+            return record.removed.is_some().then(|| REMOVED.to_owned());
         };
         if !facts.teams.iter().any(|team| team == tenant.as_str()) {
             return Some(format!(

@@ -220,7 +220,7 @@ impl OperationsService {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
         let labels = decode_labels("labels", &request.get_ref().labels)?;
         let unfreeze = Command::Unfreeze(Unfreeze::try_from(request.get_ref())?).with_labels(labels.into());
-        let (answer, revision) = self.cx.propose_one(unfreeze, at).await?;
+        let (answer, revision) = self.cx.propose_unfreeze(unfreeze, at).await?;
         encode_unfrozen(&answer, revision)
     }
 

@@ -132,7 +132,7 @@ impl QuotasService {
             None => (QUOTA_ACCOUNTS_MAX, LINES_BYTES_MAX),
         };
         let mut most = accounts_left.min(QUOTA_ACCOUNTS_PER_LOOK);
-        let (mut answer, (mut lines, mut next)) = self.cx.replica().read(|book| {
+        let (mut answer, (mut lines, mut next)) = self.cx.within(|reach, book| {
             // Another subject's reservation is treated like an unknown one, so that the answer tells nothing about it.
             let receipt = reservation.and_then(|id| book.reservation(id, now_ms)).filter(|receipt| {
                 let subject = &receipt.hold.subject;
@@ -144,6 +144,8 @@ impl QuotasService {
                 None => book.quota_part_of(whose, lane, now_ms, from.as_ref(), most),
             };
             let freezes = tenant.into_iter().flat_map(|tenant| book.freezes_of(tenant, user));
+            let freezes =
+                freezes.filter(|freeze| reach.sees_freeze(&freeze.scope.tenant, &freeze.labels, &labels));
             let answer = v1::GetQuotaResponse {
                 revision: book.revision(),
                 at_ms: now_ms.max(book.clock_ms()),

@@ -92,16 +92,18 @@ impl PeopleService {
     fn record(&self, user: &UserId) -> (v1::PersonRecord, Option<u64>) {
         self.cx.replica().read(|book| record_of(book, user))
     }
+}
 
+impl Context {
     /// Changes a record, again if another change comes between. False: nothing was to change.
-    async fn change(
+    async fn change_person(
         &self,
         user: &UserId,
         (by_operator, at): (bool, Instant),
         edit: impl Fn(&mut v1::PersonRecord) -> Result<Notice, Failure>,
     ) -> Result<bool, Failure> {
         loop {
-            let (before, expected) = self.record(user);
+            let (before, expected) = self.replica().read(|book| record_of(book, user));
             let mut record = before.clone();
             let notice = edit(&mut record)?;
             if record == before {
@@ -112,7 +114,7 @@ impl PeopleService {
                 key: record_key(user.as_str()),
                 expected,
                 value: bytes.map(|bytes| EntryValue { bytes: bytes.into(), ends_at_ms: None }),
-                write: WriteId { id: rand::random(), deadline_ms: self.cx.now_ms() + WRITE_MS },
+                write: WriteId { id: rand::random(), deadline_ms: self.now_ms() + WRITE_MS },
                 by_operator,
                 event: notice.map(|(kind, actor)| Act {
                     kind: format!("{PERSON_EVENT}{kind}"),
@@ -120,7 +122,7 @@ impl PeopleService {
                     what: user.to_string(),
                 }),
             };
-            if self.cx.write_entry(write, at).await?.version.is_some() {
+            if self.write_entry(write, at).await?.version.is_some() {
                 return Ok(true);
             }
         }

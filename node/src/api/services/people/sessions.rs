@@ -48,7 +48,7 @@ impl PeopleService {
             }
             Ok((record.facts != before).then(|| ("CHANGED", person.name.clone())))
         };
-        self.change(&person.user, (false, at), edit).await?;
+        self.cx.change_person(&person.user, (false, at), edit).await?;
         access.map_err(refused)?;
         Ok(v1::SignInResponse { session, life_ms: SESSION_LIFE_MS, name: person.name.to_string() })
     }
@@ -74,7 +74,7 @@ impl PeopleService {
             record.sessions.retain(|session| *session.hash != SecretHash::of(secret).0);
             Ok(None)
         };
-        self.change(&user, (false, at), edit).await?;
+        self.cx.change_person(&user, (false, at), edit).await?;
         Ok(v1::SignOutResponse {})
     }
 
@@ -87,8 +87,12 @@ impl PeopleService {
         let (mut record, _) = self.record(&self.user(user)?);
         record.sessions.retain(|session| session.hash == *session_hash);
         if record.sessions.is_empty() {
-            record =
-                v1::PersonRecord { frozen: record.frozen, removed: record.removed, ..Default::default() };
+            record = v1::PersonRecord {
+                frozen: record.frozen,
+                removed: record.removed,
+                stopped_in: record.stopped_in,
+                ..Default::default()
+            };
         }
         Ok(v1::FindPersonResponse { record: Some(record) })
     }

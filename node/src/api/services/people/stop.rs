@@ -9,8 +9,9 @@ use holdfast_ledger::command::{Freeze, RemoveCredential, Unfreeze};
 use holdfast_ledger::credential::Holder;
 use holdfast_ledger::ids::{ActorName, CredentialId, TenantId, UserId};
 use holdfast_ledger::labels::LineageId;
+use holdfast_ledger::limits::REGISTRY_VALUE_BYTES_MAX;
 use holdfast_ledger::record::{FreezeCause, FreezeScope};
-use holdfast_ledger::{Book, Command};
+use holdfast_ledger::{Answer, Book, Command};
 use holdfast_oidc::{actor_name, key_prefix};
 use holdfast_proto::access::Role;
 use holdfast_proto::convert::answers::{encode_credential_set, encode_frozen};
@@ -21,8 +22,8 @@ use tokio::time::Instant;
 use tonic::Request;
 
 use super::{PeopleService, entry_of};
-use crate::api::access;
 use crate::api::services::search::LOOK;
+use crate::api::{Context, access};
 use crate::limits::{PERSON_KEYS_LISTED_MAX, TOP_SLOTS_PER_LOOK};
 
 /// The reason of the freezes that this act makes. It lifts only these. Members and leads read it, so it does not have the operator's.
@@ -31,12 +32,13 @@ const OF_PERSON: &str = "the person is frozen or removed";
 impl PeopleService {
     /// The record, and everything that has the user's name.
     pub(super) async fn report(&self, user: &UserId, at: Instant) -> Result<v1::PersonReport, Failure> {
-        let (person, spelling) = (entry_of(user.as_str(), self.record(user).0), self.cx.access.spelling);
+        let (record, spelling) = (self.record(user).0, self.cx.access.spelling);
+        let (stopped_in, person) = (record.stopped_in.clone(), entry_of(user.as_str(), record));
         let (user, name) = (user.clone(), actor_name(user).ok());
         let search = self.search.run((true, at), move |reader| {
             let is_user = |other: Option<&UserId>| spelling.is_same(Some(&user), other);
             let mut tenants: BTreeSet<String> =
-                person.facts.iter().flat_map(|facts| facts.teams.clone()).collect();
+                person.facts.iter().flat_map(|facts| facts.teams.clone()).chain(stopped_in).collect();
             let mut report = v1::PersonReport { person: Some(person), ..Default::default() };
             reader.parts(|_, book, after: Option<CredentialId>| {
                 let rows: Vec<_> = book.credentials_after(after.as_ref()).take(LOOK).collect();
@@ -85,6 +87,9 @@ impl PeopleService {
         let actor = self.cx.actor(Some(&wire.actor)).ok_or_else(|| FieldError::missing("actor"))?;
         let by_admin = access::caller().is_none_or(|caller| caller.is_admin());
         let stop = v1::PersonStop { at_ms: self.cx.now_ms(), actor: actor.to_string(), reason, by_admin };
+        // Before the record loses its teams.
+        let mut report = self.report(&user, at).await?;
+        let tenants = report.tenants.clone();
         let edit = |record: &mut v1::PersonRecord| {
             if !by_admin && record.facts.as_ref().is_some_and(|facts| facts.role == Role::Admin.as_str()) {
                 return Err(Failure::new(
@@ -101,7 +106,7 @@ impl PeopleService {
                     "FROZEN"
                 }
                 Act::Unfreeze => {
-                    record.frozen = None;
+                    (record.frozen, record.stopped_in) = (None, Vec::new());
                     "UNFROZEN"
                 }
                 Act::Remove => {
@@ -112,17 +117,25 @@ impl PeopleService {
                             .as_ref()
                             .is_some_and(|known| known.by_admin && record.facts.is_none());
                     let removed = Some(v1::PersonStop { by_admin, ..stop.clone() });
-                    *record =
-                        v1::PersonRecord { frozen: record.frozen.take(), removed, ..Default::default() };
+                    let mut bytes = 0;
+                    let fits = |tenant: &&String| {
+                        bytes += tenant.len() + 3;
+                        bytes <= REGISTRY_VALUE_BYTES_MAX / 2
+                    };
+                    let stopped_in = tenants.iter().take_while(fits).cloned().collect();
+                    *record = v1::PersonRecord {
+                        frozen: record.frozen.take(),
+                        removed,
+                        stopped_in,
+                        ..Default::default()
+                    };
                     "REMOVED"
                 }
                 Act::Unspecified => return Err(FieldError::missing("act").into()),
             };
             Ok(Some((kind, actor.clone())))
         };
-        // Before the record loses its teams.
-        let mut report = self.report(&user, at).await?;
-        report.changed = self.change(&user, (true, at), edit).await?;
+        report.changed = self.cx.change_person(&user, (true, at), edit).await?;
         report.changed |= match wire.act() {
             Act::Unfreeze => self.lift_freezes(&user, &actor, at).await?,
             _ => self.freeze_name(&user, &report.tenants, &actor, at).await?,
@@ -170,7 +183,7 @@ impl PeopleService {
     }
 
     /// Removes the person's own keys, and those that operators have made in the person's teams. In other tenants the name may be
-    /// somebody else's, so those keys are only frozen.
+    /// somebody else's, so those keys are only stopped.
     async fn remove_keys(
         &self,
         report: &mut v1::PersonReport,
@@ -200,6 +213,34 @@ impl PeopleService {
             report.keys_removed.push(key.id);
         }
         Ok(())
+    }
+}
+
+impl Context {
+    /// Lifts a freeze. If a removal has made it, the name is somebody else's in that tenant, whose keys then work again too.
+    pub(in crate::api) async fn propose_unfreeze(
+        &self,
+        command: Command,
+        at: Instant,
+    ) -> Result<(Answer, u64), Failure> {
+        let Command::Unfreeze(Unfreeze { scope, actor, .. }) = command.clone() else {
+            return self.propose_one(command, at).await;
+        };
+        let scope = FreezeScope { user: self.access.spelling.optional(scope.user), ..scope };
+        self.point(false, at).await?;
+        let user = scope
+            .user
+            .as_ref()
+            .filter(|user| self.replica().read(|book| own_freezes(book, user)).contains(&scope));
+        let answer = self.propose_one(command, at).await?;
+        if let Some(user) = user {
+            let edit = |record: &mut v1::PersonRecord| {
+                record.stopped_in.retain(|tenant| tenant != scope.tenant.as_str());
+                Ok(Some(("CHANGED", self.actor(Some(actor.as_str())).unwrap_or_else(|| actor.clone()))))
+            };
+            self.change_person(user, (true, at), edit).await?;
+        }
+        Ok(answer)
     }
 }
 
