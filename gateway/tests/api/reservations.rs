@@ -411,3 +411,42 @@ async fn a_configured_path_goes_first() {
     let forwarded = ask(&door, "acme", "GET", "/v1/usage", "").await;
     assert!(forwarded.text.contains("unknown request: GET /v1/usage"), "{}", forwarded.text);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_is_delivered_twice_with_one_key_counts_once() {
+    let world = World::new(&plan("", TOKENS)).await;
+    let doors = world.doors(|_| {}).await;
+    let send = async |method: &str, key: &str, mut body: Value| {
+        let id = new_id(&world).to_string();
+        let path = if method == "PUT" {
+            format!("/v1/reservations/{id}")
+        } else {
+            "/v1/usage?quota=true".to_owned()
+        };
+        body.as_object_mut().unwrap().extend((method == "POST").then(|| ("id".to_owned(), id.into())));
+        read(
+            doors
+                .send(method, &path, &[("x-tenant", "acme"), ("idempotency-key", key)], body.to_string())
+                .await,
+        )
+        .await
+    };
+    for (method, field) in [("POST", "used"), ("PUT", "amounts")] {
+        let body = |tokens: u64| json!({"route": "chat", field: {"tokens": tokens}});
+        for key in [format!("{method}-1"), format!("\"{method} {}\"", "x".repeat(200))] {
+            let first = with(200, &send(method, &key, body(10)).await);
+            let second = with(200, &send(method, &key, body(10)).await);
+            assert_eq!(
+                (&second["id"], &second["quota"][0]["used"]),
+                (&first["id"], &first["quota"][0]["used"])
+            );
+            assert_eq!(refusal(&send(method, &key, body(11)).await), refused(409, "CONFLICT"));
+        }
+        let mut in_body = body(10);
+        in_body["key"] = format!("{method}-1").into();
+        with(200, &send(method, "another", in_body).await);
+        assert_eq!(send(method, &"x".repeat(256), body(10)).await.status, 400);
+    }
+    let line = world.line("acme", None, "tokens").await;
+    assert_eq!((line.used, line.held), (20, 20));
+}

@@ -98,4 +98,5 @@ pub(super) struct UsageReport {
     pub(super) optional_labels: Option<Stated>,
     #[serde(default, deserialize_with = "in_details")]
     pub(super) details: Option<Details>,
+    pub(super) key: Option<Id<IdempotencyKey>>,
 }

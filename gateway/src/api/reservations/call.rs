@@ -8,14 +8,16 @@ use axum::body::Body;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::header::EXPECT;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use holdfast_client::{CallError, Client, Decided, Done, ErrorReason, Failure, v1};
 use holdfast_proto::json::{Limit, Tombstone};
 use holdfast_proto::ledger::ReservationId;
+use holdfast_proto::ledger::ids::IdempotencyKey;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::Body as _;
+use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 
 use super::problem;
@@ -25,7 +27,7 @@ use crate::admission::reach::NotAsked;
 use crate::answer::ErrorAnswer;
 use crate::api::{JsonApi, labels};
 use crate::identity::Caller;
-use crate::limits::RESERVATION_BODY_BYTES_MAX;
+use crate::limits::{KEY_BYTES_MAX, RESERVATION_BODY_BYTES_MAX};
 
 /// The id of the reservation in the path.
 pub(super) struct InPath(pub(super) ReservationId);
@@ -49,6 +51,8 @@ pub(super) struct Call {
     pub(super) wants_quota: bool,
     /// From the header `traceparent`.
     pub(super) trace_id: Option<String>,
+    /// The header `Idempotency-Key`.
+    key: Option<HeaderValue>,
 }
 
 impl FromRequest<Arc<JsonApi>> for Call {
@@ -72,7 +76,14 @@ impl FromRequest<Arc<JsonApi>> for Call {
         )
         .await?;
         let trace_id = trace_id(&head.headers).map(str::to_owned);
-        Ok(Call { api: Arc::clone(api), caller, body, wants_quota, trace_id })
+        Ok(Call {
+            api: Arc::clone(api),
+            caller,
+            body,
+            wants_quota,
+            trace_id,
+            key: head.headers.get("idempotency-key").cloned(),
+        })
     }
 }
 

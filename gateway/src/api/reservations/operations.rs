@@ -69,7 +69,10 @@ const PROBLEMS: &[(&str, &str)] = &[
     ),
     ("404", "The ledger does not have the reservation, or this credential may not see it"),
     ("408", "The body did not arrive in time"),
-    ("409", "The id was used with other content, or the state of the reservation does not allow this"),
+    (
+        "409",
+        "The id or the key was used with other content, or the state of the reservation does not allow this",
+    ),
     ("413", "The body is too large"),
     ("422", "The time in a new id is too old or in the future"),
     ("429", "A limit has refused. Nothing is held"),
@@ -94,6 +97,9 @@ pub(in crate::api) fn describe(all: &mut Description) {
             entry.parameters("path", "id:reservation").set_at("/parameters/0", "example", EXAMPLE_IDS[0]);
         }
         entry.set("tags", ["reservations"]).parameters("query", "quota");
+        if matches!(id, "reserve" | "reportUsage") {
+            entry.parameters("header", "Idempotency-Key");
+        }
         if let Some((shape, example, is_required)) = body {
             entry.body(shape).set_at("/requestBody", "required", is_required);
             entry.set_at("/requestBody/content/application~1json", "example", example);

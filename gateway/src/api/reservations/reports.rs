@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use bytes::Bytes;
-use holdfast_client::{CallError, ErrorReason, State, Tier, v1};
+use holdfast_client::{CallError, Done, ErrorReason, State, Tier, v1};
 use holdfast_proto::ledger::command::Report;
 use holdfast_proto::words::Word;
 
@@ -26,7 +26,8 @@ pub(super) async fn report(call: Call) -> Result<Response, ErrorAnswer> {
         // What was used is booked, also with a model that is not allowed.
         let _ = check_model(&policy, &mut request, &labels);
     }
-    let usage = Usage { report: Report { id, request, key: None }, labels, origin: Origin::Caller, details };
+    let key = call.key(body.key.map(|key| key.0))?;
+    let usage = Usage { report: Report { id, request, key }, labels, origin: Origin::Caller, details };
     let api = Arc::clone(&call.api);
     let booked = api.tasks.spawn(async move { book(&call, usage).await });
     booked.await.unwrap_or_else(|error| Err(problem::unknown(&error.to_string())))
@@ -45,7 +46,12 @@ async fn book(call: &Call, usage: Usage) -> Result<Response, ErrorAnswer> {
         }
     };
     let Report { id, request, .. } = &usage.report;
-    let quota = call.quota(&request.tenant, request.user.as_ref(), *id).await;
+    // With a key, the receipt may be that of an earlier report.
+    let id = match &booked {
+        Booked::Receipt(holdfast_client::Decided { done: Done::Receipt(receipt), .. }) => receipt.id,
+        _ => *id,
+    };
+    let quota = call.quota(&request.tenant, request.user.as_ref(), id).await;
     let quota = quota.map_err(|error| problem::unknown(&error.to_string()))?;
     Ok(match booked {
         Booked::Receipt(decided) => call.answer(&holdfast_client::Decided { quota, ..decided }),

@@ -25,7 +25,7 @@ pub(super) async fn reserve(InPath(id): InPath, call: Call) -> Result<Response, 
     let mut request =
         call.request(body.tenant, body.user, body.route, body.model, body.region, body.amounts)?;
     (request.minimum, request.hold_ttl_ms) = (body.minimum.unwrap_or_default().0, body.hold_ttl_ms);
-    let (key, begin) = (body.key.map(|key| key.0), body.start);
+    let (key, begin) = (call.key(body.key.map(|key| key.0))?, body.start);
     if let Some(begin) = begin.as_ref().filter(|begin| begin.usage_deadline_ms.is_some()) {
         begin.check(call.policy().await?.route_for(&request))?;
     }
