@@ -1,5 +1,8 @@
 //! `holdfast up`: a whole installation in one process.
 
+mod money;
+mod strain;
+
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -83,9 +86,31 @@ impl Home {
             &self.ports[0].address(),
             "POST",
             path,
-            &[("authorization", &bearer), ("x-session-id", "ses_1")],
+            &[("authorization", &bearer), ("x-session-id", "ses_1"), ("content-type", "application/json")],
             &body.to_string(),
         )
+    }
+
+    fn log(&self) -> String {
+        std::fs::read_to_string(self.folder.path().join("log")).unwrap()
+    }
+
+    /// Sends a request, and leaves the answer to the caller.
+    fn begin(&self, path: &str, key: &str, body: &str) -> std::net::TcpStream {
+        let mut stream = std::net::TcpStream::connect(self.ports[0].address()).unwrap();
+        let request = format!(
+            "POST {path} HTTP/1.0\r\nauthorization: Bearer {key}\r\ncontent-length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        std::io::Write::write_all(&mut stream, request.as_bytes()).unwrap();
+        stream
+    }
+
+    /// As [`Home::up`], with a provider of Anthropic's API too.
+    fn up_with_batches(&self) -> Command {
+        let mut command = self.up("sk");
+        command.env("ANTHROPIC_BASE_URL", &self.provider.url);
+        command
     }
 
     fn rows(&self) -> String {
@@ -96,6 +121,7 @@ impl Home {
 }
 
 const CHAT: &str = "/v1/chat/completions";
+const BATCHES: &str = "/v1/messages/batches";
 
 #[test]
 fn one_command_is_a_closed_installation_that_drains_and_starts_again() {
@@ -150,7 +176,7 @@ fn case_345_the_first_admin_signs_in_at_the_console() {
 }
 
 #[test]
-fn a_link_signs_in_once() {
+fn a_link_signs_in_once_and_its_session_ends_with_the_sign_out() {
     let home = Home::new();
     assert!(home.ask(&["console"]).stderr.contains("Start `holdfast up`"));
     let (_up, address) = (home.start(home.up("sk")), home.ports[0].address());
@@ -188,6 +214,29 @@ fn a_link_signs_in_once() {
         assert_eq!(list.status, 200);
         if list.body.contains("\"stale\"") { Err(list.body) } else { Ok(()) }
     });
+    let admin = std::fs::read_to_string(home.path("admin.key")).unwrap();
+    let entered = send(
+        &address,
+        "POST",
+        "/console/session",
+        &[("x-holdfast-console", "1")],
+        &json!({"key": admin}).to_string(),
+    );
+    // A key that somebody has entered is used elsewhere too, so it stays.
+    for (cookie, status) in [(cookie, 401), (entered.header("set-cookie").split(';').next().unwrap(), 200)] {
+        assert_eq!(
+            send(
+                &address,
+                "POST",
+                "/console/sign-out",
+                &[("cookie", cookie), ("x-holdfast-console", "1")],
+                ""
+            )
+            .status,
+            204
+        );
+        assert_eq!(keys(("cookie", cookie)).status, status);
+    }
     assert!(!std::fs::read_to_string(home.folder.path().join("log")).unwrap().contains("hf_"));
 }
 
@@ -442,5 +491,22 @@ fn a_build_that_is_not_optimised_says_so_once() {
     let bench = Answer::of(program().args(bench).output().unwrap()).stderr;
     for said in [log, bench] {
         assert_eq!(said.matches("not optimised").count(), usize::from(cfg!(debug_assertions)), "{said}");
+    }
+}
+
+#[test]
+fn the_secret_of_a_removed_or_rotated_gateway_key_never_comes_back() {
+    let home = Home::new();
+    let (mut up, key) = (home.start(home.up("sk")), home.key());
+    let secret = || std::fs::read_to_string(home.path("gateway.key")).unwrap();
+    for act in ["list", "remove", "rotate"] {
+        let (old, words) = (secret(), ["key", act, "up-gateway"]);
+        home.ask(&words[..if act == "list" { 2 } else { 3 }]).document();
+        drop(up);
+        up = home.start(home.up("sk"));
+        assert_eq!(home.post(CHAT, &key, &chat("gpt-5", false, json!({}))).status, 200);
+        let with_old =
+            home.ask(&["--endpoints", &home.ports[1].address(), "--token", old.trim(), "quota", "web"]);
+        assert_eq!([with_old.code == 0, secret() == old], [act == "list"; 2], "{act}: {}", with_old.stderr);
     }
 }

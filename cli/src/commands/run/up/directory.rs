@@ -86,6 +86,14 @@ impl Directory {
         read_or_make().map_err(|error| Failure::failed(format!("cannot use {}: {error}", path.display())))
     }
 
+    /// Replaces the secret in a file.
+    pub fn new_secret(&self, name: &str, id: &str) -> Outcome<String> {
+        let path = self.path.join(name);
+        std::fs::remove_file(&path)
+            .map_err(|error| Failure::failed(format!("cannot replace {}: {error}", path.display())))?;
+        self.secret(name, id)
+    }
+
     pub fn is_founded(&self) -> bool {
         self.path.join(FOUNDED).exists()
     }

@@ -86,7 +86,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
                 grown.advise("Run it with `holdfast serve` and `holdfast gateway` (docs/start/grow.md).")
             );
         }
-        let client = setup::ledger(&endpoint, &admin, &secret).await?;
+        let client = setup::ledger(&endpoint, &admin, &directory).await?;
         // Output that goes to no terminal may end up in a log.
         let is_read = std::io::stdout().is_terminal() && !settings.output.is_json();
         let link = if is_read { new_link(&client, &url).await.ok() } else { None };

@@ -95,8 +95,6 @@ pub fn from_environment(listen: SocketAddr) -> Outcome<Vec<Upstream>> {
         };
         let mut upstream =
             Upstream { name: name.to_owned(), url, dialect, api_key_env, ..Upstream::default() };
-        // Otherwise a caller who leaves just before the end does not pay for hidden reasoning.
-        upstream.finish_abandoned_streams = true;
         if name == GEMINI {
             upstream.url = format!("{}/v1beta/openai", upstream.url.trim_end_matches('/'));
             upstream.models = vec!["gemini-*".to_owned()];

@@ -69,6 +69,11 @@ pub fn chosen(file: Option<&Path>, listen: Option<SocketAddr>) -> Outcome<Gatewa
         let listen = config.listen.parse().map_err(|_| Failure::usage("listen must be IP:PORT"))?;
         config.upstreams = providers::from_environment(listen)?;
     }
+    // Otherwise a caller who leaves just before the end does not pay for hidden reasoning.
+    config
+        .upstreams
+        .iter_mut()
+        .for_each(|upstream| upstream.finish_abandoned_streams |= !upstream.has_finish_key);
     Ok(config)
 }
 
@@ -85,8 +90,8 @@ pub fn gateway(mut config: GatewayConfig, directory: &Directory, endpoint: &str)
     service::checked(config)
 }
 
-/// Publishes the first plan if the ledger has none, and makes the gateway's secret a key if it is none. Returns the admin's client.
-pub async fn ledger(endpoint: &str, admin: &str, gateway: &str) -> Outcome<Client> {
+/// Publishes the first plan if the ledger has none, and gives the gateway a new key if its key does not work. Returns the admin's client.
+pub async fn ledger(endpoint: &str, admin: &str, directory: &Directory) -> Outcome<Client> {
     let failed = |error: CallError| calls::failure("setting up the ledger", error);
     let client =
         Client::builder([endpoint]).token(admin).deadline(LEDGER_WAIT).connect_lazy().map_err(failed)?;
@@ -95,11 +100,12 @@ pub async fn ledger(endpoint: &str, admin: &str, gateway: &str) -> Outcome<Clien
     }
     // Asking with an unknown secret would log a failed sign-in.
     if client.credential(GATEWAY).await.is_err()
-        || client.with_token(gateway).map_err(failed)?.plans().await.is_err()
+        || client.with_token(&directory.secret(GATEWAY_KEY, GATEWAY)?).map_err(failed)?.plans().await.is_err()
     {
         let (Ok(id), Ok(actor)) = (GATEWAY.parse(), "up".parse()) else { unreachable!("these are names") };
         let credential = Credential {
-            secret_hash: SecretHash::of(gateway),
+            // Somebody may have removed or rotated the key because its secret has leaked.
+            secret_hash: SecretHash::of(&directory.new_secret(GATEWAY_KEY, GATEWAY)?),
             holder: Holder::Gateway,
             label: String::new(),
             expires_at_ms: None,
