@@ -104,8 +104,19 @@ pub fn configuration_over<C: Configuration>(
     file: Option<&Path>,
     flags: Vec<Layer>,
 ) -> Outcome<C> {
+    configuration_and_text(defaults, file, flags).map(|(config, _)| config)
+}
+
+/// As [`configuration_over`], with the text of the file. A pipe can be read only once.
+pub fn configuration_and_text<C: Configuration>(
+    defaults: &C,
+    file: Option<&Path>,
+    flags: Vec<Layer>,
+) -> Outcome<(C, String)> {
     let text = file.map_or_else(|| Ok(String::new()), read)?;
-    load(defaults, &text, flags).map_err(|problems| wrong(Kind::Configuration, &name_of(file), &problems))
+    let config = load(defaults, &text, flags)
+        .map_err(|problems| wrong(Kind::Configuration, &name_of(file), &problems))?;
+    Ok((config, text))
 }
 
 /// Checks a configuration that this program has changed after it was loaded.

@@ -67,10 +67,6 @@ pub struct Upstream {
     pub hold_back_ms: u64,
     /// Whether a stream is read to its end after its caller has left, so that the reported usage is booked.
     pub finish_abandoned_streams: bool,
-    /// Whether its entry in `upstreams` has the key `finish_abandoned_streams`. `holdfast up` has another default.
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub has_finish_key: bool,
     /// The longest wait before one retry here, after a failure that has cost nothing, ms. 0: no retry.
     pub retry_wait_ms_max: u64,
     /// Refusals that send a request to the next upstream: error codes, statuses, or beginnings of messages.
@@ -117,7 +113,6 @@ impl Default for Upstream {
             first_content_ms: 0,
             hold_back_ms: crate::limits::OPENING_TIMEOUT.as_millis() as u64,
             finish_abandoned_streams: false,
-            has_finish_key: false,
             retry_wait_ms_max: 0,
             failover_errors: Vec::new(),
             pause_ms: 120_000,
@@ -245,13 +240,7 @@ pub(super) fn named<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Upstream>,
     let read =
         |fields: Map<String, Value>| match ["name", "url"].iter().find(|key| !fields.contains_key(**key)) {
             Some(key) => Err(D::Error::custom(format!("missing field `{key}`"))),
-            None => {
-                let has_finish_key = fields.contains_key("finish_abandoned_streams");
-                Ok(Upstream {
-                    has_finish_key,
-                    ..serde_json::from_value(Value::Object(fields)).map_err(D::Error::custom)?
-                })
-            }
+            None => serde_json::from_value(Value::Object(fields)).map_err(D::Error::custom),
         };
     Vec::<Map<String, Value>>::deserialize(from)?.into_iter().map(read).collect()
 }

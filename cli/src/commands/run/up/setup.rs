@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_client::{CallError, Client};
-use holdfast_config::Layer;
+use holdfast_config::{Layer, Table};
 use holdfast_gateway::GatewayConfig;
 use holdfast_ledger::command::SetCredential;
 use holdfast_ledger::credential::{Credential, Holder, SecretHash};
@@ -60,7 +60,7 @@ pub fn chosen(file: Option<&Path>, listen: Option<SocketAddr>) -> Outcome<Gatewa
     defaults.requests.user_header_owns_ids = true;
     let listen =
         listen.map(|at| Layer { source: "--listen".into(), key: "listen".into(), text: at.to_string() });
-    let mut config = service::configuration_over(&defaults, file, Vec::from_iter(listen))?;
+    let (mut config, text) = service::configuration_and_text(&defaults, file, Vec::from_iter(listen))?;
     if config.upstream != defaults.upstream {
         let single = Failure::new(Kind::Configuration, "`holdfast up` does not read the table [upstream]");
         return Err(single.advise("Write [[upstreams]] instead, with a name and a url."));
@@ -70,10 +70,11 @@ pub fn chosen(file: Option<&Path>, listen: Option<SocketAddr>) -> Outcome<Gatewa
         config.upstreams = providers::from_environment(listen)?;
     }
     // Otherwise a caller who leaves just before the end does not pay for hidden reasoning.
-    config
-        .upstreams
-        .iter_mut()
-        .for_each(|upstream| upstream.finish_abandoned_streams |= !upstream.has_finish_key);
+    let written = text.trim_start_matches('\u{feff}').parse::<Table>().unwrap_or_default();
+    for (at, upstream) in config.upstreams.iter_mut().enumerate() {
+        let chosen = written.get("upstreams").and_then(|all| all.get(at)?.get("finish_abandoned_streams"));
+        upstream.finish_abandoned_streams |= chosen.is_none();
+    }
     Ok(config)
 }
 
