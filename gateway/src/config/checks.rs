@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 use axum::http::HeaderName;
 use holdfast_client::limits::SHARDS_MAX;
 use holdfast_config::Findings;
+use holdfast_oidc::KEY_PREFIX;
 use holdfast_proto::ledger::ReservationId;
-use holdfast_proto::ledger::ids::{ModelName, OperationId, RegionName, RouteName, TenantId};
+use holdfast_proto::ledger::ids::{CredentialId, ModelName, OperationId, RegionName, RouteName, TenantId};
 use serde_json::Value;
 use tracing::level_filters::LevelFilter;
 
@@ -77,6 +78,18 @@ impl GatewayConfig {
             let problem =
                 format!("is {user_header:?}; must be the name of a header, such as x-holdfast-user");
             findings.say("requests.user_header", problem);
+        }
+        for (at, name) in self.requests.front_keys.iter().enumerate() {
+            // The value is not shown, since it may be the secret.
+            let problem = match name.parse::<CredentialId>() {
+                _ if name.starts_with("hf_") => "looks like a secret; must be the name of a key".to_owned(),
+                _ if name.starts_with(KEY_PREFIX) => {
+                    format!("begins with {KEY_PREFIX}, so members could make this key; choose another name")
+                }
+                Err(error) => format!("must be the name of a key, but {error}"),
+                Ok(_) => continue,
+            };
+            findings.say(&format!("requests.front_keys[{at}]"), problem);
         }
         if let Err(problem) = self.ledger.token() {
             let has_file = !self.ledger.token_file.as_os_str().is_empty();

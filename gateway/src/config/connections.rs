@@ -136,6 +136,8 @@ pub struct Requests {
     pub user_header: String,
     /// Whether what a request stores at a provider belongs to the user in that header. For a user's own key or token, it always does.
     pub user_header_owns_ids: bool,
+    /// The names of keys whose holders have authenticated the caller, and name it in `X-Tenant` and `X-User`.
+    pub front_keys: Vec<String>,
     /// Whether a request is refused if it asks for a tier, a speed, a region or a tool that its price does not name. Otherwise it runs,
     /// and what has no price is counted and marked.
     pub refuse_unpriced: bool,
@@ -187,6 +189,7 @@ impl Default for Requests {
             tenant_share_percent: SHARE_PERCENT,
             user_header: "x-holdfast-user".into(),
             user_header_owns_ids: false,
+            front_keys: Vec::new(),
             refuse_unpriced: false,
             shared_files: Vec::new(),
             // With Anthropic's API, Qwen Code sends Claude Code's name with its own version.

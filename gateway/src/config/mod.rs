@@ -158,6 +158,7 @@ impl Configuration for GatewayConfig {
         let mut sample =
             GatewayConfig { oidc: holdfast_oidc::Settings::sample(), ..GatewayConfig::default() };
         sample.paths.iter_mut().for_each(|rule| rule.methods = vec![Method::Get]);
+        sample.requests.front_keys = vec!["front".into()];
         sample.requests.shared_files = vec!["file-*".into()];
         sample.cors_origins = vec!["https://app.my.internal".into()];
         let (key, value) = ("usage".into(), "tokens".into());

@@ -8,7 +8,7 @@ use std::time::Instant;
 use holdfast_client::{ErrorReason, v1};
 use holdfast_oidc::Person;
 use holdfast_proto::ledger::credential::SecretHash;
-use holdfast_proto::ledger::ids::UserId;
+use holdfast_proto::ledger::ids::{TenantId, UserId};
 
 use super::Credentials;
 use super::visitor::refusal;
@@ -34,6 +34,18 @@ impl Credentials {
             Ok(record) => person.under(&record).map_err(refusal),
             // A token needs no ledger on routes that can do without it. A ledger that is only busy must not let anybody pass.
             Err(_) if !self.reach.is_reachable() => Ok(person),
+            Err(problem) => Err(problem),
+        }
+    }
+
+    /// Whether an operator has stopped a person whom a front proxy names. An outage counts as for a token.
+    pub(crate) async fn is_stopped(&self, tenant: &TenantId, user: &UserId) -> Result<bool, ErrorAnswer> {
+        match self.record((user.clone(), None)).await {
+            Ok(record) => {
+                Ok(record.frozen.is_some()
+                    || record.stopped_in.iter().any(|stopped| stopped == tenant.as_str()))
+            }
+            Err(_) if !self.reach.is_reachable() => Ok(false),
             Err(problem) => Err(problem),
         }
     }

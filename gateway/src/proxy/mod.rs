@@ -11,6 +11,7 @@ mod budget_end;
 mod exchange;
 mod facts;
 mod failure;
+mod front;
 mod job;
 mod media;
 mod models;
@@ -94,7 +95,10 @@ async fn handle(
             "the path {path} has empty, `.` or `..` segments; remove them"
         )));
     }
-    let caller = proxy.credentials.caller(&head.headers, head.extensions.get()).await?;
+    let mut caller = proxy.credentials.caller(&head.headers, head.extensions.get()).await?;
+    if front::is_front(proxy, &caller) {
+        caller = Box::pin(front::named_caller(proxy, &caller, &head.headers)).await?;
+    }
     let Caller::Tenant { tenant, user, names_users, labels: of_credential, is_frozen, .. } = caller.as_ref()
     else {
         let detail = "the credential is not a tenant's; use a tenant's credential (in dev mode: X-Tenant)";

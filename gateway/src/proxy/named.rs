@@ -76,7 +76,7 @@ pub(super) fn user(
 }
 
 /// The value of a header. It may be repeated, but only with the same value.
-fn only_value<'a>(headers: &'a HeaderMap, header: &str) -> Result<Option<&'a str>, ErrorAnswer> {
+pub(super) fn only_value<'a>(headers: &'a HeaderMap, header: &str) -> Result<Option<&'a str>, ErrorAnswer> {
     let mut values = headers.get_all(header).into_iter();
     let Some(first) = values.next() else { return Ok(None) };
     if values.any(|other| other != first) {

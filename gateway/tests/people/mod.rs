@@ -1,6 +1,7 @@
 //! People with tokens of an identity provider, at a real node and a real gateway.
 
 mod claims;
+mod front;
 mod leads;
 mod lives;
 mod members;
@@ -106,6 +107,7 @@ impl Company {
 
 fn trust(config: &mut GatewayConfig, provider: &Provider) {
     config.dev_identity = false;
+    config.requests.front_keys = vec!["front".into(), "careless".into()];
     config.oidc = provider.settings();
 }
 

@@ -5,11 +5,12 @@ use holdfast_proto::ledger::command::Report;
 use holdfast_proto::ledger::credential::Holder;
 use serde_json::{Value, json};
 
+use super::front::FRONT;
 use super::lives::{now_s, until};
 use super::session::{Browser, CONSOLE};
 use super::{Company, LIMITS, ask, trust};
 use crate::api::reservations::new_id;
-use crate::client::read;
+use crate::client::{chat, read};
 use crate::cluster::eventually;
 use crate::world::{Door, plan};
 
@@ -148,12 +149,36 @@ async fn what_is_stopped_stays_stopped_on_a_later_route_and_after_a_restart() {
             all.into_iter().zip(wanted).map(|((secret, tenant), wanted)| (secret, tenant, user, wanted)),
         );
     }
+    company.set_front_key().await;
     add_route(&company).await;
     for is_restarted in [false, true] {
         if is_restarted {
             company.world.cluster.stop(0);
             company.world.cluster.start(0);
             company.door = company.world.door("two", |config| trust(config, &company.provider)).await;
+        }
+        // A front proxy names the person in the earlier team, and in one that nobody has seen.
+        for (user, _) in stops {
+            let statuses = async || {
+                let ask = async |tenant| {
+                    let headers = [FRONT, ("x-tenant", tenant), ("x-user", user)];
+                    company
+                        .door
+                        .post("/v1/chat/completions", &headers, &chat(json!({})))
+                        .await
+                        .status
+                        .as_u16()
+                };
+                [ask("acme").await, ask("unseen").await]
+            };
+            let wanted = [
+                if matches!(user, "freeze" | "remove") { 403 } else { 200 },
+                if user == "freeze" { 403 } else { 200 },
+            ];
+            eventually(&format!("after {user}, a front gets {wanted:?}"), async || {
+                (statuses().await == wanted).then_some(())
+            })
+            .await;
         }
         for (at, (secret, tenant, user, wanted)) in credentials.iter().enumerate() {
             let what = format!("after {user}, credential {} has the ways {wanted:?}", at % ALL.len());
