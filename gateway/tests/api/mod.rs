@@ -3,6 +3,7 @@
 mod console;
 mod console_types;
 pub mod on_shards;
+mod outages;
 pub mod reservations;
 pub mod schemas;
 mod usage;

@@ -1,7 +1,5 @@
 import { type Answer, type Http, type Request } from "./http.js";
 export interface Call extends Request {
-    /** The id of the reservation or the report. */
-    id: string;
     /** A `reserve` that is refused gives up its id first if an earlier attempt has no answer. A `read` has no effect. */
     kind: "reserve" | "change" | "read";
     /** The body without `details`, if it has some. A gateway of an earlier release gets this one. */

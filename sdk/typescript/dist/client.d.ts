@@ -52,8 +52,8 @@ type Work<T> = (reservation: Reservation) => Promise<T> | T;
 /** Reserves, starts and settles capacity at a gateway. */
 export declare class Client {
     #private;
-    /** `url` is the gateway's address. The variable HOLDFAST_URL, or else `http://127.0.0.1:8080`, unless set. */
-    constructor(url?: string, options?: ClientOptions);
+    /** `url` is the gateway's address, or a list of several. The variable HOLDFAST_URL, or else `http://127.0.0.1:8080`, unless set. */
+    constructor(url?: string | readonly string[], options?: ClientOptions);
     /**
      * Reserves the amounts on every limit that applies, or on none, and does the work. While it lasts, the client renews the
      * reservation. If the work breaks off or does not settle, the held amounts count as used, as an estimate.

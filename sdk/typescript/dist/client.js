@@ -2,6 +2,7 @@ import { amountsDocument } from "./amounts.js";
 import { Background } from "./background.js";
 import { Deadline, hasEnded, submit } from "./call.js";
 import { Invalid, Unknown } from "./errors.js";
+import { Gateways } from "./gateways.js";
 import { labelsDocument } from "./labels.js";
 import { Reservation, startOf } from "./reservation.js";
 import { isUlid, ulid } from "./ulid.js";
@@ -19,7 +20,7 @@ export class Client {
     background;
     /** @internal */
     warn;
-    /** `url` is the gateway's address. The variable HOLDFAST_URL, or else `http://127.0.0.1:8080`, unless set. */
+    /** `url` is the gateway's address, or a list of several. The variable HOLDFAST_URL, or else `http://127.0.0.1:8080`, unless set. */
     constructor(url, options = {}) {
         const headers = new Headers(options.headers);
         headers.set("content-type", "application/json");
@@ -30,8 +31,9 @@ export class Client {
             headers.set("authorization", `Bearer ${key}`);
         // Some runtimes refuse to call `fetch` as a method of another object.
         const send = options.fetch ?? globalThis.fetch;
-        const base = baseOf(url ?? (variable("HOLDFAST_URL") || "http://127.0.0.1:8080"));
-        this.#http = { url: base, headers, fetch: (...request) => send(...request) };
+        const given = url ?? (variable("HOLDFAST_URL") || "http://127.0.0.1:8080");
+        const [first = "", ...others] = (Array.isArray(given) ? given : String(given).split(",")).map((one) => one.trim()).filter(Boolean);
+        this.#http = { gateways: new Gateways(baseOf(first), ...others.map(baseOf)), headers, fetch: (...request) => send(...request) };
         this.#deadlineMs = options.deadlineMs ?? 15_000;
         if (!(this.#deadlineMs > 0 && this.#deadlineMs < 2 ** 31)) {
             throw new Invalid(`deadlineMs is ${this.#deadlineMs}; it must be above 0 and below 2^31`);

@@ -1,10 +1,13 @@
+import type { Gateways } from "./gateways.js";
 /** Where and how requests are sent. */
 export interface Http {
-    url: string;
+    gateways: Gateways;
     headers: Headers;
     fetch: typeof fetch;
 }
 export interface Request {
+    /** The id of the reservation or the report. */
+    id: string;
     method: "GET" | "PUT" | "POST";
     path: string;
     /** The same text for every attempt, so that the ledger recognizes a repeated one. */

@@ -1,9 +1,13 @@
 import { parseExact } from "./amounts.js";
 /** Sends a request once. */
 export async function attempt(http, request, timeoutMs) {
+    const url = http.gateways.choose(request.id);
+    return http.gateways.note(request.id, url, await send(http, url, request, timeoutMs));
+}
+async function send(http, url, request, timeoutMs) {
     let status, headers, text;
     try {
-        const response = await http.fetch(http.url + request.path, {
+        const response = await http.fetch(url + request.path, {
             method: request.method,
             headers: http.headers,
             body: request.body ?? null,
@@ -16,17 +20,21 @@ export async function attempt(http, request, timeoutMs) {
     }
     catch (error) {
         const { cause = error } = Object(error);
-        const why = `no answer from ${http.url}: ${cause instanceof Error ? cause.message || cause.name : String(cause)}`;
+        const why = `no answer from ${url}: ${cause instanceof Error ? cause.message || cause.name : String(cause)}`;
         return { kind: wasNotSent(cause) ? "none" : "lost", why };
     }
     const answer = { status, document: objectOf(text), headers };
     if (status >= 200 && status < 300) {
         const { answerHas } = request;
         const isReceipt = answerHas ? Array.isArray(answer.document[answerHas]) : typeof answer.document["id"] === "string";
-        return isReceipt ? { kind: "done", answer } : { kind: "lost", answer, why: `the answer of ${http.url} is not a receipt` };
+        return isReceipt ? { kind: "done", answer } : { kind: "lost", answer, why: `the answer of ${url} is not a receipt` };
+    }
+    // The gateway has stored the settlement, and sends it when the ledger is back.
+    if (answer.document["journaled"] === true) {
+        return { kind: "done", answer: { ...answer, document: { id: request.id, journaled: true } } };
     }
     const detail = answer.document["detail"];
-    const why = typeof detail === "string" ? detail : `${http.url} answered with HTTP ${status}`;
+    const why = typeof detail === "string" ? detail : `${url} answered with HTTP ${status}`;
     return { kind: kindOf(answer), answer, why };
 }
 /** How long to wait before the next attempt, as the gateway or a proxy says. */

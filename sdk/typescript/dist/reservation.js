@@ -50,7 +50,10 @@ export class Reservation {
     }
     /** Whether the program has ended the reservation, or tries to. @internal */
     get isEnding() {
-        return this.#ending !== undefined || hasEnded(this.state);
+        return this.#ending !== undefined || this.#hasEnded;
+    }
+    get #hasEnded() {
+        return hasEnded(this.state) || this.#receipt.journaled === true;
     }
     /** Starts a reservation that was made with `start: false`. Call this before the work begins. */
     async start(options = {}) {
@@ -98,7 +101,7 @@ export class Reservation {
      */
     async end() {
         clearTimeout(this.#timer);
-        if (this.#isLeft || this.isRepeated || hasEnded(this.state))
+        if (this.#isLeft || this.isRepeated || this.#hasEnded)
             return;
         this.#isLeft = true;
         const { background } = this.#client;
@@ -143,13 +146,13 @@ export class Reservation {
         // The answer to a renewal may come after a later one.
         if (!(receipt.revision < this.#receipt.revision))
             this.#receipt = { ...this.#receipt, ...receipt };
-        if (hasEnded(this.state))
+        if (this.#hasEnded)
             clearTimeout(this.#timer);
-        return receipt;
+        return receipt.journaled ? this.#receipt : receipt;
     }
     #renewIn(ms) {
         clearTimeout(this.#timer);
-        if (this.#isLeft || hasEnded(this.state))
+        if (this.#isLeft || this.#hasEnded)
             return;
         // A reservation that the program has forgotten is not renewed for ever.
         const weak = new WeakRef(this);

@@ -2,6 +2,7 @@ import { amountsDocument, type Amounts } from "./amounts.js";
 import { Background } from "./background.js";
 import { Deadline, hasEnded, submit, type Call } from "./call.js";
 import { Invalid, Unknown, type HoldfastError } from "./errors.js";
+import { Gateways } from "./gateways.js";
 import type { Http } from "./http.js";
 import { labelsDocument, type Labels } from "./labels.js";
 import type { Receipt } from "./receipt.js";
@@ -75,8 +76,8 @@ export class Client {
   /** @internal */
   readonly warn: (message: string, error: unknown) => void;
 
-  /** `url` is the gateway's address. The variable HOLDFAST_URL, or else `http://127.0.0.1:8080`, unless set. */
-  constructor(url?: string, options: ClientOptions = {}) {
+  /** `url` is the gateway's address, or a list of several. The variable HOLDFAST_URL, or else `http://127.0.0.1:8080`, unless set. */
+  constructor(url?: string | readonly string[], options: ClientOptions = {}) {
     const headers = new Headers(options.headers);
     headers.set("content-type", "application/json");
     const key = (options.key ?? variable("HOLDFAST_API_KEY"))?.trim();
@@ -84,8 +85,9 @@ export class Client {
     if (key) headers.set("authorization", `Bearer ${key}`);
     // Some runtimes refuse to call `fetch` as a method of another object.
     const send = options.fetch ?? globalThis.fetch;
-    const base = baseOf(url ?? (variable("HOLDFAST_URL") || "http://127.0.0.1:8080"));
-    this.#http = { url: base, headers, fetch: (...request) => send(...request) };
+    const given = url ?? (variable("HOLDFAST_URL") || "http://127.0.0.1:8080");
+    const [first = "", ...others] = (Array.isArray(given) ? given : String(given).split(",")).map((one: string) => one.trim()).filter(Boolean);
+    this.#http = { gateways: new Gateways(baseOf(first), ...others.map(baseOf)), headers, fetch: (...request) => send(...request) };
     this.#deadlineMs = options.deadlineMs ?? 15_000;
     if (!(this.#deadlineMs > 0 && this.#deadlineMs < 2 ** 31)) {
       throw new Invalid(`deadlineMs is ${this.#deadlineMs}; it must be above 0 and below 2^31`);

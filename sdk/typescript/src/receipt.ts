@@ -41,6 +41,8 @@ export interface Receipt {
   expires_at_ms: number;
   started_at_ms: number | null;
   ended_at_ms: number | null;
+  /** The ledger is down. The gateway has stored the settlement and sends it later, so the other fields do not show it. */
+  journaled?: boolean;
   /** What the tenant, the user and the labels have left, if `quota` was asked for. */
   quota?: QuotaLine[];
   [more: string]: unknown;

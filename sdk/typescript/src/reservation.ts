@@ -61,7 +61,11 @@ export class Reservation {
 
   /** Whether the program has ended the reservation, or tries to. @internal */
   get isEnding(): boolean {
-    return this.#ending !== undefined || hasEnded(this.state);
+    return this.#ending !== undefined || this.#hasEnded;
+  }
+
+  get #hasEnded(): boolean {
+    return hasEnded(this.state) || this.#receipt.journaled === true;
   }
 
   /** Starts a reservation that was made with `start: false`. Call this before the work begins. */
@@ -113,7 +117,7 @@ export class Reservation {
    */
   async end(): Promise<void> {
     clearTimeout(this.#timer);
-    if (this.#isLeft || this.isRepeated || hasEnded(this.state)) return;
+    if (this.#isLeft || this.isRepeated || this.#hasEnded) return;
     this.#isLeft = true;
     const { background } = this.#client;
     // After an end without an outcome, the program has waited long enough.
@@ -155,13 +159,13 @@ export class Reservation {
     const receipt = await this.#client.change(this.id, step, document);
     // The answer to a renewal may come after a later one.
     if (!(receipt.revision < this.#receipt.revision)) this.#receipt = { ...this.#receipt, ...receipt };
-    if (hasEnded(this.state)) clearTimeout(this.#timer);
-    return receipt;
+    if (this.#hasEnded) clearTimeout(this.#timer);
+    return receipt.journaled ? this.#receipt : receipt;
   }
 
   #renewIn(ms: number): void {
     clearTimeout(this.#timer);
-    if (this.#isLeft || hasEnded(this.state)) return;
+    if (this.#isLeft || this.#hasEnded) return;
     // A reservation that the program has forgotten is not renewed for ever.
     const weak = new WeakRef(this);
     this.#timer = unref(

@@ -61,6 +61,8 @@ impl Space {
     pub(crate) const RUNS: Space = Space(8);
     /// Requests that an `open` route let pass and that have not ended, by id.
     pub(crate) const OPEN_RUNS: Space = Space(9);
+    /// Settlements of callers that the ledger has not taken yet, by a number.
+    pub(crate) const SETTLEMENTS: Space = Space(10);
 }
 
 /// An entry that an earlier run of the gateway left.

@@ -1,4 +1,4 @@
-//! The reports that wait to be booked. The journal has each of them, and tenants take turns.
+//! The reports or settlements that wait to be booked. The journal has each of them, and tenants take turns.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -17,35 +17,43 @@ use super::{Origin, Usage};
 use crate::admission::journal::{Entry, Journal, Space};
 use crate::limits::{REPORT_PAUSE, REPORTS_AT_ONCE, REPORTS_PER_TURN};
 
-/// All reports that wait.
-pub(super) struct Backlog {
+/// Something that can wait in a backlog.
+pub(super) trait Waiting: Sized {
+    const SPACE: Space;
+
+    /// Whose share and whose turns it takes.
+    fn tenant(&self) -> &TenantId;
+    fn encode(&self) -> Vec<u8>;
+    fn decode(value: &[u8]) -> Result<Self, String>;
+}
+
+/// All that wait of one kind.
+pub(super) struct Backlog<T = Usage> {
     journal: Arc<Journal>,
     ceiling: Ceiling,
     last_number: AtomicU64,
-    queues: Mutex<Queues>,
+    queues: Mutex<Queues<T>>,
 }
 
 /// A report that the journal has.
-pub(super) struct Kept {
+pub(super) struct Kept<T = Usage> {
     /// The key in the journal.
     number: u64,
-    pub(super) usage: Usage,
+    pub(super) usage: T,
     /// Whether an attempt without an answer may have booked it.
     pub(super) is_doubtful: bool,
     _permit: Permit,
 }
 
-#[derive(Default)]
-struct Queues {
+struct Queues<T> {
     /// None of them is empty.
-    by_tenant: HashMap<TenantId, Queue>,
+    by_tenant: HashMap<TenantId, Queue<T>>,
     /// The same tenants, in the order of their turns.
     turns: VecDeque<TenantId>,
 }
 
-#[derive(Default)]
-struct Queue {
-    reports: VecDeque<Kept>,
+struct Queue<T> {
+    reports: VecDeque<Kept<T>>,
     failed_at: Option<Instant>,
 }
 
@@ -61,20 +69,21 @@ struct Stored {
     details: Vec<u8>,
 }
 
-impl Backlog {
+impl<T: Waiting> Backlog<T> {
     /// `entries` are what an earlier start left in the journal.
-    pub(super) fn new(journal: Arc<Journal>, entries: &[Entry], ceiling: Ceiling) -> Backlog {
-        let backlog = Backlog { journal, ceiling, last_number: AtomicU64::new(0), queues: Mutex::default() };
-        for entry in entries.iter().filter(|entry| entry.space == Space::REPORTS) {
+    pub(super) fn new(journal: Arc<Journal>, entries: &[Entry], ceiling: Ceiling) -> Self {
+        let queues = Mutex::new(Queues { by_tenant: HashMap::new(), turns: VecDeque::new() });
+        let backlog = Backlog { journal, ceiling, last_number: AtomicU64::new(0), queues };
+        for entry in entries.iter().filter(|entry| entry.space == T::SPACE) {
             let Ok(number) = entry.key.as_slice().try_into().map(u64::from_be_bytes) else { continue };
             backlog.last_number.fetch_max(number, Ordering::Relaxed);
-            match decode(&entry.value) {
+            match T::decode(&entry.value) {
                 Ok(usage) => {
-                    let _permit = backlog.ceiling.count(Some(&usage.report.request.tenant), 1);
+                    let _permit = backlog.ceiling.count(Some(usage.tenant()), 1);
                     backlog.wait(Kept { number, usage, is_doubtful: true, _permit });
                 }
                 // It stays in the journal, since a newer gateway may be able to read it.
-                Err(why) => tracing::error!(why, "a report cannot be read from the journal"),
+                Err(why) => tracing::error!(why, "a report or a settlement cannot be read from the journal"),
             }
         }
         backlog
@@ -84,43 +93,43 @@ impl Backlog {
     ///
     /// # Errors
     /// Too many reports wait, of this tenant or of all.
-    pub(super) async fn keep(&self, usage: Usage) -> Result<Kept, Full> {
-        let _permit = self.ceiling.take(Some(&usage.report.request.tenant), 1)?;
+    pub(super) async fn keep(&self, usage: T) -> Result<Kept<T>, Full> {
+        let _permit = self.ceiling.take(Some(usage.tenant()), 1)?;
         let number = self.last_number.fetch_add(1, Ordering::Relaxed) + 1;
         // If the journal fails, the gateway stops.
-        let _ = self.journal.begin_put(Space::REPORTS, &number.to_be_bytes(), encode(&usage)).await;
+        let _ = self.journal.begin_put(T::SPACE, &number.to_be_bytes(), usage.encode()).await;
         Ok(Kept { number, usage, is_doubtful: false, _permit })
     }
 
     /// Returns when the journal has the changed report. After a crash, the next start must send that one.
-    pub(super) async fn write_again(&self, kept: &Kept) -> Result<(), CallError> {
-        let written = self.journal.put(Space::REPORTS, &kept.number.to_be_bytes(), encode(&kept.usage)).await;
+    pub(super) async fn write_again(&self, kept: &Kept<T>) -> Result<(), CallError> {
+        let written = self.journal.put(T::SPACE, &kept.number.to_be_bytes(), kept.usage.encode()).await;
         written.map_err(|error| {
             CallError::Unavailable(Failure::new(ErrorReason::ShuttingDown, error.to_string()))
         })
     }
 
     /// Removes a report that needs no further attempt.
-    pub(super) async fn forget(&self, kept: Kept) {
-        self.journal.forget(Space::REPORTS, &kept.number.to_be_bytes()).await;
+    pub(super) async fn forget(&self, kept: Kept<T>) {
+        self.journal.forget(T::SPACE, &kept.number.to_be_bytes()).await;
         // The ledger has room for this tenant, so its other reports need not pause.
-        if let Some(queue) = self.queues.lock().by_tenant.get_mut(&kept.usage.report.request.tenant) {
+        if let Some(queue) = self.queues.lock().by_tenant.get_mut(kept.usage.tenant()) {
             queue.failed_at = None;
         }
     }
 
     /// Adds a report to the queue of its tenant.
-    pub(super) fn wait(&self, kept: Kept) {
+    pub(super) fn wait(&self, kept: Kept<T>) {
         self.queues.lock().push(kept);
     }
 
     /// As [`Backlog::wait`], after a failed attempt. The tenant pauses.
-    pub(super) fn put_back(&self, kept: Kept) {
+    pub(super) fn put_back(&self, kept: Kept<T>) {
         self.queues.lock().push(kept).failed_at = Some(Instant::now());
     }
 
     /// Takes the reports of one round: the oldest of each tenant that does not pause.
-    pub(super) fn take_turns(&self) -> Vec<Kept> {
+    pub(super) fn take_turns(&self) -> Vec<Kept<T>> {
         let Queues { by_tenant, turns } = &mut *self.queues.lock();
         let mut taken = Vec::new();
         for _ in 0..turns.len() {
@@ -141,38 +150,45 @@ impl Backlog {
     }
 }
 
-impl Queues {
-    fn push(&mut self, kept: Kept) -> &mut Queue {
-        let queue =
-            self.by_tenant.entry(kept.usage.report.request.tenant.clone()).or_insert_with_key(|tenant| {
-                self.turns.push_back(tenant.clone());
-                Queue::default()
-            });
+impl<T: Waiting> Queues<T> {
+    fn push(&mut self, kept: Kept<T>) -> &mut Queue<T> {
+        let queue = self.by_tenant.entry(kept.usage.tenant().clone()).or_insert_with_key(|tenant| {
+            self.turns.push_back(tenant.clone());
+            Queue { reports: VecDeque::new(), failed_at: None }
+        });
         queue.reports.push_back(kept);
         queue
     }
 }
 
-pub(super) fn encode(usage: &Usage) -> Vec<u8> {
-    let report = v1::ReportRequest {
-        labels: encode_labels(&usage.labels.named),
-        credential_labels: encode_labels(&usage.labels.of_credential),
-        ..(&usage.report).into()
-    };
-    let details = usage.details.as_bytes().to_vec();
-    Stored { report: Some(report), origin: usage.origin as u32, details }.encode_to_vec()
-}
+impl Waiting for Usage {
+    const SPACE: Space = Space::REPORTS;
 
-pub(super) fn decode(value: &[u8]) -> Result<Usage, String> {
-    let stored = Stored::decode(value).map_err(|error| error.to_string())?;
-    let wire = stored.report.ok_or("it has no report")?;
-    let report = Report::try_from(&wire).map_err(|error| error.to_string())?;
-    let labels = decode_sent(&wire.labels, &wire.credential_labels).map_err(|error| error.to_string())?;
-    let origins = [Origin::Envoy, Origin::Caller, Origin::MeasuredOverrun, Origin::CallerOverrun];
-    let origin = origins.into_iter().find(|origin| *origin as u32 == stored.origin);
-    // The usage must be booked, also without its details.
-    let details = read_details(&stored.details).unwrap_or(Details::NONE);
-    Ok(Usage { report, labels, origin: origin.ok_or("its origin is unknown")?, details })
+    fn tenant(&self) -> &TenantId {
+        &self.report.request.tenant
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let report = v1::ReportRequest {
+            labels: encode_labels(&self.labels.named),
+            credential_labels: encode_labels(&self.labels.of_credential),
+            ..(&self.report).into()
+        };
+        let details = self.details.as_bytes().to_vec();
+        Stored { report: Some(report), origin: self.origin as u32, details }.encode_to_vec()
+    }
+
+    fn decode(value: &[u8]) -> Result<Usage, String> {
+        let stored = Stored::decode(value).map_err(|error| error.to_string())?;
+        let wire = stored.report.ok_or("it has no report")?;
+        let report = Report::try_from(&wire).map_err(|error| error.to_string())?;
+        let labels = decode_sent(&wire.labels, &wire.credential_labels).map_err(|error| error.to_string())?;
+        let origins = [Origin::Envoy, Origin::Caller, Origin::MeasuredOverrun, Origin::CallerOverrun];
+        let origin = origins.into_iter().find(|origin| *origin as u32 == stored.origin);
+        // The usage must be booked, also without its details.
+        let details = read_details(&stored.details).unwrap_or(Details::NONE);
+        Ok(Usage { report, labels, origin: origin.ok_or("its origin is unknown")?, details })
+    }
 }
 
 #[cfg(test)]
@@ -230,22 +246,22 @@ mod tests {
 
     #[test]
     fn stored_bytes_do_not_change_by_accident() {
-        let bytes = encode(&usage("a"));
+        let bytes = Usage::encode(&usage("a"));
         let wanted = [
             &b"\x0a\x2c\x0a\x1a00000000000000000000000001"[..],
             b"\x12\x0e\x0a\x01a\x1a\x01r\x32\x06\x0a\x04\x08\x02\x10\x07\x10\x01",
         ]
         .concat();
         assert_eq!(bytes, wanted);
-        assert_eq!(decode(&bytes), Ok(usage("a")));
+        assert_eq!(Usage::decode(&bytes), Ok(usage("a")));
 
         let label = |name, value| Labels::new([(name, value)]).unwrap();
         let labels = SentLabels { named: label("run", "r"), of_credential: label("key", "k") };
         let with_labels = Usage { labels, ..usage("a") };
-        assert_eq!(decode(&encode(&with_labels)), Ok(with_labels));
+        assert_eq!(Usage::decode(&Usage::encode(&with_labels)), Ok(with_labels));
 
         let detailed = Usage { details: read_details(b"\x0a\x01a").unwrap(), ..usage("a") };
-        assert_eq!(encode(&detailed), [&wanted[..], b"\x1a\x03\x0a\x01a"].concat());
-        assert_eq!(decode(&encode(&detailed)), Ok(detailed));
+        assert_eq!(Usage::encode(&detailed), [&wanted[..], b"\x1a\x03\x0a\x01a"].concat());
+        assert_eq!(Usage::decode(&Usage::encode(&detailed)), Ok(detailed));
     }
 }

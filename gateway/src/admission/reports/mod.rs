@@ -6,6 +6,7 @@
 
 mod backlog;
 mod legacy;
+mod settlements;
 
 use std::sync::Arc;
 
@@ -23,8 +24,10 @@ use holdfast_proto::ledger::plan::LabelSource;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use self::backlog::{Backlog, Kept};
+use self::backlog::{Backlog, Kept, Waiting};
 use self::legacy::Legacy;
+pub(crate) use self::settlements::Settlement;
+use self::settlements::Settlements;
 use crate::admission::details::without_items;
 use crate::admission::journal::{Entry, Journal};
 use crate::admission::policy::Latest;
@@ -82,6 +85,7 @@ pub(crate) struct Reports {
     client: Client,
     journal: Arc<Journal>,
     backlog: Backlog,
+    settlements: Settlements,
     earlier: Legacy,
     policy: Latest,
     reach: Arc<Reach>,
@@ -105,6 +109,7 @@ impl Reports {
         Arc::new(Reports {
             client: client.with_deadline(REPORT_DEADLINE).with_fast_failure(),
             journal: Arc::clone(journal),
+            settlements: Settlements::new(journal, entries, ceiling.clone()),
             backlog: Backlog::new(Arc::clone(journal), entries, ceiling),
             earlier: Legacy::new(journal, entries, client, policy.clone(), &metrics),
             policy,
@@ -131,7 +136,7 @@ impl Reports {
     /// A report of what a request holds, as text for [`Reports::book_lost`].
     pub(crate) fn of_hold(&self, request: &Request, labels: SentLabels) -> String {
         let usage = self.usage(request.clone(), labels, None, Origin::MeasuredOverrun, Details::NONE);
-        BASE64_STANDARD.encode(backlog::encode(&usage))
+        BASE64_STANDARD.encode(usage.encode())
     }
 
     /// Books the end of a reservation that a restore has lost. `None`: there is no report of its hold.
@@ -143,7 +148,7 @@ impl Reports {
         details: Details,
     ) -> Option<()> {
         let Usage { report: Report { mut request, .. }, labels, origin, .. } =
-            backlog::decode(&BASE64_STANDARD.decode(hold?).ok()?).ok()?;
+            Usage::decode(&BASE64_STANDARD.decode(hold?).ok()?).ok()?;
         request.amounts = end.actual.iter().fold(request.amounts, |all, (unit, used)| all.with(unit, used));
         // Two gateways may follow the same work.
         let key = format!("lost.{id}").parse().ok();
@@ -291,7 +296,9 @@ impl Reports {
         if !self.reach.is_reachable() || self.policy.borrow().is_none() {
             return false;
         }
-        join_all(self.backlog.take_turns().into_iter().map(|kept| self.retry(kept))).await.contains(&true)
+        let reports = join_all(self.backlog.take_turns().into_iter().map(|kept| self.retry(kept)));
+        let (reports, has_settled) = tokio::join!(reports, self.settle_some());
+        reports.contains(&true) || has_settled
     }
 
     async fn retry(&self, mut kept: Kept) -> bool {

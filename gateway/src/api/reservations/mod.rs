@@ -37,8 +37,10 @@ pub(crate) use self::problem::of_identity;
 use self::problem::{invalid, of_call};
 pub(super) use self::values::{Id, Name};
 use crate::admission::policy::Policy;
+use crate::admission::reports::Settlement as WaitingSettlement;
 use crate::answer::ErrorAnswer;
 use crate::config::{Method, PathRule};
+use crate::identity::Caller;
 
 /// Whether this rule forwards a path of this API. The gateway then forwards that path, as earlier releases did.
 pub(super) fn is_taken_by(rule: &PathRule) -> bool {
@@ -128,6 +130,9 @@ async fn start(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer> 
     Ok(call.answer(&decided))
 }
 
+/// The name under which the waiting settlements of gateways and operators take their turns.
+const PLATFORM: &str = "(platform)";
+
 /// `POST /v1/reservations/{id}/settle`
 async fn settle(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer> {
     let Settlement { used, estimated, details } = read(&call.body)?;
@@ -143,17 +148,35 @@ async fn settle(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer>
         });
         return settled.await.unwrap_or_else(|error| Err(problem::unknown(&error.to_string())));
     }
-    let (whose, client) = (call.own(id).await?, call.client().with_details(details));
-    let settled = match whose.operation {
-        Some(operation) => {
-            let settle = Settle { id, operation, actual, estimated };
-            call.ask(client.submit(Command::Settle(settle))).await
-        }
-        None => call.ask(client.settle_by_id(id, actual, estimated)).await,
+    let settled = async {
+        let (whose, client) = (call.own(id).await?, call.client().with_details(details.clone()));
+        let settled = match whose.operation {
+            Some(operation) => {
+                let settle = Settle { id, operation, actual, estimated };
+                call.ask(client.submit(Command::Settle(settle))).await
+            }
+            None => call.ask(client.settle_by_id(id, actual, estimated)).await,
+        };
+        let decided = settled.map_err(of_call)?;
+        call.count(&decided, whose.model.as_ref());
+        Ok(call.answer(&decided))
     };
-    let decided = settled.map_err(of_call)?;
-    call.count(&decided, whose.model.as_ref());
-    Ok(call.answer(&decided))
+    let problem = match settled.await {
+        Err(problem) if problem::is_outage(&problem) => problem,
+        decided => return decided,
+    };
+    let (tenant, user, is_of_platform) = match &*call.caller {
+        Caller::Tenant { tenant, user, .. } => (Ok(tenant.clone()), user.clone(), false),
+        _ => (PLATFORM.parse(), None, true),
+    };
+    let Ok(tenant) = tenant else { return Err(problem) };
+    let (waiting, api) = (
+        WaitingSettlement { id, tenant, user, is_of_platform, actual, estimated, details },
+        Arc::clone(&call.api),
+    );
+    // It goes on if the caller hangs up.
+    let is_kept = call.api.tasks.spawn(async move { api.reports.settle_later(waiting).await });
+    Err(if is_kept.await.unwrap_or(false) { problem::journaled() } else { problem })
 }
 
 /// `POST /v1/reservations/{id}/release`

@@ -33,6 +33,8 @@ documents! {
         /// `none`: nothing was done. `unknown`: repeat the request with the same id
         #[schemars(extend("enum" = ["none", "unknown"]))]
         effect?: Option<&'static str> = None,
+        /// The gateway has stored this settlement, and sends it when the ledger answers again
+        journaled?: Option<bool> = None,
         state?: Option<&'static str> = None,
         floor_ms?: Option<Bare> = None,
         latest_ms?: Option<Bare> = None,
@@ -116,6 +118,19 @@ pub(super) fn unknown(why: &str) -> ErrorAnswer {
     let cause = Cause { effect: Some("unknown"), ..Cause::of(ErrorReason::OutcomeUnknown) };
     let detail =
         "the ledger did not answer in time, so this may have been done; repeat the request with the same id";
+    cause.add_to(ErrorAnswer::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", detail))
+}
+
+/// Whether the ledger has not answered. A ledger that is only busy has.
+pub(super) fn is_outage(problem: &ErrorAnswer) -> bool {
+    matches!(problem.code(), "limiter_unavailable" | "outcome_unknown")
+}
+
+/// A settlement waits in the journal. With a status of success, clients of earlier releases would expect a receipt.
+pub(super) fn journaled() -> ErrorAnswer {
+    let cause =
+        Cause { effect: Some("unknown"), journaled: Some(true), ..Cause::of(ErrorReason::OutcomeUnknown) };
+    let detail = "the ledger does not answer; the gateway has stored this settlement and will send it, so you need not repeat it";
     cause.add_to(ErrorAnswer::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", detail))
 }
 

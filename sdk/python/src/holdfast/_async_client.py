@@ -11,6 +11,7 @@ import httpx
 
 from ._calls import Deadline, Pause, Receipt, Reply, Request, Step, Steps, cancel, submit
 from ._errors import HoldfastError, Unknown
+from ._gateways import Gateways
 from ._held import Held, insist, is_undecided, log
 from ._http import DEADLINE_S, answer_of, arguments, no_answer, settings
 from ._requests import Clock, Details, Labels, Reserving, checked, read_report, read_rows, report
@@ -23,13 +24,14 @@ class AsyncClient:
 
     def __init__(
         self,
-        url: str | None = None,
+        url: str | Sequence[str] | None = None,
         key: str | None = None,
         *,
         deadline: float = DEADLINE_S,
         **options: Any,
     ) -> None:
-        self._http = httpx.AsyncClient(**settings(url, key, options))
+        self._gateways = Gateways(url)
+        self._http = httpx.AsyncClient(**settings(self._gateways.urls, key, options))
         self._seconds = deadline
         self._clock = Clock()
         self._ends: set[asyncio.Task[None]] = set()
@@ -172,10 +174,12 @@ class AsyncClient:
         if isinstance(step, Pause):
             await asyncio.sleep(step.seconds)
             return None
+        url = self._gateways.choose(step.request)
         try:
-            return answer_of(await self._http.request(**arguments(step)))
+            response = await self._http.request(**arguments(url, step))
         except httpx.RequestError as error:
-            return no_answer(error)
+            return self._gateways.note(step.request, url, no_answer(error))
+        return self._gateways.note(step.request, url, answer_of(response))
 
 
 class Reserve:

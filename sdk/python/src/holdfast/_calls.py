@@ -212,6 +212,13 @@ def _judge(request: Request, reply: Reply) -> Receipt | HoldfastError:
             if request.answer_has in document
             else Unknown("the answer is not a receipt", id=id, status=reply.status)
         )
+    if document.get("journaled") is True:
+        # The gateway has stored the settlement, and sends it when the ledger is back.
+        return {
+            "id": id,
+            "journaled": True,
+            "estimated": _object(request.body or b"").get("estimated", False),
+        }
     reason, effect = document.get("reason"), document.get("effect")
     reason = reason if isinstance(reason, str) else None
     kind: type[HoldfastError] = Invalid

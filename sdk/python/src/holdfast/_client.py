@@ -12,6 +12,7 @@ import httpx
 from ._background import Background
 from ._calls import Deadline, Pause, Receipt, Reply, Request, Step, Steps, cancel, submit
 from ._errors import HoldfastError, Unknown
+from ._gateways import Gateways
 from ._held import Held, insist, is_undecided, log
 from ._http import DEADLINE_S, answer_of, arguments, no_answer, settings
 from ._requests import Clock, Details, Labels, Reserving, checked, read_report, read_rows, report
@@ -22,20 +23,21 @@ T = TypeVar("T")
 class Client:
     """Reserves, starts and settles capacity at a gateway. Threads may share it.
 
-    `url` is the gateway's address, and `key` comes from `holdfast key create`. By default they are the variables HOLDFAST_URL
-    and HOLDFAST_API_KEY. `deadline` is the time that a call may take, in seconds, retries included. `options` go to
-    `httpx.Client`.
+    `url` is the gateway's address, or a list of several. `key` comes from `holdfast key create`.
+    By default they are the variables HOLDFAST_URL and HOLDFAST_API_KEY. `deadline` is the time
+    that a call may take, in seconds, retries included. `options` go to `httpx.Client`.
     """
 
     def __init__(
         self,
-        url: str | None = None,
+        url: str | Sequence[str] | None = None,
         key: str | None = None,
         *,
         deadline: float = DEADLINE_S,
         **options: Any,
     ) -> None:
-        self._http = httpx.Client(**settings(url, key, options))
+        self._gateways = Gateways(url)
+        self._http = httpx.Client(**settings(self._gateways.urls, key, options))
         self._seconds = deadline
         self._clock = Clock()
         self._background = Background(self._do)
@@ -187,10 +189,12 @@ class Client:
         if isinstance(step, Pause):
             time.sleep(step.seconds)
             return None
+        url = self._gateways.choose(step.request)
         try:
-            return answer_of(self._http.request(**arguments(step)))
+            response = self._http.request(**arguments(url, step))
         except httpx.RequestError as error:
-            return no_answer(error)
+            return self._gateways.note(step.request, url, no_answer(error))
+        return self._gateways.note(step.request, url, answer_of(response))
 
 
 class Reservation(Held):

@@ -72,8 +72,8 @@ class Held:
 
     @property
     def has_ended(self) -> bool:
-        """Whether nothing is held any more."""
-        return self.state in ENDED
+        """Whether nothing is held any more, or the gateway has stored the settlement to send it later."""
+        return self.state in ENDED or self._receipt.get("journaled") is True
 
     def use(self, **used: int) -> None:
         """Notes what the work has used, without a call. Leaving `with` settles it."""

@@ -10,7 +10,6 @@ import httpx
 
 from ._calls import Answer, NoAnswer, Send
 from ._errors import Invalid
-from ._requests import base_of
 
 DEADLINE_S = 15.0
 """A leader that dies is replaced within seconds. The rest is for calls that wait for the new one."""
@@ -20,14 +19,13 @@ CONNECTIONS_MAX = 100
 NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.ProxyError)
 
 
-def settings(url: str | None, key: str | None, options: dict[str, Any]) -> dict[str, Any]:
+def settings(urls: list[str], key: str | None, options: dict[str, Any]) -> dict[str, Any]:
     """The arguments of httpx's client."""
-    base_url = base_of(url or os.environ.get("HOLDFAST_URL") or "http://127.0.0.1:8080")
     # A file with a key usually ends with a line break.
     key = (key or os.environ.get("HOLDFAST_API_KEY") or "").strip()
     limits = httpx.Limits(max_connections=CONNECTIONS_MAX, max_keepalive_connections=CONNECTIONS_MAX)
-    given: dict[str, Any] = {"limits": limits, **options, "base_url": base_url}
-    if base_url.startswith("http://"):
+    given: dict[str, Any] = {"limits": limits, **options}
+    if all(url.startswith("http://") for url in urls):
         # No certificate is needed, and loading the usual ones takes as long as many calls.
         given.setdefault("verify", ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
     headers = httpx.Headers(given.pop("headers", None))
@@ -39,10 +37,15 @@ def settings(url: str | None, key: str | None, options: dict[str, Any]) -> dict[
     return {**given, "headers": headers}
 
 
-def arguments(send: Send) -> dict[str, Any]:
+def arguments(url: str, send: Send) -> dict[str, Any]:
     """The arguments of one request."""
     request = send.request
-    return {"method": request.method, "url": request.path, "content": request.body, "timeout": send.timeout}
+    return {
+        "method": request.method,
+        "url": url + request.path,
+        "content": request.body,
+        "timeout": send.timeout,
+    }
 
 
 def answer_of(response: httpx.Response) -> Answer:

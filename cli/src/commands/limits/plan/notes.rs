@@ -1,4 +1,4 @@
-//! Notes about a plan that has no problems: missing prices, and money whose currency is probably missing.
+//! Notes about a plan that has no problems: missing prices, money whose currency is probably missing, and holds without an end.
 
 use std::collections::BTreeSet;
 
@@ -33,6 +33,18 @@ pub fn notes(document: &str) -> Vec<String> {
             limit.id
         )
     });
+    let has_budget = plan
+        .limits
+        .iter()
+        .any(|limit| matches!(limit.unit, Unit::Tokens | Unit::Micros) && limit.shape.calendar().is_some());
+    let endless = plan.routes.iter().position(|route| has_budget && route.settle_unknown_after_ms.is_none()).map(|at| {
+        let route = root.entry("routes").and_then(|routes| routes.node.items().get(at));
+        format!(
+            "line {}: routes[{at}]: if a program is killed during its work, its amounts stay held until an operator decides; \
+             `settle_unknown_after: 5m` books them instead",
+            route.map_or(1, |route| route.at.line)
+        )
+    });
     let money = Money::of(Some(plan));
     let limits: BTreeSet<&str> = money.limits().collect();
     let mut scalars = Vec::new();
@@ -51,7 +63,7 @@ pub fn notes(document: &str) -> Vec<String> {
         let line = value.at.line;
         Some(format!("line {line}: {}: {doubt}", path.join(".")))
     };
-    unpriced.into_iter().chain(scalars.into_iter().filter_map(note)).take(NOTES_MAX).collect()
+    unpriced.into_iter().chain(scalars.into_iter().filter_map(note)).chain(endless).take(NOTES_MAX).collect()
 }
 
 /// A line for plans with a budget for each person in money, which readers take for one budget in the whole company.
@@ -105,7 +117,9 @@ mod tests {
             "prices.models.large.above.200_000.input",
             "limits.month.period.limit",
             "tenants.acme.limits.month",
+            "routes[0]",
         ];
+        assert_eq!(notes(&plan.replace("name: chat", "{ name: chat, settle_unknown_after: 5m }")).len(), 4);
         assert_eq!(places, wanted, "{found:#?}");
         assert!(
             notes(

@@ -1,0 +1,106 @@
+//! Settlements over the JSON API while the ledger is away.
+
+use holdfast_client::{Request, ReservationId};
+use serde_json::json;
+
+use crate::admission::shards::{POOL, ROUTE, cut_off_soon};
+use crate::api::on_shards::{started, warm};
+use crate::api::reservations::{new_id, post, reserve, with};
+use crate::cluster::eventually;
+use crate::world::{Door, World, plan};
+
+const TOKENS: &str =
+    "  tokens: { scope: tenant, unit: tokens, period: { limit: 10_000, every: lifetime } }\n";
+
+/// Whether the gateway says that it has stored the settlement.
+async fn is_kept(door: &Door, who: &str, id: ReservationId, tokens: u64) -> bool {
+    let answer = post(door, who, id, "settle", json!({"used": {"tokens": tokens}})).await;
+    assert!(answer.status.is_server_error(), "{}", answer.text);
+    let problem = answer.document();
+    answer.status == 504 && problem["journaled"] == true && problem["effect"] == "unknown"
+}
+
+async fn until_nothing_waits(door: &Door) {
+    let is_empty = async || {
+        door.get("/metrics", &[]).await.text.contains("ceiling_used{ceiling=\"waiting_reports\"} 0\n")
+    };
+    eventually("no settlement waits", async || is_empty().await.then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_settlement_outlasts_the_outage_and_a_crash_of_its_gateway() {
+    let mut world = World::new(&plan("", TOKENS)).await;
+    let (first, other) = (world.door("a", cut_off_soon).await, world.door("b", cut_off_soon).await);
+    let patient = world.door("c", |_| {}).await;
+    let ids = [(); 3].map(|()| new_id(&world));
+    for id in ids {
+        with(
+            200,
+            &reserve(
+                &patient,
+                "acme/ada",
+                id,
+                json!({"route": "chat", "amounts": {"tokens": 600}, "start": {}}),
+            )
+            .await,
+        );
+    }
+    world.cluster.stop(0);
+    for _ in 0..2 {
+        assert!(is_kept(&first, "acme/ada", ids[0], 200).await);
+    }
+    assert!(!is_kept(&first, "acme/ada", ids[0], 0).await, "the first usage stays");
+    assert!(is_kept(&other, "acme/ada", ids[0], 200).await && is_kept(&first, "acme", ids[1], 30).await);
+    assert!(is_kept(&other, "", ids[2], 4).await, "an operator settles");
+    drop(first);
+    world.cluster.start(0);
+    let again = world.door("a", |_| {}).await;
+    assert_eq!(world.used("acme", "tokens").await, 234);
+    until_nothing_waits(&again).await;
+    until_nothing_waits(&other).await;
+    world.audit().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outage_lets_nobody_settle_what_is_not_theirs() {
+    let mut world = World::new(&plan("", TOKENS)).await;
+    let (door, patient) = (world.door("a", cut_off_soon).await, world.door("b", |_| {}).await);
+    let of_ada = new_id(&world);
+    with(
+        200,
+        &reserve(
+            &patient,
+            "acme/ada",
+            of_ada,
+            json!({"route": "chat", "amounts": {"tokens": 600}, "start": {}}),
+        )
+        .await,
+    );
+    let mut forwarded =
+        world.ledger.as_gateway().reserve(Request::new("acme", "chat").tokens(50)).await.unwrap();
+    forwarded.start("op").await.unwrap();
+    world.cluster.stop(0);
+    for (who, id) in [("beta", of_ada), ("acme/bob", of_ada), ("acme", forwarded.id())] {
+        assert!(is_kept(&door, who, id, 0).await);
+    }
+    world.cluster.start(0);
+    until_nothing_waits(&door).await;
+    assert_eq!(world.line("acme", None, "tokens").await.held, 650);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reservation_on_a_shard_can_be_settled_at_another_gateway() {
+    let mut world = World::new(&plan(ROUTE, &format!("{POOL}{TOKENS}"))).await;
+    let (door, other) = (world.door("a", cut_off_soon).await, world.door("b", cut_off_soon).await);
+    let before = warm(&world, &door).await * 10;
+    world.cluster.stop(0);
+    let id = eventually("a shard admits it", async || {
+        let id = new_id(&world);
+        (reserve(&door, "acme", id, started()).await.status == 200).then_some(id)
+    })
+    .await;
+    assert!(is_kept(&other, "acme", id, 3).await);
+    world.cluster.start(0);
+    until_nothing_waits(&other).await;
+    assert_eq!(world.used("acme", "tokens").await, before + 3);
+}

@@ -1,0 +1,58 @@
+"""Which gateway gets the next attempt."""
+
+from __future__ import annotations
+
+import os
+import threading
+from collections.abc import Sequence
+
+from ._calls import Answer, NoAnswer, Request
+from ._errors import Invalid
+from ._requests import base_of
+
+HOMES_MAX = 10_000
+"""How many reservations on emergency shards the client remembers the gateway of."""
+
+
+class Gateways:
+    """The gateways of a client. Threads may share it."""
+
+    def __init__(self, urls: str | Sequence[str] | None) -> None:
+        given = urls or os.environ.get("HOLDFAST_URL") or "http://127.0.0.1:8080"
+        parts = given.split(",") if isinstance(given, str) else given
+        self.urls = list(dict.fromkeys(base_of(url.strip()) for url in parts if url.strip()))
+        if not self.urls:
+            raise Invalid("the gateway's address is missing")
+        self._current = self.urls[0]
+        self._homes: dict[str, tuple[str, bool]] = {}
+        """The gateway whose shard has admitted a reservation, and whether it has failed to answer the last attempt."""
+        self._lock = threading.Lock()
+
+    def choose(self, request: Request) -> str:
+        """The address for an attempt."""
+        with self._lock:
+            home, is_away = self._homes.get(request.id, (self._current, False))
+            return self._current if is_away else home
+
+    def note(self, request: Request, url: str, reply: Answer | NoAnswer) -> Answer | NoAnswer:
+        """Learns from the reply to an attempt, and returns what the call should make of it."""
+        if len(self.urls) == 1:
+            return reply
+        has_failed = isinstance(reply, NoAnswer) or reply.status >= 500
+        with self._lock:
+            if has_failed and url == self._current:
+                self._current = self.urls[(self.urls.index(url) + 1) % len(self.urls)]
+            home = self._homes.get(request.id, (None, False))[0]
+            if isinstance(reply, Answer) and reply.status == 200:
+                self._homes.pop(request.id, None)
+                if "x-holdfast-shard" in reply.headers:
+                    self._homes[request.id] = (url, False)
+                if len(self._homes) > HOMES_MAX:
+                    del self._homes[next(iter(self._homes))]
+            elif home is not None:
+                self._homes[request.id] = (home, url == home and isinstance(reply, NoAnswer))
+                if url != home and isinstance(reply, Answer) and reply.status == 404:
+                    return NoAnswer(
+                        "only the gateway that has admitted it knows this reservation", was_sent=False
+                    )
+        return reply
