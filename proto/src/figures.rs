@@ -1,14 +1,40 @@
 //! Figures about quotas that the command line and gateways share.
 
+use holdfast_ledger::answer::Reason;
 use holdfast_ledger::command::Request;
 use holdfast_ledger::plan::{
     Level, Limit, Override, Period, Plan, Rule, TenantRecord, TokenClasses, at_this_pace_ms,
 };
 use holdfast_ledger::rules::TRAFFIC_REPORTS;
-use holdfast_ledger::unit::Unit;
+use holdfast_ledger::unit::{Amounts, Unit};
 
-use crate::v1;
 use crate::words::Word;
+use crate::{Failure, v1};
+
+/// How long a refused caller should wait, ms. `None`: waiting does not help. `lines` are those that count the request.
+///
+/// A refusal because of holds has a short wait. That is useless if another limit has no room even after all holds have ended.
+pub fn wait_ms<'a>(
+    failure: &Failure,
+    mut lines: impl Iterator<Item = &'a v1::QuotaLine>,
+    asked: Amounts,
+) -> Option<u64> {
+    let is_spent = |line: &v1::QuotaLine| {
+        let needed = Unit::of_number(line.unit).and_then(|unit| asked.get(unit)).unwrap_or(1);
+        let at_best =
+            line.remaining.map(|left| left.saturating_add(line.held).saturating_add(line.in_shards));
+        !line.shadow && at_best.is_some_and(|at_best| at_best < needed)
+    };
+    match &failure.facts.rejection {
+        Some(no)
+            if no.reason == Reason::Held
+                && lines.any(|line| line.limit_id != no.limit.as_str() && is_spent(line)) =>
+        {
+            no.retry_after_ms
+        }
+        _ => failure.facts.retry_after_ms,
+    }
+}
 
 /// What the quota lines of one subject are sorted by.
 pub fn line_order(line: &v1::QuotaLine) -> (&str, [Option<&str>; 3]) {

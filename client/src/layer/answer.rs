@@ -1,7 +1,8 @@
 //! Answers for requests that the ledger did not admit. They are the same as the gateway's answers.
 
-use holdfast_proto::figures::{main_line, room};
+use holdfast_proto::figures::{main_line, room, wait_ms};
 use holdfast_proto::json::{Refusal, instant, object};
+use holdfast_proto::ledger::Amounts;
 use holdfast_proto::v1::{QuotaLine, Unit};
 use holdfast_proto::{ErrorReason, Failure};
 use serde_json::{Map, Value};
@@ -47,8 +48,9 @@ pub(super) fn refusal<B: From<String>>(error: &CallError, now_ms: u64) -> Respon
         Some(failure) => {
             let refused_by = refusing_line(failure);
             let remaining = refused_by.and_then(|line| line.remaining);
-            problem.extend(object(Refusal::of(failure, failure.facts.retry_after_ms, remaining)));
-            headers.extend(wait(failure.facts.retry_after_ms));
+            let retry_after_ms = wait_ms(failure, failure.facts.quota.iter(), Amounts::NONE);
+            problem.extend(object(Refusal::of(failure, retry_after_ms, remaining)));
+            headers.extend(wait(retry_after_ms));
             headers.extend(quotas(&failure.facts.quota, refused_by, now_ms));
         }
         None if status == StatusCode::SERVICE_UNAVAILABLE => {

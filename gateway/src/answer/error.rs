@@ -14,6 +14,7 @@ use holdfast_proto::ledger::{Amounts, Unit};
 use serde_json::{Map, Value};
 
 use super::problem::{Facts, Problem, RefusingLimit, WhyRefused};
+use super::quota::wait_ms;
 use super::{Standing, Style};
 use crate::admission::Refusal;
 use crate::admission::outage::Outage;
@@ -280,6 +281,7 @@ impl ErrorAnswer {
     /// The refusal of a limit. Totals and rates have different codes.
     fn of_limit(failure: Failure, request: &Request, policy: Option<Arc<Policy>>) -> Self {
         let RefusedBy { labels, raise, .. } = RefusedBy::of(&failure, None);
+        let retry_after_ms = wait_ms(&failure, request, policy.as_deref());
         let Failure { mut message, facts, .. } = failure;
         let refused_by = facts.rejection.as_ref().filter(|no| !is_freeze(no));
         if refused_by.is_none() && facts.rejection.is_some() {
@@ -288,10 +290,13 @@ impl ErrorAnswer {
         let total = refused_by.zip(policy.as_ref()).is_some_and(|(no, policy)| policy.is_total(&no.limit));
         let code = if total { OF_TOTAL } else { OF_RATE };
         let mut problem = ErrorAnswer::new(StatusCode::TOO_MANY_REQUESTS, code, message);
-        problem.retry_after_ms = facts.retry_after_ms;
-        // Nobody knows when running requests end, but most of what they hold comes back then.
-        let is_held = refused_by.is_some_and(|no| no.reason == Reason::Held);
-        problem.should_retry = facts.retry_after_ms.is_none().then_some(is_held);
+        problem.retry_after_ms = retry_after_ms;
+        // Agents take the code of a total as final, unless they are told otherwise.
+        let is_held = total && refused_by.is_some_and(|no| no.reason == Reason::Held);
+        problem.should_retry = match retry_after_ms {
+            None => Some(false),
+            Some(ms) => (is_held && u128::from(ms) < RETRY_WORTHWHILE.as_millis()).then_some(true),
+        };
         let standing = Standing::of_refusal(&facts.quota, refused_by, request, policy);
         let limit = refused_by.map(|no| RefusingLimit::of(no, labels, raise));
         problem.refusal = Some(Box::new(LimitRefusal { rejection: facts.rejection, standing, limit }));

@@ -13,7 +13,7 @@ pub use error::ErrorAnswer;
 pub(crate) use error::FROZEN;
 pub(crate) use models::check_model;
 pub(crate) use problem::{Facts, Problem};
-pub(crate) use quota::Standing;
+pub(crate) use quota::{Standing, wait_ms};
 pub(crate) use style::Style;
 
 /// The maximum number of characters of a caller's text that a message shows.

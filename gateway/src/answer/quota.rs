@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use axum::http::header::HeaderMap;
-use holdfast_client::Tier;
-use holdfast_proto::figures::room;
+use holdfast_client::{Failure, Tier};
+use holdfast_proto::figures::{self, room};
 use holdfast_proto::ledger::answer::Rejection;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::{self, Amounts};
@@ -14,6 +14,14 @@ use super::{Style, headers};
 use crate::admission::Admitted;
 use crate::admission::policy::{Counted, Policy};
 use crate::unix_ms;
+
+/// How long the caller of a refused request should wait, ms. `None`: waiting does not help.
+pub(crate) fn wait_ms(failure: &Failure, request: &Request, policy: Option<&Policy>) -> Option<u64> {
+    let counting = policy.into_iter().flat_map(|policy| policy.counting(request, &failure.facts.quota));
+    let least =
+        request.minimum.iter().fold(request.amounts_asked(), |all, (unit, least)| all.with(unit, least));
+    figures::wait_ms(failure, counting.map(|counted| counted.line), least)
+}
 
 /// What is left of the limits that count a request.
 #[derive(Clone, Debug, Default)]

@@ -13,6 +13,11 @@ const DEPENDENTS: [(&str, &[&str]); 3] = [
     ("logprobs", &["top_logprobs"]),
 ];
 
+/// The fields that providers refuse without this one.
+pub(crate) fn dependents_of(field: &str) -> &'static [&'static str] {
+    DEPENDENTS.iter().find(|(needed, _)| *needed == field).map_or(&[], |(_, others)| others)
+}
+
 /// Makes a request cheaper, as the plan says. Returns the new model if it has changed.
 ///
 /// # Errors
@@ -20,8 +25,7 @@ const DEPENDENTS: [(&str, &[&str]); 3] = [
 pub fn degrade(form: Form, body: &mut Body, rewrite: &Rewrite) -> Result<Option<String>, BodyError> {
     for field in &rewrite.without {
         (form.spec().remove_field)(body, field);
-        let dependents = DEPENDENTS.iter().filter(|(needed, _)| needed == field);
-        dependents.flat_map(|(_, others)| *others).for_each(|other| body.remove(other));
+        dependents_of(field).iter().for_each(|other| body.remove(other));
     }
     if let Some(most) = rewrite.max_tokens {
         bound_completion(form, body, most)?;

@@ -2,6 +2,7 @@
 
 mod console;
 mod console_types;
+mod ladder;
 pub mod on_shards;
 mod outages;
 pub mod reservations;

@@ -18,7 +18,7 @@ pub fn new_id(world: &World) -> ReservationId {
 }
 
 /// Sends a request of a tenant or `tenant/user`; of an operator if `who` is empty.
-async fn ask(door: &Door, who: &str, method: &str, path: &str, body: impl ToString) -> Answer {
+pub async fn ask(door: &Door, who: &str, method: &str, path: &str, body: impl ToString) -> Answer {
     let (tenant, user) = who.split_once('/').map_or((who, None), |(tenant, user)| (tenant, Some(user)));
     let mut headers = Vec::new();
     headers.extend(Some(("x-tenant", tenant)).filter(|_| !tenant.is_empty()));

@@ -156,3 +156,16 @@ def test_fastapi(gateway: Gateway, monkeypatch: pytest.MonkeyPatch) -> None:
             assert (refused.status_code, refused.headers["retry-after"]) == (429, "30")
 
     asyncio.run(work())
+
+
+def test_a_response_gets_the_quota_headers_that_it_lacks(gateway: Gateway) -> None:
+    async def app(scope: Scope, receive: Receive, send: Send) -> None:
+        await send({"type": "http.response.start", "status": 200, "headers": [(b"RateLimit", b"own")]})
+
+    gateway.answers = [{"body": {"headers": {"x-quota-used": "600", "ratelimit": "ours"}}}]
+    (start,) = run(gateway, app, ask)
+    assert start["headers"] == [
+        (b"RateLimit", b"own"),
+        (b"x-quota-tier", b"NORMAL"),
+        (b"x-quota-used", b"600"),
+    ]

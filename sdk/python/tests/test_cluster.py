@@ -21,7 +21,7 @@ from typing import Any
 import httpx
 import pytest
 from conftest import PATIENCE_S, until
-from litellm_proxy import Provider, admitted, running_proxy
+from litellm_proxy import Provider, admitted, chat, running_proxy
 
 import holdfast
 
@@ -34,6 +34,7 @@ schema: admissionBudget.v1
 routes:
   - name: all
     match: { route: "*" }
+    degrade: { heavy: { model: { usual: other }, max_tokens: 8, without: [tools] } }
 labels:
   run: { from: caller }
 limits:
@@ -227,7 +228,16 @@ def test_litellms_proxy_admits_exactly_the_budget(cluster: Cluster, tmp_path: Pa
     pytest.importorskip("litellm", reason="LiteLLM is not installed")
     provider = Provider()
     with running_proxy(tmp_path, cluster.url, provider) as proxy:
-        assert admitted(proxy, lambda: cluster.held("no-team") == 0) == 100
+        for used, stream in enumerate([False, True]):
+            answer = httpx.post(
+                **{**chat("usual", stream=stream), "url": f"{proxy}/v1/chat/completions"}, timeout=DEADLINE_S
+            )
+            told = [answer.headers[f"x-quota-{name}"] for name in ("used", "limit", "tier")]
+            assert told == [str(15 * used + 24), "1000000000", "NORMAL"]
+            until(lambda: cluster.held("no-team") == 0)
+        assert admitted(proxy, lambda: cluster.held("no-team") == 0) == 98
+        assert provider.asked[:2] == ["usual", "usual"]
+        assert 1 <= provider.asked.count("other") <= 6, "from 95 % on"
         assert len(provider.asked) == 100
         until(lambda: cluster.held("no-team") == 0)
     assert cluster.used("no-team") == {"tokens": 1500, "requests": 100}

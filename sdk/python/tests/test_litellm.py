@@ -15,6 +15,7 @@ from gateway import Gateway, refusal
 from litellm_proxy import Provider, admitted, chat, running_proxy
 
 import holdfast
+from holdfast._litellm_degrade import degrade
 
 pytest.importorskip(
     "litellm.proxy.proxy_server", reason="LiteLLM's proxy is not installed", exc_type=ImportError
@@ -181,3 +182,24 @@ def test_only_a_gateway_without_labels_is_asked_without(
     asyncio.run(run())
     gateway.close()
     assert ["optional_labels" in got.document for got in gateway.got] == with_labels
+
+
+@pytest.mark.parametrize(
+    ("call_type", "asked", "wanted"),
+    [
+        ("acompletion", {"tools": [], "max_tokens": 5}, {"max_tokens": 5}),
+        (
+            "acompletion",
+            {"max_completion_tokens": "900", "max_tokens": None},
+            {"max_completion_tokens": 8, "max_tokens": None},
+        ),
+        ("anthropic_messages", {"max_tokens": 9000, "thinking": {"budget_tokens": 2000}}, {"max_tokens": 8}),
+        ("aresponses", {}, {"max_output_tokens": 16}),
+        ("aembedding", {}, {}),
+    ],
+)
+def test_a_degraded_request_gets_the_bound_of_the_plan(
+    call_type: str, asked: dict[str, Any], wanted: dict[str, Any]
+) -> None:
+    degrade(asked, call_type, {"model": "not-served", "max_tokens": 8, "without": ["tools"]})
+    assert asked == wanted

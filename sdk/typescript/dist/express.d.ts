@@ -32,8 +32,8 @@ export interface BudgetOptions<Req, Res> {
 /** The reservation of a request, for handlers that settle it by themselves. Undefined if the request passed uncounted. */
 export declare function reservationOf(req: object): Reservation | undefined;
 /**
- * Middleware for Express: reserves before the next handler, and settles after the response. If a limit refuses, the caller gets
- * 429 with the headers of the gateway.
+ * Middleware for Express: reserves before the next handler, and settles after the response. The response gets the quota
+ * headers. If a limit refuses, the caller gets 429 with the headers of the gateway.
  */
 export declare function budget<Req extends object, Res extends ServerResponse>(client: Client, options: BudgetOptions<Req, Res>): (req: Req, res: Res, next: (error?: unknown) => void) => Promise<void>;
 export {};

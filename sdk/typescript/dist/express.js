@@ -7,8 +7,8 @@ export function reservationOf(req) {
     return reservations.get(req);
 }
 /**
- * Middleware for Express: reserves before the next handler, and settles after the response. If a limit refuses, the caller gets
- * 429 with the headers of the gateway.
+ * Middleware for Express: reserves before the next handler, and settles after the response. The response gets the quota
+ * headers. If a limit refuses, the caller gets 429 with the headers of the gateway.
  */
 export function budget(client, options) {
     return async (req, res, next) => {
@@ -27,7 +27,7 @@ export function budget(client, options) {
                 options.labels?.(req),
                 options.amounts?.(req),
             ]);
-            reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels });
+            reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels, quota: true });
         }
         catch (error) {
             const isOutOfReach = error instanceof Unavailable || error instanceof Unknown;
@@ -49,6 +49,10 @@ export function budget(client, options) {
             return;
         }
         reservations.set(req, reservation);
+        const headers = { "x-quota-tier": reservation.tier, ...reservation.receipt.headers };
+        if (!res.headersSent)
+            for (const [name, value] of Object.entries(headers))
+                res.setHeader(name, value);
         next();
     };
 }

@@ -45,8 +45,8 @@ export function reservationOf(req: object): Reservation | undefined {
 }
 
 /**
- * Middleware for Express: reserves before the next handler, and settles after the response. If a limit refuses, the caller gets
- * 429 with the headers of the gateway.
+ * Middleware for Express: reserves before the next handler, and settles after the response. The response gets the quota
+ * headers. If a limit refuses, the caller gets 429 with the headers of the gateway.
  */
 export function budget<Req extends object, Res extends ServerResponse>(
   client: Client,
@@ -67,7 +67,7 @@ export function budget<Req extends object, Res extends ServerResponse>(
         options.labels?.(req),
         options.amounts?.(req),
       ]);
-      reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels });
+      reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels, quota: true });
     } catch (error) {
       const isOutOfReach = error instanceof Unavailable || error instanceof Unknown;
       // The gateway answers with 400 if a name is invalid. Names come from the caller.
@@ -85,6 +85,8 @@ export function budget<Req extends object, Res extends ServerResponse>(
       return;
     }
     reservations.set(req, reservation);
+    const headers = { "x-quota-tier": reservation.tier, ...reservation.receipt.headers };
+    if (!res.headersSent) for (const [name, value] of Object.entries(headers)) res.setHeader(name, value);
     next();
   };
 }

@@ -45,6 +45,10 @@ export interface Receipt {
   journaled?: boolean;
   /** What the tenant, the user and the labels have left, if `quota` was asked for. */
   quota?: QuotaLine[];
+  /** The quota headers for the response to the work, if the reserve has asked for `quota`. */
+  headers?: Record<string, string>;
+  /** How the plan makes a request to a model cheaper, if the reserve has asked for `quota` and the tier is degraded. */
+  degrade?: { model: string | null; max_tokens: number | null; without: string[] };
   [more: string]: unknown;
 }
 

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import express from "express";
 import { Client } from "holdfast";
 import { budget, reservationOf } from "holdfast/express";
-import { busy, gateway, lost, patient, problem, rejected } from "./gateway.mjs";
+import { busy, gateway, lost, patient, problem, receipt, rejected } from "./gateway.mjs";
 
 /** A server whose handler is behind the middleware, in front of a gateway that answers as a test says. */
 async function world(t, { answer, options, handler = (_req, res) => res.json({ text: "hello" }) }) {
@@ -45,6 +45,14 @@ test("a request is reserved before the handler and settled after the response", 
   assert.deepEqual(await settled(found), [{ used: { tokens: 212 } }]);
   assert.deepEqual(found.requests[0].body, { route: "chat.generate", amounts: { tokens: 600 }, tenant: "beta", user: "ada", start: {} });
   assert.deepEqual(found.warnings, []);
+});
+
+test("the response gets the quota headers", async (t) => {
+  const answer = ({ id, path }) => path.endsWith("?quota=true") ? [200, receipt(id, "STARTED", { headers: { "x-quota-used": "600" } })] : undefined;
+  const found = await world(t, { answer });
+  const { headers } = await fetch(found.address);
+  assert.deepEqual([headers.get("x-quota-used"), headers.get("x-quota-tier")], ["600", "NORMAL"]);
+  await settled(found);
 });
 
 test("labels come from the request", async (t) => {

@@ -6,7 +6,7 @@ export function receipt(id, state, more = {}) {
   const reserved_at_ms = Date.now();
   const [lasts_ms, started_at_ms] = state === "RESERVED" ? [60_000, null] : [900_000, reserved_at_ms];
   const expires_at_ms = reserved_at_ms + lasts_ms;
-  return { id, state, reserved: { requests: 1, tokens: 600 }, revision: 1, reserved_at_ms, started_at_ms, expires_at_ms, ...more };
+  return { id, state, tier: "NORMAL", reserved: { requests: 1, tokens: 600 }, revision: 1, reserved_at_ms, started_at_ms, expires_at_ms, ...more };
 }
 
 /** What a gateway answers if all goes well. */

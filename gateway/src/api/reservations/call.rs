@@ -184,14 +184,18 @@ impl Call {
 
     /// The answer to a call that the ledger has decided.
     pub(super) fn answer(&self, decided: &Decided) -> Response {
+        self.answer_with(self.document(decided), &decided.quota)
+    }
+
+    /// The document for a decision. The shards learn of the decision too.
+    pub(super) fn document(&self, decided: &Decided) -> Answered {
         self.api.shards.heard(decided);
-        let document = match &decided.done {
+        match &decided.done {
             Done::Receipt(receipt) => Answered::of(decided.revision, &v1::Receipt::from(&**receipt)),
             Done::Tombstone(id) => {
                 Answered { tombstone: Some(Tombstone::of(decided.revision, *id)), ..Answered::default() }
             }
-        };
-        self.answer_with(document, &decided.quota)
+        }
     }
 
     /// Answers with a document, and with quota lines if the caller wants them.

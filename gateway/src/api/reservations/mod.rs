@@ -8,6 +8,7 @@ mod bodies;
 mod call;
 mod details;
 mod fields;
+mod ladder;
 mod on_shard;
 mod operations;
 mod owners;

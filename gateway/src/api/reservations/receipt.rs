@@ -1,10 +1,14 @@
 //! What this API answers if a call succeeds.
 
+use std::collections::BTreeMap;
+
 use holdfast_client::v1;
 use holdfast_proto::json::{Limit, Receipt, Tombstone};
 use schemars::{JsonSchema, Schema};
 use serde::Serialize;
 use serde_json::json;
+
+use super::ladder::Degrade;
 
 /// The receipt of a reservation. A tombstone has only the required members
 #[derive(Default, Serialize, JsonSchema)]
@@ -26,6 +30,14 @@ pub(super) struct Answered {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Vec<Limit>")]
     pub(super) quota: Option<Vec<Limit>>,
+    /// For a reserve with `?quota=true`: the quota headers to send with the response to the work
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "BTreeMap<String, String>")]
+    pub(super) headers: Option<BTreeMap<String, String>>,
+    /// For a reserve with `?quota=true` in a degraded tier: how the plan makes a request to a model cheaper
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Degrade")]
+    pub(super) degrade: Option<Degrade>,
 }
 
 #[derive(Serialize, JsonSchema)]

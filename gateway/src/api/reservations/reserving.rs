@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use axum::response::Response;
-use holdfast_client::{CallError, ErrorReason, Failure, SentLabels};
+use holdfast_client::{CallError, Done, ErrorReason, Failure, SentLabels};
 use holdfast_proto::json::{self, object};
 use holdfast_proto::ledger::answer::Reason;
 use holdfast_proto::ledger::command::{Request, Reserve};
@@ -12,11 +12,12 @@ use holdfast_proto::ledger::ids::{ModelName, RegionName, RouteName, TenantId, Us
 use super::bodies::NewReservation;
 use super::call::{Call, InPath};
 use super::fields::read;
+use super::ladder;
 use super::on_shard::ReserveRequest;
 use super::problem::{invalid, of_call, of_model, taken};
 use super::values::{Amounts, Name, Stated};
 use crate::admission::Refusal;
-use crate::answer::{ErrorAnswer, check_model};
+use crate::answer::{ErrorAnswer, check_model, wait_ms};
 use crate::api::labels;
 
 /// Reserves under the id in the path.
@@ -32,6 +33,7 @@ pub(super) async fn reserve(InPath(id): InPath, call: Call) -> Result<Response, 
     let operation = begin.as_ref().map(|begin| begin.operation(id)).transpose()?;
     let usage_deadline_ms = begin.as_ref().and_then(|begin| begin.usage_deadline_ms);
     let labels = call.labels(body.labels, body.optional_labels).await?;
+    let said = request.model.clone();
     if request.model.is_some() {
         check_model(&*call.policy().await?, &mut request, &labels).map_err(of_model)?;
     }
@@ -62,8 +64,16 @@ pub(super) async fn reserve(InPath(id): InPath, call: Call) -> Result<Response, 
             if let Some(policy) = call.api.admission.policy() {
                 call.api.shards.reserved(&asked.request, &decided, &policy);
             }
+            let mut document = call.document(&decided);
+            if let (true, Some(policy), Done::Receipt(receipt)) =
+                (call.wants_quota, call.api.admission.policy(), &decided.done)
+            {
+                document.headers =
+                    Some(ladder::headers(&asked.request, &decided.quota, receipt.tier, &policy));
+                document.degrade = ladder::degrade(&asked, said.as_ref(), receipt.tier, &policy);
+            }
             call.note(&decided, asked.request.model);
-            Ok(call.answer(&decided))
+            Ok(call.answer_with(document, &decided.quota))
         }
         Err(CallError::Rejected(failure)) if failure.facts.rejection.is_some() => {
             Err(call.refused_by_limit(failure, &asked.request, &asked.labels))
@@ -135,8 +145,8 @@ impl Call {
                 api.shards.refused(request, rejection, policy);
             }
         }
-        let retry_after_ms =
-            failure.facts.retry_after_ms.map(|ms| if most_ms > 0 { ms.min(most_ms) } else { ms });
+        let retry_after_ms = wait_ms(&failure, request, policy.as_deref())
+            .map(|ms| if most_ms > 0 { ms.min(most_ms) } else { ms });
         // A freeze names a limit that has not refused.
         let refused_by = failure.facts.rejection.as_ref().filter(|no| no.reason != Reason::Frozen);
         let remaining = policy.as_ref().zip(refused_by).and_then(|(policy, no)| {

@@ -59,6 +59,11 @@ class Held:
         return str(self._receipt.get("tier"))
 
     @property
+    def headers(self) -> dict[str, str]:
+        """The quota headers for the response to the work. Without `quota=True`, only the tier."""
+        return {"x-quota-tier": self.tier, **(self._receipt.get("headers") or {})}
+
+    @property
     def labels(self) -> dict[str, str]:
         """The labels that count for it: the caller's, and those of its key and its tenant."""
         return dict(self._receipt.get("labels") or {})

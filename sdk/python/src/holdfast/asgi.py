@@ -2,8 +2,8 @@
 
     app.add_middleware(holdfast.asgi.Limits, tenant=lambda scope: header(scope, "x-tenant"))
 
-Each request is reserved before the application sees it, and settled when its response has ended, streams included. A refused
-request gets the gateway's 429, with its headers.
+Each request is reserved before the application sees it, and settled when its response has ended, streams included. Its response
+gets the quota headers. A refused request gets the gateway's 429, with its headers.
 """
 
 from __future__ import annotations
@@ -98,6 +98,8 @@ class Limits:
             return
         async with reservation:
             scope.setdefault("state", {})["holdfast"] = reservation
+            if isinstance(reservation, AsyncReservation):
+                send = _adding(reservation.headers, send)
             await self._app(scope, receive, send)
 
     async def _reserve(self, scope: Scope) -> AsyncReservation | Uncounted:
@@ -108,7 +110,7 @@ class Limits:
         labels = await _value(self._labels(scope))
         amounts: dict[str, Any] = {**await _value(self._amounts(scope))}
         try:
-            return await self._client.reserve(tenant, route, user=user, labels=labels, **amounts)
+            return await self._client.reserve(tenant, route, user=user, labels=labels, quota=True, **amounts)
         except HoldfastError as error:
             if not (self._open and is_outage(error)):
                 raise
@@ -123,6 +125,20 @@ class Limits:
             await send(message)
 
         return close_and_send
+
+
+def _adding(headers: Mapping[str, str], send: Send) -> Send:
+    """Adds the headers that the application's response lacks."""
+
+    async def add_and_send(message: Message) -> None:
+        if message["type"] == "http.response.start":
+            own = list(message.get("headers", ()))
+            taken = {name.decode("latin-1").lower() for name, _ in own}
+            more = [(name.encode(), value.encode()) for name, value in headers.items() if name not in taken]
+            message = {**message, "headers": own + more}
+        await send(message)
+
+    return add_and_send
 
 
 async def _value(given: T | Awaitable[T]) -> T:

@@ -17,6 +17,7 @@ import re
 import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
+from weakref import WeakKeyDictionary
 
 import litellm
 from fastapi import HTTPException
@@ -26,6 +27,8 @@ from ._async_client import AsyncClient, AsyncReservation, Reserve
 from ._calls import NOTHING
 from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown, is_outage
 from ._held import log
+from ._litellm_degrade import BOUNDS as BOUNDS  # noqa: PLC0414
+from ._litellm_degrade import degrade
 from ._litellm_details import details_of_failure, details_of_success
 from ._litellm_names import labels_of as labels_of  # noqa: PLC0414
 from ._litellm_names import tenant_of as tenant_of  # noqa: PLC0414
@@ -55,7 +58,6 @@ MEDIA = frozenset(
     {"image", "image_url", "input_image", "input_audio", "file", "input_file", "document", "video_url"}
 )
 PROMPTS = ("messages", "prompt", "input", "system", "instructions", "tools", "contents")
-BOUNDS = ("max_tokens", "max_completion_tokens", "max_output_tokens")
 
 PASS_THROUGH = "pass_through_endpoint"  # noqa: S105
 PASSED_ERROR = "Upstream passthrough request failed"
@@ -112,11 +114,15 @@ class Callback(CustomLogger):
         # By the id that LiteLLM gives a request. Callers may choose it, so that several have the same.
         self._calls: dict[str, list[_Call]] = {}
         self._reported = Recent()
+        # By the task of a request, since its call may be settled and forgotten before its headers leave.
+        self._headers: WeakKeyDictionary[asyncio.Task[Any], dict[str, str]] = WeakKeyDictionary()
 
     def __init_subclass__(cls) -> None:
-        """LiteLLM only calls this hook if the class itself has it."""
+        """LiteLLM only calls these hooks if the class itself has them."""
         super().__init_subclass__()
         cls.async_pre_call_hook = cls.async_pre_call_hook  # type: ignore[method-assign]
+        name = "async_post_call_response_headers_hook"
+        setattr(cls, name, getattr(cls, name))
 
     async def async_pre_call_hook(
         self, user_api_key_dict: Any, cache: object, data: dict[str, Any], call_type: str
@@ -145,6 +151,7 @@ class Callback(CustomLogger):
                 tokens=max(prompt + completion, 1),
                 # A spent budget admits 0. That is right only for a model whose tokens are free.
                 micros=max(self._micros(usd), int(route == call_type)),
+                quota=True,
             )
             try:
                 reservation = await self._enter(reserve, labels)
@@ -153,12 +160,24 @@ class Callback(CustomLogger):
                     raise refusal(error) from error
                 log.warning("a request for the model %s passes without a reservation: %s", model, error)
                 continue
+            if task := asyncio.current_task():
+                self._headers[task] = reservation.headers
+            # The body of a pass-through request goes to one provider as it is.
+            if call_type != PASS_THROUGH and (cheaper := reservation.receipt.get("degrade")):
+                degrade(data, call_type, cheaper)
+                if isinstance(models, str) and "," in models:
+                    data["model"] = models
             call = _Call(reservation, is_passed=call_type == PASS_THROUGH, uses_tokens=uses_tokens)
             if id is None:
                 # Its cost will come under an id that is not known yet, and is booked then.
                 await self._end(call, NOTHING)
             else:
                 self._add(id, call)
+
+    async def async_post_call_response_headers_hook(self, **_: object) -> dict[str, str] | None:
+        """The quota headers of the caller's response."""
+        task = asyncio.current_task()
+        return self._headers.get(task) if task else None
 
     async def _enter(self, reserve: Callable[..., Reserve], labels: Labels) -> AsyncReservation:
         """Reserves with the labels. A gateway that knows no labels has no limit for them, and is asked again without."""

@@ -1,0 +1,70 @@
+//! What another gateway needs to treat its caller as this gateway does: the quota headers, and the plan's degrading.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::http::HeaderMap;
+use holdfast_client::{Tier, v1};
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::ids::ModelName;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::on_shard::ReserveRequest;
+use crate::admission::policy::Policy;
+use crate::answer::Standing;
+use crate::llm::dependents_of;
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(inline)]
+pub(super) struct Degrade {
+    /// The model to ask instead. Null: the model stays
+    model: Option<String>,
+    /// The most tokens of each completion
+    max_tokens: Option<u64>,
+    /// Fields to remove from the request
+    without: Vec<String>,
+}
+
+pub(super) fn headers(
+    request: &Request,
+    lines: &[v1::QuotaLine],
+    tier: Tier,
+    policy: &Arc<Policy>,
+) -> BTreeMap<String, String> {
+    let mut headers = HeaderMap::new();
+    Standing::of_admission(lines, tier, request, policy).write(&mut headers);
+    headers
+        .iter()
+        .filter_map(|(name, value)| Some((name.to_string(), value.to_str().ok()?.to_owned())))
+        .collect()
+}
+
+/// `said`: the model as the caller has named it. `None` if the plan changes nothing in this tier.
+pub(super) fn degrade(
+    asked: &ReserveRequest,
+    said: Option<&ModelName>,
+    tier: Tier,
+    policy: &Policy,
+) -> Option<Degrade> {
+    let rewrite = policy.route_for(&asked.request)?.degrade.at(tier)?;
+    let behind = said.into_iter().flat_map(|said| policy.models_behind(said.as_str()));
+    let cheaper = behind
+        .flat_map(|model| policy.names_of(model))
+        .find_map(|name| rewrite.model(name))
+        .map(ModelName::as_str);
+    let allowed = policy.allowed(&asked.request, &asked.labels);
+    let is_allowed =
+        |name: &&str| policy.models_behind(name).iter().all(|model| allowed.refusing(name, model).is_none());
+    let model = cheaper.filter(is_allowed).map(str::to_owned);
+    let fields = rewrite
+        .without
+        .iter()
+        .flat_map(|field| std::iter::once(field.as_str()).chain(dependents_of(field).iter().copied()));
+    let (without, max_tokens): (Vec<_>, _) = (fields.map(str::to_owned).collect(), rewrite.max_tokens);
+    (model.is_some() || max_tokens.is_some() || !without.is_empty()).then_some(Degrade {
+        model,
+        max_tokens,
+        without,
+    })
+}
