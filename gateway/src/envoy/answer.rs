@@ -37,7 +37,7 @@ pub(super) fn admitted(asked: &DescribedRequest, admitted: &Admitted) -> RateLim
         overall_code: Code::Ok.into(),
         statuses: of_each(asked, &lines, None, Some(&admitted.policy)),
         response_headers_to_add: added(&headers),
-        raw_body: Vec::new(),
+        ..RateLimitResponse::default()
     }
 }
 
@@ -56,6 +56,7 @@ pub(super) fn refused(
         statuses,
         response_headers_to_add: added(&headers),
         raw_body: body.into_bytes(),
+        dynamic_metadata: None,
     }
 }
 

@@ -16,6 +16,7 @@ use sha2::{Digest, Sha256};
 
 use super::api::extensions::common::ratelimit::v3::RateLimitDescriptor;
 use super::api::service::ratelimit::v3::RateLimitRequest;
+use super::hold::{self, Hold};
 use super::statuses::Shown;
 use crate::admission::names::use_ids;
 use crate::config::{Envoy, EnvoyCount};
@@ -31,6 +32,8 @@ pub(super) struct DescribedRequest {
     pub(super) used: Amounts,
     /// The part of `used` that Envoy reports after the answer. It is booked even if a limit refuses.
     pub(super) reported: Amounts,
+    /// Set in both calls for a request with a hold.
+    pub(super) hold: Option<Hold>,
     /// A hash of the id of the request that Envoy serves, if a descriptor has this id. The id itself may be as long as a header,
     /// and many reports may wait for the ledger.
     pub(super) request_id: Option<[u8; 32]>,
@@ -117,7 +120,22 @@ impl DescribedRequest {
             let key = value::<String>(descriptors, KEY).ok().flatten();
             labels.of_credential = Labels::new(key.map(|key| (KEY, key))).unwrap_or_default();
         }
-        let (used, reported) = hits(names, questions, request);
+        let hold = value::<String>(descriptors, hold::KEY)?.as_deref().and_then(Hold::read);
+        let (used, reported) = match (hits(names, questions, request), hold) {
+            ((used, _), Some(Hold::New)) => {
+                (used.with(Unit::Requests, used.get(Unit::Requests).unwrap_or(0).max(1)), Amounts::NONE)
+            }
+            ((used, _), Some(Hold::Of(_))) => (used.with(Unit::Requests, 0), Amounts::NONE),
+            ((used, _), Some(Hold::OnShard(tokens, micros))) => {
+                let over = |(unit, booked)| {
+                    Some((unit, used.get(unit)?.checked_sub(booked).filter(|over| *over > 0)?))
+                };
+                let over = [(Unit::Tokens, tokens), (Unit::Micros, micros)].into_iter().filter_map(over);
+                let over = over.fold(Amounts::NONE, |all, (unit, over)| all.with(unit, over));
+                (over, over)
+            }
+            (hits, None) => hits,
+        };
         let mut amounts = Amounts::NONE;
         for (unit, hits) in used.iter() {
             // A report is booked even if less quota is left, so it needs only the minimum.
@@ -130,6 +148,7 @@ impl DescribedRequest {
             // The ledger counts one request if the amount of requests is not given.
             used: used.with(Unit::Requests, used.get(Unit::Requests).unwrap_or(0)),
             reported,
+            hold,
             // An empty id would make different reports look the same.
             request_id: entry(descriptors, &names.request_id)
                 .filter(|id| !id.is_empty())
@@ -145,6 +164,11 @@ impl DescribedRequest {
     /// During an upgrade, the ledger cannot take such names yet. With the ids it counts each tenant and user by itself.
     pub(super) fn use_ids(&mut self) -> bool {
         use_ids(&mut self.request)
+    }
+
+    /// Whether the request has run already.
+    pub(super) fn has_run(&self) -> bool {
+        !self.reported.is_empty() || matches!(self.hold, Some(Hold::Of(_) | Hold::OnShard(..)))
     }
 
     /// Whether Envoy only asks if the subject could be admitted now.

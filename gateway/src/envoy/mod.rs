@@ -1,13 +1,14 @@
 //! The port for Envoy: its rate limit service v3. Envoy asks before it lets a request through. It may report afterwards what was
-//! used, but never that a request has ended.
+//! used.
 //!
-//! So this port promises less than the HTTP port. A request counts as what Envoy says, is settled at once, and holds no slot
-//! while it runs. docs/guides/envoy.md says how to configure Envoy, and what the descriptors mean.
+//! A request counts as what Envoy says and is settled at once, unless Envoy asks for a [`hold`]. docs/guides/envoy.md says how to
+//! configure Envoy, and what the descriptors mean.
 
 mod access;
 mod answer;
 mod deadline;
 mod descriptors;
+mod hold;
 mod outage;
 mod reports;
 mod service;

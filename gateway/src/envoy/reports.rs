@@ -65,7 +65,7 @@ fn set_aside(door: &EnvoyDoor, asked: &DescribedRequest) {
     }
 }
 
-fn usage(door: &EnvoyDoor, asked: &DescribedRequest) -> Usage {
+pub(super) fn usage(door: &EnvoyDoor, asked: &DescribedRequest) -> Usage {
     let request = Request { amounts: asked.used, ..asked.request.clone() };
     door.reports.usage(request, asked.labels.clone(), key(asked), Origin::Envoy, asked.details.clone())
 }

@@ -25,6 +25,7 @@ use super::api::service::ratelimit::v3::rate_limit_service_server::RateLimitServ
 use super::api::service::ratelimit::v3::{RateLimitRequest, RateLimitResponse};
 use super::deadline::answer_timeout;
 use super::descriptors::{DescribedRequest, Invalid, Questions};
+use super::hold::{self, Hold};
 use super::reports;
 use crate::admission::details::trace_id;
 use crate::admission::policy::Policy;
@@ -76,10 +77,18 @@ impl Decisions {
         asked.details = self.door.admission.details(v1::UsageDetails { trace_id, ..Default::default() });
         let checked = policy.as_ref().map(|policy| check_model(policy, &mut asked.request, &asked.labels));
         // What was used is booked, also with a model that is not allowed.
-        if let Some(Err(problem)) = checked.filter(|_| asked.reported.is_empty()) {
+        if let Some(Err(problem)) = checked.filter(|_| !asked.has_run()) {
             return Ok(undecided(asked.shown.len(), &problem));
         }
-        let permit = match self.booking.take(Some(&asked.request.tenant), 1) {
+        let permit = self.booking.take(Some(&asked.request.tenant), 1);
+        if asked.has_run() && asked.reported.is_empty() {
+            let answer = without_numbers(Code::Ok, asked.shown.len());
+            if let Some(Hold::Of(id)) = asked.hold {
+                hold::settle(&self.door, id, asked, permit.ok()).await;
+            }
+            return Ok(answer);
+        }
+        let permit = match permit {
             Ok(permit) => permit,
             Err(full) => {
                 if !asked.reported.is_empty() {
@@ -100,7 +109,14 @@ impl Decisions {
         let decided = self.ask(&mut asked, until).await;
         match decided.inspect_err(|no| self.door.admission.count_refusal(no, &asked.request, &asked.labels)) {
             Ok(admission) => {
-                let answer = admitted(&asked, &admission);
+                let mut answer = admitted(&asked, &admission);
+                if asked.hold.is_some()
+                    && let Some(reservation) = admission.reservation
+                {
+                    answer.dynamic_metadata =
+                        Some(hold::start(&self.door, reservation, until, permit).await.metadata());
+                    return Ok(answer);
+                }
                 self.door.traffic.counted(&asked.request, asked.used);
                 if let Some(reservation) = admission.reservation {
                     self.book(reservation, &asked, permit)?;
@@ -148,7 +164,8 @@ impl Decisions {
 
     async fn ask_once(&self, asked: &DescribedRequest, until: Instant) -> Result<Admitted, Refusal> {
         let left = until.saturating_duration_since(Instant::now());
-        match !asked.is_question() && self.door.admission.expects_to_admit(&asked.request, &asked.labels) {
+        let is_booked_now = !asked.is_question() && asked.hold.is_none();
+        match is_booked_now && self.door.admission.expects_to_admit(&asked.request, &asked.labels) {
             true => self.door.admission.ask_at_once(&asked.request, &asked.labels, left).await,
             false => self.door.admission.ask(&asked.request, &asked.labels, None, left).await,
         }
@@ -173,20 +190,25 @@ impl Decisions {
                         .without_decision(asked, "the request was refused without the ledger".to_owned());
                 }
             };
-        let answer = admitted(asked, &admission);
+        let mut answer = admitted(asked, &admission);
+        let booked = asked.hold.filter(|_| admission.shard.is_some()).map(|_| Hold::on_shard(asked.used));
+        answer.dynamic_metadata = booked.map(Hold::metadata);
         // A request with 0 hits uses nothing. Dropping its run returns the amounts to the shard.
         match admission.shard.take() {
-            Some(run) if !asked.is_question() => self.spend(run, asked, until, permit).await?,
+            Some(run) if !asked.is_question() => {
+                self.spend(run, asked, until, permit).await?;
+                self.door.traffic.counted(&asked.request, asked.used);
+            }
             Some(_) => {}
             None => self.note_open(asked),
         }
-        self.door.traffic.counted(&asked.request, asked.used);
         Ok(answer)
     }
 
-    /// Keeps the row of a request that has passed uncounted. A report gets its row when it is booked.
+    /// Keeps the row of a request that has passed uncounted. A report gets its row when it is booked, and an estimate gets none.
     fn note_open(&self, asked: &DescribedRequest) {
-        if !asked.is_question() && asked.reported.is_empty() {
+        if !asked.is_question() && asked.reported.is_empty() && asked.hold.is_none() {
+            self.door.traffic.counted(&asked.request, asked.used);
             self.door.runs.passed(&asked.request, &asked.labels, asked.used, &asked.details);
         }
     }
@@ -231,10 +253,6 @@ impl Decisions {
             },
         };
         self.note_open(asked);
-        // A report counts when it is booked.
-        if asked.reported.is_empty() {
-            self.door.traffic.counted(&asked.request, asked.used);
-        }
         Ok(answer)
     }
 

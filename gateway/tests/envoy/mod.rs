@@ -2,6 +2,7 @@
 
 mod at_once;
 pub mod client;
+mod holds;
 mod limits;
 mod neighbours;
 mod outages;

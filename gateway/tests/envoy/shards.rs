@@ -10,7 +10,7 @@ use crate::envoy::client::{Code, EnvoyClient, Said, header, is_undecided, reques
 use crate::envoy::reports::count_tokens;
 use crate::world::{World, plan};
 
-const ROUTE: &str = "    on_unavailable: shard
+pub const ROUTE: &str = "    on_unavailable: shard
     execution_max: { tokens: 1000 }
     emergency: { per_gateway_max: { requests: 10, tokens: 1000 }, total_max: { requests: 20, tokens: 2000 } }
 ";
@@ -21,7 +21,7 @@ const POOLS: &str = "  requests: { scope: tenant, unit: requests, period: { limi
 /// Only Envoy names this route.
 const TOKENS: Said<'_> = &[("tenant", "acme"), ("route", "search"), ("usage", "tokens")];
 
-fn adjust(config: &mut GatewayConfig) {
+pub fn adjust(config: &mut GatewayConfig) {
     count_tokens(config);
     config.envoy.deadline_ms = 1_000;
     (config.ledger.deadline_ms, config.shard_round_ms) = (1_000, 500);

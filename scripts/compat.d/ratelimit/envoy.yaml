@@ -4,6 +4,8 @@ static_resources:
   listeners:
     - name: callers
       address: { socket_address: { address: 127.0.0.1, port_value: 10000 } }
+      # The estimate needs the whole body of a request. A larger body gets 413.
+      per_connection_buffer_limit_bytes: 33554432
       filter_chains:
         - filters:
             - name: envoy.filters.network.http_connection_manager
@@ -30,35 +32,46 @@ static_resources:
                       # The descriptors by which requests are counted. The headers must come from a filter that authenticates
                       # the caller (jwt_authn, ext_authz), never from the caller.
                       routes:
-                        # A model. One entry asks, and the other one reports the tokens after the answer. Envoy sends such numbers
-                        # only if the entries are in typed_per_filter_config.
+                        # A model. One entry holds an estimate, and the other one settles it after the answer. Envoy sends such
+                        # numbers only if the entries are in typed_per_filter_config.
                         - match: { safe_regex: { regex: "/v1/(chat/completions|completions|embeddings|responses)/?" } }
                           route: { cluster: service, timeout: 0s }
                           # The tokens cannot be read from a compressed answer.
                           request_headers_to_add:
                             - { header: { key: accept-encoding, value: identity }, append_action: OVERWRITE_IF_EXISTS_OR_ADD }
                           typed_per_filter_config:
-                            tokens:
+                            estimate: &on
                               "@type": type.googleapis.com/envoy.config.route.v3.FilterConfig
                               config: {}
+                            tokens: *on
                             envoy.filters.http.ratelimit:
                               "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimitPerRoute
                               rate_limits:
-                                - hits_addend: { number: 0 }
-                                  actions: &who
-                                    - request_headers: { header_name: x-tenant, descriptor_key: tenant }
-                                    - request_headers: { header_name: x-user, descriptor_key: user, skip_if_absent: true }
+                                - hits_addend: { format: "%DYNAMIC_METADATA(holdfast:estimate)%" }
+                                  actions:
+                                    - request_headers: &tenant { header_name: x-tenant, descriptor_key: tenant }
+                                    - request_headers: &user { header_name: x-user, descriptor_key: user, skip_if_absent: true }
                                     - extension: &path
                                         name: path_without_query
                                         typed_config:
                                           "@type": type.googleapis.com/envoy.extensions.rate_limit_descriptors.expr.v3.Descriptor
                                           descriptor_key: route
                                           text: request.url_path
-                                    - request_headers: { header_name: x-request-id, descriptor_key: request_id }
-                                    - generic_key: { descriptor_key: usage, descriptor_value: tokens }
+                                    - generic_key: &tokens { descriptor_key: usage, descriptor_value: tokens }
+                                    - generic_key: { descriptor_key: holdfast_hold, descriptor_value: new }
                                 - hits_addend: { format: "%DYNAMIC_METADATA(io.envoy.ai_gateway:llm_total_token)%" }
                                   apply_on_stream_done: true
-                                  actions: *who
+                                  actions:
+                                    - request_headers: *tenant
+                                    - request_headers: *user
+                                    - extension: *path
+                                    - generic_key: *tokens
+                                    - request_headers: { header_name: x-request-id, descriptor_key: request_id }
+                                    # The id of the hold, from the gateway's first answer.
+                                    - metadata:
+                                        descriptor_key: holdfast_hold
+                                        metadata_key: { key: envoy.filters.http.ratelimit, path: [{ key: holdfast_hold }] }
+                                        skip_if_absent: true
                         - match: { prefix: / }
                           route:
                             cluster: service
@@ -71,17 +84,41 @@ static_resources:
                                   - request_headers: { header_name: x-user, descriptor_key: user, skip_if_absent: true }
                                   - extension: *path
                 http_filters:
+                  # The most tokens that a request may use: 1 for 3 bytes, and the bound of each completion.
+                  - name: estimate
+                    disabled: true # the route of the model turns it on
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.filters.http.lua.v3.Lua
+                      default_source_code:
+                        inline_string: |
+                          local function largest(text, field)
+                            local found
+                            for number in text:gmatch('"' .. field .. '"%s*:%s*(%d+)') do found = math.max(found or 1, tonumber(number)) end
+                            return found
+                          end
+
+                          function envoy_on_request(handle)
+                            local is_embedding = handle:headers():get(":path"):find("^/v1/embeddings")
+                            local body = handle:body(true)
+                            local text = body:getBytes(0, body:length())
+                            local prompt = math.ceil(#text / 3)
+                            local bound = is_embedding and 0 or (largest(text, "max_[%l_]*tokens") or 4096) * (largest(text, "n") or 1)
+                            local noted = handle:streamInfo():dynamicMetadata()
+                            noted:set("holdfast", "prompt", prompt)
+                            -- Envoy lets a request with a larger number pass uncounted.
+                            noted:set("holdfast", "estimate", math.min(prompt + bound, 1e9))
+                          end
                   - name: envoy.filters.http.ratelimit
                     typed_config:
                       "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimit
                       domain: holdfast # required by Envoy, ignored by the gateway
-                      timeout: 0.020s # longer than the gateway's envoy.deadline_ms
+                      timeout: 0.250s # longer than the gateway's envoy.deadline_ms
                       failure_mode_deny: false # true: refuse all requests while no gateway answers
                       rate_limit_service:
                         transport_api_version: V3
                         grpc_service: { envoy_grpc: { cluster_name: holdfast } }
                   # Finds the tokens in an answer while it passes. Envoy AI Gateway has its own filter for this.
-                  # Until the answer names them, they are estimated: 1 for 3 bytes of the request, and 1 for each event of a stream.
+                  # Until the answer begins, the estimate counts. Until it names them: the prompt, and 1 for each event of a stream.
                   - name: tokens
                     disabled: true # the route of the model turns it on
                     typed_config:
@@ -93,15 +130,12 @@ static_resources:
                           end
 
                           function envoy_on_request(handle)
-                            local bytes = 0
-                            for chunk in handle:bodyChunks() do bytes = bytes + chunk:length() end
-                            note(handle, math.ceil(bytes / 3))
+                            note(handle, handle:streamInfo():dynamicMetadata():get("holdfast").estimate)
                           end
 
                           function envoy_on_response(handle)
                             if handle:headers():get(":status"):sub(1, 1) ~= "2" then return note(handle, 0) end
-                            local noted = handle:streamInfo():dynamicMetadata():get("io.envoy.ai_gateway")
-                            local estimate, told, before = noted and noted.llm_total_token or 0, 0, ""
+                            local estimate, told, before = handle:streamInfo():dynamicMetadata():get("holdfast").prompt, 0, ""
                             for chunk in handle:bodyChunks() do
                               local text = chunk:getBytes(0, chunk:length())
                               estimate = estimate + select(2, text:gsub("data:", ""))

@@ -5,6 +5,7 @@ routes:
     match: { route: /login }
   - name: api
     match: { route: ["/api/*", "/v1/*"] }
+    settle_unknown_after: 5m # books the hold of a request whose Envoy was killed
 limits:
   logins:
     scope: tenant+user

@@ -172,7 +172,7 @@ async fn settle(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer>
     };
     let Ok(tenant) = tenant else { return Err(problem) };
     let (waiting, api) = (
-        WaitingSettlement { id, tenant, user, is_of_platform, actual, estimated, details },
+        WaitingSettlement { id, tenant, user, is_of_platform, actual, estimated, details, report: None },
         Arc::clone(&call.api),
     );
     // It goes on if the caller hangs up.

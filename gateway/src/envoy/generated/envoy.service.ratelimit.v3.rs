@@ -26,6 +26,9 @@ pub struct RateLimitResponse {
     /// The body of Envoy's answer to a refused request.
     #[prost(bytes = "vec", tag = "5")]
     pub raw_body: ::prost::alloc::vec::Vec<u8>,
+    /// Envoy keeps it with the request, and can put it into the descriptors of a later call.
+    #[prost(message, optional, tag = "6")]
+    pub dynamic_metadata: ::core::option::Option<::prost_types::Struct>,
 }
 /// Nested message and enum types in `RateLimitResponse`.
 pub mod rate_limit_response {

@@ -1,0 +1,117 @@
+//! Requests whose estimate stays held while they run. Envoy carries the reservation's id from its first call to its last one, so any
+//! gateway can settle it.
+//!
+//! The journal does not have a running hold, since a restart of this gateway must not end it. If the last call never comes, the ledger
+//! counts the usage as unknown.
+
+use std::sync::Arc;
+
+use holdfast_client::{Amounts, Reservation, ReservationId, Unit};
+use prost_types::value::Kind;
+use prost_types::{Struct, Value};
+use tokio::time::{Instant, timeout_at};
+
+use super::EnvoyDoor;
+use super::descriptors::DescribedRequest;
+use super::reports;
+use crate::admission::reports::Settlement;
+
+/// The key in descriptors and in the metadata of an answer.
+pub(super) const KEY: &str = "holdfast_hold";
+
+/// The values of [`KEY`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Hold {
+    /// The hits are an estimate, which must be held.
+    New,
+    /// The request of this reservation has ended.
+    Of(ReservationId),
+    /// The request has ended. An emergency shard has booked these tokens and micros for it.
+    OnShard(u64, u64),
+}
+
+impl Hold {
+    /// `None` for all other text. The hits then count as they do without a hold.
+    pub(super) fn read(text: &str) -> Option<Hold> {
+        match text.strip_prefix("shard:").and_then(|amounts| amounts.split_once(':')) {
+            Some((tokens, micros)) => Some(Hold::OnShard(tokens.parse().ok()?, micros.parse().ok()?)),
+            None if text == "new" => Some(Hold::New),
+            None => text.parse().ok().map(Hold::Of),
+        }
+    }
+
+    pub(super) fn on_shard(booked: Amounts) -> Hold {
+        Hold::OnShard(booked.get(Unit::Tokens).unwrap_or(0), booked.get(Unit::Micros).unwrap_or(0))
+    }
+
+    fn text(self) -> String {
+        match self {
+            Hold::New => "new".to_owned(),
+            Hold::Of(id) => id.to_string(),
+            Hold::OnShard(tokens, micros) => format!("shard:{tokens}:{micros}"),
+        }
+    }
+
+    /// What Envoy must send back.
+    pub(super) fn metadata(self) -> Struct {
+        Struct { fields: [(KEY.to_owned(), Value { kind: Some(Kind::StringValue(self.text())) })].into() }
+    }
+}
+
+/// Starts a reservation, and waits for that as long as Envoy can. If the start fails, the hold expires and the usage becomes a report.
+pub(super) async fn start(
+    door: &EnvoyDoor,
+    reservation: Reservation,
+    until: Instant,
+    permit: impl Send + 'static,
+) -> Hold {
+    let (id, reports) = (reservation.detach().id, Arc::clone(&door.reports));
+    let started = door.tasks.spawn(async move {
+        reports.start_hold(id).await;
+        drop(permit);
+    });
+    let _ = timeout_at(until, started).await;
+    Hold::Of(id)
+}
+
+/// Settles a hold, now or when the ledger answers. It goes on if Envoy stops waiting. Without a permit, it waits for the tenant's turn.
+pub(super) async fn settle(
+    door: &Arc<EnvoyDoor>,
+    id: ReservationId,
+    asked: DescribedRequest,
+    permit: Option<impl Send + 'static>,
+) {
+    let shared = Arc::clone(door);
+    let settled = door.tasks.spawn(async move {
+        let (door, settlement) = (&shared, Settlement::of_envoy(id, reports::usage(&shared, &asked)));
+        let turn = door.admission.reach().enter(Some(&asked.request.tenant));
+        let is_due = permit.is_some() && turn.is_ok() && door.outage.lasts().is_none();
+        door.reports.settle_hold(settlement, is_due).await;
+    });
+    let _ = settled.await;
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::{RngExt, SeedableRng};
+    use rand_chacha::ChaCha8Rng;
+
+    use super::*;
+
+    #[test]
+    fn a_value_is_read_as_it_was_written_or_not_at_all() {
+        let mut random = ChaCha8Rng::seed_from_u64(3);
+        for _ in 0..1_000 {
+            let id = ReservationId(random.random());
+            for hold in [Hold::New, Hold::Of(id), Hold::OnShard(random.random(), random.random())] {
+                let mut text = hold.text();
+                assert_eq!(Hold::read(&text), Some(hold));
+                text.insert(
+                    random.random_range(0..=text.len()),
+                    [' ', ':', '-', 'é'][random.random_range(0..4)],
+                );
+                assert_eq!(Hold::read(&text), None, "{text}");
+            }
+        }
+    }
+}
