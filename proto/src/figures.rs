@@ -11,9 +11,13 @@ use holdfast_ledger::unit::{Amounts, Unit};
 use crate::words::Word;
 use crate::{Failure, v1};
 
+/// The longest wait after a refusal because other requests hold the amounts.
+const HELD_WAIT_MS_MAX: u64 = 5_000;
+
 /// How long a refused caller should wait, ms. `None`: waiting does not help. `lines` are those that count the request.
 ///
-/// A refusal because of holds has a short wait. That is useless if another limit has no room even after all holds have ended.
+/// The ledger's wait assumes that nothing comes back. But most of what running requests hold does come back, so a refusal because of
+/// holds gets a short wait, unless another limit has no room even then.
 pub fn wait_ms<'a>(
     failure: &Failure,
     mut lines: impl Iterator<Item = &'a v1::QuotaLine>,
@@ -25,14 +29,10 @@ pub fn wait_ms<'a>(
             line.remaining.map(|left| left.saturating_add(line.held).saturating_add(line.in_shards));
         !line.shadow && at_best.is_some_and(|at_best| at_best < needed)
     };
-    match &failure.facts.rejection {
-        Some(no)
-            if no.reason == Reason::Held
-                && lines.any(|line| line.limit_id != no.limit.as_str() && is_spent(line)) =>
-        {
-            no.retry_after_ms
-        }
-        _ => failure.facts.retry_after_ms,
+    let held = failure.facts.rejection.as_ref().filter(|no| no.reason == Reason::Held);
+    match held.is_some_and(|no| !lines.any(|line| line.limit_id != no.limit.as_str() && is_spent(line))) {
+        true => Some(failure.facts.retry_after_ms.unwrap_or(u64::MAX).min(HELD_WAIT_MS_MAX)),
+        false => failure.facts.retry_after_ms,
     }
 }
 

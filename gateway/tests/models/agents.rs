@@ -94,8 +94,8 @@ async fn a_compaction_is_charged_and_gets_no_limit_that_the_provider_would_refus
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_caller_may_wait_for_what_is_only_held() {
-    for (every, headers, wait) in
-        [("lifetime", &ACME[..], None), ("lifetime", &CODEX[..], Some("5")), ("year", &CLAUDE[..], Some("5"))]
+    for (every, headers) in
+        [("lifetime", &ACME[..]), ("year", &ACME[..]), ("lifetime", &CODEX[..]), ("year", &CLAUDE[..])]
     {
         let world = World::new(&budget("", every, "")).await;
         let door = world.door("a", |config| config.upstream.dialect = Dialect::Both).await;
@@ -111,7 +111,7 @@ async fn a_caller_may_wait_for_what_is_only_held() {
         let refused = message(&door, headers, json!({})).await;
         assert_eq!(refused.document()["error"]["reason"], "held");
         assert_eq!(refused.headers["x-should-retry"], "true");
-        assert_eq!(refused.headers.get("retry-after").map(|wait| wait.to_str().unwrap()), wait);
+        assert_eq!(refused.headers["retry-after"], "5");
     }
 }
 

@@ -13,9 +13,6 @@ use crate::json::instant;
 use crate::limits::MESSAGE_TEXT_BYTES_MAX;
 use crate::reasons::ErrorReason;
 
-/// The longest wait after a refusal because other requests hold the amounts.
-const HELD_WAIT_MS_MAX: u64 = 5_000;
-
 impl From<&Refusal> for Failure {
     fn from(refusal: &Refusal) -> Self {
         match refusal {
@@ -194,11 +191,7 @@ impl From<&Rejection> for Failure {
             _ => format!("limit {limit} ({unit}, {}): {}", level.as_str(), reason.as_str()),
         };
         let mut failure = Failure::new(error_reason(*reason), message);
-        failure.facts.retry_after_ms = match reason {
-            // Nobody knows when running requests end, but most of what they hold comes back then.
-            Reason::Held => Some(rejection.retry_after_ms.unwrap_or(u64::MAX).min(HELD_WAIT_MS_MAX)),
-            _ => rejection.retry_after_ms,
-        };
+        failure.facts.retry_after_ms = rejection.retry_after_ms;
         failure.facts.rejection = Some(rejection.clone());
         failure
     }
