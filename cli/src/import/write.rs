@@ -28,6 +28,7 @@ const ROUTES: &str = "
 routes:
   - name: all
     match: { route: \"*\" }
+    settle_unknown_after: 5m
     rollout: shadow
 ";
 
