@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use holdfast_client::core::{OperationEnd, Reconcile, ReconcileStep, Reconciled};
+use holdfast_proto::convert::events::amounts_in_words;
 use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::ids::OperationId;
 use tokio_util::sync::CancellationToken;
@@ -92,7 +93,7 @@ impl Operations {
                     if answer.as_ref().is_err_and(is_forgotten)
                         && let Some(end) = ended.filter(OperationEnd::used_something)
                     {
-                        tracing::warn!(%id, used = ?end.actual, "the ledger does not have this reservation; after a restore, its usage is not booked");
+                        tracing::warn!(%id, used = amounts_in_words(&end.actual, None), "the ledger does not have this reservation; after a restore, its usage is not booked");
                     }
                     reconcile.on_answer(answer)
                 }

@@ -12,6 +12,7 @@ use holdfast_client::usage::{Details, read_details};
 use holdfast_client::{
     Amounts, CallError, Command, Decided, Done, ErrorReason, ReservationId, State, TenantId, Unit, v1,
 };
+use holdfast_proto::convert::events::amounts_in_words;
 use holdfast_proto::convert::shards::decode_amounts;
 use holdfast_proto::ledger::command::{Settle, Start};
 use holdfast_proto::ledger::ids::{OperationId, UserId};
@@ -201,7 +202,7 @@ impl Reports {
                         no.reason == ErrorReason::NotFound || no.facts.state == Some(State::Reserved)
                     });
                 if !is_early && let Some(settlements) = self.log_throttle.due("settlement") {
-                    let (tenant, used) = (tenant.as_str(), format!("{actual:?}"));
+                    let (tenant, used) = (tenant.as_str(), amounts_in_words(actual, None));
                     tracing::warn!(settlements, %id, tenant, used, %error, "the ledger refuses a settlement that came late");
                 }
                 return !is_early;
