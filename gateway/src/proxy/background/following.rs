@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use holdfast_client::core::OperationEnd;
 use holdfast_client::usage::Details;
+use holdfast_proto::convert::events::amounts_in_words;
 use tokio::sync::watch;
 use tracing::Instrument;
 
@@ -182,7 +183,7 @@ impl Following {
             }
         }
         self.tally.add_to_figures(proxy, &end, None);
-        let (tenant, used) = (tenant.as_str(), format!("{:?}", end.actual));
+        let (tenant, used) = (tenant.as_str(), amounts_in_words(&end.actual, None));
         match proxy.reports.book_lost(self.tally.report.as_deref(), *reservation, &end, details).await {
             Some(()) => {
                 tracing::warn!(%reservation, tenant, used, "a restore has lost this reservation, so its usage is booked as a report")
