@@ -212,9 +212,9 @@ impl ErrorAnswer {
         self.code == OF_TOTAL
     }
 
-    /// Whether the request would fit but for what other requests hold.
+    /// Whether the request would fit all its limits but for what other requests hold.
     pub(super) fn is_held(&self) -> bool {
-        self.rejection().is_some_and(|no| no.reason == Reason::Held)
+        self.should_retry == Some(true) && self.rejection().is_some_and(|no| no.reason == Reason::Held)
     }
 
     /// The same refusal as that of a rate, after which clients wait and try again.

@@ -116,6 +116,22 @@ async fn a_caller_may_wait_for_what_is_only_held() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_agent_is_not_told_to_wait_for_a_hold_if_another_limit_is_spent() {
+    let tokens = "  tokens: { scope: tenant, unit: tokens, period: { limit: 100_000, every: lifetime } }\n";
+    let world = World::new(&budget("", "lifetime", tokens)).await;
+    let door = world.door("a", |config| config.upstream.dialect = Dialect::Both).await;
+    let held = json!({"route": "chat", "amounts": {"micros": 1_000_000}});
+    answered(&reserve(&door, "acme", new_id(&world), held).await);
+    let used = json!({"id": new_id(&world).to_string(), "route": "chat", "used": {"tokens": 100_000}});
+    answered(&door.post("/v1/usage", &ACME, &used).await);
+    for headers in [CLAUDE, CODEX] {
+        let refused = message(&door, &headers, json!({})).await;
+        assert_eq!(refused.document()["error"]["reason"], "held");
+        assert_eq!(refused.headers["x-should-retry"], "false");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn codex_is_told_why_it_has_to_stop_and_to_leave_websockets() {
     let world = World::new(&budget("", "day", "")).await;
     let door = world.door("a", |_| {}).await;
