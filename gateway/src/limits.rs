@@ -381,6 +381,9 @@ pub const REPORT_DEADLINE: Duration = Duration::from_secs(3);
 /// Reports that may wait to be booked. At less than a kilobyte each, with usual names, this is 500 MB.
 pub const REPORTS_WAITING_MAX: u64 = 500_000;
 
+/// Settlements of callers that may wait for the ledger. Only reservations that ran when the outage began need one.
+pub(crate) const SETTLEMENTS_WAITING_MAX: u64 = 100_000;
+
 /// A round of waiting reports ends with the tenant that brings it to so many.
 pub const REPORTS_AT_ONCE: usize = 256;
 

@@ -20,11 +20,13 @@ async fn is_kept(door: &Door, who: &str, id: ReservationId, tokens: u64) -> bool
     answer.status == 504 && problem["journaled"] == true && problem["effect"] == "unknown"
 }
 
+async fn uses(door: &Door, ceiling: &str, count: u64) -> bool {
+    door.get("/metrics", &[]).await.text.contains(&format!("ceiling_used{{ceiling=\"{ceiling}\"}} {count}\n"))
+}
+
 async fn until_nothing_waits(door: &Door) {
-    let is_empty = async || {
-        door.get("/metrics", &[]).await.text.contains("ceiling_used{ceiling=\"waiting_reports\"} 0\n")
-    };
-    eventually("no settlement waits", async || is_empty().await.then_some(())).await;
+    eventually("no settlement waits", async || uses(door, "waiting_settlements", 0).await.then_some(()))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,6 +85,8 @@ async fn an_outage_lets_nobody_settle_what_is_not_theirs() {
     for (who, id) in [("beta", of_ada), ("acme/bob", of_ada), ("acme", forwarded.id())] {
         assert!(is_kept(&door, who, id, 0).await);
     }
+    assert!(uses(&door, "waiting_settlements", 3).await);
+    assert!(uses(&door, "waiting_reports", 0).await, "they take no room from usage that would be lost");
     world.cluster.start(0);
     until_nothing_waits(&door).await;
     assert_eq!(world.line("acme", None, "tokens").await.held, 650);

@@ -23,14 +23,27 @@ pub(super) trait Waiting: Sized {
 
     /// Whose share and whose turns it takes.
     fn tenant(&self) -> &TenantId;
+    /// Under which of the backlog's ceilings it counts.
+    fn ceiling<'a>(&self, ceilings: &'a Ceilings) -> &'a Ceiling {
+        &ceilings.reports
+    }
     fn encode(&self) -> Vec<u8>;
     fn decode(value: &[u8]) -> Result<Self, String>;
+}
+
+/// How much may wait.
+#[derive(Clone)]
+pub(super) struct Ceilings {
+    /// For usage that is lost if it cannot wait.
+    pub(super) reports: Ceiling,
+    /// For callers' settlements. Their ids may be invented, so they must not take the room of real usage.
+    pub(super) settlements: Ceiling,
 }
 
 /// All that wait of one kind.
 pub(super) struct Backlog<T = Usage> {
     journal: Arc<Journal>,
-    ceiling: Ceiling,
+    ceilings: Ceilings,
     last_number: AtomicU64,
     queues: Mutex<Queues<T>>,
 }
@@ -71,15 +84,15 @@ struct Stored {
 
 impl<T: Waiting> Backlog<T> {
     /// `entries` are what an earlier start left in the journal.
-    pub(super) fn new(journal: Arc<Journal>, entries: &[Entry], ceiling: Ceiling) -> Self {
+    pub(super) fn new(journal: Arc<Journal>, entries: &[Entry], ceilings: Ceilings) -> Self {
         let queues = Mutex::new(Queues { by_tenant: HashMap::new(), turns: VecDeque::new() });
-        let backlog = Backlog { journal, ceiling, last_number: AtomicU64::new(0), queues };
+        let backlog = Backlog { journal, ceilings, last_number: AtomicU64::new(0), queues };
         for entry in entries.iter().filter(|entry| entry.space == T::SPACE) {
             let Ok(number) = entry.key.as_slice().try_into().map(u64::from_be_bytes) else { continue };
             backlog.last_number.fetch_max(number, Ordering::Relaxed);
             match T::decode(&entry.value) {
                 Ok(usage) => {
-                    let _permit = backlog.ceiling.count(Some(usage.tenant()), 1);
+                    let _permit = usage.ceiling(&backlog.ceilings).count(Some(usage.tenant()), 1);
                     backlog.wait(Kept { number, usage, is_doubtful: true, _permit });
                 }
                 // It stays in the journal, since a newer gateway may be able to read it.
@@ -94,7 +107,7 @@ impl<T: Waiting> Backlog<T> {
     /// # Errors
     /// Too many reports wait, of this tenant or of all.
     pub(super) async fn keep(&self, usage: T) -> Result<Kept<T>, Full> {
-        let _permit = self.ceiling.take(Some(usage.tenant()), 1)?;
+        let _permit = usage.ceiling(&self.ceilings).take(Some(usage.tenant()), 1)?;
         let number = self.last_number.fetch_add(1, Ordering::Relaxed) + 1;
         // If the journal fails, the gateway stops.
         let _ = self.journal.begin_put(T::SPACE, &number.to_be_bytes(), usage.encode()).await;
@@ -222,7 +235,8 @@ mod tests {
 
     fn start(dir: &Path) -> Backlog {
         let (journal, left) = Journal::open(dir).unwrap();
-        Backlog::new(Arc::new(journal), &left, Ceiling::new("reports", 1_000, 10))
+        let [reports, settlements] = ["reports", "settlements"].map(|name| Ceiling::new(name, 1_000, 10));
+        Backlog::new(Arc::new(journal), &left, Ceilings { reports, settlements })
     }
 
     #[tokio::test]
@@ -236,7 +250,7 @@ mod tests {
         backlog.journal.close().await;
 
         let backlog = start(dir.path());
-        assert_eq!(backlog.ceiling.figure().used, 502);
+        assert_eq!(backlog.ceilings.reports.figure().used, 502);
         assert!(backlog.keep(usage("acme")).await.is_err_and(|full| full.is_share));
         let round = backlog.take_turns();
         assert_eq!((round.len(), &round[REPORTS_PER_TURN].usage), (REPORTS_PER_TURN + 1, &usage("beta")));

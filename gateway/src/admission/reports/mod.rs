@@ -24,7 +24,7 @@ use holdfast_proto::ledger::plan::LabelSource;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use self::backlog::{Backlog, Kept, Waiting};
+use self::backlog::{Backlog, Ceilings, Kept, Waiting};
 use self::legacy::Legacy;
 pub(crate) use self::settlements::Settlement;
 use self::settlements::Settlements;
@@ -34,7 +34,9 @@ use crate::admission::policy::Latest;
 use crate::admission::reach::Reach;
 use crate::admission::shards::ShardRun;
 use crate::admission::traffic::Traffic;
-use crate::limits::{RECONCILE_INTERVAL, REPORT_DEADLINE, REPORT_PAUSE, REPORTS_WAITING_MAX};
+use crate::limits::{
+    RECONCILE_INTERVAL, REPORT_DEADLINE, REPORT_PAUSE, REPORTS_WAITING_MAX, SETTLEMENTS_WAITING_MAX,
+};
 use crate::log_throttle::LogThrottle;
 use crate::metrics::Metrics;
 
@@ -105,12 +107,15 @@ impl Reports {
         traffic: Arc<Traffic>,
         metrics: Arc<Metrics>,
     ) -> Arc<Reports> {
-        let ceiling = metrics.ceilings.add("waiting_reports", REPORTS_WAITING_MAX);
+        let ceilings = Ceilings {
+            reports: metrics.ceilings.add("waiting_reports", REPORTS_WAITING_MAX),
+            settlements: metrics.ceilings.add("waiting_settlements", SETTLEMENTS_WAITING_MAX),
+        };
         Arc::new(Reports {
             client: client.with_deadline(REPORT_DEADLINE).with_fast_failure(),
             journal: Arc::clone(journal),
-            settlements: Settlements::new(journal, entries, ceiling.clone()),
-            backlog: Backlog::new(Arc::clone(journal), entries, ceiling),
+            settlements: Settlements::new(journal, entries, ceilings.clone()),
+            backlog: Backlog::new(Arc::clone(journal), entries, ceilings),
             earlier: Legacy::new(journal, entries, client, policy.clone(), &metrics),
             policy,
             reach,

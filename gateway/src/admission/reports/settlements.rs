@@ -19,7 +19,7 @@ use holdfast_proto::ledger::ids::{OperationId, UserId};
 use parking_lot::Mutex;
 use prost::Message;
 
-use super::backlog::{Backlog, Kept, Waiting};
+use super::backlog::{Backlog, Ceilings, Kept, Waiting};
 use super::{Reports, Usage};
 use crate::admission::journal::{Entry, Journal, Space};
 
@@ -67,6 +67,10 @@ impl Waiting for Settlement {
 
     fn tenant(&self) -> &TenantId {
         &self.tenant
+    }
+
+    fn ceiling<'a>(&self, ceilings: &'a Ceilings) -> &'a Ceiling {
+        if self.report.is_some() { &ceilings.reports } else { &ceilings.settlements }
     }
 
     fn encode(&self) -> Vec<u8> {
@@ -124,11 +128,11 @@ pub(super) struct Settlements {
 }
 
 impl Settlements {
-    pub(super) fn new(journal: &Arc<Journal>, entries: &[Entry], ceiling: Ceiling) -> Settlements {
+    pub(super) fn new(journal: &Arc<Journal>, entries: &[Entry], ceilings: Ceilings) -> Settlements {
         let stored = entries.iter().filter(|entry| entry.space == Settlement::SPACE);
         let stored = stored.filter_map(|entry| Settlement::decode(&entry.value).ok());
         let known = Mutex::new(stored.map(|one| (one.key(), (one.actual, one.estimated))).collect());
-        Settlements { backlog: Backlog::new(Arc::clone(journal), entries, ceiling), known }
+        Settlements { backlog: Backlog::new(Arc::clone(journal), entries, ceilings), known }
     }
 }
 
