@@ -7,6 +7,7 @@ use holdfast_gateway::llm::Form;
 use holdfast_gateway::{GatewayConfig, PathRule};
 use serde_json::json;
 
+use crate::api::reservations::{new_id, reserve};
 use crate::cluster::eventually;
 use crate::world::{Door, World, plan};
 
@@ -109,4 +110,19 @@ async fn a_shard_is_there_for_more_than_one_request_from_the_first_failure_on() 
         let answer = door.chat("acme", json!({"max_tokens": 1})).await;
         assert_eq!(answer.status, 200, "request {nth}: {}", answer.text);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_is_too_large_anyway_costs_nobody_a_shard() {
+    let shared = "  all: { scope: global, unit: tokens, period: { limit: 10_000, every: lifetime } }\n";
+    let world = World::new(&plan(ROUTE, &format!("{POOL}{shared}"))).await;
+    let door = world.door("a", cut_off_soon).await;
+    assert_eq!(door.chat("acme", json!({"max_tokens": 1})).await.status, 200);
+    for (tokens, cause) in [(1_000_000, "REJECTED_NEVER_FITS"), (10_000, "REJECTED_SPENT")] {
+        let refused =
+            reserve(&door, "beta", new_id(&world), json!({"route": "chat", "amounts": {"tokens": tokens}}))
+                .await;
+        assert_eq!(refused.document()["cause"], cause, "{}", refused.text);
+    }
+    warm(&world, &door, "a").await;
 }

@@ -21,6 +21,7 @@ use std::sync::Arc;
 use holdfast_client::core::keeper::{Keeper, Place, ShardCaps, ShardPlan};
 use holdfast_client::core::wallet::{ShardFigures, ShardState, Wallet};
 use holdfast_client::{Amounts, Client, Rejection, SentLabels, Unit};
+use holdfast_proto::ledger::answer::Reason;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{RouteName, ShardId, UserId};
 use holdfast_proto::ledger::plan::{Emergency, OnUnavailable, Shape};
@@ -154,7 +155,9 @@ impl Shards {
     /// of it.
     pub(crate) fn refused(&self, request: &Request, rejection: &Rejection, policy: &Policy) {
         let Some(limit) = policy.limit(&rejection.limit) else { return };
-        if !policy.feeds_shards(limit) || matches!(limit.shape, Shape::Bucket { .. }) {
+        // Otherwise one request that is too large anyway would take the shards of all tenants.
+        let may_help = matches!(rejection.reason, Reason::Held | Reason::Debt);
+        if !may_help || !policy.feeds_shards(limit) || matches!(limit.shape, Shape::Bucket { .. }) {
             return;
         }
         let place = Place {
