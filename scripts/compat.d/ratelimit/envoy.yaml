@@ -118,7 +118,7 @@ static_resources:
                         transport_api_version: V3
                         grpc_service: { envoy_grpc: { cluster_name: holdfast } }
                   # Finds the tokens in an answer while it passes. Envoy AI Gateway has its own filter for this.
-                  # Until the answer begins, the estimate counts. Until it names them: the prompt, and 1 for each event of a stream.
+                  # Until the answer begins, the estimate counts. Until it ends: the prompt, and 1 for each event of a stream.
                   - name: tokens
                     disabled: true # the route of the model turns it on
                     typed_config:
@@ -142,8 +142,11 @@ static_resources:
                               text = before .. text
                               for tokens in text:gmatch('"total_tokens"%s*:%s*(%d+)') do told = math.max(told, tonumber(tokens)) end
                               before = text:sub(-64)
-                              note(handle, told > 0 and told or estimate)
+                              -- An event may repeat a number of the caller. So only a whole answer can pay less than the estimate.
+                              local is_whole = told > 0 and text:find("\ndata: %[DONE%]")
+                              note(handle, is_whole and told or math.max(told, estimate))
                             end
+                            if told > 0 then note(handle, told) end
                           end
                   - name: envoy.filters.http.router
                     typed_config:

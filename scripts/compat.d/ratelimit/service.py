@@ -1,4 +1,4 @@
-"""A service behind Envoy that prints its port. The body of a request says how to answer: `tokens`, `bytes`, `events`, `seconds`."""
+"""A service behind Envoy that prints its port. The body of a request says how to answer: `tokens`, `bytes`, `events`, `seconds`, `cut`."""
 
 from __future__ import annotations
 
@@ -19,20 +19,25 @@ class Service(BaseHTTPRequestHandler):
         time.sleep(asked.get("seconds", 0))
         text = {"choices": [{"text": "x" * asked.get("bytes", 1)}]}
         usage = {"usage": {"total_tokens": asked["tokens"]}} if "tokens" in asked else {}
-        if "events" in asked:
+        if asked.get("cut"):
+            # It repeats the caller's number at first, and never ends.
+            events = [usage] + [text] * asked["events"]
+            self.give(200, "text/event-stream", "".join(f"data: {json.dumps(event)}\n\n" for event in events), missing=1)
+            self.close_connection = True
+        elif "events" in asked:
             events = [text] * asked["events"] + ([usage] if usage else [])
             self.give(200, "text/event-stream", "".join(f"data: {json.dumps(event)}\n\n" for event in events))
         else:
             self.give(200, "application/json; charset=utf-8", json.dumps({**text, **usage}))
 
-    def give(self, status: int, kind: str, text: str) -> None:
+    def give(self, status: int, kind: str, text: str, missing: int = 0) -> None:
         body = text.encode()
         self.send_response(status)
         if "gzip" in self.headers.get("Accept-Encoding", ""):
             body = gzip.compress(body)
             self.send_header("Content-Encoding", "gzip")
         self.send_header("Content-Type", kind)
-        self.send_header("Content-Length", str(len(body)))
+        self.send_header("Content-Length", str(len(body) + missing))
         self.end_headers()
         self.wfile.write(body)
 
