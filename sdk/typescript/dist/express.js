@@ -31,8 +31,9 @@ export function budget(client, options) {
         }
         catch (error) {
             const isOutOfReach = error instanceof Unavailable || error instanceof Unknown;
-            // The gateway answers with 400 if a name is invalid. Names come from the caller.
-            const isRefused = error instanceof Rejected || (error instanceof Invalid && error.httpStatus === 400);
+            // Names and amounts come from the caller. The gateway answers an invalid one with 400, unless the client finds it first.
+            const isWrong = error instanceof Invalid && (error.httpStatus ?? (error.reason === "INVALID" && 400)) === 400;
+            const isRefused = error instanceof Rejected || isWrong;
             // A caller reaches this ceiling by sending ever new labels, and must not go uncounted for it.
             if (isOutOfReach && options.open && error.problem["ceiling"] !== "label_values")
                 next();
@@ -70,7 +71,9 @@ async function settle(client, reservation, options, req, res) {
 function refuse(res, error) {
     if (error instanceof Rejected || error instanceof Invalid) {
         const headers = [...error.headers].filter(([name]) => PASSED_ON.test(name));
-        return answer(res, error.httpStatus ?? 429, headers, error.problem);
+        if (error.httpStatus !== undefined)
+            return answer(res, error.httpStatus, headers, error.problem);
+        return answer(res, 400, [], { status: 400, title: "Bad Request", code: "invalid_request", detail: error.message });
     }
     // The error names addresses of the platform.
     const detail = "the rate limiter cannot be reached, so the request was not served; try again later";

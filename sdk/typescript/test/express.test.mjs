@@ -157,6 +157,8 @@ test("an invalid name is the caller's error, and other errors are the program's"
   const named = await world(t, { answer: () => problem(400, "INVALID"), handler: () => assert.fail("refused") });
   const response = await fetch(named.address);
   assert.deepEqual([response.status, (await response.json()).reason], [400, "INVALID"]);
+  const odd = await world(t, { options: { amounts: () => ({ tokens: -1 }) }, handler: () => assert.fail("refused") });
+  assert.equal((await fetch(odd.address)).status, 400);
   const found = await world(t, { answer: () => problem(401, "UNAUTHENTICATED") });
   assert.equal((await fetch(found.address)).status, 500);
   assert.equal(found.errors[0].name, "Invalid");
