@@ -7,9 +7,9 @@ use holdfast_client::{Client, usage, v1};
 use tokio_util::task::TaskTracker;
 
 use super::journal::{Journal, JournalError};
+use super::ledger_breaker::LedgerBreaker;
 use super::operations::{OperationReceipts, Operations};
 use super::policy::Latest;
-use super::reach::Reach;
 use super::reports::Reports;
 use super::runs::Runs;
 use super::shards::{ShardJournal, Shards};
@@ -24,7 +24,7 @@ pub(crate) struct Accounting {
     pub(crate) client: Client,
     pub(crate) policy: Latest,
     /// Whether the ledger answers. Used for all calls that a caller of the HTTP port waits for.
-    pub(crate) reach: Arc<Reach>,
+    pub(crate) breaker: Arc<LedgerBreaker>,
     /// What the gateway needs after a crash.
     pub(crate) journal: Arc<Journal>,
     pub(crate) operations: Arc<Operations>,
@@ -54,7 +54,7 @@ impl Accounting {
         let build = Build { name: config.name.clone(), version, rules_supported: config.rules_version };
         metrics.build_info.get_or_create(&build).set(1);
         let tasks = TaskTracker::new();
-        let reach = Reach::probing(&config.ledger, &client, Arc::clone(&metrics));
+        let breaker = LedgerBreaker::probing(&config.ledger, &client, Arc::clone(&metrics));
         let (journal, left) = Journal::open(&config.data_dir.join("journal"))?;
         let journal = Arc::new(journal);
         // For operations of which the gateway knows no more, such as those that ran when it was killed.
@@ -63,7 +63,7 @@ impl Accounting {
             Arc::clone(&journal),
             &left,
             &client.with_details(usage::details(own)),
-            reach.deadline,
+            breaker.deadline,
             receipts,
             tasks.clone(),
             Arc::clone(&metrics),
@@ -74,14 +74,14 @@ impl Accounting {
             &left,
             &client,
             policy.clone(),
-            Arc::clone(&reach),
+            Arc::clone(&breaker),
             Arc::clone(&metrics),
         );
         let shards = Shards::new(
             config,
             &client,
             policy.clone(),
-            Arc::clone(&reach),
+            Arc::clone(&breaker),
             Arc::clone(&metrics),
             ShardJournal::new(Arc::clone(&journal), Arc::clone(&runs)),
             &left,
@@ -92,7 +92,7 @@ impl Accounting {
             &left,
             &client,
             policy.clone(),
-            Arc::clone(&reach),
+            Arc::clone(&breaker),
             Arc::clone(&traffic),
             Arc::clone(&metrics),
         );
@@ -101,7 +101,7 @@ impl Accounting {
             name,
             client,
             policy,
-            reach,
+            breaker,
             journal,
             operations,
             shards,

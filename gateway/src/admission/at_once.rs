@@ -11,9 +11,9 @@ use holdfast_proto::ledger::command::Request;
 use tokio::time::timeout;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::{Admission, Admitted, Refusal};
+use super::{Admission, Grant, Refusal};
+use crate::admission::ledger_breaker::NotAsked;
 use crate::admission::operations::Announced;
-use crate::admission::reach::NotAsked;
 use crate::limits::{JOURNAL_SHARE_OF_DEADLINE, REFUSED_CALLERS, TWO_STEPS_AFTER_REFUSAL};
 
 /// A reservation whose operation is in the journal already.
@@ -50,7 +50,7 @@ impl RefusedCallers {
 impl Admission {
     /// Whether the ledger will probably admit a request.
     pub(crate) fn expects_to_admit(&self, request: &Request, labels: &SentLabels) -> bool {
-        self.refused.of(request, labels).load(Ordering::Relaxed) == 0 && self.reach.is_reachable()
+        self.refused.of(request, labels).load(Ordering::Relaxed) == 0 && self.breaker.is_reachable()
     }
 
     /// As [`Admission::admit`], in one step if that is possible.
@@ -58,11 +58,12 @@ impl Admission {
         &self,
         request: &Request,
         labels: &SentLabels,
-    ) -> Result<Admitted, Refusal> {
-        match self.ask_at_once(request, labels, self.reach.deadline).await {
+    ) -> Result<Grant, Refusal> {
+        match self.ask_at_once(request, labels, self.breaker.deadline).await {
             Err(Refusal::Unavailable(why)) => {
                 // The journal should know that the operation has not run. Otherwise the caller would pay for it after a crash.
-                let _ = timeout(self.reach.deadline / JOURNAL_SHARE_OF_DEADLINE, self.journal.flush()).await;
+                let _ =
+                    timeout(self.breaker.deadline / JOURNAL_SHARE_OF_DEADLINE, self.journal.flush()).await;
                 self.out_of_reach(request, labels, why)
             }
             decided => decided,
@@ -75,7 +76,7 @@ impl Admission {
         request: &Request,
         labels: &SentLabels,
         deadline: Duration,
-    ) -> Result<Admitted, Refusal> {
+    ) -> Result<Grant, Refusal> {
         let began = Instant::now();
         if let Some(decided) = self.try_at_once(request, labels, began, deadline).await {
             return decided;
@@ -90,10 +91,10 @@ impl Admission {
         labels: &SentLabels,
         began: Instant,
         deadline: Duration,
-    ) -> Option<Result<Admitted, Refusal>> {
+    ) -> Option<Result<Grant, Refusal>> {
         let journal_timeout = deadline / JOURNAL_SHARE_OF_DEADLINE;
         let policy = self.policy().filter(|_| self.operations.can_announce(journal_timeout))?;
-        let _permit = match self.reach.enter(Some(&request.tenant)) {
+        let _permit = match self.breaker.enter(Some(&request.tenant)) {
             Ok(permit) => permit,
             Err(NotAsked::Busy(full)) => return Some(Err(Refusal::Full(full))),
             Err(NotAsked::Away(_)) => return None,
@@ -117,6 +118,6 @@ impl Admission {
         }
         let answer = self.observe(outcome.into(), began, request, labels, &policy);
         let at_once = answer.map(|answer| Some(Box::new(AtOnce { answer, operation })));
-        Some(at_once.map(|at_once| Admitted { at_once, ..Admitted::uncounted(policy) }))
+        Some(at_once.map(|at_once| Grant { at_once, ..Grant::uncounted(policy) }))
     }
 }

@@ -1,7 +1,7 @@
 //! Admits requests: asks the ledger, or follows the plan's `on_unavailable` while the ledger does not answer. Bounds how long and
 //! how many requests wait for the ledger.
 //!
-//! The modules here are all that the doors share about the ledger: the plan ([`policy`]), its [`members`] and whether they answer ([`reach`]),
+//! The modules here are all that the doors share about the ledger: the plan ([`policy`]), its [`members`] and whether they answer ([`ledger_breaker`]),
 //! what runs ([`operations`]) and its record on disk ([`journal`]), work that all gateways
 //! know ([`registry`]), emergency [`shards`], usage without a hold ([`reports`]), and
 //! for the usage record: [`details`], requests that ran without the ledger ([`runs`]) and the counts of refusals ([`traffic`]).
@@ -10,12 +10,12 @@ mod accounting;
 mod at_once;
 pub(crate) mod details;
 pub(crate) mod journal;
+pub(crate) mod ledger_breaker;
 pub(crate) mod members;
 pub(crate) mod names;
 pub(crate) mod operations;
 pub(crate) mod outage;
 pub(crate) mod policy;
-pub(crate) mod reach;
 pub(crate) mod registry;
 pub(crate) mod reports;
 pub(crate) mod runs;
@@ -35,9 +35,9 @@ use holdfast_proto::ledger::plan::OnUnavailable;
 use holdfast_proto::v1::QuotaLine;
 
 use self::journal::Journal;
+use self::ledger_breaker::LedgerBreaker;
 use self::operations::Operations;
 use self::policy::{Latest, Policy};
-use self::reach::Reach;
 use self::shards::{ShardRun, Shards};
 use self::traffic::Traffic;
 use crate::log_throttle::LogThrottle;
@@ -65,7 +65,7 @@ pub(crate) enum Refusal {
 }
 
 /// An admitted request. If it has neither a reservation nor a shard, it is not counted.
-pub(crate) struct Admitted {
+pub(crate) struct Grant {
     /// The reservation in the ledger. `None` if the ledger did not answer and the plan admits requests of this route without it.
     pub(crate) reservation: Option<Reservation>,
     /// In place of `reservation`, if the reserve has also asked for the start.
@@ -79,14 +79,14 @@ pub(crate) struct Admitted {
     pub(crate) policy: Arc<Policy>,
 }
 
-impl Admitted {
+impl Grant {
     fn uncounted(policy: Arc<Policy>) -> Self {
-        Admitted { reservation: None, at_once: None, shard: None, is_new: true, is_booked: false, policy }
+        Grant { reservation: None, at_once: None, shard: None, is_new: true, is_booked: false, policy }
     }
 
     /// A request that a report has booked already.
     pub(crate) fn booked(policy: Arc<Policy>) -> Self {
-        Admitted { is_booked: true, ..Admitted::uncounted(policy) }
+        Grant { is_booked: true, ..Grant::uncounted(policy) }
     }
 
     /// The service tier of the admission.
@@ -115,7 +115,7 @@ pub(crate) struct Admission {
     name: String,
     client: Client,
     policy: Latest,
-    reach: Arc<Reach>,
+    breaker: Arc<LedgerBreaker>,
     journal: Arc<Journal>,
     operations: Arc<Operations>,
     shards: Arc<Shards>,
@@ -125,14 +125,14 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
-    /// `reach`: whether the ledger answers this port.
-    pub(crate) fn new(accounting: &Accounting, reach: Arc<Reach>) -> Self {
+    /// `breaker`: whether the ledger answers this port.
+    pub(crate) fn new(accounting: &Accounting, breaker: Arc<LedgerBreaker>) -> Self {
         Admission {
             name: accounting.name.clone(),
             // No caller may end what this gateway admits.
             client: accounting.client.as_gateway().with_quotas().with_fast_failure(),
             policy: accounting.policy.clone(),
-            reach,
+            breaker,
             journal: Arc::clone(&accounting.journal),
             operations: Arc::clone(&accounting.operations),
             shards: Arc::clone(&accounting.shards),
@@ -143,8 +143,8 @@ impl Admission {
     }
 
     /// Whether the ledger answers this port, and how many of its calls wait.
-    pub(crate) fn reach(&self) -> &Reach {
-        &self.reach
+    pub(crate) fn breaker(&self) -> &LedgerBreaker {
+        &self.breaker
     }
 
     /// The latest policy that this gateway knows. `None` until it has read the plan.
@@ -158,11 +158,11 @@ impl Admission {
         if let Some(policy) = self.policy() {
             return Some(policy);
         }
-        if !self.reach.is_reachable() {
+        if !self.breaker.is_reachable() {
             return None;
         }
         let mut latest = self.policy.clone();
-        let known = tokio::time::timeout(self.reach.deadline, latest.wait_for(Option::is_some)).await;
+        let known = tokio::time::timeout(self.breaker.deadline, latest.wait_for(Option::is_some)).await;
         known.ok()?.ok()?.clone()
     }
 
@@ -173,8 +173,8 @@ impl Admission {
         request: &command::Request,
         labels: &SentLabels,
         key: Option<String>,
-    ) -> Result<Admitted, Refusal> {
-        match self.ask(request, labels, key, self.reach.deadline).await {
+    ) -> Result<Grant, Refusal> {
+        match self.ask(request, labels, key, self.breaker.deadline).await {
             Err(Refusal::Unavailable(why)) => self.out_of_reach(request, labels, why),
             decided => decided,
         }
@@ -185,7 +185,7 @@ impl Admission {
         request: &command::Request,
         labels: &SentLabels,
         why: String,
-    ) -> Result<Admitted, Refusal> {
+    ) -> Result<Grant, Refusal> {
         match self.policy() {
             Some(policy) => self.without_ledger(request, labels, policy, why),
             None => Err(Refusal::Unavailable(why)),
@@ -199,10 +199,10 @@ impl Admission {
         labels: &SentLabels,
         key: Option<String>,
         deadline: Duration,
-    ) -> Result<Admitted, Refusal> {
+    ) -> Result<Grant, Refusal> {
         let policy =
-            self.policy().ok_or_else(|| Refusal::Unavailable(self.reach.why_no_plan().to_owned()))?;
-        let _permit = self.reach.enter(Some(&request.tenant))?;
+            self.policy().ok_or_else(|| Refusal::Unavailable(self.breaker.why_no_plan().to_owned()))?;
+        let _permit = self.breaker.enter(Some(&request.tenant))?;
         let (began, asked) =
             (Instant::now(), key.into_iter().fold(request.clone().into(), Request::idempotency_key));
         let outcome = Asked::from(self.client_for(labels, deadline).reserve(asked).await);
@@ -212,11 +212,7 @@ impl Admission {
             tracing::warn!(%id, "too many reservations wait to be released; this one ends after its hold TTL");
         }
         let reservation = self.observe(outcome, began, request, labels, &policy)?;
-        Ok(Admitted {
-            is_new: reservation.is_new(),
-            reservation: Some(reservation),
-            ..Admitted::uncounted(policy)
-        })
+        Ok(Grant { is_new: reservation.is_new(), reservation: Some(reservation), ..Grant::uncounted(policy) })
     }
 
     fn client_for(&self, labels: &SentLabels, deadline: Duration) -> Client {
@@ -230,7 +226,7 @@ impl Admission {
         labels: &SentLabels,
         policy: Arc<Policy>,
         why: String,
-    ) -> Result<Admitted, Refusal> {
+    ) -> Result<Grant, Refusal> {
         let checked = policy.check_labels(request, labels);
         checked.map_err(|problem| Refusal::Invalid(FieldError::new("labels", problem).into()))?;
         match policy.route_for(request).map(|route| route.on_unavailable) {
@@ -242,10 +238,10 @@ impl Admission {
                     why,
                     "a request was admitted UNCOUNTED, since the ledger did not decide and the route has `on_unavailable: open`"
                 );
-                Ok(Admitted::uncounted(policy))
+                Ok(Grant::uncounted(policy))
             }
             Some(OnUnavailable::Shard) => match self.shards.admit(request, labels, &policy) {
-                Ok(run) => Ok(Admitted { shard: Some(run), ..Admitted::uncounted(policy) }),
+                Ok(run) => Ok(Grant { shard: Some(run), ..Grant::uncounted(policy) }),
                 Err(no_shard) => Err(Refusal::Unavailable(format!("{why}; {no_shard}"))),
             },
             Some(OnUnavailable::Closed) | None => Err(Refusal::Unavailable(why)),
@@ -301,8 +297,8 @@ impl Admission {
         self.metrics.admission_seconds.observe(began.elapsed().as_secs_f64());
         self.refused.note(request, labels, !matches!(asked, Asked::Held(_)));
         match &asked {
-            Asked::OutOfReach { why, .. } => self.reach.failed(why),
-            _ => self.reach.answered(),
+            Asked::OutOfReach { why, .. } => self.breaker.failed(why),
+            _ => self.breaker.answered(),
         }
         Err(match asked {
             Asked::Held(held) => {

@@ -6,8 +6,8 @@ use holdfast_ceiling::Permit;
 use holdfast_client::{CallError, Client, TenantId, v1};
 use prost::Message;
 
+use super::ledger_breaker::NotAsked;
 use super::policy::Policy;
-use super::reach::NotAsked;
 use super::{Admission, Refusal};
 use crate::limits::{END_DEADLINE, REGISTRY_WRITE_MS};
 
@@ -37,7 +37,7 @@ pub(crate) fn message<M: Message + Default>(entry: &v1::RegistryEntry) -> Option
 impl Admission {
     /// The registry for the gateway's own tasks. These calls outlast an election. `None` under earlier rules, or without a policy.
     pub(crate) fn registry(&self) -> Option<Registry> {
-        let client = self.client.with_deadline(self.reach.deadline.max(END_DEADLINE));
+        let client = self.client.with_deadline(self.breaker.deadline.max(END_DEADLINE));
         self.policy()
             .is_some_and(|policy| policy.has_registry())
             .then_some(Registry { client, _permit: None })
@@ -51,8 +51,8 @@ impl Admission {
         if self.registry().is_none() {
             return Ok(None);
         }
-        let permit = self.reach.enter(Some(tenant))?;
-        let client = self.client.with_deadline(self.reach.deadline);
+        let permit = self.breaker.enter(Some(tenant))?;
+        let client = self.client.with_deadline(self.breaker.deadline);
         Ok(Some(Registry { client, _permit: Some(Arc::new(permit)) }))
     }
 

@@ -21,8 +21,8 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::journal::{Change, Entry, Journal, Space};
+use super::ledger_breaker::LedgerBreaker;
 use super::policy::Latest;
-use super::reach::Reach;
 use crate::limits::{RECONCILE_INTERVAL, REPORT_DEADLINE, REPORT_PAUSE, RUNS_PAGE_BYTES, RUNS_WAITING_MAX};
 use crate::log_throttle::LogThrottle;
 use crate::metrics::Metrics;
@@ -35,7 +35,7 @@ pub(crate) struct Runs {
     client: Client,
     journal: Arc<Journal>,
     policy: Latest,
-    reach: Arc<Reach>,
+    breaker: Arc<LedgerBreaker>,
     metrics: Arc<Metrics>,
     ceiling: Ceiling,
     /// Names this start. A gateway without emergency shards is not registered, so it cannot use the ledger's boot epoch.
@@ -80,7 +80,7 @@ impl Runs {
         entries: &[Entry],
         client: &Client,
         policy: Latest,
-        reach: Arc<Reach>,
+        breaker: Arc<LedgerBreaker>,
         metrics: Arc<Metrics>,
     ) -> Arc<Runs> {
         let ceiling = metrics.ceilings.add("waiting_runs", RUNS_WAITING_MAX);
@@ -103,7 +103,7 @@ impl Runs {
             client: client.with_deadline(REPORT_DEADLINE).with_fast_failure(),
             journal: Arc::clone(journal),
             policy,
-            reach,
+            breaker,
             metrics,
             ceiling: ceiling.clone(),
             boot_epoch,
@@ -205,7 +205,7 @@ impl Runs {
     /// Sends pages until no run waits, or the ledger does not answer. May be cancelled: a run waits until it is confirmed.
     async fn send_all(&self) {
         let mut alone = self.sending.lock().await;
-        while self.reach.is_reachable() && self.has_record() {
+        while self.breaker.is_reachable() && self.has_record() {
             let Some(page) = self.page(if *alone > 0 { 1 } else { RUNS_PER_PAGE_MAX }).await else { return };
             match self.client.add_runs(page.clone()).await.map_err(CallError::without_access) {
                 Ok(_) => {}
@@ -329,9 +329,9 @@ limits: { all: { scope: global, unit: slots, concurrency: 9 } }
         let (journal, left) = Journal::open(dir).unwrap();
         let client = Client::builder(["127.0.0.1:1"]).connect_lazy().unwrap();
         let metrics = Arc::new(Metrics::of(Ceilings::new(10)));
-        let reach = Reach::new(&Ledger::default(), Arc::clone(&metrics));
+        let breaker = LedgerBreaker::new(&Ledger::default(), Arc::clone(&metrics));
         let policy = watch::channel(Some(Arc::new(Policy::of(PLAN, has_record)))).1;
-        Runs::new("a", &Arc::new(journal), &left, &client, policy, reach, metrics)
+        Runs::new("a", &Arc::new(journal), &left, &client, policy, breaker, metrics)
     }
 
     fn request(tenant: &str) -> Request {

@@ -11,7 +11,7 @@ use holdfast_proto::ledger::{self, Amounts};
 use holdfast_proto::v1::{QuotaLine, Unit};
 
 use super::{Style, headers};
-use crate::admission::Admitted;
+use crate::admission::Grant;
 use crate::admission::policy::{Counted, Policy};
 use crate::unix_ms;
 
@@ -160,7 +160,7 @@ impl Standing {
 
 impl Standing {
     /// What is left of the caller's quotas after the admission.
-    pub(crate) fn after(admitted: &Admitted, request: &Request) -> Standing {
+    pub(crate) fn after(admitted: &Grant, request: &Request) -> Standing {
         Standing::of_admission(admitted.quota(), admitted.tier(), request, &admitted.policy)
     }
 

@@ -22,12 +22,12 @@ pub(super) async fn live() -> &'static str {
 
 /// Says whether requests should be sent to this gateway: whether it can serve any route.
 pub(super) async fn ready(State(api): State<Arc<JsonApi>>) -> Response {
-    let refusal = api.reach.outage().and_then(Outage::refusal);
+    let refusal = api.breaker.outage().and_then(Outage::refusal);
     let away = refusal.unwrap_or("the ledger is out of reach");
     let why = match api.admission.policy() {
         _ if api.leaving.is_cancelled() => "the gateway is stopping",
         None => refusal.unwrap_or("the gateway has not read the plan yet"),
-        Some(_) if api.reach.is_reachable() => return format!("ok\n{}", warnings(&api)).into_response(),
+        Some(_) if api.breaker.is_reachable() => return format!("ok\n{}", warnings(&api)).into_response(),
         Some(policy) if has_open_route(&policy) || api.shards.can_admit() => {
             let only = "only open routes and emergency shards admit requests";
             return format!("ok\n{away}; {only}\n{}", warnings(&api)).into_response();

@@ -111,7 +111,7 @@ pub(super) async fn labels_to_read(
 ) -> Result<Labels, ErrorAnswer> {
     if !asked.is_empty() {
         let policy = api.admission.awaited_policy().await;
-        let policy = policy.ok_or_else(|| ErrorAnswer::ledger_unavailable(api.reach.why_no_plan()))?;
+        let policy = policy.ok_or_else(|| ErrorAnswer::ledger_unavailable(api.breaker.why_no_plan()))?;
         let accepted = policy.plan().accept_labels(&policy.plan().sort_labels(&asked));
         accepted.map_err(|problem| ErrorAnswer::invalid(&problem))?;
         if !asked.iter().all(|(name, value)| labels::may_see(caller, name, value, Some(&policy))) {

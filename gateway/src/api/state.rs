@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::reservations::{OnShards, Owners};
-use crate::admission::reach::Reach;
+use crate::admission::ledger_breaker::LedgerBreaker;
 use crate::admission::reports::Reports;
 use crate::admission::shards::Shards;
 use crate::admission::traffic::Traffic;
@@ -24,7 +24,7 @@ pub(crate) struct JsonApi {
     pub(super) config: Arc<GatewayConfig>,
     /// For reads and operators' calls.
     pub(super) client: Client,
-    pub(super) reach: Arc<Reach>,
+    pub(super) breaker: Arc<LedgerBreaker>,
     pub(super) credentials: Arc<Credentials>,
     /// Metrics say how long they are valid.
     pub(super) certificates: OwnCertificates,
@@ -64,7 +64,7 @@ impl JsonApi {
         JsonApi {
             config,
             client: accounting.client.clone(),
-            reach: Arc::clone(&accounting.reach),
+            breaker: Arc::clone(&accounting.breaker),
             credentials,
             certificates,
             admission,

@@ -14,12 +14,12 @@ use super::api::service::ratelimit::v3::rate_limit_response::{Code, DescriptorSt
 use super::descriptors::DescribedRequest;
 use super::statuses::{Refused, statuses};
 use crate::admission::policy::Policy;
-use crate::admission::{Admitted, Refusal};
+use crate::admission::{Grant, Refusal};
 use crate::answer::{ErrorAnswer, Standing, Style};
 use crate::unix_ms;
 
 /// The answer to an admitted request.
-pub(super) fn admitted(asked: &DescribedRequest, admitted: &Admitted) -> RateLimitResponse {
+pub(super) fn admitted(asked: &DescribedRequest, admitted: &Grant) -> RateLimitResponse {
     let held = admitted.reserved().unwrap_or_default();
     let lines: Vec<_> = admitted.quota().iter().map(|line| settled(line, &held, &asked.used)).collect();
     let mut headers = HeaderMap::new();

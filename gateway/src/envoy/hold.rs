@@ -84,7 +84,7 @@ pub(super) async fn settle(
     let shared = Arc::clone(door);
     let settled = door.tasks.spawn(async move {
         let (door, settlement) = (&shared, Settlement::of_envoy(id, reports::usage(&shared, &asked)));
-        let turn = door.admission.reach().enter(Some(&asked.request.tenant));
+        let turn = door.admission.breaker().enter(Some(&asked.request.tenant));
         let is_due = permit.is_some() && turn.is_ok() && door.outage.lasts().is_none();
         door.reports.settle_hold(settlement, is_due).await;
     });

@@ -13,14 +13,14 @@ use holdfast_client::{Client, ReservationId};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use crate::admission::reach::Reach;
+use crate::admission::ledger_breaker::LedgerBreaker;
 use crate::limits::{ENVOY_CHECK_PAUSE, ENVOY_SILENCE};
 
 /// Whether the ledger is out of reach for Envoy's port.
 pub(super) struct Outage {
     client: Client,
     /// What the HTTP port knows of the ledger.
-    reach: Arc<Reach>,
+    breaker: Arc<LedgerBreaker>,
     is_on: AtomicBool,
     started: Instant,
     /// When a request first saw the current outage, ms after `started`. 0: there is no outage.
@@ -29,15 +29,15 @@ pub(super) struct Outage {
 }
 
 impl Outage {
-    pub(super) fn new(client: &Client, reach: Arc<Reach>) -> Self {
+    pub(super) fn new(client: &Client, breaker: Arc<LedgerBreaker>) -> Self {
         let client = client.with_deadline(ENVOY_SILENCE).with_fast_failure();
         let (is_on, began_ms) = (AtomicBool::new(false), AtomicU64::new(0));
-        Outage { client, reach, is_on, started: Instant::now(), began_ms, suspected: Notify::new() }
+        Outage { client, breaker, is_on, started: Instant::now(), began_ms, suspected: Notify::new() }
     }
 
     /// The time since a request first saw the current outage. `None`: the ledger answers.
     pub(super) fn lasts(&self) -> Option<Duration> {
-        if !self.is_on.load(Ordering::Relaxed) && self.reach.is_reachable() {
+        if !self.is_on.load(Ordering::Relaxed) && self.breaker.is_reachable() {
             // Most requests change nothing. Not writing then keeps the cache line shared.
             if self.began_ms.load(Ordering::Relaxed) != 0 {
                 self.began_ms.store(0, Ordering::Relaxed);
@@ -51,7 +51,7 @@ impl Outage {
 
     /// Why the ledger is not asked.
     pub(super) fn why(&self) -> &'static str {
-        self.reach.outage().unwrap_or_default().why()
+        self.breaker.outage().unwrap_or_default().why()
     }
 
     /// Notes that the ledger has not answered in time.
@@ -103,8 +103,8 @@ mod tests {
     #[tokio::test]
     async fn each_outage_has_its_own_time() {
         let client = Client::builder(["127.0.0.1:1"]).connect_lazy().unwrap();
-        let reach = Reach::new(&Ledger::default(), Arc::new(Metrics::new()));
-        let outage = Outage::new(&client, reach);
+        let breaker = LedgerBreaker::new(&Ledger::default(), Arc::new(Metrics::new()));
+        let outage = Outage::new(&client, breaker);
         for _ in 0..2 {
             assert_eq!(outage.lasts(), None);
             outage.is_on.store(true, Ordering::Relaxed);

@@ -30,7 +30,7 @@ use super::reports;
 use crate::admission::details::trace_id;
 use crate::admission::policy::Policy;
 use crate::admission::shards::{NotStarted, ShardRun};
-use crate::admission::{Admitted, AtOnce, Refusal};
+use crate::admission::{AtOnce, Grant, Refusal};
 use crate::answer::{ErrorAnswer, check_model};
 use crate::config::operation_id;
 use crate::limits::ENVOY_BOOKING_MAX;
@@ -152,7 +152,7 @@ impl Decisions {
     }
 
     /// Asks the ledger. If the rules version in force does not support a name in the request yet, asks again with ids.
-    async fn ask(&self, asked: &mut DescribedRequest, until: Instant) -> Result<Admitted, Refusal> {
+    async fn ask(&self, asked: &mut DescribedRequest, until: Instant) -> Result<Grant, Refusal> {
         loop {
             match self.ask_once(asked, until).await {
                 Err(Refusal::Invalid(failure))
@@ -162,7 +162,7 @@ impl Decisions {
         }
     }
 
-    async fn ask_once(&self, asked: &DescribedRequest, until: Instant) -> Result<Admitted, Refusal> {
+    async fn ask_once(&self, asked: &DescribedRequest, until: Instant) -> Result<Grant, Refusal> {
         let left = until.saturating_duration_since(Instant::now());
         let is_booked_now = !asked.is_question() && asked.hold.is_none();
         match is_booked_now && self.door.admission.expects_to_admit(&asked.request, &asked.labels) {
@@ -334,7 +334,7 @@ impl Decisions {
         let descriptors = asked.shown.len();
         let door = Arc::clone(&self.door);
         // The calls of one tenant must not fill the connection to the ledger.
-        let turn = self.door.admission.reach().enter(Some(&asked.request.tenant));
+        let turn = self.door.admission.breaker().enter(Some(&asked.request.tenant));
         let decided = self.door.tasks.spawn(async move {
             let is_cut_off = door.outage.lasts().is_some();
             let decided = match turn.is_ok() && !is_cut_off {

@@ -47,13 +47,13 @@ impl EnvoyDoor {
         // `Outage` detects real outages.
         let deadline_ms = config.envoy.deadline_ms;
         let bounds = Ledger { deadline_ms, breaker_failures: u32::MAX, ..config.ledger.clone() };
-        let reach = accounting.reach.of_port(&bounds, "envoy_waiting");
+        let breaker = accounting.breaker.of_port(&bounds, "envoy_waiting");
         EnvoyDoor {
             region: config.region_name(),
             credentials,
             policy: accounting.policy.clone(),
-            admission: Admission::new(accounting, reach),
-            outage: Outage::new(&accounting.client, Arc::clone(&accounting.reach)),
+            admission: Admission::new(accounting, breaker),
+            outage: Outage::new(&accounting.client, Arc::clone(&accounting.breaker)),
             operations: Arc::clone(&accounting.operations),
             shards: Arc::clone(&accounting.shards),
             reports: Arc::clone(&accounting.reports),

@@ -26,8 +26,8 @@ use holdfast_tls::Peer;
 use quick_cache::sync::Cache;
 use sha2::{Digest, Sha256};
 
+use crate::admission::ledger_breaker::{LedgerBreaker, NotAsked};
 use crate::admission::policy::CredentialCache;
-use crate::admission::reach::{NotAsked, Reach};
 use crate::answer::ErrorAnswer;
 use crate::limits::{CREDENTIAL_TTL, CREDENTIALS_CACHED_MAX, UNKNOWN_CREDENTIAL_TTL};
 use crate::llm::APIS;
@@ -105,7 +105,7 @@ impl Caller {
 /// Credentials of the ledger. The gateway asks for each one when it is first used, and remembers the answer for a while.
 pub(crate) struct Credentials {
     client: Client,
-    reach: Arc<Reach>,
+    breaker: Arc<LedgerBreaker>,
     /// By the SHA-256 of the secret, so that no secrets are kept.
     known: Cache<[u8; 32], CachedCaller>,
     people: Cache<people::Asked, people::CachedRecord>,
@@ -146,14 +146,14 @@ pub(crate) const EXPIRED: &str = "the credential has expired; ask for a new one"
 impl Credentials {
     pub(crate) fn new(
         client: &Client,
-        reach: Arc<Reach>,
+        breaker: Arc<LedgerBreaker>,
         dev_identity: bool,
         cluster: Option<String>,
     ) -> Self {
-        let client = client.with_deadline(reach.deadline).with_fast_failure();
+        let client = client.with_deadline(breaker.deadline).with_fast_failure();
         Credentials {
             client,
-            reach,
+            breaker,
             known: Cache::new(CREDENTIALS_CACHED_MAX),
             people: Cache::new(CREDENTIALS_CACHED_MAX),
             doubted: AtomicU64::new(0),
@@ -281,15 +281,15 @@ impl Credentials {
         &self,
         call: impl Future<Output = Result<T, CallError>>,
     ) -> Result<Result<T, CallError>, ErrorAnswer> {
-        let _permit = self.reach.enter_unnamed().map_err(|why| match why {
+        let _permit = self.breaker.enter_unnamed().map_err(|why| match why {
             NotAsked::Busy(full) => ErrorAnswer::limiter_busy(&full.into()),
             NotAsked::Away(_) => ErrorAnswer::ledger_unavailable(why.as_str()),
         })?;
         let found = call.await.map_err(CallError::without_access);
         match &found {
-            Ok(_) | Err(CallError::Rejected(_) | CallError::Invalid(_)) => self.reach.answered(),
-            Err(error) if error.reason() == Some(ErrorReason::Unsupported) => self.reach.answered(),
-            Err(error) => self.reach.failed(&error.to_string()),
+            Ok(_) | Err(CallError::Rejected(_) | CallError::Invalid(_)) => self.breaker.answered(),
+            Err(error) if error.reason() == Some(ErrorReason::Unsupported) => self.breaker.answered(),
+            Err(error) => self.breaker.failed(&error.to_string()),
         }
         Ok(found)
     }
@@ -422,8 +422,8 @@ mod tests {
         use holdfast_tls::Role;
         let client = Client::builder(["127.0.0.1:1"]).connect_lazy().unwrap();
         let of = async |own: Option<&str>, headers: &HeaderMap, role, name: &str| {
-            let reach = Reach::new(&Ledger::default(), Arc::new(Metrics::new()));
-            let credentials = Credentials::new(&client, reach, false, own.map(str::to_owned));
+            let breaker = LedgerBreaker::new(&Ledger::default(), Arc::new(Metrics::new()));
+            let credentials = Credentials::new(&client, breaker, false, own.map(str::to_owned));
             let peer = Peer { cluster: "prod".into(), role, name: name.into() };
             credentials.caller(headers, Some(&peer)).await.ok().map(|caller| (*caller).clone())
         };
@@ -446,8 +446,8 @@ mod tests {
         let nobody = silent.address();
         let client = Client::builder([nobody]).connect_lazy().unwrap();
         let bounds = Ledger { deadline_ms: 20, ..Ledger::default() };
-        let reach = Reach::new(&bounds, Arc::new(Metrics::new()));
-        let credentials = Credentials::new(&client, reach, false, None);
+        let breaker = LedgerBreaker::new(&bounds, Arc::new(Metrics::new()));
+        let credentials = Credentials::new(&client, breaker, false, None);
         let remember = |secret: &str, caller: Option<Caller>| {
             let found = caller.map_or(Found::Nobody, |caller| Found::Caller(Arc::new(caller), None));
             let known = CachedCaller { until: Instant::now(), doubted: 0, found };

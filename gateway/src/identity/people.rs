@@ -33,7 +33,7 @@ impl Credentials {
         match self.record((person.user.clone(), None)).await {
             Ok(record) => person.under(&record).map_err(refusal),
             // A token needs no ledger on routes that can do without it. A ledger that is only busy must not let anybody pass.
-            Err(_) if !self.reach.is_reachable() => Ok(person),
+            Err(_) if !self.breaker.is_reachable() => Ok(person),
             Err(problem) => Err(problem),
         }
     }
@@ -45,7 +45,7 @@ impl Credentials {
                 Ok(record.frozen.is_some()
                     || record.stopped_in.iter().any(|stopped| stopped == tenant.as_str()))
             }
-            Err(_) if !self.reach.is_reachable() => Ok(false),
+            Err(_) if !self.breaker.is_reachable() => Ok(false),
             Err(problem) => Err(problem),
         }
     }

@@ -26,7 +26,7 @@ use super::outgoing::Outgoing;
 use super::request::{self, Key, ParsedRequest};
 use super::stored::TenantIds;
 use super::tally::UsageTally;
-use crate::admission::Admitted;
+use crate::admission::Grant;
 use crate::admission::details::trace_id;
 use crate::admission::journal::JournalError;
 use crate::admission::operations::{NotBegun, Running};
@@ -56,7 +56,7 @@ pub(super) struct Exchange {
     pub(super) free: Option<FreeSlot>,
     /// The price of its tokens. `None` if no limit counts money.
     pub(super) price: Option<Arc<Price>>,
-    pub(super) admitted: Admitted,
+    pub(super) admitted: Grant,
     pub(super) key: Option<Key>,
     /// The digest by which the gateway recognises a repeated request.
     pub(super) fingerprint: u128,
@@ -224,7 +224,7 @@ impl Exchange {
                     error.to_string(),
                 );
                 match other {
-                    Ok(Admitted { shard: Some(run), .. }) => Box::pin(self.begin_on_shard(run)).await,
+                    Ok(Grant { shard: Some(run), .. }) => Box::pin(self.begin_on_shard(run)).await,
                     Ok(_) => Ok(self.begin_uncounted()),
                     Err(_) => Err(ErrorAnswer::ledger_unavailable(&error.to_string())),
                 }

@@ -44,7 +44,7 @@ use tracing::{Instrument, Span};
 
 use crate::admission::details::trace_id;
 use crate::admission::policy::Policy;
-use crate::admission::{Admitted, Refusal};
+use crate::admission::{Grant, Refusal};
 use crate::answer::{Agent, ErrorAnswer, Style, shown};
 use crate::config::PathRule;
 use crate::identity::{Caller, seat};
@@ -276,7 +276,7 @@ async fn admit(
     request: &command::Request,
     labels: &SentLabels,
     key: Option<Key>,
-) -> Result<Result<Admitted, Refusal>, ErrorAnswer> {
+) -> Result<Result<Grant, Refusal>, ErrorAnswer> {
     for attempt in 0..KEY_TRIES_MAX {
         let name = key.map(|key| key.in_ledger(attempt));
         let admitted = match proxy.admission.admit(request, labels, name).await {
@@ -284,7 +284,7 @@ async fn admit(
             Err(refusal) => return Ok(Err(refusal)),
         };
         match (admitted, key) {
-            (Admitted { reservation: Some(earlier), is_new: false, .. }, Some(key)) => {
+            (Grant { reservation: Some(earlier), is_new: false, .. }, Some(key)) => {
                 let known = earlier_outcome(&earlier, key);
                 // Another task or gateway has to end the earlier reservation.
                 earlier.detach();

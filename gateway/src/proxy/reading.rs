@@ -123,7 +123,7 @@ impl Arrived {
         };
         let mut upstreams = proxy.upstreams.for_request(&proxy.config, target)?;
         let policy =
-            policy.ok_or_else(|| ErrorAnswer::ledger_unavailable(proxy.admission.reach().why_no_plan()))?;
+            policy.ok_or_else(|| ErrorAnswer::ledger_unavailable(proxy.admission.breaker().why_no_plan()))?;
         let route = rule.route.parse().map_err(|error| ErrorAnswer::invalid(&format!("route {error}")))?;
         let mut request = command::Request {
             tenant: tenant.clone(),

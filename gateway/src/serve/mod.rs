@@ -167,14 +167,14 @@ impl Gateway {
         let upstreams = Upstreams::open(&config).map_err(wrong)?;
         let (latest, policy) = watch::channel(None);
         let accounting = Accounting::open(&config, client, policy, receipts)?;
-        let Accounting { client, reach, journal, metrics, tasks, .. } = &accounting;
+        let Accounting { client, breaker, journal, metrics, tasks, .. } = &accounting;
         config.client_secret().map_err(wrong)?;
         let tokens =
             Verifier::open_with(&config.oidc, config.access.spelling(), &config.data_dir).map_err(wrong)?;
         let credentials =
-            Credentials::new(client, Arc::clone(reach), config.dev_identity, certificates.cluster());
+            Credentials::new(client, Arc::clone(breaker), config.dev_identity, certificates.cluster());
         let credentials = Arc::new(credentials.with_people(tokens.clone(), config.access.spelling()));
-        let admission = Arc::new(Admission::new(&accounting, Arc::clone(reach)));
+        let admission = Arc::new(Admission::new(&accounting, Arc::clone(breaker)));
         let api = Arc::new(JsonApi::new(
             config.clone(),
             &accounting,
@@ -207,7 +207,7 @@ impl Gateway {
         );
         begin(following.boxed());
         begin(stop.clone().run_until_cancelled_owned(members.keep()).map(drop).boxed());
-        begin(Arc::clone(reach).watch(stop.clone()).boxed());
+        begin(Arc::clone(breaker).watch(stop.clone()).boxed());
         if let Some(tokens) = tokens {
             begin(stop.clone().run_until_cancelled_owned(tokens.follow_keys()).map(drop).boxed());
         }

@@ -38,7 +38,7 @@ use crate::admission::journal::{Entry, Journal, JournalError};
 use crate::limits::{END_DEADLINE, RENEWALS_PER_DEADLINE, SETTLE_TIMEOUT};
 use crate::metrics::Metrics;
 use record::{Record, StoredEnd};
-use records::Records;
+use records::OperationRecords;
 use spare::Spare;
 
 /// An operation that runs on a started reservation.
@@ -87,7 +87,7 @@ pub(crate) struct Operations {
     starts: Client,
     /// For all other calls.
     client: Client,
-    journal: Records,
+    journal: OperationRecords,
     left: Arc<UnattendedOperations>,
     /// The number of tasks that end announced operations which did not run.
     giving_up: AtomicUsize,
@@ -144,7 +144,7 @@ impl Operations {
         Arc::new(Operations {
             starts: client.with_deadline(deadline).with_fast_failure(),
             client: client.with_deadline(END_DEADLINE).with_quotas(),
-            journal: Records(journal),
+            journal: OperationRecords(journal),
             left: Arc::new(Mutex::new(left)),
             giving_up: AtomicUsize::new(0),
             spare: Spare::default(),

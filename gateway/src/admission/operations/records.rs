@@ -7,15 +7,15 @@ use holdfast_client::ReservationId;
 use super::record::Record;
 use crate::admission::journal::{Entry, Journal, JournalError, PendingSync, Space};
 
-pub(super) struct Records(pub(super) Arc<Journal>);
+pub(super) struct OperationRecords(pub(super) Arc<Journal>);
 
-impl Records {
+impl OperationRecords {
     /// Writes a record. Returns when it is synced to disk.
     pub(super) async fn put(&self, id: ReservationId, record: &Record) -> Result<(), JournalError> {
         self.begin_put(id, record).await?.wait().await
     }
 
-    /// As [`Records::put`], for a caller that has other work before it waits for the disk.
+    /// As [`OperationRecords::put`], for a caller that has other work before it waits for the disk.
     pub(super) async fn begin_put(
         &self,
         id: ReservationId,
@@ -79,7 +79,7 @@ mod tests {
     async fn a_record_that_cannot_be_read_hides_no_other_and_stays() {
         let dir = tempfile::tempdir().unwrap();
         let (journal, _) = Journal::open(dir.path()).unwrap();
-        let records = Records(Arc::new(journal));
+        let records = OperationRecords(Arc::new(journal));
         records.put(ReservationId(4), &record("d")).await.unwrap();
         records.put(ReservationId(3), &record("c")).await.unwrap();
         records.put(ReservationId(1), &record("a")).await.unwrap();

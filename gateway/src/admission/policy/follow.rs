@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::records::Records;
+use super::records::TenantRecords;
 use super::{Aliases, Policy, Unreadable};
 use crate::limits::{
     EVENTS_PAUSE, POLICY_CHECK, POLICY_RETRY_MAX, PRICES_CACHED_MAX, TENANTS_CHANGED_MAX,
@@ -238,8 +238,8 @@ async fn read(
 }
 
 /// All records that commands have set, and the generation up to which they have every change.
-async fn all_records(client: &Client) -> Result<(Records, u64), String> {
-    let mut records = Records::default();
+async fn all_records(client: &Client) -> Result<(TenantRecords, u64), String> {
+    let mut records = TenantRecords::default();
     let mut page = client.tenants_page("").await.map_err(|error| error.to_string())?;
     let generation = page.generation;
     loop {
@@ -269,12 +269,12 @@ async fn read_plan(
     client: &Client,
     supports: u32,
     before: Option<&Policy>,
-    records: Records,
+    records: TenantRecords,
 ) -> Result<Policy, String> {
     let published = client.plan(None).await.map_err(|error| error.to_string())?;
     // After the plan: a new cluster gets its rules with its first command.
     let rules_version = rules_version(client).await?;
-    let of = |generation: u64, plan: Plan, unreadable: Option<Unreadable>, records: Records| Policy {
+    let of = |generation: u64, plan: Plan, unreadable: Option<Unreadable>, records: TenantRecords| Policy {
         generation,
         plan: Arc::new(plan),
         prices: Arc::new(Cache::new(PRICES_CACHED_MAX)),

@@ -21,7 +21,7 @@ use tokio::sync::watch;
 
 pub(crate) use self::follow::{CredentialCache, follow};
 pub(crate) use self::models::{Aliases, Allowed, Ambiguous};
-use self::records::Records;
+use self::records::TenantRecords;
 
 /// What the gateway needs of the plan. The ledger makes the decisions; the gateway carries them out. Copies are cheap, since they
 /// share what has not changed.
@@ -35,7 +35,7 @@ pub(crate) struct Policy {
     aliases: Arc<Aliases>,
     /// Set if `plan` is an earlier one, because the plan in force cannot be read.
     unreadable: Option<Unreadable>,
-    records: Records,
+    records: TenantRecords,
     /// The active rules version. 0 if the members do not tell it.
     rules_version: u32,
 }
@@ -69,7 +69,7 @@ impl Policy {
             prices,
             aliases: Arc::default(),
             unreadable: None,
-            records: Records::default(),
+            records: TenantRecords::default(),
             rules_version: if has_record { RECORD_NEED.rules_version } else { 0 },
         }
     }

@@ -13,17 +13,17 @@ const PARTS: usize = 1_024;
 
 /// Records by tenant, in parts by the hash of the tenant. A copy shares all parts, and a change copies only its own.
 #[derive(Clone, Debug)]
-pub(super) struct Records(Vec<Part>);
+pub(super) struct TenantRecords(Vec<Part>);
 
 type Part = Arc<BTreeMap<TenantId, Arc<TenantRecord>>>;
 
-impl Default for Records {
+impl Default for TenantRecords {
     fn default() -> Self {
-        Records((0..PARTS).map(|_| Part::default()).collect())
+        TenantRecords((0..PARTS).map(|_| Part::default()).collect())
     }
 }
 
-impl Records {
+impl TenantRecords {
     pub(super) fn get(&self, tenant: &TenantId) -> Option<&TenantRecord> {
         self.0[part_of(tenant)].get(tenant).map(Arc::as_ref)
     }
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn a_change_copies_one_part_and_earlier_copies_stay() {
-        let mut records = Records::default();
+        let mut records = TenantRecords::default();
         (0..10_000).for_each(|number| records.set(&entry(&format!("t{number}"), Some("small"))));
         let before = records.clone();
         records.set(&entry("t7", Some("large")));
@@ -82,7 +82,7 @@ mod tests {
         assert_eq!(shared, PARTS - 1);
         records.set(&entry("t8", None));
         records.set(&entry("no\nname", Some("large")));
-        let tier = |records: &Records, tenant: &str| {
+        let tier = |records: &TenantRecords, tenant: &str| {
             let record = tenant.parse().ok().and_then(|tenant| records.get(&tenant).cloned());
             record.and_then(|record| record.tier).map(|tier| tier.to_string())
         };

@@ -30,8 +30,8 @@ pub(crate) use self::settlements::Settlement;
 use self::settlements::Settlements;
 use crate::admission::details::without_items;
 use crate::admission::journal::{Entry, Journal};
+use crate::admission::ledger_breaker::LedgerBreaker;
 use crate::admission::policy::Latest;
-use crate::admission::reach::Reach;
 use crate::admission::shards::ShardRun;
 use crate::admission::traffic::Traffic;
 use crate::limits::{
@@ -90,7 +90,7 @@ pub(crate) struct Reports {
     settlements: Settlements,
     earlier: Legacy,
     policy: Latest,
-    reach: Arc<Reach>,
+    breaker: Arc<LedgerBreaker>,
     traffic: Arc<Traffic>,
     metrics: Arc<Metrics>,
     log_throttle: LogThrottle,
@@ -103,7 +103,7 @@ impl Reports {
         entries: &[Entry],
         client: &Client,
         policy: Latest,
-        reach: Arc<Reach>,
+        breaker: Arc<LedgerBreaker>,
         traffic: Arc<Traffic>,
         metrics: Arc<Metrics>,
     ) -> Arc<Reports> {
@@ -118,7 +118,7 @@ impl Reports {
             backlog: Backlog::new(Arc::clone(journal), entries, ceilings),
             earlier: Legacy::new(journal, entries, client, policy.clone(), &metrics),
             policy,
-            reach,
+            breaker,
             traffic,
             metrics,
             log_throttle: LogThrottle::default(),
@@ -298,7 +298,7 @@ impl Reports {
     /// Sends some reports of each tenant whose turn it is. Returns whether the ledger has answered.
     async fn round(&self) -> bool {
         // Without the plan, a report with an outdated label would be lost.
-        if !self.reach.is_reachable() || self.policy.borrow().is_none() {
+        if !self.breaker.is_reachable() || self.policy.borrow().is_none() {
             return false;
         }
         let reports = join_all(self.backlog.take_turns().into_iter().map(|kept| self.retry(kept)));

@@ -104,7 +104,7 @@ impl Shards {
         self.close_all();
         self.close_idle(secret, self.clock.now_ms());
         self.write_ends().await;
-        if self.reach.is_reachable() {
+        if self.breaker.is_reachable() {
             self.tell_ends().await;
         }
     }

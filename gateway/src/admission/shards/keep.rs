@@ -17,7 +17,7 @@ use crate::admission::policy::Policy;
 use crate::limits::SHARD_TICK_MAX;
 
 /// This gateway process, as the rounds know it.
-struct Start {
+struct Registration {
     /// A random secret that only the ledger gets.
     secret: String,
     /// Whether a newer gateway process is registered under the same name.
@@ -30,7 +30,7 @@ impl Shards {
     pub(crate) async fn keep(self: Arc<Self>, stop: CancellationToken) {
         let random: [u8; 32] = rand::random();
         let secret = random.iter().map(|byte| format!("{byte:02x}")).collect();
-        let mut start = Start { secret, is_fenced: false, sharing: Sharing::new(&self.name) };
+        let mut process = Registration { secret, is_fenced: false, sharing: Sharing::new(&self.name) };
         let tick = Duration::from_millis(self.round_ms).min(SHARD_TICK_MAX);
         let mut due_ms = 0;
         self.write_ends().await;
@@ -41,28 +41,28 @@ impl Shards {
                 () = tokio::time::sleep(tick) => {}
             }
             let now_ms = self.clock.now_ms();
-            if !self.reach.is_reachable() {
+            if !self.breaker.is_reachable() {
                 // Waits a whole round after an outage, so that a bad connection does not make the gateway close and ask for shards
                 // all the time.
                 due_ms = now_ms.saturating_add(self.round_ms);
             } else if now_ms >= due_ms {
                 due_ms = now_ms.saturating_add(self.round_ms);
                 if stop.run_until_cancelled(self.may_close()).await == Some(true) {
-                    self.round(&mut start).await;
+                    self.round(&mut process).await;
                 }
             }
         }
-        self.drop_claims(&mut start.sharing);
-        self.give_back(&start.secret).await;
+        self.drop_claims(&mut process.sharing);
+        self.give_back(&process.secret).await;
     }
 
     /// Whether a round may close shards. During an outage that nobody has noticed yet, callers are about to need them.
     async fn may_close(&self) -> bool {
         let has_none = self.book().wallet.is_none();
-        has_none || self.reach.probe().await
+        has_none || self.breaker.probe().await
     }
 
-    async fn round(&self, start: &mut Start) {
+    async fn round(&self, process: &mut Registration) {
         // Shards of earlier starts are closed first, since they take capacity from new ones.
         self.tell_ends().await;
         let Some(policy) = self.policy.borrow().clone() else { return };
@@ -82,13 +82,13 @@ impl Shards {
             (book.wallet.is_some(), has_routes)
         };
         // A fenced process still closes its shards. Its keeper requests no new shards.
-        if !(start.is_fenced || is_registered || self.register(start).await) {
+        if !(process.is_fenced || is_registered || self.register(process).await) {
             return;
         }
-        let shares = has_routes && !start.is_fenced;
+        let shares = has_routes && !process.is_fenced;
         match shares {
-            true => self.look_around(&mut start.sharing).await,
-            false => self.drop_claims(&mut start.sharing),
+            true => self.look_around(&mut process.sharing).await,
+            false => self.drop_claims(&mut process.sharing),
         }
         let now_ms = self.clock.now_ms();
         let ledger_ms = self.client.ledger_ms();
@@ -98,26 +98,26 @@ impl Shards {
             book.closing.extend(round.closes);
             round.asks
         };
-        self.close_idle(&start.secret, now_ms);
+        self.close_idle(&process.secret, now_ms);
         self.tell_ends().await;
         if !asks.is_empty() {
-            self.ask(start, asks, &policy).await;
+            self.ask(process, asks, &policy).await;
         }
         let usable = self.with_wallet(|wallet, now_ms| {
             wallet.shards(now_ms).filter(|shard| shard.state == ShardState::Usable).count()
         });
         self.metrics.shards.set(usable.unwrap_or(0) as i64);
         if shares {
-            self.claim(&mut start.sharing, &start.secret, &policy).await;
+            self.claim(&mut process.sharing, &process.secret, &policy).await;
         }
     }
 
     /// Registers this process. The ledger refuses the first attempt if an earlier process was registered. The refusal names the
     /// boot epoch of the earlier process.
-    async fn register(&self, start: &mut Start) -> bool {
+    async fn register(&self, process: &mut Registration) -> bool {
         let mut before = 0;
         for _ in 0..2 {
-            match self.client.register_gateway(&self.name, &start.secret, before).await {
+            match self.client.register_gateway(&self.name, &process.secret, before).await {
                 Ok(entry) => {
                     tracing::info!(
                         boot_epoch = entry.boot_epoch,
@@ -138,7 +138,7 @@ impl Shards {
         false
     }
 
-    async fn ask(&self, start: &mut Start, asks: Vec<Ask>, policy: &Policy) {
+    async fn ask(&self, process: &mut Registration, asks: Vec<Ask>, policy: &Policy) {
         let wire = |ask: &Ask| v1::ShardAsk {
             id: ask.id.to_string(),
             subject: Some((&ask.subject).into()),
@@ -147,7 +147,7 @@ impl Shards {
         };
         let asked_at_ms = self.clock.now_ms();
         let answers =
-            self.client.issue_shards(&self.name, &start.secret, asks.iter().map(wire).collect()).await;
+            self.client.issue_shards(&self.name, &process.secret, asks.iter().map(wire).collect()).await;
         let now_ms = self.clock.now_ms();
         let answers = match answers {
             Ok(answers) => answers,
@@ -160,7 +160,7 @@ impl Shards {
         };
         let written = asks.iter().zip(&answers).filter_map(|(ask, answer)| {
             let certificate = answer.as_ref().ok()?;
-            Some(self.journal.issued(ask.id, &start.secret, certificate))
+            Some(self.journal.issued(ask.id, &process.secret, certificate))
         });
         if try_join_all(written).await.is_err() {
             // The gateway is about to stop. It must not use shards that the journal does not have.
@@ -169,9 +169,9 @@ impl Shards {
         for (ask, answer) in asks.iter().zip(answers) {
             let answer = match answer {
                 Ok(certificate) => self.take(ask, &certificate, asked_at_ms, policy),
-                Err(failure) => self.refused_ask(start, ask, &failure),
+                Err(failure) => self.refused_ask(process, ask, &failure),
             };
-            self.note_granted(&mut start.sharing, ask, answer, policy);
+            self.note_granted(&mut process.sharing, ask, answer, policy);
             self.book().keeper.answered(ask, answer, now_ms);
         }
     }
@@ -209,17 +209,17 @@ impl Shards {
         }
     }
 
-    fn refused_ask(&self, start: &mut Start, ask: &Ask, failure: &Failure) -> AskAnswer {
+    fn refused_ask(&self, process: &mut Registration, ask: &Ask, failure: &Failure) -> AskAnswer {
         match failure.reason {
             // All shard requests of one call are refused together, so one log line is enough.
-            ErrorReason::WrongIdentity if start.is_fenced => AskAnswer::Refused,
+            ErrorReason::WrongIdentity if process.is_fenced => AskAnswer::Refused,
             ErrorReason::WrongIdentity => {
                 tracing::error!(
                     gateway = self.name,
                     "a newer process is registered under this gateway's name, or the cluster was restored from a backup, so this \
                      process gets no more emergency shards. Give each gateway its own name, and restart it after a restore"
                 );
-                start.is_fenced = true;
+                process.is_fenced = true;
                 self.metrics.shards_fenced.set(1);
                 self.with_wallet(|wallet, _| wallet.fence());
                 self.close_all();
@@ -232,7 +232,7 @@ impl Shards {
             }
             ErrorReason::EpochClosed => AskAnswer::EpochClosed,
             _ => {
-                self.note_refused(&mut start.sharing, ask, failure);
+                self.note_refused(&mut process.sharing, ask, failure);
                 AskAnswer::Refused
             }
         }

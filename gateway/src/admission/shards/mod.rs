@@ -34,8 +34,8 @@ pub(crate) use self::journal::ShardJournal;
 pub(crate) use self::run::{NotStarted, ShardRun};
 use self::slots::Slots;
 use crate::admission::journal::Entry;
+use crate::admission::ledger_breaker::LedgerBreaker;
 use crate::admission::policy::{Latest, Policy, is_for_everybody};
-use crate::admission::reach::Reach;
 use crate::config::GatewayConfig;
 use crate::limits::SHARD_ROUTES_MAX;
 use crate::metrics::Metrics;
@@ -49,7 +49,7 @@ pub(crate) struct Shards {
     /// The time between two rounds, ms.
     round_ms: u64,
     policy: Latest,
-    reach: Arc<Reach>,
+    breaker: Arc<LedgerBreaker>,
     metrics: Arc<Metrics>,
     journal: ShardJournal,
     clock: Clock,
@@ -78,7 +78,7 @@ impl Shards {
         config: &GatewayConfig,
         client: &Client,
         policy: Latest,
-        reach: Arc<Reach>,
+        breaker: Arc<LedgerBreaker>,
         metrics: Arc<Metrics>,
         journal: ShardJournal,
         entries: &[Entry],
@@ -101,12 +101,12 @@ impl Shards {
             routes.extend(config.envoy.default_route.parse::<RouteName>().ok());
         }
         Arc::new(Shards {
-            client: client.with_deadline(reach.deadline).with_fast_failure(),
+            client: client.with_deadline(breaker.deadline).with_fast_failure(),
             name: config.name.clone(),
             routes,
             round_ms: config.shard_round_ms,
             policy,
-            reach,
+            breaker,
             metrics,
             journal,
             clock: Clock::new(),

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use super::close::ClosedShard;
 use super::{NotStarted, ShardJournal, ShardRun, Shards, recovery};
 use crate::admission::journal::{Entry, Journal, Space};
-use crate::admission::reach::Reach;
+use crate::admission::ledger_breaker::LedgerBreaker;
 use crate::admission::runs::Runs;
 use crate::config::{GatewayConfig, Ledger};
 use crate::limits::SHARD_ROUTES_MAX;
@@ -34,11 +34,11 @@ fn start(dir: &Path) -> (Arc<Shards>, Arc<Journal>, Vec<Entry>) {
     let config = GatewayConfig { ledger, ..GatewayConfig::default() };
     let client = Client::builder(["127.0.0.1:1"]).connect_lazy().unwrap();
     let metrics = Arc::new(Metrics::new());
-    let reach = Reach::new(&config.ledger, Arc::clone(&metrics));
+    let breaker = LedgerBreaker::new(&config.ledger, Arc::clone(&metrics));
     let policy = watch::channel(None).1;
-    let runs = Runs::new("a", &journal, &left, &client, policy.clone(), reach.clone(), metrics.clone());
+    let runs = Runs::new("a", &journal, &left, &client, policy.clone(), breaker.clone(), metrics.clone());
     let records = ShardJournal::new(Arc::clone(&journal), runs);
-    (Shards::new(&config, &client, policy, reach, metrics, records, &left), journal, left)
+    (Shards::new(&config, &client, policy, breaker, metrics, records, &left), journal, left)
 }
 
 fn subject(shard: u128) -> ShardSubject {

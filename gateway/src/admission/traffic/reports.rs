@@ -20,7 +20,7 @@ pub(crate) async fn report(
     stop: CancellationToken,
 ) {
     let client = client.with_deadline(END_DEADLINE);
-    let mut reports = Reports::new(&gateway);
+    let mut reports = Reporter::new(&gateway);
     loop {
         let next = async {
             sleep(round).await;
@@ -39,7 +39,7 @@ pub(crate) async fn report(
 }
 
 /// The reports of this gateway process.
-struct Reports {
+struct Reporter {
     /// A unique name for this gateway process. The ledger treats a report as a duplicate unless its number is greater than the
     /// last number under the same name. So this process must not share a name with an earlier process or another gateway.
     reporter: String,
@@ -51,11 +51,11 @@ struct Reports {
     unsupported_until: Option<Instant>,
 }
 
-impl Reports {
+impl Reporter {
     fn new(gateway: &str) -> Self {
         let start = format!("/{:016x}", rand::random::<u64>());
         let reporter = gateway.chars().take(NAME_BYTES_MAX - start.len()).chain(start.chars()).collect();
-        Reports { reporter, last: 0, pending: None, unsupported_until: None }
+        Reporter { reporter, last: 0, pending: None, unsupported_until: None }
     }
 
     /// Sends all sums, unless the ledger does not answer.
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn an_unconfirmed_report_goes_again_unchanged() {
-        let (mut reports, now) = (Reports::new("a"), Instant::now());
+        let (mut reports, now) = (Reporter::new("a"), Instant::now());
         let traffic = counted(3);
         let first = reports.next(&traffic, now).unwrap();
         assert_eq!((first.sequence, requests(&first)), (1, 3));
@@ -167,7 +167,7 @@ mod tests {
     #[test]
     fn each_start_reports_under_its_own_name() {
         for name in ["a", &"a".repeat(NAME_BYTES_MAX)] {
-            let reporters = [(); 2].map(|()| Reports::new(name).reporter.parse::<GatewayName>().unwrap());
+            let reporters = [(); 2].map(|()| Reporter::new(name).reporter.parse::<GatewayName>().unwrap());
             assert!(reporters.iter().all(|reporter| reporter.as_str().starts_with('a')));
             assert_ne!(reporters[0], reporters[1]);
         }
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn a_refused_report_does_not_stop_later_ones() {
-        let (mut reports, now) = (Reports::new("a"), Instant::now());
+        let (mut reports, now) = (Reporter::new("a"), Instant::now());
         let traffic = counted(1);
         reports.next(&traffic, now).unwrap();
         let refused = CallError::Invalid(Failure::new(ErrorReason::Invalid, "no"));
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn an_old_ledger_is_asked_rarely() {
-        let (mut reports, now) = (Reports::new("a"), Instant::now());
+        let (mut reports, now) = (Reporter::new("a"), Instant::now());
         let traffic = counted(1);
         reports.next(&traffic, now).unwrap();
         let old = CallError::Invalid(Failure::new(ErrorReason::Unsupported, "needs rules version 5"));

@@ -49,7 +49,7 @@ pub(super) struct Call {
 /// How long a call of the ledger may take. In an outage, its cause helps more than a long wait. Some calls need no quorum, so the
 /// ledger is still asked.
 fn patience(api: &JsonApi) -> Duration {
-    if api.reach.is_reachable() { ADMIN_DEADLINE } else { api.reach.deadline.min(ADMIN_DEADLINE) }
+    if api.breaker.is_reachable() { ADMIN_DEADLINE } else { api.breaker.deadline.min(ADMIN_DEADLINE) }
 }
 
 impl Call {

@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use super::problem;
 use super::receipt::Answered;
 use crate::admission::details::trace_id;
-use crate::admission::reach::NotAsked;
+use crate::admission::ledger_breaker::NotAsked;
 use crate::answer::ErrorAnswer;
 use crate::api::{JsonApi, labels};
 use crate::identity::Caller;
@@ -152,7 +152,7 @@ impl Call {
 
     /// The client for calls that the caller waits for.
     pub(super) fn client(&self) -> Client {
-        let client = self.api.client.with_deadline(self.api.reach.deadline).with_fast_failure();
+        let client = self.api.client.with_deadline(self.api.breaker.deadline).with_fast_failure();
         // The ledger refuses a tenant's commands on what a gateway runs itself.
         let client =
             self.caller.tenant().into_iter().fold(client, |client, tenant| client.for_caller(tenant));
@@ -164,8 +164,8 @@ impl Call {
         &self,
         call: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
-        let reach = &self.api.reach;
-        let _permit = reach.enter(self.caller.tenant()).map_err(|why| {
+        let breaker = &self.api.breaker;
+        let _permit = breaker.enter(self.caller.tenant()).map_err(|why| {
             CallError::Unavailable(match why {
                 NotAsked::Busy(full) => full.into(),
                 NotAsked::Away(outage) => Failure::new(outage.reason(), "the ledger was not asked"),
@@ -173,11 +173,11 @@ impl Call {
         })?;
         let outcome = call.await.map_err(CallError::without_access);
         match &outcome {
-            Err(CallError::Unknown(unknown)) => reach.failed(&unknown.why),
+            Err(CallError::Unknown(unknown)) => breaker.failed(&unknown.why),
             Err(CallError::Unavailable(failure)) if failure.reason != ErrorReason::Overloaded => {
-                reach.failed(&failure.to_string());
+                breaker.failed(&failure.to_string());
             }
-            _ => reach.answered(),
+            _ => breaker.answered(),
         }
         outcome
     }

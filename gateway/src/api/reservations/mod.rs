@@ -250,9 +250,9 @@ impl Call {
     /// The plan in force.
     async fn policy(&self) -> Result<Arc<Policy>, ErrorAnswer> {
         let policy = self.api.admission.awaited_policy().await;
-        let reach = &self.api.reach;
+        let breaker = &self.api.breaker;
         policy.ok_or_else(|| {
-            problem::unavailable(reach.outage().unwrap_or_default().reason(), reach.why_no_plan())
+            problem::unavailable(breaker.outage().unwrap_or_default().reason(), breaker.why_no_plan())
         })
     }
 

@@ -14,7 +14,7 @@ const REFUSALS: [&str; 4] = ["no_access", "bad_token", "provider_unreachable", "
 
 fn client(api: &JsonApi, deadline: Duration) -> Client {
     api.client
-        .with_patience(if api.reach.is_reachable() { deadline } else { api.reach.deadline })
+        .with_patience(if api.breaker.is_reachable() { deadline } else { api.breaker.deadline })
         .with_fast_failure()
 }
 
@@ -56,7 +56,7 @@ fn refusal_in(error: &CallError) -> Option<Failed> {
 
 /// Ends the session in a cookie, if the ledger has given it out. The browser must forget the cookie also if this fails.
 pub(super) async fn end(api: &JsonApi, secret: &str) {
-    let has_ended = match api.reach.enter_unnamed() {
+    let has_ended = match api.breaker.enter_unnamed() {
         Ok(_permit) => client(api, ADMIN_DEADLINE).sign_out(secret).await.is_ok(),
         Err(_) => false,
     };

@@ -116,7 +116,7 @@ impl Job {
         let named = (shared.reservation, shared.stored.operation.as_str(), shared.usage_deadline_ms);
         *shared = SharedWork::new(named, &self.tally, &upstream, runs_at);
         shared.stored.open_streams = is_streaming.into();
-        if !self.needs_ledger && !proxy.admission.reach().is_reachable() {
+        if !self.needs_ledger && !proxy.admission.breaker().is_reachable() {
             return Ok(());
         }
         let claimed = shared.claim(&proxy, &registry).await.map(drop);

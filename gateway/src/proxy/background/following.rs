@@ -197,7 +197,7 @@ impl Following {
 
 async fn is_final(proxy: &Proxy, shared: Option<&SharedWork>) -> bool {
     // Without the registry, no other gateway knows the work.
-    let may_ask = proxy.admission.registry().is_some() && proxy.admission.reach().is_reachable();
+    let may_ask = proxy.admission.registry().is_some() && proxy.admission.breaker().is_reachable();
     match shared.filter(|_| may_ask) {
         Some(shared) => Box::pin(shared.is_final(proxy)).await,
         None => false,

@@ -199,7 +199,7 @@ pub(super) async fn hurry(
     let (followed, waits): (Vec<_>, Vec<_>) =
         with_id(&proxy.background.running(), upstream, id).map(woken).unzip();
     let waits = join_all(waits.into_iter().map(until_settled));
-    let is_away = of_registry.is_err() || !proxy.admission.reach().is_reachable();
+    let is_away = of_registry.is_err() || !proxy.admission.breaker().is_reachable();
     let settled = tokio::time::timeout(if is_away { SETTLE_TIMEOUT } else { BATCH_SETTLE_WAIT }, waits).await;
     let are_followed = of_registry?.into_iter().all(|reservation| followed.contains(&Some(reservation)));
     Ok(are_followed && settled.is_ok_and(|settled| !settled.contains(&false)))

@@ -91,7 +91,7 @@ impl Job {
         };
         for reservation in Vec::from_iter(own.chain(open)) {
             if let Some(registry) =
-                self.proxy.admission.registry().filter(|_| self.proxy.admission.reach().is_reachable())
+                self.proxy.admission.registry().filter(|_| self.proxy.admission.breaker().is_reachable())
             {
                 drop(shared::change(&registry, &self.tenant, reservation, close).await);
             }

@@ -227,7 +227,7 @@ pub(crate) async fn complete_lists(current: CurrentProxy) {
         admission.until_registry().await;
         let waiting = lists.0.iter().filter(|(_, waiting)| !waiting.lock().is_empty());
         for (tenant, collection) in Vec::from_iter(waiting.map(|(key, _)| key)) {
-            if let Some(registry) = admission.registry().filter(|_| admission.reach().is_reachable()) {
+            if let Some(registry) = admission.registry().filter(|_| admission.breaker().is_reachable()) {
                 drop(lists.write_all(&registry, &tenant, collection).await);
             }
         }

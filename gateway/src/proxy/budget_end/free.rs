@@ -13,7 +13,7 @@ use holdfast_proto::ledger::plan::{Level, Limit};
 
 use crate::admission::policy::Policy;
 use crate::admission::reports::Origin;
-use crate::admission::{Admitted, Refusal};
+use crate::admission::{Grant, Refusal};
 use crate::config::PathRule;
 use crate::llm::{Form, PathKind};
 use crate::proxy::Proxy;
@@ -52,7 +52,7 @@ pub(in crate::proxy) async fn despite_debt(
     (head, form): (&Parts, Form),
     (request, labels): (&Request, &SentLabels),
     refusal: Refusal,
-) -> Result<Admitted, Refusal> {
+) -> Result<Grant, Refusal> {
     let Some(policy) = proxy.admission.policy().filter(|_| form == Form::Plain && is_free(proxy, head))
     else {
         return Err(refusal);
@@ -63,7 +63,7 @@ pub(in crate::proxy) async fn despite_debt(
         Refusal::Busy(_) => cancels(),
         _ => false,
     };
-    if passes { Ok(Admitted::booked(policy)) } else { Err(refusal) }
+    if passes { Ok(Grant::booked(policy)) } else { Err(refusal) }
 }
 
 /// Books the request if only a debt has refused it, and its limits on requests have room. Returns whether it is booked.

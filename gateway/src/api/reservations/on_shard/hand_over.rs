@@ -32,7 +32,7 @@ pub(crate) async fn hand_over(api: Arc<JsonApi>, stop: CancellationToken) {
         // Send the first reservation alone. The ledger may not answer yet, and a caller has to wait while its reservation is
         // sent.
         let (mut rest, mut at_once) = (entries.as_slice(), 1);
-        while !rest.is_empty() && api.reach.is_reachable() && !stop.is_cancelled() {
+        while !rest.is_empty() && api.breaker.is_reachable() && !stop.is_cancelled() {
             let (now, later) = rest.split_at(at_once.min(rest.len()));
             let told = join_all(now.iter().map(|entry| tell(Arc::clone(&api), Arc::clone(entry)))).await;
             if told.contains(&false) {

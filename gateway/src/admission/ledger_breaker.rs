@@ -1,4 +1,4 @@
-//! Tracks whether the ledger answers, from all calls that a caller waits for, and from probes of its own.
+//! A circuit breaker for the ledger. It learns whether the ledger answers from all calls that a caller waits for, and from probes of its own.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,15 +17,15 @@ use crate::config::Ledger;
 use crate::limits::{PROBE_DEADLINE_MIN, PROBE_PAUSE, PROBE_PAUSE_REFUSED};
 use crate::metrics::Metrics;
 
-/// The limits within which one port of the gateway asks the ledger.
-pub(crate) struct Reach {
+/// Bounds the calls of one port to the ledger: how long they take, how many wait, and none while the ledger is away.
+pub(crate) struct LedgerBreaker {
     /// How long one call may take.
     pub(crate) deadline: Duration,
     /// Permits for calls that wait for the ledger.
     waiting: Ceiling,
     /// The same for calls that find out who a caller is. Anybody can cause these, so they have their own ceiling.
     unnamed: Ceiling,
-    breaker: Mutex<Breaker>,
+    state: Mutex<Breaker>,
     /// The cause of the latest failure.
     outage: Mutex<Outage>,
     started: Instant,
@@ -35,7 +35,7 @@ pub(crate) struct Reach {
     prober: Option<Client>,
     /// The pause between two probes while the breaker is open.
     pause: Duration,
-    /// Tells [`Reach::watch`] that the breaker has opened.
+    /// Tells [`LedgerBreaker::watch`] that the breaker has opened.
     opened: Notify,
     metrics: Arc<Metrics>,
 }
@@ -58,14 +58,14 @@ impl NotAsked {
     }
 }
 
-impl Reach {
+impl LedgerBreaker {
     /// Without probes. Only an answer to a running call closes its breaker.
     #[cfg(test)]
     pub(crate) fn new(bounds: &Ledger, metrics: Arc<Metrics>) -> Arc<Self> {
         Self::with(bounds, None, metrics)
     }
 
-    /// With probes. [`Reach::watch`] must run.
+    /// With probes. [`LedgerBreaker::watch`] must run.
     pub(crate) fn probing(bounds: &Ledger, client: &Client, metrics: Arc<Metrics>) -> Arc<Self> {
         let deadline = Duration::from_millis(bounds.deadline_ms).max(PROBE_DEADLINE_MIN);
         Self::with(bounds, Some(client.with_deadline(deadline).with_fast_failure()), metrics)
@@ -74,13 +74,13 @@ impl Reach {
     fn with(bounds: &Ledger, prober: Option<Client>, metrics: Arc<Metrics>) -> Arc<Self> {
         let ceiling = |name| metrics.ceilings.add(name, bounds.waiting_max.into());
         let (waiting, unnamed) = (ceiling("ledger_waiting"), ceiling("credential_lookups"));
-        Reach::within(bounds, waiting, unnamed, prober, metrics)
+        LedgerBreaker::within(bounds, waiting, unnamed, prober, metrics)
     }
 
     /// For another port, whose calls wait under their own ceiling. It makes no probes.
     pub(crate) fn of_port(&self, bounds: &Ledger, ceiling: &'static str) -> Arc<Self> {
         let waiting = self.metrics.ceilings.add(ceiling, bounds.waiting_max.into());
-        Reach::within(bounds, waiting, self.unnamed.clone(), None, Arc::clone(&self.metrics))
+        LedgerBreaker::within(bounds, waiting, self.unnamed.clone(), None, Arc::clone(&self.metrics))
     }
 
     fn within(
@@ -90,11 +90,11 @@ impl Reach {
         prober: Option<Client>,
         metrics: Arc<Metrics>,
     ) -> Arc<Self> {
-        Arc::new(Reach {
+        Arc::new(LedgerBreaker {
             deadline: Duration::from_millis(bounds.deadline_ms),
             waiting,
             unnamed,
-            breaker: Mutex::new(Breaker::new(bounds.breaker_failures, bounds.breaker_ms)),
+            state: Mutex::new(Breaker::new(bounds.breaker_failures, bounds.breaker_ms)),
             outage: Mutex::default(),
             started: Instant::now(),
             answered_ms: AtomicU64::new(0),
@@ -105,7 +105,7 @@ impl Reach {
         })
     }
 
-    /// Takes a permit for a call to the ledger. Report the result with [`Reach::answered`] or [`Reach::failed`].
+    /// Takes a permit for a call to the ledger. Report the result with [`LedgerBreaker::answered`] or [`LedgerBreaker::failed`].
     ///
     /// # Errors
     /// Says why the call must not be made now.
@@ -113,7 +113,7 @@ impl Reach {
         self.enter_by(&self.waiting, tenant)
     }
 
-    /// As [`Reach::enter`], for a caller who is not identified yet.
+    /// As [`LedgerBreaker::enter`], for a caller who is not identified yet.
     pub(crate) fn enter_unnamed(&self) -> Result<Permit, NotAsked> {
         self.enter_by(&self.unnamed, None)
     }
@@ -172,7 +172,7 @@ impl Reach {
 
     /// Whether the ledger answered lately.
     pub(crate) fn is_reachable(&self) -> bool {
-        !self.breaker().is_open()
+        !self.state().is_open()
     }
 
     /// Why the ledger does not decide. `None` if it answered lately.
@@ -188,7 +188,7 @@ impl Reach {
     /// Reports that the ledger answered, also if it refused.
     pub(crate) fn answered(&self) {
         self.answered_ms.store(self.now_ms(), Ordering::Relaxed);
-        if self.breaker().answered() {
+        if self.state().answered() {
             tracing::info!("the ledger answers again");
         }
     }
@@ -208,7 +208,7 @@ impl Reach {
         let note = if is_certain { Breaker::trip } else { Breaker::failed };
         let outage = Outage::of(why);
         let before = std::mem::replace(&mut *self.outage.lock(), outage);
-        let has_opened = note(&mut self.breaker(), self.now_ms());
+        let has_opened = note(&mut self.state(), self.now_ms());
         if has_opened {
             self.opened.notify_one();
         }
@@ -229,8 +229,8 @@ impl Reach {
         }
     }
 
-    fn breaker(&self) -> MutexGuard<'_, Breaker> {
-        self.breaker.lock()
+    fn state(&self) -> MutexGuard<'_, Breaker> {
+        self.state.lock()
     }
 
     fn now_ms(&self) -> u64 {
