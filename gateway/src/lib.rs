@@ -15,11 +15,11 @@
 //! | `http` | the HTTP port: connections, access, and the router that joins two doors |
 //! | `proxy`, `api`, `envoy` | the doors, each with its own state: forwarded requests, the gateway's own paths, Envoy's calls |
 //! | `identity`, `upstream` | who calls; the servers that requests go to |
-//! | `answer` | errors and quota headers |
-//! | `admission` | all dealings with the ledger: policy, operations, journal, emergency shards, reports, traffic |
+//! | `answer`, `registry` | errors and quota headers; stored work that all gateways know |
 //! | `config`, `metrics`, `review` | what operators set, what they see, and what cannot work in their plans |
+//! | `admission` | all dealings with the ledger: policy, operations, journal, emergency shards, reports, traffic |
 //! | [`llm`] | the providers' APIs, without I/O |
-//! | `breaker`, `lazy_timeout`, `log_throttle` | small tools |
+//! | `breaker`, `lazy_timeout`, `log_throttle`, `trace_id` | small tools |
 //! | [`limits`] | fixed maxima and timeouts |
 //!
 //! # Architecture invariants
@@ -46,14 +46,15 @@ mod log_throttle;
 mod metrics;
 mod moved;
 mod proxy;
+mod registry;
 #[doc(hidden)]
 pub mod review;
 mod serve;
+mod trace_id;
 mod upstream;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-pub use admission::journal::JournalError;
 pub use admission::operations::{NoReceipts, OperationReceipts};
 #[doc(hidden)]
 pub use api::openapi;
@@ -64,7 +65,7 @@ pub use config::{
 pub use llm::{Dialect, estimator_digest, satisfies_estimator};
 #[doc(hidden)]
 pub use moved::{openai, stand_in};
-pub use serve::{Gateway, Readiness, Reloader, ServeError};
+pub use serve::{Gateway, JournalError, Readiness, Reloader, ServeError};
 
 /// The wall clock, in milliseconds since the Unix epoch.
 fn unix_ms() -> u64 {

@@ -8,11 +8,11 @@ use imports::{Floors, code_and_tests, names_after, sources};
 const FLOORS: Floors = Floors {
     modules: &[
         &["limits", "unix_ms"],
-        &["breaker", "lazy_timeout", "log_throttle"],
+        &["breaker", "lazy_timeout", "log_throttle", "trace_id"],
         &["llm"],
-        &["config", "metrics", "review"],
         &["admission"],
-        &["answer"],
+        &["config", "metrics", "review"],
+        &["answer", "registry"],
         &["identity", "upstream"],
         &["proxy", "api", "envoy"],
         &["http"],
@@ -58,7 +58,7 @@ fn imports_point_down() {
 fn an_import_that_does_not_point_down_is_found() {
     for (path, text, wanted) in [
         ("api/quota.rs", "use crate::envoy::half;", "envoy"),
-        ("admission/mod.rs", "use crate::{config::{Ledger, Requests},\n    proxy::Proxy};", "proxy"),
+        ("answer/mod.rs", "use crate::{config::{Ledger, Requests},\n    proxy::Proxy};", "proxy"),
         ("upstream/mod.rs", "fn f() { crate::http::listen() }", "http"),
         ("proxy/mod.rs", "use super::api::JsonApi;", "api"),
         ("proxy/job.rs", "pub(crate) use super::super::{limits, envoy};", "envoy"),

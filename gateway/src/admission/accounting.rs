@@ -1,21 +1,26 @@
 //! The parts that count usage. A gateway has each of them once, and every door takes those that it needs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use holdfast_ceiling::Ceilings;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use holdfast_client::{Client, usage, v1};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::AdmissionSettings;
 use super::journal::{Journal, JournalError};
 use super::ledger_breaker::LedgerBreaker;
-use super::operations::{OperationReceipts, Operations};
-use super::policy::Latest;
+use super::members::Members;
+use super::metrics::AdmissionMetrics;
+use super::operations::Operations;
+use super::policy::{self, Aliases, CredentialCache, Latest, Policy};
 use super::reports::Reports;
 use super::runs::Runs;
 use super::shards::{ShardJournal, Shards};
-use super::traffic::Traffic;
-use crate::config::GatewayConfig;
-use crate::metrics::{Build, Metrics};
+use super::traffic::{self, Traffic};
 
 /// The ledger as a gateway sees it, and what stands in for it while it does not answer.
 pub(crate) struct Accounting {
@@ -36,40 +41,44 @@ pub(crate) struct Accounting {
     pub(crate) runs: Arc<Runs>,
     /// What was refused, for the ledger.
     pub(crate) traffic: Arc<Traffic>,
-    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) metrics: Arc<AdmissionMetrics>,
     /// Running exchanges and settlements. The gateway waits for them when it stops.
     pub(crate) tasks: TaskTracker,
+    /// Cancelled when the background tasks must end.
+    pub(crate) stop: CancellationToken,
+    background: TaskTracker,
+    latest: watch::Sender<Option<Arc<Policy>>>,
+    members: Members,
+    rules_version: u32,
+    traffic_round: Duration,
 }
 
 impl Accounting {
-    /// Opens the journal. Does not ask the ledger yet. [`super::policy::follow()`] keeps `policy` up to date.
+    /// Opens the journal, and blocks meanwhile. Neither this call nor `client` has asked the ledger yet.
     pub(crate) fn open(
-        config: &GatewayConfig,
+        settings: &AdmissionSettings,
         client: Client,
-        policy: Latest,
-        receipts: Arc<dyn OperationReceipts>,
+        metrics: Arc<AdmissionMetrics>,
     ) -> Result<Accounting, JournalError> {
-        let metrics = Arc::new(Metrics::of(Ceilings::new(config.requests.tenant_share_percent)));
-        let version = env!("CARGO_PKG_VERSION");
-        let build = Build { name: config.name.clone(), version, rules_supported: config.rules_version };
-        metrics.build_info.get_or_create(&build).set(1);
+        let (latest, policy) = watch::channel(None);
+        let members = Members::new(&settings.data_dir, &client);
         let tasks = TaskTracker::new();
-        let breaker = LedgerBreaker::probing(&config.ledger, &client, Arc::clone(&metrics));
-        let (journal, left) = Journal::open(&config.data_dir.join("journal"))?;
+        let breaker = LedgerBreaker::probing(&settings.breaker, &client, Arc::clone(&metrics));
+        let (journal, left) = Journal::open(&settings.data_dir.join("journal"), settings.take_over)?;
         let journal = Arc::new(journal);
         // For operations of which the gateway knows no more, such as those that ran when it was killed.
-        let own = v1::UsageDetails { gateway: config.name.clone(), ..Default::default() };
+        let own = v1::UsageDetails { gateway: settings.name.clone(), ..Default::default() };
         let operations = Operations::new(
             Arc::clone(&journal),
             &left,
             &client.with_details(usage::details(own)),
             breaker.deadline,
-            receipts,
+            Arc::clone(&settings.receipts),
             tasks.clone(),
             Arc::clone(&metrics),
         );
         let runs = Runs::new(
-            &config.name,
+            &settings.name,
             &journal,
             &left,
             &client,
@@ -78,7 +87,7 @@ impl Accounting {
             Arc::clone(&metrics),
         );
         let shards = Shards::new(
-            config,
+            settings,
             &client,
             policy.clone(),
             Arc::clone(&breaker),
@@ -96,7 +105,7 @@ impl Accounting {
             Arc::clone(&traffic),
             Arc::clone(&metrics),
         );
-        let name = config.name.clone();
+        let name = settings.name.clone();
         Ok(Accounting {
             name,
             client,
@@ -110,6 +119,62 @@ impl Accounting {
             traffic,
             metrics,
             tasks,
+            stop: CancellationToken::new(),
+            background: TaskTracker::new(),
+            latest,
+            members,
+            rules_version: settings.rules_version,
+            traffic_round: Duration::from_millis(settings.traffic_round_ms),
         })
+    }
+
+    /// Begins the work in the background: follows the plan, keeps shards, and books what the journal has.
+    pub(crate) fn start(
+        &self,
+        aliases: watch::Receiver<Arc<Aliases>>,
+        credentials: Arc<dyn CredentialCache>,
+    ) {
+        let (client, stop) = (|| self.client.clone(), || self.stop.clone());
+        let (metrics, latest) = (Arc::clone(&self.metrics), self.latest.clone());
+        self.spawn(
+            policy::follow(client(), self.rules_version, aliases, credentials, metrics, latest, stop())
+                .boxed(),
+        );
+        self.spawn_until_stop(self.members.clone().keep().boxed());
+        self.spawn(Arc::clone(&self.breaker).watch(stop()).boxed());
+        self.spawn(Arc::clone(&self.operations).reconcile(stop()).boxed());
+        self.spawn(Arc::clone(&self.operations).keep_spare(self.name.clone(), stop()).boxed());
+        self.spawn(Arc::clone(&self.shards).keep(stop()).boxed());
+        self.spawn(Arc::clone(&self.reports).run(stop()).boxed());
+        self.spawn(Arc::clone(&self.runs).run(stop()).boxed());
+        self.spawn(
+            traffic::report(
+                Arc::clone(&self.traffic),
+                client(),
+                self.name.clone(),
+                self.traffic_round,
+                stop(),
+            )
+            .boxed(),
+        );
+    }
+
+    /// Runs a task that ends soon after [`Accounting::stop`]. Tasks are boxed, so that the runtime's code is compiled once for all.
+    pub(crate) fn spawn(&self, task: BoxFuture<'static, ()>) {
+        self.background.spawn(task);
+    }
+
+    /// Runs a task that may be dropped at any moment.
+    pub(crate) fn spawn_until_stop(&self, task: BoxFuture<'static, ()>) {
+        self.spawn(self.stop.clone().run_until_cancelled_owned(task).map(drop).boxed());
+    }
+
+    /// Ends the background tasks, which return the shards. What the ledger has not confirmed by then stays in the journal.
+    pub(crate) async fn close(&self) {
+        self.stop.cancel();
+        self.background.close();
+        self.background.wait().await;
+        self.journal.close().await;
+        self.client.clone().close().await;
     }
 }

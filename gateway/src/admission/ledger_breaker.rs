@@ -11,11 +11,11 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::BreakerSettings;
 use super::outage::Outage;
+use crate::admission::metrics::AdmissionMetrics;
 use crate::breaker::Breaker;
-use crate::config::Ledger;
 use crate::limits::{PROBE_DEADLINE_MIN, PROBE_PAUSE, PROBE_PAUSE_REFUSED};
-use crate::metrics::Metrics;
 
 /// Bounds the calls of one port to the ledger: how long they take, how many wait, and none while the ledger is away.
 pub(crate) struct LedgerBreaker {
@@ -37,7 +37,7 @@ pub(crate) struct LedgerBreaker {
     pause: Duration,
     /// Tells [`LedgerBreaker::watch`] that the breaker has opened.
     opened: Notify,
-    metrics: Arc<Metrics>,
+    metrics: Arc<AdmissionMetrics>,
 }
 
 /// Why the gateway does not call the ledger now.
@@ -61,34 +61,38 @@ impl NotAsked {
 impl LedgerBreaker {
     /// Without probes. Only an answer to a running call closes its breaker.
     #[cfg(test)]
-    pub(crate) fn new(bounds: &Ledger, metrics: Arc<Metrics>) -> Arc<Self> {
+    pub(crate) fn new(bounds: &BreakerSettings, metrics: Arc<AdmissionMetrics>) -> Arc<Self> {
         Self::with(bounds, None, metrics)
     }
 
     /// With probes. [`LedgerBreaker::watch`] must run.
-    pub(crate) fn probing(bounds: &Ledger, client: &Client, metrics: Arc<Metrics>) -> Arc<Self> {
+    pub(crate) fn probing(
+        bounds: &BreakerSettings,
+        client: &Client,
+        metrics: Arc<AdmissionMetrics>,
+    ) -> Arc<Self> {
         let deadline = Duration::from_millis(bounds.deadline_ms).max(PROBE_DEADLINE_MIN);
         Self::with(bounds, Some(client.with_deadline(deadline).with_fast_failure()), metrics)
     }
 
-    fn with(bounds: &Ledger, prober: Option<Client>, metrics: Arc<Metrics>) -> Arc<Self> {
+    fn with(bounds: &BreakerSettings, prober: Option<Client>, metrics: Arc<AdmissionMetrics>) -> Arc<Self> {
         let ceiling = |name| metrics.ceilings.add(name, bounds.waiting_max.into());
         let (waiting, unnamed) = (ceiling("ledger_waiting"), ceiling("credential_lookups"));
         LedgerBreaker::within(bounds, waiting, unnamed, prober, metrics)
     }
 
     /// For another port, whose calls wait under their own ceiling. It makes no probes.
-    pub(crate) fn of_port(&self, bounds: &Ledger, ceiling: &'static str) -> Arc<Self> {
+    pub(crate) fn of_port(&self, bounds: &BreakerSettings, ceiling: &'static str) -> Arc<Self> {
         let waiting = self.metrics.ceilings.add(ceiling, bounds.waiting_max.into());
         LedgerBreaker::within(bounds, waiting, self.unnamed.clone(), None, Arc::clone(&self.metrics))
     }
 
     fn within(
-        bounds: &Ledger,
+        bounds: &BreakerSettings,
         waiting: Ceiling,
         unnamed: Ceiling,
         prober: Option<Client>,
-        metrics: Arc<Metrics>,
+        metrics: Arc<AdmissionMetrics>,
     ) -> Arc<Self> {
         Arc::new(LedgerBreaker {
             deadline: Duration::from_millis(bounds.deadline_ms),

@@ -12,7 +12,6 @@ use holdfast_client::{Client, v1};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use crate::config::GatewayConfig;
 use crate::limits::{MEMBERS_FILE_BYTES_MAX, MEMBERS_ROUND};
 
 /// The content of the file, as JSON.
@@ -26,6 +25,7 @@ struct Remembered {
 }
 
 /// Reads and writes the file.
+#[derive(Clone)]
 pub(crate) struct Members {
     client: Client,
     file: PathBuf,
@@ -34,11 +34,11 @@ pub(crate) struct Members {
 
 impl Members {
     /// `client` must not have asked the ledger yet, so that it knows only its endpoints.
-    pub(crate) fn new(config: &GatewayConfig, client: &Client) -> Members {
+    pub(crate) fn new(data_dir: &Path, client: &Client) -> Members {
         let mut endpoints = client.known_members();
         endpoints.sort();
         let client = client.with_deadline(2 * MEMBERS_ROUND).with_one_attempt();
-        Members { client, file: config.data_dir.join("members.json"), endpoints }
+        Members { client, file: data_dir.join("members.json"), endpoints }
     }
 
     /// Helps the client to find the cluster, and then keeps the file up to date. Never returns.

@@ -2,23 +2,25 @@
 //! how many requests wait for the ledger.
 //!
 //! The modules here are all that the doors share about the ledger: the plan ([`policy`]), its [`members`] and whether they answer ([`ledger_breaker`]),
-//! what runs ([`operations`]) and its record on disk ([`journal`]), work that all gateways
-//! know ([`registry`]), emergency [`shards`], usage without a hold ([`reports`]), and
+//! what runs ([`operations`]) and its record on disk ([`journal`]),
+//! emergency [`shards`], usage without a hold ([`reports`]), and
 //! for the usage record: [`details`], requests that ran without the ledger ([`runs`]) and the counts of refusals ([`traffic`]).
 
 mod accounting;
 mod at_once;
 pub(crate) mod details;
+mod execution;
 pub(crate) mod journal;
 pub(crate) mod ledger_breaker;
 pub(crate) mod members;
+pub(crate) mod metrics;
 pub(crate) mod names;
 pub(crate) mod operations;
 pub(crate) mod outage;
 pub(crate) mod policy;
-pub(crate) mod registry;
 pub(crate) mod reports;
 pub(crate) mod runs;
+mod settings;
 pub(crate) mod shards;
 pub(crate) mod traffic;
 
@@ -35,16 +37,20 @@ use holdfast_proto::ledger::plan::OnUnavailable;
 use holdfast_proto::v1::QuotaLine;
 
 use self::journal::Journal;
-use self::ledger_breaker::LedgerBreaker;
+use self::ledger_breaker::{LedgerBreaker, NotAsked};
 use self::operations::Operations;
 use self::policy::{Latest, Policy};
+use self::reports::Reports;
+use self::runs::Runs;
 use self::shards::{ShardRun, Shards};
 use self::traffic::Traffic;
+use crate::admission::metrics::AdmissionMetrics;
 use crate::log_throttle::LogThrottle;
-use crate::metrics::Metrics;
 pub(crate) use accounting::Accounting;
 pub(crate) use at_once::AtOnce;
 use at_once::RefusedCallers;
+pub(crate) use execution::{Execution, Names, NotRun};
+pub(crate) use settings::{AdmissionSettings, BreakerSettings, operation_id};
 
 /// Why nothing was admitted.
 #[derive(Clone, Debug)]
@@ -62,6 +68,15 @@ pub(crate) enum Refusal {
     Busy(Failure),
     /// Too many requests wait for the ledger, of this tenant or of all.
     Full(Full),
+}
+
+impl From<NotAsked> for Refusal {
+    fn from(why: NotAsked) -> Refusal {
+        match why {
+            NotAsked::Busy(full) => Refusal::Full(full),
+            NotAsked::Away(_) => Refusal::Unavailable(why.as_str().to_owned()),
+        }
+    }
 }
 
 /// An admitted request. If it has neither a reservation nor a shard, it is not counted.
@@ -119,7 +134,9 @@ pub(crate) struct Admission {
     journal: Arc<Journal>,
     operations: Arc<Operations>,
     shards: Arc<Shards>,
-    metrics: Arc<Metrics>,
+    reports: Arc<Reports>,
+    runs: Arc<Runs>,
+    metrics: Arc<AdmissionMetrics>,
     traffic: Arc<Traffic>,
     refused: RefusedCallers,
 }
@@ -136,6 +153,8 @@ impl Admission {
             journal: Arc::clone(&accounting.journal),
             operations: Arc::clone(&accounting.operations),
             shards: Arc::clone(&accounting.shards),
+            reports: Arc::clone(&accounting.reports),
+            runs: Arc::clone(&accounting.runs),
             metrics: Arc::clone(&accounting.metrics),
             traffic: Arc::clone(&accounting.traffic),
             refused: RefusedCallers::new(),
@@ -145,6 +164,21 @@ impl Admission {
     /// Whether the ledger answers this port, and how many of its calls wait.
     pub(crate) fn breaker(&self) -> &LedgerBreaker {
         &self.breaker
+    }
+
+    /// The client for calls that the gateway makes in its own name.
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// The ledger's time, as far as this gateway knows it.
+    pub(crate) fn ledger_ms(&self) -> u64 {
+        self.client.ledger_ms()
+    }
+
+    /// Follows the changes of the policy.
+    pub(crate) fn latest(&self) -> Latest {
+        self.policy.clone()
     }
 
     /// The latest policy that this gateway knows. `None` until it has read the plan.

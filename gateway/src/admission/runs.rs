@@ -23,9 +23,9 @@ use tokio_util::sync::CancellationToken;
 use super::journal::{Change, Entry, Journal, Space};
 use super::ledger_breaker::LedgerBreaker;
 use super::policy::Latest;
+use crate::admission::metrics::AdmissionMetrics;
 use crate::limits::{RECONCILE_INTERVAL, REPORT_DEADLINE, REPORT_PAUSE, RUNS_PAGE_BYTES, RUNS_WAITING_MAX};
 use crate::log_throttle::LogThrottle;
-use crate::metrics::Metrics;
 use crate::unix_ms;
 
 /// The runs of one gateway that the usage record lacks.
@@ -36,7 +36,7 @@ pub(crate) struct Runs {
     journal: Arc<Journal>,
     policy: Latest,
     breaker: Arc<LedgerBreaker>,
-    metrics: Arc<Metrics>,
+    metrics: Arc<AdmissionMetrics>,
     ceiling: Ceiling,
     /// Names this start. A gateway without emergency shards is not registered, so it cannot use the ledger's boot epoch.
     boot_epoch: u64,
@@ -81,7 +81,7 @@ impl Runs {
         client: &Client,
         policy: Latest,
         breaker: Arc<LedgerBreaker>,
-        metrics: Arc<Metrics>,
+        metrics: Arc<AdmissionMetrics>,
     ) -> Arc<Runs> {
         let ceiling = metrics.ceilings.add("waiting_runs", RUNS_WAITING_MAX);
         let of = |space| entries.iter().filter(move |entry| entry.space == space).filter_map(read);
@@ -315,8 +315,8 @@ mod tests {
     use tokio::sync::watch;
 
     use super::*;
+    use crate::admission::BreakerSettings;
     use crate::admission::policy::Policy;
-    use crate::config::Ledger;
 
     const PLAN: &str = "
 schema: admissionBudget.v1
@@ -326,10 +326,10 @@ limits: { all: { scope: global, unit: slots, concurrency: 9 } }
 
     /// The runs of a gateway that cannot reach a ledger.
     fn start(dir: &Path, has_record: bool) -> Arc<Runs> {
-        let (journal, left) = Journal::open(dir).unwrap();
+        let (journal, left) = Journal::open(dir, None).unwrap();
         let client = Client::builder(["127.0.0.1:1"]).connect_lazy().unwrap();
-        let metrics = Arc::new(Metrics::of(Ceilings::new(10)));
-        let breaker = LedgerBreaker::new(&Ledger::default(), Arc::clone(&metrics));
+        let metrics = Arc::new(AdmissionMetrics::new(Ceilings::new(10)));
+        let breaker = LedgerBreaker::new(&BreakerSettings::default(), Arc::clone(&metrics));
         let policy = watch::channel(Some(Arc::new(Policy::of(PLAN, has_record)))).1;
         Runs::new("a", &Arc::new(journal), &left, &client, policy, breaker, metrics)
     }
@@ -393,7 +393,10 @@ limits: { all: { scope: global, unit: slots, concurrency: 9 } }
         pass(&runs, "acme");
         assert!(runs.begin(&request("acme"), &SentLabels::NONE, &Details::NONE).is_none());
         runs.journal.close().await;
-        assert_eq!((Journal::open(dir.path()).unwrap().1, runs.metrics.runs_lost.get()), (Vec::new(), 0));
+        assert_eq!(
+            (Journal::open(dir.path(), None).unwrap().1, runs.metrics.runs_lost.get()),
+            (Vec::new(), 0)
+        );
     }
 
     #[test]

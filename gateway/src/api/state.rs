@@ -55,6 +55,7 @@ impl JsonApi {
     pub(crate) fn new(
         config: Arc<GatewayConfig>,
         accounting: &Accounting,
+        metrics: Arc<Metrics>,
         admission: Arc<Admission>,
         credentials: Arc<Credentials>,
         certificates: OwnCertificates,
@@ -71,7 +72,7 @@ impl JsonApi {
             shards: Arc::clone(&accounting.shards),
             reports: Arc::clone(&accounting.reports),
             traffic: Arc::clone(&accounting.traffic),
-            metrics: Arc::clone(&accounting.metrics),
+            metrics,
             tasks: accounting.tasks.clone(),
             leaving,
             owners: Owners::new(),

@@ -13,7 +13,8 @@ use tracing::level_filters::LevelFilter;
 
 use super::paths::wrong_path;
 use super::upstreams::wrong_pattern;
-use super::{ApiKey, Envoy, GatewayConfig, Requests, Upstream, operation_id};
+use super::{ApiKey, Envoy, GatewayConfig, Requests, Upstream};
+use crate::admission::operation_id;
 
 impl GatewayConfig {
     pub(super) fn check_doors(&self, findings: &mut Findings) {

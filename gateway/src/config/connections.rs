@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use crate::admission::BreakerSettings;
 use holdfast_ceiling::limits::SHARE_PERCENT;
 use holdfast_client::limits::SHARDS;
 use holdfast_proto::spelling::Spelling;
@@ -149,16 +150,17 @@ pub struct Requests {
 
 impl Default for Ledger {
     fn default() -> Self {
-        // The deadline is longer than an election. So callers wait when a leader dies, but get no error.
+        let BreakerSettings { deadline_ms, waiting_max, breaker_failures, breaker_ms } =
+            BreakerSettings::default();
         Ledger {
             ca: PathBuf::new(),
             cert: PathBuf::new(),
             key: PathBuf::new(),
             crl: PathBuf::new(),
-            deadline_ms: 5_000,
-            waiting_max: 4_096,
-            breaker_failures: 5,
-            breaker_ms: 1_000,
+            deadline_ms,
+            waiting_max,
+            breaker_failures,
+            breaker_ms,
             shards: SHARDS as u32,
             token_env: String::new(),
             token_file: PathBuf::new(),

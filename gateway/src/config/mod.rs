@@ -2,6 +2,7 @@
 //!
 //! The crate `holdfast-config` loads it, as it does a node's. `docs/reference/gateway-configuration.md` says what each key means to an operator.
 
+mod admission;
 mod checks;
 mod connections;
 mod envoy;
@@ -15,8 +16,7 @@ use std::path::PathBuf;
 
 use holdfast_client::limits::SHARD_ROUND_MS;
 use holdfast_config::{Configuration, Findings, Table, Value};
-use holdfast_proto::ledger::ReservationId;
-use holdfast_proto::ledger::ids::{IdError, OperationId, RegionName};
+use holdfast_proto::ledger::ids::RegionName;
 use holdfast_proto::ledger::rules::RULES_VERSION_MAX;
 use serde::{Deserialize, Serialize};
 
@@ -217,9 +217,4 @@ impl GatewayConfig {
     pub fn validate(&self) -> Vec<ConfigProblem> {
         holdfast_config::validate(self)
     }
-}
-
-/// The operation id of a reservation that this gateway runs.
-pub(crate) fn operation_id(gateway: &str, id: ReservationId) -> Result<OperationId, IdError> {
-    format!("{gateway}/{id}").parse()
 }

@@ -97,13 +97,12 @@ impl Outage {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::config::Ledger;
-    use crate::metrics::Metrics;
+    use crate::admission::BreakerSettings;
 
     #[tokio::test]
     async fn each_outage_has_its_own_time() {
         let client = Client::builder(["127.0.0.1:1"]).connect_lazy().unwrap();
-        let breaker = LedgerBreaker::new(&Ledger::default(), Arc::new(Metrics::new()));
+        let breaker = LedgerBreaker::new(&BreakerSettings::default(), Arc::default());
         let outage = Outage::new(&client, breaker);
         for _ in 0..2 {
             assert_eq!(outage.lasts(), None);

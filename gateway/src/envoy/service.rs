@@ -27,15 +27,15 @@ use super::deadline::answer_timeout;
 use super::descriptors::{DescribedRequest, Invalid, Questions};
 use super::hold::{self, Hold};
 use super::reports;
-use crate::admission::details::trace_id;
+use crate::admission::operation_id;
 use crate::admission::policy::Policy;
 use crate::admission::shards::{NotStarted, ShardRun};
 use crate::admission::{AtOnce, Grant, Refusal};
 use crate::answer::{ErrorAnswer, check_model};
-use crate::config::operation_id;
 use crate::limits::ENVOY_BOOKING_MAX;
 use crate::log_throttle::LogThrottle;
 use crate::metrics::{Outcome, Reason};
+use crate::trace_id::trace_id;
 
 const BOOKED_LATER: &str = "usage that Envoy reported will be booked later";
 
@@ -58,7 +58,7 @@ pub(super) enum Undecided {
 
 impl Decisions {
     pub(super) fn new(door: Arc<EnvoyDoor>) -> Self {
-        let booking = door.metrics.ceilings.add("envoy_bookings", ENVOY_BOOKING_MAX as u64);
+        let booking = door.metrics.admission.ceilings.add("envoy_bookings", ENVOY_BOOKING_MAX as u64);
         Decisions { door, booking, questions: Questions::new(), log_throttle: LogThrottle::default() }
     }
 

@@ -12,8 +12,8 @@ use crate::admission::reports::Reports;
 use crate::admission::runs::Runs;
 use crate::admission::shards::Shards;
 use crate::admission::traffic::Traffic;
-use crate::admission::{Accounting, Admission};
-use crate::config::{GatewayConfig, Ledger};
+use crate::admission::{Accounting, Admission, BreakerSettings};
+use crate::config::GatewayConfig;
 use crate::identity::Credentials;
 use crate::metrics::Metrics;
 
@@ -41,12 +41,14 @@ impl EnvoyDoor {
     pub(crate) fn new(
         config: Arc<GatewayConfig>,
         accounting: &Accounting,
+        metrics: Arc<Metrics>,
         credentials: Arc<Credentials>,
     ) -> Self {
         // An answer that is too late for Envoy does not mean that the ledger is unreachable, so this port's breaker never opens.
         // `Outage` detects real outages.
         let deadline_ms = config.envoy.deadline_ms;
-        let bounds = Ledger { deadline_ms, breaker_failures: u32::MAX, ..config.ledger.clone() };
+        let bounds =
+            BreakerSettings { deadline_ms, breaker_failures: u32::MAX, ..config.admission().breaker };
         let breaker = accounting.breaker.of_port(&bounds, "envoy_waiting");
         EnvoyDoor {
             region: config.region_name(),
@@ -59,7 +61,7 @@ impl EnvoyDoor {
             reports: Arc::clone(&accounting.reports),
             runs: Arc::clone(&accounting.runs),
             traffic: Arc::clone(&accounting.traffic),
-            metrics: Arc::clone(&accounting.metrics),
+            metrics,
             tasks: accounting.tasks.clone(),
             config,
         }

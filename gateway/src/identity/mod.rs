@@ -399,8 +399,7 @@ mod tests {
     use axum::http::HeaderValue;
 
     use super::*;
-    use crate::config::Ledger;
-    use crate::metrics::Metrics;
+    use crate::admission::BreakerSettings;
 
     #[test]
     fn headers_name_callers_in_utf_8() {
@@ -422,7 +421,7 @@ mod tests {
         use holdfast_tls::Role;
         let client = Client::builder(["127.0.0.1:1"]).connect_lazy().unwrap();
         let of = async |own: Option<&str>, headers: &HeaderMap, role, name: &str| {
-            let breaker = LedgerBreaker::new(&Ledger::default(), Arc::new(Metrics::new()));
+            let breaker = LedgerBreaker::new(&BreakerSettings::default(), Arc::default());
             let credentials = Credentials::new(&client, breaker, false, own.map(str::to_owned));
             let peer = Peer { cluster: "prod".into(), role, name: name.into() };
             credentials.caller(headers, Some(&peer)).await.ok().map(|caller| (*caller).clone())
@@ -445,8 +444,8 @@ mod tests {
         let silent = holdfast_ports::HeldPort::refusing().unwrap();
         let nobody = silent.address();
         let client = Client::builder([nobody]).connect_lazy().unwrap();
-        let bounds = Ledger { deadline_ms: 20, ..Ledger::default() };
-        let breaker = LedgerBreaker::new(&bounds, Arc::new(Metrics::new()));
+        let bounds = BreakerSettings { deadline_ms: 20, ..BreakerSettings::default() };
+        let breaker = LedgerBreaker::new(&bounds, Arc::default());
         let credentials = Credentials::new(&client, breaker, false, None);
         let remember = |secret: &str, caller: Option<Caller>| {
             let found = caller.map_or(Found::Nobody, |caller| Found::Caller(Arc::new(caller), None));

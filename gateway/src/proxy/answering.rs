@@ -18,10 +18,11 @@ use hyper::body::Body as _;
 use serde::de::IgnoredAny;
 use tokio::sync::mpsc;
 
-use super::exchange::{Caller, Counted};
+use super::exchange::Caller;
 use super::replay::Replays;
 use super::request::Key;
 use super::stored::TenantIds;
+use crate::admission::Execution;
 use crate::answer::{ErrorAnswer, Standing};
 use crate::config::Upstream;
 use crate::lazy_timeout::lazy_timeout;
@@ -137,14 +138,14 @@ impl Last {
 impl Answering {
     pub(super) fn new(
         standing: Standing,
-        counted: &Counted,
+        counted: &Execution,
         key: Option<Key>,
         ids: Option<TenantIds>,
     ) -> Self {
         let (reservation, shard) = match counted {
-            Counted::Not(_) => (None, None),
-            Counted::ByLedger(running) => (Some(running.id()), None),
-            Counted::ByShard(run) => (None, Some(run.shard())),
+            Execution::Uncounted(_) => (None, None),
+            Execution::ByLedger(running) => (Some(running.id()), None),
+            Execution::ByShard(run) => (None, Some(run.shard())),
         };
         Answering { standing, reservation, shard, key, ids, cost: None }
     }

@@ -8,12 +8,8 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
 use holdfast_ceiling::Permit;
-use holdfast_client::core::OperationEnd;
-use holdfast_client::core::wallet::NamedRun;
-use holdfast_client::usage::Details;
-use holdfast_client::{CallError, Reservation, SentLabels, Turn, v1};
+use holdfast_client::{CallError, Reservation, SentLabels, Turn};
 use holdfast_proto::ledger::command;
-use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::ledger::plan::{OnUnavailable, Price, Route};
 use tokio::sync::oneshot;
 
@@ -26,15 +22,12 @@ use super::outgoing::Outgoing;
 use super::request::{self, Key, ParsedRequest};
 use super::stored::TenantIds;
 use super::tally::UsageTally;
-use crate::admission::Grant;
-use crate::admission::details::trace_id;
 use crate::admission::journal::JournalError;
-use crate::admission::operations::{NotBegun, Running};
-use crate::admission::runs::OpenRun;
-use crate::admission::shards::{NotStarted, ShardRun};
+use crate::admission::{Execution, Grant, Names, NotRun};
 use crate::answer::{ErrorAnswer, Standing, Style};
 use crate::limits::RENEW_PAUSE_MIN;
 use crate::llm::{Api, bound_completion};
+use crate::trace_id::trace_id;
 use crate::upstream::{Candidates, FreeSlot, Upstream, UpstreamSlot, busy};
 
 /// Receives the answer, or the reason why there is none.
@@ -86,7 +79,7 @@ impl Exchange {
     async fn prepare(
         mut self: Box<Self>,
         caller: &mut Caller,
-    ) -> Result<Option<(Box<Job>, Counted, UpstreamSlot)>, ErrorAnswer> {
+    ) -> Result<Option<(Box<Job>, Execution, UpstreamSlot)>, ErrorAnswer> {
         let standing = Standing::after(&self.admitted, &self.request);
         let mut standing = standing.in_style(Style::Api(self.parsed.form.spec().api));
         let policy = Arc::clone(&self.admitted.policy);
@@ -198,95 +191,20 @@ impl Exchange {
     }
 
     /// Starts the reservation or the shard run that admitted the request.
-    async fn begin(&mut self, route: Option<&Route>) -> Result<Counted, ErrorAnswer> {
-        // This gateway does not know the route yet. A minute is shorter than any sensible deadline.
-        let usage_deadline_ms = route.map_or(60_000, |route| route.usage_deadline_ms);
-        let begun = if let Some(at_once) = self.admitted.at_once.take() {
-            at_once.operation.begin(at_once.answer.state, usage_deadline_ms).await
-        } else if let Some(reservation) = self.admitted.reservation.take() {
-            let operation = self.operation(&reservation)?;
-            self.proxy.operations.begin(reservation, operation, usage_deadline_ms).await
-        } else if let Some(run) = self.admitted.shard.take() {
-            return Box::pin(self.begin_on_shard(run)).await;
-        } else if self.admitted.is_booked {
-            return Ok(Counted::Not(None));
-        } else {
-            return Ok(self.begin_uncounted());
+    async fn begin(&mut self, route: Option<&Route>) -> Result<Execution, ErrorAnswer> {
+        let content = self.key.map(|key| request::hex(&key.content));
+        let names = Names {
+            key: self.key.and_then(|key| key.in_ledger(0).parse().ok()),
+            content: content.as_deref(),
+            trace_id: trace_id(&self.head.headers).unwrap_or_default(),
         };
-        match begun {
-            Ok(running) => Ok(Counted::ByLedger(running)),
-            Err(NotBegun::OutOfReach(error)) => {
-                let policy = Arc::clone(&self.admitted.policy);
-                let other = self.proxy.admission.without_ledger(
-                    &self.request,
-                    &self.labels,
-                    policy,
-                    error.to_string(),
-                );
-                match other {
-                    Ok(Grant { shard: Some(run), .. }) => Box::pin(self.begin_on_shard(run)).await,
-                    Ok(_) => Ok(self.begin_uncounted()),
-                    Err(_) => Err(ErrorAnswer::ledger_unavailable(&error.to_string())),
-                }
-            }
-            Err(NotBegun::Refused(error)) => Err(ErrorAnswer::ledger_unavailable(&error.to_string())),
-            Err(NotBegun::Journal(error)) => Err(journal_failed(&error)),
-        }
-    }
-
-    fn begin_uncounted(&self) -> Counted {
-        let trace_id = trace_id(&self.head.headers).unwrap_or_default().to_owned();
-        let details = self.proxy.admission.details(v1::UsageDetails { trace_id, ..Default::default() });
-        Counted::Not(self.proxy.runs.begin(&self.request, &self.labels, &details).map(Box::new))
-    }
-
-    async fn begin_on_shard(&self, mut run: ShardRun) -> Result<Counted, ErrorAnswer> {
-        let named = self.key.and_then(|key| {
-            let name = key.in_ledger(0).parse().ok()?;
-            Some(NamedRun { key: name, request_digest: self.labels.named.digest_with(self.request.digest()) })
-        });
-        match run.start(named).await {
-            Ok(()) => Ok(Counted::ByShard(Box::new(run))),
-            Err(NotStarted::Shard(why)) => Err(ErrorAnswer::ledger_unavailable(&why)),
-            Err(NotStarted::Journal(error)) => Err(journal_failed(&error)),
-        }
-    }
-
-    /// The operation id: gateway, reservation, and a digest of the request if it has an idempotency key. With the digest, every
-    /// gateway can tell whether another request with this key has the same content.
-    fn operation(&self, reservation: &Reservation) -> Result<OperationId, ErrorAnswer> {
-        let content = self.key.map(|key| format!("/{}", request::hex(&key.content))).unwrap_or_default();
-        let operation = format!("{}/{}{content}", self.proxy.config.name, reservation.id());
-        operation.parse().map_err(|error| ErrorAnswer::invalid(&format!("operation {error}")))
-    }
-}
-
-/// What counts the usage of a running request.
-pub(super) enum Counted {
-    /// Nothing. The plan admits requests of this route uncounted while the ledger does not answer. It has what
-    /// becomes the request's row, if there is room for one.
-    Not(Option<Box<OpenRun>>),
-    /// Its reservation in the ledger.
-    ByLedger(Box<Running>),
-    /// An emergency shard.
-    ByShard(Box<ShardRun>),
-}
-
-impl Counted {
-    /// Books the usage. Returns the new quota lines, if the ledger has confirmed it.
-    pub(super) async fn end(
-        self,
-        proxy: &Proxy,
-        end: OperationEnd,
-        details: Details,
-    ) -> Option<Vec<v1::QuotaLine>> {
-        match self {
-            Counted::ByLedger(running) => return proxy.operations.end(running, end, details).await,
-            Counted::ByShard(run) => Box::pin(proxy.reports.end_on_shard(*run, end, &details)).await,
-            Counted::Not(Some(run)) => run.end(end, &details),
-            Counted::Not(None) => {}
-        }
-        None
+        let begun =
+            self.proxy.admission.begin(&mut self.admitted, &self.request, &self.labels, route, &names);
+        begun.await.map_err(|why| match why {
+            NotRun::Unavailable(why) => ErrorAnswer::ledger_unavailable(&why),
+            NotRun::Name(error) => ErrorAnswer::invalid(&format!("operation {error}")),
+            NotRun::Journal(error) => journal_failed(&error),
+        })
     }
 }
 

@@ -21,13 +21,14 @@ use super::answering::{Answering, Last, collect};
 use super::attempts::{Attempt, Outcome};
 use super::background::{self, RunsAt, SharedWork};
 use super::batches::ObjectEntry;
-use super::exchange::{Caller, Counted, stopping};
+use super::exchange::{Caller, stopping};
 use super::failure::{Failure, bad_upstream, broke_off, is_ours};
 use super::models::Models;
 use super::outgoing::Outgoing;
 use super::request::ParsedRequest;
 use super::tally::UsageTally;
 use super::upstream_errors;
+use crate::admission::Execution;
 use crate::admission::operations::Running;
 use crate::answer::ErrorAnswer;
 use crate::llm::{
@@ -73,15 +74,15 @@ pub(super) struct Job {
 
 impl Job {
     /// Runs the request to its end, also if the caller hangs up.
-    pub(super) async fn run(&mut self, counted: Counted, slot: UpstreamSlot, caller: Caller) {
+    pub(super) async fn run(&mut self, counted: Execution, slot: UpstreamSlot, caller: Caller) {
         let proxy = Arc::clone(&self.proxy);
         let began = Instant::now();
         proxy.metrics.running.inc();
         let (mut ending, mut last) = match &counted {
-            Counted::Not(_) | Counted::ByShard(_) => self.forward(slot, caller).await,
-            Counted::ByLedger(running) => tokio::select! {
+            Execution::Uncounted(_) | Execution::ByShard(_) => self.forward(slot, caller).await,
+            Execution::ByLedger(running) => tokio::select! {
                 ended = self.forward_with_room(running, slot, caller) => ended,
-                never = proxy.operations.renew(running.id(), running.usage_deadline_ms()) => match never {},
+                never = counted.renew(&proxy.admission) => match never {},
             },
         };
         proxy.metrics.running.dec();
@@ -119,7 +120,7 @@ impl Job {
         self.answering.cost = self.tally.cost_text(&ending);
         let details = self.tally.end(&proxy, &ending, last.error());
         // Settles before the last part goes to the caller, so that a quota call right after the answer includes this request.
-        let quota = counted.end(&proxy, ending, details).await;
+        let quota = counted.end(&proxy.admission, ending, details).await;
         self.unshare(quota.is_some() && !ending.estimated);
         self.answering.renew(&quota.unwrap_or_default());
         last.deliver(&self.answering, &proxy.replays, &self.tenant).await;

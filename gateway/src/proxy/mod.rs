@@ -42,7 +42,6 @@ use holdfast_proto::people::PERSON_FROZEN;
 use tokio::sync::oneshot;
 use tracing::{Instrument, Span};
 
-use crate::admission::details::trace_id;
 use crate::admission::policy::Policy;
 use crate::admission::{Grant, Refusal};
 use crate::answer::{Agent, ErrorAnswer, Style, shown};
@@ -50,6 +49,7 @@ use crate::config::PathRule;
 use crate::identity::{Caller, seat};
 use crate::limits::KEY_TRIES_MAX;
 use crate::llm::{Api, Form, Multipart, PathKind, estimator_digest, satisfies_estimator};
+use crate::trace_id::trace_id;
 use crate::upstream::FreeSlot;
 use exchange::Exchange;
 use reading::{Arrived, Read, Sender};

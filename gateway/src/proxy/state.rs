@@ -18,7 +18,6 @@ use super::stored::StoredIds;
 use crate::admission::operations::Operations;
 use crate::admission::policy::Aliases;
 use crate::admission::reports::Reports;
-use crate::admission::runs::Runs;
 use crate::admission::shards::Shards;
 use crate::admission::traffic::Traffic;
 use crate::admission::{Accounting, Admission};
@@ -68,7 +67,6 @@ pub(crate) struct Proxy {
     pub(super) operations: Arc<Operations>,
     pub(super) shards: Arc<Shards>,
     pub(super) reports: Arc<Reports>,
-    pub(super) runs: Arc<Runs>,
     pub(super) traffic: Arc<Traffic>,
     pub(super) metrics: Arc<Metrics>,
     /// Turns to read a large body, and turns to read a huge one. Of both there is one for each core.
@@ -96,6 +94,7 @@ impl Proxy {
     pub(crate) fn new(
         config: Arc<GatewayConfig>,
         accounting: &Accounting,
+        metrics: Arc<Metrics>,
         admission: Arc<Admission>,
         credentials: Arc<Credentials>,
         upstreams: Upstreams,
@@ -109,16 +108,15 @@ impl Proxy {
             operations: Arc::clone(&accounting.operations),
             shards: Arc::clone(&accounting.shards),
             reports: Arc::clone(&accounting.reports),
-            runs: Arc::clone(&accounting.runs),
             traffic: Arc::clone(&accounting.traffic),
-            metrics: Arc::clone(&accounting.metrics),
+            metrics,
             readers: [(); 2].map(|()| {
                 Scheduler::new(std::thread::available_parallelism().map_or(1, usize::from), usize::MAX)
             }),
             tasks: accounting.tasks.clone(),
             stored_ids: Arc::new(StoredIds::new(upstreams.keepers.clone()).sharing_files_of(&config)),
             upstreams: Arc::new(upstreams),
-            aliases: Arc::new(Aliases::of(&config)),
+            aliases: Arc::new(config.aliases()),
             background: Arc::new(Background::new(ceilings)),
             lists: Arc::default(),
             body_memory: ceilings.add("body_bytes", config.requests.bodies_bytes_max),
@@ -142,7 +140,7 @@ impl Proxy {
         Ok(Proxy {
             stored_ids: Arc::new(StoredIds::new(upstreams.keepers.clone()).sharing_files_of(&config)),
             upstreams: Arc::new(upstreams),
-            aliases: Arc::new(Aliases::of(&config)),
+            aliases: Arc::new(config.aliases()),
             config: Arc::new(config),
             ..self.clone()
         })

@@ -7,6 +7,8 @@
 //! traffic report goes to the ledger.
 
 mod control;
+mod error;
+mod first_journal;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,7 +16,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use holdfast_ceiling::Seats;
+use holdfast_ceiling::{Ceilings, Seats};
 use holdfast_client::{Client, ClientBuilder};
 use holdfast_config::Configuration;
 use holdfast_oidc::Verifier;
@@ -27,39 +29,20 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::admission::journal::JournalError;
-use crate::admission::members::Members;
 use crate::admission::operations::{NoReceipts, OperationReceipts};
-use crate::admission::{Accounting, Admission, policy, traffic};
+use crate::admission::{Accounting, Admission, AdmissionSettings};
 use crate::api::{self, JsonApi};
 use crate::config::{AccessMode, ConfigProblem, GatewayConfig};
 use crate::envoy::{self, EnvoyDoor};
 use crate::http::{Listener, Paths};
 use crate::identity::{Credentials, OwnCertificates};
 use crate::limits::END_DEADLINE;
+use crate::metrics::{Build, Metrics};
 use crate::proxy::{self, CurrentProxy, Proxy};
 use crate::upstream::Upstreams;
 
 pub use control::{Readiness, Reloader};
-
-/// Why a gateway did not start, or why it ended.
-#[derive(Debug, thiserror::Error)]
-pub enum ServeError {
-    /// The configuration is wrong.
-    #[error("the configuration is wrong: {}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
-    Config(Vec<ConfigProblem>),
-    /// The gateway cannot listen on an address.
-    #[error("cannot listen on {address}: {error}")]
-    Listen {
-        /// The address.
-        address: String,
-        /// The error of the operating system.
-        error: std::io::Error,
-    },
-    /// The journal cannot be used.
-    #[error(transparent)]
-    Journal(#[from] JournalError),
-}
+pub use error::{JournalError, ServeError};
 
 /// A gateway with bound ports. It serves after a call of [`Gateway::run`].
 pub struct Gateway {
@@ -163,11 +146,16 @@ impl Gateway {
         let config = Arc::new(config);
         let wrong = |problem| ServeError::Config(vec![problem]);
         let (client, certificates) = connect(&config, &listener).map_err(wrong)?;
-        let members = Members::new(&config, &client);
         let upstreams = Upstreams::open(&config).map_err(wrong)?;
-        let (latest, policy) = watch::channel(None);
-        let accounting = Accounting::open(&config, client, policy, receipts)?;
-        let Accounting { client, breaker, journal, metrics, tasks, .. } = &accounting;
+        let metrics = Arc::new(Metrics::of(Ceilings::new(config.requests.tenant_share_percent)));
+        let version = env!("CARGO_PKG_VERSION");
+        let build = Build { name: config.name.clone(), version, rules_supported: config.rules_version };
+        metrics.build_info.get_or_create(&build).set(1);
+        let settings =
+            AdmissionSettings { receipts, take_over: Some(first_journal::TAKE_OVER), ..config.admission() };
+        let accounting = Accounting::open(&settings, client, Arc::clone(&metrics.admission))
+            .map_err(ServeError::of_journal)?;
+        let Accounting { client, breaker, journal, tasks, .. } = &accounting;
         config.client_secret().map_err(wrong)?;
         let tokens =
             Verifier::open_with(&config.oidc, config.access.spelling(), &config.data_dir).map_err(wrong)?;
@@ -178,13 +166,20 @@ impl Gateway {
         let api = Arc::new(JsonApi::new(
             config.clone(),
             &accounting,
+            metrics.clone(),
             admission.clone(),
             credentials.clone(),
             certificates.clone(),
             leaving.clone(),
         ));
-        let proxy =
-            Arc::new(Proxy::new(config.clone(), &accounting, admission, credentials.clone(), upstreams));
+        let proxy = Arc::new(Proxy::new(
+            config.clone(),
+            &accounting,
+            metrics.clone(),
+            admission,
+            credentials.clone(),
+            upstreams,
+        ));
         report_permissions(&config.data_dir);
         let acceptor = |protocol| {
             let acceptor = Acceptor::new(certificates.callers.as_ref(), Callers::Everybody, protocol);
@@ -192,57 +187,29 @@ impl Gateway {
         };
         let (http, grpc) = (acceptor(Protocol::Http1)?, acceptor(Protocol::Http2)?);
 
-        let (background, stop) = (TaskTracker::new(), CancellationToken::new());
-        // The tasks are boxed, so that the runtime's code is compiled once for all of them.
-        let begin = |task: BoxFuture<'static, ()>| drop(background.spawn(task));
         let aliases = watch::Sender::new(Arc::clone(proxy.aliases()));
-        let following = policy::follow(
-            client.clone(),
-            config.rules_version,
-            aliases.subscribe(),
-            credentials.clone(),
-            Arc::clone(metrics),
-            latest,
-            stop.clone(),
-        );
-        begin(following.boxed());
-        begin(stop.clone().run_until_cancelled_owned(members.keep()).map(drop).boxed());
-        begin(Arc::clone(breaker).watch(stop.clone()).boxed());
-        if let Some(tokens) = tokens {
-            begin(stop.clone().run_until_cancelled_owned(tokens.follow_keys()).map(drop).boxed());
-        }
+        // Before the reconciler starts, which would settle these operations as estimates.
         proxy::resume(&proxy);
-        begin(Arc::clone(&accounting.operations).reconcile(stop.clone()).boxed());
-        begin(Arc::clone(&accounting.operations).keep_spare(accounting.name.clone(), stop.clone()).boxed());
-        begin(Arc::clone(&accounting.shards).keep(stop.clone()).boxed());
-        begin(api::hand_over(Arc::clone(&api), stop.clone()).boxed());
-        begin(Arc::clone(&accounting.reports).run(stop.clone()).boxed());
-        begin(Arc::clone(&accounting.runs).run(stop.clone()).boxed());
-        let reporting = traffic::report(
-            Arc::clone(&accounting.traffic),
-            client.clone(),
-            config.name.clone(),
-            Duration::from_millis(config.traffic_round_ms),
-            stop.clone(),
-        );
-        begin(reporting.boxed());
+        accounting.start(aliases.subscribe(), credentials.clone());
+        if let Some(tokens) = tokens {
+            accounting.spawn_until_stop(tokens.follow_keys().map(drop).boxed());
+        }
+        accounting.spawn(api::hand_over(Arc::clone(&api), accounting.stop.clone()).boxed());
         let current = CurrentProxy::new(Arc::clone(&proxy));
-        begin(stop.clone().run_until_cancelled_owned(current.clone().follow_keys()).map(drop).boxed());
-        begin(stop.clone().run_until_cancelled_owned(proxy::adopt(current.clone())).map(drop).boxed());
-        begin(
-            stop.clone().run_until_cancelled_owned(proxy::complete_lists(current.clone())).map(drop).boxed(),
-        );
-        background.close();
+        accounting.spawn_until_stop(current.clone().follow_keys().map(drop).boxed());
+        accounting.spawn_until_stop(proxy::adopt(current.clone()).map(drop).boxed());
+        accounting.spawn_until_stop(proxy::complete_lists(current.clone()).map(drop).boxed());
         metrics.access_open.set((config.access.mode == AccessMode::Open).into());
         metrics.lower_case_users.set(config.access.lower_case_users.into());
         log_start(&config, &listener, certificates.callers.is_some());
         metrics.last_reload_successful.set(1);
-        reloads(Reloader { proxy: current.clone(), aliases, metrics: Arc::clone(metrics) });
+        reloads(Reloader { proxy: current.clone(), aliases, metrics: Arc::clone(&metrics) });
         ready();
 
         let closed = CancellationToken::new();
         if let Some(listener) = envoy {
-            let door = Arc::new(EnvoyDoor::new(config.clone(), &accounting, credentials.clone()));
+            let door =
+                Arc::new(EnvoyDoor::new(config.clone(), &accounting, metrics.clone(), credentials.clone()));
             tasks.spawn(envoy::serve(door, listener, grpc, leaving.clone(), closed.clone()).boxed());
         }
         let shutdown = async {
@@ -251,7 +218,7 @@ impl Gateway {
             closed.cancel();
         };
         let bounds = config.requests.clone();
-        let seats = Seats::new(metrics.ceilings.add("connections", bounds.connections_max.into()))
+        let seats = Seats::new(metrics.admission.ceilings.add("connections", bounds.connections_max.into()))
             .with_grace(crate::limits::SEAT_GRACE);
         let paths = Arc::new(Paths::new(&config, credentials, current, api));
         let port = Listener { bounds, seats, acceptor: http, paths, leaving: leaving.clone() };
@@ -264,11 +231,8 @@ impl Gateway {
         };
         closed.cancel();
         proxy.stop_polling().await;
-        stop.cancel();
-        background.wait().await;
-        journal.close().await;
-        client.clone().close().await;
-        failed.map_or(Ok(()), |error| Err(error.into()))
+        accounting.close().await;
+        failed.map_or(Ok(()), |error| Err(ServeError::of_journal(error)))
     }
 }
 

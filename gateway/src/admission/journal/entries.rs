@@ -9,10 +9,10 @@ use crate::limits::{JOURNAL_KEY_BYTES_MAX, JOURNAL_VALUE_BYTES_MAX};
 /// One change: sets or removes an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Change {
-    pub(super) space: Space,
-    pub(super) key: Vec<u8>,
+    pub(crate) space: Space,
+    pub(crate) key: Vec<u8>,
     /// `None` removes the entry.
-    pub(super) value: Option<Vec<u8>>,
+    pub(crate) value: Option<Vec<u8>>,
 }
 
 impl Change {

@@ -14,7 +14,6 @@
 mod entries;
 mod error;
 mod format;
-mod legacy;
 mod log_file;
 mod store;
 #[cfg(test)]
@@ -32,7 +31,8 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot, watch};
 
 pub(crate) use entries::Change;
-pub use error::JournalError;
+pub(crate) use error::JournalError;
+pub(crate) use store::{put_aside, sync_dir};
 
 use crate::limits::{JOURNAL_KEY_BYTES_MAX, JOURNAL_QUEUE_MAX};
 use store::Store;
@@ -73,6 +73,14 @@ pub(crate) struct Entry {
     pub(crate) value: Vec<u8>,
 }
 
+/// How to take over the entries of a journal in another format. Both functions get the journal's directory while it is locked.
+#[derive(Clone, Copy)]
+pub(crate) struct TakeOver {
+    pub(crate) read: fn(&Path) -> Result<Vec<Change>, JournalError>,
+    /// Called when the entries are on the device in the new format.
+    pub(crate) remove: fn(&Path) -> std::io::Result<()>,
+}
+
 pub(crate) struct Journal {
     queue: Mutex<Option<mpsc::Sender<Queued>>>,
     writer: Mutex<Option<JoinHandle<()>>>,
@@ -96,7 +104,7 @@ impl PendingSync<'_> {
 impl Journal {
     /// Opens the journal in `dir`, or makes a new one. Returns its entries, ordered by space and key. A journal that cannot be
     /// read is moved aside, and the log says so. Blocks.
-    pub(crate) fn open(dir: &Path) -> Result<(Self, Vec<Entry>), JournalError> {
+    pub(crate) fn open(dir: &Path, take_over: Option<TakeOver>) -> Result<(Self, Vec<Entry>), JournalError> {
         store::create_dir(dir)?;
         let lock = File::create(dir.join("lock"))?;
         match lock.try_lock() {
@@ -109,7 +117,7 @@ impl Journal {
             }
             Err(TryLockError::Error(error)) => return Err(error.into()),
         }
-        let store = Store::open(dir)?;
+        let store = Store::open(dir, take_over)?;
         let left = store.entries().to_vec();
         Ok((Journal::start(store, lock)?, left))
     }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use super::entries::{Change, Entries};
 use super::format::{self, Contents, FileId, Unreadable};
 use super::log_file::LogFile;
-use super::{JournalError, legacy};
+use super::{JournalError, TakeOver};
 use crate::limits::{JOURNAL_FORGOTTEN_BYTES_MAX, JOURNAL_FRAME_BYTES};
 use crate::unix_ms;
 
@@ -27,13 +27,13 @@ pub(super) struct Store {
 
 impl Store {
     /// Opens the log in `dir`, or makes a new one. A log that cannot be read is moved aside.
-    pub(super) fn open(dir: &Path) -> Result<Store, JournalError> {
+    pub(super) fn open(dir: &Path, take_over: Option<TakeOver>) -> Result<Store, JournalError> {
         let mut entries = read(dir)?;
-        for change in legacy::read(dir)? {
+        for change in take_over.map_or(Ok(Vec::new()), |other| (other.read)(dir))? {
             entries.apply(change);
         }
         let store = Store { dir: dir.to_owned(), log: write_anew(dir, &entries)?, entries };
-        legacy::remove(dir)?;
+        take_over.map_or(Ok(()), |other| (other.remove)(dir))?;
         Ok(store)
     }
 
@@ -122,7 +122,7 @@ fn read(dir: &Path) -> Result<Entries, JournalError> {
 }
 
 /// Renames a file or directory of the journal that cannot be read, so that the gateway leaves it alone.
-pub(super) fn put_aside(dir: &Path, name: &str, why: &str) -> io::Result<()> {
+pub(crate) fn put_aside(dir: &Path, name: &str, why: &str) -> io::Result<()> {
     let mut ms = unix_ms();
     while dir.join(format!("damaged-{ms}")).exists() {
         ms += 1;
@@ -153,6 +153,6 @@ pub(super) fn create_dir(dir: &Path) -> io::Result<()> {
 }
 
 /// Syncs the names in a directory to the device.
-pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
+pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
     holdfast_open_files::patiently(|| File::open(dir))?.sync_all()
 }

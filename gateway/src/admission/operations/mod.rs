@@ -35,8 +35,8 @@ pub(crate) use background::SharedEnd;
 pub use receipts::{NoReceipts, OperationReceipts};
 
 use crate::admission::journal::{Entry, Journal, JournalError};
+use crate::admission::metrics::AdmissionMetrics;
 use crate::limits::{END_DEADLINE, RENEWALS_PER_DEADLINE, SETTLE_TIMEOUT};
-use crate::metrics::Metrics;
 use record::{Record, StoredEnd};
 use records::OperationRecords;
 use spare::Spare;
@@ -94,7 +94,7 @@ pub(crate) struct Operations {
     spare: Spare,
     receipts: Arc<dyn OperationReceipts>,
     tasks: TaskTracker,
-    metrics: Arc<Metrics>,
+    metrics: Arc<AdmissionMetrics>,
 }
 
 /// Operations in the journal that no task works on. The reconciler takes them.
@@ -137,7 +137,7 @@ impl Operations {
         deadline: Duration,
         receipts: Arc<dyn OperationReceipts>,
         tasks: TaskTracker,
-        metrics: Arc<Metrics>,
+        metrics: Arc<AdmissionMetrics>,
     ) -> Arc<Self> {
         let left = records::left(entries);
         metrics.journal_operations.set(left.len() as i64);

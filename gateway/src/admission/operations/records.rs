@@ -78,7 +78,7 @@ mod tests {
     #[tokio::test]
     async fn a_record_that_cannot_be_read_hides_no_other_and_stays() {
         let dir = tempfile::tempdir().unwrap();
-        let (journal, _) = Journal::open(dir.path()).unwrap();
+        let (journal, _) = Journal::open(dir.path(), None).unwrap();
         let records = OperationRecords(Arc::new(journal));
         records.put(ReservationId(4), &record("d")).await.unwrap();
         records.put(ReservationId(3), &record("c")).await.unwrap();
@@ -89,7 +89,7 @@ mod tests {
         records.0.put(Space(200), b"another's", vec![1]).await.unwrap();
         records.0.close().await;
 
-        let (_, entries) = Journal::open(dir.path()).unwrap();
+        let (_, entries) = Journal::open(dir.path(), None).unwrap();
         assert_eq!(left(&entries), [(ReservationId(1), record("a")), (ReservationId(3), record("c"))]);
         // The record is still there for a gateway that can read it.
         assert!(entries.iter().any(|entry| (entry.key.as_slice(), &entry.value) == (&newer.0, &newer.1)));

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Operations;
 use super::record::Record;
-use crate::config::operation_id;
+use crate::admission::operation_id;
 use crate::limits::SPARE_OPERATION_AGE_MAX;
 
 #[derive(Default)]

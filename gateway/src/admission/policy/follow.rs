@@ -24,11 +24,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::records::TenantRecords;
 use super::{Aliases, Policy, Unreadable};
+use crate::admission::metrics::AdmissionMetrics;
 use crate::limits::{
     EVENTS_PAUSE, POLICY_CHECK, POLICY_RETRY_MAX, PRICES_CACHED_MAX, TENANTS_CHANGED_MAX,
     TENANTS_READ_AT_ONCE,
 };
-use crate::metrics::Metrics;
 
 /// First pause before the gateway tries again to read the policy.
 const RETRY_MIN: Duration = Duration::from_millis(50);
@@ -116,7 +116,7 @@ pub(crate) async fn follow(
     supports: u32,
     aliases: watch::Receiver<Arc<Aliases>>,
     credentials: Arc<dyn CredentialCache>,
-    metrics: Arc<Metrics>,
+    metrics: Arc<AdmissionMetrics>,
     latest: watch::Sender<Option<Arc<Policy>>>,
     stop: CancellationToken,
 ) {
@@ -146,7 +146,7 @@ async fn renew(
     client: &Client,
     supports: u32,
     aliases: &watch::Receiver<Arc<Aliases>>,
-    metrics: &Metrics,
+    metrics: &AdmissionMetrics,
     latest: &watch::Sender<Option<Arc<Policy>>>,
     changes: &watch::Sender<Changes>,
 ) {
@@ -329,7 +329,7 @@ fn parse(document: &str, supports: u32) -> Result<Plan, String> {
 fn publish(
     policy: Arc<Policy>,
     before: Option<&Policy>,
-    metrics: &Metrics,
+    metrics: &AdmissionMetrics,
     latest: &watch::Sender<Option<Arc<Policy>>>,
 ) {
     metrics.plan_unreadable.set(policy.unreadable.is_some().into());

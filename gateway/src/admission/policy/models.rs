@@ -12,7 +12,6 @@ use holdfast_proto::ledger::plan::{Limit, ModelList, Plan, Price, PriceBook, pat
 use quick_cache::sync::Cache;
 
 use super::Policy;
-use crate::config::GatewayConfig;
 use crate::limits::PRICES_CACHED_MAX;
 
 /// The aliases of all upstreams, in the order of the configuration.
@@ -27,18 +26,16 @@ pub(crate) struct Aliases {
 }
 
 impl Aliases {
-    pub(crate) fn of(config: &GatewayConfig) -> Aliases {
-        let (mut all, upstreams) = (Aliases::default(), config.used_upstreams());
-        for (alias, model) in upstreams.iter().flat_map(|(_, upstream)| &upstream.aliases) {
-            all.of_model.entry(model.clone()).or_default().push(alias.clone());
-            // What is an alias at one upstream may be a model at another.
-            let serving = upstreams.iter().filter(|(_, upstream)| upstream.names(alias));
-            let behind = serving.map(|(_, upstream)| upstream.model_for(alias).to_owned());
-            all.models.insert(alias.clone(), behind.collect());
-        }
-        let served = upstreams.iter().flat_map(|(_, one)| one.models.iter().chain(one.aliases.keys()));
-        all.served = served.cloned().collect();
-        all
+    /// Adds an alias that one upstream has for `model`. `behind`: the models that answer to it at all upstreams.
+    pub(crate) fn add(&mut self, alias: &str, model: &str, behind: Vec<String>) {
+        self.of_model.entry(model.to_owned()).or_default().push(alias.to_owned());
+        self.models.insert(alias.to_owned(), behind);
+        self.served.insert(alias.to_owned());
+    }
+
+    /// Adds a pattern of models that an upstream serves.
+    pub(crate) fn serve(&mut self, pattern: &str) {
+        self.served.insert(pattern.to_owned());
     }
 
     fn aliases_of(&self, model: &str) -> impl Iterator<Item = &str> {

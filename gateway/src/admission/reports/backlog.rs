@@ -234,7 +234,7 @@ mod tests {
     }
 
     fn start(dir: &Path) -> Backlog {
-        let (journal, left) = Journal::open(dir).unwrap();
+        let (journal, left) = Journal::open(dir, None).unwrap();
         let [reports, settlements] = ["reports", "settlements"].map(|name| Ceiling::new(name, 1_000, 10));
         Backlog::new(Arc::new(journal), &left, Ceilings { reports, settlements })
     }

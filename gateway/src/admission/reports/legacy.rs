@@ -29,13 +29,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Booked, Origin, Usage};
 use crate::admission::journal::{Entry, Journal, Space};
+use crate::admission::metrics::AdmissionMetrics;
 use crate::admission::names::{half, use_ids};
 use crate::admission::policy::Latest;
 use crate::limits::{
     END_DEADLINE, ENVOY_CHARGE_DEADLINE, ENVOY_CHARGE_PAUSE, ENVOY_CHARGES_AT_ONCE, ENVOY_CHARGES_MAX,
     ENVOY_REPORT_WINDOW_MS, ENVOY_REPORTS_KNOWN_MAX, JOURNAL_FORGET_DELAY, REPLAY_TTL, REPORT_DEADLINE,
 };
-use crate::metrics::Metrics;
 
 /// The imitation, for all doors.
 pub(super) struct Legacy {
@@ -60,7 +60,7 @@ impl Legacy {
         entries: &[Entry],
         client: &Client,
         policy: Latest,
-        metrics: &Arc<Metrics>,
+        metrics: &Arc<AdmissionMetrics>,
     ) -> Legacy {
         let charges =
             |source| Charges::new(Arc::clone(journal), entries, client, Arc::clone(metrics), source);
@@ -295,7 +295,7 @@ struct Charges {
     source: Source,
     client: Client,
     journal: Arc<Journal>,
-    metrics: Arc<Metrics>,
+    metrics: Arc<AdmissionMetrics>,
     book: Mutex<OpenCharges>,
     added: Notify,
     /// Charged reports, and when they came.
@@ -331,7 +331,7 @@ impl Charges {
         journal: Arc<Journal>,
         entries: &[Entry],
         client: &Client,
-        metrics: Arc<Metrics>,
+        metrics: Arc<AdmissionMetrics>,
         source: Source,
     ) -> Self {
         let (mut left, mut last_number) = (Vec::new(), 0_u64);

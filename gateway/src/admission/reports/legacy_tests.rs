@@ -10,10 +10,19 @@ use crate::limits::JOURNAL_QUEUE_MAX;
 
 /// The charges of a gateway that cannot reach a ledger.
 fn start(dir: &Path) -> (Charges, Arc<Journal>) {
-    let (journal, left) = Journal::open(dir).unwrap();
+    let (journal, left) = Journal::open(dir, None).unwrap();
     let journal = Arc::new(journal);
     let client = Client::builder(["127.0.0.1:1"]).connect_lazy().unwrap();
-    (Charges::new(Arc::clone(&journal), &left, &client, Arc::new(Metrics::new()), Source::ENVOY), journal)
+    (
+        Charges::new(
+            Arc::clone(&journal),
+            &left,
+            &client,
+            Arc::new(AdmissionMetrics::default()),
+            Source::ENVOY,
+        ),
+        journal,
+    )
 }
 
 fn lineage(limit: &str) -> LineageKey {

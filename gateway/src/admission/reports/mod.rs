@@ -31,6 +31,7 @@ use self::settlements::Settlements;
 use crate::admission::details::without_items;
 use crate::admission::journal::{Entry, Journal};
 use crate::admission::ledger_breaker::LedgerBreaker;
+use crate::admission::metrics::AdmissionMetrics;
 use crate::admission::policy::Latest;
 use crate::admission::shards::ShardRun;
 use crate::admission::traffic::Traffic;
@@ -38,7 +39,6 @@ use crate::limits::{
     RECONCILE_INTERVAL, REPORT_DEADLINE, REPORT_PAUSE, REPORTS_WAITING_MAX, SETTLEMENTS_WAITING_MAX,
 };
 use crate::log_throttle::LogThrottle;
-use crate::metrics::Metrics;
 
 /// Who says that something was used. The numbers are stored in the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,7 +92,7 @@ pub(crate) struct Reports {
     policy: Latest,
     breaker: Arc<LedgerBreaker>,
     traffic: Arc<Traffic>,
-    metrics: Arc<Metrics>,
+    metrics: Arc<AdmissionMetrics>,
     log_throttle: LogThrottle,
 }
 
@@ -105,7 +105,7 @@ impl Reports {
         policy: Latest,
         breaker: Arc<LedgerBreaker>,
         traffic: Arc<Traffic>,
-        metrics: Arc<Metrics>,
+        metrics: Arc<AdmissionMetrics>,
     ) -> Arc<Reports> {
         let ceilings = Ceilings {
             reports: metrics.ceilings.add("waiting_reports", REPORTS_WAITING_MAX),

@@ -33,12 +33,12 @@ use self::close::ClosedShard;
 pub(crate) use self::journal::ShardJournal;
 pub(crate) use self::run::{NotStarted, ShardRun};
 use self::slots::Slots;
+use crate::admission::AdmissionSettings;
 use crate::admission::journal::Entry;
 use crate::admission::ledger_breaker::LedgerBreaker;
+use crate::admission::metrics::AdmissionMetrics;
 use crate::admission::policy::{Latest, Policy, is_for_everybody};
-use crate::config::GatewayConfig;
 use crate::limits::SHARD_ROUTES_MAX;
-use crate::metrics::Metrics;
 
 /// The shards of one gateway.
 pub(crate) struct Shards {
@@ -50,7 +50,7 @@ pub(crate) struct Shards {
     round_ms: u64,
     policy: Latest,
     breaker: Arc<LedgerBreaker>,
-    metrics: Arc<Metrics>,
+    metrics: Arc<AdmissionMetrics>,
     journal: ShardJournal,
     clock: Clock,
     book: Mutex<ShardsState>,
@@ -75,11 +75,11 @@ struct ShardsState {
 impl Shards {
     /// `entries` are what an earlier start left in the journal. Its shards are closed and never used.
     pub(crate) fn new(
-        config: &GatewayConfig,
+        settings: &AdmissionSettings,
         client: &Client,
         policy: Latest,
         breaker: Arc<LedgerBreaker>,
-        metrics: Arc<Metrics>,
+        metrics: Arc<AdmissionMetrics>,
         journal: ShardJournal,
         entries: &[Entry],
     ) -> Arc<Shards> {
@@ -90,21 +90,11 @@ impl Shards {
                 "the gateway closes the emergency shards of its earlier start when the ledger answers"
             );
         }
-        // Most gateways never see media. Their routes get shards once a request has named them.
-        let mut routes: BTreeSet<RouteName> = config
-            .forwarded()
-            .iter()
-            .filter(|rule| rule.kind().is_none())
-            .filter_map(|rule| rule.route.parse().ok())
-            .collect();
-        if !config.envoy_listen.is_empty() {
-            routes.extend(config.envoy.default_route.parse::<RouteName>().ok());
-        }
         Arc::new(Shards {
             client: client.with_deadline(breaker.deadline).with_fast_failure(),
-            name: config.name.clone(),
-            routes,
-            round_ms: config.shard_round_ms,
+            name: settings.name.clone(),
+            routes: settings.shard_routes.clone(),
+            round_ms: settings.shard_round_ms,
             policy,
             breaker,
             metrics,
@@ -112,7 +102,7 @@ impl Shards {
             clock: Clock::new(),
             book: Mutex::new(ShardsState {
                 wallet: None,
-                keeper: Keeper::new(config.ledger.shards as usize),
+                keeper: Keeper::new(settings.shards_max),
                 slots: Slots::default(),
                 named_routes: BTreeSet::new(),
                 earlier_routes: BTreeSet::new(),

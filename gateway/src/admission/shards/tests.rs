@@ -17,28 +17,28 @@ use tokio::sync::watch;
 
 use super::close::ClosedShard;
 use super::{NotStarted, ShardJournal, ShardRun, Shards, recovery};
+use crate::admission::AdmissionSettings;
 use crate::admission::journal::{Entry, Journal, Space};
 use crate::admission::ledger_breaker::LedgerBreaker;
+use crate::admission::metrics::AdmissionMetrics;
 use crate::admission::runs::Runs;
-use crate::config::{GatewayConfig, Ledger};
 use crate::limits::SHARD_ROUTES_MAX;
-use crate::metrics::Metrics;
 
 const FENCE: Fence = Fence { term: 1, index: 2, position: 3 };
 
 /// The shards of a gateway that cannot reach a ledger, and its journal.
 fn start(dir: &Path) -> (Arc<Shards>, Arc<Journal>, Vec<Entry>) {
-    let (journal, left) = Journal::open(dir).unwrap();
+    let (journal, left) = Journal::open(dir, None).unwrap();
     let journal = Arc::new(journal);
-    let ledger = Ledger { deadline_ms: 100, ..Ledger::default() };
-    let config = GatewayConfig { ledger, ..GatewayConfig::default() };
+    let mut settings = AdmissionSettings::new("gateway".to_owned(), dir.to_owned());
+    settings.breaker.deadline_ms = 100;
     let client = Client::builder(["127.0.0.1:1"]).connect_lazy().unwrap();
-    let metrics = Arc::new(Metrics::new());
-    let breaker = LedgerBreaker::new(&config.ledger, Arc::clone(&metrics));
+    let metrics = Arc::new(AdmissionMetrics::default());
+    let breaker = LedgerBreaker::new(&settings.breaker, Arc::clone(&metrics));
     let policy = watch::channel(None).1;
     let runs = Runs::new("a", &journal, &left, &client, policy.clone(), breaker.clone(), metrics.clone());
     let records = ShardJournal::new(Arc::clone(&journal), runs);
-    (Shards::new(&config, &client, policy, breaker, metrics, records, &left), journal, left)
+    (Shards::new(&settings, &client, policy, breaker, metrics, records, &left), journal, left)
 }
 
 fn subject(shard: u128) -> ShardSubject {
@@ -150,7 +150,7 @@ async fn a_later_start_says_what_the_wallet_would_have_said() {
         later.journal.confirmed(*id).await;
     }
     journal.close().await;
-    assert_eq!(Journal::open(dir.path()).unwrap().1, []);
+    assert_eq!(Journal::open(dir.path(), None).unwrap().1, []);
 }
 
 #[tokio::test]

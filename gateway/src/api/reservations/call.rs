@@ -22,12 +22,12 @@ use tokio::time::timeout;
 
 use super::problem;
 use super::receipt::Answered;
-use crate::admission::details::trace_id;
 use crate::admission::ledger_breaker::NotAsked;
 use crate::answer::ErrorAnswer;
 use crate::api::{JsonApi, labels};
 use crate::identity::Caller;
 use crate::limits::{KEY_BYTES_MAX, RESERVATION_BODY_BYTES_MAX};
+use crate::trace_id::trace_id;
 
 /// The id of the reservation in the path.
 pub(super) struct InPath(pub(super) ReservationId);

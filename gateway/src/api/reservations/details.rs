@@ -9,8 +9,8 @@ use serde::{Deserialize, Deserializer};
 use super::call::Call;
 use super::problem::invalid;
 use super::values::Numbers;
-use crate::admission::details::is_trace_id;
 use crate::answer::{ErrorAnswer, shown};
+use crate::trace_id::is_trace_id;
 
 const NO_CONTROLS: &str = r"^[^\u0000-\u001f\u007f-\u009f]*$";
 

@@ -57,7 +57,7 @@ pub(super) async fn reserve(InPath(id): InPath, call: Call) -> Result<Response, 
     };
     let began = Instant::now();
     let reserved = call.ask(reserving).await;
-    call.api.metrics.admission_seconds.observe(began.elapsed().as_secs_f64());
+    call.api.metrics.admission.admission_seconds.observe(began.elapsed().as_secs_f64());
     match reserved {
         Ok(decided) => {
             // The gateway keeps emergency shards for its busiest tenants.

@@ -8,13 +8,13 @@ use holdfast_client::{ReservationId, v1};
 use super::following::Following;
 use super::record::Record;
 use super::shared::{self, SharedWork, StoredWork};
+use crate::admission::Execution;
 use crate::admission::Refusal;
-use crate::admission::registry::{Registry, key, message};
 use crate::limits::{
     ADOPTION_PAUSE_MAX, ADOPTION_PAUSE_MIN, ADOPTION_ROUNDS_PER_DEADLINE, RECONCILE_INTERVAL,
 };
-use crate::proxy::exchange::Counted;
 use crate::proxy::{CurrentProxy, Proxy};
+use crate::registry::{Registry, key, message};
 use crate::upstream::Upstream;
 
 /// Resumes the work from before a restart. Call this before the reconciler starts, or it would settle the work by an estimate.
@@ -35,7 +35,7 @@ pub(crate) fn resume(proxy: &Arc<Proxy>) {
                         proxy.lists.note_made(&tally, batches.path, id, &upstream, &runs_at.id);
                     }
                     let shared = Some(SharedWork::of(&running, &tally, &upstream, &runs_at));
-                    Following { counted: Some(Counted::ByLedger(running)), shared, tally, runs_at }
+                    Following { counted: Some(Execution::ByLedger(running)), shared, tally, runs_at }
                         .spawn(proxy, false);
                 }
             }
@@ -50,11 +50,11 @@ pub(crate) fn resume(proxy: &Arc<Proxy>) {
 
 /// Adopts the work of gateways that have stopped renewing it, until the future is dropped.
 pub(crate) async fn adopt(current: CurrentProxy) {
-    current.get().admission.until_registry().await;
+    Registry::until_available(&current.get().admission).await;
     let mut is_first = true;
     loop {
         let proxy = current.get();
-        let round = match proxy.admission.registry() {
+        let round = match Registry::of(&proxy.admission) {
             Some(registry) => adopt_overdue(&proxy, &registry, is_first).await.ok(),
             None => None,
         };

@@ -10,12 +10,14 @@ use super::poll::{call, poll_slot};
 use super::record::Record;
 use super::shared::{SharedWork, StoredWork};
 use super::{RunsAt, refused};
+use crate::admission::Execution;
 use crate::admission::Refusal;
 use crate::admission::operations::Running;
 use crate::answer::ErrorAnswer;
-use crate::proxy::exchange::{Counted, stopping};
+use crate::proxy::exchange::stopping;
 use crate::proxy::job::Job;
 use crate::proxy::tally::UsageTally;
+use crate::registry::Registry;
 use crate::upstream::{Upstream, headers};
 
 impl SharedWork {
@@ -62,7 +64,7 @@ impl Job {
         upstream: &Upstream,
     ) -> Result<(), ErrorAnswer> {
         let mut taken = self.take_place_in_list(running.id()).await;
-        if self.parsed.is_background && taken.is_ok() && self.proxy.admission.registry().is_some() {
+        if self.parsed.is_background && taken.is_ok() && Registry::of(&self.proxy.admission).is_some() {
             // The query of a caller may have a secret.
             let address =
                 self.head.uri.path_and_query().and_then(|asked| headers::address(asked).parse().ok());
@@ -81,7 +83,7 @@ impl Job {
     }
 
     async fn announce(&self, shared: &SharedWork) -> Result<(), Refusal> {
-        match self.proxy.admission.registry_for(&self.tenant)? {
+        match Registry::for_tenant(&self.proxy.admission, &self.tenant)? {
             Some(registry) => shared.announce(&self.proxy, &registry).await,
             None => Ok(()),
         }
@@ -109,7 +111,7 @@ impl Job {
         let (Some(shared), Some(upstream), Some(registry)) = (
             self.shared.as_deref_mut().filter(|shared| shared.lacks_id()),
             proxy.upstreams.at(runs_at.upstream),
-            proxy.admission.registry(),
+            Registry::of(&proxy.admission),
         ) else {
             return Ok(());
         };
@@ -137,11 +139,11 @@ impl Job {
     /// As [`Job::share`]. The gateway follows the work all the same.
     pub(in crate::proxy) async fn follow(
         &mut self,
-        mut counted: Counted,
+        mut counted: Execution,
         runs_at: RunsAt,
     ) -> Result<(), ErrorAnswer> {
         let (proxy, mut shared) = (Arc::clone(&self.proxy), None);
-        if let (Counted::ByLedger(running), Some(upstream)) =
+        if let (Execution::ByLedger(running), Some(upstream)) =
             (&mut counted, proxy.upstreams.at(runs_at.upstream))
         {
             let work = shared.insert(SharedWork::of(running, &self.tally, &upstream, &runs_at));
@@ -162,7 +164,7 @@ impl Job {
         let shared = self.shared.take().filter(|shared| is_exact || shared.lacks_id());
         let place = self.made.take_if(|made| made.is_unanswered());
         let Some(registry) =
-            (shared.is_some() || place.is_some()).then(|| self.proxy.admission.registry()).flatten()
+            (shared.is_some() || place.is_some()).then(|| Registry::of(&self.proxy.admission)).flatten()
         else {
             return;
         };

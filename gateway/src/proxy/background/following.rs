@@ -14,19 +14,20 @@ use super::poll::{Found, Hint, Poller};
 use super::shared::{Follower, SharedWork};
 use super::streams::reports_completion;
 use super::{Followed, Key, RunsAt};
+use crate::admission::Execution;
 use crate::admission::operations::SharedEnd;
 use crate::limits::{
     BATCH_AGE_MAX, RECONCILE_INTERVAL, RENEWALS_PER_DEADLINE, RESPONSE_AGE_MAX, RESPONSE_ASKED_MIN,
     RESPONSE_ON_SHARD_MAX, RESPONSE_PAUSE_MAX,
 };
 use crate::proxy::Proxy;
-use crate::proxy::exchange::Counted;
 use crate::proxy::tally::UsageTally;
+use crate::registry::Registry;
 
 /// Work that this gateway follows.
 pub(super) struct Following {
     /// `None` if this gateway knows the work only from the registry.
-    pub(super) counted: Option<Counted>,
+    pub(super) counted: Option<Execution>,
     /// `None` on an emergency shard or an open route.
     pub(super) shared: Option<SharedWork>,
     pub(super) tally: UsageTally,
@@ -41,7 +42,7 @@ impl Following {
         let (tally, background) = (&self.tally, &proxy.background);
         let age_max = if tally.batch.is_some() { BATCH_AGE_MAX } else { RESPONSE_AGE_MAX };
         let poll_timeout = match &self.counted {
-            Some(Counted::ByShard(_)) => RESPONSE_ON_SHARD_MAX,
+            Some(Execution::ByShard(_)) => RESPONSE_ON_SHARD_MAX,
             _ => age_max.saturating_sub(tally.began.elapsed()).max(RESPONSE_ASKED_MIN),
         };
         let (hint, (tell, is_settled)) = (Arc::<Hint>::default(), watch::channel(false));
@@ -75,7 +76,7 @@ impl Following {
             let (mut following, proxy, _permit) = (self, &listed.proxy, permit);
             let ended = proxy.background.stop.run_until_cancelled(following.run(proxy, &poller, &tell)).await;
             // Only operations that the ledger counts can be resumed. The others end here, so that their shards can be closed.
-            if let (None, Some(Counted::ByLedger(running))) = (ended, following.counted) {
+            if let (None, Some(Execution::ByLedger(running))) = (ended, following.counted) {
                 running.suspend();
             }
         };
@@ -94,10 +95,12 @@ impl Following {
             Box::pin(self.settle(proxy, found)).await;
             tell.send_replace(true);
         }
-        if let Some(Counted::ByLedger(running)) = self.counted.take() {
+        if let Some(Execution::ByLedger(running)) = self.counted.take() {
             proxy.operations.leave(running).await;
         }
-        if is_settled && let Some((shared, registry)) = self.shared.as_ref().zip(proxy.admission.registry()) {
+        if is_settled
+            && let Some((shared, registry)) = self.shared.as_ref().zip(Registry::of(&proxy.admission))
+        {
             drop(Box::pin(shared.remove(&registry)).await);
         }
     }
@@ -118,7 +121,7 @@ impl Following {
         let Some(shared) = &self.shared else { return std::future::pending().await };
         let pause = Duration::from_millis(shared.usage_deadline_ms) / RENEWALS_PER_DEADLINE;
         loop {
-            let registry = proxy.admission.registry();
+            let registry = Registry::of(&proxy.admission);
             let claimed = match &registry {
                 Some(registry) => Box::pin(shared.claim(proxy, registry)).await.ok(),
                 None => Some(Follower::This),
@@ -133,7 +136,7 @@ impl Following {
             }
             tokio::select! {
                 () = tokio::time::sleep(if claimed.is_some() { pause } else { pause.min(RESPONSE_PAUSE_MAX) }) => {}
-                () = proxy.admission.until_registry(), if registry.is_none() => {}
+                () = Registry::until_available(&proxy.admission), if registry.is_none() => {}
             }
         }
     }
@@ -156,11 +159,11 @@ impl Following {
         let Some(named) = named else {
             tally.add_to_figures(proxy, &end, None);
             if let Some(counted) = self.counted.take() {
-                counted.end(proxy, end, details).await;
+                counted.end(&proxy.admission, end, details).await;
             }
             return;
         };
-        if let Some(Counted::ByLedger(running)) = &mut self.counted {
+        if let Some(Execution::ByLedger(running)) = &mut self.counted {
             proxy.operations.note_end(running, end, &details).await;
         }
         match proxy.operations.settle_shared(named, end, &details, is_read && !end.actual.is_empty()).await {
@@ -197,7 +200,7 @@ impl Following {
 
 async fn is_final(proxy: &Proxy, shared: Option<&SharedWork>) -> bool {
     // Without the registry, no other gateway knows the work.
-    let may_ask = proxy.admission.registry().is_some() && proxy.admission.breaker().is_reachable();
+    let may_ask = Registry::of(&proxy.admission).is_some() && proxy.admission.breaker().is_reachable();
     match shared.filter(|_| may_ask) {
         Some(shared) => Box::pin(shared.is_final(proxy)).await,
         None => false,

@@ -32,10 +32,10 @@ use tokio_util::task::TaskTracker;
 use super::Proxy;
 use super::stored::is_about_stored;
 use crate::admission::Refusal;
-use crate::admission::registry::Registry;
 use crate::answer::ErrorAnswer;
 use crate::limits::{BATCH_SETTLE_WAIT, BATCH_TENANT_DOWNLOADS_MAX, RESPONSES_MAX, SETTLE_TIMEOUT};
 use crate::llm::{ResponseState, Seen};
+use crate::registry::Registry;
 use crate::upstream::{Upstream, headers};
 use poll::Hint;
 use record::Record;
@@ -217,7 +217,8 @@ async fn take_up_all(
     (upstream, id): WorkId<'_>,
 ) -> Result<Vec<ReservationId>, Refusal> {
     let mut unsettled = Vec::new();
-    let Some((registry, upstream)) = proxy.admission.registry_for(tenant)?.zip(proxy.upstreams.at(upstream))
+    let Some((registry, upstream)) =
+        Registry::for_tenant(&proxy.admission, tenant)?.zip(proxy.upstreams.at(upstream))
     else {
         return Ok(unsettled);
     };

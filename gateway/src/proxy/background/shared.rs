@@ -11,9 +11,9 @@ use holdfast_proto::ledger::limits::REGISTRY_VALUE_BYTES_MAX;
 use prost::Message;
 
 use crate::admission::Refusal;
-use crate::admission::registry::{Registry, key, message, value};
 use crate::limits::{WORK_GROWTH_BYTES, WORK_KEPT_MS, WORK_LINKS_PAGE, WORK_UNANSWERED_MS};
 use crate::proxy::Proxy;
+use crate::registry::{Registry, key, message, value};
 
 pub(super) const SPACE: &str = "running_work";
 

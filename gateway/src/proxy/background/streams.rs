@@ -17,6 +17,7 @@ use crate::llm::{BACKGROUND_FORM, ResponseState, read_answer};
 use crate::proxy::Proxy;
 use crate::proxy::answering::collect;
 use crate::proxy::job::Job;
+use crate::registry::Registry;
 use crate::upstream::Upstream;
 
 /// A provider ends the streams of a response when it ends the response, so the first wait for them is short.
@@ -54,7 +55,9 @@ impl Job {
     }
 
     async fn note_open(&self, id: &str, open: &mut Vec<ReservationId>) -> Result<(), Refusal> {
-        let Some(registry) = self.proxy.admission.registry_for(&self.tenant)? else { return Ok(()) };
+        let Some(registry) = Registry::for_tenant(&self.proxy.admission, &self.tenant)? else {
+            return Ok(());
+        };
         for reservation in shared::reservations_of(&registry, id).await? {
             shared::change(&registry, &self.tenant, reservation, |work| work.open_streams += 1).await?;
             open.push(reservation);
@@ -91,7 +94,7 @@ impl Job {
         };
         for reservation in Vec::from_iter(own.chain(open)) {
             if let Some(registry) =
-                self.proxy.admission.registry().filter(|_| self.proxy.admission.breaker().is_reachable())
+                Registry::of(&self.proxy.admission).filter(|_| self.proxy.admission.breaker().is_reachable())
             {
                 drop(shared::change(&registry, &self.tenant, reservation, close).await);
             }
@@ -102,7 +105,7 @@ impl Job {
 impl SharedWork {
     /// Waits until no stream is open, and returns the tokens that callers have received. `None`: a stream's gateway seems lost.
     pub(super) async fn received(&self, proxy: &Proxy) -> Option<u64> {
-        let Some(registry) = proxy.admission.registry() else { return Some(0) };
+        let Some(registry) = Registry::of(&proxy.admission) else { return Some(0) };
         let (began, mut pause) = (Instant::now(), FIRST_PAUSE);
         while began.elapsed() < STREAMS_WAIT_MAX {
             match shared::read(&registry, &self.tenant, self.reservation).await.map(Option::unwrap_or_default)

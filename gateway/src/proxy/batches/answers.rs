@@ -13,13 +13,16 @@ use crate::llm::{BATCH_ID_FIELDS, BatchState, Body};
 use crate::proxy::background::{self, RunsAt};
 use crate::proxy::job::Job;
 use crate::proxy::stored::BatchIds;
+use crate::registry::Registry;
 use crate::upstream::Upstream;
 
 impl Job {
     /// Keeps room in the tenant's list, if the request makes a batch or a file.
     pub(in crate::proxy) async fn take_place_in_list(&mut self, made: ReservationId) -> Result<(), Refusal> {
         let Some(call) = self.parsed.batch.as_ref().filter(|call| call.makes_object()) else { return Ok(()) };
-        let Some(registry) = self.proxy.admission.registry_for(&self.tenant)? else { return Ok(()) };
+        let Some(registry) = Registry::for_tenant(&self.proxy.admission, &self.tenant)? else {
+            return Ok(());
+        };
         let (tenant, place) = (&self.tenant, ObjectEntry::unanswered(call.collection, made));
         if let Err(refusal) = place.write(&registry, tenant).await {
             let Refusal::Busy(_) = refusal else { return Err(refusal) };
@@ -36,9 +39,10 @@ impl Job {
 
     /// Adds what the request has made to the list that all gateways read. If this fails, the entry is written later.
     pub(in crate::proxy) async fn add_to_list(&mut self) {
-        if let (Some(entry), Ok(Some(registry))) =
-            (self.made.take_if(|made| !made.is_unanswered()), self.proxy.admission.registry_for(&self.tenant))
-        {
+        if let (Some(entry), Ok(Some(registry))) = (
+            self.made.take_if(|made| !made.is_unanswered()),
+            Registry::for_tenant(&self.proxy.admission, &self.tenant),
+        ) {
             drop(self.proxy.lists.write(&registry, &self.tenant, &entry).await);
         }
     }
@@ -97,7 +101,7 @@ impl Job {
         let (proxy, tenant) = (&self.proxy, &self.tenant);
         let entry = ObjectEntry::output(proxy, &file, upstream, &id);
         let written = async {
-            let registry = proxy.admission.registry_for(tenant)?;
+            let registry = Registry::for_tenant(&proxy.admission, tenant)?;
             if background::is_unsettled(proxy, registry.as_ref(), (upstream.index, &id)).await? {
                 match &registry {
                     Some(registry) => entry.write(registry, tenant).await?,
@@ -121,7 +125,7 @@ impl Job {
         upstream: &Upstream,
     ) -> Result<(), Refusal> {
         let (proxy, tenant) = (&self.proxy, &self.tenant);
-        let Some(registry) = proxy.admission.registry_for(tenant)? else { return Ok(()) };
+        let Some(registry) = Registry::for_tenant(&proxy.admission, tenant)? else { return Ok(()) };
         let is_meant =
             |entry: &ObjectEntry| entry.object.id == id && entry.object.upstream == upstream.config.name;
         let read = proxy

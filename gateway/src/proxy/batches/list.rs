@@ -20,6 +20,7 @@ use crate::proxy::exchange::{Caller, stopping};
 use crate::proxy::failure::bad_upstream;
 use crate::proxy::job::Job;
 use crate::proxy::stored::Owner;
+use crate::registry::Registry;
 
 impl Job {
     /// Answers a request for a list.
@@ -90,7 +91,7 @@ impl Job {
             let left = |at: usize| all[at..].iter().filter(|entry| is_shown(&entry.object)).count();
             !is_ascending && start(all).is_some_and(|at| left(at) >= wanted)
         };
-        let registry = self.proxy.admission.registry_for(&self.tenant).map_err(refused)?;
+        let registry = Registry::for_tenant(&self.proxy.admission, &self.tenant).map_err(refused)?;
         let all = self.proxy.lists.read(registry.as_ref(), &self.tenant, call.collection, is_enough).await;
         let mut all = all.map_err(refused)?;
         if is_ascending {

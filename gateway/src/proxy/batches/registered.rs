@@ -12,13 +12,13 @@ use prost::Message;
 use quick_cache::sync::Cache;
 
 use crate::admission::Refusal;
-use crate::admission::registry::{Registry, key, message, value};
 use crate::limits::{
     BATCH_LIST_IDS_MAX, BATCH_LIST_KEPT_MS, BATCH_LISTS_MAX, DELETED_KEPT_MS, RECONCILE_INTERVAL,
     WORK_KEPT_MS, WORK_UNANSWERED_MS,
 };
 use crate::proxy::tally::UsageTally;
 use crate::proxy::{CurrentProxy, Proxy};
+use crate::registry::{Registry, key, message, value};
 use crate::upstream::Upstream;
 
 const SPACE: &str = "stored_objects";
@@ -214,7 +214,7 @@ impl Lists {
         if let Some(entry) = self.waiting(tenant, OUTPUTS).into_iter().find(|entry| entry.name == name) {
             return Ok(Some(entry.object.id));
         }
-        let Some(registry) = proxy.admission.registry_for(tenant)? else { return Ok(None) };
+        let Some(registry) = Registry::for_tenant(&proxy.admission, tenant)? else { return Ok(None) };
         let entry = registry.get(&key(SPACE, Some(tenant), name)).await?;
         Ok(entry.as_ref().and_then(message::<StoredObject>).map(|object| object.id))
     }
@@ -224,10 +224,10 @@ impl Lists {
 pub(crate) async fn complete_lists(current: CurrentProxy) {
     let (admission, lists) = (Arc::clone(&current.get().admission), Arc::clone(&current.get().lists));
     loop {
-        admission.until_registry().await;
+        Registry::until_available(&admission).await;
         let waiting = lists.0.iter().filter(|(_, waiting)| !waiting.lock().is_empty());
         for (tenant, collection) in Vec::from_iter(waiting.map(|(key, _)| key)) {
-            if let Some(registry) = admission.registry().filter(|_| admission.breaker().is_reachable()) {
+            if let Some(registry) = Registry::of(&admission).filter(|_| admission.breaker().is_reachable()) {
                 drop(lists.write_all(&registry, &tenant, collection).await);
             }
         }

@@ -8,12 +8,12 @@ use crate::admission::journal::entries::Entries;
 use crate::admission::journal::store::Store;
 
 fn open(dir: &Path) -> Entries {
-    Store::open(dir).unwrap().entries().clone()
+    Store::open(dir, None).unwrap().entries().clone()
 }
 
 /// Writes twice. Returns the length of the file and its entries after the first write, then the whole file and its entries.
 fn write_twice(dir: &Path) -> ((usize, Entries), (Vec<u8>, Entries)) {
-    let mut store = Store::open(dir).unwrap();
+    let mut store = Store::open(dir, None).unwrap();
     [put("a", "1"), put("b", "2")].into_iter().for_each(|change| store.add(change));
     store.write().unwrap();
     let first = (fs::read(log(dir)).unwrap().len(), store.entries().clone());
@@ -51,7 +51,7 @@ fn a_flipped_bit_is_told_of_wherever_it_is() {
     let dir = tempfile::tempdir().unwrap();
     let (_, (file, all)) = write_twice(dir.path());
     // Opened and closed without a failure: the log ends with an empty frame.
-    Store::open(dir.path()).unwrap().write().unwrap();
+    Store::open(dir.path(), None).unwrap().write().unwrap();
     let ended = fs::read(log(dir.path())).unwrap();
     let empty_frame = 12;
     for at in 0..ended.len() {
@@ -85,7 +85,7 @@ fn a_newer_format_is_refused_by_name_and_left_as_it_is() {
     let checksum = crc32c::crc32c(&file[..16]).to_le_bytes();
     file[16..20].copy_from_slice(&checksum);
     fs::write(log(dir.path()), &file).unwrap();
-    let refused = Store::open(dir.path()).err().unwrap().to_string();
+    let refused = Store::open(dir.path(), None).err().unwrap().to_string();
     assert!(refused.contains("has the format 3"), "{refused}");
     assert_eq!(fs::read(log(dir.path())).unwrap(), file);
 }
@@ -93,7 +93,7 @@ fn a_newer_format_is_refused_by_name_and_left_as_it_is() {
 #[test]
 fn what_is_forgotten_gives_its_room_back() {
     let dir = tempfile::tempdir().unwrap();
-    let mut store = Store::open(dir.path()).unwrap();
+    let mut store = Store::open(dir.path(), None).unwrap();
     store.add(put("stays", "1"));
     let (value, mut longest) = (vec![7; 100_000], 0);
     for nth in 0..100 {

@@ -4,7 +4,6 @@
 mod damage;
 mod frames;
 mod running;
-mod taking_over;
 
 use std::path::{Path, PathBuf};
 

@@ -3,24 +3,27 @@
 //! If the gateway crashes in between, the store stays, and the next start takes over the same entries again. A store beside a
 //! newer log was made by a gateway that went back to the first release for a while. It is taken over too.
 
+#[cfg(test)]
+mod tests;
+
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::entries::Change;
-use super::store::{put_aside, sync_dir};
-use super::{JournalError, Space};
+use crate::admission::journal::{Change, JournalError, Space, TakeOver, put_aside, sync_dir};
 use crate::limits::{
     JOURNAL_CACHE_BYTES, JOURNAL_KEY_BYTES_MAX, JOURNAL_OPENINGS_MAX, JOURNAL_RELEASE_TIMEOUT,
 };
+
+pub(super) const TAKE_OVER: TakeOver = TakeOver { read, remove };
 
 const STORE: &str = "db";
 /// The name of the store while it is removed: the new log has all its entries.
 const TAKEN_OVER: &str = "db-taken-over";
 
 /// Reads the entries of the store. A store that cannot be read is moved aside, and the log says so.
-pub(super) fn read(dir: &Path) -> Result<Vec<Change>, JournalError> {
+fn read(dir: &Path) -> Result<Vec<Change>, JournalError> {
     if !dir.join(STORE).try_exists()? {
         return Ok(Vec::new());
     }
@@ -42,7 +45,7 @@ pub(super) fn read(dir: &Path) -> Result<Vec<Change>, JournalError> {
 }
 
 /// Removes the store after it was taken over.
-pub(super) fn remove(dir: &Path) -> io::Result<()> {
+fn remove(dir: &Path) -> io::Result<()> {
     let taken_over = dir.join(TAKEN_OVER);
     let clear = || unless_absent(fs::remove_dir_all(&taken_over));
     clear()?;
@@ -92,7 +95,7 @@ fn read_store(path: &Path) -> sled::Result<Vec<Change>> {
 
 /// Waits until sled's threads have released its file, which takes a moment after the store was closed. No other gateway can
 /// hold it, since `Journal` has its own lock.
-pub(super) fn wait_for_release(path: &Path) {
+fn wait_for_release(path: &Path) {
     let until = Instant::now() + JOURNAL_RELEASE_TIMEOUT;
     // If the file is absent or cannot be opened, sled reports that.
     while let Ok(Err(TryLockError::WouldBlock)) = File::open(path.join("db")).map(|file| file.try_lock())

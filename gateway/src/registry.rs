@@ -6,9 +6,8 @@ use holdfast_ceiling::Permit;
 use holdfast_client::{CallError, Client, TenantId, v1};
 use prost::Message;
 
-use super::ledger_breaker::NotAsked;
-use super::policy::Policy;
-use super::{Admission, Refusal};
+use crate::admission::policy::Policy;
+use crate::admission::{Admission, Refusal};
 use crate::limits::{END_DEADLINE, REGISTRY_WRITE_MS};
 
 /// Calls to the registry.
@@ -34,11 +33,12 @@ pub(crate) fn message<M: Message + Default>(entry: &v1::RegistryEntry) -> Option
     M::decode(&entry.value.as_ref()?.bytes[..]).ok()
 }
 
-impl Admission {
+impl Registry {
     /// The registry for the gateway's own tasks. These calls outlast an election. `None` under earlier rules, or without a policy.
-    pub(crate) fn registry(&self) -> Option<Registry> {
-        let client = self.client.with_deadline(self.breaker.deadline.max(END_DEADLINE));
-        self.policy()
+    pub(crate) fn of(admission: &Admission) -> Option<Registry> {
+        let client = admission.client().with_deadline(admission.breaker().deadline.max(END_DEADLINE));
+        admission
+            .policy()
             .is_some_and(|policy| policy.has_registry())
             .then_some(Registry { client, _permit: None })
     }
@@ -47,35 +47,21 @@ impl Admission {
     ///
     /// # Errors
     /// The ledger did not answer lately, or too many requests wait for it.
-    pub(crate) fn registry_for(&self, tenant: &TenantId) -> Result<Option<Registry>, Refusal> {
-        if self.registry().is_none() {
+    pub(crate) fn for_tenant(admission: &Admission, tenant: &TenantId) -> Result<Option<Registry>, Refusal> {
+        if Registry::of(admission).is_none() {
             return Ok(None);
         }
-        let permit = self.breaker.enter(Some(tenant))?;
-        let client = self.client.with_deadline(self.breaker.deadline);
+        let permit = admission.breaker().enter(Some(tenant))?;
+        let client = admission.client().with_deadline(admission.breaker().deadline);
         Ok(Some(Registry { client, _permit: Some(Arc::new(permit)) }))
     }
 
     /// Waits until the active rules have the registry.
-    pub(crate) async fn until_registry(&self) {
+    pub(crate) async fn until_available(admission: &Admission) {
         let has_it =
             |policy: &Option<Arc<Policy>>| policy.as_ref().is_some_and(|policy| policy.has_registry());
-        if self.policy.clone().wait_for(has_it).await.is_err() {
+        if admission.latest().wait_for(has_it).await.is_err() {
             std::future::pending::<()>().await;
-        }
-    }
-
-    /// The ledger's time, as far as this gateway knows it.
-    pub(crate) fn ledger_ms(&self) -> u64 {
-        self.client.ledger_ms()
-    }
-}
-
-impl From<NotAsked> for Refusal {
-    fn from(why: NotAsked) -> Refusal {
-        match why {
-            NotAsked::Busy(full) => Refusal::Full(full),
-            NotAsked::Away(_) => Refusal::Unavailable(why.as_str().to_owned()),
         }
     }
 }

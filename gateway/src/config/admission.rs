@@ -1,0 +1,40 @@
+//! What admission needs of the configuration.
+
+use super::{GatewayConfig, Ledger};
+use crate::admission::policy::Aliases;
+use crate::admission::{AdmissionSettings, BreakerSettings};
+
+impl GatewayConfig {
+    pub(crate) fn admission(&self) -> AdmissionSettings {
+        let Ledger { deadline_ms, waiting_max, breaker_failures, breaker_ms, shards, .. } = self.ledger;
+        let forwarded = self.forwarded();
+        // Most gateways never see media. Their routes get shards once a request has named them.
+        let of_paths = forwarded.iter().filter(|rule| rule.kind().is_none()).map(|rule| &rule.route);
+        let of_envoy = Some(&self.envoy.default_route).filter(|_| !self.envoy_listen.is_empty());
+        AdmissionSettings {
+            rules_version: self.rules_version,
+            breaker: BreakerSettings { deadline_ms, waiting_max, breaker_failures, breaker_ms },
+            shards_max: shards as usize,
+            shard_routes: of_paths.chain(of_envoy).filter_map(|route| route.parse().ok()).collect(),
+            shard_round_ms: self.shard_round_ms,
+            traffic_round_ms: self.traffic_round_ms,
+            ..AdmissionSettings::new(self.name.clone(), self.data_dir.clone())
+        }
+    }
+
+    /// The aliases of all upstreams.
+    pub(crate) fn aliases(&self) -> Aliases {
+        let (mut all, upstreams) = (Aliases::default(), self.used_upstreams());
+        for (alias, model) in upstreams.iter().flat_map(|(_, upstream)| &upstream.aliases) {
+            // What is an alias at one upstream may be a model at another.
+            let serving = upstreams.iter().filter(|(_, upstream)| upstream.names(alias));
+            all.add(
+                alias,
+                model,
+                serving.map(|(_, upstream)| upstream.model_for(alias).to_owned()).collect(),
+            );
+        }
+        upstreams.iter().flat_map(|(_, upstream)| &upstream.models).for_each(|pattern| all.serve(pattern));
+        all
+    }
+}
