@@ -55,9 +55,11 @@
 //! - [`core`] makes the decisions. It has no I/O, no clock and no randomness.
 //! - No lock is held across an await. Every queue is bounded; every task has an owner that awaits it
 //!   ([`Client::close`]).
-//! - This crate knows neither Raft nor disks.
+//! - This crate knows no Raft. Only its module `admission` writes to a disk.
 
 mod admin;
+#[cfg(feature = "admission")]
+pub mod admission;
 mod client;
 mod command;
 pub mod core;

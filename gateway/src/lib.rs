@@ -8,6 +8,7 @@
 //! # Floors
 //!
 //! A module imports only from the floors below its own. So no door imports another. `tests/floors.rs` checks this.
+//! All dealings with the ledger are in [`holdfast_client::admission`].
 //!
 //! | floor | |
 //! | --- | --- |
@@ -17,9 +18,8 @@
 //! | `identity`, `upstream` | who calls; the servers that requests go to |
 //! | `answer`, `registry` | errors and quota headers; stored work that all gateways know |
 //! | `config`, `metrics`, `review` | what operators set, what they see, and what cannot work in their plans |
-//! | `admission` | all dealings with the ledger: policy, operations, journal, emergency shards, reports, traffic |
 //! | [`llm`] | the providers' APIs, without I/O |
-//! | `breaker`, `lazy_timeout`, `log_throttle`, `trace_id` | small tools |
+//! | `lazy_timeout`, `trace_id` | small tools |
 //! | [`limits`] | fixed maxima and timeouts |
 //!
 //! # Architecture invariants
@@ -31,10 +31,8 @@
 //! - No lock is held across an await, every queue is bounded, no stream is buffered whole.
 //! - This crate knows neither Raft nor the internals of the book.
 
-mod admission;
 mod answer;
 mod api;
-mod breaker;
 mod config;
 mod envoy;
 mod http;
@@ -42,7 +40,6 @@ mod identity;
 mod lazy_timeout;
 pub mod limits;
 pub mod llm;
-mod log_throttle;
 mod metrics;
 mod moved;
 mod proxy;
@@ -53,22 +50,15 @@ mod serve;
 mod trace_id;
 mod upstream;
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
-pub use admission::operations::{NoReceipts, OperationReceipts};
 #[doc(hidden)]
 pub use api::openapi;
 pub use config::{
     Access, AccessMode, CompletionBound, ConfigProblem, Envoy, EnvoyCount, EnvoyUnit, GatewayConfig, Ledger,
     Method, PathRule, Problem, Requests, Upstream,
 };
+use holdfast_client::admission::parts::unix_ms;
+pub use holdfast_client::admission::{NoReceipts, OperationReceipts};
 pub use llm::{Dialect, estimator_digest, satisfies_estimator};
 #[doc(hidden)]
 pub use moved::{openai, stand_in};
 pub use serve::{Gateway, JournalError, Readiness, Reloader, ServeError};
-
-/// The wall clock, in milliseconds since the Unix epoch.
-fn unix_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-}

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use holdfast_ceiling::Permit;
+use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::parts::{Admission, Refusal};
 use holdfast_client::{CallError, Client, TenantId, v1};
 use prost::Message;
 
-use crate::admission::policy::Policy;
-use crate::admission::{Admission, Refusal};
 use crate::limits::{END_DEADLINE, REGISTRY_WRITE_MS};
 
 /// Calls to the registry.

@@ -8,9 +8,8 @@ use imports::{Floors, code_and_tests, names_after, sources};
 const FLOORS: Floors = Floors {
     modules: &[
         &["limits", "unix_ms"],
-        &["breaker", "lazy_timeout", "log_throttle", "trace_id"],
+        &["lazy_timeout", "trace_id"],
         &["llm"],
-        &["admission"],
         &["config", "metrics", "review"],
         &["answer", "registry"],
         &["identity", "upstream"],

@@ -32,8 +32,18 @@ impl LogLevel {
 }
 
 fn parse(filter: &str) -> Result<EnvFilter, String> {
-    EnvFilter::try_new(with_quiet_raft(filter))
+    EnvFilter::try_new(with_quiet_raft(&with_admission(filter)))
         .map_err(|e| format!("log_level: {filter:?} is not a filter: {e}"))
+}
+
+/// The gateway's admission is in the client crate. A filter that names the gateway applies to it too.
+fn with_admission(filter: &str) -> String {
+    let moved = filter.split(',').filter_map(|directive| {
+        let rest = directive.trim().strip_prefix("holdfast_gateway")?;
+        let rest = rest.strip_prefix("::admission").or(Some(rest).filter(|rest| !rest.starts_with("::")))?;
+        Some(format!(",holdfast_client::admission::parts{}", rest.replace("::reach", "::ledger_breaker")))
+    });
+    moved.fold(filter.to_owned(), |all, one| all + &one)
 }
 
 /// Writes log lines that match `filter` to standard error, but not the same ones again and again.
@@ -82,4 +92,22 @@ pub fn is_json() -> bool {
 pub fn last_line(message: &str, mut fields: Map<String, Value>) {
     fields.insert("message".into(), message.into());
     eprintln!("{}", json::line("ERROR", "holdfast", fields));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filter_for_the_gateway_applies_to_its_admission() {
+        for (filter, added) in [
+            ("info", ""),
+            ("info,holdfast_gateway::proxy=debug", ""),
+            ("info, holdfast_gateway=debug", ",holdfast_client::admission::parts=debug"),
+            ("holdfast_gateway", ",holdfast_client::admission::parts"),
+            ("holdfast_gateway::admission::shards=off", ",holdfast_client::admission::parts::shards=off"),
+        ] {
+            assert_eq!(with_admission(filter), format!("{filter}{added}"));
+        }
+    }
 }

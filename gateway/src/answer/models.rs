@@ -1,13 +1,13 @@
 //! Refusals of a model. All doors give them before the ledger is asked.
 
 use axum::http::StatusCode;
+use holdfast_client::admission::parts::policy::{Ambiguous, Policy};
 use holdfast_proto::ledger::SentLabels;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::ModelList;
 use serde_json::Map;
 
 use super::{ErrorAnswer, shown};
-use crate::admission::policy::{Ambiguous, Policy};
 
 /// Patterns of a list that a refusal names.
 const PATTERNS_SHOWN_MAX: usize = 20;

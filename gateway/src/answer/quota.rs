@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use axum::http::header::HeaderMap;
+use holdfast_client::admission::parts::Grant;
+use holdfast_client::admission::parts::policy::{Counted, Policy};
 use holdfast_client::{Failure, Tier};
 use holdfast_proto::figures::{self, room};
 use holdfast_proto::ledger::answer::Rejection;
@@ -11,8 +13,6 @@ use holdfast_proto::ledger::{self, Amounts};
 use holdfast_proto::v1::{QuotaLine, Unit};
 
 use super::{Style, headers};
-use crate::admission::Grant;
-use crate::admission::policy::{Counted, Policy};
 use crate::unix_ms;
 
 /// How long the caller of a refused request should wait, ms. `None`: waiting does not help.

@@ -2,12 +2,12 @@
 
 use std::fmt;
 
+use holdfast_client::admission::parts::policy::Policy;
 use holdfast_client::{Labels, SentLabels, v1};
 use holdfast_proto::ledger::labels::KEY;
 use holdfast_proto::ledger::plan::LabelSource;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 
-use crate::admission::policy::Policy;
 use crate::identity::Caller;
 
 /// The members of an object of texts, also those that come twice.

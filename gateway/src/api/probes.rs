@@ -6,12 +6,12 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
+use holdfast_client::admission::parts::outage::Outage;
+use holdfast_client::admission::parts::policy::Policy;
 use holdfast_proto::ledger::plan::OnUnavailable;
 use holdfast_tls::Certificates;
 
 use super::JsonApi;
-use crate::admission::outage::Outage;
-use crate::admission::policy::Policy;
 use crate::limits::CLOCK_OFF_MAX;
 use crate::metrics::ByCertificate;
 

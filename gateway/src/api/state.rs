@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use holdfast_ceiling::Ceiling;
 use holdfast_client::Client;
+use holdfast_client::admission::parts::ledger_breaker::LedgerBreaker;
+use holdfast_client::admission::parts::reports::Reports;
+use holdfast_client::admission::parts::shards::Shards;
+use holdfast_client::admission::parts::traffic::Traffic;
+use holdfast_client::admission::parts::{Accounting, Admission};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::reservations::{OnShards, Owners};
-use crate::admission::ledger_breaker::LedgerBreaker;
-use crate::admission::reports::Reports;
-use crate::admission::shards::Shards;
-use crate::admission::traffic::Traffic;
-use crate::admission::{Accounting, Admission};
 use crate::config::GatewayConfig;
 use crate::identity::Credentials;
 use crate::identity::OwnCertificates;

@@ -1,8 +1,9 @@
 //! What admission needs of the configuration.
 
+use holdfast_client::admission::parts::policy::Aliases;
+use holdfast_client::admission::parts::{AdmissionSettings, BreakerSettings};
+
 use super::{GatewayConfig, Ledger};
-use crate::admission::policy::Aliases;
-use crate::admission::{AdmissionSettings, BreakerSettings};
 
 impl GatewayConfig {
     pub(crate) fn admission(&self) -> AdmissionSettings {

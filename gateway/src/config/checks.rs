@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use axum::http::HeaderName;
+use holdfast_client::admission::parts::operation_id;
 use holdfast_client::limits::SHARDS_MAX;
 use holdfast_config::Findings;
 use holdfast_oidc::KEY_PREFIX;
@@ -14,7 +15,6 @@ use tracing::level_filters::LevelFilter;
 use super::paths::wrong_path;
 use super::upstreams::wrong_pattern;
 use super::{ApiKey, Envoy, GatewayConfig, Requests, Upstream};
-use crate::admission::operation_id;
 
 impl GatewayConfig {
     pub(super) fn check_doors(&self, findings: &mut Findings) {

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, StatusCode};
+use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::parts::{Grant, Refusal};
 use holdfast_client::{Amounts, Failure, Unit};
 use holdfast_proto::ledger::answer::Rejection;
 use holdfast_proto::v1::QuotaLine;
@@ -13,8 +15,6 @@ use super::api::service::ratelimit::v3::RateLimitResponse;
 use super::api::service::ratelimit::v3::rate_limit_response::{Code, DescriptorStatus};
 use super::descriptors::DescribedRequest;
 use super::statuses::{Refused, statuses};
-use crate::admission::policy::Policy;
-use crate::admission::{Grant, Refusal};
 use crate::answer::{ErrorAnswer, Standing, Style};
 use crate::unix_ms;
 

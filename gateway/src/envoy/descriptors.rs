@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::hash::{BuildHasher, RandomState};
 use std::str::FromStr;
 
+use holdfast_client::admission::parts::names::use_ids;
 use holdfast_client::usage::Details;
 use holdfast_client::{Amounts, ErrorReason, Failure, Labels, SentLabels, Unit};
 use holdfast_proto::ledger::command::Request;
@@ -18,7 +19,6 @@ use super::api::extensions::common::ratelimit::v3::RateLimitDescriptor;
 use super::api::service::ratelimit::v3::RateLimitRequest;
 use super::hold::{self, Hold};
 use super::statuses::Shown;
-use crate::admission::names::use_ids;
 use crate::config::{Envoy, EnvoyCount};
 use crate::limits::ENVOY_QUESTIONS_MAX;
 

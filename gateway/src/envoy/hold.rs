@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use holdfast_client::admission::parts::reports::Settlement;
 use holdfast_client::{Amounts, Reservation, ReservationId, Unit};
 use prost_types::value::Kind;
 use prost_types::{Struct, Value};
@@ -14,7 +15,6 @@ use tokio::time::{Instant, timeout_at};
 use super::EnvoyDoor;
 use super::descriptors::DescribedRequest;
 use super::reports;
-use crate::admission::reports::Settlement;
 
 /// The key in descriptors and in the metadata of an answer.
 pub(super) const KEY: &str = "holdfast_hold";

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use holdfast_client::admission::parts::ledger_breaker::LedgerBreaker;
 use holdfast_client::core::Asked;
 use holdfast_client::{Client, ReservationId};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use crate::admission::ledger_breaker::LedgerBreaker;
 use crate::limits::{ENVOY_CHECK_PAUSE, ENVOY_SILENCE};
 
 /// Whether the ledger is out of reach for Envoy's port.
@@ -96,8 +96,9 @@ impl Outage {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use holdfast_client::admission::parts::BreakerSettings;
+
     use super::*;
-    use crate::admission::BreakerSettings;
 
     #[tokio::test]
     async fn each_outage_has_its_own_time() {

@@ -1,5 +1,7 @@
 //! Books usage that Envoy reports after an answer. The usage is real, so it is always booked, as debt if need be.
 
+use holdfast_client::admission::parts::names::half;
+use holdfast_client::admission::parts::reports::{Booked, Origin, Usage};
 use holdfast_client::{CallError, Done, ErrorReason, Unit};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::IdempotencyKey;
@@ -9,8 +11,6 @@ use super::EnvoyDoor;
 use super::api::service::ratelimit::v3::rate_limit_response::Code;
 use super::descriptors::{DescribedRequest, Invalid};
 use super::service::Undecided;
-use crate::admission::names::half;
-use crate::admission::reports::{Booked, Origin, Usage};
 
 /// Books a report. Returns `OverLimit` if a limit had nothing left before it.
 ///

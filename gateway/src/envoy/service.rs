@@ -6,6 +6,11 @@
 use std::sync::Arc;
 
 use holdfast_ceiling::{Ceiling, Full, Permit};
+use holdfast_client::admission::parts::log_throttle::LogThrottle;
+use holdfast_client::admission::parts::operation_id;
+use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::parts::shards::{NotStarted, ShardRun};
+use holdfast_client::admission::parts::{AtOnce, Grant, Refusal};
 use holdfast_client::core::OperationEnd;
 use holdfast_client::usage::Details;
 use holdfast_client::{ErrorReason, Failure, Reservation, v1};
@@ -27,13 +32,8 @@ use super::deadline::answer_timeout;
 use super::descriptors::{DescribedRequest, Invalid, Questions};
 use super::hold::{self, Hold};
 use super::reports;
-use crate::admission::operation_id;
-use crate::admission::policy::Policy;
-use crate::admission::shards::{NotStarted, ShardRun};
-use crate::admission::{AtOnce, Grant, Refusal};
 use crate::answer::{ErrorAnswer, check_model};
 use crate::limits::ENVOY_BOOKING_MAX;
-use crate::log_throttle::LogThrottle;
 use crate::metrics::{Outcome, Reason};
 use crate::trace_id::trace_id;
 

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use holdfast_client::admission::parts::operations::Operations;
+use holdfast_client::admission::parts::policy::Latest;
+use holdfast_client::admission::parts::reports::Reports;
+use holdfast_client::admission::parts::runs::Runs;
+use holdfast_client::admission::parts::shards::Shards;
+use holdfast_client::admission::parts::traffic::Traffic;
+use holdfast_client::admission::parts::{Accounting, Admission, BreakerSettings};
 use holdfast_proto::ledger::ids::RegionName;
 use tokio_util::task::TaskTracker;
 
 use super::outage::Outage;
-use crate::admission::operations::Operations;
-use crate::admission::policy::Latest;
-use crate::admission::reports::Reports;
-use crate::admission::runs::Runs;
-use crate::admission::shards::Shards;
-use crate::admission::traffic::Traffic;
-use crate::admission::{Accounting, Admission, BreakerSettings};
 use crate::config::GatewayConfig;
 use crate::identity::Credentials;
 use crate::metrics::Metrics;

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_client::admission::parts::policy::Counted;
 use holdfast_client::{Amounts, Labels};
 use holdfast_proto::figures::room;
 use holdfast_proto::ledger;
@@ -11,7 +12,6 @@ use holdfast_proto::ledger::plan::{Level, Limit, Period, Shape};
 
 use super::api::service::ratelimit::v3::rate_limit_response::rate_limit::Unit;
 use super::api::service::ratelimit::v3::rate_limit_response::{Code, DescriptorStatus, RateLimit};
-use crate::admission::policy::Counted;
 
 /// What a descriptor is about.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -14,6 +14,8 @@ use std::time::Instant;
 
 use axum::http::HeaderMap;
 use axum::http::header::{AUTHORIZATION, ORIGIN};
+use holdfast_client::admission::parts::ledger_breaker::{LedgerBreaker, NotAsked};
+use holdfast_client::admission::parts::policy::CredentialCache;
 use holdfast_client::v1::{CredentialEntry, HolderRole};
 use holdfast_client::{CallError, Client, ErrorReason, Labels};
 use holdfast_oidc::{Verifier, is_token};
@@ -26,8 +28,6 @@ use holdfast_tls::Peer;
 use quick_cache::sync::Cache;
 use sha2::{Digest, Sha256};
 
-use crate::admission::ledger_breaker::{LedgerBreaker, NotAsked};
-use crate::admission::policy::CredentialCache;
 use crate::answer::ErrorAnswer;
 use crate::limits::{CREDENTIAL_TTL, CREDENTIALS_CACHED_MAX, UNKNOWN_CREDENTIAL_TTL};
 use crate::llm::APIS;
@@ -397,9 +397,9 @@ fn name_in<T: FromStr<Err = IdError>>(headers: &HeaderMap, header: &str) -> Resu
 mod tests {
     #![allow(clippy::unwrap_used)]
     use axum::http::HeaderValue;
+    use holdfast_client::admission::parts::BreakerSettings;
 
     use super::*;
-    use crate::admission::BreakerSettings;
 
     #[test]
     fn headers_name_callers_in_utf_8() {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use holdfast_ceiling::Ceilings;
+use holdfast_client::admission::parts::metrics::AdmissionMetrics;
 use prometheus_client::encoding::{EncodeLabelSet, prometheus_text};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -17,7 +18,6 @@ use prometheus_client::registry::{Registry, Unit};
 
 use self::gen_ai::GenAi;
 use self::unpriced::Unpriced;
-use crate::admission::metrics::AdmissionMetrics;
 
 /// The metrics of one gateway.
 pub(crate) struct Metrics {

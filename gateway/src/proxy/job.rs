@@ -11,6 +11,8 @@ use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap};
 use axum::http::request::Parts;
 use axum::response::Response;
 use holdfast_ceiling::Permit;
+use holdfast_client::admission::parts::Execution;
+use holdfast_client::admission::parts::operations::Running;
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{Amounts, TenantId};
 use holdfast_https::{Pieces, PooledBody};
@@ -28,8 +30,6 @@ use super::outgoing::Outgoing;
 use super::request::ParsedRequest;
 use super::tally::UsageTally;
 use super::upstream_errors;
-use crate::admission::Execution;
-use crate::admission::operations::Running;
 use crate::answer::ErrorAnswer;
 use crate::llm::{
     Api, Expected, Form, ProviderError, ResponseState, Verdict, forbidden, is_error, without_account_ids,

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
+use holdfast_client::admission::parts::policy::{Cost, Policy};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::{Metered, Price, TOKEN_PARTS};
 
 use super::request::ParsedRequest;
-use crate::admission::policy::{Cost, Policy};
 use crate::answer::{ErrorAnswer, shown};
 use crate::limits::MODELS_PER_REQUEST_MAX;
 use crate::llm::{Form, Pricing, is_priced_option};

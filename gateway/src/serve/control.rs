@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use holdfast_client::admission::parts::policy::Aliases;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{ServeError, addresses_of};
-use crate::admission::policy::Aliases;
 use crate::config::GatewayConfig;
 use crate::metrics::Metrics;
 use crate::proxy::CurrentProxy;

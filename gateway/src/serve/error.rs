@@ -1,6 +1,7 @@
 //! Errors of a gateway as a whole.
 
-use crate::admission::journal;
+use holdfast_client::admission::parts::journal;
+
 use crate::config::ConfigProblem;
 
 /// Why a gateway did not start, or why it ended.

@@ -17,6 +17,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use holdfast_ceiling::{Ceilings, Seats};
+use holdfast_client::admission::parts::operations::{NoReceipts, OperationReceipts};
+use holdfast_client::admission::parts::{Accounting, Admission, AdmissionSettings};
 use holdfast_client::{Client, ClientBuilder};
 use holdfast_config::Configuration;
 use holdfast_oidc::Verifier;
@@ -29,8 +31,6 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::admission::operations::{NoReceipts, OperationReceipts};
-use crate::admission::{Accounting, Admission, AdmissionSettings};
 use crate::api::{self, JsonApi};
 use crate::config::{AccessMode, ConfigProblem, GatewayConfig};
 use crate::envoy::{self, EnvoyDoor};

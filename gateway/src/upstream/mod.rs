@@ -18,6 +18,7 @@ use axum::http::request::Parts;
 use axum::http::uri::PathAndQuery;
 use axum::http::{Request, Response, StatusCode, Uri};
 use holdfast_client::Scheduler;
+use holdfast_client::admission::parts::breaker::Breaker;
 use holdfast_https::{Pieces, Pool, PooledBody, SendError};
 use holdfast_proto::ledger::ids::TenantId;
 use holdfast_proto::ledger::plan::Match;
@@ -27,7 +28,6 @@ use quick_cache::sync::Cache;
 use self::headers::{address, for_upstream};
 use self::keys::Keys;
 use self::waits::Waits;
-use crate::breaker::Breaker;
 use crate::config::{self, CompletionBound};
 use crate::limits::{
     BATCH_DOWNLOADS_MAX, RESPONSE_QUESTIONS_MAX, UPSTREAM_FAILURES_MAX, UPSTREAM_MODELS_LEARNED_MAX,

@@ -20,7 +20,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("proto/codegen", &[]),
     ("support/ceiling", &["proto"]),
     ("support/oidc", &["config", "https", "proto"]),
-    ("client", &["proto", "tls"]),
+    ("client", &["ceiling", "open-files", "proto", "tls"]),
     ("node", &["ceiling", "config", "https", "ledger", "oidc", "open-files", "proto", "tls"]),
     ("gateway/stand-in", &[]),
     (

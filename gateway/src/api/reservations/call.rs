@@ -11,6 +11,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use holdfast_client::admission::parts::ledger_breaker::NotAsked;
 use holdfast_client::{CallError, Client, Decided, Done, ErrorReason, Failure, v1};
 use holdfast_proto::json::{Limit, Tombstone};
 use holdfast_proto::ledger::ReservationId;
@@ -22,7 +23,6 @@ use tokio::time::timeout;
 
 use super::problem;
 use super::receipt::Answered;
-use crate::admission::ledger_breaker::NotAsked;
 use crate::answer::ErrorAnswer;
 use crate::api::{JsonApi, labels};
 use crate::identity::Caller;

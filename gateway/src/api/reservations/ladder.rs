@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::http::HeaderMap;
+use holdfast_client::admission::parts::policy::Policy;
 use holdfast_client::{Tier, v1};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ModelName;
@@ -11,7 +12,6 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::on_shard::ReserveRequest;
-use crate::admission::policy::Policy;
 use crate::answer::Standing;
 use crate::llm::dependents_of;
 

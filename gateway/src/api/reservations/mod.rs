@@ -37,8 +37,9 @@ pub(crate) use self::owners::Owners;
 pub(crate) use self::problem::of_identity;
 use self::problem::{invalid, of_call};
 pub(super) use self::values::{Id, Name};
-use crate::admission::policy::Policy;
-use crate::admission::reports::Settlement as WaitingSettlement;
+use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::parts::reports::Settlement as WaitingSettlement;
+
 use crate::answer::ErrorAnswer;
 use crate::config::{Method, PathRule};
 use crate::identity::Caller;

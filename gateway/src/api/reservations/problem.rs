@@ -3,12 +3,12 @@
 //! An answer with 503 says that nothing was done. If something may have been done, the status is 504.
 
 use axum::http::StatusCode;
+use holdfast_client::admission::parts::outage::Outage;
 use holdfast_client::{CallError, ErrorReason, Failure, FieldError};
 use holdfast_proto::documents;
 use holdfast_proto::json::{Bare, Refusal, object};
 use schemars::JsonSchema;
 
-use crate::admission::outage::Outage;
 use crate::answer::{ErrorAnswer, Problem};
 
 /// An error of the API for reservations

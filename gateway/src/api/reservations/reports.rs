@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use bytes::Bytes;
+use holdfast_client::admission::parts::reports::{Booked, Origin, Usage};
 use holdfast_client::{CallError, Done, ErrorReason, State, Tier, v1};
 use holdfast_proto::ledger::command::Report;
 use holdfast_proto::words::Word;
@@ -13,7 +14,6 @@ use super::call::Call;
 use super::fields::read;
 use super::problem::{self, of_call};
 use super::receipt::Answered;
-use crate::admission::reports::{Booked, Origin, Usage};
 use crate::answer::{ErrorAnswer, check_model};
 
 /// Books a report, also if the caller hangs up. Repeating it books nothing twice.

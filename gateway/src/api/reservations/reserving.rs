@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use axum::response::Response;
+use holdfast_client::admission::parts::Refusal;
 use holdfast_client::{CallError, Done, ErrorReason, Failure, SentLabels};
 use holdfast_proto::json::{self, object};
 use holdfast_proto::ledger::answer::Reason;
@@ -16,7 +17,6 @@ use super::ladder;
 use super::on_shard::ReserveRequest;
 use super::problem::{invalid, of_call, of_model, taken};
 use super::values::{Amounts, Name, Stated};
-use crate::admission::Refusal;
 use crate::answer::{ErrorAnswer, check_model, wait_ms};
 use crate::api::labels;
 

@@ -11,6 +11,7 @@ use axum::http::{HeaderMap, Uri};
 use axum::response::Redirect;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use holdfast_client::admission::parts::log_throttle::LogThrottle;
 use holdfast_oidc::{Attempt, SignInError, TokenError, Verifier};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
@@ -18,7 +19,6 @@ use crate::answer::shown;
 use crate::api::JsonApi;
 use crate::identity::site::{SameSite, Site};
 use crate::limits::{RETURN_BYTES_MAX, SIGN_IN_LIFE};
-use crate::log_throttle::LogThrottle;
 
 pub(super) const CALLBACK: &str = "/console/callback";
 const HOME: &str = "/console/";

@@ -2,13 +2,13 @@
 //! gateways, and only the browser's cookie has the new secret.
 
 use axum::http::StatusCode;
+use holdfast_client::admission::parts::policy::CredentialCache;
 use holdfast_client::{CallError, Client, KeyError};
 use holdfast_proto::access::Role;
 use holdfast_proto::ledger::command::RemoveCredential;
 use holdfast_proto::ledger::credential::Holder;
 
 use super::JsonApi;
-use crate::admission::policy::CredentialCache;
 use crate::answer::ErrorAnswer;
 use crate::identity::Visitor;
 use crate::limits::{KEY_SESSION_LIFE, LINK_LABEL, LINK_SESSION_LABEL};

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_client::admission::parts::Execution;
+use holdfast_client::admission::parts::Refusal;
 use holdfast_client::{ReservationId, v1};
 
 use super::following::Following;
 use super::record::Record;
 use super::shared::{self, SharedWork, StoredWork};
-use crate::admission::Execution;
-use crate::admission::Refusal;
 use crate::limits::{
     ADOPTION_PAUSE_MAX, ADOPTION_PAUSE_MIN, ADOPTION_ROUNDS_PER_DEADLINE, RECONCILE_INTERVAL,
 };

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use axum::http::Method;
 use holdfast_client::ReservationId;
+use holdfast_client::admission::parts::Execution;
+use holdfast_client::admission::parts::Refusal;
+use holdfast_client::admission::parts::operations::Running;
 
 use super::following::Following;
 use super::poll::{call, poll_slot};
 use super::record::Record;
 use super::shared::{SharedWork, StoredWork};
 use super::{RunsAt, refused};
-use crate::admission::Execution;
-use crate::admission::Refusal;
-use crate::admission::operations::Running;
 use crate::answer::ErrorAnswer;
 use crate::proxy::exchange::stopping;
 use crate::proxy::job::Job;

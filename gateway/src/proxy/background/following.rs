@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use holdfast_client::admission::parts::Execution;
+use holdfast_client::admission::parts::operations::SharedEnd;
 use holdfast_client::core::OperationEnd;
 use holdfast_client::usage::Details;
 use holdfast_proto::convert::events::amounts_in_words;
@@ -14,8 +16,6 @@ use super::poll::{Found, Hint, Poller};
 use super::shared::{Follower, SharedWork};
 use super::streams::reports_completion;
 use super::{Followed, Key, RunsAt};
-use crate::admission::Execution;
-use crate::admission::operations::SharedEnd;
 use crate::limits::{
     BATCH_AGE_MAX, RECONCILE_INTERVAL, RENEWALS_PER_DEADLINE, RESPONSE_AGE_MAX, RESPONSE_ASKED_MIN,
     RESPONSE_ON_SHARD_MAX, RESPONSE_PAUSE_MAX,

@@ -23,22 +23,22 @@ use axum::http::{StatusCode, Uri};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use holdfast_ceiling::{Ceiling, Ceilings, Full};
+use holdfast_client::admission::parts::Refusal;
 use holdfast_client::{ReservationId, TenantId};
 use parking_lot::{Mutex, MutexGuard};
+use poll::Hint;
+use record::Record;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::Proxy;
 use super::stored::is_about_stored;
-use crate::admission::Refusal;
 use crate::answer::ErrorAnswer;
 use crate::limits::{BATCH_SETTLE_WAIT, BATCH_TENANT_DOWNLOADS_MAX, RESPONSES_MAX, SETTLE_TIMEOUT};
 use crate::llm::{ResponseState, Seen};
 use crate::registry::Registry;
 use crate::upstream::{Upstream, headers};
-use poll::Hint;
-use record::Record;
 
 pub(crate) use adoption::{adopt, resume};
 pub(super) use poll::{get, poll_slot};

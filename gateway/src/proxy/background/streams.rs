@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use axum::http::{Method, StatusCode};
 use holdfast_client::ReservationId;
+use holdfast_client::admission::parts::Refusal;
 
 use super::poll::{get, pause_after, poll_slot};
 use super::shared::{self, SharedWork, StoredWork};
-use crate::admission::Refusal;
 use crate::answer::ErrorAnswer;
 use crate::limits::STREAMS_WAIT_MAX;
 use crate::llm::{BACKGROUND_FORM, ResponseState, read_answer};

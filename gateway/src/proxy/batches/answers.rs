@@ -1,12 +1,12 @@
 //! What the gateway does with a provider's answer about a batch or a file, before the caller gets it.
 
 use bytes::Bytes;
+use holdfast_client::admission::parts::Refusal;
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{Amounts, ReservationId};
 
 use super::registered::ObjectEntry;
 use super::{Action, BatchCall};
-use crate::admission::Refusal;
 use crate::answer::ErrorAnswer;
 use crate::limits::BATCH_PAGE_MAX;
 use crate::llm::{BATCH_ID_FIELDS, BatchState, Body};

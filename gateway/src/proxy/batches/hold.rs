@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_client::admission::parts::policy::Policy;
 use holdfast_client::{Amounts, Unit};
 use holdfast_proto::ledger::plan::{Metered, Price};
 use serde::{Deserialize, Serialize};
 
 use super::Asking;
 use super::lines::{Lines, in_line};
-use crate::admission::policy::Policy;
 use crate::answer::{ErrorAnswer, shown};
 use crate::llm::{APIS, BATCH_TIER, BatchApi, BatchRequests, Estimate, Form, Medium, PathKind};
 use crate::proxy::request::ParsedRequest;

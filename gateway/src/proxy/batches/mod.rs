@@ -16,9 +16,11 @@ use std::sync::Arc;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, Uri};
 use bytes::Bytes;
+use holdfast_client::admission::parts::policy::Policy;
 use holdfast_client::{SentLabels, TenantId};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::Price;
+use lines::Lines;
 
 use super::arrival::arrive;
 use super::background::{self, get, refused};
@@ -26,13 +28,11 @@ use super::failure::bad_upstream;
 use super::request::ParsedRequest;
 use super::stored::BatchIds;
 use super::{Proxy, aside};
-use crate::admission::policy::Policy;
 use crate::answer::{ErrorAnswer, shown};
 use crate::config::PathRule;
 use crate::limits::HUGE_BODY_BYTES;
 use crate::llm::{BatchApi, BatchRequests, Body, PathKind};
 use crate::upstream::{Home, Upstream};
-use lines::Lines;
 
 pub(super) use hold::BatchHold;
 pub(crate) use registered::complete_lists;

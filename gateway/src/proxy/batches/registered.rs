@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use holdfast_client::admission::parts::Refusal;
 use holdfast_client::{ReservationId, TenantId, v1};
 use parking_lot::Mutex;
 use prost::Message;
 use quick_cache::sync::Cache;
 
-use crate::admission::Refusal;
 use crate::limits::{
     BATCH_LIST_IDS_MAX, BATCH_LIST_KEPT_MS, BATCH_LISTS_MAX, DELETED_KEPT_MS, RECONCILE_INTERVAL,
     WORK_KEPT_MS, WORK_UNANSWERED_MS,

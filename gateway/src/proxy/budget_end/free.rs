@@ -6,14 +6,14 @@
 
 use axum::http::Method;
 use axum::http::request::Parts;
+use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::parts::reports::Origin;
+use holdfast_client::admission::parts::{Grant, Refusal};
 use holdfast_client::{Amounts, Failure, SentLabels, Unit, v1};
 use holdfast_proto::ledger::answer::Reason;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::{Level, Limit};
 
-use crate::admission::policy::Policy;
-use crate::admission::reports::Origin;
-use crate::admission::{Grant, Refusal};
 use crate::config::PathRule;
 use crate::llm::{Form, PathKind};
 use crate::proxy::Proxy;

@@ -3,6 +3,8 @@
 mod free;
 
 use axum::http::request::Parts;
+use holdfast_client::admission::parts::Refusal;
+use holdfast_client::admission::parts::policy::Policy;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::Price;
 use holdfast_proto::ledger::{Amounts, Unit};
@@ -10,8 +12,6 @@ use holdfast_proto::money::short_decimal;
 
 use super::Proxy;
 use super::request::ParsedRequest;
-use crate::admission::Refusal;
-use crate::admission::policy::Policy;
 use crate::answer::{Agent, ErrorAnswer};
 use crate::config::PathRule;
 use crate::limits::AGENT_TOKENS_MIN;

@@ -6,6 +6,7 @@ mod relay;
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
 use bytes::Bytes;
+use holdfast_client::admission::parts::policy::Policy;
 use holdfast_client::core::OperationEnd;
 use holdfast_proto::ledger::plan::{Bill, Metered, Price};
 
@@ -13,7 +14,6 @@ use super::arrival::too_large;
 use super::prices::{Prices, no_price};
 use super::request::ParsedRequest;
 use super::tally::UsageTally;
-use crate::admission::policy::Policy;
 use crate::answer::{ErrorAnswer, shown};
 use crate::config::{PathRule, Requests};
 use crate::llm::{Body, BodyError, Estimate, Form, MEDIA_FORM, Media, MediaAnswer, Multipart, PathKind};

@@ -13,13 +13,13 @@ use std::sync::Arc;
 
 use axum::http::Uri;
 use holdfast_client::SentLabels;
+use holdfast_client::admission::parts::policy::{Allowed, Policy};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ModelName;
 
 use super::azure::deployment_in;
 use super::job::Job;
 use super::request::ParsedRequest;
-use crate::admission::policy::{Allowed, Policy};
 use crate::answer::ErrorAnswer;
 use crate::limits::MODELS_PER_REQUEST_MAX;
 use crate::llm::{Body, Form};

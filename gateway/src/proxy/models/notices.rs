@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_client::admission::parts::log_throttle::LogThrottle;
 use holdfast_proto::ledger::ids::TenantId;
 use parking_lot::Mutex;
 
 use crate::answer::{ErrorAnswer, shown};
 use crate::limits::MODELS_LOGGED_MAX;
-use crate::log_throttle::LogThrottle;
 
 /// Logs the first refusal of each model at once, and further ones now and then.
 #[derive(Default)]

@@ -11,7 +11,10 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::admission::journal::{Change, JournalError, Space, TakeOver, put_aside, sync_dir};
+use holdfast_client::admission::parts::journal::{
+    Change, JournalError, Space, TakeOver, put_aside, sync_dir,
+};
+
 use crate::limits::{
     JOURNAL_CACHE_BYTES, JOURNAL_KEY_BYTES_MAX, JOURNAL_OPENINGS_MAX, JOURNAL_RELEASE_TIMEOUT,
 };

@@ -4,8 +4,9 @@
 use std::fs;
 use std::path::Path;
 
+use holdfast_client::admission::parts::journal::Journal;
+
 use super::{TAKE_OVER, wait_for_release};
-use crate::admission::journal::Journal;
 
 /// Makes a journal as the first release left it.
 fn leave_earlier(dir: &Path, left: &[(&str, &str)]) {

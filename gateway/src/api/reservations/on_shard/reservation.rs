@@ -4,6 +4,8 @@ use axum::Json;
 use axum::http::HeaderValue;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use holdfast_client::admission::parts::reports::{Origin, Reports};
+use holdfast_client::admission::parts::shards::{NotStarted, ShardRun};
 use holdfast_client::core::OperationEnd;
 use holdfast_client::core::wallet::{NamedRun, RunRefusal, used_amounts};
 use holdfast_client::limits::SHARD_HOLD_MS;
@@ -20,8 +22,6 @@ use holdfast_proto::ledger::record::Subject;
 use holdfast_proto::words::Word;
 
 use super::ReserveRequest;
-use crate::admission::reports::{Origin, Reports};
-use crate::admission::shards::{NotStarted, ShardRun};
 use crate::api::reservations::receipt::{Answered, OfShard};
 use crate::limits::REPLAY_TTL;
 

@@ -1,0 +1,6 @@
+//! Admits the requests of a gateway, also through crashes and outages.
+
+#[doc(hidden)]
+pub mod parts;
+
+pub use parts::operations::{NoReceipts, OperationReceipts};

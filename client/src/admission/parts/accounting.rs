@@ -1,0 +1,176 @@
+//! The parts that count usage. A gateway has each of them once, and every door takes those that it needs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::AdmissionSettings;
+use super::journal::{Journal, JournalError};
+use super::ledger_breaker::LedgerBreaker;
+use super::members::Members;
+use super::metrics::AdmissionMetrics;
+use super::operations::Operations;
+use super::policy::{self, Aliases, CredentialCache, Latest, Policy};
+use super::reports::Reports;
+use super::runs::Runs;
+use super::shards::{ShardJournal, Shards};
+use super::traffic::{self, Traffic};
+use crate::{Client, usage, v1};
+
+/// The ledger as a gateway sees it, and what stands in for it while it does not answer.
+pub struct Accounting {
+    /// The name of this gateway.
+    pub name: String,
+    pub client: Client,
+    pub policy: Latest,
+    /// Whether the ledger answers. Used for all calls that a caller of the HTTP port waits for.
+    pub breaker: Arc<LedgerBreaker>,
+    /// What the gateway needs after a crash.
+    pub journal: Arc<Journal>,
+    pub operations: Arc<Operations>,
+    /// Emergency shards, used while the ledger does not answer.
+    pub shards: Arc<Shards>,
+    /// Usage that happened without a hold.
+    pub reports: Arc<Reports>,
+    /// Requests that ran without the ledger, for the usage record.
+    pub runs: Arc<Runs>,
+    /// What was refused, for the ledger.
+    pub traffic: Arc<Traffic>,
+    pub metrics: Arc<AdmissionMetrics>,
+    /// Running exchanges and settlements. The gateway waits for them when it stops.
+    pub tasks: TaskTracker,
+    /// Cancelled when the background tasks must end.
+    pub stop: CancellationToken,
+    background: TaskTracker,
+    latest: watch::Sender<Option<Arc<Policy>>>,
+    members: Members,
+    rules_version: u32,
+    traffic_round: Duration,
+}
+
+impl Accounting {
+    /// Opens the journal, and blocks meanwhile. Neither this call nor `client` has asked the ledger yet.
+    pub fn open(
+        settings: &AdmissionSettings,
+        client: Client,
+        metrics: Arc<AdmissionMetrics>,
+    ) -> Result<Accounting, JournalError> {
+        let (latest, policy) = watch::channel(None);
+        let members = Members::new(&settings.data_dir, &client);
+        let tasks = TaskTracker::new();
+        let breaker = LedgerBreaker::probing(&settings.breaker, &client, Arc::clone(&metrics));
+        let (journal, left) = Journal::open(&settings.data_dir.join("journal"), settings.take_over)?;
+        let journal = Arc::new(journal);
+        // For operations of which the gateway knows no more, such as those that ran when it was killed.
+        let own = v1::UsageDetails { gateway: settings.name.clone(), ..Default::default() };
+        let operations = Operations::new(
+            Arc::clone(&journal),
+            &left,
+            &client.with_details(usage::details(own)),
+            breaker.deadline,
+            Arc::clone(&settings.receipts),
+            tasks.clone(),
+            Arc::clone(&metrics),
+        );
+        let runs = Runs::new(
+            &settings.name,
+            &journal,
+            &left,
+            &client,
+            policy.clone(),
+            Arc::clone(&breaker),
+            Arc::clone(&metrics),
+        );
+        let shards = Shards::new(
+            settings,
+            &client,
+            policy.clone(),
+            Arc::clone(&breaker),
+            Arc::clone(&metrics),
+            ShardJournal::new(Arc::clone(&journal), Arc::clone(&runs)),
+            &left,
+        );
+        let traffic = Arc::new(Traffic::new(&metrics.ceilings, policy.clone()));
+        let reports = Reports::new(
+            &journal,
+            &left,
+            &client,
+            policy.clone(),
+            Arc::clone(&breaker),
+            Arc::clone(&traffic),
+            Arc::clone(&metrics),
+        );
+        let name = settings.name.clone();
+        Ok(Accounting {
+            name,
+            client,
+            policy,
+            breaker,
+            journal,
+            operations,
+            shards,
+            reports,
+            runs,
+            traffic,
+            metrics,
+            tasks,
+            stop: CancellationToken::new(),
+            background: TaskTracker::new(),
+            latest,
+            members,
+            rules_version: settings.rules_version,
+            traffic_round: Duration::from_millis(settings.traffic_round_ms),
+        })
+    }
+
+    /// Begins the work in the background: follows the plan, keeps shards, and books what the journal has.
+    pub fn start(&self, aliases: watch::Receiver<Arc<Aliases>>, credentials: Arc<dyn CredentialCache>) {
+        let (client, stop) = (|| self.client.clone(), || self.stop.clone());
+        let (metrics, latest) = (Arc::clone(&self.metrics), self.latest.clone());
+        self.spawn(
+            policy::follow(client(), self.rules_version, aliases, credentials, metrics, latest, stop())
+                .boxed(),
+        );
+        self.spawn_until_stop(self.members.clone().keep().boxed());
+        self.spawn(Arc::clone(&self.breaker).watch(stop()).boxed());
+        self.spawn(Arc::clone(&self.operations).reconcile(stop()).boxed());
+        self.spawn(Arc::clone(&self.operations).keep_spare(self.name.clone(), stop()).boxed());
+        self.spawn(Arc::clone(&self.shards).keep(stop()).boxed());
+        self.spawn(Arc::clone(&self.reports).run(stop()).boxed());
+        self.spawn(Arc::clone(&self.runs).run(stop()).boxed());
+        self.spawn(
+            traffic::report(
+                Arc::clone(&self.traffic),
+                client(),
+                self.name.clone(),
+                self.traffic_round,
+                stop(),
+            )
+            .boxed(),
+        );
+    }
+
+    /// Runs a task that ends soon after [`Accounting::stop`]. Tasks are boxed, so that the runtime's code is compiled once for all.
+    pub fn spawn(&self, task: BoxFuture<'static, ()>) {
+        self.background.spawn(task);
+    }
+
+    /// Runs a task that may be dropped at any moment.
+    pub fn spawn_until_stop(&self, task: BoxFuture<'static, ()>) {
+        self.spawn(self.stop.clone().run_until_cancelled_owned(task).map(drop).boxed());
+    }
+
+    /// Ends the background tasks, which return the shards. What the ledger has not confirmed by then stays in the journal.
+    pub async fn close(&self) {
+        self.stop.cancel();
+        self.background.close();
+        self.background.wait().await;
+        self.journal.close().await;
+        self.client.clone().close().await;
+    }
+}

@@ -1,0 +1,119 @@
+//! Admits and starts a request in one call of the ledger, for requests that can run at once. This saves one of three quorum writes.
+//!
+//! The journal must have the operation before that call, also if the ledger then refuses. So callers that were refused lately take
+//! the two steps, and a storm of refusals uses neither the disk nor the slots of an upstream.
+
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::{Duration, Instant};
+
+use holdfast_proto::ledger::command::Request;
+use tokio::time::timeout;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use super::{Admission, Grant, Refusal};
+use crate::admission::parts::ledger_breaker::NotAsked;
+use crate::admission::parts::limits::{JOURNAL_SHARE_OF_DEADLINE, REFUSED_CALLERS, TWO_STEPS_AFTER_REFUSAL};
+use crate::admission::parts::operations::Announced;
+use crate::{Brief, CallError, ErrorReason, SentLabels};
+
+/// A reservation whose operation is in the journal already.
+pub struct AtOnce {
+    pub answer: Brief,
+    pub operation: Announced,
+}
+
+/// For each caller, the number of admissions that still take two steps. Each run and each key is a caller of its own.
+/// Callers with the same hash share a counter.
+pub(super) struct RefusedCallers(Box<[AtomicU8]>);
+
+impl RefusedCallers {
+    pub(super) fn new() -> Self {
+        RefusedCallers((0..REFUSED_CALLERS).map(|_| AtomicU8::new(0)).collect())
+    }
+
+    fn of(&self, request: &Request, labels: &SentLabels) -> &AtomicU8 {
+        let user = request.user.as_ref().map_or("", |user| user.as_str());
+        let values = labels.named.iter().chain(labels.of_credential.iter()).map(|(_, value)| value);
+        let of_tenant = xxh3_64(request.tenant.as_str().as_bytes());
+        let hash =
+            values.chain([user]).fold(of_tenant, |hash, name| xxh3_64_with_seed(name.as_bytes(), hash));
+        &self.0[hash as usize % REFUSED_CALLERS]
+    }
+
+    pub(super) fn note(&self, request: &Request, labels: &SentLabels, is_refused: bool) {
+        let next = |left: u8| if is_refused { Some(TWO_STEPS_AFTER_REFUSAL) } else { left.checked_sub(1) };
+        // Fails if the counter stays 0.
+        let _ = self.of(request, labels).fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+    }
+}
+
+impl Admission {
+    /// Whether the ledger will probably admit a request.
+    pub fn expects_to_admit(&self, request: &Request, labels: &SentLabels) -> bool {
+        self.refused.of(request, labels).load(Ordering::Relaxed) == 0 && self.breaker.is_reachable()
+    }
+
+    /// As [`Admission::admit`], in one step if that is possible.
+    pub async fn admit_at_once(&self, request: &Request, labels: &SentLabels) -> Result<Grant, Refusal> {
+        match self.ask_at_once(request, labels, self.breaker.deadline).await {
+            Err(Refusal::Unavailable(why)) => {
+                // The journal should know that the operation has not run. Otherwise the caller would pay for it after a crash.
+                let _ =
+                    timeout(self.breaker.deadline / JOURNAL_SHARE_OF_DEADLINE, self.journal.flush()).await;
+                self.out_of_reach(request, labels, why)
+            }
+            decided => decided,
+        }
+    }
+
+    /// As [`Admission::ask`], in one step if that is possible.
+    pub async fn ask_at_once(
+        &self,
+        request: &Request,
+        labels: &SentLabels,
+        deadline: Duration,
+    ) -> Result<Grant, Refusal> {
+        let began = Instant::now();
+        if let Some(decided) = self.try_at_once(request, labels, began, deadline).await {
+            return decided;
+        }
+        Box::pin(self.ask(request, labels, None, deadline.saturating_sub(began.elapsed()))).await
+    }
+
+    /// `None`: nothing is held, and the request has to take the two steps.
+    async fn try_at_once(
+        &self,
+        request: &Request,
+        labels: &SentLabels,
+        began: Instant,
+        deadline: Duration,
+    ) -> Option<Result<Grant, Refusal>> {
+        let journal_timeout = deadline / JOURNAL_SHARE_OF_DEADLINE;
+        let policy = self.policy().filter(|_| self.operations.can_announce(journal_timeout))?;
+        let _permit = match self.breaker.enter(Some(&request.tenant)) {
+            Ok(permit) => permit,
+            Err(NotAsked::Busy(full)) => return Some(Err(Refusal::Full(full))),
+            Err(NotAsked::Away(_)) => return None,
+        };
+        let mut operation = timeout(journal_timeout, self.operations.announce(&self.name)).await.ok()??;
+        let (id, name) = operation.ids();
+        let client = self.client_for(labels, deadline.saturating_sub(began.elapsed()));
+        operation.may_be_held = true;
+        let outcome = client.reserve_started_brief(id, request.clone(), name).await;
+        operation.may_be_held = matches!(outcome, Ok(_) | Err(CallError::Unknown(_)));
+        // Not earlier, since the gateway may share its disk with a node.
+        if outcome.is_ok() {
+            self.operations.want_spare();
+        }
+        // The client has learned the ledger's time from such a refusal.
+        if matches!(
+            outcome.as_ref().err().and_then(CallError::reason),
+            Some(ErrorReason::IdInFuture | ErrorReason::IdTooOld)
+        ) {
+            return None;
+        }
+        let answer = self.observe(outcome.into(), began, request, labels, &policy);
+        let at_once = answer.map(|answer| Some(Box::new(AtOnce { answer, operation })));
+        Some(at_once.map(|at_once| Grant { at_once, ..Grant::uncounted(policy) }))
+    }
+}

@@ -1,0 +1,23 @@
+//! What this gateway tells the usage record about a request. Details never have a prompt, an answer or a secret.
+
+use super::Admission;
+use crate::usage::{self, Details};
+use crate::v1;
+
+impl Admission {
+    /// What a door knows of a request, with the name of this gateway. Empty while the cluster has no usage record, so that an
+    /// earlier release can still read the journal.
+    pub fn details(&self, known: v1::UsageDetails) -> Details {
+        if self.policy.borrow().as_ref().is_some_and(|policy| !policy.has_record()) {
+            return Details::NONE;
+        }
+        usage::details(v1::UsageDetails { gateway: self.name.clone(), ..known })
+    }
+}
+
+/// The same details without tokens and prices: for another row about the request, which must not count them again.
+pub(super) fn without_items(details: &Details) -> Details {
+    let all = v1::UsageDetails::of(details).unwrap_or_default();
+    let (tokens, fees, factors) = Default::default();
+    usage::details(v1::UsageDetails { tokens, fees, factors, price_generation: 0, ..all })
+}

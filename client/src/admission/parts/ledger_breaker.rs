@@ -1,0 +1,242 @@
+//! A circuit breaker for the ledger. It learns whether the ledger answers from all calls that a caller waits for, and from probes of its own.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use holdfast_ceiling::{Ceiling, Full, Permit};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::BreakerSettings;
+use super::outage::Outage;
+use crate::admission::parts::breaker::Breaker;
+use crate::admission::parts::limits::{PROBE_DEADLINE_MIN, PROBE_PAUSE, PROBE_PAUSE_REFUSED};
+use crate::admission::parts::metrics::AdmissionMetrics;
+use crate::{CallError, Client, ErrorReason, TenantId};
+
+/// Bounds the calls of one port to the ledger: how long they take, how many wait, and none while the ledger is away.
+pub struct LedgerBreaker {
+    /// How long one call may take.
+    pub deadline: Duration,
+    /// Permits for calls that wait for the ledger.
+    waiting: Ceiling,
+    /// The same for calls that find out who a caller is. Anybody can cause these, so they have their own ceiling.
+    unnamed: Ceiling,
+    state: Mutex<Breaker>,
+    /// The cause of the latest failure.
+    outage: Mutex<Outage>,
+    started: Instant,
+    /// When the ledger last answered a caller, ms after `started`.
+    answered_ms: AtomicU64,
+    /// The client for probes. `None` if this port makes none.
+    prober: Option<Client>,
+    /// The pause between two probes while the breaker is open.
+    pause: Duration,
+    /// Tells [`LedgerBreaker::watch`] that the breaker has opened.
+    opened: Notify,
+    metrics: Arc<AdmissionMetrics>,
+}
+
+/// Why the gateway does not call the ledger now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotAsked {
+    /// The ledger answers, but too many calls wait for it.
+    Busy(Full),
+    /// The ledger did not decide lately.
+    Away(Outage),
+}
+
+impl NotAsked {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            NotAsked::Busy(_) => "too many requests wait for the ledger",
+            NotAsked::Away(outage) => outage.why(),
+        }
+    }
+}
+
+impl LedgerBreaker {
+    /// Without probes. Only an answer to a running call closes its breaker.
+    pub fn new(bounds: &BreakerSettings, metrics: Arc<AdmissionMetrics>) -> Arc<Self> {
+        Self::with(bounds, None, metrics)
+    }
+
+    /// With probes. [`LedgerBreaker::watch`] must run.
+    pub(crate) fn probing(
+        bounds: &BreakerSettings,
+        client: &Client,
+        metrics: Arc<AdmissionMetrics>,
+    ) -> Arc<Self> {
+        let deadline = Duration::from_millis(bounds.deadline_ms).max(PROBE_DEADLINE_MIN);
+        Self::with(bounds, Some(client.with_deadline(deadline).with_fast_failure()), metrics)
+    }
+
+    fn with(bounds: &BreakerSettings, prober: Option<Client>, metrics: Arc<AdmissionMetrics>) -> Arc<Self> {
+        let ceiling = |name| metrics.ceilings.add(name, bounds.waiting_max.into());
+        let (waiting, unnamed) = (ceiling("ledger_waiting"), ceiling("credential_lookups"));
+        LedgerBreaker::within(bounds, waiting, unnamed, prober, metrics)
+    }
+
+    /// For another port, whose calls wait under their own ceiling. It makes no probes.
+    pub fn of_port(&self, bounds: &BreakerSettings, ceiling: &'static str) -> Arc<Self> {
+        let waiting = self.metrics.ceilings.add(ceiling, bounds.waiting_max.into());
+        LedgerBreaker::within(bounds, waiting, self.unnamed.clone(), None, Arc::clone(&self.metrics))
+    }
+
+    fn within(
+        bounds: &BreakerSettings,
+        waiting: Ceiling,
+        unnamed: Ceiling,
+        prober: Option<Client>,
+        metrics: Arc<AdmissionMetrics>,
+    ) -> Arc<Self> {
+        Arc::new(LedgerBreaker {
+            deadline: Duration::from_millis(bounds.deadline_ms),
+            waiting,
+            unnamed,
+            state: Mutex::new(Breaker::new(bounds.breaker_failures, bounds.breaker_ms)),
+            outage: Mutex::default(),
+            started: Instant::now(),
+            answered_ms: AtomicU64::new(0),
+            prober,
+            pause: Duration::from_millis(bounds.breaker_ms).min(PROBE_PAUSE),
+            opened: Notify::new(),
+            metrics,
+        })
+    }
+
+    /// Takes a permit for a call to the ledger. Report the result with [`LedgerBreaker::answered`] or [`LedgerBreaker::failed`].
+    ///
+    /// # Errors
+    /// Says why the call must not be made now.
+    pub fn enter(&self, tenant: Option<&TenantId>) -> Result<Permit, NotAsked> {
+        self.enter_by(&self.waiting, tenant)
+    }
+
+    /// As [`LedgerBreaker::enter`], for a caller who is not identified yet.
+    pub fn enter_unnamed(&self) -> Result<Permit, NotAsked> {
+        self.enter_by(&self.unnamed, None)
+    }
+
+    fn enter_by(&self, ceiling: &Ceiling, tenant: Option<&TenantId>) -> Result<Permit, NotAsked> {
+        // In an outage the plan decides, however many earlier calls still wait.
+        if !self.is_reachable() {
+            return Err(NotAsked::Away(*self.outage.lock()));
+        }
+        ceiling.take(tenant, 1).map_err(NotAsked::Busy)
+    }
+
+    /// Probes the ledger until `stop` is cancelled: while it is away, and while no caller gets an answer from it. A load balancer
+    /// sends no requests to a gateway that is not ready, so requests cannot be what finds the ledger again.
+    pub async fn watch(self: Arc<Self>, stop: CancellationToken) {
+        let probing = async {
+            loop {
+                let answered_ms = self.answered_ms.load(Ordering::Relaxed);
+                let pause = match self.is_reachable() {
+                    true => PROBE_PAUSE,
+                    false if self.all_refuse() => self.pause.min(PROBE_PAUSE_REFUSED),
+                    false => self.pause,
+                };
+                let _ = timeout(pause, self.opened.notified()).await;
+                if !self.is_reachable() || self.answered_ms.load(Ordering::Relaxed) == answered_ms {
+                    self.probe().await;
+                }
+            }
+        };
+        stop.run_until_cancelled(probing).await;
+    }
+
+    /// Whether the ledger answers now. Waits longer than an election takes, so one failure opens the breaker.
+    pub(crate) async fn probe(&self) -> bool {
+        let Some(client) = &self.prober else { return self.is_reachable() };
+        let answered_ms = self.answered_ms.load(Ordering::Relaxed);
+        // A short answer that only a leader with a quorum gives.
+        let why = match client.plans().await.map_err(CallError::without_access) {
+            Err(CallError::Unavailable(failure)) if failure.reason != ErrorReason::Overloaded => {
+                failure.to_string()
+            }
+            Err(CallError::Unknown(unknown)) => unknown.why,
+            _ => {
+                // The failures of callers go on counting: a ledger may answer reads and no writes.
+                if !self.is_reachable() {
+                    self.answered();
+                }
+                return true;
+            }
+        };
+        if self.answered_ms.load(Ordering::Relaxed) == answered_ms {
+            self.note_failure(&why, true);
+        }
+        false
+    }
+
+    /// Whether the ledger answered lately.
+    pub fn is_reachable(&self) -> bool {
+        !self.state().is_open()
+    }
+
+    /// Why the ledger does not decide. `None` if it answered lately.
+    pub fn outage(&self) -> Option<Outage> {
+        (!self.is_reachable()).then(|| *self.outage.lock())
+    }
+
+    /// Why the gateway has no plan.
+    pub fn why_no_plan(&self) -> &'static str {
+        self.outage().map_or("the gateway has not read the plan yet", Outage::why)
+    }
+
+    /// Reports that the ledger answered, also if it refused.
+    pub fn answered(&self) {
+        self.answered_ms.store(self.now_ms(), Ordering::Relaxed);
+        if self.state().answered() {
+            tracing::info!("the ledger answers again");
+        }
+    }
+
+    /// Reports that the ledger did not answer in time.
+    pub fn failed(&self, why: &str) {
+        self.metrics.ledger_unavailable.inc();
+        self.note_failure(why, self.all_refuse());
+    }
+
+    fn all_refuse(&self) -> bool {
+        self.prober.as_ref().is_some_and(Client::all_members_refuse)
+    }
+
+    /// `is_certain`: no further failure is needed to know that the ledger is away.
+    fn note_failure(&self, why: &str, is_certain: bool) {
+        let note = if is_certain { Breaker::trip } else { Breaker::failed };
+        let outage = Outage::of(why);
+        let before = std::mem::replace(&mut *self.outage.lock(), outage);
+        let has_opened = note(&mut self.state(), self.now_ms());
+        if has_opened {
+            self.opened.notify_one();
+        }
+        match outage.refusal() {
+            Some(refusal) if has_opened || before != outage && !self.is_reachable() => {
+                tracing::error!(
+                    why,
+                    "{refusal}; until that is corrected, requests follow the plan's on_unavailable"
+                );
+            }
+            None if has_opened => {
+                tracing::warn!(
+                    why,
+                    "the ledger does not answer; until it does, requests follow the plan's on_unavailable"
+                );
+            }
+            _ => {}
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, Breaker> {
+        self.state.lock()
+    }
+
+    fn now_ms(&self) -> u64 {
+        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+}

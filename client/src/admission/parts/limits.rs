@@ -1,0 +1,192 @@
+//! Limits and times of admission, with the reasons for their values.
+
+use std::time::Duration;
+
+/// How long an answer waits for its settlement, so that the next quota call includes it. After that, the settlement continues
+/// in the background.
+pub const SETTLE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// How often the gateway looks for operations whose end was not confirmed and that no task works on.
+pub const RECONCILE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Operations that are reconciled at the same time.
+pub const RECONCILE_AT_ONCE_MAX: usize = 64;
+
+/// Longest pause between two attempts to end an operation whose usage is not known.
+pub const UNKNOWN_RETRY_MAX: Duration = Duration::from_secs(60);
+
+/// The interval at which the gateway looks whether the members have changed, or asks those that it remembers.
+pub const MEMBERS_ROUND: Duration = Duration::from_secs(1);
+
+/// Largest file of remembered members, bytes.
+pub const MEMBERS_FILE_BYTES_MAX: u64 = 64 << 10;
+
+/// How long a call that ends an operation may take. After that the reconciler takes over.
+pub const END_DEADLINE: Duration = Duration::from_secs(10);
+
+/// Renewals within one usage deadline, so that two of them may fail.
+pub const RENEWALS_PER_DEADLINE: u32 = 3;
+
+/// Longest key of an entry in the journal, bytes. A reservation id has 16, a digest 32.
+pub const JOURNAL_KEY_BYTES_MAX: usize = 64;
+
+/// Largest value of an entry in the journal, bytes: room for 256 names of 255 bytes, and as much again for their other data.
+pub const JOURNAL_VALUE_BYTES_MAX: usize = 128 << 10;
+
+/// The maximum size of one write to the journal, so that callers do not wait too long for each other. The change of one operation
+/// has about 70 bytes.
+pub const JOURNAL_FRAME_BYTES: usize = 1 << 20;
+
+/// Changes that may wait to be written to the journal.
+pub const JOURNAL_QUEUE_MAX: usize = 4_096;
+
+/// Shortest time between two syncs of the journal while several requests write to it. On a fast disk, more syncs would take a tenth of
+/// the gateway's CPU time.
+pub const JOURNAL_BUSY_INTERVAL: Duration = Duration::from_micros(500);
+
+/// An admission waits for the journal for at most its deadline divided by this. With a slower disk, the ledger admits first.
+pub const JOURNAL_SHARE_OF_DEADLINE: u32 = 4;
+
+/// Counters that say which callers were refused lately.
+pub const REFUSED_CALLERS: usize = 4_096;
+
+/// After a refusal, so many requests of that caller are admitted first and started later.
+pub const TWO_STEPS_AFTER_REFUSAL: u8 = 16;
+
+/// While the gateway ends so many started requests that did not run, it starts no request with its admission.
+pub const UNUSED_ENDINGS_MAX: usize = 256;
+
+/// How long a spare operation waits for a request. Its id has the time of its creation, so this is a small part of the shortest id window.
+pub(crate) const SPARE_OPERATION_AGE_MAX: Duration = Duration::from_secs(2);
+
+/// How long a removal waits for other changes to be written with it.
+pub const JOURNAL_FORGET_DELAY: Duration = Duration::from_millis(100);
+
+/// The journal is rewritten when its removed entries exceed its live entries by this many bytes. At 5 000 requests per second of
+/// about 200 bytes each, this happens four times a minute.
+pub const JOURNAL_FORGOTTEN_BYTES_MAX: u64 = 16 << 20;
+
+/// Longest pause before the gateway asks again for a plan that it could not get.
+pub const POLICY_RETRY_MAX: Duration = Duration::from_secs(5);
+
+/// Pause before the gateway follows events again, after no member could be asked for them.
+pub const EVENTS_PAUSE: Duration = Duration::from_millis(500);
+
+/// How often the gateway checks for changes of the plan or of tenant records that no event has reported. If a change is still
+/// missing at the next check, the gateway reads everything.
+pub const POLICY_CHECK: Duration = Duration::from_secs(30);
+
+/// Changed tenants whose records are read one by one. If there are more, the gateway reads all records.
+pub const TENANTS_CHANGED_MAX: usize = 10_000;
+
+/// Records of tenants that the gateway reads at the same time.
+pub const TENANTS_READ_AT_ONCE: usize = 16;
+
+/// Models for which the gateway remembers the price. Callers choose the names.
+pub const PRICES_CACHED_MAX: usize = 1_000;
+
+/// The maximum number of cached reservation owners. The cache saves a call to the ledger before a reservation is ended. At about
+/// 300 bytes each this is 30 MB.
+pub const RESERVATIONS_KNOWN_MAX: usize = 100_000;
+
+/// How long an answer is kept for repeated requests. By default the ledger remembers the reservation for the same time.
+pub const REPLAY_TTL: Duration = Duration::from_secs(15 * 60);
+
+/// How long one attempt to book a report may take, if no caller waits for it. An election takes up to 2.3 s.
+pub const REPORT_DEADLINE: Duration = Duration::from_secs(3);
+
+/// Reports that may wait to be booked. At less than a kilobyte each, with usual names, this is 500 MB.
+pub const REPORTS_WAITING_MAX: u64 = 500_000;
+
+/// Settlements of callers that may wait for the ledger. Only reservations that ran when the outage began need one.
+pub(crate) const SETTLEMENTS_WAITING_MAX: u64 = 100_000;
+
+/// A round of waiting reports ends with the tenant that brings it to so many.
+pub const REPORTS_AT_ONCE: usize = 256;
+
+/// Waiting reports of one tenant in a round.
+pub const REPORTS_PER_TURN: usize = 64;
+
+/// How long the waiting reports of a tenant pause after one of them has failed.
+pub const REPORT_PAUSE: Duration = Duration::from_secs(1);
+
+/// Requests that ran without the ledger and wait for their rows: an hour at 50 a second. With usual names one has about 500 bytes on
+/// disk, and twice that in memory.
+pub(crate) const RUNS_WAITING_MAX: u64 = 200_000;
+
+/// A page of such requests ends with the one that brings it to so many bytes.
+pub(crate) const RUNS_PAGE_BYTES: usize = 64 << 10;
+
+/// Before rules version 10: the same report has the same adjustment ids at all gateways for this long, so that a retry by Envoy charges nothing twice. Must
+/// be less than the shortest time for which the ledger remembers ids.
+pub const ENVOY_REPORT_WINDOW_MS: u64 = 5_000;
+
+/// Pause between two rounds of charges. Reports about the same limit and subject within it are charged together.
+pub const ENVOY_CHARGE_PAUSE: Duration = Duration::from_secs(1);
+
+/// Charges in one round. The ledger remembers 65 536 adjustments for 15 minutes: 72 a second, for all gateways and operators.
+pub const ENVOY_CHARGES_AT_ONCE: usize = 16;
+
+/// How long one attempt to charge a limit may take. A repetition is booked once.
+pub const ENVOY_CHARGE_DEADLINE: Duration = Duration::from_secs(1);
+
+/// Limits and subjects that may wait to be charged. At less than a kilobyte each this is 100 MB.
+pub const ENVOY_CHARGES_MAX: usize = 100_000;
+
+/// Charged reports that the gateway remembers, to recognise repeated ones.
+pub const ENVOY_REPORTS_KNOWN_MAX: usize = 100_000;
+
+/// Pause between two log lines of the port for Envoy about the same problem.
+pub const ENVOY_NOTICE_PAUSE: Duration = Duration::from_secs(10);
+
+/// How often the gateway reports to the ledger what its requests used, ms. An operator sees them after this time at the latest.
+pub const TRAFFIC_ROUND_MS: u64 = 10_000;
+
+/// The maximum number of rows of a traffic report. The ledger takes no more.
+pub const TRAFFIC_REPORT_ROWS: usize = 1_000;
+
+/// Parts of the counted traffic, each with its own lock.
+pub const TRAFFIC_PARTS: usize = 8;
+
+/// The maximum number of rows that name a model or a limit. The same number of further rows may also name a user and a key, and
+/// as many only a tenant. A row has about 200 bytes, and up to 1 200 with the longest names.
+pub const TRAFFIC_ROWS_MAX: u64 = 4_000;
+
+/// How long the gateway waits for the ledger to take the last traffic report when it stops.
+pub const TRAFFIC_LAST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Pause between two traffic reports while the rules version in force does not support reports. So the gateway begins to report
+/// at most this long after `holdfast upgrade finish`.
+pub const TRAFFIC_UNSUPPORTED_PAUSE: Duration = Duration::from_secs(5 * 60);
+
+/// The pause before a probe of the ledger. It is shorter during an outage if `ledger.breaker_ms` is.
+pub(crate) const PROBE_PAUSE: Duration = Duration::from_secs(1);
+
+/// The same while all members refuse connections. Such a probe costs them nothing, and callers get the ledger back sooner.
+pub(crate) const PROBE_PAUSE_REFUSED: Duration = Duration::from_millis(100);
+
+/// How long a probe waits for the ledger at least: the detection of a dead leader, and an election.
+pub(crate) const PROBE_DEADLINE_MIN: Duration = Duration::from_secs(3);
+
+/// How long the slots of a caller's own reservation count as in use, if nothing tells the gateway that they still are, ms.
+pub(crate) const SLOTS_UNSEEN_MS: u64 = 60_000;
+
+/// Shards that are missing or too small, and that one round compares with the shards of all other gateways.
+pub(crate) const SHARD_LACKS_PER_ROUND: usize = 8;
+
+/// The log names a subject whose shard was refused once in this time, ms.
+pub(crate) const SHARD_NOTICE_PAUSE_MS: u64 = 600_000;
+
+/// The most subjects that the log names in that time.
+pub(crate) const SHARD_NOTICES_MAX: usize = 32;
+
+/// Longest time between two checks whether a round of the shards is due.
+pub(crate) const SHARD_TICK_MAX: Duration = Duration::from_secs(1);
+
+/// The maximum number of routes that may have emergency shards because requests of Envoy or of the JSON API name them. The
+/// gateway also remembers the same number of earlier routes.
+pub(crate) const SHARD_ROUTES_MAX: usize = 1_024;
+
+// In the journal, the length of a key has one byte, and that of a frame has four.
+const _: () = assert!(JOURNAL_KEY_BYTES_MAX <= u8::MAX as usize);
+const _: () = assert!(JOURNAL_FRAME_BYTES + JOURNAL_VALUE_BYTES_MAX < u32::MAX as usize / 2);

@@ -1,0 +1,47 @@
+//! Log lines about single requests. There is at most one in [`ENVOY_NOTICE_PAUSE`] for each problem, so that many bad requests do
+//! not fill the log.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use parking_lot::Mutex;
+
+use crate::admission::parts::limits::ENVOY_NOTICE_PAUSE;
+
+/// The problems that the log has lines about.
+#[derive(Default)]
+pub struct LogThrottle(Mutex<BTreeMap<&'static str, Notice>>);
+
+#[derive(Default)]
+struct Notice {
+    last: Option<Instant>,
+    /// Requests with this problem since the last line.
+    requests: u64,
+}
+
+impl LogThrottle {
+    /// Notes a request with a problem. If a line is due, returns how many requests it is about.
+    pub fn due(&self, problem: &'static str) -> Option<u64> {
+        let mut problems = self.0.lock();
+        let notice = problems.entry(problem).or_default();
+        notice.requests += 1;
+        if notice.last.is_some_and(|last| last.elapsed() < ENVOY_NOTICE_PAUSE) {
+            return None;
+        }
+        notice.last = Some(Instant::now());
+        Some(std::mem::take(&mut notice.requests))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_has_one_line_for_each_problem() {
+        let log_throttle = LogThrottle::default();
+        assert_eq!(log_throttle.due("a"), Some(1));
+        assert!((0..1_000).all(|_| log_throttle.due("a").is_none()));
+        assert_eq!(log_throttle.due("b"), Some(1));
+    }
+}

@@ -1,0 +1,128 @@
+//! The reconciler: ends operations that no task works on. The ledger has not confirmed their end, or the gateway crashed while
+//! they ran.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use holdfast_proto::convert::events::amounts_in_words;
+use holdfast_proto::ledger::ReservationId;
+use holdfast_proto::ledger::ids::OperationId;
+use tokio_util::sync::CancellationToken;
+
+use super::Operations;
+use super::background::is_forgotten;
+use super::record::Record;
+use crate::admission::parts::details::without_items;
+use crate::admission::parts::limits::{RECONCILE_AT_ONCE_MAX, RECONCILE_INTERVAL, UNKNOWN_RETRY_MAX};
+use crate::admission::parts::unix_ms;
+use crate::core::{OperationEnd, Reconcile, ReconcileStep, Reconciled};
+
+/// An operation that waits for its next attempt.
+struct LeftOperation {
+    record: Record,
+    /// The time of the next attempt.
+    due: Instant,
+    /// The pause after the next attempt. It doubles while the usage is unknown.
+    pause: Duration,
+}
+
+impl Operations {
+    /// Ends operations that no task works on, until `stop` is cancelled. Then tries once more, for a short time.
+    pub(crate) async fn reconcile(self: Arc<Self>, stop: CancellationToken) {
+        let mut waiting = HashMap::new();
+        loop {
+            let pause = if self.pass(&mut waiting).await { Duration::ZERO } else { RECONCILE_INTERVAL };
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => break,
+                () = tokio::time::sleep(pause) => {}
+            }
+        }
+        // This gateway may never start again, and no TTL ends a started reservation. Operations without an end stay in the journal: a
+        // provider may still work on them.
+        self.left.lock().retain(|(_, record)| record.ended.is_some());
+        waiting.values_mut().for_each(|left| left.due = Instant::now());
+        let _ =
+            tokio::time::timeout(RECONCILE_INTERVAL, async { while self.pass(&mut waiting).await {} }).await;
+    }
+
+    /// Takes the operations that were added since the last pass, and tries to end some that are due. Returns whether more are
+    /// due.
+    async fn pass(&self, waiting: &mut HashMap<ReservationId, LeftOperation>) -> bool {
+        let now = Instant::now();
+        let left = std::mem::take(&mut *self.left.lock());
+        for (id, record) in left {
+            let fresh = LeftOperation { record, due: now, pause: RECONCILE_INTERVAL };
+            waiting.insert(id, fresh);
+        }
+        let age =
+            |waiting: &LeftOperation| unix_ms().saturating_sub(waiting.record.began_ms) as f64 / 1_000.0;
+        self.metrics.unknown_age_seconds.set(waiting.values().map(age).fold(0.0, f64::max));
+        let due = waiting.iter_mut().filter(|(_, waiting)| waiting.due <= now).take(RECONCILE_AT_ONCE_MAX);
+        let attempts = due.map(async |(id, waiting)| {
+            let attempt = self.try_to_end(*id, &mut waiting.record).await;
+            waiting.due = Instant::now() + waiting.pause;
+            if matches!(attempt, Reconciled::Unknown | Reconciled::Invalid(_)) {
+                waiting.pause = (waiting.pause * 2).min(UNKNOWN_RETRY_MAX);
+            }
+            (*id, attempt.is_over())
+        });
+        for (id, _) in join_all(attempts).await.into_iter().filter(|(_, is_over)| *is_over) {
+            self.metrics.reconciled.inc();
+            self.metrics.unknown_seconds.observe(waiting.remove(&id).as_ref().map_or(0.0, age));
+            self.forget(id).await;
+        }
+        waiting.values().any(|waiting| waiting.due <= now)
+    }
+
+    /// Makes one attempt to end an operation according to its record. The client crate decides each step.
+    pub(super) async fn try_to_end(&self, id: ReservationId, record: &mut Record) -> Reconciled {
+        let Ok(operation) = record.operation.parse::<OperationId>() else {
+            tracing::error!(%id, "a record of the journal has an invalid operation id; the gateway drops the record");
+            return Reconciled::Over;
+        };
+        let ended = record.ended.map(Into::into);
+        let mut reconcile = Reconcile::new(id, operation, ended, self.receipts.comes_late());
+        let (mut step, mut client) = (reconcile.begin(), self.client_with(&record.details));
+        loop {
+            step = match step {
+                ReconcileStep::Submit(command) => {
+                    let answer = client.submit(*command).await;
+                    if answer.as_ref().is_err_and(is_forgotten)
+                        && let Some(end) = ended.filter(OperationEnd::used_something)
+                    {
+                        tracing::warn!(%id, used = amounts_in_words(&end.actual, None), "the ledger does not have this reservation; after a restore, its usage is not booked");
+                    }
+                    reconcile.on_answer(answer)
+                }
+                ReconcileStep::AskReceipt => {
+                    // The tokens of an estimate are not those of a receipt.
+                    client = self.client_with(&without_items(&record.details));
+                    reconcile.on_receipt(self.receipts.receipt(&record.operation).await)
+                }
+                ReconcileStep::Write(ended) => {
+                    record.ended = Some(ended.into());
+                    if let Err(error) = self.journal.put(id, record).await {
+                        tracing::error!(%id, %error, "this operation was not ended, since the journal cannot be written");
+                        return Reconciled::Later;
+                    }
+                    reconcile.written()
+                }
+                ReconcileStep::End(end) => {
+                    match &end {
+                        Reconciled::OverOtherwise(failure) => {
+                            tracing::warn!(%id, %failure, "the ledger keeps another end of this operation");
+                        }
+                        Reconciled::Invalid(failure) => {
+                            tracing::error!(%id, %failure, "the ledger refuses the end of this operation as invalid");
+                        }
+                        Reconciled::Over | Reconciled::Later | Reconciled::Unknown => {}
+                    }
+                    return end;
+                }
+            };
+        }
+    }
+}

@@ -1,0 +1,450 @@
+//! Keeps the policy up to date. It follows the events of the ledger and reads what they name, in rounds.
+//!
+//! No change is missed, and none is undone:
+//!
+//! - An event comes after its change, and a read of the ledger has every change that was made before it. So a read after the event
+//!   has the change or a later one.
+//! - One task makes all reads, and each round begins after the last one has ended. So it reads nothing older than what it has.
+//! - Changes that become known during a round are for the next one. So changes that come close together share a round.
+//! - If events may have been missed, the next round reads everything. It begins after the gateway follows events again.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use holdfast_proto::ledger::plan::Plan;
+use holdfast_proto::people::PERSON_EVENT;
+use quick_cache::sync::Cache;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::records::TenantRecords;
+use super::{Aliases, Policy, Unreadable};
+use crate::admission::parts::limits::{
+    EVENTS_PAUSE, POLICY_CHECK, POLICY_RETRY_MAX, PRICES_CACHED_MAX, TENANTS_CHANGED_MAX,
+    TENANTS_READ_AT_ONCE,
+};
+use crate::admission::parts::metrics::AdmissionMetrics;
+use crate::{CallError, Client, ErrorReason, v1};
+
+/// First pause before the gateway tries again to read the policy.
+const RETRY_MIN: Duration = Duration::from_millis(50);
+
+/// What has changed in the ledger since the gateway read it.
+#[derive(Debug, Default)]
+struct Changes {
+    /// Events may have been missed, so everything may have changed.
+    everything: bool,
+    plan: bool,
+    tenants: BTreeSet<String>,
+    /// The latest generation that an event has named.
+    generation: u64,
+}
+
+impl Changes {
+    fn is_none(&self) -> bool {
+        !self.everything && !self.plan && self.tenants.is_empty()
+    }
+
+    /// Adds what an event tells. False: the event is about something else.
+    fn add(&mut self, event: &v1::Event) -> bool {
+        match (event.kind.as_str(), &event.tenant) {
+            ("PLAN_PUBLISHED" | "ROLLED_BACK" | "RULES_RAISED", _) => self.plan = true,
+            ("TENANT_SET", Some(tenant)) => {
+                self.tenants.insert(tenant.clone());
+            }
+            // The gateway needs nothing of these, but their generations are no sign of a missed change.
+            ("AMOUNT_SET" | "AMOUNT_REMOVED" | "TENANT_LABELS_SET", _) => {}
+            _ => return false,
+        }
+        self.join(Changes { generation: event.generation.unwrap_or_default(), ..Changes::default() });
+        true
+    }
+
+    fn join(&mut self, later: Changes) {
+        self.everything |= later.everything;
+        self.plan |= later.plan;
+        self.tenants.extend(later.tenants);
+        self.generation = self.generation.max(later.generation);
+        if self.tenants.len() > TENANTS_CHANGED_MAX {
+            self.everything = true;
+            self.tenants.clear();
+        }
+    }
+}
+
+/// Detects changes that the gateway missed because no event reported them. Every change of the plan or of a record makes a
+/// generation.
+#[derive(Debug, Default)]
+struct Generations {
+    /// Every change up to this generation was read, or was reported by an event.
+    known: u64,
+    /// The ledger's generation at the last check. By now, events should have reported every change up to this generation.
+    expected: u64,
+}
+
+impl Generations {
+    /// Notes that `read` has returned `generation` for these changes.
+    fn note_read(&mut self, due: &Changes, generation: u64) {
+        self.known = if due.everything { generation } else { self.known.max(generation) };
+    }
+
+    /// Whether the gateway must read everything. `generation`: the ledger's present one.
+    fn check(&mut self, generation: u64) -> bool {
+        // A ledger that was replaced, for example by an earlier copy of its data, may have a smaller generation.
+        let is_missing = self.known < self.expected || generation < self.known;
+        self.expected = generation;
+        is_missing
+    }
+}
+
+/// The ledger's answers about credentials, which its events make stale.
+pub trait CredentialCache: Send + Sync {
+    /// Asks the ledger again for every credential. While it does not answer, the last answer stays valid.
+    fn doubt_all(&self);
+
+    /// Forgets the answers about the credentials with these names, and about these people.
+    fn forget(&self, names: &BTreeSet<&str>, users: &BTreeSet<&str>);
+}
+
+/// Keeps the policy up to date until `stop` is cancelled. The gateway supports rules versions up to `supports`.
+pub async fn follow(
+    client: Client,
+    supports: u32,
+    aliases: watch::Receiver<Arc<Aliases>>,
+    credentials: Arc<dyn CredentialCache>,
+    metrics: Arc<AdmissionMetrics>,
+    latest: watch::Sender<Option<Arc<Policy>>>,
+    stop: CancellationToken,
+) {
+    let changes = watch::Sender::new(Changes::default());
+    tokio::select! {
+        () = stop.cancelled() => {}
+        () = renew(&client, supports, &aliases, &metrics, &latest, &changes) => {}
+        () = listen(&client, &*credentials, &changes) => {}
+        never = follow_aliases(aliases.clone(), &latest) => match never {},
+    }
+}
+
+/// Puts the aliases of each reload into the policy, also while the ledger does not answer.
+async fn follow_aliases(
+    mut aliases: watch::Receiver<Arc<Aliases>>,
+    latest: &watch::Sender<Option<Arc<Policy>>>,
+) -> Infallible {
+    while aliases.changed().await.is_ok() {
+        let aliases = Arc::clone(&aliases.borrow());
+        latest.send_modify(|policy| *policy = policy.take().map(|policy| policy.with_aliases(&aliases)));
+    }
+    std::future::pending().await
+}
+
+/// Reads what has changed, one round after the other.
+async fn renew(
+    client: &Client,
+    supports: u32,
+    aliases: &watch::Receiver<Arc<Aliases>>,
+    metrics: &AdmissionMetrics,
+    latest: &watch::Sender<Option<Arc<Policy>>>,
+    changes: &watch::Sender<Changes>,
+) {
+    let mut news = changes.subscribe();
+    // The first round reads everything. It waits until the gateway follows events, or a second round would have to do the same.
+    // But a gateway also starts if it cannot follow them.
+    let _ = timeout(EVENTS_PAUSE, news.changed()).await;
+    let mut due = Changes { everything: true, ..Changes::default() };
+    let mut generations = Generations::default();
+    let mut check_at = Instant::now() + POLICY_CHECK;
+    let mut pause = RETRY_MIN;
+    loop {
+        news.mark_unchanged();
+        due.join(take(changes));
+        if !due.is_none() {
+            let before = latest.borrow().clone();
+            match read(client, supports, before.as_deref(), &due).await {
+                Ok((policy, generation)) => {
+                    let policy = Arc::new(policy).with_aliases(&aliases.borrow());
+                    publish(policy, before.as_deref(), metrics, latest);
+                    generations.note_read(&due, generation);
+                    due = Changes::default();
+                    pause = RETRY_MIN;
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "the gateway could not read the plan and the tenants' records and tries again");
+                    // The pause ends on a new plan, or when the event stream resumes. Changed tenants do not end it, since there
+                    // may be many.
+                    let _ = timeout(pause, news.wait_for(|changes| changes.plan || changes.everything)).await;
+                    pause = (pause * 2).min(POLICY_RETRY_MAX);
+                    continue;
+                }
+            }
+        } else {
+            generations.note_read(&due, due.generation);
+        }
+        tokio::select! {
+            _ = news.changed() => {}
+            () = sleep_until(check_at) => {
+                check_at = Instant::now() + POLICY_CHECK;
+                // Events may be missing: a member of an earlier release keeps its streams when it is cut off, and too many gateways
+                // may have subscribed.
+                let (plans, _) = tokio::join!(client.plans(), client.status(true));
+                if let Ok(plans) = plans {
+                    due.everything = generations.check(plans.generation);
+                }
+                let known = latest.borrow().as_ref().map(|policy| policy.rules_version);
+                if let Some(known) = known.filter(|known| *known < supports) {
+                    due.plan |= rules_version(client).await.is_ok_and(|active| active > known);
+                }
+            }
+        }
+    }
+}
+
+fn take(changes: &watch::Sender<Changes>) -> Changes {
+    let mut taken = Changes::default();
+    changes.send_if_modified(|changes| {
+        taken = std::mem::take(changes);
+        false
+    });
+    taken
+}
+
+/// The policy after these changes, and the generation up to which it has every change.
+async fn read(
+    client: &Client,
+    supports: u32,
+    before: Option<&Policy>,
+    due: &Changes,
+) -> Result<(Policy, u64), String> {
+    let Some(before) = before.filter(|_| !due.everything) else {
+        // The client learns the ledger's time from the status, so the ids of the first requests have it too.
+        let (records, _) = tokio::join!(all_records(client), client.status(true));
+        let (records, generation) = records?;
+        // After the records, so that the plan has every change up to their generation.
+        return Ok((read_plan(client, supports, before, records).await?, generation));
+    };
+    let mut policy = before.clone();
+    if due.plan {
+        policy = read_plan(client, supports, Some(before), policy.records).await?;
+    }
+    let tenants: Vec<&String> = due.tenants.iter().collect();
+    for some in tenants.chunks(TENANTS_READ_AT_ONCE) {
+        let reads: Vec<_> = some.iter().map(|tenant| record_in_force(client, tenant)).collect();
+        try_join_all(reads).await?.iter().for_each(|entry| policy.records.set(entry));
+    }
+    Ok((policy, due.generation))
+}
+
+/// All records that commands have set, and the generation up to which they have every change.
+async fn all_records(client: &Client) -> Result<(TenantRecords, u64), String> {
+    let mut records = TenantRecords::default();
+    let mut page = client.tenants_page("").await.map_err(|error| error.to_string())?;
+    let generation = page.generation;
+    loop {
+        page.tenants.iter().for_each(|entry| records.set(entry));
+        if page.next.is_empty() {
+            return Ok((records, generation));
+        }
+        let after = page.next;
+        page = client.tenants_page(&after).await.map_err(|error| error.to_string())?;
+    }
+}
+
+/// The record that a command has set for a tenant. The entry has no record if none was set, or if it was removed.
+async fn record_in_force(client: &Client, tenant: &str) -> Result<v1::TenantEntry, String> {
+    // With a generation, the answer never has the plan's own record.
+    let entry = match client.tenant(tenant, Some(0)).await {
+        Ok(answer) => answer.tenant,
+        Err(error) if error.reason() == Some(ErrorReason::NotFound) => None,
+        Err(error) => return Err(error.to_string()),
+    };
+    Ok(entry.unwrap_or_else(|| v1::TenantEntry { tenant: tenant.to_owned(), record: None }))
+}
+
+/// Reads the plan in force. If this gateway cannot read it, keeps the plan that it has; if it has none, takes the newest
+/// earlier plan that it can read. The ledger always decides by the plan in force.
+async fn read_plan(
+    client: &Client,
+    supports: u32,
+    before: Option<&Policy>,
+    records: TenantRecords,
+) -> Result<Policy, String> {
+    let published = client.plan(None).await.map_err(|error| error.to_string())?;
+    // After the plan: a new cluster gets its rules with its first command.
+    let rules_version = rules_version(client).await?;
+    let of = |generation: u64, plan: Plan, unreadable: Option<Unreadable>, records: TenantRecords| Policy {
+        generation,
+        plan: Arc::new(plan),
+        prices: Arc::new(Cache::new(PRICES_CACHED_MAX)),
+        aliases: Arc::default(),
+        unreadable,
+        records,
+        rules_version,
+    };
+    let generation = published.head.as_ref().map_or(0, |head| head.generation);
+    let problem = match parse(&published.document, supports) {
+        Ok(plan) => return Ok(of(generation, plan, None, records)),
+        Err(problem) => problem,
+    };
+    let unreadable = Some(Unreadable { generation, problem: problem.clone() });
+    if let Some(before) = before {
+        return Ok(Policy { unreadable, records, rules_version, ..before.clone() });
+    }
+    let kept = client.plans().await.map_err(|error| error.to_string())?;
+    for earlier in kept.plans.iter().filter(|plan| plan.generation < generation) {
+        let document =
+            client.plan(Some(earlier.generation)).await.map_err(|error| error.to_string())?.document;
+        if let Ok(plan) = parse(&document, supports) {
+            return Ok(of(earlier.generation, plan, unreadable, records));
+        }
+    }
+    Err(format!(
+        "this gateway can read none of the plans that the ledger keeps; the plan in force: {problem}"
+    ))
+}
+
+/// The active rules version. The status of the usage record might wait behind long reports. Members of the first release do not
+/// know the call.
+async fn rules_version(client: &Client) -> Result<u32, String> {
+    match client.rules_in_force().await {
+        Ok(active) => Ok(active),
+        Err(CallError::Rejected(_) | CallError::Invalid(_)) => Ok(0),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Reads a plan. Fails if it needs a later rules version than `supports`.
+fn parse(document: &str, supports: u32) -> Result<Plan, String> {
+    let plan = Plan::parse(document)
+        .map_err(|problems| problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))?;
+    match &plan.needs.0 {
+        Some(need) if need.rules_version > supports => Err(need.to_string()),
+        _ => Ok(plan),
+    }
+}
+
+/// Hands the policy to the requests, and logs a new plan.
+fn publish(
+    policy: Arc<Policy>,
+    before: Option<&Policy>,
+    metrics: &AdmissionMetrics,
+    latest: &watch::Sender<Option<Arc<Policy>>>,
+) {
+    metrics.plan_unreadable.set(policy.unreadable.is_some().into());
+    match &policy.unreadable {
+        Some(unreadable) => {
+            if before.and_then(|before| before.unreadable.as_ref()) != Some(unreadable) {
+                let Unreadable { generation, problem } = unreadable;
+                tracing::warn!(
+                    generation, %problem,
+                    "this gateway cannot read the plan in force and uses an earlier one; start it with the program that the \
+                     members run"
+                );
+            }
+        }
+        None => {
+            if before.is_none_or(|before| before.generation != policy.generation) {
+                tracing::info!(generation = policy.generation, "the gateway has read the plan in force");
+            }
+        }
+    }
+    latest.send_replace(Some(policy));
+}
+
+/// Follows the events, and notes those that change the plan, tenants or credentials.
+async fn listen(client: &Client, credentials: &dyn CredentialCache, changes: &watch::Sender<Changes>) {
+    loop {
+        let Err(error) = tell(client, credentials, changes).await;
+        tracing::debug!(%error, "the gateway could not follow the events of the ledger and tries again");
+        sleep(EVENTS_PAUSE).await;
+    }
+}
+
+async fn tell(
+    client: &Client,
+    credentials: &dyn CredentialCache,
+    changes: &watch::Sender<Changes>,
+) -> Result<Infallible, CallError> {
+    let mut events = client.new_events(None).await?;
+    // Changes before this point may have been missed. Known credentials stay valid while the ledger cannot be asked.
+    credentials.doubt_all();
+    changes.send_modify(|changes| changes.everything = true);
+    loop {
+        let happened = events.next().await?.unwrap_or_default();
+        changes.send_if_modified(|changes| happened.iter().filter(|event| changes.add(event)).count() > 0);
+        let is_change =
+            |event: &&v1::Event| matches!(event.kind.as_str(), "CREDENTIAL_SET" | "CREDENTIAL_REMOVED");
+        let changed: BTreeSet<&str> =
+            happened.iter().filter(is_change).filter_map(|event| event.credential.as_deref()).collect();
+        let of_people = happened.iter().filter(|event| event.kind.starts_with(PERSON_EVENT));
+        let people: BTreeSet<&str> = of_people.filter_map(|event| event.user.as_deref()).collect();
+        if !(changed.is_empty() && people.is_empty()) {
+            credentials.forget(&changed, &people);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn amounts_and_labels_of_tenants_make_the_gateway_read_nothing() {
+        let mut changes = Changes::default();
+        for (generation, kind) in (6..).zip(["AMOUNT_SET", "AMOUNT_REMOVED", "TENANT_LABELS_SET"]) {
+            assert!(changes.add(&v1::Event {
+                kind: kind.into(),
+                generation: Some(generation),
+                ..Default::default()
+            }));
+            assert!(changes.is_none() && changes.generation == generation);
+        }
+    }
+
+    #[test]
+    fn a_check_finds_what_no_event_has_told() {
+        let everything = Changes { everything: true, ..Changes::default() };
+        let mut generations = Generations::default();
+        generations.note_read(&everything, 5);
+        assert!(!generations.check(5));
+        // The event of generation 6 may still be on its way at the first check.
+        assert!(!generations.check(6) && generations.check(6));
+        generations.note_read(&everything, 6);
+        assert!(!generations.check(7));
+        generations.note_read(&Changes::default(), 7);
+        // A member that lags sends an old event.
+        generations.note_read(&Changes::default(), 4);
+        assert!(!generations.check(7));
+        // Another ledger has taken the place of this one.
+        assert!(generations.check(3));
+        generations.note_read(&everything, 3);
+        assert!(!generations.check(3) && !generations.check(4) && generations.check(4));
+    }
+
+    #[test]
+    fn changes_are_collected_for_the_next_round() {
+        let event = |kind: &str, tenant: &str, generation| v1::Event {
+            kind: kind.to_owned(),
+            tenant: Some(tenant.to_owned()).filter(|tenant| !tenant.is_empty()),
+            generation: Some(generation),
+            ..Default::default()
+        };
+        let changes = watch::Sender::new(Changes::default());
+        let tell = |event| changes.send_if_modified(|changes| changes.add(&event));
+        assert!(!tell(event("WEBHOOK_SET", "acme", 9)) && take(&changes).is_none());
+        assert!(tell(event("TENANT_SET", "acme", 4)) && tell(event("TENANT_SET", "beta", 5)));
+        assert!(tell(event("TENANT_SET", "acme", 6)));
+        let mut due = take(&changes);
+        assert_eq!((due.tenants.len(), due.generation, due.plan), (2, 6, false));
+        assert!(take(&changes).is_none());
+        assert!(tell(event("ROLLED_BACK", "", 7)));
+        due.join(take(&changes));
+        assert_eq!((due.tenants.len(), due.generation, due.plan), (2, 7, true));
+        (0..TENANTS_CHANGED_MAX).for_each(|number| {
+            due.add(&event("TENANT_SET", &format!("t{number}"), 8));
+        });
+        assert!(due.everything && due.tenants.len() < TENANTS_CHANGED_MAX);
+    }
+}

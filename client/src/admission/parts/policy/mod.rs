@@ -1,0 +1,281 @@
+//! The plan in force and the records of tenants. A background task keeps them up to date; requests never wait for it.
+
+mod follow;
+mod models;
+mod records;
+
+use std::sync::Arc;
+
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::ids::{LimitId, ModelName, RouteName, TenantId};
+use holdfast_proto::ledger::plan::{
+    Audience, Emergency, LabelSource, Level, Limit, Plan, Price, Route, Rule, TenantRecord,
+};
+use holdfast_proto::ledger::record::{Lane, LineageKey};
+use holdfast_proto::ledger::rules::{RECORD_NEED, REGISTRY};
+use holdfast_proto::ledger::shard::ShardSubject;
+use holdfast_proto::ledger::{SentLabels, Unit};
+use holdfast_proto::v1::QuotaLine;
+use quick_cache::sync::Cache;
+use tokio::sync::watch;
+
+pub use self::follow::{CredentialCache, follow};
+pub use self::models::{Aliases, Allowed, Ambiguous};
+use self::records::TenantRecords;
+
+/// What the gateway needs of the plan. The ledger makes the decisions; the gateway carries them out. Copies are cheap, since they
+/// share what has not changed.
+#[derive(Clone, Debug)]
+pub struct Policy {
+    /// The generation of the plan.
+    generation: u64,
+    plan: Arc<Plan>,
+    /// Prices by model, since the price book may have thousands of patterns to compare.
+    prices: Arc<Cache<String, Option<Arc<Price>>>>,
+    aliases: Arc<Aliases>,
+    /// Set if `plan` is an earlier one, because the plan in force cannot be read.
+    unreadable: Option<Unreadable>,
+    records: TenantRecords,
+    /// The active rules version. 0 if the members do not tell it.
+    rules_version: u32,
+}
+
+/// A limit that counts a request, with its present figures for the tenant or user.
+#[derive(Clone, Copy, Debug)]
+pub struct Counted<'a> {
+    pub limit: &'a Limit,
+    pub line: &'a QuotaLine,
+}
+
+/// The price of a request's tokens.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Cost {
+    /// No limit counts money for this request.
+    Uncounted,
+    /// The price, which may be 0.
+    Known(Arc<Price>),
+    /// A limit counts money, but the price book does not have the model.
+    Unknown,
+}
+
+impl Policy {
+    #[cfg(test)]
+    #[allow(clippy::unwrap_used)]
+    pub fn of(plan: &str, has_record: bool) -> Policy {
+        let (plan, prices) = (Arc::new(Plan::parse(plan).unwrap()), Arc::new(Cache::new(1)));
+        Policy {
+            generation: 1,
+            plan,
+            prices,
+            aliases: Arc::default(),
+            unreadable: None,
+            records: TenantRecords::default(),
+            rules_version: if has_record { RECORD_NEED.rules_version } else { 0 },
+        }
+    }
+
+    /// The generation of the plan.
+    pub fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    /// The plan, for those who keep it longer than the policy.
+    pub fn shared_plan(&self) -> Arc<Plan> {
+        Arc::clone(&self.plan)
+    }
+
+    /// Whether the cluster keeps a usage record. It does from rules version 10 on.
+    pub fn has_record(&self) -> bool {
+        self.rules_version >= RECORD_NEED.rules_version
+    }
+
+    /// Whether the cluster has the registry.
+    pub fn has_registry(&self) -> bool {
+        self.rules_version >= REGISTRY
+    }
+
+    /// The route that decides about a request.
+    pub fn route_for(&self, request: &Request) -> Option<&Route> {
+        self.plan.route_for(request)
+    }
+
+    /// The lane that decides about a request. `None` if no route matches it.
+    pub fn lane(&self, request: &Request) -> Option<Lane> {
+        let route = self.route_for(request)?;
+        Some(route.rollout.lane(&route.name, &request.tenant, request.user.as_ref()))
+    }
+
+    /// Checks the labels of a request as the ledger would, for admissions without it. Only the ledger knows those of the tenant.
+    pub fn check_labels(&self, request: &Request, sent: &SentLabels) -> Result<(), String> {
+        let labels = self.plan.accept_labels(sent)?;
+        match self.lane(request) {
+            Some(Lane::Shadow) => Ok(()),
+            _ => self.plan.check_complete(&labels, &[LabelSource::Credential, LabelSource::Caller]),
+        }
+    }
+
+    /// Whether emergency shards may take from a limit. Their requests have only the labels of the tenant.
+    pub(crate) fn feeds_shards(&self, limit: &Limit) -> bool {
+        let is_tenants = |name: &String| self.plan.source_of(name) == Some(LabelSource::Tenant);
+        limit.level() != Level::User && limit.audience.labels.keys().all(is_tenants)
+    }
+
+    /// The limits that count a request. `lines` are the ledger's lines for this request; global limits and groups have none.
+    pub fn counting<'a>(
+        &'a self,
+        request: &'a Request,
+        lines: &'a [QuotaLine],
+    ) -> impl Iterator<Item = Counted<'a>> {
+        let route = self.route_for(request).map(|route| route.name.as_str());
+        let is_same =
+            |of_line: &Option<String>, own: Option<&str>| of_line.is_none() || of_line.as_deref() == own;
+        let is_about = move |line: &QuotaLine| {
+            is_same(&line.route, route)
+                && is_same(&line.model, request.model.as_ref().map(|name| name.as_str()))
+                && is_same(&line.region, request.region.as_ref().map(|name| name.as_str()))
+        };
+        self.plan.limits_for(request).filter_map(move |limit| {
+            let line = lines.iter().find(|line| line.limit_id == limit.id.as_str() && is_about(line))?;
+            Some(Counted { limit, line })
+        })
+    }
+
+    /// The lineages of the enforced lane that count a request, each with its unit.
+    pub(crate) fn lineages(&self, request: &Request) -> Vec<(Unit, LineageKey)> {
+        let Some(route) = self.route_for(request) else { return Vec::new() };
+        let of = |limit: &Limit| (limit.unit, LineageKey::of(limit, request, &route.name, Lane::Enforced));
+        self.plan.limits_for(request).map(of).collect()
+    }
+
+    /// The rate of a bucket for the subject of a request: an amount, and the time in which it accrues, ms. `None` for other limits.
+    /// `burst` is that of the ledger's line.
+    pub fn rate(&self, limit: &Limit, request: &Request, burst: u64) -> Option<(u64, u64)> {
+        match self.plan.effective_rule(limit, self.record(&request.tenant), request.user.as_ref()) {
+            Rule::Bucket { amount, per_ms, burst: known } if known == burst => Some((amount, per_ms)),
+            // An amount for one subject, which only the ledger knows. By default it is also the burst.
+            Rule::Bucket { per_ms, .. } => Some((burst, per_ms)),
+            _ => None,
+        }
+    }
+
+    /// The price of a request's tokens at a provider's model. `has_tokens`: the gateway counts them. If such a request names no model, it has the price
+    /// for unknown models.
+    pub fn cost(&self, request: &Request, model: Option<&ModelName>, has_tokens: bool) -> Cost {
+        if !self.plan.limits_for(request).any(|limit| limit.unit == Unit::Micros) {
+            return Cost::Uncounted;
+        }
+        match model {
+            None if !has_tokens => Cost::Known(Arc::default()),
+            // Only the pattern `*` fits an empty text.
+            model => {
+                let model = model.map_or("", |model| model.as_str());
+                self.price(model).map_or(Cost::Unknown, Cost::Known)
+            }
+        }
+    }
+
+    /// The price of a model's tokens, if the price book has the model.
+    pub fn price(&self, model: &str) -> Option<Arc<Price>> {
+        let book = self.plan.prices.as_ref()?;
+        if let Some(known) = self.prices.get(model) {
+            return known;
+        }
+        let price = self.aliases.price(book, model).cloned();
+        self.prices.insert(model.to_owned(), price.clone());
+        price
+    }
+
+    /// The plan that this gateway follows.
+    pub fn plan(&self) -> &Plan {
+        &self.plan
+    }
+
+    /// The record of a tenant.
+    pub fn record(&self, tenant: &TenantId) -> Option<&TenantRecord> {
+        self.plan.record_for(tenant, self.records.get(tenant))
+    }
+
+    /// The weight of a tenant in the scheduler, from its tier.
+    pub fn weight(&self, tenant: &TenantId) -> u32 {
+        let named = self
+            .record(tenant)
+            .and_then(|record| record.tier.as_ref())
+            .filter(|tier| self.plan.tiers.contains_key(*tier));
+        let tier = named.or(self.plan.default_tier.as_ref());
+        tier.and_then(|tier| self.plan.weights.get(tier)).copied().unwrap_or(1)
+    }
+
+    /// A limit by its id.
+    pub fn limit(&self, id: &LimitId) -> Option<&Limit> {
+        self.plan.limit(id)
+    }
+
+    /// The subject of the emergency shard for a request.
+    pub fn shard_subject(&self, request: &Request) -> ShardSubject {
+        self.plan.shard_subject(request)
+    }
+
+    /// Whether the subjects of shards include the model, and whether they include the region.
+    pub(crate) fn shards_look_at(&self) -> (bool, bool) {
+        self.plan.shards_look_at()
+    }
+
+    /// What the plan says about the shards of a route.
+    pub(crate) fn emergency_of_route(&self, route: &RouteName) -> Option<&Emergency> {
+        self.plan.emergency_for(route)
+    }
+
+    /// Whether a limit is a total, not a rate.
+    pub fn is_total(&self, limit: &LimitId) -> bool {
+        self.plan.limit(limit).is_some_and(|limit| limit.shape.calendar().is_some())
+    }
+}
+
+/// Whether all tenants use the same balance of a limit.
+pub(crate) fn is_for_everybody(limit: &Limit) -> bool {
+    limit.scope.level == Level::Global && limit.labels.is_empty() && limit.audience == Audience::default()
+}
+
+/// A plan in force that this gateway cannot read, since it was made for a later release.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Unreadable {
+    generation: u64,
+    problem: String,
+}
+
+/// The latest known policy. `None` until the first one was read.
+pub type Latest = watch::Receiver<Option<Arc<Policy>>>;
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    const PLAN: &str = "
+schema: admissionBudget.v1
+labels: { department: { from: tenant }, run: { from: caller } }
+routes: [{ name: all }]
+limits:
+  company: { scope: global, unit: slots, concurrency: 9 }
+  department: { scope: department, unit: slots, concurrency: 9 }
+  research: { scope: global, unit: slots, concurrency: 9, match: { labels: { department: research } } }
+  nightly: { scope: tenant, unit: slots, concurrency: 9, match: { labels: { run: nightly } } }
+  run: { scope: tenant+run, unit: slots, concurrency: 9 }
+";
+
+    /// A refusal by a limit takes shards away from all who share the limit.
+    #[test]
+    fn a_group_or_a_run_at_its_limit_costs_others_no_shards() {
+        let policy = Policy::of(PLAN, true);
+        for (id, wanted) in [
+            ("company", (true, true)),
+            ("department", (true, false)),
+            ("research", (true, false)),
+            ("nightly", (false, false)),
+            ("run", (false, false)),
+        ] {
+            let limit = policy.limit(&id.parse().unwrap()).unwrap();
+            assert_eq!((policy.feeds_shards(limit), is_for_everybody(limit)), wanted, "{id}");
+        }
+    }
+}

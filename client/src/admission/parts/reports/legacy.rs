@@ -1,0 +1,580 @@
+//! Imitates the ledger's command `Report` while the rules version in force is below 10, and recognises reports that were booked so.
+//!
+//! The gateway reserves the least amounts and settles with the full usage. If a limit refuses this reservation, the gateway closes
+//! the id, so that nobody can reserve under it, and [charges](Charges) each limit in the background. Then it closes two
+//! [marks](Imitated::marks), which tell every gateway what was charged under the id. Two gateways that get the same report before
+//! that both charge it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+use futures_util::future::join_all;
+use holdfast_proto::ledger::answer::Refusal;
+use holdfast_proto::ledger::command::{Report, Request, Reserve, Settle, Start};
+use holdfast_proto::ledger::ids::{ActorName, AdjustmentId};
+use holdfast_proto::ledger::record::{Lane, LineageKey};
+use holdfast_proto::ledger::{Adjust, Adjustment};
+use parking_lot::{Mutex, MutexGuard};
+use prost::Message;
+use quick_cache::sync::Cache;
+use sha2::{Digest, Sha256};
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::{Booked, Origin, Usage};
+use crate::admission::parts::journal::{Entry, Journal, Space};
+use crate::admission::parts::limits::{
+    END_DEADLINE, ENVOY_CHARGE_DEADLINE, ENVOY_CHARGE_PAUSE, ENVOY_CHARGES_AT_ONCE, ENVOY_CHARGES_MAX,
+    ENVOY_REPORT_WINDOW_MS, ENVOY_REPORTS_KNOWN_MAX, JOURNAL_FORGET_DELAY, REPLAY_TTL, REPORT_DEADLINE,
+};
+use crate::admission::parts::metrics::AdmissionMetrics;
+use crate::admission::parts::names::{half, use_ids};
+use crate::admission::parts::policy::Latest;
+use crate::{
+    Amounts, CallError, Client, Command, Done, ErrorReason, Failure, FieldError, Receipt, ReservationId,
+    State, Unit, Unknown, operation_of, v1,
+};
+
+/// The imitation, for all doors.
+pub(super) struct Legacy {
+    policy: Latest,
+    of_envoy: Charges,
+    of_others: Charges,
+}
+
+/// A report as a reservation.
+struct Imitated<'a> {
+    report: &'a Report,
+    /// The request for the least amounts of the units that were used.
+    least: Request,
+    /// A hash of the report. Equal reports have the same hash.
+    mark: u128,
+}
+
+impl Legacy {
+    /// `entries` are what an earlier start left in the journal. Its charges are sent under every rules version.
+    pub(super) fn new(
+        journal: &Arc<Journal>,
+        entries: &[Entry],
+        client: &Client,
+        policy: Latest,
+        metrics: &Arc<AdmissionMetrics>,
+    ) -> Legacy {
+        let charges =
+            |source| Charges::new(Arc::clone(journal), entries, client, Arc::clone(metrics), source);
+        Legacy { policy, of_envoy: charges(Source::ENVOY), of_others: charges(Source::API) }
+    }
+
+    /// Sends charges until `stop` is cancelled.
+    pub(super) async fn run(&self, stop: &CancellationToken) {
+        tokio::join!(self.of_envoy.run(stop), self.of_others.run(stop));
+    }
+
+    fn charges(&self, usage: &Usage) -> &Charges {
+        if usage.origin == Origin::Envoy { &self.of_envoy } else { &self.of_others }
+    }
+
+    /// Whether this gateway has charged the report lately.
+    pub(super) fn has_charged(&self, usage: &Usage) -> bool {
+        let charges = self.charges(usage);
+        !charges.known.is_empty() && charges.has(Imitated::of(&usage.report).mark)
+    }
+
+    /// Books a report without the command.
+    pub(super) async fn imitate(&self, client: &Client, usage: &Usage) -> Result<Booked, CallError> {
+        let booked = self.reserve_or_charge(client, usage).await;
+        let mut with_ids = usage.clone();
+        // Before rules version 4, the ledger takes only ids as names. Envoy cannot be told so.
+        let is_unsupported = booked.as_ref().is_err_and(|no| no.reason() == Some(ErrorReason::Unsupported));
+        match is_unsupported && usage.origin == Origin::Envoy && use_ids(&mut with_ids.report.request) {
+            true => self.reserve_or_charge(client, &with_ids).await,
+            false => booked,
+        }
+    }
+
+    async fn reserve_or_charge(&self, client: &Client, usage: &Usage) -> Result<Booked, CallError> {
+        let report = Imitated::of(&usage.report);
+        let mut is_new = false;
+        if !self.has_charged(usage) {
+            // Whoever has the same report, and has reserved for it, settles it.
+            match report.reserve_and_settle(client, |earlier| earlier.state.is_open()).await {
+                // The id was released. The client does this too, if a limit refuses a reserve after an attempt without an answer.
+                Err(CallError::Rejected(no))
+                    if no.reason == ErrorReason::WrongState || no.facts.rejection.is_some() => {}
+                booked => return booked,
+            }
+            if !report.close(client).await? {
+                // Another gateway got the same report, and has reserved.
+                return report.settle(client).await;
+            }
+            is_new = !report.was_charged(client).await? && self.charge(usage, report.mark).await?;
+        }
+        // From here on, a repetition charges nothing. So after a crash, the next start must find the charges.
+        self.charges(usage).journal.flush().await.map_err(unknown)?;
+        let (client, [same, any]) = (client.with_deadline(END_DEADLINE), report.marks());
+        client.release(same).await.map_err(unknown)?;
+        Ok(Booked::Charged { revision: client.release(any).await.map_err(unknown)?.revision, is_new })
+    }
+
+    /// Charges each limit that counts the request. Returns false if this gateway has done that before.
+    async fn charge(&self, usage: &Usage, mark: u128) -> Result<bool, CallError> {
+        let (request, used, charges) = (&usage.report.request, usage.report.used(), self.charges(usage));
+        let mut latest = self.policy.clone();
+        let _ = timeout(REPORT_DEADLINE, latest.wait_for(Option::is_some)).await.map(drop);
+        let policy = latest.borrow().clone();
+        let not_read = || Failure::new(ErrorReason::Unreachable, "the gateway has not read the plan yet");
+        let policy = policy.ok_or_else(|| CallError::Unavailable(not_read()))?;
+        let no_route = || FieldError::new("route", "the plan in force has no route for this request");
+        let lane = policy.lane(request).ok_or_else(no_route)?;
+        if charges.book().open.len() >= ENVOY_CHARGES_MAX {
+            return Err(CallError::Unavailable(Failure::overloaded("charges")));
+        }
+        let is_new = charges.begin(mark);
+        // The shadow lane has no adjustments.
+        if is_new && lane == Lane::Enforced {
+            let lineages = policy.lineages(request).into_iter();
+            charges.add(mark, lineages.filter_map(|(unit, lineage)| Some((lineage, used.get(unit)?))));
+        }
+        Ok(is_new)
+    }
+
+    /// After the command has found the id or the key in use: the reservation that stood for this report before the upgrade.
+    pub(super) async fn find_settled(&self, client: &Client, usage: &Usage) -> Result<Booked, CallError> {
+        Imitated::of(&usage.report).reserve_and_settle(client, |_| false).await
+    }
+
+    /// After the command has found the id closed: books the report, unless it was charged before the upgrade.
+    pub(super) async fn find_charged(&self, client: &Client, usage: &Usage) -> Result<Booked, CallError> {
+        let report = Imitated::of(&usage.report);
+        if self.has_charged(usage) || report.was_charged(client).await? {
+            let revision = client.release(usage.report.id).await?.revision;
+            return Ok(Booked::Charged { revision, is_new: false });
+        }
+        // Every gateway derives the same id, so the ledger books it once.
+        let id = report.derived(half(Sha256::new().chain_update(usage.report.id.to_string())));
+        let decided = client.report(&Report { id, ..usage.report.clone() }).await?;
+        let revision = decided.revision;
+        Ok(Booked::Charged { revision, is_new: Booked::Receipt(decided).is_new() })
+    }
+}
+
+/// The error of a call that follows one with an effect.
+fn unknown(error: impl ToString) -> CallError {
+    CallError::Unknown(Box::new(Unknown { command: None, attempts: 1, why: error.to_string() }))
+}
+
+fn conflict() -> CallError {
+    CallError::Rejected(Failure::from(&Refusal::Conflict { state: State::Settled }))
+}
+
+impl Imitated<'_> {
+    fn of(report: &Report) -> Imitated<'_> {
+        let used = report.request.amounts;
+        // The ledger reserves a request and a slot in any case.
+        let counted = used.iter().filter(|(unit, amount)| *amount > 0 && *unit != Unit::Slots);
+        let amounts = counted.fold(Amounts::NONE, |least, (unit, _)| least.with(unit, 1));
+        let least = Request { amounts, ..report.request.clone() };
+        let mut hash = match &report.key {
+            Some(key) => Sha256::new().chain_update(key.as_str()),
+            None => Sha256::new().chain_update(report.id.0.to_be_bytes()),
+        };
+        hash.update(least.digest());
+        for unit in Unit::ALL {
+            // The ledger counts one request if the amount of requests is not given.
+            hash.update(used.get(unit).unwrap_or(u64::from(unit == Unit::Requests)).to_be_bytes());
+        }
+        Imitated { report, least, mark: half(hash) }
+    }
+
+    /// Ids that are closed when a report was charged: exactly this one, and any under its id. Nothing is ever reserved under them.
+    fn marks(&self) -> [ReservationId; 2] {
+        [self.mark, half(Sha256::new().chain_update(self.report.id.0.to_be_bytes()))]
+            .map(|mark| self.derived(mark))
+    }
+
+    fn derived(&self, hash: u128) -> ReservationId {
+        ReservationId::from_parts(self.report.id.time_ms(), hash)
+    }
+
+    /// `will_do`: whether an earlier reservation with the same key stands for this report, although it has not booked its usage.
+    async fn reserve_and_settle(
+        &self,
+        client: &Client,
+        will_do: fn(&Receipt) -> bool,
+    ) -> Result<Booked, CallError> {
+        let (id, request, key) = (self.report.id, self.least.clone(), self.report.key.clone());
+        let reserve = Reserve { id, attempt: 0, request, request_digest: [0; 32], key };
+        let decided = client.reserve_by_id(reserve, Some(&operation_of(id)?)).await?;
+        let earlier = match &decided.done {
+            Done::Receipt(receipt) if receipt.id != id => receipt,
+            _ => return self.settle(client).await,
+        };
+        let is_exact = earlier.extras.as_ref().is_none_or(|extras| extras.estimate.is_none());
+        let has =
+            |(unit, amount): (Unit, u64)| earlier.actual.and_then(|actual| actual.get(unit)) == Some(amount);
+        match (is_exact && self.report.used().iter().all(has)) || will_do(earlier) {
+            true => Ok(Booked::Receipt(decided)),
+            false => Err(conflict()),
+        }
+    }
+
+    async fn settle(&self, client: &Client) -> Result<Booked, CallError> {
+        let (id, actual) = (self.report.id, self.report.request.amounts);
+        let settle = Command::Settle(Settle { id, operation: operation_of(id)?, actual, estimated: false });
+        match client.submit(settle).await.map_err(CallError::without_access) {
+            Err(error @ CallError::Unavailable(_)) => Err(unknown(error)),
+            settled => settled.map(Booked::Receipt),
+        }
+    }
+
+    /// Closes the id, so that nobody can reserve under it. Returns false if it has a reservation that was started.
+    async fn close(&self, client: &Client) -> Result<bool, CallError> {
+        match client.release(self.report.id).await {
+            Err(CallError::Rejected(no)) if no.reason == ErrorReason::WrongState => {
+                Ok(no.facts.state == Some(State::Expired))
+            }
+            released => released.map(|_| true),
+        }
+    }
+
+    /// Whether this report was charged before, perhaps by another gateway.
+    ///
+    /// # Errors
+    /// CONFLICT if another report was charged under its id.
+    async fn was_charged(&self, client: &Client) -> Result<bool, CallError> {
+        let [same, any] = self.marks();
+        let (is_same, is_any) = tokio::try_join!(is_closed(client, same), is_closed(client, any))?;
+        // Another gateway may have closed both marks between the two answers.
+        let is_same = is_same || (is_any && is_closed(client, same).await?);
+        if is_any && !is_same { Err(conflict()) } else { Ok(is_same) }
+    }
+}
+
+/// Whether a mark is closed. Checks this with a start command, which has no effect because nothing is reserved under a mark.
+async fn is_closed(client: &Client, mark: ReservationId) -> Result<bool, CallError> {
+    let start = Command::Start(Start { id: mark, operation: operation_of(mark)? });
+    match client.submit(start).await.map_err(CallError::without_access) {
+        Err(CallError::Rejected(failure)) => Ok(failure.reason == ErrorReason::WrongState),
+        started => started.map(|_| false),
+    }
+}
+
+/// Who reports usage to the gateway. Each source has its own charges.
+#[derive(Clone, Copy, Debug)]
+struct Source {
+    /// Where the journal has its charges.
+    space: Space,
+    /// The actor and the reason of its adjustments.
+    actor: &'static str,
+    reason: &'static str,
+}
+
+impl Source {
+    const ENVOY: Source = Source {
+        space: Space::ENVOY_CHARGES,
+        actor: "envoy",
+        reason: "usage that Envoy reported after the answer",
+    };
+
+    /// The JSON API.
+    const API: Source = Source {
+        space: Space::API_CHARGES,
+        actor: "usage-report",
+        reason: "usage that was reported after the fact",
+    };
+}
+
+/// The charges of one source.
+///
+/// The ledger remembers each adjustment for some time, and makes an event of it. So reports are added up by limit and subject, and
+/// a round makes one adjustment of each sum. The journal keeps each charge until the ledger confirms it. A charge never changes
+/// after it was sent, so it can be sent again safely.
+struct Charges {
+    source: Source,
+    client: Client,
+    journal: Arc<Journal>,
+    metrics: Arc<AdmissionMetrics>,
+    book: Mutex<OpenCharges>,
+    added: Notify,
+    /// Charged reports, and when they came.
+    known: Cache<u128, Instant>,
+}
+
+struct OpenCharges {
+    /// Charges that were not sent yet. Further reports are added to them.
+    open: BTreeMap<Arc<LineageKey>, Charge>,
+    /// Charges that an earlier start has left.
+    left: Vec<Charge>,
+    last_number: u64,
+}
+
+/// Usage of a limit by one subject.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Charge {
+    /// The key in the journal. An older charge has a smaller number.
+    number: u64,
+    lineage: Arc<LineageKey>,
+    amount: u64,
+    /// A hash of the reports in it.
+    reports: u128,
+    /// The adjustment id that the charge was sent with. `None` if the ledger certainly has not booked the charge.
+    id: Option<AdjustmentId>,
+    /// Whether the journal has this amount, or gets it soon.
+    is_kept: bool,
+}
+
+impl Charges {
+    /// `entries` are what an earlier start left in the journal.
+    fn new(
+        journal: Arc<Journal>,
+        entries: &[Entry],
+        client: &Client,
+        metrics: Arc<AdmissionMetrics>,
+        source: Source,
+    ) -> Self {
+        let (mut left, mut last_number) = (Vec::new(), 0_u64);
+        for entry in entries.iter().filter(|entry| entry.space == source.space) {
+            // Entries that cannot be read stay in the journal, since a newer gateway may be able to read them.
+            if let Ok(number) = entry.key.as_slice().try_into() {
+                last_number = last_number.max(u64::from_be_bytes(number));
+            }
+            match Charge::read(entry) {
+                Ok(charge) => left.push(charge),
+                Err(why) => tracing::error!(why, "reported usage cannot be read from the journal"),
+            }
+        }
+        Charges {
+            source,
+            client: client.with_deadline(ENVOY_CHARGE_DEADLINE),
+            journal,
+            metrics,
+            book: Mutex::new(OpenCharges { open: BTreeMap::new(), left, last_number }),
+            added: Notify::new(),
+            known: Cache::new(ENVOY_REPORTS_KNOWN_MAX),
+        }
+    }
+
+    /// Whether a report was charged before.
+    fn has(&self, report: u128) -> bool {
+        self.known.get(&report).is_some_and(|at| at.elapsed() < REPLAY_TTL)
+    }
+
+    /// Notes that a report is charged. Returns false if it was charged before.
+    fn begin(&self, report: u128) -> bool {
+        // The same report may come twice at the same time.
+        let _book = self.book();
+        let is_new = !self.has(report);
+        if is_new {
+            self.known.insert(report, Instant::now());
+        }
+        is_new
+    }
+
+    /// Charges the usage of a report in one of the next rounds.
+    fn add(&self, report: u128, usage: impl Iterator<Item = (LineageKey, u64)>) {
+        let mut book = self.book();
+        let OpenCharges { open, last_number, .. } = &mut *book;
+        for (lineage, amount) in usage {
+            let charge = open.entry(Arc::new(lineage)).or_insert_with_key(|lineage| {
+                *last_number += 1;
+                let (number, lineage) = (*last_number, Arc::clone(lineage));
+                Charge { number, lineage, amount: 0, reports: 0, id: None, is_kept: false }
+            });
+            charge.add(report, amount);
+            // Write while the book is locked, so that the journal gets the sums in order.
+            charge.is_kept = self.journal.put_soon(self.source.space, &charge.key(), charge.record(None));
+        }
+        drop(book);
+        self.added.notify_one();
+    }
+
+    /// Writes the charges that the journal had no room for earlier. Returns whether the journal now has all charges.
+    fn keep_all(&self) -> bool {
+        let mut book = self.book();
+        book.open.values_mut().filter(|charge| !charge.is_kept).all(|charge| {
+            charge.is_kept = self.journal.put_soon(self.source.space, &charge.key(), charge.record(None));
+            charge.is_kept
+        })
+    }
+
+    /// Sends charges in rounds until `stop` is cancelled, then all that are left.
+    async fn run(&self, stop: &CancellationToken) {
+        let mut waiting = Vec::new();
+        loop {
+            self.keep_all();
+            if waiting.is_empty() {
+                waiting = self.take_oldest();
+            }
+            let is_idle = waiting.is_empty();
+            waiting = self.send(waiting).await;
+            let next = async {
+                match is_idle {
+                    true => self.added.notified().await,
+                    false => sleep(ENVOY_CHARGE_PAUSE).await,
+                }
+            };
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => break,
+                () = next => {}
+            }
+        }
+        // The next start sends what the ledger has not confirmed.
+        let _ = timeout(END_DEADLINE, async {
+            while !self.keep_all() {
+                // The journal writes within this time.
+                sleep(JOURNAL_FORGET_DELAY).await;
+            }
+            if waiting.is_empty() {
+                self.send_all().await;
+            }
+        })
+        .await;
+    }
+
+    /// Sends charges until none are left, or until one is not confirmed.
+    async fn send_all(&self) {
+        loop {
+            let oldest = self.take_oldest();
+            if oldest.is_empty() || !self.send(oldest).await.is_empty() {
+                return;
+            }
+        }
+    }
+
+    /// Takes the charges of one round, the oldest first. Nothing is added to them any more.
+    fn take_oldest(&self) -> Vec<Charge> {
+        let mut book = self.book();
+        if !book.left.is_empty() {
+            let oldest = book.left.len().min(ENVOY_CHARGES_AT_ONCE);
+            return book.left.drain(..oldest).collect();
+        }
+        let mut numbers: Vec<u64> = book.open.values().map(|charge| charge.number).collect();
+        numbers.sort_unstable();
+        let newest = numbers.get(ENVOY_CHARGES_AT_ONCE - 1).copied().unwrap_or(u64::MAX);
+        let mut oldest = Vec::new();
+        book.open.retain(|_, charge| {
+            let stays = charge.number > newest;
+            if !stays {
+                oldest.push(charge.clone());
+            }
+            stays
+        });
+        oldest
+    }
+
+    /// Sends charges. Returns those that have to be sent again.
+    async fn send(&self, charges: Vec<Charge>) -> Vec<Charge> {
+        let sent = join_all(charges.into_iter().map(|charge| self.send_one(charge))).await;
+        sent.into_iter().flatten().collect()
+    }
+
+    async fn send_one(&self, mut charge: Charge) -> Option<Charge> {
+        let id = charge.id.unwrap_or_else(|| charge.new_id(self.client.ledger_ms()));
+        // After a crash, the next start must send exactly this. If the journal fails, the gateway stops.
+        let written = self.journal.put(self.source.space, &charge.key(), charge.record(Some(id))).await;
+        let (Ok(()), Ok(actor)) = (written, ActorName::new(self.source.actor)) else { return Some(charge) };
+        let adjust = Adjust {
+            id,
+            lineage: Arc::clone(&charge.lineage),
+            epoch_start_ms: None,
+            what: Adjustment::Charge(charge.amount),
+            actor,
+            reason: self.source.reason.to_owned(),
+        };
+        match self.client.adjust(&adjust).await.map_err(CallError::without_access) {
+            Ok(_) => {}
+            Err(CallError::Unknown(_)) => {
+                charge.id = Some(id);
+                return Some(charge);
+            }
+            Err(error) if charge.can_be_repeated(&error) => {
+                self.journal.put_soon(self.source.space, &charge.key(), charge.record(charge.id));
+                return Some(charge);
+            }
+            Err(error) => {
+                self.metrics.reports_lost.inc();
+                if self.source.space == Space::ENVOY_CHARGES {
+                    self.metrics.envoy_lost.inc();
+                }
+                tracing::error!(
+                    lineage = %charge.lineage, amount = charge.amount, %id, %error,
+                    "reported usage was not charged; charge it with `holdfast adjust`, unless `holdfast events --json` \
+                     has this id"
+                );
+            }
+        }
+        self.journal.forget(self.source.space, &charge.key()).await;
+        None
+    }
+
+    fn book(&self) -> MutexGuard<'_, OpenCharges> {
+        self.book.lock()
+    }
+}
+
+impl Charge {
+    fn add(&mut self, report: u128, amount: u64) {
+        self.amount = self.amount.saturating_add(amount);
+        let reports = Sha256::new().chain_update(self.reports.to_be_bytes());
+        self.reports = half(reports.chain_update(report.to_be_bytes()));
+    }
+
+    /// An id for the next attempt. If another gateway gets the same single report at about the same time, it makes the same id, and
+    /// the ledger books the report once.
+    fn new_id(&self, ledger_ms: u64) -> AdjustmentId {
+        let window_ms = ledger_ms / ENVOY_REPORT_WINDOW_MS * ENVOY_REPORT_WINDOW_MS;
+        let hash = Sha256::new().chain_update(self.reports.to_be_bytes());
+        AdjustmentId::from_parts(window_ms, half(hash.chain_update(self.lineage.to_string())))
+    }
+
+    /// Whether the ledger has not booked this attempt, and may book the next one.
+    fn can_be_repeated(&self, error: &CallError) -> bool {
+        match error {
+            CallError::Unavailable(_) => true,
+            // This machine's clock is wrong. The client learns the ledger's time soon, and a new id then uses that time.
+            CallError::Rejected(failure) => {
+                failure.reason == ErrorReason::IdInFuture
+                    || failure.reason == ErrorReason::IdTooOld && self.id.is_none()
+            }
+            CallError::Invalid(_) | CallError::Unknown(_) => false,
+        }
+    }
+
+    fn key(&self) -> [u8; 8] {
+        self.number.to_be_bytes()
+    }
+
+    /// The value in the journal: the adjustment, without actor and reason, and without an id if it was certainly not booked.
+    fn record(&self, id: Option<AdjustmentId>) -> Vec<u8> {
+        let request = v1::AdjustRequest {
+            id: id.map(|id| id.to_string()).unwrap_or_default(),
+            subject: Some((&*self.lineage).into()),
+            what: Some(Adjustment::Charge(self.amount).into()),
+            ..Default::default()
+        };
+        request.encode_to_vec()
+    }
+
+    fn read(entry: &Entry) -> Result<Charge, String> {
+        let number = entry.key.as_slice().try_into().map_err(|_| "its key is not a number".to_owned())?;
+        let request = v1::AdjustRequest::decode(entry.value.as_slice()).map_err(|error| error.to_string())?;
+        let subject = request.subject.ok_or("it names no limit")?;
+        let lineage = LineageKey::try_from(&subject).map_err(|error| error.to_string())?;
+        let Some(v1::adjustment_kind::Kind::Charge(amount)) = request.what.and_then(|what| what.kind) else {
+            return Err("it is not a charge".to_owned());
+        };
+        let id = match request.id.as_str() {
+            "" => None,
+            id => Some(id.parse::<AdjustmentId>().map_err(|error| format!("its id {error}"))?),
+        };
+        let number = u64::from_be_bytes(number);
+        Ok(Charge { number, lineage: Arc::new(lineage), amount, reports: rand::random(), id, is_kept: true })
+    }
+}
+
+#[cfg(test)]
+#[path = "legacy_tests.rs"]
+mod tests;

@@ -1,0 +1,421 @@
+//! Books usage that happened without a hold: reports of Envoy and of callers, and what a request used beyond its hold on an
+//! emergency shard.
+//!
+//! A report is one command of the ledger, which books each id once. What cannot be booked now waits in the `backlog`. A cluster
+//! that has not finished its upgrade lacks the command, so the gateway imitates it there (`legacy`).
+
+mod backlog;
+mod legacy;
+mod settlements;
+
+use std::sync::Arc;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use futures_util::future::join_all;
+use holdfast_ceiling::Full;
+use holdfast_proto::ledger::command::{Report, Request};
+use holdfast_proto::ledger::ids::IdempotencyKey;
+use holdfast_proto::ledger::plan::LabelSource;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use self::backlog::{Backlog, Ceilings, Kept, Waiting};
+use self::legacy::Legacy;
+pub use self::settlements::Settlement;
+use self::settlements::Settlements;
+use crate::admission::parts::details::without_items;
+use crate::admission::parts::journal::{Entry, Journal};
+use crate::admission::parts::ledger_breaker::LedgerBreaker;
+use crate::admission::parts::limits::{
+    RECONCILE_INTERVAL, REPORT_DEADLINE, REPORT_PAUSE, REPORTS_WAITING_MAX, SETTLEMENTS_WAITING_MAX,
+};
+use crate::admission::parts::log_throttle::LogThrottle;
+use crate::admission::parts::metrics::AdmissionMetrics;
+use crate::admission::parts::policy::Latest;
+use crate::admission::parts::shards::ShardRun;
+use crate::admission::parts::traffic::Traffic;
+use crate::core::OperationEnd;
+use crate::usage::Details;
+use crate::{Amounts, CallError, Client, Decided, Done, ErrorReason, ReservationId, SentLabels, Unit, v1};
+
+/// Who says that something was used. The numbers are stored in the journal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    Envoy = 1,
+    /// A caller of the JSON API, who has made the id and may repeat it.
+    Caller = 2,
+    /// The gateway has measured more than a request held on a shard, or the usage of work whose reservation is lost.
+    MeasuredOverrun = 3,
+    /// A caller has settled more than it held on a shard.
+    CallerOverrun = 4,
+}
+
+/// A report, and where it comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Usage {
+    pub report: Report,
+    pub labels: SentLabels,
+    pub origin: Origin,
+    pub details: Details,
+}
+
+/// How a report was booked.
+pub enum Booked {
+    /// The ledger has its receipt.
+    Receipt(Decided),
+    /// The ledger has no receipt under its id. `is_new` is false for a repetition.
+    Charged { revision: u64, is_new: bool },
+}
+
+impl Booked {
+    /// False if the same report was booked before.
+    pub fn is_new(&self) -> bool {
+        match self {
+            Booked::Receipt(Decided { done: Done::Receipt(receipt), revision, .. }) => {
+                receipt.ended_revision == Some(*revision)
+            }
+            Booked::Receipt(_) => false,
+            Booked::Charged { is_new, .. } => *is_new,
+        }
+    }
+}
+
+/// The reports of one gateway.
+pub struct Reports {
+    client: Client,
+    journal: Arc<Journal>,
+    backlog: Backlog,
+    settlements: Settlements,
+    earlier: Legacy,
+    policy: Latest,
+    breaker: Arc<LedgerBreaker>,
+    traffic: Arc<Traffic>,
+    metrics: Arc<AdmissionMetrics>,
+    log_throttle: LogThrottle,
+}
+
+impl Reports {
+    /// `entries` are what an earlier start left in the journal.
+    pub fn new(
+        journal: &Arc<Journal>,
+        entries: &[Entry],
+        client: &Client,
+        policy: Latest,
+        breaker: Arc<LedgerBreaker>,
+        traffic: Arc<Traffic>,
+        metrics: Arc<AdmissionMetrics>,
+    ) -> Arc<Reports> {
+        let ceilings = Ceilings {
+            reports: metrics.ceilings.add("waiting_reports", REPORTS_WAITING_MAX),
+            settlements: metrics.ceilings.add("waiting_settlements", SETTLEMENTS_WAITING_MAX),
+        };
+        Arc::new(Reports {
+            client: client.with_deadline(REPORT_DEADLINE).with_fast_failure(),
+            journal: Arc::clone(journal),
+            settlements: Settlements::new(journal, entries, ceilings.clone()),
+            backlog: Backlog::new(Arc::clone(journal), entries, ceilings),
+            earlier: Legacy::new(journal, entries, client, policy.clone(), &metrics),
+            policy,
+            breaker,
+            traffic,
+            metrics,
+            log_throttle: LogThrottle::default(),
+        })
+    }
+
+    /// A report under a new id. `request.amounts` is the usage.
+    pub fn usage(
+        &self,
+        request: Request,
+        labels: SentLabels,
+        key: Option<IdempotencyKey>,
+        origin: Origin,
+        details: Details,
+    ) -> Usage {
+        let request = Request { minimum: Amounts::NONE, hold_ttl_ms: None, ..request };
+        Usage { report: Report { id: self.new_id(), request, key }, labels, origin, details }
+    }
+
+    /// A report of what a request holds, as text for [`Reports::book_lost`].
+    pub fn of_hold(&self, request: &Request, labels: SentLabels) -> String {
+        let usage = self.usage(request.clone(), labels, None, Origin::MeasuredOverrun, Details::NONE);
+        BASE64_STANDARD.encode(usage.encode())
+    }
+
+    /// Books the end of a reservation that a restore has lost. `None`: there is no report of its hold.
+    pub async fn book_lost(
+        &self,
+        hold: Option<&str>,
+        id: ReservationId,
+        end: &OperationEnd,
+        details: Details,
+    ) -> Option<()> {
+        let Usage { report: Report { mut request, .. }, labels, origin, .. } =
+            Usage::decode(&BASE64_STANDARD.decode(hold?).ok()?).ok()?;
+        request.amounts = end.actual.iter().fold(request.amounts, |all, (unit, used)| all.with(unit, used));
+        // Two gateways may follow the same work.
+        let key = format!("lost.{id}").parse().ok();
+        self.book_later(self.usage(request, labels, key, origin, details)).await;
+        Some(())
+    }
+
+    fn new_id(&self) -> ReservationId {
+        ReservationId::from_parts(self.client.ledger_ms(), rand::random())
+    }
+
+    /// Books a report now, within the deadline of `client`. Repeating the call books nothing twice.
+    pub async fn book(&self, client: &Client, usage: &Usage) -> Result<Booked, CallError> {
+        let Usage { report, labels, origin, details } = usage;
+        let client = match origin {
+            Origin::Envoy | Origin::MeasuredOverrun => client.as_gateway(),
+            Origin::Caller | Origin::CallerOverrun => client.for_caller(&report.request.tenant),
+        };
+        let client = client.with_labels(labels.clone()).with_details(details.clone());
+        let mut booked = self.send(&client, usage).await;
+        let is_taken = booked.as_ref().is_err_and(|no| no.reason() == Some(ErrorReason::Conflict));
+        if is_taken && report.key.is_some() && *origin != Origin::Caller {
+            // Callers choose keys too. One who takes the key of Envoy's report must still pay.
+            let without_key = Usage { report: Report { key: None, ..report.clone() }, ..usage.clone() };
+            booked = self.send(&client, &without_key).await;
+        }
+        let booked = booked?;
+        // An earlier attempt without an answer may have booked Envoy's report. An overrun was counted with its request.
+        let is_own = matches!(&booked, Booked::Receipt(Decided { done: Done::Receipt(has), .. }) if has.id == report.id);
+        if (*origin == Origin::Envoy && is_own)
+            || (matches!(origin, Origin::Envoy | Origin::Caller) && booked.is_new())
+        {
+            self.traffic.counted(&report.request, report.used());
+        }
+        Ok(booked)
+    }
+
+    async fn send(&self, client: &Client, usage: &Usage) -> Result<Booked, CallError> {
+        if usage.report.key.is_some() && self.earlier.has_charged(usage) {
+            return Ok(Booked::Charged { revision: 0, is_new: false });
+        }
+        let booked = match client.report(&usage.report).await {
+            Ok(decided) => Ok(Booked::Receipt(decided)),
+            Err(error) => match error.reason() {
+                Some(ErrorReason::Unsupported) => Box::pin(self.earlier.imitate(client, usage)).await,
+                Some(ErrorReason::Conflict) => Box::pin(self.earlier.find_settled(client, usage)).await,
+                Some(ErrorReason::WrongState) => Box::pin(self.earlier.find_charged(client, usage)).await,
+                _ => Err(error),
+            },
+        };
+        booked.map_err(CallError::without_access)
+    }
+
+    /// Books a report whose sender cannot repeat it. If that fails for now, the report waits. The journal has it meanwhile.
+    pub async fn book_or_wait(&self, usage: Usage) -> Result<Booked, CallError> {
+        let kept = self.backlog.keep(usage.clone()).await;
+        let booked = self.book(&self.client, &usage).await;
+        match (kept, &booked) {
+            (Ok(mut kept), Err(error)) if may_pass(error) => {
+                kept.is_doubtful = matches!(error, CallError::Unknown(_));
+                self.backlog.wait(kept);
+            }
+            (Ok(kept), _) => self.backlog.forget(kept).await,
+            (Err(full), Err(error)) if may_pass(error) => self.note_lost(&usage, &full.to_string()),
+            (Err(_), _) => {}
+        }
+        match &booked {
+            // The sender is told of an invalid request.
+            Err(error) if !may_pass(error) && error.reason() != Some(ErrorReason::Invalid) => {
+                self.note_lost(&usage, &error.to_string());
+            }
+            _ => {}
+        }
+        booked
+    }
+
+    /// Books a report in the background.
+    pub async fn book_later(&self, usage: Usage) {
+        match self.backlog.keep(usage.clone()).await {
+            Ok(kept) => self.backlog.wait(kept),
+            Err(full) => self.note_lost(&usage, &full.to_string()),
+        }
+    }
+
+    /// Reports later what a request has used beyond its hold on a shard. Returns the rest, with which the run must end.
+    ///
+    /// The ledger charges all that a shard has used to global and tenant limits, and cannot tell whose it was. A report names
+    /// its subject, so an absurd amount closes no shared limit.
+    ///
+    /// # Errors
+    /// Too many reports wait. Nothing was changed.
+    pub async fn split_overrun(
+        &self,
+        run: &ShardRun,
+        end: OperationEnd,
+        origin: Origin,
+        details: &Details,
+    ) -> Result<OperationEnd, Full> {
+        let (within, over) = split(&run.request().amounts_asked(), end);
+        if let Some(over) = over {
+            let kept = self.backlog.keep(self.overrun(run, over, origin, details)).await?;
+            // Before the run ends: after a crash it counts as held. If the journal fails, the gateway stops.
+            let _ = self.journal.flush().await;
+            self.backlog.wait(kept);
+            run.set_aside(&over);
+        }
+        Ok(within)
+    }
+
+    /// Ends a request that this gateway has run on a shard.
+    pub(crate) async fn end_on_shard(&self, run: ShardRun, end: OperationEnd, details: &Details) {
+        let (origin, (within, over)) = (Origin::MeasuredOverrun, split(&run.request().amounts_asked(), end));
+        if let (Err(full), Some(over)) = (self.split_overrun(&run, end, origin, details).await, over) {
+            self.note_lost(&self.overrun(&run, over, origin, details), &full.to_string());
+            run.set_aside(&over);
+        }
+        run.end(within, details);
+    }
+
+    /// The row of the run has the tokens by class of the whole request, so this report has none.
+    fn overrun(&self, run: &ShardRun, amounts: Amounts, origin: Origin, details: &Details) -> Usage {
+        let request = Request { amounts, ..run.request().clone() };
+        self.usage(request, run.labels().clone(), None, origin, without_items(details))
+    }
+
+    /// Books the reports that wait, until `stop` is cancelled. Then goes on for a short time; the journal keeps the rest.
+    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+        // The last rounds may add charges.
+        let no_more = CancellationToken::new();
+        let rounds = async {
+            while !stop.is_cancelled() {
+                if !self.round().await {
+                    stop.run_until_cancelled(sleep(REPORT_PAUSE)).await;
+                }
+            }
+            let _ = timeout(RECONCILE_INTERVAL, async { while self.round().await {} }).await;
+            no_more.cancel();
+        };
+        tokio::join!(rounds, self.earlier.run(&no_more));
+    }
+
+    /// Sends some reports of each tenant whose turn it is. Returns whether the ledger has answered.
+    async fn round(&self) -> bool {
+        // Without the plan, a report with an outdated label would be lost.
+        if !self.breaker.is_reachable() || self.policy.borrow().is_none() {
+            return false;
+        }
+        let reports = join_all(self.backlog.take_turns().into_iter().map(|kept| self.retry(kept)));
+        let (reports, has_settled) = tokio::join!(reports, self.settle_some());
+        reports.contains(&true) || has_settled
+    }
+
+    async fn retry(&self, mut kept: Kept) -> bool {
+        let mut booked = self.book(&self.client, &kept.usage).await.map(drop);
+        let is_invalid = |error: &CallError| error.reason() == Some(ErrorReason::Invalid);
+        if booked.as_ref().is_err_and(is_invalid) && self.drop_outdated_labels(&mut kept.usage) {
+            booked = self.write_and_book(&kept).await;
+        }
+        if booked.as_ref().is_err_and(is_stale) {
+            booked = self.under_new_id(&mut kept).await;
+        }
+        match booked {
+            Ok(()) => {}
+            Err(error) if may_pass(&error) => {
+                kept.is_doubtful |= matches!(error, CallError::Unknown(_));
+                self.backlog.put_back(kept);
+                return error.reason() == Some(ErrorReason::Overloaded);
+            }
+            // A caller was told that the outcome is unknown, and learns this when it repeats its report.
+            Err(_) if kept.usage.origin == Origin::Caller => {}
+            Err(error) => self.note_lost(&kept.usage, &error.to_string()),
+        }
+        self.backlog.forget(kept).await;
+        true
+    }
+
+    /// Books a report whose id the ledger does not take and does not know, unless it was booked and forgotten.
+    async fn under_new_id(&self, kept: &mut Kept) -> Result<(), CallError> {
+        // A caller's own id is all that keeps its repetitions from counting twice.
+        if kept.usage.origin == Origin::Caller
+            || (kept.is_doubtful && self.is_in_history(kept.usage.report.id).await)
+        {
+            return Ok(());
+        }
+        (kept.usage.report.id, kept.is_doubtful) = (self.new_id(), false);
+        self.write_and_book(kept).await
+    }
+
+    /// Removes the labels that the plan has stopped allowing while a report waited, so that all other limits still count it.
+    /// Returns false if nothing was removed. A caller's own report stays as it is, since the caller may repeat it.
+    fn drop_outdated_labels(&self, Usage { labels, origin, .. }: &mut Usage) -> bool {
+        let Some(policy) = self.policy.borrow().clone().filter(|_| *origin != Origin::Caller) else {
+            return false;
+        };
+        let is_allowed = |name: &str| {
+            policy.plan().check_labels(&labels.named.filter(|own| own == name), LabelSource::Caller).is_ok()
+        };
+        let allowed = labels.named.filter(is_allowed);
+        std::mem::replace(&mut labels.named, allowed) != labels.named
+    }
+
+    /// Books a report that has changed.
+    async fn write_and_book(&self, kept: &Kept) -> Result<(), CallError> {
+        self.backlog.write_again(kept).await?;
+        self.book(&self.client, &kept.usage).await.map(drop)
+    }
+
+    /// False also if the member keeps no history, or this gateway may not read it.
+    async fn is_in_history(&self, id: ReservationId) -> bool {
+        let of = Some(v1::read_history_request::Of::Reservation(id.to_string()));
+        let found = self.client.history(v1::ReadHistoryRequest { of, ..Default::default() }).await;
+        found.is_ok_and(|found| !found.entries.is_empty())
+    }
+
+    fn note_lost(&self, Usage { report, labels, origin, .. }: &Usage, why: &str) {
+        if *origin == Origin::Caller {
+            return;
+        }
+        self.metrics.reports_lost.inc();
+        if *origin == Origin::Envoy {
+            self.metrics.envoy_lost.inc();
+        }
+        let Request { tenant, user, route, model, .. } = &report.request;
+        let (tenant, route) = (tenant.as_str(), route.as_str());
+        let (user, model) =
+            (user.as_ref().map(|user| user.as_str()), model.as_ref().map(|model| model.as_str()));
+        let used: Vec<_> = report.used().iter().map(|(unit, amount)| format!("{unit}: {amount}")).collect();
+        let (used, labels) = (used.join(", "), (!labels.is_empty()).then(|| labels.all().to_string()));
+        match self.log_throttle.due("lost") {
+            Some(reports) => tracing::error!(
+                reports,
+                why,
+                tenant,
+                user,
+                route,
+                model,
+                labels,
+                used,
+                "usage was not booked; report it with POST /v1/usage"
+            ),
+            None => tracing::debug!(why, tenant, user, route, model, labels, used, "usage was not booked"),
+        }
+    }
+}
+
+/// Whether a later attempt may succeed.
+fn may_pass(error: &CallError) -> bool {
+    matches!(error, CallError::Unavailable(_) | CallError::Unknown(_)) || is_stale(error)
+}
+
+/// Whether the ledger has refused the time in an id.
+fn is_stale(error: &CallError) -> bool {
+    matches!(error.reason(), Some(ErrorReason::IdTooOld | ErrorReason::IdInFuture))
+}
+
+/// The part of an end that is within what is held, and the amounts beyond that, if there are any.
+fn split(held: &Amounts, mut end: OperationEnd) -> (OperationEnd, Option<Amounts>) {
+    // Without this, a report counts one request.
+    let nothing = Amounts::NONE.with(Unit::Requests, 0);
+    let mut over = nothing;
+    for (unit, held) in held.iter().filter(|(unit, _)| *unit != Unit::Slots) {
+        if let Some(used) = end.actual.get(unit).filter(|used| *used > held) {
+            (end.actual, over) = (end.actual.with(unit, held), over.with(unit, used - held));
+        }
+    }
+    (end, (over != nothing).then_some(over))
+}

@@ -1,0 +1,244 @@
+//! Decides how gateways share what may go into shards. Does no I/O.
+//!
+//! The ledger serves whoever asks first, and gateways do not talk to each other. But each one can list all shards. So a gateway that
+//! gets too little leaves a *claim* there: a shard of at most 1 of a single unit, which it never uses. The gateway with the largest
+//! shard of the claim's subject then gives back half of that unit.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use holdfast_proto::ledger::Amounts;
+use holdfast_proto::ledger::ids::{LimitId, ShardId};
+
+use crate::Unit;
+use crate::admission::parts::limits::SHARD_LACKS_PER_ROUND;
+use crate::core::wallet::ShardSubject;
+
+/// A shard in the ledger's list that has not expired.
+#[derive(Clone, Debug)]
+pub(super) struct Listed {
+    pub(super) id: ShardId,
+    pub(super) gateway: String,
+    pub(super) subject: ShardSubject,
+    pub(super) amounts: Amounts,
+}
+
+/// A subject of this gateway that got too little of a unit.
+#[derive(Clone, Debug)]
+pub(super) struct Lack {
+    pub(super) subject: ShardSubject,
+    pub(super) unit: Unit,
+    /// The least amount that is of use.
+    pub(super) least: u64,
+    /// The limit, or the plan's route, that has refused the shard. `None`: the ledger gave a part, and then it names no limit.
+    pub(super) by: Option<LimitId>,
+    /// It is forgotten at this time.
+    pub(super) until_ms: u64,
+}
+
+/// A claim of this gateway.
+#[derive(Clone, Debug)]
+pub(super) struct Claim {
+    pub(super) id: ShardId,
+    /// The shard that is to become smaller.
+    pub(super) on: Listed,
+    pub(super) lack: Lack,
+}
+
+/// What one gateway lacks, what it has claimed, and what it knows of the others.
+#[derive(Default)]
+pub(super) struct Claims {
+    gateway: String,
+    /// The last complete list, without claims.
+    shards: Vec<Listed>,
+    lacks: VecDeque<Lack>,
+    own: Vec<Claim>,
+    /// The claims in the last list. Each one counts once.
+    seen: BTreeSet<ShardId>,
+}
+
+impl Listed {
+    /// The unit that is claimed. `None` for a shard that admits requests: it has requests and slots.
+    fn claims(&self) -> Option<Unit> {
+        let mut units = self.amounts.iter();
+        units.next().filter(|(_, amount)| *amount <= 1 && units.next().is_none()).map(|(unit, _)| unit)
+    }
+
+    fn has(&self, unit: Unit) -> u64 {
+        self.amounts.get(unit).unwrap_or(0)
+    }
+}
+
+impl Claims {
+    pub(super) fn new(gateway: &str) -> Claims {
+        Claims { gateway: gateway.to_owned(), ..Claims::default() }
+    }
+
+    /// Notes what a subject lacks after an answer of the ledger.
+    pub(super) fn answered(&mut self, subject: &ShardSubject, lacks: Vec<Lack>) {
+        self.lacks.retain(|lack| lack.subject != *subject);
+        self.lacks.extend(lacks);
+    }
+
+    /// Takes a new list of all shards. Returns this gateway's shards that have to give back half of a unit.
+    pub(super) fn read(&mut self, list: Vec<Listed>) -> Vec<(Listed, Unit)> {
+        let (claims, shards): (Vec<_>, _) = list.into_iter().partition(|shard| shard.claims().is_some());
+        self.shards = shards;
+        let seen = std::mem::replace(&mut self.seen, claims.iter().map(|claim| claim.id).collect());
+        let new = claims.iter().filter(|claim| !seen.contains(&claim.id));
+        let hit = new.filter_map(|claim| {
+            let unit = claim.claims()?;
+            let largest = self.largest(&claim.subject, unit, &claim.gateway)?;
+            (largest.gateway == self.gateway).then(|| (largest.clone(), unit))
+        });
+        hit.collect()
+    }
+
+    /// Removes the claims that have had their effect, or have lasted too long.
+    pub(super) fn take_ended(&mut self, now_ms: u64) -> Vec<Claim> {
+        let is_listed = |id: ShardId| self.shards.iter().any(|shard| shard.id == id);
+        self.own.extract_if(.., |claim| now_ms >= claim.lack.until_ms || !is_listed(claim.on.id)).collect()
+    }
+
+    /// Removes a claim that the ledger has refused.
+    pub(super) fn refused(&mut self, id: ShardId) {
+        self.own.retain(|claim| claim.id != id);
+    }
+
+    /// Removes all claims.
+    pub(super) fn take_all(&mut self) -> Vec<Claim> {
+        std::mem::take(&mut self.own)
+    }
+
+    /// Makes claims for some of the lacks. `own`: this gateway's shards. `rivals` returns a test whether a subject's shard takes from
+    /// where the lack is. `new_claim` returns an id, and the time at which a claim on this shard ends.
+    pub(super) fn claim<R: Fn(&ShardSubject) -> bool>(
+        &mut self,
+        own: &[(ShardSubject, Amounts)],
+        now_ms: u64,
+        rivals: impl Fn(&Lack) -> R,
+        mut new_claim: impl FnMut(&Listed) -> (ShardId, u64),
+    ) -> Vec<Claim> {
+        self.lacks.retain(|lack| now_ms < lack.until_ms);
+        let before = self.own.len();
+        for _ in 0..self.lacks.len().min(SHARD_LACKS_PER_ROUND) {
+            let Some(lack) = self.lacks.pop_front() else { break };
+            match self.too_large(&lack, own, rivals(&lack)).cloned() {
+                Some(on) => {
+                    let (id, until_ms) = new_claim(&on);
+                    self.own.push(Claim { id, on, lack: Lack { until_ms, ..lack } });
+                }
+                // The list may be older than the shard that took everything.
+                None => self.lacks.push_back(lack),
+            }
+        }
+        self.own[before..].to_vec()
+    }
+
+    /// A shard of the gateway that has most, if that is over twice what this one has. The margin keeps gateways from taking the
+    /// same amount from each other again and again.
+    fn too_large(
+        &self,
+        lack: &Lack,
+        own: &[(ShardSubject, Amounts)],
+        is_rival: impl Fn(&ShardSubject) -> bool,
+    ) -> Option<&Listed> {
+        let unit = lack.unit;
+        let own = own.iter().filter(|(subject, _)| is_rival(subject));
+        let mut ours: u128 = own.map(|(_, amounts)| u128::from(amounts.get(unit).unwrap_or(0))).sum();
+        let mut others: BTreeMap<&str, (u128, Option<&Listed>)> = BTreeMap::new();
+        for shard in
+            self.shards.iter().filter(|shard| shard.gateway != self.gateway && is_rival(&shard.subject))
+        {
+            let (theirs, largest) = others.entry(&shard.gateway).or_default();
+            let has = u128::from(shard.has(unit));
+            match self.own.iter().find(|claim| claim.on.subject == shard.subject && claim.lack.unit == unit) {
+                Some(claim) if claim.on.id == shard.id => {
+                    (*theirs, ours) = (*theirs + has / 2, ours + has.div_ceil(2))
+                }
+                Some(_) => *theirs += has,
+                None => {
+                    *theirs += has;
+                    *largest = largest.filter(|other| other.has(unit) >= shard.has(unit)).or(Some(shard));
+                }
+            }
+        }
+        let (theirs, largest) = others.into_values().max_by_key(|(theirs, _)| *theirs)?;
+        let is_unfair = theirs > 2 * ours && theirs - ours >= 2 * u128::from(lack.least.max(1));
+        self.largest(&largest.filter(|_| is_unfair)?.subject, unit, &self.gateway)
+    }
+
+    /// The shard that a claim of `claimant` is meant for. All gateways find the same one.
+    fn largest(&self, subject: &ShardSubject, unit: Unit, claimant: &str) -> Option<&Listed> {
+        let others =
+            self.shards.iter().filter(|shard| shard.subject == *subject && shard.gateway != claimant);
+        others.filter(|shard| shard.has(unit) > 0).max_by_key(|shard| (shard.has(unit), shard.id))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn subject(tenant: &str) -> ShardSubject {
+        ShardSubject {
+            tenant: tenant.parse().unwrap(),
+            route: "chat".parse().unwrap(),
+            model: None,
+            region: None,
+        }
+    }
+
+    /// Shards by gateway, tenant and slots. Their ids count from 0.
+    fn list(shards: &[(&str, &str, u64)]) -> Vec<Listed> {
+        let listed = |(id, (gateway, tenant, slots)): (u128, &(&str, &str, u64))| Listed {
+            id: ShardId(id),
+            gateway: (*gateway).to_owned(),
+            subject: subject(tenant),
+            amounts: Amounts::NONE.with(Unit::Requests, 9).with(Unit::Slots, *slots),
+        };
+        (0..).zip(shards).map(listed).collect()
+    }
+
+    #[test]
+    fn case_214_which_shards_are_claimed() {
+        let singles: Vec<_> = ["t0", "t1", "t2", "t3", "t4", "t5"].map(|tenant| ("a", tenant, 1)).into();
+        // Columns: the shards, how many subjects lack slots at "me". Expected: the shards that it claims.
+        for (shards, lacks, claimed) in [
+            (&[("a", "t", 10)][..], 3, &[0][..]),
+            (&[("a", "t", 1)], 1, &[]),
+            (&[("me", "t", 10)], 1, &[]),
+            (&[("a", "t", 9), ("me", "t", 1)], 1, &[0]),
+            (&[("a", "t", 6), ("me", "t", 3)], 1, &[]),
+            (&[("a", "t", 4), ("b", "t", 6)], 1, &[1]),
+            (&[("a", "apart", 10)], 1, &[]),
+            (&singles, 6, &[0, 1]),
+        ] {
+            let (mut claims, list) = (Claims::new("me"), list(shards));
+            let own = list.iter().filter(|shard| shard.gateway == "me");
+            let own: Vec<_> = own.map(|shard| (shard.subject.clone(), shard.amounts)).collect();
+            claims.read(list);
+            for nth in 0..lacks {
+                let subject = subject(&format!("l{nth}"));
+                let lack =
+                    Lack { subject: subject.clone(), unit: Unit::Slots, least: 1, by: None, until_ms: 1 };
+                claims.answered(&subject, vec![lack]);
+            }
+            let is_rival = |other: &ShardSubject| *other != subject("apart");
+            let made = claims.claim(&own, 0, |_| is_rival, |_| (ShardId(99), 5));
+            assert_eq!(made.iter().map(|claim| claim.on.id.0).collect::<Vec<_>>(), claimed, "{shards:?}");
+            assert!(claims.take_ended(4).is_empty());
+            assert_eq!(claims.take_ended(5).len(), made.len(), "nobody has answered them");
+        }
+    }
+
+    #[test]
+    fn only_the_largest_shard_gives_way_and_only_once() {
+        let mut shards = list(&[("a", "t", 4), ("b", "t", 6), ("c", "t", 0)]);
+        shards[2].amounts = Amounts::NONE.with(Unit::Slots, 0);
+        let (mut a, mut b) = (Claims::new("a"), Claims::new("b"));
+        assert_eq!((a.read(shards.clone()).len(), b.read(shards.clone()).len()), (0, 1));
+        shards[1].amounts.set(Unit::Slots, Some(3));
+        assert_eq!((a.read(shards.clone()).len(), b.read(shards).len()), (0, 0));
+    }
+}

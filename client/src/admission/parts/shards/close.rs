@@ -1,0 +1,146 @@
+//! Closes shards: writes a report to the journal, then sends it to the ledger until it is confirmed.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use holdfast_proto::convert::shards::decode_amounts;
+use holdfast_proto::ledger::ids::ShardId;
+
+use super::{Shards, ShardsState};
+use crate::core::wallet::{NamedRun, ShardEnd};
+use crate::{CallError, ErrorReason, Failure, v1};
+
+/// A closed shard that the ledger has not confirmed yet.
+#[derive(Clone)]
+pub(super) struct ClosedShard {
+    /// The report to the ledger. It contains the secret of the gateway process that got the shard.
+    pub(super) request: v1::CloseShardRequest,
+    /// The number of the last request that was admitted from the shard.
+    pub(super) last_run: u64,
+    /// Whether the journal has the report, and no other entry of the shard.
+    pub(super) is_written: bool,
+}
+
+impl Shards {
+    /// Closes the shards that have no open runs, and queues the reports about them.
+    pub(super) fn close_idle(&self, secret: &str, now_ms: u64) {
+        let mut book = self.book();
+        let ShardsState { wallet: Some(wallet), closing, untold, .. } = &mut *book else { return };
+        let shards = wallet.shards(now_ms);
+        let runs: BTreeMap<ShardId, (usize, u64)> =
+            shards.map(|shard| (shard.terms.id, (shard.held + shard.running, shard.admitted))).collect();
+        closing.retain(|id| {
+            // If an answer was lost, the ledger may have issued a shard that the wallet does not know. The whole shard is then
+            // returned.
+            let (open, last_run) = runs.get(id).copied().unwrap_or((0, 0));
+            if open == 0 {
+                let request = request(*id, secret, wallet.close(*id, now_ms));
+                untold.insert(*id, ClosedShard { request, last_run, is_written: false });
+            }
+            open > 0
+        });
+    }
+
+    /// Writes the reports to the journal. Only then may they be sent, so that a restarted gateway sends the same reports.
+    pub(super) async fn write_ends(&self) {
+        let unwritten: Vec<(ShardId, ClosedShard)> = {
+            let book = self.book();
+            let unwritten = book.untold.iter().filter(|(_, ended)| !ended.is_written);
+            unwritten.map(|(id, ended)| (*id, ended.clone())).collect()
+        };
+        let written = unwritten.into_iter().map(async |(id, ended)| {
+            // If the journal fails, the gateway stops.
+            let written = self.journal.closed(id, &ended.request, ended.last_run).await;
+            written.is_ok().then_some(id)
+        });
+        let written = join_all(written).await;
+        let mut book = self.book();
+        for id in written.into_iter().flatten() {
+            if let Some(ended) = book.untold.get_mut(&id) {
+                ended.is_written = true;
+            }
+        }
+    }
+
+    /// Sends the reports to the ledger, and removes those that it has confirmed.
+    pub(super) async fn tell_ends(&self) {
+        self.write_ends().await;
+        let written: Vec<(ShardId, v1::CloseShardRequest)> = {
+            let book = self.book();
+            let written = book.untold.iter().filter(|(_, ended)| ended.is_written);
+            written.map(|(id, ended)| (*id, ended.request.clone())).collect()
+        };
+        if !written.is_empty() {
+            // The row of a shard has what is in no row of its runs. Runs that come later need a further row to take that back.
+            self.journal.runs.send_briefly().await;
+        }
+        for (id, request) in written {
+            match self.client.close_shard(request.clone()).await.map_err(CallError::without_access) {
+                Ok(_) => {}
+                Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::NotFound => {}
+                Err(CallError::Rejected(failure) | CallError::Invalid(failure)) => {
+                    refused(id, &request, &failure)
+                }
+                Err(error) => {
+                    tracing::debug!(shard = %id, %error, "the gateway could not report the end of an emergency shard and tries again");
+                    return;
+                }
+            }
+            self.book().untold.remove(&id);
+            self.journal.confirmed(id).await;
+        }
+    }
+
+    /// Closes every shard as soon as possible, and asks for no new ones.
+    pub(super) fn close_all(&self) {
+        let mut book = self.book();
+        let all = book.keeper.stop();
+        book.closing.extend(all);
+    }
+
+    /// Gives back everything that is not used, at an orderly stop. If the ledger does not answer, the next start sends the
+    /// reports.
+    pub(super) async fn give_back(&self, secret: &str) {
+        self.close_all();
+        self.close_idle(secret, self.clock.now_ms());
+        self.write_ends().await;
+        if self.breaker.is_reachable() {
+            self.tell_ends().await;
+        }
+    }
+}
+
+/// Sending the report again would not help, so the log has the amounts for an operator.
+fn refused(id: ShardId, request: &v1::CloseShardRequest, failure: &Failure) {
+    let text = |amounts: Option<&v1::Amounts>| {
+        let amounts = decode_amounts("", amounts).unwrap_or_default();
+        let used = amounts.iter().filter(|(_, amount)| *amount > 0);
+        used.map(|(unit, amount)| format!("{unit}={amount}")).collect::<Vec<_>>().join(" ")
+    };
+    tracing::error!(
+        shard = %id,
+        spent = text(request.spent.as_ref()),
+        unknown = text(request.unknown.as_ref()),
+        %failure,
+        "the ledger refused this gateway's report about an emergency shard, and the gateway does not repeat it. If the amounts \
+         are right, enter them with `holdfast shard close`"
+    );
+}
+
+/// The report to the ledger. `end` is `None` if the shard never admitted anything.
+fn request(id: ShardId, secret: &str, end: Option<ShardEnd>) -> v1::CloseShardRequest {
+    let (spent, unknown, named) =
+        end.map_or_else(Default::default, |end| (end.spent, end.unknown, end.named));
+    v1::CloseShardRequest {
+        id: id.to_string(),
+        secret: secret.to_owned(),
+        spent: Some(spent.into()),
+        unknown: Some(unknown.into()),
+        runs: named.iter().map(named_run).collect(),
+        ..Default::default()
+    }
+}
+
+pub(super) fn named_run(run: &NamedRun) -> v1::ShardRun {
+    v1::ShardRun { idempotency_key: run.key.to_string(), request_digest: run.request_digest.to_vec().into() }
+}

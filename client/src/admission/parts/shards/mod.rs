@@ -1,0 +1,249 @@
+//! The emergency shards of this gateway. While the ledger answers, the gateway takes and returns shards. While the ledger does
+//! not answer, the gateway admits requests from them.
+//!
+//! The decisions are made in the client crate, without I/O: [`Wallet`] admits requests, [`Keeper`] decides what to ask for.
+
+mod claims;
+mod clock;
+mod close;
+mod journal;
+mod keep;
+mod recovery;
+mod run;
+mod share;
+mod slots;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use holdfast_proto::ledger::answer::Reason;
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::ids::{RouteName, ShardId, UserId};
+use holdfast_proto::ledger::plan::{Emergency, OnUnavailable, Shape};
+use holdfast_proto::ledger::shard::ShardSubject;
+use parking_lot::{Mutex, MutexGuard};
+
+use self::clock::Clock;
+use self::close::ClosedShard;
+pub use self::journal::ShardJournal;
+pub use self::run::{NotStarted, ShardRun};
+use self::slots::Slots;
+use crate::admission::parts::AdmissionSettings;
+use crate::admission::parts::journal::Entry;
+use crate::admission::parts::ledger_breaker::LedgerBreaker;
+use crate::admission::parts::limits::SHARD_ROUTES_MAX;
+use crate::admission::parts::metrics::AdmissionMetrics;
+use crate::admission::parts::policy::{Latest, Policy, is_for_everybody};
+use crate::core::keeper::{Keeper, Place, ShardCaps, ShardPlan};
+use crate::core::wallet::{ShardFigures, ShardState, Wallet};
+use crate::{Amounts, Client, Rejection, SentLabels, Unit};
+
+/// The shards of one gateway.
+pub struct Shards {
+    client: Client,
+    name: String,
+    /// The routes that this gateway's configuration names.
+    routes: BTreeSet<RouteName>,
+    /// The time between two rounds, ms.
+    round_ms: u64,
+    policy: Latest,
+    breaker: Arc<LedgerBreaker>,
+    metrics: Arc<AdmissionMetrics>,
+    journal: ShardJournal,
+    clock: Clock,
+    book: Mutex<ShardsState>,
+}
+
+/// The state of the shards.
+struct ShardsState {
+    /// `None` until this process is registered.
+    wallet: Option<Wallet>,
+    keeper: Keeper,
+    slots: Slots,
+    /// Further routes, which requests of Envoy or of the JSON API name.
+    named_routes: BTreeSet<RouteName>,
+    /// The routes that `named_routes` had when it was last full.
+    earlier_routes: BTreeSet<RouteName>,
+    /// Shards to close when they have no open runs.
+    closing: BTreeSet<ShardId>,
+    /// Closed shards that the ledger has not confirmed yet.
+    untold: BTreeMap<ShardId, ClosedShard>,
+}
+
+impl Shards {
+    /// `entries` are what an earlier start left in the journal. Its shards are closed and never used.
+    pub fn new(
+        settings: &AdmissionSettings,
+        client: &Client,
+        policy: Latest,
+        breaker: Arc<LedgerBreaker>,
+        metrics: Arc<AdmissionMetrics>,
+        journal: ShardJournal,
+        entries: &[Entry],
+    ) -> Arc<Shards> {
+        let untold = recovery::ended(entries);
+        if !untold.is_empty() {
+            tracing::info!(
+                shards = untold.len(),
+                "the gateway closes the emergency shards of its earlier start when the ledger answers"
+            );
+        }
+        Arc::new(Shards {
+            client: client.with_deadline(breaker.deadline).with_fast_failure(),
+            name: settings.name.clone(),
+            routes: settings.shard_routes.clone(),
+            round_ms: settings.shard_round_ms,
+            policy,
+            breaker,
+            metrics,
+            journal,
+            clock: Clock::new(),
+            book: Mutex::new(ShardsState {
+                wallet: None,
+                keeper: Keeper::new(settings.shards_max),
+                slots: Slots::default(),
+                named_routes: BTreeSet::new(),
+                earlier_routes: BTreeSet::new(),
+                closing: BTreeSet::new(),
+                untold,
+            }),
+        })
+    }
+
+    /// Counts a request that the ledger admitted, to find the busiest subjects.
+    pub fn admitted(&self, request: &Request, policy: &Policy) {
+        if emergency_of(request, policy).is_some() {
+            let subject = policy.shard_subject(request);
+            let now_ms = self.clock.now_ms();
+            let mut book = self.book();
+            if !self.routes.contains(&subject.route) {
+                book.note_route(&subject.route);
+            }
+            if !book.keeper.has_route(&subject.route) {
+                book.keeper.add_routes(plan_of([&subject.route], policy));
+            }
+            book.keeper.admitted(&subject, &request.amounts_asked(), now_ms);
+        }
+    }
+
+    /// Whether any shard has something left to admit requests with.
+    pub fn can_admit(&self) -> bool {
+        let has_capacity = |shard: ShardFigures<'_>| {
+            // What running requests hold may come back, and slots always do.
+            let is_left = |(unit, _): (Unit, u64)| {
+                let columns = shard.columns[unit as usize];
+                unit == Unit::Slots || columns.over == 0 && columns.available + columns.reserved > 0
+            };
+            shard.state == ShardState::Usable && shard.terms.allocated.iter().all(is_left)
+        };
+        self.with_wallet(|wallet, now_ms| wallet.shards(now_ms).any(has_capacity)).unwrap_or(false)
+    }
+
+    /// Notes that a limit refused a request. Requests take precedence: where a total or a cap is used up, no shard may hold any
+    /// of it.
+    pub fn refused(&self, request: &Request, rejection: &Rejection, policy: &Policy) {
+        let Some(limit) = policy.limit(&rejection.limit) else { return };
+        // Otherwise one request that is too large anyway would take the shards of all tenants.
+        let may_help = matches!(rejection.reason, Reason::Held | Reason::Debt);
+        if !may_help || !policy.feeds_shards(limit) || matches!(limit.shape, Shape::Bucket { .. }) {
+            return;
+        }
+        let place = Place {
+            // The gateway does not know who else is in a group. Other groups must keep their shards.
+            tenant: (!is_for_everybody(limit)).then(|| request.tenant.clone()),
+            route: limit.scope.route.then(|| request.route.clone()),
+            model: request.model.clone().filter(|_| limit.scope.model),
+            region: request.region.clone().filter(|_| limit.scope.region),
+        };
+        let now_ms = self.clock.now_ms();
+        self.book().keeper.ran_short(place, now_ms);
+    }
+
+    /// Admits a request from a shard while the ledger does not answer.
+    ///
+    /// # Errors
+    /// Says why the request was not admitted.
+    pub fn admit(
+        self: &Arc<Self>,
+        request: &Request,
+        labels: &SentLabels,
+        policy: &Policy,
+    ) -> Result<ShardRun, String> {
+        let subject = policy.shard_subject(request);
+        let now_ms = self.clock.now_ms();
+        let mut book = self.book();
+        let ShardsState { wallet, keeper, .. } = &mut *book;
+        let wallet = wallet.as_mut().ok_or("this gateway has no emergency shards yet")?;
+        match wallet.admit(&subject, request.user.as_ref(), request.amounts_asked(), now_ms) {
+            Ok(run) => {
+                keeper.used(&subject, run.id.shard);
+                keeper.admitted(&subject, &request.amounts_asked(), now_ms);
+                drop(book);
+                self.metrics.shard_admissions.inc();
+                Ok(ShardRun::new(Arc::clone(self), run, request.clone(), labels.clone(), subject))
+            }
+            Err(refusal) => {
+                drop(book);
+                self.metrics.shard_refusals.inc();
+                Err(refusal.to_string())
+            }
+        }
+    }
+
+    /// Lets the shards of a subject admit so much less, because of usage that is reported to the ledger apart from them.
+    pub fn set_aside(&self, subject: &ShardSubject, user: Option<&UserId>, used: &Amounts) {
+        let ShardsState { wallet, keeper, .. } = &mut *self.book();
+        for id in wallet.iter_mut().flat_map(|wallet| wallet.set_aside(subject, user, used)) {
+            keeper.used(subject, id);
+        }
+    }
+
+    fn with_wallet<T>(&self, change: impl FnOnce(&mut Wallet, u64) -> T) -> Option<T> {
+        let now_ms = self.clock.now_ms();
+        self.book().wallet.as_mut().map(|wallet| change(wallet, now_ms))
+    }
+
+    fn book(&self) -> MutexGuard<'_, ShardsState> {
+        self.book.lock()
+    }
+}
+
+/// What the plan says about the shards of these routes.
+fn plan_of<'a>(named: impl IntoIterator<Item = &'a RouteName>, policy: &Policy) -> ShardPlan {
+    let mut routes = BTreeMap::new();
+    for route in named {
+        // If the plan chooses the route by model or region, any match stands for all.
+        if let Some(emergency) = policy.emergency_of_route(route) {
+            let caps = ShardCaps { ttl_ms: emergency.ttl_ms, per_gateway_max: emergency.per_gateway_max };
+            routes.insert(route.clone(), caps);
+        }
+    }
+    let (by_model, by_region) = policy.shards_look_at();
+    ShardPlan { routes, by_model, by_region }
+}
+
+impl ShardsState {
+    /// Records a route that a request names explicitly. Busy routes stay known, even if callers invent many other routes.
+    fn note_route(&mut self, route: &RouteName) {
+        if self.named_routes.contains(route) {
+            return;
+        }
+        if self.named_routes.len() >= SHARD_ROUTES_MAX {
+            self.earlier_routes = std::mem::take(&mut self.named_routes);
+        }
+        self.named_routes.insert(route.clone());
+    }
+
+    /// The routes that requests have named by themselves lately.
+    fn routes(&self) -> impl Iterator<Item = &RouteName> {
+        self.named_routes.iter().chain(&self.earlier_routes)
+    }
+}
+
+/// What the plan says about the shards of a request's route. `None` if the request may not use a shard.
+pub(crate) fn emergency_of<'a>(request: &Request, policy: &'a Policy) -> Option<&'a Emergency> {
+    let route = policy.route_for(request)?;
+    route.emergency.as_ref().filter(|_| route.on_unavailable == OnUnavailable::Shard)
+}

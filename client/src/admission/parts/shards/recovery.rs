@@ -1,0 +1,110 @@
+//! Makes the reports about shards that an earlier start left in the journal.
+
+use std::collections::BTreeMap;
+
+use holdfast_proto::convert::shards::decode_amounts;
+use holdfast_proto::ledger::ids::ShardId;
+use prost::Message;
+
+use super::close::ClosedShard;
+use super::journal::{Issued, StoredRun};
+use crate::admission::parts::journal::{Entry, Space};
+use crate::limits::RUNS_NAMED_MAX;
+use crate::{Amounts, Unit, v1};
+
+/// The journal's entries of one shard.
+#[derive(Default)]
+struct ShardEntries {
+    issued: Option<Issued>,
+    runs: BTreeMap<u64, StoredRun>,
+    /// The report that was about to be sent, or was sent.
+    close: Option<v1::CloseShardRequest>,
+}
+
+/// Returns the shards among the entries with their reports. A shard with an entry that cannot be read is left out, since its
+/// usage is not known.
+pub(super) fn ended(entries: &[Entry]) -> BTreeMap<ShardId, ClosedShard> {
+    let mut shards: BTreeMap<ShardId, Result<ShardEntries, String>> = BTreeMap::new();
+    for entry in entries {
+        let spaces = [Space::SHARDS, Space::SHARD_RUNS, Space::SHARD_CLOSES];
+        if let (true, Some((id, rest))) = (spaces.contains(&entry.space), entry.key.split_first_chunk()) {
+            let shard = shards
+                .entry(ShardId(u128::from_be_bytes(*id)))
+                .or_insert_with(|| Ok(ShardEntries::default()));
+            if let Ok(left) = shard
+                && let Err(why) = left.add(entry.space, rest, &entry.value)
+            {
+                *shard = Err(why);
+            }
+        }
+    }
+    let ended = shards.into_iter().filter_map(|(id, left)| match left.and_then(|left| left.ended(id)) {
+        Ok(ended) => Some((id, ended?)),
+        Err(why) => {
+            tracing::error!(shard = %id, why, "the gateway cannot read an emergency shard in its journal. The shard counts as used when \
+                it is lost: `holdfast shard list` shows it");
+            None
+        }
+    });
+    ended.collect()
+}
+
+impl ShardEntries {
+    fn add(&mut self, space: Space, rest: &[u8], value: &[u8]) -> Result<(), String> {
+        let unreadable = |error: prost::DecodeError| error.to_string();
+        match space {
+            Space::SHARDS => self.issued = Some(Issued::decode(value).map_err(unreadable)?),
+            Space::SHARD_CLOSES => {
+                self.close = Some(v1::CloseShardRequest::decode(value).map_err(unreadable)?);
+            }
+            _ => {
+                let number = rest.try_into().map_err(|_| "the key of a run has no number".to_owned())?;
+                let run = StoredRun::decode(value).map_err(unreadable)?;
+                self.runs.insert(u64::from_be_bytes(number), run);
+            }
+        }
+        Ok(())
+    }
+
+    /// `None` if the ledger has confirmed the close.
+    fn ended(self, id: ShardId) -> Result<Option<ClosedShard>, String> {
+        let last_run = self.runs.last_key_value().map_or(0, |(number, _)| *number);
+        let request = match (self.close, self.issued) {
+            // The report may have been sent already, and the ledger accepts no other one.
+            (Some(close), _) => close,
+            (None, Some(issued)) => request(id, issued, self.runs.into_values())?,
+            (None, None) => return Ok(None),
+        };
+        Ok(Some(ClosedShard { request, last_run, is_written: false }))
+    }
+}
+
+/// Counts ended runs as spent, and all others as unknown.
+fn request(
+    id: ShardId,
+    issued: Issued,
+    runs: impl Iterator<Item = StoredRun>,
+) -> Result<v1::CloseShardRequest, String> {
+    let fence = issued.certificate.and_then(|certificate| certificate.fence);
+    let (mut spent, mut unknown, mut named) = (Amounts::NONE, Amounts::NONE, Vec::new());
+    for run in runs {
+        let amounts = decode_amounts("amounts", run.amounts.as_ref()).map_err(|error| error.to_string())?;
+        let sums = if run.has_ended { &mut spent } else { &mut unknown };
+        // Slots always come back.
+        for (unit, amount) in amounts.iter().filter(|(unit, _)| *unit != Unit::Slots) {
+            sums.set(unit, Some(sums.get(unit).unwrap_or(0).saturating_add(amount)));
+        }
+        named.extend(run.named);
+    }
+    named.truncate(RUNS_NAMED_MAX);
+    Ok(v1::CloseShardRequest {
+        id: id.to_string(),
+        secret: issued.secret,
+        // The ledger compares the fence, to detect an old copy of the journal, which may lack runs.
+        journal: Some(fence.ok_or("its certificate has no fence")?),
+        spent: Some(spent.into()),
+        unknown: Some(unknown.into()),
+        runs: named,
+        ..Default::default()
+    })
+}
