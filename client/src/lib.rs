@@ -1,11 +1,45 @@
-//! Reserve, start and settle capacity on a Holdfast cluster.
+//! Rate limits and budgets for your gateway or service, from a Holdfast cluster.
+//!
+//! A request *reserves* its estimated cost on all its limits at once, and is *settled* with its real usage exactly once. The crate
+//! needs Rust 1.89 or later and Tokio. It is not published, so add it by its path:
+//!
+//! ```toml
+//! holdfast-client = { path = "../holdfast/client" }
+//! ```
+//!
+//! # What to use
+//!
+//! | you write | use | after a crash | while the ledger is unreachable |
+//! | --- | --- | --- | --- |
+//! | a server on axum, tonic or another `tower` stack | [`ReserveLayer::with_limiter`] | the next start books the holds | emergency shards admit requests, and usage waits on disk |
+//! | another gateway, or a worker | [`Limiter`] | the same | the same |
+//! | a program without a disk, or with a tenant's key | [`Client`], or [`ReserveLayer::new`] | holds stay until the route's `settle_unknown_after` | calls fail |
+//!
+//! `Limiter` is behind the default feature `admission`. Without it, the crate has fewer dependencies.
+//!
+//! # A gateway on axum
+//!
+//! This is `examples/axum_service.rs`. It needs `axum`, `futures-util`, `http-body-util`, `hyper-util` with the features
+//! `client-legacy`, `http1` and `tokio`, `serde_json`, and `tokio` with `full`.
+//!
+#![cfg_attr(all(doc, not(doctest)), doc = concat!("```rust\n", include_str!("../examples/axum_service.rs"), "```"))]
+//!
+//! # A service on tonic
+//!
+//! This is `examples/tonic_service/`. To limit only one service of a server, wrap it: `limits.streaming().layer(service)`.
+//!
+#![cfg_attr(all(doc, not(doctest)), doc = concat!("```rust\n", include_str!("../examples/tonic_service/main.rs"), "```"))]
+//!
+//! # Each step by itself
+//!
+//! A [`Client`] has one call for each step of a reservation.
 //!
 //! ```no_run
 //! use holdfast_client::{Amounts, CallError, Client, Request, Unit};
 //!
 //! # async fn run() -> Result<(), CallError> {
 //! // One member is enough: it tells the client the others and the leader.
-//! let client = Client::connect(["127.0.0.1:7401"]).await?;
+//! let client = Client::connect(["127.0.0.1:8081"]).await?;
 //!
 //! // Holds the whole amount on every limit that applies, or holds nothing.
 //! let request = Request::new("acme", "chat.generate").user("u1").model("large").tokens(600);
@@ -37,8 +71,6 @@
 //! # }
 //! ```
 //!
-//! # What the client does for you
-//!
 //! - **One stream.** Calls of many tasks share one batched stream per member. A [`Client`] is cheap to clone.
 //! - **Retries by the same id.** Until the call's deadline, the client retries after a lost connection, an election or
 //!   overload. It numbers the attempts, so that the ledger recognizes a repeated one.
@@ -46,9 +78,13 @@
 //! - **Nothing left after a refusal.** If a reserve is refused while an earlier attempt is unanswered, the client releases the
 //!   id before it reports the refusal. So the earlier attempt cannot hold anything.
 //! - **A guard.** Dropping a [`Reservation`] that was not started releases it in the background.
-//! - **A layer.** [`ReserveLayer`] does all of this for the requests of a `tower` service, such as one of axum.
 //! - **Order.** If more requests are admitted than may run at once, a [`Scheduler`] shares the slots among tenants by weight
 //!   and priority, and starts a reservation in the ledger when it has a slot.
+//!
+//! # Administration
+//!
+//! [`Client`] also has the calls of operators: plans, limits, [API keys](Key), [events](Events), the [usage record](UsageRows) and
+//! [backups](Backup). Their messages are in [`v1`].
 //!
 //! # Architecture invariants
 //!
@@ -78,6 +114,8 @@ pub use admin::events::Events;
 pub use admin::keys::{IssuedKey, Key, KeyError, new_secret};
 pub use admin::usage::record::{UsageRows, Verified};
 pub use admin::webhooks::{new_webhook, new_webhook_secret, read_webhook_secret};
+#[cfg(feature = "admission")]
+pub use admission::{Admitted, Limiter, LimiterError, LimiterOptions};
 pub use client::Client;
 pub use command::Command;
 pub use error::{CallError, Unknown};
@@ -87,7 +125,7 @@ pub use holdfast_proto::ledger::ids::TenantId;
 pub use holdfast_proto::ledger::{Amounts, Details, Labels, ReservationId, SentLabels, Unit};
 pub use holdfast_proto::{ErrorReason, Failure, FieldError, LeaderHint, usage, v1};
 pub use holdfast_tls::{Certificates, Mode as TlsMode, Settings as TlsSettings, TlsError};
-pub use layer::{ReserveLayer, Reserving, Used};
+pub use layer::{Meter, ReserveLayer, Reserving, ReservingStream, Settling, StreamingLayer, Used};
 pub use options::ClientBuilder;
 pub use reserve::brief::Brief;
 pub use reserve::by_id::operation_of;

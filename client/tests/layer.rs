@@ -3,14 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::{Extension, Router};
+use futures_util::StreamExt;
 use holdfast_client::v1::batch_command::Command as Wire;
 use holdfast_client::{
-    Amounts, Client, ErrorReason, Failure, ReservationId, ReserveLayer, State, Unit, Used, v1,
+    Amounts, Client, ErrorReason, Failure, Meter, ReservationId, ReserveLayer, State, Unit, Used, v1,
 };
 use holdfast_ports::HeldPort;
 use holdfast_proto::ledger::Rejection;
@@ -77,6 +78,43 @@ async fn what_a_response_says_is_settled() {
     }
     assert_eq!(ask(&service, "/free").await.unwrap().status(), 200);
     assert!(member.nothing_came());
+}
+
+#[tokio::test]
+async fn a_stream_is_settled_when_it_ends_fails_or_is_dropped() {
+    let mut member = Fake::spawn().await;
+    // Each part of the path is a part of the stream: its usage so far, or an error.
+    let stream = async |Extension(meter): Extension<Meter>, request: Request<Body>| {
+        let parts: Vec<_> = request.uri().path()[1..].split('-').map(str::parse::<u64>).collect();
+        Body::from_stream(futures_util::stream::iter(parts).map(move |part| {
+            part.inspect(|total| meter.used(Amounts::NONE.with(Unit::Tokens, *total))).map(|_| "part")
+        }))
+    };
+    let limits = ReserveLayer::new(&client(&[&member.address]), |_| {
+        Some(holdfast_client::Request::new("acme", "chat").tokens(600))
+    });
+    let service = Router::new().fallback(stream).layer(limits.streaming());
+    for (path, read, wanted) in [
+        ("/5-9", 3, (Some(9), false)),
+        ("/5-9", 1, (Some(5), false)),
+        ("/5-9", 0, (None, true)),
+        ("/5-error-9", 2, (Some(5), false)),
+    ] {
+        let answering = ask(&service, path);
+        member.next().await.answer().await;
+        let response = answering.await.unwrap();
+        assert_eq!(response.headers()["x-quota-tier"], "NORMAL");
+        assert!(member.nothing_came(), "the stream still holds its amounts");
+        let reading = tokio::spawn(response.into_body().into_data_stream().take(read).count());
+        if read < 2 {
+            member.next().await.refuse(is_started()).await;
+        }
+        let settle = member.next().await;
+        assert_eq!(settled(&settle), wanted, "{read} parts of {path}");
+        assert!(read < 2 || !reading.is_finished(), "the end waits for the settlement");
+        settle.answer().await;
+        assert_eq!(reading.await.unwrap(), read.min(2));
+    }
 }
 
 #[tokio::test]

@@ -15,6 +15,7 @@ mod faults;
 mod floors;
 mod http;
 mod labels;
+mod limiter;
 mod media;
 mod models;
 mod people;

@@ -1,12 +1,14 @@
-//! Answers for requests that the ledger did not admit. They are the same as the gateway's answers.
+//! Refusals and quota headers. They are the same as the gateway's.
 
 use holdfast_proto::figures::{main_line, room, wait_ms};
 use holdfast_proto::json::{Refusal, instant, object};
 use holdfast_proto::ledger::Amounts;
+use holdfast_proto::ledger::answer::Tier;
 use holdfast_proto::v1::{QuotaLine, Unit};
 use holdfast_proto::{ErrorReason, Failure};
 use serde_json::{Map, Value};
-use tonic::codegen::http::{Response, StatusCode};
+use tonic::codegen::http::{HeaderMap, Response, StatusCode};
+use tonic::{Code, Status};
 
 use crate::error::CallError;
 
@@ -25,11 +27,19 @@ const UNITS: [(Unit, [&str; 3]); 2] = [
     (Unit::Tokens, ["x-ratelimit-limit-tokens", "x-ratelimit-remaining-tokens", "x-ratelimit-reset-tokens"]),
 ];
 
-/// The answer to a request that was not admitted. `now_ms`: the ledger's time.
-pub(super) fn refusal<B: From<String>>(error: &CallError, now_ms: u64) -> Response<B> {
+/// The answer to a request that was not admitted. `least`: the amounts that had to fit. `now_ms`: the ledger's time.
+pub(super) fn refusal(
+    error: &CallError,
+    request: &HeaderMap,
+    least: Amounts,
+    now_ms: u64,
+) -> Response<String> {
     let (status, code, detail) = match error {
         CallError::Rejected(failure) if failure.facts.rejection.is_some() => {
             (StatusCode::TOO_MANY_REQUESTS, "rate_limit_exceeded", failure.message.as_str())
+        }
+        CallError::Rejected(failure) if failure.reason == ErrorReason::Denied => {
+            (StatusCode::FORBIDDEN, "model_not_allowed", failure.message.as_str())
         }
         CallError::Rejected(failure) => (StatusCode::CONFLICT, "refused", failure.message.as_str()),
         CallError::Invalid(failure) => (StatusCode::BAD_REQUEST, "invalid_request", failure.message.as_str()),
@@ -48,7 +58,7 @@ pub(super) fn refusal<B: From<String>>(error: &CallError, now_ms: u64) -> Respon
         Some(failure) => {
             let refused_by = refusing_line(failure);
             let remaining = refused_by.and_then(|line| line.remaining);
-            let retry_after_ms = wait_ms(failure, failure.facts.quota.iter(), Amounts::NONE);
+            let retry_after_ms = wait_ms(failure, failure.facts.quota.iter(), least);
             problem.extend(object(Refusal::of(failure, retry_after_ms, remaining)));
             headers.extend(wait(retry_after_ms));
             headers.extend(quotas(&failure.facts.quota, refused_by, now_ms));
@@ -63,15 +73,42 @@ pub(super) fn refusal<B: From<String>>(error: &CallError, now_ms: u64) -> Respon
             problem.insert("reason".into(), error.reason().map(ErrorReason::as_str).into());
         }
     }
-    let mut response = Response::new(B::from(Value::Object(problem).to_string()));
-    *response.status_mut() = status;
-    for (name, value) in headers {
+    let is_grpc =
+        request.get("content-type").is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+    let mut response = if is_grpc {
+        Status::new(grpc_code(status), detail).into_http()
+    } else {
+        let mut response = Response::new(Value::Object(problem).to_string());
+        *response.status_mut() = status;
+        response
+    };
+    add_absent(response.headers_mut(), headers);
+    response
+}
+
+fn grpc_code(status: StatusCode) -> Code {
+    match status {
+        StatusCode::TOO_MANY_REQUESTS => Code::ResourceExhausted,
+        StatusCode::FORBIDDEN => Code::PermissionDenied,
+        StatusCode::CONFLICT => Code::AlreadyExists,
+        StatusCode::BAD_REQUEST => Code::InvalidArgument,
+        _ => Code::Unavailable,
+    }
+}
+
+/// Adds the quota headers of an admitted request.
+pub(super) fn add_quota(headers: &mut HeaderMap, tier: Tier, lines: &[QuotaLine], now_ms: u64) {
+    add_absent(headers, vec![("x-quota-tier", tier.as_str().to_owned())]);
+    add_absent(headers, quotas(lines, None, now_ms));
+}
+
+fn add_absent(headers: &mut HeaderMap, more: Vec<(&'static str, String)>) {
+    for (name, value) in more {
         // Never fails: ids of limits and numbers are valid in a header.
         if let Ok(value) = value.parse() {
-            response.headers_mut().insert(name, value);
+            headers.entry(name).or_insert(value);
         }
     }
-    response
 }
 
 /// The line of the limit that has refused. `None` if it is shared with other tenants.

@@ -1,6 +1,9 @@
 //! A `tower` layer: reserves before the inner service runs, and settles after it.
 
 mod answer;
+mod running;
+mod started;
+mod streaming;
 
 use std::fmt;
 use std::future::Future;
@@ -8,15 +11,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use holdfast_proto::ledger::{Amounts, ReservationId};
-use holdfast_proto::{ErrorReason, Failure};
+use holdfast_proto::ledger::Amounts;
+use holdfast_proto::ledger::answer::Tier;
 use tonic::codegen::http::{self, request, response};
 use tower::{Layer, Service};
 
+pub use self::running::Meter;
+use self::running::{Running, Source};
+pub use self::streaming::{ReservingStream, Settling, StreamingLayer};
 use crate::client::Client;
-use crate::core::OperationEnd;
-use crate::error::CallError;
-use crate::reserve::guard::Reservation;
 use crate::reserve::request::Request;
 
 /// The amounts that a request has used. A handler puts them into the extensions of its response, and [`ReserveLayer`] settles with
@@ -27,34 +30,50 @@ pub struct Used(pub Amounts);
 type Ask = dyn Fn(&request::Parts) -> Option<Request> + Send + Sync;
 type Measure = dyn Fn(&response::Parts) -> Option<Amounts> + Send + Sync;
 
-/// Reserves and starts a reservation before the inner service runs, and settles it when its response begins. Works with axum,
-/// tonic and every other server that uses `tower`; `client/examples/axum_service.rs` is a whole program.
+/// Reserves before the inner service runs, and settles when its response begins. For streams and for tonic, add
+/// [`ReserveLayer::streaming`]. The [first page](crate) has whole programs.
 ///
+/// - **The handler** finds a [`Meter`] in the extensions of its request, which has the tier.
+/// - **Usage** is what the handler tells the `Meter`, what the response has as [`Used`], or what the closure of
+///   [`ReserveLayer::settle_with`] says. Without any of these, the held amounts count as an estimate. That also holds if the service
+///   fails or the caller hangs up.
+/// - **Responses** get the quota headers of the gateway, unless they have them.
 /// - **Refused** requests get 429 with the headers and the `application/problem+json` of the gateway, and the inner service does
-///   not run. While the ledger cannot decide, the status is 503.
+///   not run. While the ledger cannot decide, the status is 503. Callers of gRPC get `RESOURCE_EXHAUSTED` and `UNAVAILABLE`.
 /// - **A repeated idempotency key** gets 409, and the inner service does not run. The first request with the key has been charged, and
 ///   nothing would be reserved for this one.
-/// - **Usage**: what the response has as [`Used`], or what the closure of [`ReserveLayer::settle_with`] says. If there is neither,
-///   or if the service fails, the held amounts count as an estimate.
-/// - **A caller that hangs up** ends the inner service. What it has used by then is not known, so this counts as an estimate too.
-/// - **While the ledger does not answer**, the client repeats settlements in the background. If the process ends first, the units stay
-///   held until an operator resolves them.
 #[derive(Clone)]
 pub struct ReserveLayer {
-    client: Client,
+    source: Source,
     ask: Arc<Ask>,
     measure: Arc<Measure>,
 }
 
 impl ReserveLayer {
-    /// Makes a layer. `ask` says what to reserve for a request; `None` lets it pass without a reservation.
+    /// Makes a layer without a journal. `ask` says what to reserve for a request; `None` lets it pass without a reservation.
+    ///
+    /// While the ledger does not answer, the client repeats settlements in the background. If the process ends first, the units stay
+    /// held until the route's `settle_unknown_after`, or until an operator resolves them.
     pub fn new(
         client: &Client,
         ask: impl Fn(&request::Parts) -> Option<Request> + Send + Sync + 'static,
     ) -> ReserveLayer {
+        ReserveLayer::of(Source::Client(client.with_quotas()), Arc::new(ask))
+    }
+
+    /// As [`ReserveLayer::new`], with the journal and the emergency shards of a [`Limiter`](crate::Limiter).
+    #[cfg(feature = "admission")]
+    pub fn with_limiter(
+        limiter: &crate::Limiter,
+        ask: impl Fn(&request::Parts) -> Option<Request> + Send + Sync + 'static,
+    ) -> ReserveLayer {
+        ReserveLayer::of(Source::Limiter(limiter.clone()), Arc::new(ask))
+    }
+
+    fn of(source: Source, ask: Arc<Ask>) -> ReserveLayer {
         let used =
             |response: &response::Parts| response.extensions.get::<Used>().map(|Used(amounts)| *amounts);
-        ReserveLayer { client: client.with_quotas(), ask: Arc::new(ask), measure: Arc::new(used) }
+        ReserveLayer { source, ask, measure: Arc::new(used) }
     }
 
     /// Sets a closure that reads the used amounts from the response, for example from a header. `None`: they are not known.
@@ -66,11 +85,44 @@ impl ReserveLayer {
         self.measure = Arc::new(measure);
         self
     }
+
+    /// Settles at the end of the response's body, not at its beginning. So a stream keeps its slot, and pays what it has used.
+    pub fn streaming(self) -> StreamingLayer {
+        StreamingLayer(self)
+    }
+
+    /// The request for the inner service and its reservation, or else the response that refuses it.
+    async fn admit<B>(
+        &self,
+        request: http::Request<B>,
+    ) -> Result<(http::Request<B>, Option<Running>), http::Response<String>> {
+        let (mut head, body) = request.into_parts();
+        let mut running = None;
+        if let Some(asked) = (self.ask)(&head) {
+            let least = asked.amounts_least();
+            let refusal = |error| answer::refusal(&error, &head.headers, least, self.source.ledger_ms());
+            running = Some(self.source.admit(asked).await.map_err(refusal)?);
+        }
+        let meter = running.as_ref().map(|running| running.meter.clone());
+        head.extensions.insert(meter.unwrap_or_else(|| Meter::new(Tier::Normal, Amounts::NONE)));
+        Ok((http::Request::from_parts(head, body), running))
+    }
+
+    /// Notes the usage that a response names, and adds the quota headers.
+    fn answered<R>(&self, response: http::Response<R>, running: Option<&Running>) -> http::Response<R> {
+        let Some(Running { meter, quota, .. }) = running else { return response };
+        let (mut head, body) = response.into_parts();
+        if let Some(used) = (self.measure)(&head) {
+            meter.used(used);
+        }
+        answer::add_quota(&mut head.headers, meter.tier(), quota, self.source.ledger_ms());
+        http::Response::from_parts(head, body)
+    }
 }
 
 impl fmt::Debug for ReserveLayer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ReserveLayer").field("client", &self.client).finish_non_exhaustive()
+        f.debug_struct("ReserveLayer").field("source", &self.source).finish_non_exhaustive()
     }
 }
 
@@ -110,101 +162,15 @@ where
         let next = self.inner.clone();
         let (mut inner, layer) = (std::mem::replace(&mut self.inner, next), self.layer.clone());
         Box::pin(async move {
-            let (head, body) = request.into_parts();
-            let Some(asked) = (layer.ask)(&head) else {
-                return inner.call(http::Request::from_parts(head, body)).await;
+            let (request, running) = match layer.admit(request).await {
+                Ok(admitted) => admitted,
+                Err(refusal) => return Ok(refusal.map(R::from)),
             };
-            let running = match Running::begin(&layer.client, asked).await {
-                Ok(running) => running,
-                Err(error) => return Ok(answer::refusal(&error, layer.client.ledger_ms())),
-            };
-            let response = inner.call(http::Request::from_parts(head, body)).await?;
-            let (head, body) = response.into_parts();
-            running.end((layer.measure)(&head)).await;
-            Ok(http::Response::from_parts(head, body))
+            let response = layer.answered(inner.call(request).await?, running.as_ref());
+            if let Some(running) = running {
+                running.end().await;
+            }
+            Ok(response)
         })
-    }
-}
-
-/// A request that runs. Dropping it settles its reservation in the background.
-struct Running {
-    client: Client,
-    /// `None` once it is settled.
-    reservation: Option<Reservation>,
-    end: OperationEnd,
-}
-
-impl Running {
-    async fn begin(client: &Client, asked: Request) -> Result<Running, CallError> {
-        // Each run needs an operation of its own.
-        let operation = ReservationId::from_parts(client.ledger_ms(), rand::random()).to_string();
-        match client.reserve_started(asked, &operation).await.map_err(CallError::without_access) {
-            Ok(reservation) if !reservation.is_new() => {
-                // Whoever sent the first request ends its reservation.
-                let first = reservation.detach().id;
-                let why = format!(
-                    "another request had the same idempotency key (reservation {first}); use a new key for a new request"
-                );
-                Err(CallError::Rejected(Failure::new(ErrorReason::Conflict, why)))
-            }
-            Ok(reservation) => Ok(Running {
-                client: client.clone(),
-                reservation: Some(reservation),
-                end: OperationEnd::guessed(Amounts::NONE),
-            }),
-            Err(error) => {
-                // The service does not run, so nothing may stay held.
-                if let CallError::Unknown(unknown) = &error
-                    && let Some(id) = unknown.id()
-                {
-                    client.end_later(id, operation.parse().ok());
-                }
-                Err(error)
-            }
-        }
-    }
-
-    /// Settles with what was used. `None`: this is not known.
-    async fn end(mut self, used: Option<Amounts>) {
-        if let Some(used) = used {
-            self.end = OperationEnd::used(used);
-        }
-        let Some(reservation) = &mut self.reservation else { return };
-        let settled = match self.end.estimated {
-            true => reservation.settle_estimated(self.end.actual).await.map(|_| ()),
-            false => reservation.settle(self.end.actual).await.map(|_| ()),
-        };
-        match settled.map_err(CallError::without_access) {
-            // Dropping `self` tries again.
-            Err(CallError::Unavailable(_) | CallError::Unknown(_)) => return,
-            Err(CallError::Invalid(failure)) => {
-                tracing::warn!(
-                    id = %reservation.id(), %failure,
-                    "the used amounts of a request are not valid, so its held amounts count as an estimate"
-                );
-                self.end = OperationEnd::guessed(Amounts::NONE);
-                return;
-            }
-            Err(error) => {
-                tracing::warn!(id = %reservation.id(), %error, "the ledger refused the usage of a request");
-            }
-            Ok(()) => {}
-        }
-        if let Some(reservation) = self.reservation.take() {
-            reservation.detach();
-        }
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let Some(reservation) = self.reservation.take() else { return };
-        let receipt = reservation.detach();
-        if !self.client.settle_later(receipt.id, receipt.operation, self.end) {
-            tracing::warn!(
-                id = %receipt.id,
-                "the queue of settlements is full; the units of a request stay held until it is settled by its id"
-            );
-        }
     }
 }

@@ -117,6 +117,11 @@ impl Request {
         self
     }
 
+    /// The amounts that must fit.
+    pub(crate) fn amounts_least(&self) -> Amounts {
+        self.minimum.iter().fold(self.amounts, |all, (unit, least)| all.with(unit, least))
+    }
+
     /// Whether the caller has chosen the id.
     pub(crate) fn has_id(&self) -> bool {
         self.id.is_some()

@@ -16,8 +16,11 @@ use prost::Message as _;
 type Generate = fn(&Path) -> Result<(), Box<dyn Error>>;
 
 /// Output directory of each package, relative to the top of the repository.
-const PACKAGES: [(&str, Generate); 2] =
-    [("proto/src/generated", holdfast), ("gateway/src/envoy/generated", envoy)];
+const PACKAGES: [(&str, Generate); 3] = [
+    ("proto/src/generated", holdfast),
+    ("gateway/src/envoy/generated", envoy),
+    ("client/examples/tonic_service/generated", example),
+];
 
 /// All files of package `holdfast.v1`. A file that is missing here is not compiled.
 const HOLDFAST: [&str; 19] = [
@@ -90,6 +93,12 @@ fn envoy(out: &Path) -> Result<(), Box<dyn Error>> {
     // The packages refer to each other, so one file includes them as a module tree.
     tonic_prost_build::configure().include_file("mod.rs").out_dir(out).compile_fds(descriptors)?;
     Ok(())
+}
+
+/// The service of the client crate's example.
+fn example(out: &Path) -> Result<(), Box<dyn Error>> {
+    let descriptors = protox::compile(["words.proto"], [repository().join("client/examples/tonic_service")])?;
+    Ok(tonic_prost_build::configure().out_dir(out).compile_fds(descriptors)?)
 }
 
 #[cfg(test)]

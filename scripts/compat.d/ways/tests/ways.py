@@ -185,4 +185,14 @@ class Express(Way):
         return Server("express", port, ["node", "express_app.mjs", port], PROVIDER=self.provider.url, **sdk_settings(gateway))
 
 
-WAYS = [Gateway, NginxInFront, EnvoyInFront, EnvoyService, LiteLlm, Asgi, Express]
+class RustLayer(Way):
+    row = "Rust layer"
+
+    def start(self, gateway):
+        port, program = free_port(), Path(HOLDFAST).parent / "examples/axum_service"
+        assert program.exists(), f"{program} is missing: cargo build --workspace --examples"
+        command = [program, f"127.0.0.1:{port}", os.environ["HOLDFAST_ENDPOINTS"].split(",")[-1], self.provider.url]
+        return Server("axum", port, command, HOLDFAST_TOKEN=key("own-gateway", "--gateway"))
+
+
+WAYS = [Gateway, NginxInFront, EnvoyInFront, EnvoyService, LiteLlm, Asgi, Express, RustLayer]

@@ -1,0 +1,176 @@
+//! The client crate's `Limiter`, on a real cluster.
+
+mod grpc;
+
+use std::time::Duration;
+
+use holdfast_client::{
+    Admitted, Amounts, CallError, Client, ClientBuilder, ErrorReason, Limiter, LimiterError, LimiterOptions,
+    Request, State, Unit, v1,
+};
+use holdfast_proto::ledger::credential::Holder;
+
+use crate::admission::shards::{POOL, ROUTE};
+use crate::cluster::{apart, eventually};
+use crate::world::{World, plan};
+
+const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 1000, every: year } }\n";
+
+fn settings(world: &World) -> (ClientBuilder, LimiterOptions) {
+    let config = world.config("own", |_| {});
+    let mut options = LimiterOptions::new(config.name, config.data_dir);
+    options.deadline = Duration::from_millis(config.ledger.deadline_ms);
+    (Client::builder(config.endpoints), options)
+}
+
+async fn open(world: &World) -> Limiter {
+    let (client, options) = settings(world);
+    Limiter::open(client, options).await.unwrap()
+}
+
+fn asking(tokens: u64) -> Request {
+    Request::new("acme", "chat").tokens(tokens)
+}
+
+fn tokens(tokens: u64) -> Amounts {
+    Amounts::NONE.with(Unit::Tokens, tokens)
+}
+
+async fn reason(admitting: impl Future<Output = Result<Admitted, CallError>>) -> ErrorReason {
+    admitting.await.unwrap_err().reason().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_end_of_a_request_is_booked_once() {
+    let world = World::new(&plan("", &format!("{TOKENS}{POOL}"))).await;
+    let limiter = open(&world).await;
+    let first = limiter.admit(asking(600)).await.unwrap();
+    assert_eq!((first.reserved().get(Unit::Tokens), first.quota().len()), (Some(600), 2));
+    let refused = limiter.admit(asking(600)).await.unwrap_err();
+    assert_eq!(refused.failure().unwrap().facts.retry_after_ms, Some(5_000), "{refused}");
+    first.settle(tokens(200).with(Unit::Micros, 7)).await;
+    assert_eq!(world.used("acme", "tokens").await, 200, "money was not reserved");
+
+    limiter.admit(asking(100)).await.unwrap().release().await;
+    drop(limiter.admit(asking(30)).await.unwrap());
+    let mut abandoned = Box::pin(limiter.admit(asking(100)));
+    // It is dropped before or after its answer has come.
+    if let std::task::Poll::Ready(admitted) = futures_util::poll!(&mut abandoned) {
+        admitted.unwrap().release().await;
+    }
+    drop(abandoned);
+    let running = limiter.admit(asking(4)).await.unwrap();
+    limiter.clone().close().await;
+    assert_eq!((world.used("acme", "tokens").await, world.used("acme", "pool").await), (234, 3));
+    running.settle(tokens(1)).await;
+    assert_eq!(reason(limiter.admit(asking(1))).await, ErrorReason::ShuttingDown);
+    assert!(limiter.metrics().contains("holdfast_gateway_journal_operations 0\n"), "{}", limiter.metrics());
+    world.audit().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_key_and_a_model_that_is_not_allowed_run_nothing() {
+    let allowed = "allowed_models:\n  cheap: { match: { tenant: acme }, models: [small] }\n";
+    let world = World::new(&(plan("", TOKENS) + allowed)).await;
+    let limiter = open(&world).await;
+    assert_eq!(reason(limiter.admit(asking(5).model("large"))).await, ErrorReason::Denied);
+    let once = || asking(5).model("small").idempotency_key("k");
+    let first = limiter.admit(once()).await.unwrap();
+    assert_eq!(reason(limiter.admit(once())).await, ErrorReason::Conflict);
+    first.settle(tokens(3)).await;
+    assert_eq!(reason(limiter.admit(once())).await, ErrorReason::Conflict);
+    assert_eq!(reason(limiter.admit(Request::new("", "chat"))).await, ErrorReason::Invalid);
+    assert_eq!(world.used("acme", "tokens").await, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_request_keeps_its_deadline_alive() {
+    let world = World::new(&plan("    usage_deadline: 4s\n", TOKENS)).await;
+    let admitted = open(&world).await.admit(asking(600)).await.unwrap();
+    let receipt = async || match world.ledger.get(admitted.id().unwrap()).await.unwrap().done {
+        holdfast_client::Done::Receipt(receipt) => receipt,
+        other => panic!("{other:?}"),
+    };
+    let first = receipt().await.expires_at_ms;
+    eventually("it is renewed", async || {
+        Some(receipt().await).filter(|now| now.expires_at_ms > first && now.state == State::Started)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_next_start_books_what_ran_at_a_crash_and_what_ended_in_an_outage() {
+    let mut world = World::new(&plan(ROUTE, &format!("{TOKENS}{POOL}"))).await;
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let (client, options) = settings(&world);
+    let limiter = runtime.spawn(Limiter::open(client, options)).await.unwrap().unwrap();
+    let admit = async |amount| {
+        let limiter = limiter.clone();
+        runtime.spawn(async move { limiter.admit(asking(amount)).await }).await.unwrap()
+    };
+    for _ in 0..8 {
+        admit(1).await.unwrap().settle(tokens(0)).await;
+    }
+    eventually("it has a shard", async || {
+        limiter.metrics().contains("holdfast_gateway_shards 1\n").then_some(())
+    })
+    .await;
+    let (running, ending) = (admit(100).await.unwrap(), admit(100).await.unwrap());
+    world.cluster.stop(0);
+    ending.settle(tokens(20)).await;
+    let on_shard = admit(5).await.unwrap();
+    assert_eq!(on_shard.id(), None);
+    on_shard.settle(tokens(3)).await;
+    apart(|| drop(runtime));
+    drop((running, limiter));
+
+    world.cluster.start(0);
+    let _again = eventually("the directory is free", async || {
+        let (client, options) = settings(&world);
+        Limiter::open(client, options).await.ok()
+    })
+    .await;
+    let has_no_shard = async || {
+        world.ledger.shards(v1::ListShardsRequest::default()).await.ok()?.shards.is_empty().then_some(())
+    };
+    eventually("the shard is closed", has_no_shard).await;
+    assert_eq!((world.used("acme", "tokens").await, world.used("acme", "pool").await), (123, 11));
+    world.audit().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_error_at_the_start_says_what_to_do() {
+    let mut world = World::new(&plan("", TOKENS)).await;
+    let error = async |(client, options)| Limiter::open(client, options).await.unwrap_err();
+    let first = open(&world).await;
+    let in_use = error(settings(&world)).await;
+    assert!(matches!(&in_use, LimiterError::Journal(why) if why.contains("its own data_dir")), "{in_use}");
+    first.close().await;
+    let (client, options) = settings(&world);
+    let nameless = error((client, LimiterOptions::new("two\nlines", options.data_dir))).await;
+    assert!(matches!(&nameless, LimiterError::Invalid(why) if why.contains("`name`")), "{nameless}");
+
+    world.key("acme", "acme").await;
+    world.set_key("own", "hf_own_secret", Holder::Gateway).await;
+    world.cluster.stop(0);
+    let (client, mut options) = settings(&world);
+    options.deadline = Duration::from_millis(100);
+    let cut_off = Limiter::open(client, options).await.unwrap();
+    assert!(matches!(cut_off.admit(asking(1)).await, Err(CallError::Unavailable(_))));
+    cut_off.close().await;
+    world.cluster.configs[0].access.mode = holdfast_node::config::AccessMode::Closed;
+    world.cluster.start(0);
+    let with = |key: &str| {
+        let (client, options) = settings(&world);
+        (client.token(key), options)
+    };
+    for wrong in [settings(&world), with("hf_acme_secret"), with("hf_own_wrong")] {
+        let refused = error(wrong).await.to_string();
+        assert!(
+            refused.contains("holdfast key create NAME --gateway") && !refused.contains("hf_"),
+            "{refused}"
+        );
+    }
+    let (client, options) = with("hf_own_secret");
+    Limiter::open(client, options).await.unwrap().admit(asking(1)).await.unwrap().release().await;
+}
