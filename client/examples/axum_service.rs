@@ -1,77 +1,96 @@
-// A small LLM gateway. Run it beside `holdfast dev --port-base 8080`, with its own address, a node and the provider:
+// A small LLM gateway. Run it beside `holdfast dev --port-base 8080`, with its name and address, a node and the provider:
 //
-//   cargo run --example axum_service -- 127.0.0.1:3000 127.0.0.1:8081 http://127.0.0.1:8140
+//   cargo run --example axum_service -- axum-1 127.0.0.1:3000 127.0.0.1:8081 http://127.0.0.1:8140
 //   curl -i localhost:3000/v1/chat/completions -H 'X-Tenant: acme' \
-//     --json '{"model": "large", "stream": true, "messages": [{"role": "user", "content": "Hello"}]}'
+//     --json '{"stream": true, "messages": [{"role": "user", "content": "Hello"}]}'
 //! A gateway on axum that settles at the end of a stream.
 
 use std::error::Error;
+use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{FromRequest, State};
 use axum::http::{self, StatusCode};
-use axum::response::Response;
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Extension, Json, Router};
-use futures_util::{FutureExt, TryStreamExt};
+use futures_util::TryStreamExt;
 use holdfast_client::{
     Amounts, Client, ClientBuilder, Limiter, LimiterOptions, Meter, Request, ReserveLayer, Tier, Unit,
 };
 use http_body_util::BodyExt;
 use hyper_util::client::legacy::{self, connect::HttpConnector};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
+use tokio::signal::unix::{SignalKind, signal};
 
 /// The longest answer, in tokens.
-const COMPLETION_MAX: u64 = 512;
+const COMPLETION_MAX: u64 = 540;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let Ok([listen, node, provider]) = <[String; 3]>::try_from(Vec::from_iter(std::env::args().skip(1)))
+    // The limiter logs outages, a refused key, and a name that another process has too.
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    let Ok([name, listen, node, provider]) =
+        <[String; 4]>::try_from(Vec::from_iter(std::env::args().skip(1)))
     else {
-        return Err("the arguments are LISTEN NODE PROVIDER".into());
+        return Err("the arguments are NAME LISTEN NODE PROVIDER".into());
     };
     // A key from `holdfast key create NAME --gateway`. The demo cluster needs none.
     let nodes =
         std::env::var("HOLDFAST_TOKEN").into_iter().fold(Client::builder([node]), ClientBuilder::token);
     // Each process needs its own name and directory, and keeps both over restarts.
-    let name = format!("axum-{}", listen.replace(':', "-"));
     let limiter = Limiter::open(nodes, LimiterOptions::new(&name, format!("{name}.data"))).await?;
 
-    let limits = ReserveLayer::with_limiter(&limiter, |request| Some(estimate(&request.headers))).streaming();
-    let http = legacy::Client::builder(hyper_util::rt::TokioExecutor::new()).build_http();
     let router = Router::new()
         .route("/v1/chat/completions", post(chat))
-        .route_layer(limits)
-        .with_state((http, provider));
+        .route_layer(ReserveLayer::with_limiter(&limiter, |request| Some(estimate(request))).streaming())
+        .route_layer(middleware::from_fn(read_body))
+        .with_state((legacy::Client::builder(hyper_util::rt::TokioExecutor::new()).build_http(), provider));
 
+    let mut terminate = signal(SignalKind::terminate())?;
+    let stop = async move {
+        tokio::select! { _ = terminate.recv() => {} _ = tokio::signal::ctrl_c() => {} }
+    };
     let server = axum::serve(tokio::net::TcpListener::bind(listen).await?, router);
     tokio::select! {
-        served = server.with_graceful_shutdown(tokio::signal::ctrl_c().map(drop)) => served?,
+        served = server.with_graceful_shutdown(stop) => served?,
         error = limiter.failed() => return Err(error.into()),
     }
     limiter.close().await;
     Ok(())
 }
 
-/// The most that a request may use.
-fn estimate(headers: &http::HeaderMap) -> Request {
-    let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    // Without a length, assume the largest body that axum accepts.
-    let bytes = header("content-length").and_then(|bytes| bytes.parse().ok()).unwrap_or(2_u64 << 20);
+/// Runs before the reservation, so a body that is wrong or never arrives holds nothing and costs nothing.
+async fn read_body(request: http::Request<Body>, next: Next) -> Response {
+    let (mut head, body) = request.into_parts();
+    let reading = Json::<Value>::from_request(http::Request::from_parts(head.clone(), body), &());
+    match tokio::time::timeout(Duration::from_secs(30), reading).await {
+        Ok(Ok(Json(asked))) => head.extensions.insert(asked),
+        Ok(Err(wrong)) => return wrong.into_response(),
+        Err(_) => return StatusCode::REQUEST_TIMEOUT.into_response(),
+    };
+    next.run(http::Request::from_parts(head, Body::empty())).await
+}
+
+/// About three bytes of the prompt are one token. More usage than the estimate becomes debt.
+fn estimate(request: &http::request::Parts) -> Request {
+    let bytes = request.extensions.get::<Value>().map_or(0, |asked| asked["messages"].to_string().len());
     // A real gateway takes these names from a credential that it has checked.
-    let request = Request::new(header("x-tenant").unwrap_or("nobody"), "chat.generate");
-    header("x-user").into_iter().fold(request, Request::user).tokens(bytes / 3 + COMPLETION_MAX)
+    let header = |name| request.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
+    let asked = Request::new(header("x-tenant").unwrap_or_default(), "chat.generate");
+    header("x-user").into_iter().fold(asked, Request::user).tokens(bytes as u64 / 3 + COMPLETION_MAX)
 }
 
 /// Runs only if all limits had room.
 async fn chat(
     State((http, provider)): State<(legacy::Client<HttpConnector, Body>, String)>,
     Extension(meter): Extension<Meter>,
-    Json(asked): Json<Map<String, Value>>,
+    Extension(asked): Extension<Value>,
 ) -> Result<Response, StatusCode> {
     let model = if meter.tier() == Tier::DegradedHeavy { "small" } else { "large" };
-    let mut body = json!({"model": model, "messages": asked.get("messages"), "max_tokens": COMPLETION_MAX});
-    if asked.get("stream") == Some(&Value::Bool(true)) {
+    let mut body = json!({"model": model, "messages": asked["messages"], "max_tokens": COMPLETION_MAX});
+    if asked["stream"] == true {
         (body["stream"], body["stream_options"]) = (json!(true), json!({"include_usage": true}));
     }
     let request = http::Request::post(format!("{provider}/v1/chat/completions"))

@@ -20,7 +20,7 @@
 //! # A gateway on axum
 //!
 //! This is `examples/axum_service.rs`. It needs `axum`, `futures-util`, `http-body-util`, `hyper-util` with the features
-//! `client-legacy`, `http1` and `tokio`, `serde_json`, and `tokio` with `full`.
+//! `client-legacy`, `http1` and `tokio`, `serde_json`, `tokio` with `full`, and `tracing-subscriber`.
 //!
 #![cfg_attr(all(doc, not(doctest)), doc = concat!("```rust\n", include_str!("../examples/axum_service.rs"), "```"))]
 //!

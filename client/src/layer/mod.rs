@@ -40,6 +40,9 @@ type Measure = dyn Fn(&response::Parts) -> Option<Amounts> + Send + Sync;
 /// - **Responses** get the quota headers of the gateway, unless they have them.
 /// - **Refused** requests get 429 with the headers and the `application/problem+json` of the gateway, and the inner service does
 ///   not run. While the ledger cannot decide, the status is 503. Callers of gRPC get `RESOURCE_EXHAUSTED` and `UNAVAILABLE`.
+///   An invalid name or amount gets 400, and a model that the plan does not allow gets 403.
+/// - **Read and check the body before this layer,** with a timeout. Otherwise a caller that sends no body keeps its hold for as long as
+///   it likes, and a request that an extractor refuses pays its hold.
 /// - **A repeated idempotency key** gets 409, and the inner service does not run. The first request with the key has been charged, and
 ///   nothing would be reserved for this one.
 #[derive(Clone)]

@@ -191,7 +191,7 @@ class RustLayer(Way):
     def start(self, gateway):
         port, program = free_port(), Path(HOLDFAST).parent / "examples/axum_service"
         assert program.exists(), f"{program} is missing: cargo build --workspace --examples"
-        command = [program, f"127.0.0.1:{port}", os.environ["HOLDFAST_ENDPOINTS"].split(",")[-1], self.provider.url]
+        command = [program, f"axum-{port}", f"127.0.0.1:{port}", os.environ["HOLDFAST_ENDPOINTS"].split(",")[-1], self.provider.url]
         return Server("axum", port, command, HOLDFAST_TOKEN=key("own-gateway", "--gateway"))
 
 
