@@ -35,9 +35,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 #[test]
 fn each_command_has_its_file_in_the_folder_of_its_group() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/commands");
-    let mut titles = titles();
-    // The help leaves it out.
-    assert_eq!(titles.insert("stand-in".into(), "Run".into()), None);
+    let titles = titles();
     let mut without_file = titles.clone();
     for file in files(&root) {
         let text = std::fs::read_to_string(&file).unwrap();

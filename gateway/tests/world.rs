@@ -83,6 +83,7 @@ impl World {
         })
         .await;
         let stand_in = StandIn::bind("127.0.0.1:0").await.unwrap();
+        let stand_in = stand_in.with_orders(&serde_json::json!({"stand_in_strict": 1})).unwrap();
         let (upstream, seen) = (stand_in.address(), stand_in.seen());
         tokio::spawn(stand_in.run(std::future::pending()));
         World { cluster, ledger, seen, upstream, directory: tempfile::tempdir().unwrap() }

@@ -50,6 +50,7 @@ impl Provider {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let stand_in = runtime.block_on(StandIn::bind("127.0.0.1:0")).unwrap();
+        let stand_in = stand_in.with_orders(&json!({"stand_in_strict": 1})).unwrap();
         let (url, seen) = (format!("http://{}", stand_in.address()), stand_in.seen());
         runtime.spawn(stand_in.run(std::future::pending()));
         Provider { url, seen, _runtime: runtime }

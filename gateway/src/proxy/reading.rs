@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use axum::http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use axum::http::request::Parts;
 use bytes::Bytes;
 use holdfast_ceiling::Permit;
@@ -88,6 +89,9 @@ impl Arrived {
         let named = policy.as_ref().map(|policy| named::labels(&head.headers, policy.plan())).transpose()?;
         let labels = SentLabels { named: named.unwrap_or_default(), of_credential };
         let body = media::parse(rule, &bytes)?;
+        if upload.is_none() && (body.is_some() || is_json_of_curl(&head.headers, &bytes)) {
+            head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        }
         let user = match user {
             None if names_users => {
                 named::user(&head.headers, &proxy.config.requests.user_header, rule.read_as(), body.as_ref())?
@@ -142,4 +146,10 @@ impl Arrived {
         let labels = if is_free { named::without_new_values(labels, policy.plan()) } else { labels };
         Ok(Read { head, parsed, request, upstreams, models, labels, policy, key, fingerprint, ids, memory })
     }
+}
+
+/// Whether a JSON object says that it is a form, as with `curl -d`. Providers would refuse it.
+fn is_json_of_curl(headers: &HeaderMap, body: &[u8]) -> bool {
+    headers.get(CONTENT_TYPE).is_some_and(|kind| kind == "application/x-www-form-urlencoded")
+        && body.trim_ascii_start().starts_with(b"{")
 }

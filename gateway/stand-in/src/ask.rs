@@ -95,7 +95,7 @@ impl Ask {
 
     /// Tokens of each answer, reasoning included.
     pub fn completion_tokens(&self) -> u64 {
-        let asked = self.orders.tokens.or(self.max_tokens);
+        let asked = self.orders.tokens.or(self.max_tokens.into_iter().chain(self.orders.stop_after).min());
         asked.unwrap_or(TOKENS_DEFAULT).min(TOKENS_MAX)
     }
 

@@ -4,7 +4,7 @@
 //! `stream: true`), `POST /v1/embeddings` and `GET /v1/models` in OpenAI's formats, and `POST /v1/messages` and
 //! `/v1/messages/count_tokens` in Anthropic's, for any model. The same request always gets exactly the same answer. The answer
 //! names the requested model and then counts its own tokens, up to the request's `max_tokens` (or `max_completion_tokens`,
-//! `max_output_tokens`), or up to 20.
+//! `max_output_tokens`), or up to 20. Claude Code and Codex always allow a very long answer, so theirs ends after 20 tokens.
 //!
 //! `GET` and `DELETE /v1/responses/{id}` and `POST /v1/responses/{id}/cancel` answer with the id, if it is one of the stand-in. A
 //! response with `background: true` is `queued` first, then `in_progress` as long as its last token takes at the ordered pace. It goes
@@ -35,6 +35,8 @@
 //! | `stand_in_results_delay_ms` | in a line of a batch: pause between the head and the body of the batch's results |
 //! | `stand_in_tokens_per_s` | pace of the answer; an answer without a stream comes when its last token would. Default: no pause |
 //! | `stand_in_tokens` | length of the answer, whatever `max_tokens` says: for very long streams, and for overruns |
+//! | `stand_in_stop_after` | the answer ends by itself after so many tokens, unless `max_tokens` is lower |
+//! | `stand_in_strict` | `1`: refuse what OpenAI and Anthropic refuse, such as a wrong content type or `tool_choice` without tools |
 //! | `stand_in_status` | fail with this status, 400 to 599, before the first byte |
 //! | `stand_in_cut_after` | close the connection after so many events; `0`: before the first byte. Without a stream: in the middle |
 //! | `stand_in_stall_after` | send nothing more after so many events, and keep the connection; `0`: never begin |
@@ -68,6 +70,7 @@ mod orders;
 mod responses;
 mod routes;
 mod seen;
+mod strict;
 
 use std::future::Future;
 use std::net::SocketAddr;

@@ -37,6 +37,10 @@ pub struct Orders {
     pub pause: Duration,
     /// Length of the answer in tokens. Overrides the request.
     pub tokens: Option<u64>,
+    /// The answer ends by itself after so many tokens.
+    pub stop_after: Option<u64>,
+    /// Refuse what real providers refuse.
+    pub is_strict: bool,
     /// Fail with this status.
     pub status: Option<StatusCode>,
     /// Close the connection after so many events.
@@ -90,6 +94,8 @@ impl Orders {
             "results_delay_ms" => self.results_delay = Duration::from_millis(number(value)?),
             "tokens_per_s" => self.pause = pause(number(value)?)?,
             "tokens" => self.tokens = Some(number(value)?),
+            "stop_after" => self.stop_after = Some(number(value)?),
+            "strict" => self.is_strict = number(value)? > 0,
             "status" => self.status = Some(status(number(value)?)?),
             "cut_after" => self.cut_after = Some(number(value)?),
             "stall_after" => self.stall_after = Some(number(value)?),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, Path, State};
-use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, USER_AGENT};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -19,10 +19,10 @@ use super::background::{Background, Found};
 use super::connections::Closed;
 use super::error::{Provider, ProviderError};
 use super::events::{self, Event, Events};
-use super::limits::BODY_BYTES_MAX;
+use super::limits::{BODY_BYTES_MAX, TOKENS_DEFAULT};
 use super::orders::Orders;
 use super::seen::{Entry, RequestEnd, Seen};
-use super::{batches, chat, completions, embeddings, media, messages, responses};
+use super::{batches, chat, completions, embeddings, media, messages, responses, strict};
 
 /// The models that `GET /v1/models` lists: those of the sample plan. The stand-in answers for any other model too.
 const MODELS: [&str; 3] = ["large", "small", "embedding"];
@@ -103,8 +103,15 @@ async fn answer(
     headers: &HeaderMap,
     body: &Bytes,
 ) -> Result<Response, ProviderError> {
-    let ask = Ask::read(&media::as_json(headers, body).await?, &endpoint, &shared.habits)?;
+    let mut ask = Ask::read(&media::as_json(headers, body).await?, &endpoint, &shared.habits)?;
+    let client = headers.get(USER_AGENT).map_or(&[][..], |name| name.as_bytes());
+    if client.starts_with(b"claude-cli/") || client.starts_with(b"codex") {
+        ask.orders.stop_after.get_or_insert(TOKENS_DEFAULT);
+    }
     let mut entry = shared.seen.arrived(endpoint.path, query, &ask, headers);
+    if ask.orders.is_strict {
+        strict::check(endpoint.provider, headers, &ask).inspect_err(|_| entry.end(RequestEnd::Failed))?;
+    }
     if let Some(field) = ask.orders.refuses.iter().find(|field| ask.fields.contains_key(*field)) {
         entry.end(RequestEnd::Failed);
         return Err(ProviderError::invalid(field, format!("unrecognized request argument: {field}")));

@@ -203,3 +203,27 @@ async fn what_arrived_is_shown() {
     assert_eq!(first["headers"]["content-type"], "application/json");
     assert_eq!(first["ended"], "answered");
 }
+
+#[tokio::test]
+async fn an_answer_can_end_before_its_limit() {
+    let upstream = Upstream::start().await;
+    for (stop_after, tokens, reason) in [(3, 3, "stop"), (9, 5, "length")] {
+        let answer =
+            upstream.chat(ordered(false, json!({"stand_in_stop_after": stop_after}))).await.document();
+        assert_eq!(
+            (&answer["usage"]["completion_tokens"], &answer["choices"][0]["finish_reason"]),
+            (&json!(tokens), &json!(reason))
+        );
+    }
+}
+
+#[tokio::test]
+async fn only_a_strict_mock_refuses_what_providers_refuse() {
+    let (strict, lenient) = (Upstream::of(json!({"stand_in_strict": 1})).await, Upstream::start().await);
+    for (name, value) in
+        [("stream_options", json!({})), ("tool_choice", json!("auto")), ("parallel_tool_calls", json!(true))]
+    {
+        assert_eq!(strict.chat(json!({name: value})).await.document()["error"]["param"], name);
+        assert_eq!(lenient.chat(json!({name: value})).await.status, 200);
+    }
+}

@@ -19,7 +19,7 @@ group! {
     serve(Args) as_is,
     /// Run a gateway: an HTTP proxy for a model's API and a rate limit service for Envoy
     gateway(Args) as_task,
-    /// Run the stand-in for a model provider that `dev` puts behind its gateway
+    /// Run a mock provider with OpenAI's and Anthropic's APIs, as `dev` does behind its gateway
     stand_in(Args) as_task,
     /// Measure throughput and latency of a cluster or a gateway
     bench(Args) as_load,

@@ -8,7 +8,6 @@ use crate::settings::Settings;
 
 /// Options of `stand-in`.
 #[derive(Debug, clap::Args)]
-#[command(hide = true)]
 pub struct Args {
     /// Address to listen on, HOST:PORT
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9000")]

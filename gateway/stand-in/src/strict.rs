@@ -1,0 +1,57 @@
+//! What the real providers refuse, of all that a gateway could get wrong when it changes a request.
+
+use axum::http::HeaderMap;
+use axum::http::header::CONTENT_TYPE;
+use serde_json::Value;
+
+use super::ask::Ask;
+use super::error::{Provider, ProviderError};
+
+/// The smallest `max_output_tokens` of OpenAI.
+const OUTPUT_TOKENS_MIN: u64 = 16;
+/// The smallest `thinking.budget_tokens` of Anthropic.
+const THINKING_TOKENS_MIN: u64 = 1_024;
+
+pub fn check(provider: Provider, headers: &HeaderMap, ask: &Ask) -> Result<(), ProviderError> {
+    let field = |name: &str| ask.fields.get(name).filter(|value| !value.is_null());
+    let kind = headers.get(CONTENT_TYPE).map_or(&[][..], |kind| kind.as_bytes());
+    let is_read = kind.starts_with(b"application/json") || kind.starts_with(b"multipart/form-data");
+    let of_openai = [
+        (field("stream_options").is_some() && !ask.stream, "stream_options", "needs stream"),
+        (
+            field("tool_choice").is_some() && field("messages").is_some() && field("tools").is_none(),
+            "tool_choice",
+            "needs tools",
+        ),
+        (
+            field("parallel_tool_calls").is_some() && field("messages").is_some() && field("tools").is_none(),
+            "parallel_tool_calls",
+            "needs tools",
+        ),
+        (
+            field("max_output_tokens").and_then(Value::as_u64).is_some_and(|most| most < OUTPUT_TOKENS_MIN),
+            "max_output_tokens",
+            "must be at least 16",
+        ),
+    ];
+    let thinking = field("thinking").and_then(|thinking| thinking["budget_tokens"].as_u64());
+    let of_anthropic = [
+        (!headers.contains_key("anthropic-version"), "anthropic-version", "is a required header"),
+        (
+            thinking.is_some_and(|most| {
+                !(THINKING_TOKENS_MIN..ask.max_tokens.unwrap_or(u64::MAX)).contains(&most)
+            }),
+            "thinking.budget_tokens",
+            "must be at least 1024, and less than max_tokens",
+        ),
+    ];
+    let own = if provider == Provider::OpenAi { &of_openai[..] } else { &of_anthropic[..] };
+    match [(!is_read, "content-type", "must be application/json")]
+        .iter()
+        .chain(own)
+        .find(|(is_broken, ..)| *is_broken)
+    {
+        Some((_, name, rule)) => Err(ProviderError::invalid(name, format!("{name} {rule}"))),
+        None => Ok(()),
+    }
+}
