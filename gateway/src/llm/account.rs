@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 
 use super::json::abridged;
 
-/// Values of `code`, `type` or `reason`, in lower case.
+/// Values of `code`, `type`, `reason` or `error_code`, in lower case.
 const CODES: &[&str] = &[
     "401",
     "402",
@@ -31,8 +31,11 @@ const CODES: &[&str] = &[
     "blocked_api_access",
     "budget_exceeded",
     "consumer_suspended",
+    "contract_spend_limit_reached",
+    "credit_balance_exhausted",
     "credit_limit",
     "credits_exhausted",
+    "enforced_spend_limit_reached",
     "exceeded_current_quota_error",
     "insufficient_balance",
     "insufficient_credits",
@@ -41,8 +44,15 @@ const CODES: &[&str] = &[
     "insufficient_user_quota",
     "invalid_api_key",
     "invalidapikey",
+    "linked_billing_required",
+    "linked_organization_spend_limit_reached",
+    "organization_on_hold",
+    "organization_spend_limit_exceeded",
+    "organization_usage_limit_exceeded",
     "payment_required",
+    "project_spend_limit_exceeded",
     "readonlydisabledsubscription",
+    "usage_limit_exceeded",
 ];
 
 /// Messages that only a provider writes, in lower case. Another gateway on the way may put its own words before them.
@@ -131,9 +141,11 @@ pub(super) fn names_error(json: &[u8]) -> bool {
 fn has_code(error: &Value) -> bool {
     let reasons =
         error.get("details").and_then(Value::as_array).into_iter().flatten().map(|detail| &detail["reason"]);
-    [&error["code"], &error["type"]].into_iter().chain(reasons).any(|code| match code {
-        Value::String(code) => CODES.contains(&code.to_lowercase().as_str()),
-        code => *code == 401 || *code == 402,
+    [&error["code"], &error["type"], &error["details"]["error_code"]].into_iter().chain(reasons).any(|code| {
+        match code {
+            Value::String(code) => CODES.contains(&code.to_lowercase().as_str()),
+            code => *code == 401 || *code == 402,
+        }
     })
 }
 

@@ -70,6 +70,8 @@ impl Job {
         if let Some(call) = self.parsed.batch.as_ref().filter(|call| call.is_list()) {
             return Box::pin(self.list_objects(call, caller)).await;
         }
+        // The first error after which a retry may help.
+        let mut passing = None;
         loop {
             let UpstreamSlot { upstream, slot } = current;
             let Attempt { outcome, ending, mut last, retry_after } = self.attempt(&upstream, caller).await;
@@ -83,6 +85,11 @@ impl Job {
             if ending.estimated {
                 self.may_run_at = Some(upstream.config.name.clone());
             }
+            let may_pass = matches!(outcome, Outcome::Failed(word) if word != "refused")
+                && matches!(&last, Last::Problem(_, problem) if problem.allows_retry());
+            if let (true, Last::Problem(_, problem)) = (may_pass, &last) {
+                passing.get_or_insert_with(|| Box::new(problem.clone()));
+            }
             let next = match outcome {
                 Outcome::Failed(word) => {
                     // The key or account of one tenant says nothing about the requests of others.
@@ -92,8 +99,6 @@ impl Job {
                             self.candidates.keep_away(&upstream, wait, word == "overloaded");
                         }
                     }
-                    let may_pass = word != "refused"
-                        && matches!(&last, Last::Problem(_, problem) if problem.allows_retry());
                     let wait = (may_pass && !ending.estimated)
                         .then(|| self.candidates.retry(&upstream, retry_after));
                     self.next_slot(ending.estimated, wait.flatten(), &mut last).await
@@ -102,7 +107,15 @@ impl Job {
                 _ => None,
             };
             let next = next.and_then(|next| Some((next, last.take_caller()?)));
-            let Some((next, waiting)) = next else { return self.without_answer(ending, last) };
+            let Some((next, waiting)) = next else {
+                // Without a fallback, the caller would have been told to try again. A fallback that cannot help must not take that away.
+                let earlier =
+                    passing.filter(|_| !may_pass && !ending.estimated && outcome != Outcome::GivenUp);
+                return match earlier.and_then(|problem| Some(Last::Problem(last.take_caller()?, *problem))) {
+                    Some(last) => self.without_answer(OperationEnd::unused(), last),
+                    None => self.without_answer(ending, last),
+                };
+            };
             self.tally.facts.free_attempts += u32::from(ending.estimated);
             tracing::debug!(
                 failed = upstream.label(),

@@ -1,9 +1,11 @@
 //! The ways in which an attempt fails before any content: what each says about the upstream, what it costs, and what the caller reads.
 
-use axum::http::StatusCode;
+use std::time::Duration;
+
+use axum::http::{HeaderMap, Response, StatusCode};
 use holdfast_client::Amounts;
 use holdfast_client::core::OperationEnd;
-use holdfast_https::Pieces;
+use holdfast_https::{Pieces, PooledBody};
 use serde::de::IgnoredAny;
 
 use super::answering::Last;
@@ -12,7 +14,7 @@ use super::exchange::Caller;
 use super::job::Job;
 use super::upstream_errors;
 use crate::answer::ErrorAnswer;
-use crate::llm::{AccountError, ProviderError};
+use crate::llm::{AccountError, Fault, ProviderError};
 use crate::upstream::Upstream;
 
 /// An attempt without an answer.
@@ -20,12 +22,14 @@ pub(super) struct Failure {
     pub(super) outcome: Outcome,
     pub(super) ending: OperationEnd,
     pub(super) problem: ErrorAnswer,
+    /// How long the upstream has asked to wait.
+    pub(super) retry_after: Option<Duration>,
 }
 
 impl Outcome {
     /// The request has used nothing.
     pub(super) fn unused(self, problem: ErrorAnswer) -> Failure {
-        Failure { outcome: self, ending: OperationEnd::unused(), problem }
+        Failure { outcome: self, ending: OperationEnd::unused(), problem, retry_after: None }
     }
 
     /// The request may still run upstream. The held amounts are charged. A retry would run and cost a second time, so the answer tells
@@ -35,6 +39,7 @@ impl Outcome {
             outcome: self,
             ending: OperationEnd::guessed(Amounts::NONE),
             problem: problem.with_should_retry(false),
+            retry_after: None,
         }
     }
 }
@@ -52,28 +57,107 @@ impl Failure {
 
     /// Ends the attempt of a caller that has got nothing yet.
     pub(super) fn tell(self, caller: Caller) -> Attempt {
-        self.outcome.with((self.ending, Last::Problem(caller, self.problem)))
+        Attempt {
+            retry_after: self.retry_after,
+            ..self.outcome.with((self.ending, Last::Problem(caller, self.problem)))
+        }
     }
 }
 
+/// What an attempt that has failed costs the caller.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Charge {
+    Nothing,
+    /// The request, without tokens.
+    Request,
+    Hold,
+}
+
+/// Whether the caller should try again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Retry {
+    Never,
+    /// After the wait that the provider names, or else after so many ms.
+    After(Option<u64>),
+}
+
+/// What follows from a provider's error. `None`: it is the caller's fault, and the caller gets it as it is.
+///
+/// Another upstream may be asked after each of these. The circuit breaker counts only `Failed`, because a caller can cause `Declined`.
+const fn consequences(fault: Fault) -> Option<(Outcome, Charge, Retry)> {
+    Some(match fault {
+        Fault::Request => return None,
+        Fault::Size => (Outcome::Declined("too_large"), Charge::Request, Retry::Never),
+        Fault::Forbidden | Fault::Unknown => {
+            (Outcome::Declined("refused"), Charge::Nothing, Retry::After(None))
+        }
+        Fault::Account => (Outcome::Failed("refused"), Charge::Nothing, Retry::Never),
+        Fault::RateLimit => (Outcome::Failed("overloaded"), Charge::Nothing, Retry::After(Some(1_000))),
+        Fault::Server => (Outcome::Failed("error"), Charge::Nothing, Retry::After(None)),
+        Fault::Lost => (Outcome::Failed("lost"), Charge::Hold, Retry::Never),
+    })
+}
+
 impl Job {
-    /// The failure if a status says that the caller has not caused an error.
-    pub(super) fn failure_of_status(&self, status: StatusCode) -> Option<Failure> {
-        let problem = || bad_upstream(&format!("it answered {}", status.as_u16()));
-        Some(match status {
-            StatusCode::TOO_MANY_REQUESTS => {
+    /// The failure for an error. `status`: its own, or that of its response. `headers` are those of a response with that status.
+    fn failure_of(
+        &self,
+        fault: Fault,
+        (status, headers): (StatusCode, &HeaderMap),
+        error: &ProviderError,
+        upstream: &Upstream,
+    ) -> Option<Failure> {
+        let (outcome, charge, retry) = consequences(fault)?;
+        let mut problem = match fault {
+            Fault::Size => ErrorAnswer::invalid(&format!(
+                "the upstream refused the request: {}",
+                upstream_errors::reason(error, upstream)
+            )),
+            Fault::Account if AccountError::of(&error.said, &[]).is_some() => upstream_errors::of_account(),
+            Fault::Forbidden | Fault::Unknown => bad_upstream("it refused the request"),
+            Fault::RateLimit => {
                 let cost = if self.may_run_at.is_some() { "" } else { ", and nothing was charged" };
                 let detail =
                     format!("the upstream is over its own limits; yours have nothing to do with it{cost}");
-                let problem =
-                    ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "upstream_overloaded", detail);
-                Outcome::Failed("overloaded").unused(problem.with_retry_after(1_000))
+                ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "upstream_overloaded", detail)
             }
-            _ if is_ours(status) => Outcome::Failed("refused").unused(problem()),
-            _ if is_lost(status) => Outcome::Failed("lost").may_run(problem()),
-            _ if is_problem(status) => Outcome::Failed("error").unused(problem()),
-            _ => return None,
-        })
+            _ => bad_upstream(&format!("it answered {}", status.as_u16())),
+        };
+        let named_ms = upstream_errors::wait_ms(headers).or_else(|| error.wait_ms());
+        match retry {
+            Retry::After(usual_ms) if headers.get("x-should-retry").is_none_or(|retry| retry != "false") => {
+                problem = named_ms.or(usual_ms).into_iter().fold(problem, ErrorAnswer::with_retry_after);
+            }
+            _ => problem = problem.with_should_retry(false),
+        }
+        let ending = match charge {
+            Charge::Nothing => OperationEnd::unused(),
+            Charge::Request => OperationEnd::used(self.tally.zero_tokens()),
+            Charge::Hold => OperationEnd::guessed(Amounts::NONE),
+        };
+        Some(Failure { outcome, ending, problem, retry_after: named_ms.map(Duration::from_millis) })
+    }
+
+    /// The failure for a response whose status does not blame the caller. The caller never gets its body, which goes to the log.
+    pub(super) async fn failure_of_status(
+        &self,
+        answer: Response<PooledBody>,
+        upstream: &Upstream,
+    ) -> Failure {
+        let (head, body) = answer.into_parts();
+        let error = ProviderError::of(&upstream_errors::beginning(body).await);
+        upstream_errors::log(head.status, &error.said, upstream);
+        let fault = match error.fault(Some(head.status)) {
+            Fault::RateLimit | Fault::Server if AccountError::of(&error.said, &[]).is_some() => {
+                Fault::Account
+            }
+            fault => fault,
+        };
+        if fault == Fault::Account {
+            upstream.log_refused_key(&self.tenant, head.status);
+        }
+        let failure = self.failure_of(fault, (head.status, &head.headers), &error, upstream);
+        failure.unwrap_or_else(|| Outcome::Failed("error").unused(bad_upstream("it refused the request")))
     }
 
     /// The failure if the error `said` is about the platform's account. `sent` is the body of the request, unless it was freed.
@@ -97,7 +181,12 @@ impl Job {
             AccountError::Echo => {
                 let detail = "the upstream refused the request, with a text of the request that reads like an error of an account";
                 let ending = OperationEnd::used(self.tally.zero_tokens());
-                Failure { outcome: Outcome::Answered, ending, problem: ErrorAnswer::invalid(detail) }
+                Failure {
+                    outcome: Outcome::Answered,
+                    ending,
+                    problem: ErrorAnswer::invalid(detail),
+                    retry_after: None,
+                }
             }
         })
     }
@@ -109,14 +198,15 @@ impl Job {
         sent: Option<&Pieces>,
         upstream: &Upstream,
     ) -> Option<Failure> {
-        let status = error.status();
-        let is_chosen = status.is_none_or(|status| error.is_among(&upstream.config.failover_errors, status));
-        let moves_on = status == Some(StatusCode::FORBIDDEN) || (is_chosen && !self.candidates.is_empty());
+        let status = error.status().unwrap_or(StatusCode::OK);
+        let is_chosen =
+            !self.candidates.is_empty() && error.is_among(&upstream.config.failover_errors, status);
+        let fault = match error.fault(error.status()) {
+            Fault::Request if is_chosen => Fault::Forbidden,
+            fault => fault,
+        };
         self.failure_of_account(StatusCode::OK, &error.said, sent, upstream)
-            .or_else(|| self.failure_of_status(status?))
-            .or_else(|| {
-                moves_on.then(|| Outcome::Declined("refused").unused(bad_upstream("it refused the request")))
-            })
+            .or_else(|| self.failure_of(fault, (status, &HeaderMap::new()), error, upstream))
     }
 
     /// The failure for a response with status 200 that has ended with neither an answer nor an error.
@@ -136,48 +226,6 @@ pub(super) fn broke_off() -> ErrorAnswer {
     bad_upstream("its answer broke off")
 }
 
-/// Whether a proxy on the way has answered that it does not wait any longer, or that it lost the connection. The provider may
-/// still work on the request. 499 is nginx's, 520 and 524 are Cloudflare's, 598 and 599 those of other proxies.
-fn is_lost(status: StatusCode) -> bool {
-    matches!(status.as_u16(), 499 | 504 | 520 | 524 | 598 | 599)
-}
-
-/// Whether the upstream rejects the gateway itself, because its credential is invalid or its account has no money.
-pub(super) fn is_ours(status: StatusCode) -> bool {
-    matches!(
-        status,
-        StatusCode::UNAUTHORIZED | StatusCode::PAYMENT_REQUIRED | StatusCode::PROXY_AUTHENTICATION_REQUIRED
-    )
-}
-
-/// Whether the caller gets an error of the gateway instead of the upstream's answer.
-fn is_problem(status: StatusCode) -> bool {
-    is_ours(status) || status == StatusCode::REQUEST_TIMEOUT || status.is_server_error() || is_lost(status)
-}
-
 pub(super) fn bad_upstream(what: &str) -> ErrorAnswer {
     ErrorAnswer::new(StatusCode::BAD_GATEWAY, "upstream_failed", format!("the upstream failed: {what}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn case_112_who_sees_a_status_of_the_upstream_and_what_it_costs() {
-        let answer = |status: u16| {
-            let status = StatusCode::from_u16(status).unwrap_or_default();
-            (is_lost(status), is_problem(status))
-        };
-        for lost in [499, 504, 520, 524, 598, 599] {
-            assert_eq!(answer(lost), (true, true), "{lost}");
-        }
-        for failed in [401, 402, 407, 408, 500, 501, 502, 503, 521, 522, 523, 525, 526, 529, 530] {
-            assert_eq!(answer(failed), (false, true), "{failed}");
-        }
-        // `whole` looks at the body of a 403.
-        for passed in [200, 206, 302, 400, 403, 404, 405, 409, 413, 415, 422, 424, 451] {
-            assert_eq!(answer(passed), (false, false), "{passed}");
-        }
-    }
 }

@@ -24,7 +24,7 @@ use super::attempts::{Attempt, Outcome};
 use super::background::{self, RunsAt, SharedWork};
 use super::batches::ObjectEntry;
 use super::exchange::{Caller, stopping};
-use super::failure::{Failure, bad_upstream, broke_off, is_ours};
+use super::failure::{Failure, bad_upstream, broke_off};
 use super::models::Models;
 use super::outgoing::Outgoing;
 use super::request::ParsedRequest;
@@ -32,7 +32,8 @@ use super::tally::UsageTally;
 use super::upstream_errors;
 use crate::answer::ErrorAnswer;
 use crate::llm::{
-    Api, Expected, Form, ProviderError, ResponseState, Verdict, forbidden, is_error, without_account_ids,
+    Api, Expected, Fault, Form, ProviderError, ResponseState, Verdict, forbidden, is_error,
+    without_account_ids,
 };
 use crate::upstream::{Candidates, NoAnswer, Takes, Upstream, UpstreamSlot};
 
@@ -199,13 +200,8 @@ impl Job {
         proxy.metrics.first_byte_seconds.observe(began.elapsed().as_secs_f64());
         let status = answer.status();
         self.tally.facts.answered(status, answer.headers());
-        if is_ours(status) {
-            upstream.log_refused_key(&self.tenant, status);
-        }
-        if let Some(failure) = self.failure_of_status(status) {
-            let retry_after = upstream_errors::wait_ms(answer.headers()).map(Duration::from_millis);
-            let problem = Box::pin(upstream_errors::explain(failure.problem, answer, upstream)).await;
-            return Attempt { retry_after, ..Failure { problem, ..failure }.tell(caller) };
+        if !matches!(Fault::of_status(status), Fault::Request | Fault::Forbidden) {
+            return Box::pin(self.failure_of_status(answer, upstream)).await.tell(caller);
         }
         self.answering.answered_by(upstream.index);
         if !status.is_success() {
@@ -262,7 +258,7 @@ impl Job {
         // A provider that refuses a request does not run it. It counts as a request without tokens.
         let refused = (!head.status.is_success()).then(|| OperationEnd::used(self.tally.zero_tokens()));
         let cut_short = |outcome: Outcome, problem: ErrorAnswer| match refused {
-            Some(ending) => Failure { outcome, ending, problem },
+            Some(ending) => Failure { outcome, ending, problem, retry_after: None },
             None => outcome.may_run(problem),
         };
         let body = tokio::select! {
@@ -331,9 +327,13 @@ impl Job {
                 }
             }
         };
-        let is_declined = is_forbidden
-            || (refused.is_some()
-                && ProviderError::of(&body).is_among(&upstream.config.failover_errors, head.status));
+        let is_declined = refused.is_some() && {
+            let error = ProviderError::of(&body);
+            // A fallback may lack a model that the caller's first upstream has.
+            (head.status == StatusCode::NOT_FOUND && self.candidates.is_fallback(upstream))
+                || (is_forbidden && error.fault(Some(head.status)) == Fault::Forbidden)
+                || error.is_among(&upstream.config.failover_errors, head.status)
+        };
         if is_forbidden {
             body = forbidden(&body, self.api);
         } else if refused.is_some() {

@@ -1,7 +1,7 @@
 //! Errors of the upstream: which ones are about the platform's account, and what the log and the caller learn of them.
 
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use holdfast_https::{Pieces, PooledBody};
 use http_body_util::BodyExt;
 use percent_encoding::percent_decode_str;
@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use super::aside;
 use crate::answer::ErrorAnswer;
 use crate::limits::{REFUSAL_BYTES_MAX, REFUSAL_CHARS_MAX, REFUSAL_TIMEOUT};
-use crate::llm::{AccountError, abridged};
+use crate::llm::{AccountError, ProviderError, abridged, without_account_ids};
 use crate::upstream::Upstream;
 
 /// What the caller reads instead of an error about the platform's account.
@@ -35,18 +35,6 @@ pub(super) fn about_account(said: &[u8], head: &Parts, sent: &Pieces) -> Option<
     aside::if_large(request.iter().map(|part| part.len()).sum(), || AccountError::of(said, &request))
 }
 
-/// Logs an error that the caller must not see, and completes the caller's answer: whether and when to try again.
-pub(super) async fn explain(
-    problem: ErrorAnswer,
-    answer: Response<PooledBody>,
-    upstream: &Upstream,
-) -> ErrorAnswer {
-    let (head, body) = answer.into_parts();
-    let said = beginning(body).await;
-    log(head.status, &said, upstream);
-    complete(problem, head.status, &head.headers, &said)
-}
-
 /// Logs the status and the message of an error.
 pub(super) fn log(status: StatusCode, body: &[u8], upstream: &Upstream) {
     let said = shown(&message(body), upstream);
@@ -54,24 +42,13 @@ pub(super) fn log(status: StatusCode, body: &[u8], upstream: &Upstream) {
     tracing::warn!(upstream, status, said, "the upstream refused a request or failed");
 }
 
-fn complete(problem: ErrorAnswer, status: StatusCode, headers: &HeaderMap, body: &[u8]) -> ErrorAnswer {
-    if !matches!(status.as_u16(), 504 | 524) && AccountError::of(body, &[]).is_some() {
-        return of_account();
-    }
-    match status.as_u16() {
-        // The platform's account or key has to be corrected first.
-        401 | 402 | 403 | 407 => problem.with_should_retry(false),
-        // The request may still run.
-        504 | 524 => problem,
-        _ => match wait_ms(headers) {
-            Some(ms) => problem.with_retry_after(ms),
-            None => problem,
-        },
-    }
+/// The message of an error, without anything that may be a key or the name of an account.
+pub(super) fn reason(error: &ProviderError, upstream: &Upstream) -> String {
+    String::from_utf8_lossy(&without_account_ids(shown(&message(&error.said), upstream).into())).into_owned()
 }
 
 /// The beginning of a body, as far as it arrives in time.
-async fn beginning(mut body: PooledBody) -> Vec<u8> {
+pub(super) async fn beginning(mut body: PooledBody) -> Vec<u8> {
     let until = Instant::now() + REFUSAL_TIMEOUT;
     let mut read: Vec<u8> = Vec::new();
     while read.len() < REFUSAL_BYTES_MAX {
@@ -149,41 +126,10 @@ mod tests {
     use rand_chacha::ChaCha8Rng;
 
     use super::*;
-    use crate::answer::Style;
     use crate::config;
 
     fn upstream() -> Upstream {
         Upstream::new(0, &config::Upstream::default()).unwrap()
-    }
-
-    #[test]
-    fn case_135_the_caller_learns_whether_and_when_to_try_again() {
-        let spent = br#"{"error":{"message":"You exceeded your quota","type":"insufficient_quota","code":"insufficient_quota"}}"#;
-        let busy = br#"{"error":{"message":"slow down","type":"requests","code":"rate_limit_exceeded"}}"#;
-        let told = |status: u16, wait: Option<(&'static str, &str)>, body: &[u8]| {
-            let mut headers = HeaderMap::new();
-            if let Some((name, value)) = wait {
-                headers.insert(name, value.parse().unwrap());
-            }
-            let problem = ErrorAnswer::new(StatusCode::BAD_GATEWAY, "upstream_failed", "it failed");
-            let problem = complete(problem, StatusCode::from_u16(status).unwrap(), &headers, body);
-            let (headers, _) = problem.told(Style::default());
-            let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap().to_owned());
-            (text("retry-after"), text("x-should-retry"))
-        };
-        let (no, after) = (Some("false".to_owned()), |seconds: &str| Some(seconds.to_owned()));
-        assert_eq!(told(429, Some(("retry-after", "1")), spent), (None, no.clone()));
-        assert_eq!(told(429, Some(("retry-after", "7")), busy), (after("7"), None));
-        for status in [500, 503, 529] {
-            assert_eq!(told(status, Some(("retry-after", "7")), b""), (after("7"), None));
-            assert_eq!(told(status, Some(("retry-after-ms", "1500.5")), b"x"), (after("2"), None));
-            assert_eq!(told(status, Some(("retry-after", "900")), b"[]"), (after("900"), no.clone()));
-        }
-        for odd in ["-1", "NaN", "inf", "soon", "Wed, 21 Oct 2015 07:28:00 GMT"] {
-            assert_eq!(told(503, Some(("retry-after", odd)), b"{}"), (None, None), "{odd}");
-        }
-        assert_eq!(told(504, Some(("retry-after", "7")), b""), (None, None));
-        assert_eq!(told(401, None, b""), (None, no));
     }
 
     #[test]

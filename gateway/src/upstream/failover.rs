@@ -16,6 +16,8 @@ use crate::limits::RETRY_WAIT_MS;
 /// The upstreams that were not asked yet, in order.
 pub(crate) struct Candidates {
     left: VecDeque<Arc<Upstream>>,
+    /// The index of the preferred one.
+    first: Option<usize>,
     turn: Turn,
     model: Option<ModelName>,
     /// The indexes of the upstreams that have had their retry.
@@ -46,11 +48,22 @@ impl FreeSlot {
 
 impl Candidates {
     pub(crate) fn new(upstreams: Vec<Arc<Upstream>>, turn: Turn, model: Option<ModelName>) -> Candidates {
-        Candidates { left: upstreams.into(), turn, model, retried: Vec::new() }
+        Candidates {
+            first: upstreams.first().map(|first| first.index),
+            left: upstreams.into(),
+            turn,
+            model,
+            retried: Vec::new(),
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.left.is_empty()
+    }
+
+    /// Whether the request has an upstream that it prefers to this one.
+    pub(crate) fn is_fallback(&self, upstream: &Upstream) -> bool {
+        self.first != Some(upstream.index)
     }
 
     /// Whether the request may be sent again after its attempt at this upstream.

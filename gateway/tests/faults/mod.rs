@@ -2,6 +2,7 @@
 
 mod abandoned;
 mod credentials;
+mod meanings;
 mod retries;
 mod silence;
 mod status_200;

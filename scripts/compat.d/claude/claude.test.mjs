@@ -36,9 +36,9 @@ function answer({ model, messages }, usage) {
 }
 
 /** One turn, in a new session or in this one. Returns the exit status, the result, and how often a request was repeated. */
-async function turn(session, prompt = "Go on.") {
+async function turn(session, prompt = "Go on.", gateway = process.env.GATEWAY) {
   const options = ["--settings", SETTINGS, "--output-format", "stream-json", "--verbose", ...(session ? ["--resume", session] : [])];
-  const variables = { ANTHROPIC_BASE_URL: process.env.GATEWAY, ANTHROPIC_AUTH_TOKEN: key };
+  const variables = { ANTHROPIC_BASE_URL: gateway, ANTHROPIC_AUTH_TOKEN: key };
   const { status, events, output } = await run(CLAUDE, [...options, "--print", prompt], variables);
   const result = events.find((event) => event.type === "result");
   assert.ok(result, `Claude Code gave no result: ${output}`);
@@ -58,4 +58,19 @@ test("case 233: a session uses a tool, compacts, spends the end of its budget, a
   const compacted = provider.requests.length;
   await assertEndAndRaise(provider, session, turn);
   assert.ok(JSON.stringify(provider.requests[compacted].body.messages).includes(SUMMARY));
+});
+
+test("the mock provider ends its answer early", async () => {
+  const { status, text } = await turn(undefined, "Say hi.", process.env.MOCK_GATEWAY);
+  assert.equal(status, 0, text);
+  assert.match(text, / 19 20$/);
+});
+
+test("a turn outlasts four rate limits of the provider", async () => {
+  const provider = await startProvider(answer);
+  let left = 4;
+  const limited = JSON.stringify({ type: "error", error: { type: "rate_limit_error", message: "Slow down." } });
+  provider.refuse = (response) => left-- > 0 && !!response.writeHead(429, { "retry-after": "0" }).end(limited);
+  const { status, text } = await turn();
+  assert.deepEqual([status, text, provider.requests.length], [0, "Done.", 1]);
 });

@@ -77,3 +77,18 @@ test("case 232: a session uses a tool, compacts, spends the end of its budget, a
   const own = await turn(undefined, "Compute it.");
   assert.match(own.text, /7006652/);
 });
+
+test("a turn waits as long as a failed stream says", async () => {
+  const provider = await startProvider(answer);
+  configure(OWN_PROVIDER);
+  const failed = { type: "response.failed", response: { error: { code: "rate_limit_exceeded", message: "Please try again in 4s." } } };
+  let [until, refused] = [0, 0];
+  provider.refuse = (response) => {
+    until ||= Date.now() + 4_000;
+    if (Date.now() >= until) return false;
+    refused += 1;
+    return !!response.writeHead(200, { "content-type": "text/event-stream" }).end(`event: response.failed\ndata: ${JSON.stringify(failed)}\n\n`);
+  };
+  const { status, text } = await turn();
+  assert.deepEqual([status, refused, provider.requests.length], [0, 1, 1], text);
+});

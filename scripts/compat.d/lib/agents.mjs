@@ -22,7 +22,7 @@ const TURNS_MAX = 4;
 /**
  * @typedef {{ max_tokens?: number, max_output_tokens?: number }} Body
  * @typedef {{ input_tokens: number, output_tokens: number }} Usage
- * @typedef {{ requests: { body: Body, usage: Usage }[], micros: number, promptTokens: number }} Provider
+ * @typedef {{ requests: { body: Body, usage: Usage }[], micros: number, promptTokens: number, refuse?: (response: import("node:http").ServerResponse) => boolean }} Provider
  * @typedef {{ status: number, text: string, session: string, retries: number }} Turn
  */
 
@@ -32,6 +32,9 @@ export const key = holdfast("key", "create", "agent", "--tenant", "agents", "--u
 // Outside of the repository, since agents read files in the folders above their own.
 export const home = mkdtempSync(join(tmpdir(), "holdfast-agent-"));
 after(() => rmSync(home, { recursive: true }));
+/** @type {import("node:http").Server | undefined} */
+let earlier;
+after(() => earlier?.close().closeAllConnections());
 
 /**
  * Runs an agent at home, with only these variables. Returns its exit status and the JSON lines that it has printed.
@@ -49,6 +52,7 @@ export async function run(program, words, variables) {
 
 /**
  * Starts the provider. `eventsOf(body, usage)` gives the events of an answer. `promptTokens` counts for the next request only.
+ * `refuse` may answer first, and says whether it has.
  * @param {(body: Body, usage: Usage) => { type: string }[]} eventsOf
  */
 export async function startProvider(eventsOf) {
@@ -56,6 +60,7 @@ export async function startProvider(eventsOf) {
   const provider = { requests: [], micros: 0, promptTokens: PROMPT_TOKENS };
   const server = createServer(async (request, response) => {
     const body = /** @type {Body} */ (await json(request));
+    if (provider.refuse?.(response)) return;
     const limit = body.max_tokens ?? body.max_output_tokens ?? Infinity;
     const usage = { input_tokens: provider.promptTokens, output_tokens: Math.min(limit, ANSWER_TOKENS) };
     provider.requests.push({ body, usage });
@@ -64,8 +69,9 @@ export async function startProvider(eventsOf) {
     response.writeHead(200, { "content-type": "text/event-stream" });
     response.end(eventsOf(body, usage).map((event) => `event: ${event.type}\ndata: ${JSON.stringify(event)}\n\n`).join(""));
   });
+  earlier?.close().closeAllConnections();
+  earlier = server;
   await once(server.listen(Number(new URL(UPSTREAM).port), "127.0.0.1"), "listening");
-  after(() => server.close().closeAllConnections());
   return provider;
 }
 

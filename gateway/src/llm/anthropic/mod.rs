@@ -116,7 +116,7 @@ fn error(&ErrorFacts { status, code, message, unit, .. }: &ErrorFacts<'_>) -> Ma
         413 => "request_too_large",
         429 if code == "insufficient_quota" && unit == Some(Unit::Micros) => "billing_error",
         429 => "rate_limit_error",
-        503 if matches!(code, "upstream_busy" | "upstream_overloaded" | "gateway_busy") => "overloaded_error",
+        // Never `overloaded_error`: Claude Code gives up after three of them.
         500.. => "api_error",
         _ => "invalid_request_error",
     };

@@ -174,7 +174,7 @@ impl Job {
         passed: &Passed,
         parts: mpsc::Sender<Part>,
     ) -> Attempt {
-        let Failure { outcome, ending, problem } = failure;
+        let Failure { outcome, ending, problem, .. } = failure;
         self.tally.facts.status = problem.status().as_u16();
         let rest = match passed.seen.progress.has_ended() {
             true => passed.rest.clone(),
