@@ -54,7 +54,7 @@ mod upstream;
 pub use api::openapi;
 pub use config::{
     Access, AccessMode, CompletionBound, ConfigProblem, Envoy, EnvoyCount, EnvoyUnit, GatewayConfig, Ledger,
-    Method, PathRule, Problem, Requests, Upstream,
+    Method, PathRule, Problem, Requests, Sdk, Upstream,
 };
 use holdfast_client::admission::parts::unix_ms;
 pub use holdfast_client::admission::{NoReceipts, OperationReceipts};

@@ -373,6 +373,33 @@ fn what_is_wrong_is_said_with_what_to_do() {
 }
 
 #[test]
+fn a_variable_that_is_not_used_is_named_and_no_provider_gets_a_key_of_holdfast() {
+    let home = Home::new();
+    let mut command = home.up("hf_laptop_secret");
+    command.env("ANTHROPIC_AUTH_TOKEN", "token").env("OPENAI_ORG_ID", "org-1");
+    let up = home.start(command);
+    let chat = json!({"model": "gpt-4o-mini", "max_tokens": 5, "messages": []});
+    assert_eq!(home.post("/v1/chat/completions", &home.key(), &chat).status, 200);
+    assert!(!home.provider.seen.requests().pop().unwrap().headers.contains_key("authorization"));
+    for words in [
+        "OPENAI_API_KEY is not used: it has a key of Holdfast",
+        "ANTHROPIC_AUTH_TOKEN is not used",
+        "OPENAI_ORG_ID is not used",
+    ] {
+        assert!(home.log().contains(words), "{}", home.log());
+    }
+    drop(up);
+
+    let file = home.folder.path().join("up.toml");
+    std::fs::write(&file, format!("[[upstreams]]\nname = \"own\"\nurl = \"{}\"\n", home.provider.url))
+        .unwrap();
+    let mut command = home.up("sk-1");
+    command.arg("--config").arg(file);
+    let _up = home.start(command);
+    assert!(home.log().contains("OPENAI_API_KEY is not used: the configuration file"), "{}", home.log());
+}
+
+#[test]
 fn a_kill_during_the_first_start_leaves_something_that_starts() {
     for made in ["lock", "gateway.key", "ids.secret", "node/lock", "node/log", "node/usage-index", "founded"]
     {

@@ -27,7 +27,7 @@ pub use envoy::{Envoy, EnvoyCount, EnvoyUnit};
 pub use holdfast_config::{ConfigProblem, ConfigProblem as Problem};
 pub use paths::{Method, PathRule};
 pub(crate) use secrets::{ApiKey, Source};
-pub use upstreams::{CompletionBound, Upstream};
+pub use upstreams::{CompletionBound, Sdk, Upstream};
 pub(crate) use upstreams::{is_azures, is_version, upstream_path};
 
 /// The configuration of a gateway.
@@ -171,6 +171,7 @@ impl Configuration for GatewayConfig {
             failover_errors: vec!["context_length_exceeded".into()],
             stream_options: Some(true),
             completion_bound: Some(CompletionBound::MaxTokens),
+            url_of_sdk: Some(Sdk::OpenAi),
             ..Upstream::default()
         };
         sample.upstreams = vec![upstream.clone()];

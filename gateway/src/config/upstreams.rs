@@ -49,6 +49,8 @@ pub struct Upstream {
     pub stream_options: Option<bool>,
     /// The field that limits a chat completion at this upstream. `None`: the gateway detects the field.
     pub completion_bound: Option<CompletionBound>,
+    /// The SDK that `url` was written for. After a 404, the gateway then tries that SDK's path once, and remembers what has worked.
+    pub url_of_sdk: Option<Sdk>,
     /// Whether the cost that an answer reports is booked in place of the plan's prices. Only for a plan in USD.
     pub use_reported_cost: bool,
     /// Requests that run at the same time; others wait for their turn.
@@ -87,6 +89,17 @@ pub enum CompletionBound {
     MaxCompletionTokens,
 }
 
+/// An SDK that reads a base URL without a version differently than the gateway does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Sdk {
+    /// OpenAI's adds no `/v1`.
+    OpenAi,
+    /// OpenAI's client for Azure adds `/openai`, and sends the key as `api-key`.
+    Azure,
+}
+
 impl Default for Upstream {
     fn default() -> Self {
         Upstream {
@@ -104,6 +117,7 @@ impl Default for Upstream {
             ca_file: PathBuf::new(),
             stream_options: None,
             completion_bound: None,
+            url_of_sdk: None,
             use_reported_cost: false,
             slots: 256,
             waiting_max: 4_096,

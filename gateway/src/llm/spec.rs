@@ -131,7 +131,7 @@ pub(crate) struct FormSpec {
     /// See [`Form::bound_min`].
     pub(super) bound_min: u64,
     /// Whether providers refuse a request that does not limit its completion.
-    pub(super) needs_bound: bool,
+    pub(crate) needs_bound: bool,
     /// See [`Form::later_field`].
     pub(super) later_field: Option<&'static str>,
     /// Fields that ask for several completions of one prompt.

@@ -83,7 +83,7 @@ impl ParsedRequest {
     pub(super) fn of(
         form: Form,
         headers: &HeaderMap,
-        body: Body,
+        mut body: Body,
         completion_default: u64,
     ) -> Result<ParsedRequest, ErrorAnswer> {
         let number =
@@ -99,6 +99,12 @@ impl ParsedRequest {
         let model = model.map_err(|error| ErrorAnswer::invalid(&format!("model {error}")))?;
         let streams = body.read("stream")?.unwrap_or(false);
         let is_background = form.spec().is_stored && body.read("background")?.unwrap_or(false);
+        // For Ollama and llama.cpp, -1 means no limit. Other providers would refuse it.
+        for field in form.bound_fields().iter().filter(|_| !form.spec().needs_bound) {
+            if body.raw(field) == Some("-1") {
+                body.remove(field);
+            }
+        }
         let bound = bound_of(form, &body)?;
         check_answerable(form, &body, bound)?;
         let estimate = estimate(form, &body, completion_default)?;

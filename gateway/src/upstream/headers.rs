@@ -66,6 +66,20 @@ const PERSONAL_PREFIXES: [&str; 16] = [
 /// Words in the names of other such headers.
 const PERSONAL_WORDS: [&str; 5] = ["user", "userid", "username", "email", "groups"];
 
+/// Prefixes of headers in which a provider gives orders about its own site. A browser would apply them to the gateway's.
+const SITE_PREFIXES: [&str; 10] = [
+    "strict-transport-security",
+    "alt-svc",
+    "clear-site-data",
+    "public-key-pins",
+    "expect-ct",
+    "accept-ch",
+    "nel",
+    "report-to",
+    "reporting-endpoints",
+    "access-control-",
+];
+
 /// Ends of the names of headers and query parameters that carry secrets, without punctuation: `X-Api-Key`, `access_token`.
 const SECRET_ENDS: [&str; 14] = [
     "key",
@@ -135,7 +149,9 @@ pub(crate) fn for_upstream(headers: &HeaderMap) -> HeaderMap {
 /// The headers of an answer that go to the caller, with room for the gateway's own.
 pub(crate) fn for_caller(headers: &HeaderMap) -> HeaderMap {
     let mut passed = HeaderMap::with_capacity(headers.keys_len() + 9);
-    for (name, value) in passed_on(headers) {
+    for (name, value) in passed_on(headers)
+        .filter(|(name, _)| !SITE_PREFIXES.iter().any(|prefix| name.as_str().starts_with(prefix)))
+    {
         passed.append(name, value.clone());
     }
     passed

@@ -5,6 +5,7 @@ mod failover;
 pub(crate) mod headers;
 mod keys;
 mod opening;
+mod sdk_paths;
 mod selection;
 mod waits;
 
@@ -28,7 +29,7 @@ use quick_cache::sync::Cache;
 use self::headers::{address, for_upstream};
 use self::keys::Keys;
 use self::waits::Waits;
-use crate::config::{self, CompletionBound};
+use crate::config::{self, CompletionBound, Sdk};
 use crate::limits::{
     BATCH_DOWNLOADS_MAX, RESPONSE_QUESTIONS_MAX, UPSTREAM_FAILURES_MAX, UPSTREAM_MODELS_LEARNED_MAX,
     UPSTREAM_PAUSE,
@@ -63,6 +64,8 @@ pub(crate) struct Upstream {
     /// `None` for the only upstream, which is always asked.
     breaker: Option<Mutex<Breaker>>,
     waits: Waits,
+    /// The form of paths that has worked: the gateway's own, or that of an SDK.
+    path_form: OnceLock<Option<Sdk>>,
     started: Instant,
     /// The content of `ca_file`, so that a reload notices a change.
     authorities: Option<Vec<u8>>,
@@ -118,6 +121,7 @@ impl Upstream {
             ignores_bound: AtomicBool::new(false),
             breaker: None,
             waits: Waits::default(),
+            path_form: OnceLock::new(),
             started: Instant::now(),
             authorities: std::fs::read(&config.ca_file).ok(),
             successor: OnceLock::new(),
@@ -150,11 +154,26 @@ impl Upstream {
         tenant: &TenantId,
         asked: &Api,
     ) -> Result<Response<PooledBody>, NoAnswer> {
+        match (self.path_form.get(), self.config.url_of_sdk) {
+            (None, Some(sdk)) => Box::pin(self.find_path(sdk, from, body, tenant, asked)).await,
+            (form, _) => self.send_as(form.copied().flatten(), from, body, tenant, asked).await,
+        }
+    }
+
+    /// `sdk`: the SDK whose path and headers the request gets.
+    async fn send_as(
+        &self,
+        sdk: Option<Sdk>,
+        from: &Parts,
+        body: Pieces,
+        tenant: &TenantId,
+        asked: &Api,
+    ) -> Result<Response<PooledBody>, NoAnswer> {
         let sending = {
             let mut request = Request::new(body);
-            (*request.method_mut(), *request.uri_mut()) = (from.method.clone(), self.target(&from.uri)?);
+            (*request.method_mut(), *request.uri_mut()) = (from.method.clone(), self.target(sdk, &from.uri)?);
             *request.headers_mut() = for_upstream(&from.headers);
-            self.identify(request.headers_mut(), tenant, asked);
+            self.identify(sdk, request.headers_mut(), tenant, asked);
             Box::pin(self.pool.send_pieces(request))
         };
         sending.await.map_err(|error| match error {
@@ -164,7 +183,7 @@ impl Upstream {
     }
 
     /// Adds the headers that authenticate this platform to the upstream.
-    fn identify(&self, headers: &mut HeaderMap, tenant: &TenantId, asked: &Api) {
+    fn identify(&self, sdk: Option<Sdk>, headers: &mut HeaderMap, tenant: &TenantId, asked: &Api) {
         let api = if self.config.speaks(asked) { asked } else { self.config.main_api() };
         if let Some((name, version)) = api.version_header {
             headers.entry(name).or_insert(HeaderValue::from_static(version));
@@ -178,7 +197,7 @@ impl Upstream {
         let is_owner = self.url.host().is_some_and(|host| host.ends_with(api.domain));
         if api.key_header.is_none() || (self.config.dialect.apis().len() > 1 && !is_owner) {
             // Azure takes API keys in this header on all paths, and as a bearer only below `/openai/v1`.
-            if config::is_azures(&self.url) && !key.is_token() {
+            if (sdk == Some(Sdk::Azure) || config::is_azures(&self.url)) && !key.is_token() {
                 headers.insert("api-key", key.plain);
             } else {
                 headers.insert(header::AUTHORIZATION, key.bearer);
@@ -291,9 +310,12 @@ impl Upstream {
     }
 
     /// The path and the query at the upstream.
-    fn target(&self, asked: &Uri) -> Result<Uri, NoAnswer> {
+    fn target(&self, sdk: Option<Sdk>, asked: &Uri) -> Result<Uri, NoAnswer> {
         let rest = asked.path_and_query().map_or(Cow::Borrowed("/"), address);
-        let path = PathAndQuery::try_from(config::upstream_path(&self.url, &rest));
+        let path = PathAndQuery::try_from(match sdk {
+            None => config::upstream_path(&self.url, &rest),
+            Some(sdk) => sdk_paths::path_of(sdk, &self.url, &rest),
+        });
         path.map(Uri::from).map_err(|error| NoAnswer::Refused(error.to_string()))
     }
 }
@@ -313,7 +335,7 @@ mod tests {
     /// The whole address that a request goes to.
     fn uri(url: &str, asked: &str) -> String {
         let upstream = upstream(url);
-        let (url, target) = (&upstream.url, upstream.target(&asked.parse().unwrap()).unwrap());
+        let (url, target) = (&upstream.url, upstream.target(None, &asked.parse().unwrap()).unwrap());
         format!("{}://{}{target}", url.scheme().unwrap(), url.authority().unwrap())
     }
 
@@ -370,6 +392,7 @@ mod tests {
             let config = config::Upstream { url, dialect, tenant_keys, api_key_env, ..Default::default() };
             let mut headers = HeaderMap::new();
             Upstream::new(0, &config).unwrap().identify(
+                None,
                 &mut headers,
                 &tenant.parse().unwrap(),
                 asked.apis()[0],
@@ -401,7 +424,7 @@ mod tests {
             let (bearer, plain) = (format!("Bearer {key}").parse().unwrap(), key.parse().unwrap());
             upstream.keys.shared = Some(keys::Key::new(config::ApiKey { bearer, plain }));
             let mut headers = HeaderMap::new();
-            upstream.identify(&mut headers, &"acme".parse().unwrap(), DEFAULT_API);
+            upstream.identify(None, &mut headers, &"acme".parse().unwrap(), DEFAULT_API);
             let (name, value) = headers.iter().next().unwrap();
             (headers.len(), format!("{name}: {}", value.to_str().unwrap()))
         };

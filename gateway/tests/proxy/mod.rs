@@ -2,6 +2,7 @@
 
 mod accounts;
 mod background;
+mod differences;
 mod errors;
 mod idempotency;
 mod large;

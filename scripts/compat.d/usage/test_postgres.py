@@ -25,6 +25,7 @@ OWNER: dict[str, Any] = {"user": "nobody", "group": 65534, "extra_groups": []} i
 ACCESS = """local all postgres trust
 hostssl all exporter 127.0.0.1/32 scram-sha-256
 hostssl all by_certificate 127.0.0.1/32 trust clientcert=verify-ca
+hostnossl all plain 127.0.0.1/32 trust
 """
 
 
@@ -42,6 +43,7 @@ class Database:
         subprocess.run(command, cwd=folder, check=True, capture_output=True, **OWNER)
         self.start()
         self.sql(f"CREATE ROLE exporter LOGIN PASSWORD '{PASSWORD}'; CREATE ROLE by_certificate LOGIN IN ROLE exporter")
+        self.sql("CREATE ROLE plain LOGIN IN ROLE exporter")
         self.sql("GRANT ALL ON SCHEMA public TO exporter")
 
     def start(self, **more: str) -> None:
@@ -185,6 +187,8 @@ def test_tls_checks_what_its_mode_says(database: Database) -> None:
     for url in [
         database.url("application_name=default"),
         database.url("sslmode=require"),
+        database.url("ssl=true"),
+        database.url("application_name=default", user="plain"),
         database.url(f"{by_name}verify-ca&{own}", host="db.internal"),
         database.url(f"sslmode=verify-full&sslrootcert={database.folder}/own/gateway-db.pem"),
         database.url(f"sslmode=verify-full&{own}&{ada}", user="by_certificate"),
@@ -197,6 +201,7 @@ def test_tls_checks_what_its_mode_says(database: Database) -> None:
         (database.url(f"sslmode=verify-full&{other}"), "another authority"),
         (database.url(f"sslmode=require&{other}"), "another authority"),
         (database.url("sslmode=disable"), "no encryption"),
+        (database.url("ssl=true", user="plain"), "SSL encryption"),
         (database.url(user="by_certificate"), "client certificate"),
     ]:
         assert part in database.refusal("tls", "--follow", url=url)

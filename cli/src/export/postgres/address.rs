@@ -91,6 +91,8 @@ fn split(url: &str) -> Result<(Config, [Option<String>; 4]), String> {
     let (place, query) = url.split_once('?').unwrap_or((url, ""));
     let (mut own, mut others) = ([const { None }; 4], Vec::new());
     for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
+        // libpq takes this spelling of JDBC too.
+        let parameter = if parameter == "ssl=true" { "sslmode=require" } else { parameter };
         let (key, value) = parameter.split_once('=').unwrap_or((parameter, ""));
         match OWN.iter().position(|(name, _)| *name == key) {
             Some(at) => own[at] = Some(percent_decode_str(value).decode_utf8_lossy().into_owned()),

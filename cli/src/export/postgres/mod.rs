@@ -14,6 +14,8 @@ use std::time::Duration;
 
 use holdfast_client::usage::{COLUMNS, Column};
 use holdfast_client::{Client, ErrorReason, v1};
+use tokio_postgres::config::SslMode;
+use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client as Database, Error, IsolationLevel, Transaction};
 
@@ -131,13 +133,26 @@ impl Export<'_> {
 
     async fn connect(&self) -> Result<Database, Fault> {
         let Address { config, .. } = self.address;
-        let tls = tls::Tls(self.address.handshaker().map_err(Fault::Lasting)?);
+        let tls = || self.address.handshaker().map(tls::Tls).map_err(Fault::Lasting);
+        let (tls, unused) = (tls()?, tls()?);
         let mut config = config.clone();
         let each = config.get_connect_timeout().copied().unwrap_or(CONNECT_MAX);
         config.connect_timeout(each);
         // The driver's limit is for each host, and covers neither the handshake nor the login.
         let all = each.saturating_mul(config.get_hosts().len() as u32).saturating_add(Duration::from_secs(1));
-        let (database, connection) = self.within(all, config.connect(tls)).await?;
+        let has_no_rule =
+            |error: &Error| error.code() == Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION);
+        let connecting = async {
+            match config.connect(tls).await {
+                // As libpq does, for a server whose pg_hba.conf has `hostnossl`.
+                Err(first) if config.get_ssl_mode() == SslMode::Prefer && has_no_rule(&first) => {
+                    let plain = config.ssl_mode(SslMode::Disable).connect(unused).await;
+                    plain.map_err(|second| if has_no_rule(&second) { first } else { second })
+                }
+                connected => connected,
+            }
+        };
+        let (database, connection) = self.within(all, connecting).await?;
         // The calls on `database` report the end of the connection.
         tokio::spawn(task(async move { drop(connection.await) }));
         Ok(database)

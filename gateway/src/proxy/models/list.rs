@@ -121,8 +121,9 @@ impl Job {
 }
 
 fn models_in(body: &[u8]) -> Option<Vec<Value>> {
-    match serde_json::from_slice::<Abridged<MODEL_LIST_VALUES_MAX>>(body).ok()?.value.get_mut("data")?.take()
-    {
+    let mut list = serde_json::from_slice::<Abridged<MODEL_LIST_VALUES_MAX>>(body).ok()?.value;
+    // Together AI sends the models without an object around them.
+    match list.get_mut("data").map(Value::take).unwrap_or(list) {
         Value::Array(models) => Some(models),
         _ => None,
     }
@@ -147,13 +148,13 @@ mod tests {
     fn lists_are_joined_in_the_callers_api() {
         let models = |body: &[u8]| models_in(body).unwrap();
         let mut all = models(br#"{"object":"list","data":[{"id":"a","owned_by":"x"},{"id":"b"}]}"#);
-        all.extend(models(br#"{"data":[{"id":"a","owned_by":"y"},{"id":"c"}],"has_more":false}"#));
+        all.extend(models(br#"[{"id":"a","owned_by":"y"},{"id":"c"}]"#));
         let data = json!([{"id": "a", "owned_by": "x"}, {"id": "b"}, {"id": "c"}]);
         assert_eq!(joined(Dialect::OpenAi.apis()[0], all.clone()), json!({"object": "list", "data": data}));
         let wanted = json!({"first_id": "a", "last_id": "c", "has_more": false, "data": data});
         assert_eq!(joined(Dialect::Anthropic.apis()[0], all), wanted);
         assert_eq!(joined(Dialect::Anthropic.apis()[0], Vec::new())["first_id"], Value::Null);
-        for other in [&b"<html>"[..], b"{}", br#"{"data":{}}"#, b"[]"] {
+        for other in [&b"<html>"[..], b"{}", br#"{"data":{}}"#, b"7"] {
             assert_eq!(models_in(other), None);
         }
     }

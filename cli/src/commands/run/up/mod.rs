@@ -48,12 +48,13 @@ pub struct Args {
 
 /// Runs until it is asked to stop, or the node or the gateway fails.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
-    let mut config = setup::chosen(args.config.as_deref(), args.listen)?;
+    let (mut config, warnings) = setup::chosen(args.config.as_deref(), args.listen)?;
     let directory = Directory::open(args.dir)?;
     directory.secret(GATEWAY_KEY, setup::GATEWAY)?;
     let admin = directory.secret(ADMIN_KEY, "first-admin")?;
     let mut node_config = setup::node(&directory, &admin, &config)?;
     let _level = service::start_log(&node_config.log_level, node_config.log_format)?;
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     open_files::GATEWAY.fit(&mut config.requests.connections_max)?;
     open_files::NODE_OF_UP.fit(&mut node_config.queue.connections_max)?;
     let ports = Ports::bind(&node_config).map_err(of_node)?;

@@ -2,7 +2,7 @@
 
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 
-use holdfast_gateway::{Dialect, Upstream};
+use holdfast_gateway::{Dialect, Sdk, Upstream};
 
 use crate::failure::{Failure, Kind, Outcome};
 
@@ -14,6 +14,8 @@ struct Provider {
     /// The URL if no variable has one.
     url: Option<&'static str>,
     dialect: Dialect,
+    /// Set if its SDK reads a URL differently than the gateway.
+    sdk: Option<Sdk>,
 }
 
 const GEMINI: &str = "gemini";
@@ -25,6 +27,7 @@ const PROVIDERS: [Provider; 4] = [
         url_variables: &["OPENAI_BASE_URL", "OPENAI_API_BASE"],
         url: Some("https://api.openai.com/v1"),
         dialect: Dialect::OpenAi,
+        sdk: Some(Sdk::OpenAi),
     },
     Provider {
         name: "azure",
@@ -32,6 +35,7 @@ const PROVIDERS: [Provider; 4] = [
         url_variables: &["AZURE_OPENAI_ENDPOINT"],
         url: None,
         dialect: Dialect::OpenAi,
+        sdk: Some(Sdk::Azure),
     },
     Provider {
         name: "anthropic",
@@ -39,6 +43,7 @@ const PROVIDERS: [Provider; 4] = [
         url_variables: &["ANTHROPIC_BASE_URL"],
         url: Some("https://api.anthropic.com"),
         dialect: Dialect::Anthropic,
+        sdk: None,
     },
     Provider {
         name: GEMINI,
@@ -46,12 +51,24 @@ const PROVIDERS: [Provider; 4] = [
         url_variables: &["GOOGLE_GEMINI_BASE_URL"],
         url: Some("https://generativelanguage.googleapis.com"),
         dialect: Dialect::OpenAi,
+        sdk: None,
     },
 ];
 
 /// Gemini shares OpenAI's API. Beside it, the others get only these models, so that no prompt goes to the wrong company.
 const OPENAI_MODELS: [&str; 8] =
     ["gpt-*", "chatgpt-*", "o*", "ft:*", "text-*", "dall-e-*", "whisper-*", "tts-*"];
+
+/// Further variables of the official SDKs. `up` does not use them.
+const UNUSED: [&str; 7] = [
+    "ANTHROPIC_AUTH_TOKEN",
+    "ANTHROPIC_CUSTOM_HEADERS",
+    "AZURE_OPENAI_AD_TOKEN",
+    "GOOGLE_API_KEY",
+    "OPENAI_API_VERSION",
+    "OPENAI_ORG_ID",
+    "OPENAI_PROJECT_ID",
+];
 
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
@@ -61,9 +78,12 @@ fn variable(name: &str) -> Option<String> {
 pub fn from_environment(listen: SocketAddr) -> Outcome<Vec<Upstream>> {
     let wrong = |problem: String, advice: &str| Failure::new(Kind::Configuration, problem).advise(advice);
     let mut upstreams = Vec::new();
-    for Provider { name, key_variable, url_variables, url, dialect } in PROVIDERS {
+    for Provider { name, key_variable, url_variables, url, dialect, sdk } in PROVIDERS {
         let given = url_variables.iter().find_map(|name| Some((name, variable(name)?)));
-        let api_key_env = variable(key_variable).map_or("", |_| key_variable).to_owned();
+        let url_of_sdk = sdk.filter(|_| given.is_some());
+        let key = variable(key_variable)
+            .filter(|key| !is_holdfasts(key, given.as_ref().map_or("", |(_, url)| url)));
+        let api_key_env = key.map_or("", |_| key_variable).to_owned();
         let url = match (given, url) {
             (Some((source, url)), _) => match url
                 .parse::<hyper::Uri>()
@@ -94,7 +114,7 @@ pub fn from_environment(listen: SocketAddr) -> Outcome<Vec<Upstream>> {
             }
         };
         let mut upstream =
-            Upstream { name: name.to_owned(), url, dialect, api_key_env, ..Upstream::default() };
+            Upstream { name: name.to_owned(), url, dialect, api_key_env, url_of_sdk, ..Upstream::default() };
         if name == GEMINI {
             upstream.url = format!("{}/v1beta/openai", upstream.url.trim_end_matches('/'));
             upstream.models = vec!["gemini-*".to_owned()];
@@ -104,7 +124,43 @@ pub fn from_environment(listen: SocketAddr) -> Outcome<Vec<Upstream>> {
         upstreams.push(upstream);
     }
     let advice = "Set OPENAI_API_KEY, ANTHROPIC_API_KEY or GEMINI_API_KEY, or OPENAI_BASE_URL for a server of your own (docs/start/one-server.md).";
-    if upstreams.is_empty() { Err(wrong("no provider is set".to_owned(), advice)) } else { Ok(upstreams) }
+    let problem = || {
+        ["no provider is set".to_owned()]
+            .into_iter()
+            .chain(ignored(&[], false))
+            .collect::<Vec<_>>()
+            .join("; ")
+    };
+    if upstreams.is_empty() { Err(wrong(problem(), advice)) } else { Ok(upstreams) }
+}
+
+/// Whether a key is that of a caller of Holdfast, which no provider may get. The tokens of Hugging Face have the same prefix.
+fn is_holdfasts(key: &str, url: &str) -> bool {
+    let host =
+        url.parse::<hyper::Uri>().ok().and_then(|url| Some(url.host()?.to_owned())).unwrap_or_default();
+    key.starts_with("hf_") && ![".huggingface.co", ".huggingface.cloud"].iter().any(|end| host.ends_with(end))
+}
+
+/// A sentence for each variable of an SDK that is set, but that these upstreams do not use.
+pub fn ignored(upstreams: &[Upstream], are_of_file: bool) -> Vec<String> {
+    let keys = PROVIDERS.iter().map(|provider| provider.key_variable);
+    let urls = PROVIDERS.iter().flat_map(|provider| provider.url_variables).filter(|_| are_of_file);
+    let is_used = |name: &str| {
+        upstreams.iter().any(|upstream| {
+            upstream.api_key_env == name || upstream.tenant_keys.values().any(|of| of == name)
+        })
+    };
+    let sentence = |name: &str| {
+        let why = match variable(name).filter(|_| !is_used(name))? {
+            value if value.starts_with("hf_") => "it has a key of Holdfast, not of a provider",
+            _ if UNUSED.contains(&name) => {
+                "`holdfast up` reads only the variables in docs/start/one-server.md"
+            }
+            _ => "the configuration file lists the upstreams; add this provider there",
+        };
+        Some(format!("{name} is not used: {why}"))
+    };
+    keys.chain(urls.copied()).chain(UNUSED).filter_map(sentence).collect()
 }
 
 /// Whether a URL leads to `listen`. The shell of somebody who has tried the gateway as a caller has such a URL.

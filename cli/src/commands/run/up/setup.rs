@@ -52,8 +52,8 @@ pub fn node(directory: &Directory, admin: &str, gateway: &GatewayConfig) -> Outc
     service::configuration_over(&config, None, Vec::new())
 }
 
-/// What the user has chosen: the file, the environment and `--listen`.
-pub fn chosen(file: Option<&Path>, listen: Option<SocketAddr>) -> Outcome<GatewayConfig> {
+/// What the user has chosen: the file, the environment and `--listen`. Also returns warnings about variables that are not used.
+pub fn chosen(file: Option<&Path>, listen: Option<SocketAddr>) -> Outcome<(GatewayConfig, Vec<String>)> {
     let (name, log_level) = (GATEWAY.to_owned(), "warn,holdfast::acts=info".to_owned());
     let mut defaults = GatewayConfig { name, log_level, ..GatewayConfig::default() };
     (defaults.access.mode, defaults.requests.refuse_unpriced) = (holdfast_gateway::AccessMode::Closed, true);
@@ -65,7 +65,8 @@ pub fn chosen(file: Option<&Path>, listen: Option<SocketAddr>) -> Outcome<Gatewa
         let single = Failure::new(Kind::Configuration, "`holdfast up` does not read the table [upstream]");
         return Err(single.advise("Write [[upstreams]] instead, with a name and a url."));
     }
-    if config.upstreams.is_empty() {
+    let are_of_file = !config.upstreams.is_empty();
+    if !are_of_file {
         let listen = config.listen.parse().map_err(|_| Failure::usage("listen must be IP:PORT"))?;
         config.upstreams = providers::from_environment(listen)?;
     }
@@ -75,7 +76,8 @@ pub fn chosen(file: Option<&Path>, listen: Option<SocketAddr>) -> Outcome<Gatewa
         let chosen = written.get("upstreams").and_then(|all| all.get(at)?.get("finish_abandoned_streams"));
         upstream.finish_abandoned_streams |= chosen.is_none();
     }
-    Ok(config)
+    let warnings = providers::ignored(&config.upstreams, are_of_file);
+    Ok((config, warnings))
 }
 
 /// Connects the gateway to the directory and the node.

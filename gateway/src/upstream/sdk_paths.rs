@@ -1,0 +1,59 @@
+//! Base URLs that people have written for an SDK. The gateway tries its own path first, and the SDK's after a 404.
+
+use axum::http::header::CONTENT_TYPE;
+use axum::http::request::Parts;
+use axum::http::{Response, StatusCode, Uri};
+use holdfast_https::{Pieces, PooledBody};
+use holdfast_proto::ledger::ids::TenantId;
+
+use super::{NoAnswer, Upstream};
+use crate::config::{self, Sdk};
+use crate::llm::Api;
+
+impl Upstream {
+    /// Sends a request while it is not known which form of path the upstream has.
+    pub(super) async fn find_path(
+        &self,
+        sdk: Sdk,
+        from: &Parts,
+        body: Pieces,
+        tenant: &TenantId,
+        asked: &Api,
+    ) -> Result<Response<PooledBody>, NoAnswer> {
+        let own = self.send_as(None, from, body.clone(), tenant, asked).await?;
+        if own.status() != StatusCode::NOT_FOUND
+            || self.target(None, &from.uri) == self.target(Some(sdk), &from.uri)
+        {
+            if own.status().is_success() && !is_page(&own) {
+                self.path_form.get_or_init(|| None);
+            }
+            return Ok(own);
+        }
+        let other = self.send_as(Some(sdk), from, body, tenant, asked).await?;
+        if matches!(other.status().as_u16(), 300..400 | 404 | 405) || is_page(&other) {
+            return Ok(own);
+        }
+        if other.status().is_success() && self.path_form.set(Some(sdk)).is_ok() {
+            tracing::info!(
+                upstream = self.label(),
+                "the upstream has the paths of the SDK, and gets them from now on"
+            );
+        }
+        Ok(other)
+    }
+}
+
+/// The path at which an SDK would ask for `asked`, which is a path of the gateway.
+pub(super) fn path_of(sdk: Sdk, url: &Uri, asked: &str) -> String {
+    let (own, stem) = (config::upstream_path(url, asked), url.path().trim_end_matches('/'));
+    match (sdk, own[stem.len().min(own.len())..].strip_prefix("/v1/")) {
+        (Sdk::OpenAi, Some(rest)) => format!("{stem}/{rest}"),
+        (Sdk::Azure, Some(rest)) if !stem.ends_with("/openai") => format!("{stem}/openai/v1/{rest}"),
+        _ => own,
+    }
+}
+
+/// Some servers answer every unknown path with their web page.
+fn is_page(answer: &Response<PooledBody>) -> bool {
+    answer.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"))
+}
