@@ -6,10 +6,10 @@ from pathlib import Path
 
 import httpx
 import pytest
-from processes import Server, file, free_port, holdfast
+from processes import Server, file, free_port, holdfast, start_gateway
 from provider import Provider
 from tenants import GATEWAY, until
-from ways import WAYS, LiteLlm, start_gateway
+from ways import WAYS, LiteLlm
 
 PLAN = Path(__file__).parents[1] / "plan.yaml"
 http = httpx.Client(timeout=120, verify=False)

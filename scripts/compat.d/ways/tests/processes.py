@@ -64,3 +64,9 @@ class Server:
     def stop(self):
         self._process.terminate()
         self._process.wait()
+
+
+def start_gateway(name, settings, **environment):
+    port = free_port()
+    config = file(f"{name}.toml", f'name = "{name}"\ndata_dir = "{name}"\nlisten = "127.0.0.1:{port}"\nrequests.not_ready_ms = 0\n{settings}')
+    return Server("gateway", port, [HOLDFAST, "gateway", "--config", config], **environment)

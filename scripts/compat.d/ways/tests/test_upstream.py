@@ -4,9 +4,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from conftest import Tenant, http
-from processes import file
+from processes import file, start_gateway
 from provider import TOKENS
-from ways import Gateway, recipe, replaced, start_gateway, start_litellm
+from ways import Gateway, recipe, replaced, start_litellm
 
 pytestmark = pytest.mark.slow
 

@@ -35,12 +35,6 @@ def key(name, *options):
     return holdfast("key", "create", name, *options)
 
 
-def start_gateway(name, settings, **environment):
-    port = free_port()
-    config = file(f"{name}.toml", f'name = "{name}"\ndata_dir = "{name}"\nlisten = "127.0.0.1:{port}"\nrequests.not_ready_ms = 0\n{settings}')
-    return Server("gateway", port, [HOLDFAST, "gateway", "--config", config], **environment)
-
-
 def start_envoy(port, config):
     options = ["--use-dynamic-base-id", "--concurrency", "1", "--log-level", "warning"]
     return Server("envoy", port, [os.environ["ENVOY"], "--config-path", file(f"envoy-{port}.yaml", config), *options])
