@@ -37,7 +37,7 @@ def test_other_calls(tenant, options):
 
 
 def test_a_refusal():
-    azure = client(Tenant("hurried").key, max_retries=0)
+    azure = client(Tenant("hurried-azure").key, max_retries=0)
     azure.chat.completions.create(**HELLO)
     with pytest.raises(openai.RateLimitError, match="rate") as refused:
         azure.chat.completions.create(**HELLO)

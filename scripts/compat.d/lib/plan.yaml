@@ -19,5 +19,7 @@ limits:
 tenants:
   hurried:
     limits: { rate: 1 }
+  hurried-azure:
+    limits: { rate: 1 }
   narrow:
     limits: { at-once: 1 }
