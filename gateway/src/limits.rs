@@ -337,6 +337,12 @@ pub(crate) const MODELS_PER_REQUEST_MAX: usize = 32;
 /// Kinds of usage without a price that get a line in the log. Further ones are only counted and marked.
 pub(crate) const UNPRICED_LOGGED_MAX: usize = 1_024;
 
+/// The longest wait that is taken from a provider's error: 31 days.
+pub(crate) const PROVIDER_WAIT_MS_MAX: u64 = 31 * 86_400_000;
+
+/// A provider's key that is shorter is a placeholder such as `none`, and may be a part of any word.
+pub(crate) const SECRET_KEY_BYTES_MIN: usize = 8;
+
 /// Pause between two attempts to move reservations from shards to the ledger.
 pub(crate) const HAND_OVER_PAUSE: Duration = Duration::from_secs(1);
 

@@ -49,7 +49,8 @@ pub struct Upstream {
     pub stream_options: Option<bool>,
     /// The field that limits a chat completion at this upstream. `None`: the gateway detects the field.
     pub completion_bound: Option<CompletionBound>,
-    /// The SDK that `url` was written for. After a 404, the gateway then tries that SDK's path once, and remembers what has worked.
+    /// The SDK that `url` was written for. After a 404, the gateway then tries that SDK's path once, and remembers what has worked
+    /// for that resource.
     pub url_of_sdk: Option<Sdk>,
     /// Whether the cost that an answer reports is booked in place of the plan's prices. Only for a plan in USD.
     pub use_reported_cost: bool,
@@ -187,11 +188,13 @@ impl Upstream {
     /// What is wrong with its address.
     pub(super) fn wrong_url(&self) -> Option<String> {
         let url = &self.url;
-        let is_url = url.parse::<hyper::Uri>().is_ok_and(|uri| {
-            matches!(uri.scheme_str(), Some("http" | "https"))
-                && uri.host().is_some()
-                && uri.query().is_none()
-        });
+        // The message must not repeat a query, which may have a key.
+        if url.contains('?') {
+            return Some("has a query; remove the ? and all that follows it".to_owned());
+        }
+        let is_url = url
+            .parse::<hyper::Uri>()
+            .is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some());
         if !is_url {
             return Some(format!("is {url:?}; must be a URL such as https://api.my.internal"));
         }

@@ -58,6 +58,7 @@ pub(crate) use json::{Abridged, abridged, elements};
 pub(crate) use media::{Media, MediaAnswer, Medium, Multipart};
 pub use openai::ResponseState;
 pub(crate) use provider_error::{Fault, ProviderError};
+pub(crate) use rewrite::OVERRIDING_BOUND;
 pub(crate) use redact::{forbidden, redacted_event, without_account_ids};
 pub(crate) use rewrite::dependents_of;
 pub use rewrite::{ask_for_usage, bound_completion, degrade};

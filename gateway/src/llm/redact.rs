@@ -11,8 +11,8 @@ const FORBIDDEN: &str =
     "the upstream forbids this request; the gateway's operator can read the reason in the log";
 
 /// Beginnings of the names of accounts, projects and roles, each with the punctuation that the rest may have.
-const ID_PREFIXES: [(&str, &str); 4] =
-    [("arn:aws", "-_:/.@+="), ("projects/", "-_"), ("org-", ""), ("proj_", "")];
+const ID_PREFIXES: [(&str, &str); 5] =
+    [("arn:aws", "-_:/.@+="), ("projects/", "-_"), ("org-", ""), ("org_01", ""), ("proj_", "")];
 
 /// The body for the caller in place of a 403. It keeps only the code, since any other member may name a project or a role.
 pub(crate) fn forbidden(said: &[u8], api: &Api) -> Bytes {

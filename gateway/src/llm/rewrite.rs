@@ -38,6 +38,9 @@ pub fn degrade(form: Form, body: &mut Body, rewrite: &Rewrite) -> Result<Option<
     Ok(cheaper)
 }
 
+/// llama.cpp follows this field instead of the API's limit. So a request that has such a limit loses the field.
+pub(crate) const OVERRIDING_BOUND: &str = "n_predict";
+
 /// Limits each completion to `most` tokens, or to the fewest that providers accept. A lower limit in the request stays.
 ///
 /// # Errors
@@ -45,6 +48,7 @@ pub fn degrade(form: Form, body: &mut Body, rewrite: &Rewrite) -> Result<Option<
 pub fn bound_completion(form: Form, body: &mut Body, most: u64) -> Result<(), BodyError> {
     let most = most.max(form.bound_min());
     let mut bounded = false;
+    body.remove(OVERRIDING_BOUND);
     for field in form.bound_fields() {
         if let Some(asked) = body.read_whole(field)? {
             bounded = true;

@@ -14,6 +14,7 @@ use super::exchange::Caller;
 use super::job::Job;
 use super::upstream_errors;
 use crate::answer::ErrorAnswer;
+use crate::limits::PROVIDER_WAIT_MS_MAX;
 use crate::llm::{AccountError, Fault, ProviderError};
 use crate::upstream::Upstream;
 
@@ -123,7 +124,10 @@ impl Job {
             }
             _ => bad_upstream(&format!("it answered {}", status.as_u16())),
         };
-        let named_ms = upstream_errors::wait_ms(headers).or_else(|| error.wait_ms());
+        let of_header = upstream_errors::wait_ms(headers);
+        let named_ms = of_header.or_else(|| error.wait_ms()).map(|ms| ms.min(PROVIDER_WAIT_MS_MAX));
+        // Other messages may repeat the caller's words, which must not keep other tenants from the upstream.
+        let for_all_ms = named_ms.filter(|_| of_header.is_some() || fault == Fault::RateLimit);
         match retry {
             Retry::After(usual_ms) if headers.get("x-should-retry").is_none_or(|retry| retry != "false") => {
                 problem = named_ms.or(usual_ms).into_iter().fold(problem, ErrorAnswer::with_retry_after);
@@ -135,7 +139,7 @@ impl Job {
             Charge::Request => OperationEnd::used(self.tally.zero_tokens()),
             Charge::Hold => OperationEnd::guessed(Amounts::NONE),
         };
-        Some(Failure { outcome, ending, problem, retry_after: named_ms.map(Duration::from_millis) })
+        Some(Failure { outcome, ending, problem, retry_after: for_all_ms.map(Duration::from_millis) })
     }
 
     /// The failure for a response whose status does not blame the caller. The caller never gets its body, which goes to the log.

@@ -337,7 +337,7 @@ impl Job {
         if is_forbidden {
             body = forbidden(&body, self.api);
         } else if refused.is_some() {
-            body = without_account_ids(body);
+            body = without_account_ids(upstream_errors::without_key(body, upstream));
         }
         let last = Last::Whole { caller, status: head.status, headers: head.headers, body };
         if is_declined {

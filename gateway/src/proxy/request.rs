@@ -16,7 +16,7 @@ use super::prices::Prices;
 use super::stored::Owner;
 use crate::answer::ErrorAnswer;
 use crate::limits::KEY_BYTES_MAX;
-use crate::llm::{Asked, Body, Estimate, Form, Media, Multipart, bound_of, estimate};
+use crate::llm::{OVERRIDING_BOUND, Asked, Body, Estimate, Form, Media, Multipart, bound_of, estimate};
 
 /// What a request asks for.
 #[derive(Clone, Debug)]
@@ -106,6 +106,9 @@ impl ParsedRequest {
             }
         }
         let bound = bound_of(form, &body)?;
+        if bound.is_some() && body.raw(OVERRIDING_BOUND).is_some() {
+            body.remove(OVERRIDING_BOUND);
+        }
         check_answerable(form, &body, bound)?;
         let estimate = estimate(form, &body, completion_default)?;
         // The provider would not accept a smaller limit, so the ledger must not grant less.

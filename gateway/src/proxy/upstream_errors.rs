@@ -2,6 +2,7 @@
 
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use bytes::Bytes;
 use holdfast_https::{Pieces, PooledBody};
 use http_body_util::BodyExt;
 use percent_encoding::percent_decode_str;
@@ -10,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::aside;
 use crate::answer::ErrorAnswer;
-use crate::limits::{REFUSAL_BYTES_MAX, REFUSAL_CHARS_MAX, REFUSAL_TIMEOUT};
+use crate::limits::{REFUSAL_BYTES_MAX, REFUSAL_CHARS_MAX, REFUSAL_TIMEOUT, SECRET_KEY_BYTES_MIN};
 use crate::llm::{AccountError, ProviderError, abridged, without_account_ids};
 use crate::upstream::Upstream;
 
@@ -47,6 +48,11 @@ pub(super) fn reason(error: &ProviderError, upstream: &Upstream) -> String {
     String::from_utf8_lossy(&without_account_ids(shown(&message(&error.said), upstream).into())).into_owned()
 }
 
+/// An error that the caller gets as it is, except for the gateway's key, which a provider may repeat.
+pub(super) fn without_key(said: Bytes, upstream: &Upstream) -> Bytes {
+    std::str::from_utf8(&said).map_or(said.clone(), |text| upstream.without_key(text, SECRET_KEY_BYTES_MIN).into())
+}
+
 /// The beginning of a body, as far as it arrives in time.
 pub(super) async fn beginning(mut body: PooledBody) -> Vec<u8> {
     let until = Instant::now() + REFUSAL_TIMEOUT;
@@ -76,7 +82,7 @@ fn message(body: &[u8]) -> String {
 
 /// The text for the log: bounded, and without anything that may be a key.
 fn shown(text: &str, upstream: &Upstream) -> String {
-    let hidden = without_keys(&upstream.without_key(text));
+    let hidden = without_keys(&upstream.without_key(text, 1));
     let mut shown: String = hidden.chars().take(REFUSAL_CHARS_MAX).collect();
     if shown.len() < hidden.len() {
         shown.push('…');

@@ -85,15 +85,15 @@ impl Upstream {
         self.keys.of_tenants.contains_key(tenant)
     }
 
-    /// A text of the upstream without the API keys, which some providers repeat in their errors.
-    pub(crate) fn without_key(&self, text: &str) -> String {
+    /// A text of the upstream without the API keys, which some providers repeat in their errors. Keys below `bytes_min` stay.
+    pub(crate) fn without_key(&self, text: &str, bytes_min: usize) -> String {
         let keys: Vec<ApiKey> =
             self.keys.all().flat_map(|key| [key.current(), key.0.read().previous.clone()]).collect();
         let mut keys: Vec<&str> = keys.iter().filter_map(|key| key.plain.to_str().ok()).collect();
         // One key may be the beginning of another.
         keys.sort_by_key(|key| std::cmp::Reverse(key.len()));
         let hide = |text: String, key: &str| text.replace(key, "…");
-        keys.into_iter().filter(|key| !key.is_empty()).fold(text.to_owned(), hide)
+        keys.into_iter().filter(|key| key.len() >= bytes_min).fold(text.to_owned(), hide)
     }
 }
 

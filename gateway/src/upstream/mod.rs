@@ -64,8 +64,8 @@ pub(crate) struct Upstream {
     /// `None` for the only upstream, which is always asked.
     breaker: Option<Mutex<Breaker>>,
     waits: Waits,
-    /// The form of paths that has worked: the gateway's own, or that of an SDK.
-    path_form: OnceLock<Option<Sdk>>,
+    /// For each resource, such as `chat`, the form of path that has worked: the gateway's own, or that of an SDK.
+    path_forms: Cache<String, Option<Sdk>>,
     started: Instant,
     /// The content of `ca_file`, so that a reload notices a change.
     authorities: Option<Vec<u8>>,
@@ -121,7 +121,7 @@ impl Upstream {
             ignores_bound: AtomicBool::new(false),
             breaker: None,
             waits: Waits::default(),
-            path_form: OnceLock::new(),
+            path_forms: Cache::new(UPSTREAM_MODELS_LEARNED_MAX),
             started: Instant::now(),
             authorities: std::fs::read(&config.ca_file).ok(),
             successor: OnceLock::new(),
@@ -154,9 +154,9 @@ impl Upstream {
         tenant: &TenantId,
         asked: &Api,
     ) -> Result<Response<PooledBody>, NoAnswer> {
-        match (self.path_form.get(), self.config.url_of_sdk) {
-            (None, Some(sdk)) => Box::pin(self.find_path(sdk, from, body, tenant, asked)).await,
-            (form, _) => self.send_as(form.copied().flatten(), from, body, tenant, asked).await,
+        match self.config.url_of_sdk.map(|sdk| (sdk, self.path_forms.get(sdk_paths::resource(&from.uri)))) {
+            Some((sdk, None)) => Box::pin(self.find_path(sdk, from, body, tenant, asked)).await,
+            known => self.send_as(known.and_then(|(_, form)| form?), from, body, tenant, asked).await,
         }
     }
 
@@ -443,7 +443,7 @@ mod tests {
         let tenant_keys = BTreeMap::from([("acme".to_owned(), "HOME".to_owned())]);
         let config = config::Upstream { tenant_keys, api_key_env: "PATH".into(), ..Default::default() };
         let (own, shared) = (std::env::var("HOME").unwrap(), std::env::var("PATH").unwrap());
-        let shown = Upstream::new(0, &config).unwrap().without_key(&format!("wrong key {own}, or {shared}!"));
+        let shown = Upstream::new(0, &config).unwrap().without_key(&format!("wrong key {own}, or {shared}!"), 1);
         assert_eq!(shown, "wrong key …, or …!");
     }
 }

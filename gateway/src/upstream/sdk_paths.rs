@@ -11,7 +11,7 @@ use crate::config::{self, Sdk};
 use crate::llm::Api;
 
 impl Upstream {
-    /// Sends a request while it is not known which form of path the upstream has.
+    /// Sends a request while it is not known which form of path the upstream has for its resource.
     pub(super) async fn find_path(
         &self,
         sdk: Sdk,
@@ -25,7 +25,7 @@ impl Upstream {
             || self.target(None, &from.uri) == self.target(Some(sdk), &from.uri)
         {
             if own.status().is_success() && !is_page(&own) {
-                self.path_form.get_or_init(|| None);
+                self.path_forms.insert(resource(&from.uri).to_owned(), None);
             }
             return Ok(own);
         }
@@ -33,14 +33,21 @@ impl Upstream {
         if matches!(other.status().as_u16(), 300..400 | 404 | 405) || is_page(&other) {
             return Ok(own);
         }
-        if other.status().is_success() && self.path_form.set(Some(sdk)).is_ok() {
+        if other.status().is_success() {
+            self.path_forms.insert(resource(&from.uri).to_owned(), Some(sdk));
             tracing::info!(
                 upstream = self.label(),
-                "the upstream has the paths of the SDK, and gets them from now on"
+                resource = resource(&from.uri),
+                "the upstream has this resource at the path of the SDK, which it gets from now on"
             );
         }
         Ok(other)
     }
+}
+
+/// The segment after the version. A server may have its resources under different prefixes.
+pub(super) fn resource(asked: &Uri) -> &str {
+    asked.path().split('/').nth(2).unwrap_or_default()
 }
 
 /// The path at which an SDK would ask for `asked`, which is a path of the gateway.

@@ -114,3 +114,13 @@ async fn an_input_that_is_too_large_gets_its_reason_and_harms_nobody() {
     }
     assert_eq!(trial.first.count(), 8, "the breaker stays closed");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wait_that_a_caller_may_have_written_keeps_nobody_from_the_upstream() {
+    let world = world().await;
+    let trial = Trial::with_spare(&world, &[error(500, "", "Unknown role: try again in 59s")], |_| {}).await;
+    for _ in 0..2 {
+        assert!(is_good(&trial.ask(CHAT).await));
+    }
+    assert_eq!(trial.first.count(), 2);
+}

@@ -39,7 +39,7 @@ async fn a_limit_of_minus_one_is_no_limit() {
     assert_eq!(door.chat("acme", json!({"max_tokens": -7})).await.status, 400);
 }
 
-/// A server that has only one path, and gives orders about its site. It notes each path with the header of the key.
+/// A server that has one path for chats and one for embeddings, and gives orders about its site. It notes each path with the header of the key.
 async fn server(path: &'static str) -> (String, Arc<Mutex<Vec<String>>>) {
     let (listener, seen) =
         (tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::new(Mutex::new(Vec::new())));
@@ -50,7 +50,8 @@ async fn server(path: &'static str) -> (String, Arc<Mutex<Vec<String>>>) {
                 "{uri} {}",
                 if headers.contains_key("api-key") { "api-key" } else { "bearer" }
             ));
-            let status = if uri.path() == path { StatusCode::OK } else { StatusCode::NOT_FOUND };
+            let is_known = [path, "/base/embeddings"].contains(&uri.path());
+            let status = if is_known { StatusCode::OK } else { StatusCode::NOT_FOUND };
             let site = [
                 ("strict-transport-security", "max-age=31536000"),
                 ("alt-svc", "h3=\":443\""),
@@ -94,4 +95,30 @@ async fn the_path_of_an_sdk_is_tried_once_and_no_order_about_the_site_is_passed_
         wanted.truncate(if path == own { 2 } else { 3 });
         assert_eq!(*seen.lock(), wanted);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_path_of_one_resource_says_nothing_about_another() {
+    let (world, (url, _)) = (World::new(&plan("", TOKENS)).await, server("/base/v1/chat/completions").await);
+    let upstream = holdfast_gateway::Upstream { url, url_of_sdk: Some(Sdk::OpenAi), ..Default::default() };
+    let door = world.door("a", |config| config.upstream = upstream).await;
+    let vectors = json!({"model": "embedding", "input": "Hello"});
+    door.post("/v1/embeddings", &[("x-tenant", "other")], &vectors).await;
+    assert_eq!(door.chat("acme", json!({"max_tokens": 5})).await.status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_error_that_repeats_the_request_shows_no_key_and_no_second_limit() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (url, key) = (format!("http://{}", listener.local_addr().unwrap()), tempfile::NamedTempFile::new().unwrap());
+    std::fs::write(&key, "secret-of-the-platform").unwrap();
+    let echo = async |headers: HeaderMap, body: String| {
+        let message = format!("{} {body}", headers["authorization"].to_str().unwrap());
+        (StatusCode::BAD_REQUEST, axum::Json(json!({"error": {"message": message}})))
+    };
+    tokio::spawn(async move { axum::serve(listener, axum::Router::new().fallback(echo)).await });
+    let world = World::new(&plan("", TOKENS)).await;
+    let door = world.door("a", |config| (config.upstream.url, config.upstream.api_key_file) = (url, key.path().into())).await;
+    let text = door.chat("acme", json!({"max_tokens": 1, "n_predict": 100_000})).await.text;
+    assert!(text.contains("Bearer …") && text.contains("max_tokens") && !text.contains("n_predict"), "{text}");
 }

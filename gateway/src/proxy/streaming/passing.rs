@@ -191,5 +191,5 @@ fn lacks_only_its_end(bytes: &[u8]) -> bool {
 fn hidden(event: Bytes, upstream: &Upstream) -> Bytes {
     let Some(hidden) = redacted_event(&event, OF_ACCOUNT) else { return event };
     upstream_errors::log(StatusCode::OK, &data_of(&event).unwrap_or_default(), upstream);
-    hidden
+    upstream_errors::without_key(hidden, upstream)
 }

@@ -96,6 +96,9 @@ pub fn from_environment(listen: SocketAddr) -> Outcome<Vec<Upstream>> {
                         "It must begin with https:// or http://.",
                     ));
                 }
+                Some(url) if url.query().is_some() => {
+                    return Err(wrong(format!("{source} has a query"), "Remove the ? and all that follows it."));
+                }
                 Some(url) if is_own(&url, listen) => {
                     return Err(wrong(
                         format!("{source} is the address of this gateway itself"),
@@ -152,7 +155,7 @@ pub fn ignored(upstreams: &[Upstream], are_of_file: bool) -> Vec<String> {
     };
     let sentence = |name: &str| {
         let why = match variable(name).filter(|_| !is_used(name))? {
-            value if value.starts_with("hf_") => "it has a key of Holdfast, not of a provider",
+            value if value.starts_with("hf_") => "a key that begins with hf_ is taken for a key of Holdfast, not of a provider",
             _ if UNUSED.contains(&name) => {
                 "`holdfast up` reads only the variables in docs/start/one-server.md"
             }
