@@ -1,6 +1,6 @@
 //! A statement as CSV, in the forms in which spreadsheets save it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use csv::{ReaderBuilder, StringRecord, Trim};
 use jiff::Timestamp;
@@ -121,11 +121,20 @@ pub(super) fn read(text: &str, bill: &mut ProviderBill) -> Result<(), String> {
     let counts = |record: &StringRecord| {
         titles.tokens.iter().filter_map(|place| cell(record, Some(*place))).collect::<Vec<_>>()
     };
+    let all = || records(text, separator).filter(|(line, record)| *line > first && *record != head);
+    let names = |record: &StringRecord| (cell(record, Some(titles.day)), cell(record, titles.model));
+    // A line with the token type "total" is a subtotal only if its day and model have other lines.
+    let with_parts: BTreeSet<_> =
+        all().filter(|(_, record)| !record.iter().any(is_sum)).map(|(_, record)| names(&record)).collect();
     let mut entries = Vec::new();
-    for (line, record) in records(text, separator).filter(|(line, record)| *line > first && *record != head) {
-        let (day, model) = (cell(&record, Some(titles.day)), cell(&record, titles.model));
+    for (line, record) in all() {
+        let (day, model) = names(&record);
         let has_name = day.is_some() || model.is_some();
-        if !has_name || record.iter().any(is_sum) || day.iter().chain(&model).any(|name| has_sum(name)) {
+        let is_whole = day.is_some() && model.is_some() && !with_parts.contains(&names(&record));
+        if !has_name
+            || (!is_whole && record.iter().any(is_sum))
+            || day.iter().chain(&model).any(|name| is_sum(name) || has_sum(name))
+        {
             continue;
         }
         let (has_cost, has_tokens) = (cell(&record, titles.cost).is_some(), !counts(&record).is_empty());

@@ -199,6 +199,7 @@ fn case_419_a_bill_is_read_rightly_or_with_a_warning() {
         (table("c", "DAY,Subtotal,6\nDAY Total,,6\n,large-1 Ergebnis,2\nDAY,All models,6\n"), "6", ""),
         (table("d", "DAY,,6\nTotal,,6\n"), "6", "line 4 has no model"),
         (table("e", "DAY,Sous-ensemble,6\n"), "12", "line 4 may be a subtotal"),
+        (save(folder, "h", "day,model,token type,cost\nDAY,large-1,input,2\nDAY,large-1,total,2\nDAY,small-1,total,4\nDAY,,total,6".replace("DAY", &day)), "6", ""),
         (table("f", "DAY,tiny-1,\n"), "6", "line 4 has no cost"),
         (table("g", "DAY,,\nDAY,web search,1\n"), "7", ""),
     ] {
@@ -306,7 +307,9 @@ fn what_an_upstream_may_bill_stands_beside_its_difference() {
         &text,
         &[
             &format!("{day} gpt-5 3 USD 1 USD 2 USD {beside}"),
-            &format!("(in all) 3 USD 1 USD 2 USD {beside}"),
+            // A killed gateway does not say which model has answered, so the statement may have another name for it.
+            &format!("{day} large 0 USD 0 USD 0 USD rows without an upstream: 1 (1 USD)"),
+            &format!("(in all) 3 USD 1 USD 2 USD {}", beside.replace("1 (1 USD)", "2 (2 USD)")),
         ],
     );
 }

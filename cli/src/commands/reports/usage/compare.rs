@@ -61,6 +61,12 @@ impl Figures {
     }
 }
 
+const NO_UPSTREAM: &str = "upstream=";
+
+fn has_usage(sums: &v1::UsageLine) -> bool {
+    line_sum(sums, "tokens") != 0 || line_sum(sums, "micros") != 0
+}
+
 /// Adds a line of a report to a line of the comparison.
 type Add = fn(&mut Line, &v1::UsageLine);
 
@@ -79,8 +85,8 @@ const REPORTS: [(&str, bool, Add); 4] = [
     }),
     ("unpriced>=1", true, |line, sums| line.unpriced_requests += line_sum(sums, "rows")),
     ("free_attempts>=1", false, |line, sums| line.requests_with_free_attempts += line_sum(sums, "rows")),
-    ("upstream=", false, |line, sums| {
-        if line_sum(sums, "tokens") != 0 || line_sum(sums, "micros") != 0 {
+    (NO_UPSTREAM, false, |line, sums| {
+        if has_usage(sums) {
             line.without_upstream.0 += line_sum(sums, "rows");
             line.without_upstream.1.add(sums);
         }
@@ -230,12 +236,13 @@ fn side_by_side(
             }
         }
     }
-    for ((_, keeps_upstream, add), report) in REPORTS.iter().zip(reports) {
+    for ((condition, keeps_upstream, add), report) in REPORTS.iter().zip(reports) {
         for sums in &report.lines {
             let model = if bill.is_by_model() { names[recorded[&sums.values[1..3]]] } else { "" };
             let key = (sums.values[0].clone(), model.to_owned());
-            // The models of other upstreams get no line.
-            if *keeps_upstream || lines.contains_key(&key) {
+            // The models of other upstreams get no line. The estimate for a lost gateway may be of this one, under any name.
+            let is_open = *condition == NO_UPSTREAM && sums.values[4] == "estimated" && has_usage(sums);
+            if *keeps_upstream || is_open || lines.contains_key(&key) {
                 add(lines.entry(key).or_default(), sums);
                 add(&mut total, sums);
             }
