@@ -35,6 +35,8 @@ KINDS = (
     "always_searches",
     "two_entries",
 )
+# Dollars for a search with a model for which the list has no fee.
+USUAL_SEARCH_FEES = {"openai": 0.01, "anthropic": 0.01, "gemini": 0.014}
 
 
 @dataclass
@@ -102,7 +104,9 @@ def reasons_of(case: Case, ours: int) -> list[str] | None:
     dollars *= entry.get(f"regional_processing_uplift_multiplier_{options.get('region')}", 1)
     for option in ("speed", "inference_geo"):
         dollars *= entry.get("provider_specific_entry", {}).get(options.get(option), 1)
-    fee = entry.get("search_context_cost_per_query", {}).get("search_context_size_medium", 0)
+    fee = entry.get("search_context_cost_per_query", {}).get("search_context_size_medium")
+    is_usual_fee = fee is None
+    fee = USUAL_SEARCH_FEES[case.provider] if fee is None else fee
     always_searches = "-search-" in case.model and entry.get("mode") == "chat"
     dollars += fee * (1 if always_searches else case.count("searches"))
     # A derived price is rounded up to a millionth for a million tokens.
@@ -113,7 +117,7 @@ def reasons_of(case: Case, ours: int) -> list[str] | None:
         "always_searches": always_searches,
         "no_batch_price": name == "batch" and not tier,
         "batch_classes": name == "batch" and set(case.counts) - {"input", "output", "cached", "cache_write"},
-        "search_without_price": is_gemini_search and not fee,
+        "search_without_price": case.count("searches") and is_usual_fee,
         "search_per_prompt": is_gemini_search and entry.get("web_search_billing_unit") != "per_query",
         "in_proportion": rates.is_derived,
     }

@@ -159,6 +159,7 @@ fn note_left_out<'a>(found: impl Iterator<Item = (Reason, &'a str)>, at: &At, pa
             | Reason::SeveralPrices
             | Reason::Free
             | Reason::Regions
+            | Reason::UsualSearchFee
             | Reason::NoLongCache => continue,
         };
         notes.add(at, path, text);

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use super::lite_llm_fields::{Meaning, PICTURES, is_price, meaning};
 use super::pictures::{self, Variant};
 use super::price::{IMAGE_OUTPUT, IMAGES, INPUT_IMAGES, Item, PIXELS, SPEED, when};
-use super::{Decimal, Draft, Fields, Model, Reader, Reason, fields, has_amount, text, whole};
+use super::{Decimal, Draft, Fields, Model, Reader, Reason, fields, has_amount, inner, text, whole};
 
 /// Entries that are not models.
 const OTHER_ENTRIES: [&str; 2] = ["sample_spec", "fallback_generalizations"];
@@ -17,13 +17,18 @@ const OTHER_ENTRIES: [&str; 2] = ["sample_spec", "fallback_generalizations"];
 /// The modes of models that write text. They need a price for input and one for output.
 const TEXT_MODES: [&str; 4] = ["chat", "completion", "responses", "realtime"];
 
+const SEARCH_FEES: &str = "search_context_cost_per_query";
+
+/// The makers that charge for a search with any model, although the list has the fee only for some.
+const SEARCHING: [&str; 3] = ["openai", "anthropic", "gemini"];
+
 /// Reads a field that is more than one amount. It gets the name of the field and its value.
 type Read = fn(&mut Draft, &str, &RawValue, &mut Reader);
 
 /// The beginnings of the names of such fields.
 pub const COMPOUND_FIELDS: [(&str, Read); 5] = [
     ("tiered_pricing", read_ranges),
-    ("search_context_cost_per_query", read_searches),
+    (SEARCH_FEES, read_searches),
     ("provider_specific_entry", read_factors),
     ("regional_processing_uplift_multiplier", read_region),
     ("regional_endpoint_uplift_multiplier", read_region),
@@ -31,7 +36,7 @@ pub const COMPOUND_FIELDS: [(&str, Read); 5] = [
 
 /// Reads all models.
 pub fn read(entries: &Fields<'_>, reader: &mut Reader) -> Vec<Model> {
-    let mut drafts = Vec::new();
+    let (mut drafts, usual_fees) = (Vec::new(), usual_search_fees(entries));
     let mut variants: BTreeMap<(String, String), (Draft, BTreeMap<Conditions, u64>)> = BTreeMap::new();
     for (key, entry) in entries.iter().filter(|(key, _)| !OTHER_ENTRIES.contains(&key.as_str())) {
         let Some(fields) = fields_of(entries, entry) else { continue };
@@ -50,6 +55,13 @@ pub fn read(entries: &Fields<'_>, reader: &mut Reader) -> Vec<Model> {
         draft.model.price.input_max =
             fields.get("max_input_tokens").filter(|_| draft.is_text).and_then(|tokens| whole(tokens));
         read_fields(&mut draft, &fields, variant.as_ref(), reader);
+        if let Some(fee) =
+            usual_fees.get(&provider).filter(|_| draft.is_text && !fields.contains_key(SEARCH_FEES))
+            && let Some(fee) = reader.amount(key, fee, 6)
+        {
+            draft.model.price.put(Conditions::new(), None, Item::Each("web_search_requests"), fee);
+            reader.notes.add(Reason::UsualSearchFee, key, "");
+        }
         add_defaults(&mut draft);
         let price = draft.model.price.base.cost(IMAGES);
         let Some((variant, amount)) = variant.zip(price) else {
@@ -75,6 +87,23 @@ pub fn read(entries: &Fields<'_>, reader: &mut Reader) -> Vec<Model> {
         }
     }
     drafts.into_iter().filter_map(|draft| reader.finish(draft)).collect()
+}
+
+/// The most frequent fee for a search at each of [`SEARCHING`].
+fn usual_search_fees<'a>(entries: &Fields<'a>) -> BTreeMap<String, &'a RawValue> {
+    let mut counts = BTreeMap::<_, (usize, _)>::new();
+    for entry in entries.values().filter_map(|entry| fields(entry)) {
+        let provider = entry.get("litellm_provider").and_then(|name| text(name));
+        let fee =
+            inner(&entry, SEARCH_FEES).and_then(|sizes| sizes.get("search_context_size_medium").copied());
+        if let Some((provider, fee)) = provider.filter(|name| SEARCHING.contains(&name.as_str())).zip(fee) {
+            counts.entry((provider, fee.get())).or_insert((0, fee)).0 += 1;
+        }
+    }
+    let mut counts = Vec::from_iter(counts);
+    counts.sort_by_key(|(_, (count, _))| *count);
+    // The last one of a provider stays.
+    counts.into_iter().map(|((provider, _), (_, fee))| (provider, fee)).collect()
 }
 
 /// The fields of an entry. For an alias, returns the fields of its target.

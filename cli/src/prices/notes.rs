@@ -33,6 +33,8 @@ pub enum Reason {
     Regions,
     /// The list has one price for all cache writes.
     NoLongCache,
+    /// The list has no fee for a search with this model, so it got its maker's most frequent one.
+    UsualSearchFee,
     /// A factor is no whole percentage, or higher than a plan allows.
     Surcharge,
     /// An amount is not a whole millionth.
@@ -53,6 +55,7 @@ impl Reason {
             Reason::GuessedTier => "guessed_tier",
             Reason::Regions => "regions",
             Reason::NoLongCache => "no_long_cache",
+            Reason::UsualSearchFee => "usual_search_fee",
             Reason::Surcharge => "surcharge",
             Reason::RoundedUp => "rounded_up",
         }
@@ -65,7 +68,14 @@ impl Reason {
 
     /// Whether it is about the price of an entry that could be imported.
     fn is_about_price(self) -> bool {
-        matches!(self, Reason::SameCost | Reason::NoLongCache | Reason::Surcharge | Reason::RoundedUp)
+        matches!(
+            self,
+            Reason::SameCost
+                | Reason::NoLongCache
+                | Reason::UsualSearchFee
+                | Reason::Surcharge
+                | Reason::RoundedUp
+        )
     }
 
     fn text(self) -> String {
@@ -91,6 +101,7 @@ impl Reason {
             Reason::NoLongCache => {
                 "with one price for all cache writes: those for an hour or longer may cost more, as LiteLLM's list says".into()
             }
+            Reason::UsualSearchFee => "without a fee for a search: the maker's usual fee was taken".into(),
             Reason::Surcharge => {
                 format!("with a factor that was changed: a plan has whole percentages up to {FACTOR_PERCENT_MAX} %")
             }
