@@ -243,8 +243,12 @@ fn money_without_its_currency_is_noted() {
         &text.replace("tenant-money-month: 4000 CNY", "tenant-money-month: 4000"),
     );
     let output = holdfast(&["plan", "check", &path]);
-    let note = "note: line 100: tenants.acme.limits.tenant-money-month: 4000 is 0.004 CNY";
-    assert!(code(&output) == 0 && stdout(&output).contains(note), "{}", stdout(&output));
+    let note = "tenants.acme.limits.tenant-money-month: 4000 is 0.004 CNY";
+    assert!(code(&output) == 0 && stdout(&output).matches(note).count() == 1, "{}", stdout(&output));
+    let document: serde_json::Value =
+        serde_json::from_str(&stdout(&holdfast(&["plan", "check", "--json", &path]))).unwrap();
+    assert!(document["notes"][0].as_str().unwrap().starts_with(&format!("line 100: {note}")), "{document}");
+    assert_eq!(document["warnings"][0]["line"], 100);
 }
 
 /// Reading a device would never end.

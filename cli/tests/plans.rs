@@ -323,3 +323,33 @@ fn case_208_a_request_with_33_limits_is_admitted_and_booked_on_each() {
         lines.len() == 33 && lines.iter().all(|line| line["used"].as_u64() > Some(0) && line["held"] == 0)
     });
 }
+
+#[test]
+fn money_without_its_currency_is_warned_of() {
+    let prices = "prices:\n  models:\n    large: { input: 3, output: 10 EUR, above: { 200_000: { input: 6 } }, discount: { flex: 50 } }\n    \
+                  '*': { input: 150_000, output: 0, input_max: 512 }\n";
+    let limits = format!(
+        "{}{RATE}{prices}tenants:\n  acme: {{ limits: {{ money: 400, rate: 9 }} }}\n",
+        MONEY.replace("5 EUR", "1_500")
+    );
+    let places = [
+        "6 limits.money.period.limit",
+        "10 prices.models.large.input",
+        "10 prices.models.large.above.200_000.input",
+        "13 tenants.acme.limits.money",
+    ];
+    assert_warns(&plan(ALL, &limits), &places);
+}
+
+#[test]
+fn a_budget_above_one_that_contains_it_is_warned_of() {
+    let tenant = total("each", "tenant", "").replace("900", "901");
+    for (global, places) in [
+        (total("all", "global", ""), &["7 limits.each"][..]),
+        (total("all", "global", "").replace("day", "month"), &["7 limits.each"]),
+        (total("all", "global", "").replace("day", "hour"), &[]),
+        (total("all", "global", "match: { model: large }"), &[]),
+    ] {
+        assert_warns(&plan(ALL, &format!("{global}{tenant}")), places);
+    }
+}

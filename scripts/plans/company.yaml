@@ -21,6 +21,7 @@ routes:
   - name: all
     match: { route: "*" }
     settle_unknown_after: 5m # what a lost gateway has left open is then booked as held
+    min_tokens: 1024 # near the end of a budget, a request gets a shorter response instead of a refusal
     reservation_max: { micros: 50 USD } # a larger request is invalid
     # Without these two, one person's wrong number can use up the limits that others share.
     execution_max: { micros: 100 USD }

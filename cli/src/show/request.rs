@@ -2,7 +2,7 @@
 
 use holdfast_client::{usage, v1};
 use holdfast_proto::json::words::fraction;
-use holdfast_proto::usage::{Arithmetic, PRODUCT_DIGITS};
+use holdfast_proto::usage::{Arithmetic, GUESSED_PRICE, PRODUCT_DIGITS};
 
 use super::{
     amounts_text, instant, labels_text, name, one_line, signed, signed_amount, signed_money, whose_text,
@@ -41,7 +41,7 @@ fn arithmetic_text(price: &Arithmetic<'_>, row: &v1::UsageRow, booked: i128) -> 
     };
     let title = format!("price of row {}", grouped(row.number));
     let mut table = Rows::new([title.as_str(), "quantity", "a million cost", "amount"]);
-    for (item, amount) in &price.lines {
+    for (item, amount) in price.lines.iter().filter(|(item, _)| item.name != GUESSED_PRICE) {
         let price = money(item.price.map(u128::from), 6);
         table.add([name(&item.name), grouped(item.quantity), price, money(*amount, PRODUCT_DIGITS)]);
     }
@@ -59,6 +59,9 @@ fn arithmetic_text(price: &Arithmetic<'_>, row: &v1::UsageRow, booked: i128) -> 
     let mut text = table.text();
     if price.details.price_generation != 0 {
         text += &format!("The prices are those of generation {}.\n", price.details.price_generation);
+    }
+    if price.details.fees.iter().any(|fee| fee.name == GUESSED_PRICE) {
+        text += "They are a guess, since the plan had no price for this model. Run `holdfast prices update`, or add the price to the plan.\n";
     }
     if price.cost.is_some_and(|cost| i128::from(cost) != booked) {
         text += &format!("The ledger has booked {} instead.\n", signed_money(booked, currency));

@@ -1,5 +1,6 @@
 //! `holdfast up`: a whole installation in one process.
 
+mod first_plan;
 mod money;
 mod strain;
 
@@ -131,9 +132,8 @@ fn one_command_is_a_closed_installation_that_drains_and_starts_again() {
     assert!(home.post(CHAT, &key, &short).header("x-holdfast-cost").ends_with(" USD"));
     assert_eq!(home.provider.last_key(), "Bearer sk-first-0123456789abcdef");
     assert_eq!(home.post(CHAT, "", &short).status, 401);
-    assert!(home.post(CHAT, &key, &chat("new-model", false, json!({}))).body.contains("unknown_price"));
-    let search = json!({"model": "gpt-4o", "input": "Hello", "tools": [{"type": "web_search"}]});
-    assert!(home.post("/v1/responses", &key, &search).body.contains("unknown_price"));
+    let unpriced = json!({"model": "gpt-4o", "input": "Hello", "service_tier": "new"});
+    assert!(home.post("/v1/responses", &key, &unpriced).body.contains("unknown_price"));
     assert_ne!(home.ask(&["--endpoints", &home.ports[1].address(), "key", "list"]).code, 0);
     eventually("doctor is content", || {
         let found = home.ask(&["doctor"]);
@@ -323,7 +323,11 @@ fn prices_update_shows_and_applies_a_list() {
     for model in ["gpt-9.1", "gpt-5-mini"] {
         eventually("the model has a price", || {
             let reply = home.post(CHAT, &key, &chat(model, false, json!({})));
-            if reply.status == 200 { Ok(()) } else { Err(reply.body) }
+            if reply.status == 200 && reply.header("x-holdfast-price").is_empty() {
+                Ok(())
+            } else {
+                Err(reply.body)
+            }
         });
     }
 }

@@ -142,6 +142,8 @@ pub struct Requests {
     /// Whether a request is refused if it asks for a tier, a speed, a region or a tool that its price does not name. Otherwise it runs,
     /// and what has no price is counted and marked.
     pub refuse_unpriced: bool,
+    /// The entries of the plan's `prices.models` that are guesses, like its price for unknown models. Their requests are marked.
+    pub guessed_prices: Vec<String>,
     /// The providers' ids of files that any tenant may name in a request. `*` stands for any text.
     pub shared_files: Vec<String>,
     /// The `User-Agent` of callers that repeat every 429. If waiting does not help, they get 402. `*` stands for any text.
@@ -193,6 +195,7 @@ impl Default for Requests {
             user_header_owns_ids: false,
             front_keys: Vec::new(),
             refuse_unpriced: false,
+            guessed_prices: Vec::new(),
             shared_files: Vec::new(),
             // With Anthropic's API, Qwen Code sends Claude Code's name with its own version.
             status_402_for: ["opencode/*", "QwenCode/*", "claude-cli/0.*"].map(String::from).into(),

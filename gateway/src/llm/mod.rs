@@ -51,15 +51,15 @@ pub(crate) use batches::{
 };
 pub use body::{Body, BodyError};
 pub use cost::bill_of_answer;
-pub(crate) use cost::{Asked, Pricing, is_priced_option};
+pub(crate) use cost::{Asked, Pricing, guesses_in, is_priced_option};
 pub use estimate::{Estimate, bound_of, estimate, estimator_digest, satisfies_estimator};
 pub use events::{Events, data_of};
 pub(crate) use json::{Abridged, abridged, elements};
 pub(crate) use media::{Media, MediaAnswer, Medium, Multipart};
 pub use openai::ResponseState;
 pub(crate) use provider_error::{Fault, ProviderError};
-pub(crate) use rewrite::OVERRIDING_BOUND;
 pub(crate) use redact::{forbidden, redacted_event, without_account_ids};
+pub(crate) use rewrite::OVERRIDING_BOUND;
 pub(crate) use rewrite::dependents_of;
 pub use rewrite::{ask_for_usage, bound_completion, degrade};
 pub use size::tokens_of_text;

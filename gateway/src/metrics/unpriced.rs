@@ -30,7 +30,7 @@ impl Unpriced {
         for what in bill.unpriced() {
             let kind = match what.split_once('=') {
                 None => "quantity",
-                Some(("model", _)) => "model",
+                Some(("model" | "price", _)) => "model",
                 Some(_) => "option",
             };
             self.counts.get_or_create(&Kind { kind }).inc();
@@ -39,7 +39,7 @@ impl Unpriced {
                 tracing::warn!(
                     model,
                     what,
-                    "a request has used what the plan has no price for, so it may have cost more than was booked; add the price. \
+                    "a request has used what the plan has no price for, so its real cost may differ from what was booked; add the price. \
                      `holdfast usage list --where 'unpriced>=1'` lists such requests"
                 );
             }

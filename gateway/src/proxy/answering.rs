@@ -20,6 +20,7 @@ use serde::de::IgnoredAny;
 use tokio::sync::mpsc;
 
 use super::exchange::Caller;
+use super::prices::SET_PRICE;
 use super::replay::Replays;
 use super::request::Key;
 use super::stored::TenantIds;
@@ -47,6 +48,8 @@ pub(super) struct Answering {
     ids: Option<TenantIds>,
     /// Known when the request has ended.
     pub(super) cost: Option<String>,
+    /// Whether the price of the model is a guess.
+    pub(super) is_guess: bool,
 }
 
 /// What the caller still has to get when the exchange is over.
@@ -147,7 +150,7 @@ impl Answering {
             Execution::ByLedger(running) => (Some(running.id()), None),
             Execution::ByShard(run) => (None, Some(run.shard())),
         };
-        Answering { standing, reservation, shard, key, ids, cost: None }
+        Answering { standing, reservation, shard, key, ids, cost: None, is_guess: false }
     }
 
     /// Records which upstream answers, by its index.
@@ -178,6 +181,9 @@ impl Answering {
         match self.cost.as_deref().and_then(|cost| HeaderValue::from_str(cost).ok()) {
             Some(value) => drop(headers.insert(COST, value)),
             None => drop(headers.remove(COST)),
+        }
+        if let Some(Ok(value)) = self.is_guess.then(|| format!("guessed; {SET_PRICE}").parse()) {
+            headers.insert("x-holdfast-price", value);
         }
         match self.shard.and_then(|id| HeaderValue::from_str(&id.to_string()).ok()) {
             // Only the ledger knows what is left of the quota.

@@ -157,8 +157,7 @@ async fn handle(
     let note = |problem: &ErrorAnswer| proxy.notices.refused(tenant, models.said(), problem);
     budget_end::set_least(&mut parsed, &head, rule, &policy, &request);
     check_estimator(&policy, &request)?;
-    let price =
-        prices::find(&policy, &request, &mut parsed, proxy.config.requests.refuse_unpriced).inspect_err(note);
+    let price = prices::find(&policy, &request, &mut parsed, &proxy.config.requests).inspect_err(note);
     let mut price = price.inspect_err(|_| proxy.traffic.unpriced(&request, &labels))?;
     (request.amounts, request.minimum) = (parsed.amounts(price.as_deref()), parsed.minimum(price.as_deref()));
     let in_progress = match key.map(|key| proxy.replays.begin(key)).transpose()? {

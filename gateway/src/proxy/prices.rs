@@ -9,8 +9,13 @@ use holdfast_proto::ledger::plan::{Metered, Price, TOKEN_PARTS};
 
 use super::request::ParsedRequest;
 use crate::answer::{ErrorAnswer, shown};
+use crate::config::Requests;
 use crate::limits::MODELS_PER_REQUEST_MAX;
-use crate::llm::{Form, Pricing, is_priced_option};
+use crate::llm::{Form, Pricing, guesses_in, is_priced_option};
+
+/// What a caller can do about a price that is missing or guessed.
+pub(super) const SET_PRICE: &str =
+    "ask an operator to run `holdfast prices update`, or to add the price to the plan";
 
 /// What prices a request, besides the price of its own model.
 #[derive(Clone, Debug, Default)]
@@ -21,12 +26,24 @@ pub(super) struct Prices {
     pub(super) others: Vec<(String, Arc<Price>)>,
     /// The options and fees that count if the answer does not say otherwise.
     pub(super) assumed: Metered,
+    /// The prices of the plan that are guesses.
+    pub(super) guesses: Vec<Arc<Price>>,
 }
 
 impl Prices {
     pub(super) fn pricing<'a>(&'a self, model: &'a str, price: &'a Price) -> Pricing<'a> {
         let book = self.policy.as_ref().and_then(|policy| policy.plan().prices.as_ref());
-        Pricing { book, model, price, others: &self.others, assumed: &self.assumed }
+        Pricing { book, model, price, others: &self.others, assumed: &self.assumed, guesses: &self.guesses }
+    }
+
+    pub(super) fn follow(&mut self, policy: Arc<Policy>, settings: &Requests) {
+        let book = policy.plan().prices.as_ref();
+        self.guesses = book.map(|book| guesses_in(book, &settings.guessed_prices)).unwrap_or_default();
+        self.policy = Some(policy);
+    }
+
+    pub(super) fn is_guess(&self, price: Option<&Price>) -> bool {
+        price.is_some_and(|price| self.pricing("", price).is_guess(price))
     }
 
     pub(super) fn currency(&self) -> Option<&str> {
@@ -37,12 +54,12 @@ impl Prices {
 /// Finds the prices of a request. Returns that of its own model, or `None` if no limit counts money.
 ///
 /// # Errors
-/// A limit counts money, and one of its models has no price. With `is_strict`, also if an option or a tool has none.
+/// A limit counts money, and one of its models has no price. With `refuse_unpriced`, also if an option or a tool has none.
 pub(super) fn find(
     policy: &Arc<Policy>,
     request: &Request,
     parsed: &mut ParsedRequest,
-    is_strict: bool,
+    settings: &Requests,
 ) -> Result<Option<Arc<Price>>, ErrorAnswer> {
     let price = match policy.cost(request, parsed.model.as_ref(), parsed.form != Form::Plain) {
         Cost::Uncounted => None,
@@ -54,7 +71,7 @@ pub(super) fn find(
             format!("the request names more than {MODELS_PER_REQUEST_MAX} further models; name fewer");
         return Err(ErrorAnswer::invalid(&detail));
     }
-    parsed.prices.policy = Some(Arc::clone(policy));
+    parsed.prices.follow(Arc::clone(policy), settings);
     for model in &parsed.other_models {
         match policy.price(model) {
             Some(other) => parsed.prices.others.push((model.clone(), other)),
@@ -63,7 +80,11 @@ pub(super) fn find(
         }
     }
     super::media::fit_to_price(policy, parsed, price.as_deref())?;
-    match price.as_deref().filter(|_| is_strict).and_then(|price| first_unpriced(parsed, price)) {
+    match price
+        .as_deref()
+        .filter(|_| settings.refuse_unpriced)
+        .and_then(|price| first_unpriced(parsed, price))
+    {
         Some(what) => Err(no_price(&format!("{} with this model; leave it out", shown(&what)))),
         None => Ok(price),
     }
@@ -83,7 +104,7 @@ fn first_unpriced(parsed: &ParsedRequest, price: &Price) -> Option<String> {
 
 fn no_model(model: Option<&str>) -> ErrorAnswer {
     let what = model.map_or("unknown models".to_owned(), |model| format!("the model {:?}", shown(model)));
-    no_price(&format!("{what}; choose another model, or ask an operator to add the price"))
+    no_price(&format!("{what}; choose another model, or {SET_PRICE}"))
 }
 
 pub(super) fn no_price(what: &str) -> ErrorAnswer {

@@ -16,7 +16,7 @@ use super::prices::Prices;
 use super::stored::Owner;
 use crate::answer::ErrorAnswer;
 use crate::limits::KEY_BYTES_MAX;
-use crate::llm::{OVERRIDING_BOUND, Asked, Body, Estimate, Form, Media, Multipart, bound_of, estimate};
+use crate::llm::{Asked, Body, Estimate, Form, Media, Multipart, OVERRIDING_BOUND, bound_of, estimate};
 
 /// What a request asks for.
 #[derive(Clone, Debug)]

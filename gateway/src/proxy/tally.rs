@@ -12,6 +12,7 @@ use holdfast_proto::ledger::ids::{ModelName, TenantId};
 use holdfast_proto::ledger::plan::{Bill, Metered, Price, TokenClasses};
 use holdfast_proto::ledger::{Amounts, Unit};
 use holdfast_proto::money::decimal;
+use holdfast_proto::usage::GUESSED_PRICE;
 
 use super::Proxy;
 use super::batches::BatchHold;
@@ -151,7 +152,7 @@ impl UsageTally {
 
     /// Notes a usage that is no chat's, and returns it with its cost. All its options count.
     pub(super) fn spent_as(&mut self, used: Metered) -> Amounts {
-        let bill = self.bill(|pricing| pricing.price.bill(&used));
+        let bill = self.bill(|pricing| pricing.marked(pricing.price, &used));
         self.book(used.tokens.total(), used.tokens, bill)
     }
 
@@ -189,6 +190,11 @@ impl UsageTally {
     pub(super) fn cost_text(&self, end: &OperationEnd) -> Option<String> {
         let micros = self.price.as_ref().and(self.bill_of(end))?.1.cost();
         Some(format!("{} {}", decimal(micros.into()), self.prices.currency()?))
+    }
+
+    /// Whether a guessed price has led to this end.
+    pub(super) fn is_by_guess(&self, end: &OperationEnd) -> bool {
+        self.bill_of(end).is_some_and(|(_, bill)| bill.unpriced().any(|name| name == GUESSED_PRICE))
     }
 
     /// The most tokens that the completions may have.

@@ -50,7 +50,8 @@ pub(super) fn reason(error: &ProviderError, upstream: &Upstream) -> String {
 
 /// An error that the caller gets as it is, except for the gateway's key, which a provider may repeat.
 pub(super) fn without_key(said: Bytes, upstream: &Upstream) -> Bytes {
-    std::str::from_utf8(&said).map_or(said.clone(), |text| upstream.without_key(text, SECRET_KEY_BYTES_MIN).into())
+    std::str::from_utf8(&said)
+        .map_or(said.clone(), |text| upstream.without_key(text, SECRET_KEY_BYTES_MIN).into())
 }
 
 /// The beginning of a body, as far as it arrives in time.

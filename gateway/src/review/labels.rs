@@ -157,7 +157,7 @@ fn ends_early(limit: &Limit, name: &str, label: &Label) -> Option<String> {
 }
 
 /// The length of a short epoch, without changes of the clocks. `None`: it has no end.
-fn shortest_ms(period: Period) -> Option<u64> {
+pub(super) fn shortest_ms(period: Period) -> Option<u64> {
     Some(match period {
         Period::Seconds(seconds) => u64::from(seconds) * 1_000,
         Period::Hour => HOUR_MS,

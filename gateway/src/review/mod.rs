@@ -4,6 +4,7 @@
 //! enters.
 
 mod amounts;
+mod budgets;
 mod labels;
 mod money;
 mod requests;
@@ -18,6 +19,7 @@ use holdfast_proto::ledger::plan::{Limit, Match, Plan, PlanError};
 use holdfast_proto::ledger::rules::NEIGHBOURS;
 use holdfast_yaml::{Limits, Node, read_strict};
 
+pub use budgets::{about_new_key, above_a_wider_budget};
 use requests::Example;
 
 /// Most names that one warning lists.
@@ -110,7 +112,7 @@ impl Review {
 
     /// What works only for some requests, or not as its author probably thinks. In the order of the lines.
     pub fn warnings(&self) -> Vec<PlanError> {
-        let mut found = Vec::new();
+        let mut found = self.without_currency();
         for at in 0..self.plan.routes.len() {
             found.extend(self.other_estimator(at));
             found.extend(self.maxima_too_small(at));
@@ -121,6 +123,7 @@ impl Review {
             found.extend(self.unused(limit));
             found.extend(self.blocked_by_batches(limit));
             found.extend(self.unprotected(limit));
+            found.extend(self.out_of_reach(limit));
             found.extend(self.badly_keyed(limit));
             found.extend(self.cannot_occur(limit));
         }

@@ -1,14 +1,57 @@
-//! Models without a price, where a limit counts money. These are warnings only: a caller that reserves by itself needs no price.
+//! Models without a price where a limit counts money, and money without its currency. These are warnings only: a caller that
+//! reserves by itself needs no price, and a bare number is a valid amount of millionths.
 
 use std::collections::BTreeSet;
 
 use holdfast_proto::ledger::plan::{Limit, PlanError, PriceBook};
 use holdfast_proto::ledger::unit::Unit;
+use holdfast_proto::money::short_decimal;
+use holdfast_yaml::Node;
 
 use super::Review;
 use super::requests::{name_of, prefix_of};
 
+/// The keys of a limit that are amounts of its unit.
+const AMOUNTS: [&str; 5] = ["limit", "amount", "burst", "carry_over", "overdraft_max"];
+
+/// The lowest plausible price, and the lowest plausible amount of a limit, in millionths.
+const PRICE_MIN: u64 = 1_000;
+const AMOUNT_MIN: u64 = 1_000_000;
+
+/// The most warnings about the numbers of one plan.
+const NUMBERS_MAX: usize = 20;
+
 impl Review {
+    /// Numbers that are worth much less than their author probably thinks: `limit: 150` is 0.00015 EUR.
+    pub fn without_currency(&self) -> Vec<PlanError> {
+        let Some(currency) = &self.plan.currency else { return Vec::new() };
+        let is_money = |id: &str| {
+            self.plan.limits.iter().any(|limit| limit.id.as_str() == id && limit.unit == Unit::Micros)
+        };
+        let doubt = |(path, value): (Vec<&str>, &Node)| {
+            let typed = value.scalar()?.replace('_', "").parse::<u64>().ok()?;
+            let least = match path[..] {
+                ["prices", .., "input_max"] | ["prices", .., "discount" | "surcharge" | "when", _] => 0,
+                ["prices", ..] => PRICE_MIN,
+                ["limits", id, .., key] if is_money(id) && AMOUNTS.contains(&key) => AMOUNT_MIN,
+                ["tiers" | "tenants", .., "limits", id] | ["tiers" | "tenants", .., "limits", id, _]
+                    if is_money(id) =>
+                {
+                    AMOUNT_MIN
+                }
+                _ => 0,
+            };
+            let worth = (1..least).contains(&typed).then(|| short_decimal(typed))?;
+            let problem = format!(
+                "{typed} is {worth} {currency}: money without a currency is in millionths; for {typed} {currency}, write {typed} {currency}"
+            );
+            Some(PlanError { line: value.at.line, path: path.join("."), problem })
+        };
+        let mut scalars = Vec::new();
+        collect(Vec::new(), &self.root, &mut scalars);
+        scalars.into_iter().filter_map(doubt).take(NUMBERS_MAX).collect()
+    }
+
     /// A plan without any prices has a note of its own.
     pub(super) fn unpriced(&self, at: usize) -> Vec<PlanError> {
         let Some(book) = &self.plan.prices else { return Vec::new() };
@@ -55,4 +98,16 @@ impl Review {
 fn has_a_price(book: &PriceBook, model: &str) -> bool {
     let has_narrower = |prefix: &str| book.models.keys().any(|pattern| name_of(pattern).starts_with(prefix));
     book.price(model).is_some() || prefix_of(model).is_some_and(has_narrower)
+}
+
+/// Collects the values that are not mappings, each with its key path from the root.
+fn collect<'a>(path: Vec<&'a str>, node: &'a Node, scalars: &mut Vec<(Vec<&'a str>, &'a Node)>) {
+    if node.entries().is_empty() {
+        scalars.push((path, node));
+        return;
+    }
+    for entry in node.entries() {
+        let path = path.iter().copied().chain([entry.key.as_str()]).collect();
+        collect(path, &entry.node, scalars);
+    }
 }

@@ -443,7 +443,8 @@ mod tests {
         let tenant_keys = BTreeMap::from([("acme".to_owned(), "HOME".to_owned())]);
         let config = config::Upstream { tenant_keys, api_key_env: "PATH".into(), ..Default::default() };
         let (own, shared) = (std::env::var("HOME").unwrap(), std::env::var("PATH").unwrap());
-        let shown = Upstream::new(0, &config).unwrap().without_key(&format!("wrong key {own}, or {shared}!"), 1);
+        let shown =
+            Upstream::new(0, &config).unwrap().without_key(&format!("wrong key {own}, or {shared}!"), 1);
         assert_eq!(shown, "wrong key …, or …!");
     }
 }

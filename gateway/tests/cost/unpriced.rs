@@ -54,3 +54,15 @@ async fn a_reported_cost_counts_only_for_an_upstream_that_is_set_to_it() {
         assert_eq!(world.used("beta", "money").await, 180);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_list_of_models_has_none_that_would_be_refused_for_its_price() {
+    let world = crate::world::World::new(&super::PLAN.replace("big:", "large:")).await;
+    let door = world.door("a", |_| {}).await;
+    let list = door.get("/v1/models", &[("x-tenant", "acme")]).await.document();
+    let ids: Vec<_> =
+        list["data"].as_array().unwrap().iter().map(|model| model["id"].as_str().unwrap()).collect();
+    assert_eq!(ids, ["large", "small"]);
+    let refused = door.chat("acme", json!({"model": "new"})).await;
+    assert!(refused.status == 400 && refused.text.contains("holdfast prices update"), "{}", refused.text);
+}

@@ -110,7 +110,8 @@ async fn the_path_of_one_resource_says_nothing_about_another() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_error_that_repeats_the_request_shows_no_key_and_no_second_limit() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (url, key) = (format!("http://{}", listener.local_addr().unwrap()), tempfile::NamedTempFile::new().unwrap());
+    let (url, key) =
+        (format!("http://{}", listener.local_addr().unwrap()), tempfile::NamedTempFile::new().unwrap());
     std::fs::write(&key, "secret-of-the-platform").unwrap();
     let echo = async |headers: HeaderMap, body: String| {
         let message = format!("{} {body}", headers["authorization"].to_str().unwrap());
@@ -118,7 +119,12 @@ async fn an_error_that_repeats_the_request_shows_no_key_and_no_second_limit() {
     };
     tokio::spawn(async move { axum::serve(listener, axum::Router::new().fallback(echo)).await });
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |config| (config.upstream.url, config.upstream.api_key_file) = (url, key.path().into())).await;
+    let door = world
+        .door("a", |config| (config.upstream.url, config.upstream.api_key_file) = (url, key.path().into()))
+        .await;
     let text = door.chat("acme", json!({"max_tokens": 1, "n_predict": 100_000})).await.text;
-    assert!(text.contains("Bearer …") && text.contains("max_tokens") && !text.contains("n_predict"), "{text}");
+    assert!(
+        text.contains("Bearer …") && text.contains("max_tokens") && !text.contains("n_predict"),
+        "{text}"
+    );
 }

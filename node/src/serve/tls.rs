@@ -3,13 +3,16 @@
 use holdfast_tls::{Acceptor, Callers, Certificates, Connector, Protocol, Server, TlsError};
 
 use super::Fatal;
-use crate::config::NodeConfig;
 use crate::config::tls::{open, read_certificates};
+use crate::config::{Address, Listen, NodeConfig};
 
-/// Reads the certificates. `None` if none are configured: the ports then have no TLS, which the log says.
+/// Reads the certificates. `None` if none are configured: the ports then have no TLS, which the log says unless all of them are on
+/// loopback.
 pub(super) fn certificates(config: &NodeConfig) -> Result<Option<Certificates>, Fatal> {
     let certificates = read_certificates(config).map_err(Fatal::Start)?;
-    if let Some(open) = open(certificates.as_ref()) {
+    let is_local = |port: &&Listen| port.listen.parse::<Address>().is_ok_and(|address| address.is_loopback());
+    let is_reachable = ![&config.client, &config.peer, &config.http].iter().all(is_local);
+    if let Some(open) = open(certificates.as_ref()).filter(|_| is_reachable || certificates.is_some()) {
         tracing::warn!("{open}");
     }
     Ok(certificates)

@@ -36,6 +36,8 @@ documents! {
         generation?: Option<u64> = None,
         etag?: Option<String> = None,
         secret?: Option<String> = None,
+        /// Why the change may not do what was meant
+        warning?: Option<String> = None,
     }
 
     /// A published plan without its document

@@ -64,6 +64,9 @@ pub fn details(mut wire: v1::UsageDetails) -> Details {
     Details::new(&wire.encode_to_vec()).unwrap_or_default()
 }
 
+/// The name of a fee without a price that marks a request whose price was a guess.
+pub const GUESSED_PRICE: &str = "price=guessed";
+
 /// HTTP has three digits.
 const STATUS_MAX: u32 = 999;
 

@@ -19,7 +19,7 @@ pub use crate::json::{line_json, request_document};
 pub use arithmetic::*;
 pub use columns::{BOOKINGS, COLUMNS, Column, ColumnType, Field, Value, adjusted, kind_name, kind_of_row};
 pub use coverage::Coverage;
-pub use details::{CLASSES, billed, check_details, cost_of, details, priced, read_details};
+pub use details::{CLASSES, GUESSED_PRICE, billed, check_details, cost_of, details, priced, read_details};
 pub(crate) use details::{decode_details, optional_details};
 pub use filter::{Selector, is, parse_filter};
 pub use holdfast_ledger::Details;

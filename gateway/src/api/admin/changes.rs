@@ -57,8 +57,11 @@ pub(super) async fn set_amount(
     NewAmount { subject, amount, burst }: NewAmount,
 ) -> Answer<Changed> {
     let subject = subject.read()?;
-    let amount = fields::rule(&subject.limit, &amount, burst.as_ref(), &*call.needed_plan().await?)?;
-    change_amount(call, subject, Some(amount)).await
+    let plan = call.needed_plan().await?;
+    let amount = fields::rule(&subject.limit, &amount, burst.as_ref(), &plan)?;
+    let mut changed = change_amount(call, subject.clone(), Some(amount)).await?;
+    changed.warning = crate::review::above_a_wider_budget(&call.client, &plan, &subject, amount).await;
+    Ok(changed)
 }
 
 pub(super) async fn remove_amount(call: &Call) -> Answer<Changed> {

@@ -63,6 +63,8 @@ documents! {
         /// Why the key does not work now because of its person
         stopped?: Option<String> = Some(entry.stopped.clone()).filter(|why| !why.is_empty()),
         secret?: Option<String> = secret,
+        /// Why a new key may get less than its budget
+        warning?: Option<String> = None,
     }
 }
 
@@ -148,7 +150,11 @@ pub(super) async fn create(call: &Call, asked: NewKey) -> Answer<Created<StoredK
     let latest_ms = is_personal.then(|| call.client.ledger_ms().saturating_add(life_ms));
     key.expires_at_ms = instant_ms("expires_at", asked.expires_at.as_deref())?.or(latest_ms);
     key.description = asked.description.unwrap_or_default();
-    Ok(Created(issue(call, &key).await?))
+    let warnings = match call.plan().await {
+        Ok(Some((_, plan))) => crate::review::about_new_key(&call.client, &plan, &key).await,
+        _ => Vec::new(),
+    };
+    Ok(Created(StoredKey { warning: warnings.into_iter().next(), ..issue(call, &key).await? }))
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -33,6 +33,7 @@ pub(super) const ASSETS: &[(&str, &str)] = embedded![
     "panels/keys.js",
     "panels/limits.js",
     "panels/members.js",
+    "panels/prices.js",
     "panels/range.js",
     "panels/settings.js",
     "panels/spend.js",

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use holdfast_proto::ledger::plan::{
-    Bill, BillItem, Metered, Price, PriceBook, TOKENS_PER_PRICE, TokenClasses, pattern_matches, pattern_of,
+    Bill, BillItem, Metered, Price, PriceBook, TOKENS_PER_PRICE, TokenClasses, UnknownPrice, pattern_matches,
+    pattern_of,
 };
+use holdfast_proto::usage::GUESSED_PRICE;
 
 use super::{Asked, Charges, IMAGE_MODEL, IMAGE_MODEL_DEFAULT, IMAGES};
 use crate::llm::answer::{AnswerNames, read_named_answer};
@@ -29,11 +31,23 @@ pub(crate) struct Pricing<'a> {
     pub(crate) others: &'a [(String, Arc<Price>)],
     /// See [`Asked::assumed`].
     pub(crate) assumed: &'a Metered,
+    /// The prices of the book that are guesses.
+    pub(crate) guesses: &'a [Arc<Price>],
 }
 
 /// Whether a price says what this value of an option costs, or need not say it.
 pub(crate) fn is_priced_option(price: &Price, option: &str, value: &str) -> bool {
     !PRICED_OPTIONS.contains(&option) || USUAL_VALUES.contains(&value) || price.knows(option, value)
+}
+
+/// The prices that are guesses: that for unknown models, and those under these keys. Nobody guesses that a model is free.
+pub(crate) fn guesses_in(book: &PriceBook, keys: &[String]) -> Vec<Arc<Price>> {
+    let unknown = match &book.unknown {
+        UnknownPrice::Ceiling(price) => Some(price),
+        UnknownPrice::Refuse => None,
+    };
+    let all = keys.iter().filter_map(|key| book.models.get(key)).chain(unknown);
+    all.filter(|price| price.input > 0 || price.output > 0).cloned().collect()
 }
 
 /// What a gateway books for a whole answer to a request. `None`: the model has no price, or the answer reports no usage.
@@ -48,8 +62,9 @@ pub fn bill_of_answer(
     let priced = |model: String| book.price(&model).cloned().map(|price| (model, price));
     let others: Vec<_> = request.other_models().into_iter().filter_map(priced).collect();
     let assumed = Asked::of(request).assumed;
+    let (price, guesses) = (book.price(model)?, guesses_in(book, &[]));
     let pricing =
-        Pricing { book: Some(book), model, price: book.price(model)?, others: &others, assumed: &assumed };
+        Pricing { book: Some(book), model, price, others: &others, assumed: &assumed, guesses: &guesses };
     Some(pricing.bill(answer.usage?.classes, &names, false))
 }
 
@@ -157,17 +172,31 @@ impl<'a> Pricing<'a> {
         names.charges.pictures.tokens.total()
     }
 
+    /// Whether a price of the book is a guess. A model's own price may have the same figures.
+    pub(crate) fn is_guess(&self, price: &Price) -> bool {
+        self.guesses.iter().any(|guess| std::ptr::eq(&**guess, price))
+    }
+
+    /// The bill of a usage at a price, with a mark if the price is a guess.
+    pub(crate) fn marked(&self, price: &Price, used: &Metered) -> Bill {
+        let mut bill = price.bill(used);
+        if self.is_guess(price) && !bill.items.is_empty() {
+            bill.items.push(BillItem { name: GUESSED_PRICE.into(), quantity: 1, price: None });
+        }
+        bill
+    }
+
     /// A provider may ignore an option. So one that only the request names counts if it raises the cost, and never lowers it.
     fn bill_at(&self, price: &Price, used: &Metered) -> Bill {
         let mut used = used.clone();
         used.options.entry("search_context_size".to_owned()).or_insert_with(|| "medium".to_owned());
-        let mut bill = price.bill(&used);
+        let mut bill = self.marked(price, &used);
         for (option, value) in &self.assumed.options {
             // No answer names the size of a search, and every provider that has it follows the request.
             let is_followed = option == "search_context_size";
             if is_followed || !used.options.contains_key(option) {
                 let with = used.clone().with_option(option, value);
-                let other = price.bill(&with);
+                let other = self.marked(price, &with);
                 if is_followed || other.cost() > bill.cost() {
                     (used, bill) = (with, other);
                 }

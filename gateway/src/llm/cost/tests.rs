@@ -110,7 +110,7 @@ fn case_222_each_attempt_has_the_price_of_its_model() {
     }
     let unknown = json!([entry("advisor_message", Some("new"), 10, 0)]);
     let unknown = bill(json!({}), json!({"usage": usage(json!({"iterations": unknown}))}));
-    assert_eq!((unknown.cost(), marks(&unknown)), (2_500, vec!["model=new"]));
+    assert_eq!((unknown.cost(), marks(&unknown)), (2_500, vec!["price=guessed", "model=new"]));
 }
 
 #[test]
@@ -207,6 +207,7 @@ fn a_stream_that_breaks_off_pays_its_searches_and_its_dearest_model() {
     let (book, assumed) = (book(), Default::default());
     let others = [("big".to_owned(), book.models["big"].clone())];
     let mut pricing = Pricing {
+        guesses: &[],
         book: Some(&book),
         model: "small",
         price: &book.models["small"],

@@ -60,7 +60,7 @@ impl BatchHold {
             let (_, mut line) = lines.read(at).await?;
             line.model = line.model.and_then(|model| real(&model.to_string()).parse().ok());
             line.other_models = line.other_models.iter().map(real).collect();
-            let price = prices::find(policy, request, &mut line, proxy.config.requests.refuse_unpriced);
+            let price = prices::find(policy, request, &mut line, &proxy.config.requests);
             let price = price.map_err(in_line(at))?;
             if line.media.is_none()
                 && line.body.as_ref().is_some_and(|body| body.names_unseen_content(lines.batches.api))

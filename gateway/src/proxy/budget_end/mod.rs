@@ -11,6 +11,7 @@ use holdfast_proto::ledger::{Amounts, Unit};
 use holdfast_proto::money::short_decimal;
 
 use super::Proxy;
+use super::prices::SET_PRICE;
 use super::request::ParsedRequest;
 use crate::answer::{Agent, ErrorAnswer};
 use crate::config::PathRule;
@@ -55,6 +56,9 @@ pub(super) fn refused(
     let of_money = policy.filter(|_| problem.unit() == Some(Unit::Micros));
     if let Some(help) = of_money.and_then(|policy| money_help(request, remaining, &policy)) {
         problem = problem.with_help(&help);
+        if parsed.prices.is_guess(price) {
+            problem = problem.with_help(&format!("the price of this model is a guess, so {SET_PRICE}"));
+        }
     }
     problem.with_help(&parsed.size_help(remaining, price))
 }

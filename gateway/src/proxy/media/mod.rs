@@ -138,7 +138,7 @@ impl UsageTally {
 
     /// The bill of a medium, with that of the second model which the answer names.
     pub(super) fn bill_of_media(&self, used: &Metered, answer: &MediaAnswer) -> Bill {
-        let mut bill = self.bill(|pricing| pricing.price.bill(used));
+        let mut bill = self.bill(|pricing| pricing.marked(pricing.price, used));
         if let Some((model, written)) = &answer.author {
             let named = self.prices.others.iter().find(|(name, _)| model.starts_with(name.as_str()));
             let listed = || self.prices.policy.as_ref()?.price(model);

@@ -8,7 +8,9 @@ use axum::http::{Method, StatusCode, Uri};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use holdfast_client::Amounts;
+use holdfast_client::admission::parts::policy::Cost;
 use holdfast_client::core::OperationEnd;
+use holdfast_proto::ledger::command::Request;
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -24,11 +26,23 @@ impl Job {
     /// Whether the request asks for a list that no single upstream has, or for an alias.
     pub(in crate::proxy) fn lists_models(&self) -> bool {
         let (upstreams, path) = (&self.proxy.upstreams, self.head.uri.path());
-        let is_own_list =
-            || !upstreams.is_only_one || upstreams.have_aliases() || !self.models.allowed.is_all();
+        let is_own_list = || {
+            !upstreams.is_only_one
+                || upstreams.have_aliases()
+                || !self.models.allowed.is_all()
+                || self.lacks_price("")
+        };
         self.head.method == Method::GET
             && model_in_path(path)
                 .map_or_else(|| path == MODELS_PATH && is_own_list(), |id| upstreams.is_alias(&id))
+    }
+
+    /// Whether the caller would be refused a provider's model because it has no price. An empty name stands for unknown models.
+    fn lacks_price(&self, model: &str) -> bool {
+        let route = if model.contains("embed") { "embeddings" } else { "chat.generate" };
+        let (Some(asker), Ok(route)) = (self.models.asker.as_deref(), route.parse()) else { return false };
+        let request = Request { route, model: model.parse().ok(), ..asker.clone() };
+        self.models.policy.cost(&request, request.model.as_ref(), true) == Cost::Unknown
     }
 
     /// Asks all upstreams that speak the caller's API, and joins their lists. Those that do not answer are left out.
@@ -111,6 +125,7 @@ impl Job {
         let is_offered = |id: &str| {
             self.proxy.upstreams.serves(upstream, id)
                 && self.models.allowed.refusing(id, config.model_for(id)).is_none()
+                && !self.lacks_price(config.model_for(id))
         };
         aliases
             .into_iter()

@@ -35,6 +35,8 @@ pub(super) struct Models {
     further: Vec<String>,
     allowed: Allowed,
     policy: Arc<Policy>,
+    /// The request, if it may ask for a list of models.
+    asker: Option<Box<Request>>,
 }
 
 impl Models {
@@ -50,6 +52,7 @@ impl Models {
             further: parsed.other_models.clone(),
             allowed: policy.allowed(request, labels),
             policy: Arc::clone(policy),
+            asker: (parsed.form == Form::Plain).then(|| Box::new(request.clone())),
         }
     }
 

@@ -247,6 +247,16 @@ test("of two people who edit one plan, the second overwrites nothing", async () 
   await omar.press("Review changes");
   await omar.sees("does not begin now");
   await omar.inspects("a period that begins late");
+  await omar.press("Cancel");
+  await edit(omar, "30 USD, every: day", "30, every: month");
+  await omar.press("Review changes");
+  await omar.sees("30 is 0.00003 USD");
+  await omar.press("Apply plan");
+  assert.deepEqual(await inForce(), ["950", "105"], "a new warning needs a tick");
+  await omar.find("checkbox", "Apply it despite the warnings").check();
+  await omar.press("Apply plan");
+  await omar.sees("The plan is active");
+  await cluster.holdfast("plan", "rollback");
   await olga.leaves();
   await omar.leaves();
 });

@@ -105,20 +105,22 @@ test("the link works once, and leads to a budget and a key that OpenAI's SDK can
   const listed = await admin.page.evaluate(async () => (await fetch("../api/admin/keys", { headers: { "X-Holdfast-Console": "1" } })).json());
   assert.equal(listed.keys.find(({ id }) => id === "laptop").forward_only, true, "the key's holder cannot state usage");
 
+  await admin.find("combobox", "Model").fill("unpriced-mini");
+  await admin.press("Send request");
+  await admin.sees("This price is a guess");
+  const guessed = await admin.find("link", "See the request").getAttribute("href");
   provider.key = "another";
-  for (const [model, status, advice] of [
-    ["unpriced-mini", 400, "This model has no price"],
-    ["gpt-5-mini", 502, "The provider refuses its API key"],
-  ]) {
-    await admin.find("combobox", "Model").fill(model);
-    await admin.press("Send request");
-    await admin.wasAnswered(status, "/v1/chat/completions");
-    await admin.sees(advice);
-  }
+  await admin.press("Send request");
+  await admin.wasAnswered(502, "/v1/chat/completions");
+  await admin.sees("The provider refuses its API key");
   await admin.awaits("requests", "Requests", /^gpt-5$/);
   await admin.page.goto(`${up.gateway}/console/${booked}`);
   await admin.arrives("Request");
   await admin.sees("$0.000043");
+  await admin.page.goto(`${up.gateway}/console/${guessed}`);
+  await admin.sees("This price is a guess");
+  await admin.find("link", "Overview").click();
+  await admin.sees("had a guessed or partial price");
 
   // A browser that is signed in does not need the link.
   await admin.page.goto(up.link);

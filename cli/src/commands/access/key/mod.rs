@@ -162,6 +162,9 @@ async fn create(settings: &Settings, client: &Client, create: Create) -> Outcome
     let mut key = Key::new(id, holder);
     (key.description, key.options, key.amounts) = (label, options, amounts);
     key.expires_at_ms = calls::after(client, create.expires_in).await;
+    if let Some(plan) = money.plan() {
+        warnings.extend(holdfast_gateway::review::about_new_key(client, plan, &key).await);
+    }
     issue(settings, client, &key, &money, &warnings).await
 }
 

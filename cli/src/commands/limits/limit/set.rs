@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_client::{CallError, Client, v1};
+use holdfast_gateway::review::above_a_wider_budget;
 use holdfast_ledger::labels::{LineageId, SetAmount};
 use holdfast_ledger::plan::{Level, Override, Plan};
 use holdfast_proto::convert::labels::subject_flags;
@@ -43,6 +44,9 @@ pub async fn set(settings: &Settings, subject: LineageId, typed: &str, burst: Op
     }
     let no_effect = plan.as_ref().and_then(|plan| why_no_effect(plan, &subject));
     warnings.extend(no_effect.map(|why| format!("the amount has no effect: {why}")));
+    if let Some(plan) = &plan {
+        warnings.extend(above_a_wider_budget(&client, plan, &subject, amount).await);
+    }
     let money = Money::of(plan);
     warnings.extend(money::doubts(&money, &subject.limit, typed.iter().chain(&burst)));
     change(settings, &client, &money, subject, Some(amount), &warnings).await

@@ -113,9 +113,14 @@ fn check(settings: &Settings, file: &Path) -> Outcome {
 
 /// The warnings and notes of a valid plan: as members of a result, and as text.
 fn remarks(document: &str) -> (Map<String, Value>, String) {
-    let warnings = Review::of(document).map(|review| review.warnings()).unwrap_or_default();
-    let notes = notes::notes(document);
-    let members = document! { warnings?: json::Findings::of(&warnings).0, notes? };
+    let review = Review::of(document);
+    let (warnings, notes) =
+        (review.as_ref().map(Review::warnings).unwrap_or_default(), notes::notes(document));
+    // Scripts for earlier releases look for money without a currency in the notes.
+    let of_money = review.iter().flat_map(Review::without_currency);
+    let of_money = of_money.map(|found| format!("line {}: {}: {}", found.line, found.path, found.problem));
+    let all_notes = Vec::from_iter(of_money.chain(notes.clone()));
+    let members = document! { warnings?: json::Findings::of(&warnings).0, notes?: all_notes };
     let warnings = warnings.iter().map(|warning| format!("warning: {warning}\n"));
     (members, warnings.chain(notes.iter().map(|note| format!("note: {note}\n"))).collect())
 }

@@ -1,25 +1,11 @@
-//! Notes about a plan that has no problems: missing prices, money whose currency is probably missing, and holds without an end.
-
-use std::collections::BTreeSet;
+//! Notes about a plan that has no problems: missing prices, and holds without an end.
 
 use holdfast_ledger::Plan;
 use holdfast_ledger::plan::{Level, Limit};
 use holdfast_ledger::unit::Unit;
-use holdfast_yaml::{Limits, Node, read_strict};
+use holdfast_yaml::{Limits, read_strict};
 
-use crate::show::Money;
-
-/// The keys of a limit that are amounts of its unit.
-const AMOUNTS: [&str; 5] = ["limit", "amount", "burst", "carry_over", "overdraft_max"];
-
-/// The lowest plausible price of a million tokens, in millionths.
-const PRICE_MIN: u64 = 1_000;
-
-/// The maximum number of notes about one plan.
-const NOTES_MAX: usize = 20;
-
-/// Returns one note if limits count money and no model has a price. Adds one note for each number that is worth much less than
-/// its author probably thinks: `limit: 150` is 0.00015 EUR.
+/// Returns one note if limits count money and no model has a price, and one if a budget can stay held for ever.
 pub fn notes(document: &str) -> Vec<String> {
     let Ok(plan) = Plan::parse(document) else { return Vec::new() };
     let Ok(root) = read_strict(document, Limits::NONE) else { return Vec::new() };
@@ -45,25 +31,7 @@ pub fn notes(document: &str) -> Vec<String> {
             route.map_or(1, |route| route.at.line)
         )
     });
-    let money = Money::of(Some(plan));
-    let limits: BTreeSet<&str> = money.limits().collect();
-    let mut scalars = Vec::new();
-    collect(Vec::new(), &root, &mut scalars);
-    let note = |(path, value): (Vec<&str>, &Node)| {
-        let typed = value.scalar()?.replace('_', "").parse::<u64>().ok()?;
-        let is_money = match path[..] {
-            ["prices", ..] => {
-                typed < PRICE_MIN && !path.contains(&"discount") && !path.contains(&"surcharge")
-            }
-            ["limits", id, .., key] => limits.contains(id) && AMOUNTS.contains(&key),
-            [.., "limits", id] | [.., "limits", id, _] => limits.contains(id),
-            _ => false,
-        };
-        let doubt = money.doubt(typed).filter(|_| is_money)?;
-        let line = value.at.line;
-        Some(format!("line {line}: {}: {doubt}", path.join(".")))
-    };
-    unpriced.into_iter().chain(scalars.into_iter().filter_map(note)).chain(endless).take(NOTES_MAX).collect()
+    unpriced.into_iter().chain(endless).collect()
 }
 
 /// A line for plans with a budget for each person in money, which readers take for one budget in the whole company.
@@ -78,18 +46,6 @@ pub fn about_teams(document: &str) -> String {
     })
 }
 
-/// Collects the values that are not mappings, each with its key path from the root.
-fn collect<'a>(path: Vec<&'a str>, node: &'a Node, scalars: &mut Vec<(Vec<&'a str>, &'a Node)>) {
-    if node.entries().is_empty() {
-        scalars.push((path, node));
-        return;
-    }
-    for entry in node.entries() {
-        let path = path.iter().copied().chain([entry.key.as_str()]).collect();
-        collect(path, &entry.node, scalars);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -102,32 +58,11 @@ mod tests {
     }
 
     #[test]
-    fn money_without_its_currency_is_noted() {
-        let plan = "schema: admissionBudget.v1\ncurrency: EUR\nroutes:\n  - name: chat\nprices:\n  models:\n    \
-                    large: { input: 3, output: 10 EUR, above: { 200_000: { input: 6 } }, discount: { flex: 50 } }\n    \
-                    small: { input: 150_000, output: 0 }\nlimits:\n  \
-                    month: { scope: tenant, unit: micros, period: { limit: 1_500, every: month, starts_on: 2 } }\n  \
-                    day: { scope: tenant, unit: micros, period: { limit: 5_000_000, every: day } }\n  \
-                    qps: { scope: tenant, unit: requests, bucket: { amount: 5 } }\n\
-                    tenants:\n  acme: { limits: { month: 400, day: 5 EUR, qps: 9 } }\n";
+    fn missing_prices_and_holds_without_an_end_are_noted() {
+        let plan = "schema: admissionBudget.v1\ncurrency: EUR\nroutes:\n  - name: chat\nlimits:\n  \
+                    month: { scope: tenant, unit: micros, period: { limit: 5 EUR, every: month } }\n";
         let found = notes(plan);
-        let places: Vec<_> = found.iter().filter_map(|note| note.split(": ").nth(1)).collect();
-        let wanted = [
-            "prices.models.large.input",
-            "prices.models.large.above.200_000.input",
-            "limits.month.period.limit",
-            "tenants.acme.limits.month",
-            "routes[0]",
-        ];
-        assert_eq!(notes(&plan.replace("name: chat", "{ name: chat, settle_unknown_after: 5m }")).len(), 4);
-        assert_eq!(places, wanted, "{found:#?}");
-        assert!(
-            notes(
-                "schema: admissionBudget.v1\ncurrency: EUR\nroutes:\n  - name: chat\nlimits:\n  \
-                   month: { scope: tenant, unit: micros, period: { limit: 5 EUR, every: month } }\n"
-            )[0]
-            .contains("has no prices")
-        );
-        assert!(found[2].starts_with("line 10: ") && found[2].contains("1500 is 0.0015 EUR"), "{}", found[2]);
+        assert!(found[0].contains("has no prices") && found[1].starts_with("line 4: routes[0]"), "{found:?}");
+        assert_eq!(notes(&plan.replace("name: chat", "{ name: chat, settle_unknown_after: 5m }")).len(), 1);
     }
 }

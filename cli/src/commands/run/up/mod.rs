@@ -138,15 +138,14 @@ fn greet(
 ) -> Outcome {
     let (path, key) =
         (directory.path.display().to_string(), directory.path.join(ADMIN_KEY).display().to_string());
-    let document =
-        json!({"gateway": url, "endpoint": endpoint, "providers": providers, "dir": path, "admin_key": key});
+    let document = json!({"gateway": url, "base_url": format!("{url}/v1"), "endpoint": endpoint, "providers": providers, "dir": path, "admin_key": key});
     let next = link.map_or_else(
         || "To get started, run `holdfast console` and open the link that it prints.".to_owned(),
         |link| format!("To get started, open this link. It works once, within {LINK_MINUTES} minutes; `holdfast console` makes a new one.\n\n  {link}"),
     );
     let text = || {
         format!(
-            "Holdfast is running. Ctrl-C stops it.\n\n  base URL   {url}/v1\n  providers  {}\n  console    {url}/console/\n  \
+            "Holdfast is running. Ctrl-C stops it.\n\n  base URL   {url}/v1 (OPENAI_BASE_URL)\n             {url} (ANTHROPIC_BASE_URL)\n  providers  {}\n  console    {url}/console/\n  \
              admin key  {key}\n  data       {path}\n\n{next}\n",
             providers.join(", ")
         )

@@ -97,7 +97,10 @@ pub fn from_environment(listen: SocketAddr) -> Outcome<Vec<Upstream>> {
                     ));
                 }
                 Some(url) if url.query().is_some() => {
-                    return Err(wrong(format!("{source} has a query"), "Remove the ? and all that follows it."));
+                    return Err(wrong(
+                        format!("{source} has a query"),
+                        "Remove the ? and all that follows it.",
+                    ));
                 }
                 Some(url) if is_own(&url, listen) => {
                     return Err(wrong(
@@ -155,7 +158,7 @@ pub fn ignored(upstreams: &[Upstream], are_of_file: bool) -> Vec<String> {
     };
     let sentence = |name: &str| {
         let why = match variable(name).filter(|_| !is_used(name))? {
-            value if value.starts_with("hf_") => "a key that begins with hf_ is taken for a key of Holdfast, not of a provider",
+            value if value.starts_with("hf_") => "it has a key of Holdfast, not of a provider, by its prefix",
             _ if UNUSED.contains(&name) => {
                 "`holdfast up` reads only the variables in docs/start/one-server.md"
             }

@@ -20,6 +20,9 @@ use crate::{calls, service};
 
 const PLAN: &str = include_str!("../../../../plans/up.yaml");
 
+/// The first plan gives each family of Claude the price of its newest member.
+const FAMILIES: [&str; 5] = ["fable", "haiku", "mythos", "opus", "sonnet"];
+
 /// The name of the gateway, and of its key in the ledger.
 pub const GATEWAY: &str = "up-gateway";
 
@@ -58,6 +61,7 @@ pub fn chosen(file: Option<&Path>, listen: Option<SocketAddr>) -> Outcome<(Gatew
     let mut defaults = GatewayConfig { name, log_level, ..GatewayConfig::default() };
     (defaults.access.mode, defaults.requests.refuse_unpriced) = (holdfast_gateway::AccessMode::Closed, true);
     defaults.requests.user_header_owns_ids = true;
+    defaults.requests.guessed_prices = FAMILIES.map(|family| format!("claude-{family}-*")).into();
     let listen =
         listen.map(|at| Layer { source: "--listen".into(), key: "listen".into(), text: at.to_string() });
     let (mut config, text) = service::configuration_and_text(&defaults, file, Vec::from_iter(listen))?;

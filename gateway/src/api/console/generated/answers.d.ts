@@ -118,6 +118,7 @@ export type Changed = {
   generation?: Count;
   revision: Count;
   secret?: string;
+  warning?: string;
 };
 
 export type Cluster = {
@@ -353,6 +354,7 @@ export type Key = {
   stopped?: string;
   tenant: string | null;
   user: string | null;
+  warning?: string;
 };
 
 export type Keys = {

@@ -51,6 +51,9 @@ function blocking(line, limit, used = line.epoch === "continuous" ? 0 : Number(l
 export const ownAmount = (line) =>
   line.limit === null ? null : BigInt(line.limit) - sum((line.boosts ?? []).map(({ amount }) => BigInt(amount)));
 
+/** @type {(text: string, answer: { warning?: string }) => string} */
+export const withWarning = (text, { warning }) => (warning ? `${text} But ${warning}.` : text);
+
 /** @param {Line} line */
 export function raise(line) {
   // The line of a rate has its burst, and not what it gains in each interval.
@@ -62,8 +65,8 @@ export function raise(line) {
   const amount = amountField(line, "New amount", isRate ? "" : toTyped(ownAmount(line), line.unit), `${what} ${bound}`);
   const burst = input();
   const act = async () => {
-    await send("PUT", "amounts", { subject: line.subject, amount: amount.read(), burst: fromTyped(burst.value, line.unit) || undefined });
-    return `${titleOf(line)} is now ${amount.read()}.`;
+    const body = { subject: line.subject, amount: amount.read(), burst: fromTyped(burst.value, line.unit) || undefined };
+    return withWarning(`${titleOf(line)} is now ${amount.read()}.`, await send("PUT", "amounts", body));
   };
   const content = [
     standing(line),

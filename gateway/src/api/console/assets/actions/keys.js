@@ -29,9 +29,13 @@ export const secretOnce = (secret, served) => [
  * The secret is in this dialog only: not in the address, and not in the browser's storage.
  * @param {Key & { secret: string }} key
  */
-function showSecret({ secret }) {
+function showSecret({ secret, warning }) {
   /** @param {() => void} close */
-  const content = (close) => [secretOnce(secret), h("div", { class: "row end" }, button("Done", close, { class: "primary" }))];
+  const content = (close) => [
+    warning && callout("warn", `${capital(warning)}.`),
+    secretOnce(secret),
+    h("div", { class: "row end" }, button("Done", close, { class: "primary" })),
+  ];
   openDialog("Your new key", content, true).addEventListener("close", refresh);
 }
 

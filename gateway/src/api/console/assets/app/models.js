@@ -86,6 +86,7 @@ export async function chat(secret, { id, api }, content) {
   return {
     text: answer.choices?.[0]?.message?.content ?? answer.content?.map(({ text }) => text).join(""),
     cost: response.headers.get("X-Holdfast-Cost"),
+    isGuess: response.headers.has("X-Holdfast-Price"),
     id: response.headers.get("X-Holdfast-Reservation"),
   };
 }

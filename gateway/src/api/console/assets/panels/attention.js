@@ -110,6 +110,17 @@ async function unpriced() {
 }
 
 /** @returns {Promise<Items>} */
+async function guessed() {
+  const { lines = [] } = await lately("usage/report", DAY_MS, { where: "unpriced>=1", by: "model" });
+  const most = lines.toSorted((one, other) => Number(other.requests) - Number(one.requests)).slice(0, SHOWN_MAX);
+  return most.map(({ by, requests }) => ({
+    tone: "warn",
+    text: h("a", { href: addressOf("requests", { model: by.model ?? undefined }) }, name(by.model) ?? "A model", " had a guessed or partial price"),
+    detail: `${counted(requests, "request")} in the last 24 hours. Run holdfast prices update, or add the price to the plan.`,
+  }));
+}
+
+/** @returns {Promise<Items>} */
 async function unlabelled() {
   const required = (me.plan?.labels ?? []).filter((label) => label.required && label.from === "tenant");
   if (required.length === 0) return [];
@@ -130,6 +141,7 @@ export function attentionCard() {
       may("getCluster") ? upstreams() : [],
       unlabelled(),
       unpriced(),
+      guessed(),
       may("listDisputes") ? waiting("disputes", "disputed usage", "Confirm it, or void it.") : [],
       may("getCluster") ? waiting("unknown", "unknown usage", "The budget stays held until somebody says what was used.") : [],
       freezes(),

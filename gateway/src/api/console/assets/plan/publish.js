@@ -3,7 +3,7 @@
 import { refresh } from "../app/address.js";
 import { Problem, get, send } from "../app/api.js";
 import { may } from "../app/session.js";
-import { notify } from "../parts/blocks.js";
+import { items, notify } from "../parts/blocks.js";
 import { button, inline, input } from "../parts/controls.js";
 import { ask, openDialog } from "../parts/dialog.js";
 import { h } from "../parts/dom.js";
@@ -11,7 +11,7 @@ import { problemBox } from "../parts/loading.js";
 import { effects, textDifference } from "./difference.js";
 import { keepDraft } from "./draft.js";
 
-/** @import { Plan, PlanDiff } from "../../generated/answers.js" */
+/** @import { Plan, PlanCheck, PlanDiff } from "../../generated/answers.js" */
 
 /**
  * @param {string} title
@@ -30,6 +30,19 @@ function ifOvertaken(error) {
   return "Somebody else has changed the plan meanwhile. Nothing was applied.";
 }
 
+/**
+ * The warnings that an edit adds. Somebody has accepted the others before.
+ * @param {string} base
+ * @param {string} text
+ * @returns {Promise<Parameters<typeof items>[0]>}
+ */
+async function newWarnings(base, text) {
+  /** @type {PlanCheck[]} */
+  const [before, after] = await Promise.all([base, text].map((document) => send("POST", "plan/check", { document })));
+  const added = after.warnings.filter((one) => !before.warnings.some(({ path, problem }) => path === one.path && problem === one.problem));
+  return added.map(({ path, problem }) => ({ tone: "warn", text: [h("code", {}, path), " ", problem] }));
+}
+
 /** @param {import("./draft.js").Draft} draft */
 export async function review({ text, base, etag }) {
   try {
@@ -40,7 +53,8 @@ export async function review({ text, base, etag }) {
       notify("Somebody else has changed the plan meanwhile. Your edit is kept.");
       return refresh();
     }
-    const content = [difference && effects(difference), textDifference(base, text)];
+    const warnings = await newWarnings(base, text);
+    const content = [warnings.length > 0 && items(warnings), difference && effects(difference), textDifference(base, text)];
     if (!may("applyPlan")) return tell("Changes to the plan", [content, h("p", { class: "soft" }, "Only an operator can apply them.")]);
     const force = input("", { type: "checkbox", required: true });
     const isGrave = Boolean(difference?.destructive.length);
@@ -54,7 +68,7 @@ export async function review({ text, base, etag }) {
     const consent = isGrave && inline("Remove them all the same", force);
     ask({
       title: "Changes to the plan",
-      content: [content, consent],
+      content: [content, consent, warnings.length > 0 && inline("Apply it despite the warnings", input("", { type: "checkbox", required: true }))],
       confirm: "Apply plan",
       isGrave,
       isWide: true,

@@ -97,7 +97,7 @@ async function findings(field) {
       };
     };
   const all = [...problems.map(item("bad")), ...warnings.map(item("warn"))];
-  return items(problems.length > 0 ? all : [{ tone: "good", text: "The plan has no problems." }, ...all]);
+  return items(all.length > 0 ? all : [{ tone: "good", text: "The plan has no problems." }]);
 }
 
 /** @param {Plan} inForce */

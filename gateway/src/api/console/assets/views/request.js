@@ -5,6 +5,7 @@ import { addressOf } from "../app/address.js";
 import { absent, get } from "../app/api.js";
 import { may } from "../app/session.js";
 import { card, columns, empty, heading, stack, tiles } from "../parts/blocks.js";
+import { guessedPrice } from "../panels/prices.js";
 import { button } from "../parts/controls.js";
 import { h, joined } from "../parts/dom.js";
 import { loaded } from "../parts/loading.js";
@@ -20,6 +21,9 @@ import { outcome } from "./requests.js";
 
 /** @typedef {Row & { arithmetic?: Calculation, legs?: (Subject & { unit: string, change: Amount })[] }} WholeRow */
 
+/** The item by which a gateway marks a price that is a guess. */
+const GUESSED = "price=guessed";
+
 /** @param {string | undefined} id */
 const code = (id) => id && h("code", {}, id);
 
@@ -30,7 +34,7 @@ const code = (id) => id && h("code", {}, id);
 function priceTable({ lines, sum: all, factors, cost }, currency) {
   const money = (/** @type {string | null} */ digits, places = 6) => (digits === null ? "no price" : price(digits, currency, places));
   const rows = [
-    ...lines.map((line) => [
+    ...lines.filter((line) => line.name !== GUESSED).map((line) => [
       capital(line.name.replaceAll("_", " ")),
       count(line.quantity),
       `× ${money(line.per_million, 2)}`,
@@ -81,6 +85,7 @@ function show(rows) {
     ? empty("This usage is an estimate", "The provider reported no usage. If it does so later, a correction has the arithmetic.")
     : empty("No prices were recorded", "The caller reported only the amounts, or the plan has no price for this model.");
   const rounding = h("small", {}, "The prices are those of the plan that admitted the request. The cost is rounded up to a millionth.");
+  const isGuess = whole.arithmetic?.lines.some((line) => line.name === GUESSED);
   const legs = rows.flatMap((row) => (row.legs ?? []).map((leg) => ({ row, leg })));
   const booked = table("Bookings", legs, [
     { title: "Time", kind: "minor", cell: ({ row }) => time(row.at, "second") },
@@ -97,13 +102,13 @@ function show(rows) {
   const reverse = isBooked && may("reverseRequest") && button("Refund", () => reverseRequest(whole.id ?? "", currency !== undefined));
   return [
     tiles([
-      currency !== undefined && { title: "Cost", figure: exactMoney(added("micros"), currency), note: isEstimate && "estimated" },
+      currency !== undefined && { title: "Cost", figure: exactMoney(added("micros"), currency), note: isEstimate ? "estimated" : isGuess && "guessed" },
       { title: "Tokens", figure: count(added("tokens")) },
       tookMs !== undefined && { title: "Took", figure: tookMs < 1000 ? `${tookMs} ms` : `${(tookMs / 1000).toFixed(1)} s` },
       { title: "Booked", figure: time(rows[0].at, "minute"), note: [whole.status !== undefined && "Status ", outcome(whole)] },
     ]),
     columns(
-      card("How the price comes about", whole.arithmetic ? stack(priceTable(whole.arithmetic, currency), rounding) : noPrice),
+      card("How the price comes about", whole.arithmetic ? stack(isGuess && guessedPrice(), priceTable(whole.arithmetic, currency), rounding) : noPrice),
       card("Details", details(whole), reverse),
     ),
     legs.length > 0 && card("Booked on these limits", booked),

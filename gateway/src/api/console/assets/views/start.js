@@ -2,12 +2,13 @@
 //
 // The key's secret is only in this view. So its links open a new tab.
 
-import { ownAmount } from "../actions/amounts.js";
+import { ownAmount, withWarning } from "../actions/amounts.js";
 import { secretOnce } from "../actions/keys.js";
 import { addressOf } from "../app/address.js";
 import { Problem, absent, get, send } from "../app/api.js";
 import { chat, findModels, withUsualApi } from "../app/models.js";
 import { me } from "../app/session.js";
+import { guessedPrice } from "../panels/prices.js";
 import { callout, card, empty, heading, row, soft, stack } from "../parts/blocks.js";
 import { field, form, input } from "../parts/controls.js";
 import { h, newId, replace } from "../parts/dom.js";
@@ -86,9 +87,9 @@ async function budgetStep(done) {
   const fields = [teamField, field(`Budget (${unitName("micros")})`, budget, `The team’s amount of the limit ${limit}.`)];
   return stepForm(fields, "Set budget", async () => {
     const [tenant, amount] = [team.value.trim(), fromTyped(budget.value, "micros")];
-    await send("PUT", "amounts", { subject: { limit, tenant }, amount });
+    const answer = await send("PUT", "amounts", { subject: { limit, tenant }, amount });
     const more = link("See the team", addressOf("subject", { tenant }));
-    done(say("good", `The budget ${limit} of `, name(tenant), ` is now ${amount}. `, more), tenant);
+    done(say(answer.warning ? "warn" : "good", `The budget ${limit} of `, name(tenant), withWarning(` is now ${amount}.`, answer), " ", more), tenant);
   });
 }
 
@@ -120,13 +121,14 @@ function requestStep(secret, models) {
   const fields = [field("Model", model, "Your provider charges for this request."), field("Message", message), list];
   return stepForm(fields, "Send request", async () => {
     const chosen = model.value.trim();
-    const { text, cost, id } = await chat(secret, models.find((one) => one.id === chosen) ?? withUsualApi(chosen), message.value);
+    const { text, cost, isGuess, id } = await chat(secret, models.find((one) => one.id === chosen) ?? withUsualApi(chosen), message.value);
     return [
       say("good", "The key works. ", id && link("See the request", addressOf("request", { id }))),
       facts([
         ["Response", text || soft("The model wrote no text.")],
         ["Cost", cost ? h("b", {}, cost) : soft("The gateway reported no cost.")],
       ]),
+      isGuess && guessedPrice(),
     ];
   });
 }

@@ -1,0 +1,84 @@
+//! What works under the first plan, without an edit.
+
+use super::*;
+
+fn sized(model: &str) -> Value {
+    chat(model, false, json!({"stand_in_prompt_tokens": 100_000, "stand_in_tokens": 10}))
+}
+
+#[test]
+fn every_model_works_and_a_guessed_price_says_so() {
+    let home = Home::new();
+    let (_up, key) = (home.start(home.up_with_batches()), home.key());
+    assert!(!home.log().contains("TLS"), "{}", home.log());
+    for (path, model, cost, is_guess) in [
+        (CHAT, "gpt-4o-2024-08-06", "0.250100", false),
+        (CHAT, "gpt-6.3-astra", "", false),
+        ("/v1/messages", "claude-opus-5-5", "0.400200", false),
+        ("/v1/messages", "claude-opus-5-6", "0.400200", true),
+        (CHAT, "new-model", "1.500750", true),
+    ] {
+        let reply = home.post(path, &key, &sized(model));
+        assert!(
+            reply.status == 200 && reply.header("x-holdfast-cost").starts_with(cost),
+            "{model}: {}",
+            reply.header("x-holdfast-cost")
+        );
+        assert_eq!(reply.header("x-holdfast-price").contains("holdfast prices update"), is_guess, "{model}");
+        let row = home.ask(&["usage", "list", reply.header("x-holdfast-reservation")]).stdout;
+        assert_eq!(row.contains("price=guessed"), is_guess, "{row}");
+    }
+    assert!(
+        home.post(CHAT, &key, &chat("new-model", true, json!({})))
+            .header("x-holdfast-price")
+            .starts_with("guessed")
+    );
+    for model in ["gpt-5.4", "gpt-4o", "new-model"] {
+        let search = json!({"model": model, "input": "Hello", "tools": [{"type": "web_search"}]});
+        assert_eq!(home.post("/v1/responses", &key, &search).status, 200, "{model}");
+    }
+    let mut search = sized("claude-haiku-4-5");
+    search["tools"] = json!([{"type": "web_search_20250305", "name": "web_search"}]);
+    assert_eq!(home.post("/v1/messages", &key, &search).status, 200);
+}
+
+#[test]
+fn keys_and_departments_get_budgets_with_warnings_where_they_cannot_be_used() {
+    let home = Home::new();
+    let _up = home.start(home.up("sk"));
+    let warnings = |words: &[&str]| home.ask(words).document()["warnings"].to_string();
+    let create =
+        |budget| home.ask(&["key", "create", "ci", "--tenant", "web", "--budget", budget]).document();
+    let key = create("1.50 USD")["secret"].as_str().unwrap().to_owned();
+    assert_eq!(home.post(CHAT, &key, &sized("new-model")).status, 200);
+    let refused = home.post(CHAT, &key, &sized("new-model"));
+    assert!(refused.status == 429 && refused.body.contains("key-month"), "{}", refused.body);
+
+    home.ask(&["key", "remove", "ci"]).document();
+    let again = create("1 USD");
+    let warning = again["warnings"][0]["problem"].as_str().unwrap();
+    assert!(warning.contains("has used 1.50075 USD of key-month"), "{warning}");
+    home.ask(&warning.split('`').nth(1).unwrap().split(' ').skip(1).collect::<Vec<_>>()).document();
+    assert_eq!(home.post(CHAT, again["secret"].as_str().unwrap(), &sized("gpt-4o")).status, 200);
+
+    let raise = |amount| warnings(&["limit", "set", "team-month", amount, "--tenant", "web"]);
+    assert!(raise("5000 USD").contains("company-month counts the same requests, and ends at 2000.00 USD"));
+    assert_eq!(raise("900 USD"), "null");
+    home.ask(&["tenant", "label", "web", "department=research"]).document();
+    assert_eq!(
+        warnings(&["limit", "set", "department-month", "800 USD", "--label", "department=research"]),
+        "null"
+    );
+    assert!(raise("900 USD").contains("department-month"));
+    assert!(
+        warnings(&["key", "create", "big", "--tenant", "web", "--user", "ada", "--budget", "200 USD"])
+            .contains("person-month")
+    );
+}
+
+#[test]
+fn the_sample_plans_with_money_shorten_a_response_at_the_end_of_a_budget() {
+    for plan in [include_str!("../../../plans/up.yaml"), include_str!("../../../plans/company.yaml")] {
+        assert_eq!(holdfast_ledger::Plan::parse(plan).unwrap().routes[0].min_tokens, Some(1_024));
+    }
+}

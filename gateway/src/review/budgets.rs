@@ -1,0 +1,135 @@
+//! Budgets that give less than their author thinks: a wider budget ends first, or a new key has spent already.
+
+use holdfast_client::{Client, Key, v1};
+use holdfast_proto::ledger::Unit;
+use holdfast_proto::ledger::credential::Holder;
+use holdfast_proto::ledger::labels::{KEY, Labels, LineageId};
+use holdfast_proto::ledger::plan::{LabelSource, Level, Limit, Override, Plan, PlanError, Rule, Scope};
+use holdfast_proto::ledger::record::{Lane, LineageKey};
+use holdfast_proto::money::short_decimal;
+
+use super::Review;
+use super::labels::{has_audience_of, shortest_ms};
+use super::requests::covers;
+
+impl Review {
+    /// The amount of a limit in the plan is above that of a limit that contains it.
+    pub(super) fn out_of_reach(&self, limit: &Limit) -> Option<PlanError> {
+        let amount_of = |limit: &Limit| match limit.rule {
+            Rule::Period { limit, .. } => Some(limit),
+            _ => None,
+        };
+        let (plan, own) = (&self.plan, amount_of(limit)?);
+        // A tier or a tenant may have more of the wider limit.
+        let overrides = || plan.tiers.values().chain(plan.tenants.values().map(|record| &record.overrides));
+        let is_fixed = |wider: &&Limit| overrides().all(|amounts| amounts.get(&wider.id).is_none());
+        let wider =
+            containing(plan, limit).filter(is_fixed).filter_map(|wider| Some((amount_of(wider)?, wider)));
+        let (most, wider) = wider.filter(|(most, _)| *most < own).min_by_key(|(most, _)| *most)?;
+        Some(self.at_limit(limit, &[], ends_first(plan, own, wider, most)))
+    }
+}
+
+/// A warning if a subject cannot use its new amount, because a budget that contains it is smaller. It knows only the budgets that the
+/// client may read.
+pub async fn above_a_wider_budget(
+    client: &Client,
+    plan: &Plan,
+    subject: &LineageId,
+    amount: Override,
+) -> Option<String> {
+    let (limit, Override::Amount { amount, .. }) = (plan.limit(&subject.limit)?, amount) else { return None };
+    // The key of a user spends that user's budgets too.
+    let level = if subject.user.is_some() { Level::User } else { limit.scope.level };
+    let limit = &Limit { scope: Scope { level, ..limit.scope }, ..limit.clone() };
+    containing(plan, limit).next()?;
+    let mut labels = v1::LimitSubject::from(subject).labels;
+    let mut lines = Vec::new();
+    if let Some(tenant) = subject.tenant.as_ref().map(|tenant| tenant.as_str()) {
+        let own = client.tenant_labels_page(Some(tenant), "").await.into_iter().flat_map(|page| page.tenants);
+        labels.extend(own.flat_map(|own| own.labels));
+        let quota = client.quota(tenant, subject.user.as_ref().map(|user| user.as_str())).await;
+        lines.extend(quota.into_iter().flat_map(|quota| quota.lines));
+    }
+    let named = Labels::new(labels.iter().map(|label| (label.name.as_str(), label.value.as_str()))).ok()?;
+    let of_groups = named.filter(|name| plan.source_of(name) == Some(LabelSource::Tenant));
+    lines
+        .extend(client.with_labels(of_groups).quota_global().await.into_iter().flat_map(|quota| quota.lines));
+    let wider = lines
+        .iter()
+        .filter(|line| line.labels.iter().all(|label| labels.contains(label)))
+        .filter_map(|line| {
+            Some((line.limit?, containing(plan, limit).find(|wider| wider.id.as_str() == line.limit_id)?))
+        });
+    let (most, wider) = wider.filter(|(most, _)| *most < amount).min_by_key(|(most, _)| *most)?;
+    Some(ends_first(plan, amount, wider, most))
+}
+
+/// The warnings about the budgets of a key that is about to be created.
+pub async fn about_new_key(client: &Client, plan: &Plan, key: &Key) -> Vec<String> {
+    let mut warnings = Vec::from_iter(spent_by_name(client, plan, key).await);
+    let (user, tenant) = match &key.holder {
+        Holder::Tenant { tenant, user } => (user, Some(tenant.clone())),
+        _ => return warnings,
+    };
+    for (limit, amount) in key.amounts.iter().cloned() {
+        let (user, tenant, lane) = (user.clone(), tenant.clone(), Lane::Enforced);
+        let subject = LineageKey { limit, tenant, user, route: None, model: None, region: None, lane };
+        warnings.extend(
+            above_a_wider_budget(client, plan, &LineageId::new(&subject, &Labels::default()), amount).await,
+        );
+    }
+    warnings
+}
+
+/// A warning if an earlier key with the name of this new one has used a budget. Balances belong to the name.
+async fn spent_by_name(client: &Client, plan: &Plan, key: &Key) -> Option<String> {
+    let (tenant, id) = (key.holder.tenant()?, key.id.as_str());
+    let quota = client.with_labels(Labels::new([(KEY, id)]).ok()?).quota(tenant.as_str(), None).await.ok()?;
+    quota.lines.iter().filter(|line| line.used > 0).find_map(|line| {
+        let limit = plan.limits.iter().find(|limit| limit.id.as_str() == line.limit_id)?;
+        let has_end = line.limit.is_some() || key.amounts.iter().any(|(id, _)| *id == limit.id);
+        (has_end && limit.shape.calendar().is_some() && limit.labels == [KEY]).then(|| {
+            format!(
+                "an earlier key with this name has used {} of {}, and that counts for the new key too; to begin at 0, run \
+                 `holdfast adjust {1} --tenant {tenant} --label key={id} --set-used 0 --reason TEXT`",
+                amount_text(plan, limit.unit, line.used),
+                limit.id
+            )
+        })
+    })
+}
+
+/// The other budgets that count all that a subject of `limit` uses in one of its periods, together in one balance.
+fn containing<'a>(plan: &'a Plan, limit: &'a Limit) -> impl Iterator<Item = &'a Limit> {
+    let length_ms = |limit: &Limit| Some(shortest_ms(limit.shape.calendar()?.period).unwrap_or(u64::MAX));
+    let has_label = |name: &String| {
+        limit.labels.contains(name)
+            || (limit.scope.level > Level::Global && plan.source_of(name) == Some(LabelSource::Tenant))
+    };
+    plan.limits.iter().filter(move |wider| {
+        let (scope, matches) = (wider.scope, &wider.matches);
+        wider.id != limit.id
+            && wider.unit == limit.unit
+            && length_ms(limit).is_some_and(|own| length_ms(wider) >= Some(own))
+            && scope.level <= limit.scope.level
+            && !(scope.route || scope.model || scope.region)
+            && wider.labels.iter().all(has_label)
+            && covers(&matches.route, &limit.matches.route)
+            && covers(&matches.model, &limit.matches.model)
+            && covers(&matches.region, &limit.matches.region)
+            && has_audience_of(wider, limit)
+    })
+}
+
+fn ends_first(plan: &Plan, own: u64, wider: &Limit, most: u64) -> String {
+    let [own, most] = [own, most].map(|amount| amount_text(plan, wider.unit, amount));
+    format!("{own} cannot be used up: {} counts the same requests, and ends at {most}", wider.id)
+}
+
+fn amount_text(plan: &Plan, unit: Unit, amount: u64) -> String {
+    match plan.currency.as_ref().filter(|_| unit == Unit::Micros) {
+        Some(currency) => format!("{} {currency}", short_decimal(amount)),
+        None => format!("{amount} {unit}"),
+    }
+}
