@@ -232,3 +232,64 @@ fn many_alerts_of_one_tenant_do_not_delay_anothers() {
     let messages = slack.until("calm");
     assert_eq!(shown(&messages).iter().position(|text| text.contains("calm")), Some(2), "{messages:#?}");
 }
+
+#[test]
+fn slack_hears_of_spending_raises_and_refusals_once_although_the_leader_is_killed() {
+    let folder = tempfile::tempdir().unwrap();
+    let dev = crate::common::Dev::start(folder.path());
+    let plan = "schema: admissionBudget.v1\ncurrency: USD\nroutes: [{ name: chat, hold_ttl: 10m, usage_deadline: 1s }]\nlimits:\n  \
+                team: { scope: tenant, unit: micros, period: { limit: 10 USD, every: lifetime } }\n  \
+                rate: { scope: tenant, unit: tokens, bucket: { amount: 5 } }\n";
+    let (file, slack) = (folder.path().join("plan.yaml"), Receiver::start());
+    std::fs::write(&file, plan).unwrap();
+    dev.ask(&["plan", "apply", "--force", file.to_str().unwrap()]).document();
+    dev.ask(&["webhook", "set", "--format", "slack", "--url", &slack.slack_url()]).document();
+    let leader = dev.ask(&["status"]).document()["leader"].as_u64().unwrap() as usize - 1;
+    let ask = |words: &[&str]| dev.ask_at((leader + 1) % 3, &[&["--deadline=30s"], words].concat());
+    let reserve = |tenant, amount| ask(&["reserve", tenant, "--route", "chat", "--amount", amount]);
+    let spend = |amount| drop(ask(&["report", "web", "--route", "chat", "--amount", amount]).document());
+
+    let held = [(); 3].map(|()| reserve("web", "micros=3.2 USD").document());
+    assert_eq!(held[2]["tier"], "DEGRADED_HEAVY");
+    held.iter().for_each(|held| drop(ask(&["release", held["id"].as_str().unwrap()]).document()));
+    spend("micros=1 USD");
+    assert_ne!(reserve("web", "micros=9.5 USD").code, 0, "too large for a budget with room");
+    spend("micros=8.1 USD");
+    // From now on, the leader refuses this tenant's requests without the log.
+    assert_ne!(reserve("web", "tokens=9").code, 0);
+    assert_ne!(reserve("web", "micros=1 USD").code, 0);
+    slack.until("Requests are refused");
+    let revision = || ask(&["quota", "web"]).document()["revision"].as_u64().unwrap();
+    eventually("refusals make no entries", || {
+        let before = revision();
+        (0..4).for_each(|_| assert_ne!(reserve("web", "micros=1 USD").code, 0));
+        (revision() == before).then_some(()).ok_or_else(String::new)
+    });
+
+    dev.kill_node(leader);
+    assert!(reserve("web", "micros=1 USD").stderr.contains("team"));
+    ask(&["limit", "set", "team", "20 USD", "--tenant", "web"]).document();
+    spend("micros=10.4 USD");
+    reserve("batch", "micros=9.5 USD").document();
+    eventually("a budget that holds fill is told", || {
+        assert_ne!(reserve("batch", "micros=1 USD").code, 0);
+        json!(slack.state.lock().taken).to_string().contains("`batch`").then_some(()).ok_or_else(String::new)
+    });
+    let mut messages = slack.until("`batch`");
+    // A new leader may repeat a delivery.
+    messages.dedup();
+    let refused = |tenant, amounts| {
+        format!(
+            "*Requests are refused*: `team` of tenant `{tenant}`\nLeft: {amounts} of 10.00 USD.\n\
+             To raise the budget, use the console or run `holdfast limit set team AMOUNT --tenant {tenant}`"
+        )
+    };
+    let wanted = [
+        "*80 % used*: `team` of tenant `web`\n9.10 USD of 10.00 USD.",
+        &refused("web", "0.90 USD. Spent or held: 9.10 USD"),
+        "*80 % used*: `team` of tenant `web`\n19.50 USD of 20.00 USD.",
+        "*95 % used*: `team` of tenant `web`\n19.50 USD of 20.00 USD.",
+        &refused("batch", "0.50 USD. Spent or held: 9.50 USD"),
+    ];
+    assert_eq!(Vec::from_iter(shown(&messages).into_iter().filter(|text| text.contains("`team`"))), wanted);
+}

@@ -349,7 +349,7 @@ impl Tier {
     }
 }
 
-/// Why a command changed nothing. The book checks the reasons in this order.
+/// Why a command changed no balance. The book checks the reasons in this order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// The command is invalid, always or under the plan in force.

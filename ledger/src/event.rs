@@ -30,6 +30,9 @@ pub struct Event {
 /// The `percent` of the [`EventKind::Crossed`] which tells that a lineage will run out. No threshold is 0.
 pub const FORECAST: u8 = 0;
 
+/// The `percent` of the [`EventKind::Crossed`] which tells that a nearly full budget refuses requests. No threshold is above 100.
+pub const REFUSING: u8 = 101;
+
 /// How far a lineage was at an event of its ladder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {
@@ -37,7 +40,8 @@ pub struct Progress {
     pub unit: Unit,
     /// The plan's currency, if the unit is money.
     pub currency: Option<String>,
-    /// What the ladder counts as used. Holds are part of it.
+    /// What the event counts as used. For tokens and money, holds are part of it only in [`REFUSING`], or before
+    /// [`crate::rules::SPENT_ALERTS`].
     pub used: u64,
     /// What the lineage may use in its epoch.
     pub allowed: u64,
@@ -61,13 +65,13 @@ pub struct Act {
 /// What happened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EventKind {
-    /// A lineage crossed a threshold of its ladder; once per lineage, epoch and threshold, unless a reversal arms it again.
+    /// A lineage crossed a threshold of its ladder; once per lineage, epoch and threshold, unless an operator arms it again.
     Crossed {
         /// The lineage.
         lineage: Arc<LineageId>,
         /// Start of its accounting epoch, ms; `None` = `continuous`.
         epoch_start_ms: Option<u64>,
-        /// The threshold, percent; or [`FORECAST`].
+        /// The threshold, percent; or [`FORECAST`], or [`REFUSING`].
         percent: u8,
         /// The tier that begins there; [`Tier::Normal`]: none does.
         tier: Tier,

@@ -455,6 +455,12 @@ pub const RUNS_PER_PAGE_MAX: usize = 128;
 /// The most boot epochs of gateways whose last run is remembered. Only a gateway that was cut off has one.
 pub const LAST_RUNS_KEPT_MAX: usize = 4_096;
 
+/// A budget that refuses a request has an event only if so many percent of it are spent or held. With more room, the request is too large.
+pub(crate) const REFUSING_PERCENT_MIN: u8 = 80;
+
+/// How long holds may fill a budget before its refusals have an event, ms. A route's shorter usage deadline counts instead.
+pub(crate) const HELD_FULL_MS_MAX: u64 = 5 * 60_000;
+
 #[cfg(test)]
 mod tests {
     use super::*;

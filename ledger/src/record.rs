@@ -120,6 +120,8 @@ pub struct Header {
     pub record_began_ms: u64,
     /// The last generation from before [`crate::rules::PLAIN_CHANGES`], once that version is in force.
     pub earlier_generations: u64,
+    /// The same for [`crate::rules::SPENT_ALERTS`].
+    pub unarming_generations: u64,
     /// The digest of the book that the snapshot holds.
     pub digest: u128,
     /// How many records follow the header.
@@ -323,8 +325,10 @@ pub struct Lineage {
     /// The running epoch's overdraft issued minus repaid on its earlier accounts.
     pub past_debt: i128,
     /// Thresholds that were crossed in the running epoch, also those of an earlier ladder: bit p = p percent. Bit 0: the
-    /// forecast was told.
+    /// forecast was told. Bit 101: it was told that the lineage refuses requests.
     pub crossed: u128,
+    /// When it first refused a request while holds made it nearly full, ms; 0: not since it last had room.
+    pub held_full_since_ms: u64,
     /// Overdraft issued minus repaid on archived accounts of all epochs.
     pub archived_debt: i128,
     /// Usage of the running epoch on archived accounts. Negative if one of them holds the correction of another's usage.

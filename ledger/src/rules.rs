@@ -26,6 +26,7 @@
 //! | 11 | the plan key `input_max` |
 //! |   | reversals; an operator's report neither freezes nor is disputed; the used part of an ended boost becomes a grant |
 //! | 12 | the registry |
+//! | 13 | thresholds of tokens and money count what is spent; a larger allowance arms them; the event of a budget that refuses |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -42,7 +43,7 @@ use crate::webhook::Webhook;
 pub const RULES_VERSION_FIRST: u32 = 1;
 
 /// The newest version that this ledger knows.
-pub const RULES_VERSION_MAX: u32 = REGISTRY;
+pub const RULES_VERSION_MAX: u32 = SPENT_ALERTS;
 
 /// The version that brought the plan key `statements_kept`.
 pub const STATEMENTS_KEPT: u32 = 2;
@@ -93,6 +94,10 @@ pub const REGISTRY: u32 = 12;
 /// The version since which a full bucket stays full when it is raised, and a reversal arms thresholds, waits for a dispute, and names its
 /// tenant in its event. Also, nothing comes back of a shard whose usage an operator reports as unknown.
 pub const PLAIN_CHANGES: u32 = 12;
+
+/// The version since which thresholds of tokens and money count what is spent, a larger allowance arms them again, and a budget that
+/// refuses requests has an event.
+pub const SPENT_ALERTS: u32 = 13;
 
 /// What every use of the usage record needs.
 pub static RECORD_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("the usage record") };

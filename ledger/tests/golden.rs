@@ -123,6 +123,7 @@ fn every_command_refusal_and_reason_appears_in_some_script() {
     ];
     let events = [
         "crossed",
+        "refusing",
         "indebted",
         "repaid",
         "forgiven",

@@ -109,6 +109,7 @@ fn lineage(rule: Rule) -> Record {
         past_used: 9,
         past_debt: -10,
         crossed: 1 << 80 | 1 << 95,
+        held_full_since_ms: 0,
         archived_debt: 11,
         archived_used: -12,
         legs: 13,
@@ -139,6 +140,7 @@ fn header() {
         last_row: 0,
         record_began_ms: 0,
         earlier_generations: 0,
+        unarming_generations: 0,
     };
     check(
         Record::Header(header),

@@ -4,7 +4,7 @@ use crate::answer::Answer;
 use crate::book::Book;
 use crate::event::EventKind;
 use crate::ids::ActorName;
-use crate::rules::{PLAIN_CHANGES, RULES_VERSION_MAX};
+use crate::rules::{PLAIN_CHANGES, RULES_VERSION_MAX, SPENT_ALERTS};
 
 impl Book {
     pub(super) fn apply_raise_rules(&mut self, rules_version: u32, actor: Option<&ActorName>) -> Answer {
@@ -27,6 +27,9 @@ impl Book {
         );
         if self.header.rules_version < PLAIN_CHANGES && rules_version >= PLAIN_CHANGES {
             self.header.earlier_generations = self.header.generation;
+        }
+        if self.header.rules_version < SPENT_ALERTS && rules_version >= SPENT_ALERTS {
+            self.header.unarming_generations = self.header.generation;
         }
         let raised = rules_version > self.header.rules_version;
         self.header.rules_version = self.header.rules_version.max(rules_version);

@@ -152,7 +152,9 @@ impl Book {
         self.check_accounts_earlier(Lane::Enforced)?;
         self.check_legs(path)?;
         let unopened = self.touch_path(path, &asked)?;
-        let (amounts, tier) = self.grant(path, &asked, &reserve.request, &unopened)?;
+        let granted = self.grant(path, &asked, &reserve.request, &unopened);
+        let (amounts, tier) =
+            granted.inspect_err(|_| self.note_refusal(path, &reserve.request.amounts_least()))?;
         self.check_new_accounts(&unopened)?;
         let legs = self.hold_path(path, &amounts, unopened);
         let admission =
@@ -225,7 +227,7 @@ impl Book {
     }
 
     /// Advances the path's lineages to now. Lineages that the book does not have are returned, not stored, because a refused
-    /// request changes nothing.
+    /// request opens no account.
     pub(super) fn touch_path(&mut self, path: &mut Path, amounts: &Amounts) -> Result<Unopened, Uncovered> {
         let mut unopened = Unopened::new();
         for place in 0..path.legs.len() {

@@ -1,23 +1,28 @@
-//! The events of a ladder: thresholds that a lineage has reached, and the forecast. Each comes once per epoch, unless a
-//! reversal arms a threshold again.
+//! The events of a ladder: thresholds that a lineage has reached, the forecast, and the first refusal. Each comes once per epoch,
+//! unless it is armed again (`lineage/alerts.rs`).
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use crate::answer::Tier;
-use crate::book::Book;
-use crate::book::reservations::judge::{ratio, reaches};
-use crate::event::{EventKind, FORECAST, Progress};
+use crate::book::accounts::lineage::alerts::{RefusalNews, bit};
+use crate::book::reservations::judge::{ratio, reaches, why_refused};
+use crate::book::{Ask, Book, Path};
+use crate::event::{EventKind, FORECAST, Progress, REFUSING};
 use crate::exact::Exact;
+use crate::limits::HELD_FULL_MS_MAX;
 use crate::plan::{is_forecast_worth_telling, runs_out_ms};
 use crate::record::Lineage;
-use crate::rules::NEIGHBOURS;
-use crate::unit::{Unit, saturate};
+use crate::rules::{NEIGHBOURS, SPENT_ALERTS};
+use crate::unit::{Amounts, Unit, saturate};
 
 impl Book {
     /// Writes the events of a lineage's ladder that are due. `has_spent`: the command has booked usage on it. Only then is
     /// the forecast told. It also changes with time alone, and must not depend on when else the book looks at the lineage.
     pub(crate) fn announce_crossings(&mut self, slot: u32, has_spent: bool) {
+        if self.lineages.find(slot).is_some_and(|row| row.held_full_since_ms > 0 && !row.is_nearly_full()) {
+            self.lineages.get_mut(slot).held_full_since_ms = 0;
+        }
         let Some(row) = self.lineages.find(slot) else { return };
         let Some(ladder) = row.ladder else { return };
         let tiers =
@@ -29,10 +34,13 @@ impl Book {
         if untold == 0 && !may_forecast {
             return;
         }
-        let Some(ratio) = ratio(row, 0) else { return };
+        let Some(ratio) = row.told_ratio(self.held_before(slot, row), self.header.rules_version) else {
+            return;
+        };
         let now_ms = self.header.clock_ms;
         let tells_forecast = may_forecast
-            && pace(row, ratio)
+            && self
+                .pace(row, ratio)
                 .is_some_and(|(used, left, period)| is_forecast_worth_telling(used, left, period, now_ms));
         while untold != 0 {
             let percent = untold.trailing_zeros() as u8;
@@ -55,21 +63,58 @@ impl Book {
 
     /// Lets the thresholds that a lineage is below come again in its epoch.
     pub(crate) fn arm_thresholds(&mut self, slot: u32) {
-        let Some(ratio) = ratio(self.lineages.get(slot), 0) else { return };
-        let below = (1..=127).filter(|percent| !reaches(*percent, ratio));
-        self.lineages.get_mut(slot).crossed &= !below.fold(0, |all, percent| all | bit(percent));
+        let held_before = self.held_before(slot, self.lineages.get(slot));
+        self.lineages.get_mut(slot).arm(held_before, self.header.rules_version);
+    }
+
+    /// What is new if a lineage is asked for an amount on a path. `None`: it does not refuse, or that is known.
+    pub(crate) fn news_of(&self, ask: &Ask<'_>, path: &Path, now_ms: u64) -> Option<RefusalNews> {
+        let route =
+            &self.plan().filter(|_| self.header.rules_version >= SPENT_ALERTS)?.plan.routes[path.route];
+        let reason = why_refused(ask).filter(|_| self.freeze_on(path).is_none())?;
+        ask.lineage.news_of_refusal(
+            reason,
+            ask.held_before,
+            now_ms,
+            route.usage_deadline_ms.min(HELD_FULL_MS_MAX),
+        )
+    }
+
+    /// Notes the refusal of a request on the budgets that refuse it. The path's lineages were touched.
+    #[cold]
+    pub(crate) fn note_refusal(&mut self, path: &Path, least: &Amounts) {
+        let now_ms = self.header.clock_ms;
+        for (slot, unit) in path.legs.iter().filter_map(|leg| Some((leg.slot()?, leg.unit))) {
+            if self.header.rules_version < SPENT_ALERTS {
+                return;
+            }
+            // A lowered limit may have reached a threshold. Its event must come first, since it arms the event of a refusal.
+            self.announce_crossings(slot, false);
+            let lineage = self.lineages.get(slot);
+            let ask = Ask { lineage, amount: least.get(unit), held_before: self.held_before(slot, lineage) };
+            match self.news_of(&ask, path, now_ms).zip(ratio(lineage, 0)) {
+                Some((RefusalNews::HeldFull, _)) => self.lineages.get_mut(slot).held_full_since_ms = now_ms,
+                Some((RefusalNews::Refusing, ratio)) => self.announce(slot, REFUSING, Tier::Normal, ratio),
+                None => {}
+            }
+        }
     }
 
     #[cold]
     fn announce(&mut self, slot: u32, percent: u8, tier: Tier, ratio: (u128, u128)) {
-        self.lineages.get_mut(slot).crossed |= bit(percent);
+        let row = self.lineages.get_mut(slot);
+        if percent != FORECAST {
+            row.crossed &= !bit(REFUSING);
+        }
+        row.crossed |= bit(percent);
         let row = self.lineages.get(slot);
-        let progress = (self.header.rules_version >= NEIGHBOURS).then(|| Box::new(self.progress(row, ratio)));
+        let progress =
+            (self.header.rules_version >= NEIGHBOURS).then(|| Box::new(self.progress(row, percent, ratio)));
         let (lineage, epoch_start_ms) = (Arc::clone(&row.key), row.current.epoch_start_ms);
         self.push_event(EventKind::Crossed { lineage, epoch_start_ms, percent, tier, progress });
     }
 
-    fn progress(&self, row: &Lineage, ratio: (u128, u128)) -> Progress {
+    fn progress(&self, row: &Lineage, percent: u8, ratio: (u128, u128)) -> Progress {
         let of_money = self.plan().filter(|_| row.unit == Unit::Micros);
         Progress {
             unit: row.unit,
@@ -77,21 +122,19 @@ impl Book {
             used: saturate(ratio.0),
             allowed: saturate(ratio.1),
             epoch_end_ms: row.epoch_end_ms,
-            runs_out_ms: pace(row, ratio)
+            runs_out_ms: self
+                .pace(row, ratio)
+                .filter(|_| percent != REFUSING)
                 .and_then(|(used, left, period)| runs_out_ms(used, left, period, self.header.clock_ms)),
         }
     }
-}
 
-/// What a lineage has used in its epoch, what is left, and the epoch. Holds count as left, since most of a hold returns.
-/// Repaid debt of earlier epochs counts as neither. `None`: the lineage has no epoch with an end.
-fn pace(row: &Lineage, (taken, allowance): (u128, u128)) -> Option<(u64, u64, Range<u64>)> {
-    let used = taken.saturating_sub(row.held()).saturating_sub(row.earlier_repaid);
-    let left = allowance.saturating_sub(used.plus(row.earlier_repaid));
-    Some((saturate(used), saturate(left), row.current.epoch_start_ms?..row.epoch_end_ms?))
-}
-
-/// The bit of a threshold in [`Lineage::crossed`].
-fn bit(percent: u8) -> u128 {
-    1 << percent.min(127)
+    /// What a lineage has used in its epoch, what is left, and the epoch. Holds count as left, since most of a hold returns.
+    /// Repaid debt of earlier epochs counts as neither. `None`: the lineage has no epoch with an end.
+    fn pace(&self, row: &Lineage, (taken, allowance): (u128, u128)) -> Option<(u64, u64, Range<u64>)> {
+        let held = if row.tells_spending(self.header.rules_version) { 0 } else { row.held() };
+        let used = taken.saturating_sub(held).saturating_sub(row.earlier_repaid);
+        let left = allowance.saturating_sub(used.plus(row.earlier_repaid));
+        Some((saturate(used), saturate(left), row.current.epoch_start_ms?..row.epoch_end_ms?))
+    }
 }

@@ -6,7 +6,7 @@ use holdfast_ledger::adjust::{Adjustment, AdjustmentReceipt, Standing};
 use holdfast_ledger::answer::{Answer, Receipt, Refusal, Rejection, Tier};
 use holdfast_ledger::credential::{Credential, CredentialRow, Holder};
 use holdfast_ledger::dispute::Dispute;
-use holdfast_ledger::event::{EventKind, FORECAST, Progress};
+use holdfast_ledger::event::{EventKind, FORECAST, Progress, REFUSING};
 use holdfast_ledger::loss::LimitLoss;
 use holdfast_ledger::query::{Drain, EpochStatement, QuotaLine, RolledBack};
 use holdfast_ledger::record::{Account, Columns, Lane, Record};
@@ -305,8 +305,11 @@ pub fn event(kind: &EventKind) -> String {
         // The events of `notify`, with their amounts.
         EventKind::Crossed { lineage, percent, tier: Tier::Normal, progress: Some(progress), .. } => {
             let Progress { unit, currency, used, allowed, runs_out_ms, .. } = progress.as_ref();
-            let what =
-                if *percent == FORECAST { "forecast".to_owned() } else { format!("crossed {percent}%") };
+            let what = match *percent {
+                FORECAST => "forecast".to_owned(),
+                REFUSING => "refusing".to_owned(),
+                _ => format!("crossed {percent}%"),
+            };
             let unit = currency.as_ref().map_or_else(|| unit.to_string(), |code| format!("{unit} {code}"));
             let runs_out =
                 runs_out_ms.map_or_else(String::new, |at_ms| format!(", runs out {}", time::show(at_ms)));

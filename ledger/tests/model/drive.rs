@@ -153,7 +153,22 @@ impl<'s> Run<'s> {
                 return Err(difference(at, format!("a restored book answers otherwise than {answer:#?}")));
             }
             if let (0, Some(previewed)) = (at, &preview) {
-                check_preview(previewed.as_ref(), &answer).map_err(|text| difference(at, text))?;
+                check_preview(previewed.as_ref().map(|(refusal, _)| refusal), &answer)
+                    .map_err(|text| difference(at, text))?;
+                // A threshold that is told first arms the event, which a preview does not know.
+                let own = self.book.events_from(0).filter(|event| event.revision == self.book.revision());
+                let mut told = own.filter_map(|event| match event.kind {
+                    EventKind::Crossed { percent, .. } => Some(percent),
+                    _ => None,
+                });
+                if told.next() == Some(holdfast_ledger::event::REFUSING)
+                    && !matches!(previewed, Some((_, true)))
+                {
+                    return Err(difference(
+                        at,
+                        "a leader would have kept this refusal and its event out of the log".to_owned(),
+                    ));
+                }
             }
             if let Some(tamper) = self.tamper {
                 tamper(first + at, &mut answer);
@@ -201,11 +216,11 @@ impl<'s> Run<'s> {
     }
 
     /// The preview of a reserve, if it must agree with the answer: that is, if no timer is due before the entry.
-    fn preview(&self, command: Option<&Command>) -> Option<Option<Refusal>> {
+    fn preview(&self, command: Option<&Command>) -> Option<Option<(Refusal, bool)>> {
         let (Command::Reserve(reserve), labels) = (command?.plain(), command?.labels()) else { return None };
         let due = self.book.next_timer_ms().is_some_and(|due| due <= self.stamp_ms);
         let known = self.book.reservation(reserve.id, self.stamp_ms).is_some();
-        (!due && !known).then(|| self.book.preview_with(reserve, labels, self.stamp_ms))
+        (!due && !known).then(|| self.book.preview_news(reserve, labels, self.stamp_ms))
     }
 
     /// The bounds that a leader would add, for the calendars in force and for those of plans in the entry.

@@ -116,10 +116,12 @@ impl Refuser {
             if self.under_way.lock().contains_key(&reserve.id) {
                 continue;
             }
-            match book.preview_with(reserve, commands[*place].labels(), at_ms) {
+            match book.preview_news(reserve, commands[*place].labels(), at_ms) {
                 // A log entry may carry the epoch bounds that the book lacks. A full book must show in the log.
-                Some(Refusal::Overloaded { .. } | Refusal::OverShare { .. }) => {}
-                Some(refusal) => {
+                Some((Refusal::Overloaded { .. } | Refusal::OverShare { .. }, _)) => {}
+                // The first refusal of a budget has an event, also if another limit has marked the scope.
+                Some((_, true)) => {}
+                Some((refusal, false)) => {
                     self.suspect(&reserve.request, &refusal);
                     refused.push((*place, Refused { refusal, revision, at_ms }));
                 }

@@ -1,10 +1,10 @@
 //! An event as a message for people, in the form that Slack's incoming webhooks take.
 
-use holdfast_ledger::event::{Event, EventKind, FORECAST, Progress};
+use holdfast_ledger::event::{Event, EventKind, FORECAST, Progress, REFUSING};
 use holdfast_ledger::plan::Plan;
 use holdfast_ledger::unit::{Amounts, Unit};
 use holdfast_ledger::usage::refund::Refund;
-use holdfast_proto::convert::events::encode_event;
+use holdfast_proto::convert::events::{encode_event, raise_command};
 use holdfast_proto::json::words::grouped_wide;
 use holdfast_proto::money::{MICROS_IN_ONE, short_decimal};
 use holdfast_proto::v1;
@@ -42,12 +42,26 @@ fn message(event: &Event, plan: Option<&Plan>) -> Text {
     }
     match &event.kind {
         EventKind::Crossed { lineage, epoch_start_ms, percent, progress, .. } => {
-            let mut text =
-                about(&if *percent == FORECAST { "Forecast".into() } else { format!("{percent} % used") });
+            let mut text = about(&match *percent {
+                FORECAST => "Forecast".into(),
+                REFUSING => "Requests are refused".into(),
+                _ => format!("{percent} % used"),
+            });
             if let Some(progress) = progress {
                 let calendar = plan.and_then(|plan| plan.limit(&lineage.limit)?.shape.calendar());
                 let zone = calendar.and_then(|calendar| TimeZone::get(&calendar.zone).ok());
+                if *percent == REFUSING {
+                    let left = amount(
+                        progress.unit,
+                        progress.allowed.saturating_sub(progress.used),
+                        progress.currency.as_deref(),
+                    );
+                    text.words(&format!("Left: {left}. Spent or held: "));
+                }
                 text.words(&progress_text(progress, *epoch_start_ms, &zone.unwrap_or(TimeZone::UTC)));
+            }
+            if *percent == REFUSING {
+                text.words("\nTo raise the budget, use the console or run ").name(&raise_command(lineage));
             }
             text
         }

@@ -2,7 +2,7 @@
 
 use holdfast_ledger::adjust::{Adjust, Adjustment, AdjustmentReceipt};
 use holdfast_ledger::answer::Tier;
-use holdfast_ledger::event::{Event, EventKind, FORECAST, Progress};
+use holdfast_ledger::event::{Event, EventKind, FORECAST, Progress, REFUSING};
 use holdfast_ledger::ids::{ActorName, TenantId};
 use holdfast_ledger::labels::{AmountVersion, Labels, LineageId};
 use holdfast_ledger::plan::Override;
@@ -218,17 +218,39 @@ fn described(kind: &EventKind) -> v1::Event {
     }
 }
 
-/// An event of a ladder: a threshold or the forecast.
+/// The command that gives a lineage another amount. It leaves out names that need quotes, because a chat may change the text before
+/// somebody pastes it into a shell.
+pub fn raise_command(lineage: &LineageId) -> String {
+    let flags = super::labels::subject_flags(&lineage.into());
+    format!(
+        "holdfast limit set {} AMOUNT{}",
+        lineage.limit,
+        if flags.contains('\'') { " SUBJECT" } else { &flags }
+    )
+}
+
+/// An event of a ladder: a threshold, the forecast or a refusal.
 fn crossed(lineage: &LineageId, percent: u8, tier: Tier, progress: Option<&Progress>) -> v1::Event {
     let mut wire = about(lineage);
     let mut says = Vec::new();
-    wire.kind = if percent == FORECAST { "FORECAST" } else { "CROSSED" }.into();
-    wire.percent = (percent != FORECAST).then_some(percent.into());
+    wire.percent = (1..=100).contains(&percent).then_some(percent.into());
+    wire.kind = match percent {
+        FORECAST => "FORECAST",
+        REFUSING => "REFUSING",
+        _ => "CROSSED",
+    }
+    .into();
+    says.extend(wire.percent.map(|percent| format!("{percent} % used")));
     if tier != Tier::Normal {
         wire.tier = tier.number();
-        says.push(format!("{percent} % used: {} begins", tier.as_str()));
-    } else if percent != FORECAST {
-        says.push(format!("{percent} % used"));
+    }
+    if let Some(Progress { unit, currency, used, allowed, .. }) = progress.filter(|_| percent == REFUSING) {
+        let left =
+            amounts_in_words(&Amounts::NONE.with(*unit, allowed.saturating_sub(*used)), currency.as_deref());
+        says.push(format!(
+            "requests are refused, with {left} left; to raise it, run `{}`",
+            raise_command(lineage)
+        ));
     }
     if let Some(Progress { unit, currency, used, allowed, epoch_end_ms, runs_out_ms }) = progress.cloned() {
         (wire.unit, wire.currency) = (unit.number(), currency);

@@ -983,7 +983,7 @@ pub struct Event {
     /// Start of the accounting epoch.
     #[prost(uint64, optional, tag = "12")]
     pub epoch_start_ms: ::core::option::Option<u64>,
-    /// CROSSED: the threshold, and the tier that begins there, if one does.
+    /// CROSSED: the threshold, and the tier that has this threshold, if one does.
     #[prost(uint32, optional, tag = "13")]
     pub percent: ::core::option::Option<u32>,
     #[prost(enumeration = "Tier", tag = "14")]
@@ -1033,7 +1033,8 @@ pub struct Event {
     /// The labels of the subject. TENANT_LABELS_SET: all labels of the tenant.
     #[prost(message, repeated, tag = "70")]
     pub labels: ::prost::alloc::vec::Vec<Label>,
-    /// CROSSED and FORECAST, since rules version 10: what is used or held, and what may be used in the epoch, in `unit`.
+    /// CROSSED, FORECAST and REFUSING, since rules version 10: what is used, and what may be used in the epoch, in `unit`. Held tokens
+    /// and money count as used only in REFUSING, or before rules version 13.
     #[prost(uint64, optional, tag = "80")]
     pub used: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "81")]
@@ -17935,6 +17936,9 @@ pub struct StoredHeader {
     /// Since rules version 12: the last generation that was made under an earlier version.
     #[prost(uint64, tag = "22")]
     pub earlier_generations: u64,
+    /// The same for rules version 13.
+    #[prost(uint64, tag = "23")]
+    pub unarming_generations: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredPlan {
@@ -18001,6 +18005,7 @@ pub struct StoredLineage {
     pub earlier_repaid: ::core::option::Option<Wide>,
     #[prost(message, optional, tag = "16")]
     pub past_debt: ::core::option::Option<SignedWide>,
+    /// Percentages. 0 stands for the forecast, and since rules version 13, 101 for a refusal.
     #[prost(uint32, repeated, tag = "17")]
     pub crossed: ::prost::alloc::vec::Vec<u32>,
     #[prost(message, optional, tag = "18")]
@@ -18029,6 +18034,9 @@ pub struct StoredLineage {
     /// The current epoch's capacity in gateways' shards that are not closed.
     #[prost(message, optional, tag = "31")]
     pub in_shards: ::core::option::Option<Wide>,
+    /// Since rules version 13: when it first refused a request while holds made it nearly full.
+    #[prost(uint64, tag = "32")]
+    pub held_full_since_ms: u64,
 }
 /// An active boost.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

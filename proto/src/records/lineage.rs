@@ -14,10 +14,10 @@ convert! {
     Lineage <=> StoredLineage {
         key, unit, kind, rule, ladder, overdraft_max, seen_generation, replayed_ms, refill_remainder,
         epoch_first, epoch_end_ms, current, debt, debt_generation, carried_in, earlier_repaid,
-        past_used, past_debt, archived_debt, archived_used, legs, drop_at_ms, in_shards;
+        past_used, past_debt, archived_debt, archived_used, legs, drop_at_ms, in_shards, held_full_since_ms;
         encode {
             slot: 0,
-            crossed: (0..=100).filter(|percent| *crossed & (1 << percent) != 0).collect(),
+            crossed: (0..=101).filter(|percent| *crossed & (1 << percent) != 0).collect(),
             net_grants: operated.as_ref().and_then(|operated| signed_wide(operated.net)),
             boosts: operated.iter().flat_map(|operated| &operated.boosts).map(Into::into).collect(),
         }
@@ -52,7 +52,7 @@ impl From<&LineageId> for v1::StoredLineageKey {
 
 fn decode_crossed(percents: &[u32]) -> Result<u128, FieldError> {
     percents.iter().try_fold(0, |crossed, percent| match percent {
-        0..=100 => Ok(crossed | 1 << percent),
+        0..=101 => Ok(crossed | 1 << percent),
         _ => Err(FieldError::new("crossed", format!("has {percent} percent"))),
     })
 }

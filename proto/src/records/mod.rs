@@ -94,7 +94,7 @@ variants! {
 convert! {
     Header <=> StoredHeader {
         index, term, revision, clock_ms, id_floor_ms, generation, rules_version, event_sequence,
-        statements_from_ms, last_row, record_began_ms, earlier_generations, digest, records,
+        statements_from_ms, last_row, record_began_ms, earlier_generations, unarming_generations, digest, records,
     }
     // Only the document is stored. The plan is parsed from it again.
     PublishedPlan <=> StoredPlan {

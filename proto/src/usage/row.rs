@@ -4,11 +4,13 @@
 
 use std::sync::Arc;
 
+use holdfast_ledger::answer::Tier;
 use holdfast_ledger::answer::{Receipt, State};
+use holdfast_ledger::event::EventKind;
 use holdfast_ledger::event::{Event, Statement};
 use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::record::{Columns, Lane};
-use holdfast_ledger::rules::PLAIN_CHANGES;
+use holdfast_ledger::rules::{PLAIN_CHANGES, SPENT_ALERTS};
 use holdfast_ledger::usage::reversal::Reverse;
 use holdfast_ledger::usage::{Booking, BookingKind, Content, Row, RowLeg, Who};
 use holdfast_ledger::{Amounts, Unit};
@@ -120,7 +122,15 @@ pub fn put_row_by_rules(
         Content::Ended(receipt) => put_ending(out, receipt, of),
         Content::Booking(booking) => put_booking(out, booking, reversal, of),
         Content::Event(event) => {
-            let event = history_event(event);
+            let (kind, mut event) = (&event.kind, history_event(event));
+            // Members of earlier releases store the same row.
+            if let (
+                EventKind::Crossed { tier: tier @ (Tier::DegradedLight | Tier::DegradedHeavy), .. },
+                ..SPENT_ALERTS,
+            ) = (kind, rules_version)
+            {
+                event.text = event.text.replacen(" used", &format!(" used: {} begins", tier.as_str()), 1);
+            }
             put_number(out, field::KIND, UsageKind::Event as u64);
             for (field, name) in [(field::TENANT, &event.tenant), (field::USER, &event.user)] {
                 put_text(out, field, Some(name.as_str()).filter(|name| !name.is_empty()));

@@ -662,7 +662,8 @@ impl Random {
             earlier_repaid: self.wide(),
             past_used: self.signed(),
             past_debt: self.signed(),
-            crossed: self.0.random::<u128>() & ((1 << 101) - 1),
+            crossed: self.0.random::<u128>() & ((1 << 102) - 1),
+            held_full_since_ms: self.0.random(),
             archived_debt: self.signed(),
             archived_used: self.signed(),
             legs: self.0.random(),
@@ -859,6 +860,7 @@ impl Random {
                 last_row: 0,
                 record_began_ms: 0,
                 earlier_generations: 0,
+                unarming_generations: self.0.random(),
             }),
             1 => Record::Plan(PublishedPlan {
                 generation: self.number(),

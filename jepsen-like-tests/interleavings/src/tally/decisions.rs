@@ -49,6 +49,24 @@ impl Balance {
         matches!(self.given(), Some(Rule::Period { limit, .. }) if self.allowance(limit) > 0)
     }
 
+    /// How much of a total is used, in whole percent. `None`: it has no thresholds.
+    pub(super) fn percent_used(&self, with_holds: bool) -> Option<i128> {
+        let Some(Rule::Period { limit, .. }) = self.given().filter(|_| self.has_thresholds()) else {
+            return None;
+        };
+        let used = self.used - self.in_shards() - if with_holds { 0 } else { self.held };
+        Some((used.max(0) + self.earlier_repaid) * 100 / self.allowance(limit))
+    }
+
+    /// What a total gives in its epoch.
+    pub(super) fn gives(&self) -> i128 {
+        match self.given() {
+            Some(Rule::Period { limit, .. }) => self.allowance(limit).max(0),
+            Some(Rule::Unlimited { .. }) => i128::MAX,
+            _ => 0,
+        }
+    }
+
     /// The tier after an additional amount.
     pub(super) fn tier_with(&self, more: i128) -> Tier {
         let Some(Rule::Period { limit, .. }) = self.given() else { return Tier::Normal };

@@ -17,6 +17,7 @@ pub type Place = usize;
 pub struct Lineage {
     /// Its limit.
     pub limit: &'static str,
+    pub(super) unit: holdfast_ledger::Unit,
     /// Its lane.
     pub lane: Lane,
     /// The dimensions that key its limit.
@@ -40,12 +41,30 @@ impl Lineage {
 
     /// Sets its rule from now on, with the limit's own rule. `None`: the plan does not have its limit.
     pub(super) fn set_rule(&mut self, rules: Option<(Rule, Rule)>, at_ms: u64) {
+        let before = self.standing();
         for balance in self.balance.iter_mut().chain(&mut self.unused) {
             balance.change(rules.map(|(rule, _)| rule), at_ms);
         }
+        self.arm_if_better((before.0, i128::MIN));
         if let (None, Some((rule, own))) = (&self.balance, rules) {
             self.balance = Some(Balance::open(&own, rule, at_ms));
             self.unused = self.balance.clone().filter(|_| self.scope.iter().any(|of| of.has_values()));
+        }
+    }
+
+    /// What it gives, and what it has used.
+    pub(super) fn standing(&self) -> (i128, i128) {
+        self.balance.as_ref().map_or((0, 0), |balance| (balance.gives(), balance.used))
+    }
+
+    /// Arms its events if it gives more or has used less than before an operator's command.
+    pub(super) fn arm_if_better(&mut self, (gave, used): (i128, i128)) {
+        if let Some(balance) = self
+            .balance
+            .as_ref()
+            .filter(|balance| balance.gives() > gave || (balance.used < used && balance.gives() > 0))
+        {
+            self.announced.arm(balance, self.unit);
         }
     }
 
@@ -75,6 +94,7 @@ impl Lineages {
             for lane in lanes {
                 rows.extend(subjects.iter().map(|subject| Lineage {
                     limit: limit.id,
+                    unit: limit.unit,
                     lane: *lane,
                     scope: limit.scope,
                     subject,
@@ -107,17 +127,19 @@ impl Lineages {
     /// Takes back usage of the epoch with this start. If that changes nothing, the ledger need not have the lineage.
     pub(super) fn reverse(&mut self, place: Place, epoch_start_ms: u64, amount: u64, now_ms: u64) {
         let row = &mut self.rows[place];
+        let before = row.standing();
         let Some(balance) = &mut row.balance else { return };
-        let used = balance.used;
         row.touched |= balance.reverse(epoch_start_ms, amount, now_ms);
-        if balance.used < used && balance.has_thresholds() {
-            row.announced.arm(balance);
-        }
+        row.arm_if_better(before);
     }
 
     /// The lineage at a place.
     pub fn at(&self, place: Place) -> &Lineage {
         &self.rows[place]
+    }
+
+    pub(super) fn at_mut(&mut self, place: Place) -> &mut Lineage {
+        &mut self.rows[place]
     }
 
     /// The place of a lineage that the ledger names.

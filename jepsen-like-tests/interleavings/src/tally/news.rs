@@ -1,12 +1,12 @@
 //! Predicts events: each occurs once and in time, and their numbers have no gap.
 
-use holdfast_ledger::answer::Tier;
+use holdfast_ledger::answer::{Reason, Tier};
 use holdfast_ledger::dispute::DisputeStep;
-use holdfast_ledger::event::{Event, EventKind};
+use holdfast_ledger::event::{Event, EventKind, REFUSING};
 use holdfast_ledger::ids::{AdjustmentId, ShardId};
 use holdfast_ledger::shard::{ShardKeyId, ShardStep};
 use holdfast_ledger::usage::refund::{REVERSED, Refund};
-use holdfast_ledger::{Amounts, ReservationId};
+use holdfast_ledger::{Amounts, ReservationId, Unit};
 
 use super::balance::Balance;
 use super::balance::Passed;
@@ -60,23 +60,57 @@ pub(super) struct Announced {
     armed: u8,
     /// Whether time alone has changed the lineage in this entry.
     woken: bool,
+    /// Whether a refusal was told, and nothing has armed that since.
+    refusing: bool,
+    /// Whether the running command is a refusal that has an event, unless one was told.
+    refuses: bool,
+    /// Since when it has refused requests, and holds have kept it nearly full.
+    held_since_ms: Option<u64>,
 }
 
 impl Announced {
-    /// After a reversal, the thresholds that a balance is below may come again. That begins after the reversal's own events, which may
-    /// have a threshold that an earlier change of the rules has reached.
-    pub(super) fn arm(&mut self, balance: &Balance) {
-        self.armed = !thresholds_of(balance);
+    /// After a reversal or a raise, the thresholds that a balance is below may come again. That begins after the command's own events, which
+    /// may have a threshold that an earlier change of the rules has reached.
+    pub(super) fn arm(&mut self, balance: &Balance, unit: Unit) {
+        self.armed = !thresholds_of(balance, unit);
+        (self.refusing, self.held_since_ms) = (false, None);
+    }
+
+    /// Notes that the lineage refuses a request. `patience_ms`: how long holds may fill it without an event.
+    pub(super) fn refuse(
+        &mut self,
+        balance: &Balance,
+        unit: Unit,
+        reason: Reason,
+        now_ms: u64,
+        patience_ms: u64,
+    ) {
+        let Some(spent) = balance.percent_used(counts_holds(unit)) else { return };
+        self.refuses = match reason {
+            Reason::NeverFits => spent >= 100,
+            _ if spent >= NEARLY_FULL => true,
+            _ if !is_nearly_full(balance) => false,
+            _ if self.refusing && self.held_since_ms.is_none() => false,
+            _ => now_ms - *self.held_since_ms.get_or_insert(now_ms) >= patience_ms,
+        };
     }
 }
 
+/// From so many percent on, a refusal is the budget's fault.
+const NEARLY_FULL: i128 = 80;
+
+fn is_nearly_full(balance: &Balance) -> bool {
+    balance.percent_used(true).is_some_and(|percent| percent >= NEARLY_FULL)
+}
+
+fn counts_holds(unit: Unit) -> bool {
+    !matches!(unit, Unit::Tokens | Unit::Micros)
+}
+
 /// A bit for each threshold that a balance has reached.
-fn thresholds_of(balance: &Balance) -> u8 {
-    match balance.tier_with(0) {
-        Tier::Normal => 0,
-        Tier::DegradedLight => 1,
-        Tier::DegradedHeavy => 3,
-    }
+fn thresholds_of(balance: &Balance, unit: Unit) -> u8 {
+    let used = balance.percent_used(counts_holds(unit)).unwrap_or(0);
+    LADDER.iter().enumerate().map(|(at, (percent, _))| u8::from(used >= i128::from(*percent)) << at).sum()
 }
 
 /// The events so far, and the expected ones.
@@ -136,8 +170,10 @@ impl Tally {
             }
             if known.epoch != balance.epoch_first {
                 (known.epoch, known.told, known.reached, known.owed) = (balance.epoch_first, 0, 0, 0);
+                (known.refusing, known.held_since_ms) = (false, None);
             }
-            let reached = thresholds_of(balance);
+            known.held_since_ms = known.held_since_ms.filter(|_| is_nearly_full(balance));
+            let reached = thresholds_of(balance, row.unit);
             known.reached |= reached;
             if touched {
                 known.owed |= reached;
@@ -170,15 +206,15 @@ impl Tally {
         }
         let mut silent = None;
         for (place, row) in self.lineages.iter_mut() {
-            if row.announced.owed & !row.announced.told != 0 {
+            let known = &mut row.announced;
+            if known.owed & !known.told != 0 || (std::mem::take(&mut known.refuses) && !known.refusing) {
                 silent = Some(place);
             }
-            let known = &mut row.announced;
             let kept = !std::mem::take(&mut known.armed);
             (known.owed, known.told, known.reached) = (0, known.told & kept, known.reached & kept);
         }
         if let Some(row) = silent.map(|place| self.lineages.at(place)) {
-            let what = format!("{} of {:?}: a threshold", row.limit, row.subject);
+            let what = format!("{} of {:?}: a threshold or a refusal", row.limit, row.subject);
             self.find(Kind::Events, || format!("missing event: {what}"));
         }
     }
@@ -196,10 +232,14 @@ impl Tally {
     /// Checks a threshold event, which occurs at most once in an epoch and only if the threshold was reached.
     fn hear_crossing(&mut self, lineage: Named<'_>, percent: u8, tier: Tier) -> bool {
         let Some(place) = self.lineages.find(lineage) else { return false };
-        let Some(at) = LADDER.iter().position(|step| *step == (percent, tier)) else { return false };
-        let bit = 1 << at;
         let Some((_, row)) = self.lineages.iter_mut().nth(place) else { return false };
         let known = &mut row.announced;
+        let was_refusing = std::mem::replace(&mut known.refusing, percent == REFUSING);
+        if percent == REFUSING {
+            return known.refuses && !was_refusing;
+        }
+        let Some(at) = LADDER.iter().position(|step| *step == (percent, tier)) else { return false };
+        let bit = 1 << at;
         let right = known.reached & bit != 0 && known.told & bit == 0;
         known.told |= bit;
         right

@@ -147,6 +147,7 @@ impl Tally {
             ) => match decision {
                 Decision::Refused(no) => {
                     self.judge_rejection(reserve, said, no, Lane::Enforced);
+                    self.note_refusals(reserve, no);
                     self.names_its_labels(whole, no)
                 }
                 Decision::Frozen => {
@@ -168,6 +169,19 @@ impl Tally {
             };
             let id = reserve.id;
             self.find(Kind::WrongRefusal, || format!("{id}: {answer:?}, expected {expected}"));
+        }
+    }
+
+    /// Notes the events that may follow from a refusal.
+    fn note_refusals(&mut self, reserve: &Reserve, no: &[(Place, Reason)]) {
+        let route =
+            self.subject_of(&reserve.request).and_then(|subject| self.plan.as_ref()?.route_of(&subject));
+        let patience_ms = route.map_or(0, |route| route.usage_deadline_ms);
+        for (place, reason) in no {
+            let row = self.lineages.at_mut(*place);
+            if let Some(balance) = &row.balance {
+                row.announced.refuse(balance, row.unit, *reason, self.clock_ms, patience_ms);
+            }
         }
     }
 

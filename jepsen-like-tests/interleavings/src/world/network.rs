@@ -179,8 +179,9 @@ impl World<'_> {
         if reserve.attempt != 1 || member.has_under_way(reserve.id) {
             return None;
         }
-        let refusal = member.book.preview_with(reserve, command.labels(), member.clock_ms(self.now_ms))?;
-        Some(Failure::from(&refusal).at_revision(member.book.revision()))
+        let (refusal, is_news) =
+            member.book.preview_news(reserve, command.labels(), member.clock_ms(self.now_ms))?;
+        (!is_news).then(|| Failure::from(&refusal).at_revision(member.book.revision()))
     }
 
     /// Sends answers of a member.

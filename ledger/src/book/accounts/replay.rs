@@ -8,10 +8,11 @@ use crate::book::accounts::lineage::change::News;
 use crate::book::accounts::lineage::{Sink, Terms};
 use crate::book::plans::calendars::{Calendars, Uncovered};
 use crate::book::plans::generations::Generations;
+use crate::exact::Exact;
 use crate::labels::LineageId;
 use crate::plan::Rule;
 use crate::record::{Header, Lineage};
-use crate::rules::BOUNDED_WORK;
+use crate::rules::{BOUNDED_WORK, SPENT_ALERTS};
 use crate::unit::Unit;
 
 impl Lineage {
@@ -24,9 +25,11 @@ impl Lineage {
     }
 
     /// Advances the lineage to now. After an error it is only partly advanced: replay a copy if that matters.
+    /// `held_before`: what open reservations hold on earlier accounts of its epoch.
     pub(crate) fn replay(
         &mut self,
         now_ms: u64,
+        held_before: u128,
         header @ &Header { generation, rules_version, .. }: &Header,
         generations: &Generations,
         calendars: &Calendars,
@@ -34,9 +37,22 @@ impl Lineage {
     ) -> Result<(), Uncovered> {
         if self.seen_generation != generation {
             let key = Arc::clone(&self.key);
+            // No reservation ends during a replay, but a change moves holds to an earlier account.
+            let (epoch, held) = (self.epoch_first, self.held().plus(held_before));
             generations.each_change(&key, self.seen_generation, |change| {
                 self.advance(change.at_ms, rules_version, calendars, sink)?;
+                let gave = self.gives();
                 self.change(change, header, calendars, sink)?;
+                // A change is replayed by the rules under which it was made.
+                if rules_version >= SPENT_ALERTS
+                    && change.generation > header.unarming_generations
+                    && self.gives() > gave
+                {
+                    self.arm(
+                        if self.epoch_first == epoch { held.minus(self.held()) } else { 0 },
+                        rules_version,
+                    );
+                }
                 debug_assert!(self.has_terms(generations.terms_at(&key, change.generation).as_ref()));
                 Ok(())
             })?;

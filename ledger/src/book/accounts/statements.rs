@@ -214,7 +214,14 @@ impl Book {
         closed.for_each(|closed| take(&self.closed.get(closed).account));
         let (mut copy, mut sink) = (row.clone(), Sink::default());
         // If epoch bounds are missing, the answer has only what is known.
-        let _ = copy.replay(now_ms, &self.header, &self.generations, &self.calendars, &mut sink);
+        let _ = copy.replay(
+            now_ms,
+            self.held_before(slot, row),
+            &self.header,
+            &self.generations,
+            &self.calendars,
+            &mut sink,
+        );
         sink.closed.iter().for_each(|(account, _)| take(account));
         if is_over(&copy, now_ms) {
             take(&copy.current);

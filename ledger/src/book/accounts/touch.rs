@@ -25,15 +25,16 @@ impl Book {
     fn bring_to_now(&mut self, slot: u32) -> Result<(), Uncovered> {
         let (now_ms, generation) = (self.header.clock_ms, self.header.generation);
         let row = self.lineages.get(slot);
+        let held_before = if row.seen_generation == generation { 0 } else { self.held_before(slot, row) };
         let (sink, kept_values) = (&mut self.derived.sink, row.keeps_its_values());
         if row.replays_simply(now_ms, generation) {
             let row = self.lineages.get_mut(slot);
-            row.replay(now_ms, &self.header, &self.generations, &self.calendars, sink)?;
+            row.replay(now_ms, held_before, &self.header, &self.generations, &self.calendars, sink)?;
         } else {
             let seen = row.seen_generation;
             let mut copy = row.clone();
             let mut fresh = Sink::default();
-            copy.replay(now_ms, &self.header, &self.generations, &self.calendars, &mut fresh)?;
+            copy.replay(now_ms, held_before, &self.header, &self.generations, &self.calendars, &mut fresh)?;
             *self.lineages.get_mut(slot) = copy;
             *sink = fresh;
             if seen != generation {

@@ -33,22 +33,38 @@ impl Book {
 
     /// As [`Book::preview`], for a reserve with labels.
     pub fn preview_with(&self, reserve: &Reserve, labels: &SentLabels, at_ms: u64) -> Option<Refusal> {
+        Some(self.preview_news(reserve, labels, at_ms)?.0)
+    }
+
+    /// As [`Book::preview_with`]. Also says whether the book would note the refusal, so that the reserve must go through the log.
+    pub fn preview_news(
+        &self,
+        reserve: &Reserve,
+        labels: &SentLabels,
+        at_ms: u64,
+    ) -> Option<(Refusal, bool)> {
         let in_force = self.header.rules_version;
         let need = reserve.request.need_beyond(in_force).or_else(|| need_of_labels(labels, in_force));
         if let Some(need) = need {
-            return Some(Refusal::NeedsRules { need, in_force });
+            return Some((Refusal::NeedsRules { need, in_force }, false));
         }
-        self.try_preview(reserve, labels, at_ms.max(self.header.clock_ms)).err()
+        self.try_preview(reserve, labels, at_ms.max(self.header.clock_ms))
+            .unwrap_or_else(|refusal| Some((refusal, false)))
     }
 
-    fn try_preview(&self, reserve: &Reserve, labels: &SentLabels, now_ms: u64) -> Result<(), Refusal> {
+    fn try_preview(
+        &self,
+        reserve: &Reserve,
+        labels: &SentLabels,
+        now_ms: u64,
+    ) -> Result<Option<(Refusal, bool)>, Refusal> {
         if let Some(found) = self.find_reserved(reserve) {
             return match found {
                 Found::Tombstone(_) => Err(Refusal::WrongState { state: State::Released }),
                 Found::Reservation(slot) => {
                     let row = self.reservations.get(slot);
                     match row.request_digest == labels.named.digest_with(reserve.request_digest) {
-                        true => Ok(()),
+                        true => Ok(None),
                         false => Err(Refusal::Conflict { state: row.state_at(now_ms) }),
                     }
                 }
@@ -58,11 +74,12 @@ impl Book {
         let plan = &self.plan().ok_or_else(no_plan)?.plan;
         let path = Path::of(&self.generations, &reserve.request, labels)?;
         if path.lane == Lane::Shadow {
-            return check_form(&reserve.request, &plan.routes[path.route]).map(|_| ());
+            return check_form(&reserve.request, &plan.routes[path.route]).map(|_| None);
         }
         self.check_on(plan, &path, &reserve.request)?;
-        self.judge_projected(&path, &self.project_path(plan, &path, &reserve.request, now_ms)?, now_ms)
-            .map(|_| ())
+        let projected = self.project_path(plan, &path, &reserve.request, now_ms)?;
+        let is_news = || projected.iter().any(|of| self.news_of(&of.ask(), &path, now_ms).is_some());
+        Ok(self.judge_projected(&path, &projected, now_ms).err().map(|refusal| (refusal, is_news())))
     }
 
     /// What the enforced lane checks before it looks at a balance.

@@ -53,7 +53,14 @@ impl Book {
     pub(crate) fn project_slot(&self, slot: u32, now_ms: u64) -> Result<(Lineage, u128), Uncovered> {
         let mut copy = self.lineages.get(slot).clone();
         let mut sink = Sink::default();
-        copy.replay(now_ms, &self.header, &self.generations, &self.calendars, &mut sink)?;
+        copy.replay(
+            now_ms,
+            self.held_before(slot, &copy),
+            &self.header,
+            &self.generations,
+            &self.calendars,
+            &mut sink,
+        )?;
         let closed_now = sink.closed.iter().filter(|(account, _)| copy.is_of_epoch(account.number));
         let held: u128 = closed_now.map(|(account, _)| account.columns.reserved).exact_sum();
         let held_before = held.plus(self.held_before(slot, &copy));

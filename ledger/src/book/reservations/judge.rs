@@ -147,27 +147,32 @@ fn class(reason: Reason) -> u8 {
 }
 
 fn judge_one(ask: &Ask<'_>, now_ms: u64, calendars: &Calendars) -> Result<Tier, No> {
+    let (reason, (reset_at_ms, retry_at_ms)) = match why_refused(ask) {
+        None => return Ok(ask.amount.map_or(Tier::Normal, |amount| tier_with(ask.lineage, amount))),
+        Some(Reason::NeverFits) => (Reason::NeverFits, (None, None)),
+        Some(reason) => (reason, times(ask.lineage, ask.amount.unwrap_or(0).into(), now_ms, calendars)),
+    };
+    Err(No { reason, reset_at_ms, retry_at_ms })
+}
+
+/// Why a lineage refuses what is asked of it. `None`: it fits.
+#[inline]
+pub(crate) fn why_refused(ask: &Ask<'_>) -> Option<Reason> {
     let lineage = ask.lineage;
-    let amount = u128::from(ask.amount.unwrap_or(0));
-    let available = lineage.current.columns.available;
-    if lineage.is_unlimited() {
-        return Ok(Tier::Normal);
-    }
-    if amount > available && amount > most_ever(lineage) {
-        return Err(No { reason: Reason::NeverFits, reset_at_ms: None, retry_at_ms: None });
-    }
-    let in_debt = lineage.debt > 0;
-    if !in_debt && amount <= available {
-        return Ok(ask.amount.map_or(Tier::Normal, |amount| tier_with(lineage, amount)));
+    let (amount, available) = (u128::from(ask.amount.unwrap_or(0)), lineage.current.columns.available);
+    if lineage.is_unlimited() || (lineage.debt == 0 && amount <= available) {
+        return None;
     }
     let held = lineage.current.columns.reserved.plus(ask.held_before).plus(lineage.in_open_shards());
-    let reason = match in_debt {
-        true => Reason::Debt,
-        false if amount <= available.plus(held) => Reason::Held,
-        false => Reason::Spent,
-    };
-    let (reset_at_ms, retry_at_ms) = times(lineage, amount, now_ms, calendars);
-    Err(No { reason, reset_at_ms, retry_at_ms })
+    Some(if amount > available && amount > most_ever(lineage) {
+        Reason::NeverFits
+    } else if lineage.debt > 0 {
+        Reason::Debt
+    } else if amount <= available.plus(held) {
+        Reason::Held
+    } else {
+        Reason::Spent
+    })
 }
 
 /// The most that a limit can ever give at once.

@@ -136,5 +136,9 @@ pub(crate) fn hash_header(header: &Header) -> u128 {
     if header.earlier_generations > 0 {
         out.put_u64(header.earlier_generations);
     }
+    if header.unarming_generations > 0 {
+        out.put_u8(13);
+        out.put_u64(header.unarming_generations);
+    }
     xxh3_128(out.as_slice())
 }

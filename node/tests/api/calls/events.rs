@@ -76,11 +76,11 @@ async fn events_are_told_in_order_from_any_number_and_as_they_happen() {
     let first = told(&mut following).await;
     assert_eq!((kinds(&first.events), first.next), (vec!["PLAN_PUBLISHED"], 2));
 
-    // There is one alert for each threshold, even if usage crosses it several times (field case 54).
-    use_up(&channel, 800).await;
+    // The correction leaves the usage at the first threshold, so that one does not come again.
+    use_up(&channel, 900).await;
     let mut operations = Operations::new(channel.clone());
     operations.adjust(adjust(&id(), Kind::Correct(100))).await.unwrap();
-    use_up(&channel, 250).await;
+    use_up(&channel, 150).await;
     let mut later = Vec::new();
     while later.len() < 3 {
         later.extend(told(&mut following).await.events);
@@ -135,7 +135,7 @@ async fn events_of_a_roll_out_and_its_roll_back() {
     assert_eq!(kinds(&events), wanted, "{events:#?}");
     let marks: Vec<_> = events.iter().map(|event| (event.shadow, event.forced)).collect();
     assert_eq!(marks[..5], [(false, false), (true, false), (false, false), (false, false), (false, true)]);
-    assert_eq!(events[1].text, "80 % used: DEGRADED_LIGHT begins, in the shadow lane");
+    assert_eq!(events[1].text, "80 % used, in the shadow lane");
     let back = &events[6];
     assert_eq!((back.generation, back.first_rolled_back, back.restored), (Some(4), Some(2), Some(1)));
 }
@@ -198,9 +198,12 @@ async fn below_the_first_event_kept_its_number_is_told() {
     let per_request = 2 * LEGS_MAX;
     let mut ledger = Ledger::new(channel.clone());
     for at in 0..EVENTS_KEPT_MAX / per_request + 1 {
-        let mut request = reserve(&id(), "acme", 100);
+        let id = id();
+        let mut request = reserve(&id, "acme", 100);
         request.request.as_mut().unwrap().user = Some(format!("u{at}"));
         ledger.reserve(request).await.unwrap();
+        ledger.start(start(&id, "op")).await.unwrap();
+        ledger.settle(settle(&id, "op", 100)).await.unwrap();
     }
     let request = v1::WatchEventsRequest { from: 1, ..Default::default() };
     let status = Quotas::new(channel.clone()).watch_events(request).await.unwrap_err();

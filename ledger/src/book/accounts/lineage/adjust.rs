@@ -10,6 +10,7 @@ use crate::exact::Exact;
 use crate::ids::AdjustmentId;
 use crate::limits::{BOOST_MS_MAX, BOOSTS_PER_LINEAGE_MAX};
 use crate::record::{Header, LimitKind, Lineage};
+use crate::rules::SPENT_ALERTS;
 use crate::unit::{Unit, saturate};
 
 impl Lineage {
@@ -24,6 +25,7 @@ impl Lineage {
         sink: &mut Sink,
     ) -> Result<(), Refusal> {
         self.check_adjustment(what)?;
+        let (gave, used) = (self.gives(), self.used());
         match *what {
             Adjustment::Grant(amount) => self.grant_more(u128::from(amount), sink),
             Adjustment::Take(amount) => self.take_away(u128::from(amount))?,
@@ -40,6 +42,9 @@ impl Lineage {
                 self.begin_boost(Boost { id, amount, until_ms }, header.clock_ms, sink)?;
             }
             Adjustment::EndBoost { boost } => self.end_boost(boost, header.rules_version)?,
+        }
+        if header.rules_version >= SPENT_ALERTS && (self.gives() > gave || self.used() < used) {
+            self.arm(held_before, header.rules_version);
         }
         Ok(())
     }

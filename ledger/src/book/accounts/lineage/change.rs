@@ -68,6 +68,7 @@ impl Lineage {
             past_used: 0,
             past_debt: 0,
             crossed: 0,
+            held_full_since_ms: 0,
             archived_debt: 0,
             archived_used: 0,
             legs: 0,

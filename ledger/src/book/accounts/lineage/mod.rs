@@ -16,6 +16,7 @@ use crate::record::{Account, ClosedAccount, Columns, Lane, LimitKind, Lineage};
 use crate::unit::saturate;
 
 pub(crate) mod adjust;
+pub(crate) mod alerts;
 pub(crate) mod booking;
 pub(crate) mod change;
 pub(crate) mod credit;
@@ -361,6 +362,10 @@ impl Row for Lineage {
         if let Some(ladder) = self.ladder.filter(|ladder| !ladder.notify.is_empty()) {
             out.put_u8(80);
             out.put_words([ladder.notify.packed(), u64::from(ladder.notify.has_forecast())]);
+        }
+        if self.held_full_since_ms > 0 {
+            out.put_u8(81);
+            out.put_u64(self.held_full_since_ms);
         }
     }
 }

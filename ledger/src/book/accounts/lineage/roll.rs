@@ -159,7 +159,7 @@ impl Lineage {
         self.archived_used = 0;
         self.in_shards = 0;
         self.earlier_repaid = 0;
-        self.crossed = 0;
+        (self.crossed, self.held_full_since_ms) = (0, 0);
         self.carried_in = carried;
         if self.operated.is_some() {
             // Boosts outlive the epoch, other grants do not.

@@ -1,0 +1,86 @@
+//! What the events of a ladder count, when a refusal is news, and what lets these events come again in an epoch.
+
+use crate::answer::Reason;
+use crate::book::reservations::judge::{ratio, reaches};
+use crate::event::{FORECAST, REFUSING};
+use crate::exact::Exact;
+use crate::limits::REFUSING_PERCENT_MIN;
+use crate::record::{LimitKind, Lineage};
+use crate::rules::SPENT_ALERTS;
+use crate::unit::Unit;
+
+/// What the book must note of a refusal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RefusalNews {
+    /// Holds fill the budget. Most of a hold soon returns, so only the time is noted.
+    HeldFull,
+    /// The event [`REFUSING`] is due.
+    Refusing,
+}
+
+/// The bit of a threshold in [`Lineage::crossed`].
+pub(crate) fn bit(percent: u8) -> u128 {
+    1 << percent.min(127)
+}
+
+impl Lineage {
+    /// Whether its thresholds leave out holds. A request or a slot is used as it is held.
+    pub(crate) fn tells_spending(&self, rules_version: u32) -> bool {
+        rules_version >= SPENT_ALERTS
+            && self.kind == LimitKind::Total
+            && matches!(self.unit, Unit::Tokens | Unit::Micros)
+    }
+
+    /// The ratio that thresholds are compared with. `None`: unlimited, withdrawn, or a limit of 0.
+    pub(crate) fn told_ratio(&self, held_before: u128, rules_version: u32) -> Option<(u128, u128)> {
+        if !self.tells_spending(rules_version) {
+            return ratio(self, 0);
+        }
+        let spent = u128::try_from(self.settled_usage(held_before)).unwrap_or(0);
+        Some((spent.plus(self.earlier_repaid), self.allowance().filter(|allowance| *allowance > 0)?))
+    }
+
+    /// The allowance, as a number that grows if the lineage becomes unlimited.
+    pub(crate) fn gives(&self) -> u128 {
+        if self.is_unlimited() { u128::MAX } else { self.allowance().unwrap_or(0) }
+    }
+
+    /// Lets the thresholds that the lineage is below come again in its epoch, and the event of a refusal too.
+    pub(crate) fn arm(&mut self, held_before: u128, rules_version: u32) {
+        let ratio = self.told_ratio(held_before, rules_version);
+        let stays = |percent: &u8| {
+            ratio.map_or(!self.is_unlimited() || rules_version < SPENT_ALERTS, |ratio| {
+                reaches(*percent, ratio)
+            })
+        };
+        self.crossed &= (1..=100).filter(stays).fold(bit(FORECAST), |all, percent| all | bit(percent));
+        self.held_full_since_ms = 0;
+    }
+
+    /// Whether spending and holds together leave little.
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        ratio(self, 0).is_some_and(|ratio| reaches(REFUSING_PERCENT_MIN, ratio))
+    }
+
+    /// What is new if the lineage refuses a request now. A budget with room refuses only requests that are too large, which is no news.
+    /// `held_ms`: how long holds must have filled the budget until that is news.
+    pub(crate) fn news_of_refusal(
+        &self,
+        reason: Reason,
+        held_before: u128,
+        now_ms: u64,
+        held_ms: u64,
+    ) -> Option<RefusalNews> {
+        if self.ladder.is_none() || self.kind != LimitKind::Total || self.crossed & bit(REFUSING) != 0 {
+            return None;
+        }
+        let spent = self.told_ratio(held_before, SPENT_ALERTS)?;
+        match (reason, self.held_full_since_ms) {
+            (Reason::NeverFits, _) => reaches(100, spent).then_some(RefusalNews::Refusing),
+            _ if reaches(REFUSING_PERCENT_MIN, spent) => Some(RefusalNews::Refusing),
+            _ if !self.is_nearly_full() => None,
+            (_, 0) => Some(RefusalNews::HeldFull),
+            (_, since_ms) => (now_ms.saturating_sub(since_ms) >= held_ms).then_some(RefusalNews::Refusing),
+        }
+    }
+}
