@@ -5,30 +5,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use axum::http::request::Parts;
 use axum::response::Response;
-use holdfast_ceiling::Permit;
+use futures_util::FutureExt;
 use holdfast_client::admission::parts::journal::JournalError;
 use holdfast_client::admission::parts::{Execution, Grant, Names, NotRun};
-use holdfast_client::{CallError, Reservation, SentLabels, Turn};
-use holdfast_proto::ledger::command;
-use holdfast_proto::ledger::plan::{OnUnavailable, Price, Route};
+use holdfast_client::{CallError, Reservation, Turn};
+use holdfast_proto::ledger::plan::{OnUnavailable, Route};
 use tokio::sync::oneshot;
+use tracing::Instrument;
 
-use super::KeyInUse;
-use super::Proxy;
 use super::answering::Answering;
 use super::job::Job;
-use super::models::Models;
 use super::outgoing::Outgoing;
-use super::request::{self, Key, ParsedRequest};
-use super::stored::TenantIds;
+use super::reading::Read;
+use super::replay::InProgress;
+use super::request;
 use super::tally::UsageTally;
+use super::{Proxy, failed, streaming};
 use crate::answer::{ErrorAnswer, Standing, Style};
 use crate::limits::RENEW_PAUSE_MIN;
-use crate::llm::{Api, bound_completion};
+use crate::llm::{Api, Form, bound_completion};
 use crate::trace_id::trace_id;
-use crate::upstream::{Candidates, FreeSlot, Upstream, UpstreamSlot, busy};
+use crate::upstream::{Candidates, FreeSlot, UpstreamSlot, busy};
 
 /// Receives the answer, or the reason why there is none.
 pub(super) type Caller = oneshot::Sender<Result<Response, ErrorAnswer>>;
@@ -36,33 +34,57 @@ pub(super) type Caller = oneshot::Sender<Result<Response, ErrorAnswer>>;
 /// An admitted request.
 pub(super) struct Exchange {
     pub(super) proxy: Arc<Proxy>,
-    pub(super) head: Parts,
-    pub(super) parsed: ParsedRequest,
-    pub(super) models: Models,
-    pub(super) request: command::Request,
-    pub(super) labels: SentLabels,
-    /// The API that the request belongs to.
-    pub(super) api: &'static Api,
-    /// The upstreams that it may go to, in order.
-    pub(super) upstreams: Vec<Arc<Upstream>>,
-    /// A slot at the first of them, if the request has got one before its admission.
+    pub(super) read: Read,
+    /// A slot at the first upstream, if the request has got one before its admission.
     pub(super) free: Option<FreeSlot>,
-    /// The price of its tokens. `None` if no limit counts money.
-    pub(super) price: Option<Arc<Price>>,
     pub(super) admitted: Grant,
-    pub(super) key: Option<Key>,
-    /// The digest by which the gateway recognises a repeated request.
-    pub(super) fingerprint: u128,
-    /// The tags of the tenant's ids, if the request is about objects that the provider stores.
-    pub(super) ids: Option<TenantIds>,
-    pub(super) in_progress: KeyInUse,
-    /// The memory that the body takes until it is sent.
-    pub(super) memory: Option<Permit>,
+    /// Keeps the key of the request in use while it runs.
+    pub(super) in_progress: Option<InProgress>,
+}
+
+/// The answer that an exchange will give.
+pub(super) struct Pending {
+    answer: oneshot::Receiver<Result<Response, ErrorAnswer>>,
+    /// The form of the request, if it asks for a stream.
+    stream_of: Option<Form>,
+}
+
+impl Pending {
+    /// The answer that an earlier request with the same key has got.
+    pub(super) fn repeated(response: Response) -> Pending {
+        let (caller, answer) = oneshot::channel();
+        drop(caller.send(Ok(response)));
+        Pending { answer, stream_of: None }
+    }
+
+    /// Waits for the beginning of the response. The exchange has counted its own errors.
+    pub(super) async fn response(self, proxy: &Proxy, api: &'static Api) -> Response {
+        let answered = self.answer.map(|answer| answer.unwrap_or_else(|_| Err(failed())));
+        let answer = match self.stream_of {
+            Some(form) => {
+                Box::pin(streaming::begin_in_time(answered, &proxy.config.requests, (api, form))).await
+            }
+            None => answered.await,
+        };
+        answer.unwrap_or_else(|problem| {
+            problem.with_longest_wait(proxy.config.retry_after_max_ms).respond(Style::Api(api))
+        })
+    }
 }
 
 impl Exchange {
+    /// Runs the exchange in a task of its own.
+    pub(super) fn spawn(self: Box<Self>) -> Pending {
+        let (proxy, Read { request, policy, parsed, .. }) = (Arc::clone(&self.proxy), &self.read);
+        let (slots, stream_of) =
+            (proxy.shards.running(request, policy), parsed.streams.then_some(parsed.form));
+        let (caller, answer) = oneshot::channel();
+        proxy.tasks.spawn(Box::pin(self.run(caller)).map(|()| drop(slots)).in_current_span());
+        Pending { answer, stream_of }
+    }
+
     /// Takes the request from its admission to its end.
-    pub(super) async fn run(mut self: Box<Self>, mut caller: Caller) {
+    async fn run(mut self: Box<Self>, mut caller: Caller) {
         let _in_progress = self.in_progress.take();
         let metrics = Arc::clone(&self.proxy.metrics);
         match self.prepare(&mut caller).await {
@@ -80,15 +102,15 @@ impl Exchange {
         mut self: Box<Self>,
         caller: &mut Caller,
     ) -> Result<Option<(Box<Job>, Execution, UpstreamSlot)>, ErrorAnswer> {
-        let standing = Standing::after(&self.admitted, &self.request);
-        let mut standing = standing.in_style(Style::Api(self.parsed.form.spec().api));
+        let standing = Standing::after(&self.admitted, &self.read.request);
+        let mut standing = standing.in_style(Style::Api(self.read.parsed.form.spec().api));
         let policy = Arc::clone(&self.admitted.policy);
         // `None` if a newer plan has the route and this gateway does not know that plan yet.
-        let route = policy.route_for(&self.request);
+        let route = policy.route_for(&self.read.request);
         self.make_do(&mut standing)?;
         self.degrade(route)?;
-        let may_run_twice = self.parsed.may_run_twice(&self.head.method);
-        let body = Outgoing::take(&mut self.parsed)?;
+        let may_run_twice = self.read.parsed.may_run_twice(&self.read.head.method);
+        let body = Outgoing::take(&mut self.read.parsed)?;
         let mut candidates = self.candidates(route);
         let slot = match candidates.next_with(self.free.take()) {
             Some(slot) => Some(slot),
@@ -96,7 +118,7 @@ impl Exchange {
         };
         let Some(slot) = slot else { return Ok(None) };
         let has_ledger = self.admitted.at_once.is_some() || self.admitted.reservation.is_some();
-        let is_batch = self.parsed.batch.is_some() && self.parsed.is_background;
+        let is_batch = self.read.parsed.batch.is_some() && self.read.parsed.is_background;
         let needs_ledger =
             is_batch || route.is_none_or(|route| route.on_unavailable == OnUnavailable::Closed);
         if is_batch && !has_ledger {
@@ -105,21 +127,9 @@ impl Exchange {
             ));
         }
         let running = self.begin(route).await?;
-        let Exchange {
-            proxy,
-            head,
-            parsed,
-            models,
-            request,
-            labels,
-            api,
-            price,
-            key,
-            fingerprint,
-            ids,
-            memory,
-            ..
-        } = *self;
+        let Exchange { proxy, read, .. } = *self;
+        let Read { head, parsed, models, request, labels, api, price, key, fingerprint, ids, memory, .. } =
+            read;
         let of_model = || policy.price(parsed.model.as_ref().map_or("", |model| model.as_str()));
         let mut tally = UsageTally::new(request.tenant.clone(), &parsed, price, of_model);
         tally.facts.trace_id = trace_id(&head.headers).unwrap_or_default().to_owned();
@@ -137,7 +147,7 @@ impl Exchange {
             hides_usage: body.hides_usage,
             body,
             answering: Answering::new(standing, &running, key, ids),
-            memory,
+            memory: Some(memory),
             candidates,
             may_run_twice,
             may_run_at: None,
@@ -152,11 +162,12 @@ impl Exchange {
 
     /// If fewer tokens were granted than the request asks for, shortens the completion to them.
     fn make_do(&mut self, standing: &mut Standing) -> Result<(), ErrorAnswer> {
-        let granted = self.admitted.reserved().filter(|_| !self.request.minimum.is_empty());
-        if let Some(most) = granted.and_then(|granted| self.parsed.granted(granted, self.price.as_deref()))
-            && let Some(body) = &mut self.parsed.body
+        let granted = self.admitted.reserved().filter(|_| !self.read.request.minimum.is_empty());
+        if let Some(most) =
+            granted.and_then(|granted| self.read.parsed.granted(granted, self.read.price.as_deref()))
+            && let Some(body) = &mut self.read.parsed.body
         {
-            bound_completion(self.parsed.form, body, most)?;
+            bound_completion(self.read.parsed.form, body, most)?;
             standing.granted(most);
         }
         Ok(())
@@ -165,12 +176,12 @@ impl Exchange {
     /// The upstreams for the request, with the data that their schedulers need.
     fn candidates(&mut self, route: Option<&Route>) -> Candidates {
         let turn = Turn {
-            tenant: self.request.tenant.clone(),
-            weight: self.admitted.policy.weight(&self.request.tenant),
+            tenant: self.read.request.tenant.clone(),
+            weight: self.admitted.policy.weight(&self.read.request.tenant),
             priority: route.map_or(0, |route| route.priority),
-            cost: self.parsed.estimate.total().max(1),
+            cost: self.read.parsed.estimate.total().max(1),
         };
-        Candidates::new(std::mem::take(&mut self.upstreams), turn, self.parsed.model.clone())
+        Candidates::new(std::mem::take(&mut self.read.upstreams), turn, self.read.parsed.model.clone())
     }
 
     /// Waits for a slot upstream. `None`: the caller has hung up, and dropping the reservation releases it.
@@ -192,14 +203,19 @@ impl Exchange {
 
     /// Starts the reservation or the shard run that admitted the request.
     async fn begin(&mut self, route: Option<&Route>) -> Result<Execution, ErrorAnswer> {
-        let content = self.key.map(|key| request::hex(&key.content));
+        let content = self.read.key.map(|key| request::hex(&key.content));
         let names = Names {
-            key: self.key.and_then(|key| key.in_ledger(0).parse().ok()),
+            key: self.read.key.and_then(|key| key.in_ledger(0).parse().ok()),
             content: content.as_deref(),
-            trace_id: trace_id(&self.head.headers).unwrap_or_default(),
+            trace_id: trace_id(&self.read.head.headers).unwrap_or_default(),
         };
-        let begun =
-            self.proxy.admission.begin(&mut self.admitted, &self.request, &self.labels, route, &names);
+        let begun = self.proxy.admission.begin(
+            &mut self.admitted,
+            &self.read.request,
+            &self.read.labels,
+            route,
+            &names,
+        );
         begun.await.map_err(|why| match why {
             NotRun::Unavailable(why) => ErrorAnswer::ledger_unavailable(&why),
             NotRun::Name(error) => ErrorAnswer::invalid(&format!("operation {error}")),

@@ -7,6 +7,7 @@ use percent_encoding::percent_decode_str;
 
 use super::azure;
 use super::stored::{OPERATIONS, is_about_stored};
+use crate::answer::{ErrorAnswer, shown};
 use crate::config::PathRule;
 use crate::llm::Form;
 
@@ -84,6 +85,17 @@ pub(super) fn is_plain(path: &str) -> bool {
         }
     }
     true
+}
+
+/// Refuses a path that the provider may read as another one.
+pub(super) fn check_plain(path: &str) -> Result<(), ErrorAnswer> {
+    let wrong = || {
+        ErrorAnswer::invalid(&format!(
+            "the path {} has empty, `.` or `..` segments; remove them",
+            shown(path)
+        ))
+    };
+    is_plain(path).then_some(()).ok_or_else(wrong)
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use holdfast_client::admission::parts::policy::Policy;
 use holdfast_client::{Amounts, Labels, SentLabels, TenantId};
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::ids::UserId;
+use holdfast_proto::ledger::plan::Price;
 use tracing::Span;
 
 use super::models::Models;
@@ -47,18 +48,26 @@ pub(super) struct Arrived {
     pub(super) policy: Option<Arc<Policy>>,
 }
 
-/// A request that has been read. [`Exchange`](super::exchange::Exchange) describes the fields. `request` has no amounts yet.
+/// A request that has been read.
 pub(super) struct Read {
     pub(super) head: Parts,
+    pub(super) api: &'static Api,
     pub(super) parsed: ParsedRequest,
+    /// It gets its amounts with the estimate.
     pub(super) request: command::Request,
+    /// The price of its tokens, after the estimate. `None` if no limit counts money.
+    pub(super) price: Option<Arc<Price>>,
+    /// The upstreams that it may go to, in order.
     pub(super) upstreams: Vec<Arc<Upstream>>,
     pub(super) models: Models,
     pub(super) labels: SentLabels,
     pub(super) policy: Arc<Policy>,
     pub(super) key: Option<Key>,
+    /// The digest by which the gateway recognises a repeated request.
     pub(super) fingerprint: u128,
+    /// The tags of the tenant's ids, if the request is about objects that the provider stores.
     pub(super) ids: Option<TenantIds>,
+    /// The memory that the body takes until it is sent.
     pub(super) memory: Permit,
 }
 
@@ -144,7 +153,21 @@ impl Arrived {
         models.choose(&mut head.uri, &mut parsed, &mut request, &mut upstreams).inspect_err(note)?;
         let is_free = rule.read_as() == Form::Plain && budget_end::costs_nothing(proxy, &head, rule);
         let labels = if is_free { named::without_new_values(labels, policy.plan()) } else { labels };
-        Ok(Read { head, parsed, request, upstreams, models, labels, policy, key, fingerprint, ids, memory })
+        Ok(Read {
+            head,
+            api,
+            price: None,
+            parsed,
+            request,
+            upstreams,
+            models,
+            labels,
+            policy,
+            key,
+            fingerprint,
+            ids,
+            memory,
+        })
     }
 }
 

@@ -12,25 +12,26 @@ impl Exchange {
         let Some(rewrite) = route.and_then(|route| route.degrade.at(self.admitted.tier())) else {
             return Ok(());
         };
-        let Some(body) = &mut self.parsed.body else { return Ok(()) };
-        let max_tokens = rewrite.max_tokens.filter(|_| takes_bound(self.head.uri.path()));
+        let Some(body) = &mut self.read.parsed.body else { return Ok(()) };
+        let max_tokens = rewrite.max_tokens.filter(|_| takes_bound(self.read.head.uri.path()));
         degrade(
-            self.parsed.form,
+            self.read.parsed.form,
             body,
             &Rewrite { models: Vec::new(), max_tokens, without: rewrite.without.clone() },
         )?;
 
-        let Some(said) = self.models.said.as_deref() else { return Ok(()) };
-        let policy = &self.models.policy;
-        let behind = self.upstreams.iter().map(|upstream| upstream.config.model_for(said));
+        let Some(said) = self.read.models.said.as_deref() else { return Ok(()) };
+        let policy = &self.read.models.policy;
+        let behind = self.read.upstreams.iter().map(|upstream| upstream.config.model_for(said));
         let Some(cheaper) =
             behind.flat_map(|model| policy.names_of(model)).find_map(|name| rewrite.model(name))
         else {
             return Ok(());
         };
-        let (cheaper, home) = (cheaper.as_str(), self.ids.as_ref().map(|ids| ids.home).unwrap_or_default());
-        let found = self.proxy.upstreams.for_model(self.api, cheaper, home).and_then(|mut upstreams| {
-            self.models.keep_allowed(&mut upstreams, std::iter::once(cheaper)).map(|()| upstreams)
+        let (cheaper, home) =
+            (cheaper.as_str(), self.read.ids.as_ref().map(|ids| ids.home).unwrap_or_default());
+        let found = self.proxy.upstreams.for_model(self.read.api, cheaper, home).and_then(|mut upstreams| {
+            self.read.models.keep_allowed(&mut upstreams, std::iter::once(cheaper)).map(|()| upstreams)
         });
         let Ok(upstreams) = found else {
             tracing::warn!(
@@ -42,7 +43,7 @@ impl Exchange {
         };
         body.set("model", &cheaper);
         // Each attempt takes the price of its upstream's model.
-        (self.upstreams, self.models.said) = (upstreams, Some(cheaper.to_owned()));
+        (self.read.upstreams, self.read.models.said) = (upstreams, Some(cheaper.to_owned()));
         Ok(())
     }
 }
