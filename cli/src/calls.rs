@@ -15,7 +15,7 @@ use crate::show::hours_minutes;
 const MEMBER_DEADLINE_MAX: Duration = Duration::from_secs(2);
 
 /// Message of a node without a plan. NOT_FOUND alone does not say what is missing.
-const NO_PLAN_IN_FORCE: &str = "there is no plan in force";
+const NO_PLAN_IN_FORCE: &str = "there is no active plan";
 
 /// Start of the message about a plan that `--force` would publish. DESTRUCTIVE has no fact for it.
 const FORCEABLE: &str = "it has to be forced";
@@ -72,7 +72,7 @@ pub fn failure(what: &str, error: CallError) -> Failure {
 fn of_error(what: &str, error: CallError) -> Failure {
     match error {
         CallError::Rejected(answered) => of_answer(what, kind_of_decision(answered.reason), &answered),
-        // The member knows this feature, but its rules version is not in force yet: that is a refusal, not wrong usage.
+        // The member knows this feature, but its rules version is not active yet: that is a refusal, not wrong usage.
         CallError::Invalid(answered) if answered.facts.metadata.contains_key("needs") => {
             of_answer(what, Kind::Refused, &answered)
         }
@@ -162,7 +162,7 @@ fn advice(kind: Kind, answered: &Answered) -> Option<String> {
             "Nothing was changed. Use a credential with the role that is named; `holdfast key list` shows the roles."
         }
         (_, ErrorReason::GenerationMismatch) => {
-            "Check what is in force (`holdfast plan diff`), then repeat the command."
+            "Check what is active (`holdfast plan diff`), then repeat the command."
         }
         (_, ErrorReason::Destructive) if answered.message.starts_with(FORCEABLE) => {
             "Nothing was changed. `holdfast plan diff` shows the affected limits; --force publishes the plan anyway."
@@ -199,11 +199,11 @@ pub fn named_actor() -> Outcome<ActorName> {
     ActorName::new(actor()).map_err(|error| Failure::usage(format!("the actor {error}")))
 }
 
-/// Reads the plan in force.
+/// Reads the active plan.
 pub async fn in_force(client: &Client) -> Outcome<Plan> {
     let answer = client.plan(None).await.map_err(|error| failure("reading the plan", error))?;
     Plan::parse(&answer.document)
-        .map_err(|_| Failure::failed("this version of the program cannot read the plan in force"))
+        .map_err(|_| Failure::failed("this version of the program cannot read the active plan"))
 }
 
 /// As [`in_force`]. `None`: the caller may not read it, as members and leads may not.

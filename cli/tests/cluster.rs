@@ -417,7 +417,7 @@ fn plans_and_tenants_by_generation() {
     assert_eq!(
         set(&["--tier", "standard"]).document()["changed"],
         false,
-        "the plan's own record is still in force"
+        "the plan's own record is still active"
     );
     let now = set(&["--limit", "tenant-qps=80"]).document();
     assert_eq!((&now["changed"], &now["tier"]), (&true.into(), &"standard".into()));

@@ -225,7 +225,7 @@ fn amounts_are_set_by_the_printed_commands_or_at_once() {
     node.publish(folder, other);
     let early = node.ask(&set);
     assert_eq!(early.code, 1, "{}", early.stderr);
-    assert!(early.stderr.contains("the plan in force does not have this limit"), "{}", early.stderr);
+    assert!(early.stderr.contains("the active plan does not have this limit"), "{}", early.stderr);
 
     let imported = enforce(&node, folder, &import);
     let commands = imported["amount_commands"].as_array().unwrap().iter().map(|line| line.as_str().unwrap());

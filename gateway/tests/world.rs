@@ -78,10 +78,8 @@ impl World {
     pub async fn with(cluster: Cluster, plan: &str) -> World {
         cluster.leader().await;
         let ledger = Client::connect(cluster.configs.iter().map(|node| &node.client.listen)).await.unwrap();
-        eventually("the plan is in force", async || {
-            ledger.publish_plan(plan, None, false, "test").await.ok()
-        })
-        .await;
+        eventually("the plan is active", async || ledger.publish_plan(plan, None, false, "test").await.ok())
+            .await;
         let stand_in = StandIn::bind("127.0.0.1:0").await.unwrap();
         let stand_in = stand_in.with_orders(&serde_json::json!({"stand_in_strict": 1})).unwrap();
         let (upstream, seen) = (stand_in.address(), stand_in.seen());
@@ -89,7 +87,7 @@ impl World {
         World { cluster, ledger, seen, upstream, directory: tempfile::tempdir().unwrap() }
     }
 
-    /// Starts the only node again with the newest rules, and puts them in force.
+    /// Starts the only node again with the newest rules, and activates them.
     pub async fn upgrade(&mut self) {
         self.cluster.stop(0);
         self.cluster.configs[0].rules_version = holdfast_proto::ledger::rules::RULES_VERSION_MAX;

@@ -31,9 +31,9 @@ pub enum Answer {
     },
     /// Publish of a plan or of a tenant record.
     Published {
-        /// The generation in force.
+        /// The active generation.
         generation: u64,
-        /// False if the same content was in force already.
+        /// False if the same content was active already.
         changed: bool,
     },
     /// A subject and route are frozen (or were already).
@@ -101,7 +101,7 @@ pub enum Answer {
         /// Whether more timer work is due already.
         more: bool,
     },
-    /// The rules version in force.
+    /// The active rules version.
     Rules {
         /// The version.
         rules_version: u32,
@@ -352,7 +352,7 @@ impl Tier {
 /// Why a command changed no balance. The book checks the reasons in this order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// The command is invalid, always or under the plan in force.
+    /// The command is invalid, always or under the active plan.
     Invalid {
         /// The field that is wrong.
         field: &'static str,
@@ -390,9 +390,9 @@ pub enum Refusal {
         /// The latest time allowed, ms.
         latest_ms: u64,
     },
-    /// The generation in force is not the one that the caller expected.
+    /// The active generation is not the one that the caller expected.
     GenerationMismatch {
-        /// The generation in force.
+        /// The active generation.
         generation: u64,
     },
     /// The plan would destroy holds or debts of limits. The publish was not forced, or the change cannot be forced.
@@ -409,11 +409,11 @@ pub enum Refusal {
         /// Start of the running epoch, ms; `None` = `continuous`.
         running_start_ms: Option<u64>,
     },
-    /// The command needs a later rules version than the one in force.
+    /// The command needs a later rules version than the active one.
     NeedsRules {
         /// The feature, and the version that it needs.
         need: Need,
-        /// The version in force.
+        /// The active version.
         in_force: u32,
     },
     /// The gateway is not registered, or its registration was forgotten: it has to register first.

@@ -365,7 +365,7 @@ pub struct ResolveUnknown {
 /// See [`Command::PublishPlan`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublishPlan {
-    /// The generation that the publisher saw. The publish is refused if another one is in force. `None`: any.
+    /// The generation that the publisher saw. The publish is refused if another one is active. `None`: any.
     pub expected_generation: Option<u64>,
     /// Publish even if that destroys what is held on limits or owed to them ([`crate::Book::losses`]).
     pub force: bool,
@@ -404,7 +404,7 @@ pub struct SetTenant {
 /// See [`Command::Freeze`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Freeze {
-    /// What is frozen, on a route of the plan in force.
+    /// What is frozen, on a route of the active plan.
     pub scope: FreezeScope,
     /// Who froze it.
     pub actor: ActorName,

@@ -175,7 +175,7 @@ pub enum EventKind {
     RolledBack {
         /// The new generation.
         generation: u64,
-        /// The generation whose plan is in force again.
+        /// The generation whose plan is active again.
         restored: u64,
         /// The first of the generations that were rolled back, up to the one before `generation`.
         first: u64,
@@ -204,7 +204,7 @@ pub enum EventKind {
     },
     /// An operator raised the rules version.
     RulesRaised {
-        /// The version in force from then on.
+        /// The active version from then on.
         rules_version: u32,
         /// Who did it.
         actor: ActorName,

@@ -192,11 +192,11 @@ pub const TENANT_VERSIONS_WAITING_MAX: usize = TENANTS_MAX;
 /// it. The value is twice the number of records that one entry can set.
 pub const TENANT_VERSIONS_DROPPED_PER_ENTRY_MAX: usize = 2 * COMMANDS_PER_ENTRY_MAX;
 
-/// Most lineages that one entry brings to the plan in force, so that an older one can be dropped. Each may have to pass all plans
+/// Most lineages that one entry brings to the active plan, so that an older one can be dropped. Each may have to pass all plans
 /// that are kept, which takes some microseconds.
 pub const CATCH_UPS_PER_ENTRY_MAX: usize = COMMANDS_PER_ENTRY_MAX / 2;
 
-/// Once an entry has replayed this many plans and records to bring lineages to the plan in force, the remaining lineages wait for
+/// Once an entry has replayed this many plans and records to bring lineages to the active plan, the remaining lineages wait for
 /// the next entry. The same bound applies to lineages that the entry checks for dropping. A tenant's record may have thousands of
 /// versions, and each lineage of its users replays them. Since rules version 7, [`EntryWork`] has a lower bound.
 pub const GENERATIONS_PASSED_PER_ENTRY_MAX: usize = 131_072;

@@ -106,9 +106,9 @@ pub struct Header {
     pub clock_ms: u64,
     /// The book refuses unknown ids from before this instant, ms. Never decreases.
     pub id_floor_ms: u64,
-    /// The generation in force; 0: nothing was ever published.
+    /// The active generation; 0: nothing was ever published.
     pub generation: u64,
-    /// The rules version in force.
+    /// The active rules version.
     pub rules_version: u32,
     /// The sequence of the last event.
     pub event_sequence: u64,
@@ -118,7 +118,7 @@ pub struct Header {
     pub last_row: u64,
     /// Book time of this cluster's first row, ms; 0: there is none yet.
     pub record_began_ms: u64,
-    /// The last generation from before [`crate::rules::PLAIN_CHANGES`], once that version is in force.
+    /// The last generation from before [`crate::rules::PLAIN_CHANGES`], once that version is active.
     pub earlier_generations: u64,
     /// The same for [`crate::rules::SPENT_ALERTS`].
     pub unarming_generations: u64,

@@ -1,8 +1,8 @@
-//! Rules versions. The version in force decides what a book does with a command.
+//! Rules versions. The active version decides what a book does with a command.
 //!
 //! All members apply the same log and must get the same book. A member of an earlier release does not know later features. So
 //! every new feature belongs to a rules version: a kind of command, a key of the plan, a change of what a command does. Until
-//! that version is in force, the leader refuses commands that need it, and `apply` works as before. An operator raises the
+//! that version is active, the leader refuses commands that need it, and `apply` works as before. An operator raises the
 //! version once all members support it.
 //!
 //! A released version never changes. Later features belong to the next version.
@@ -252,7 +252,7 @@ impl Command {
         }
     }
 
-    /// The feature for which the command needs a later version than the one in force; `None`: it needs none. This runs for every
+    /// The feature for which the command needs a later version than the active one; `None`: it needs none. This runs for every
     /// command, so it looks at names only if they can matter.
     pub fn need_beyond(&self, in_force: u32) -> Option<Need> {
         let of_names = if in_force < TEXT_NAMES { self.need_for_names() } else { None };

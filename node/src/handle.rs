@@ -133,7 +133,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         suspects
     }
 
-    /// Positions of the commands that need a later rules version than the one in force in this node's book.
+    /// Positions of the commands that need a later rules version than the active one in this node's book.
     fn too_new(&self, commands: &[Command]) -> Vec<usize> {
         let in_force = self.replica().rules_version();
         let places =
@@ -141,7 +141,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         places.map(|(place, _)| place).collect()
     }
 
-    /// Refuses the commands that need a later rules version than the one in force: a member of an earlier release could
+    /// Refuses the commands that need a later rules version than the active one: a member of an earlier release could
     /// not read them in its log. An empty book gets its version with the first entry: the newest that all members support.
     async fn refuse_too_new(
         &self,

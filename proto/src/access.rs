@@ -276,7 +276,7 @@ const RPCS: &[(&str, &[(&str, Rule)])] = &[
     (
         "holdfast.v1.Upgrades",
         &[
-            // Members and leads get only the rules version in force.
+            // Members and leads get only the active rules version.
             ("Status", only(&[Gateway, Observer, Node]).or_members()),
             ("Finish", only(&[Admin])),
         ],

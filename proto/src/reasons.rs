@@ -56,7 +56,7 @@ reasons! {
     IdTooOld = "ID_TOO_OLD",
     /// An unknown id whose time is too far in the future.
     IdInFuture = "ID_IN_FUTURE",
-    /// Another generation is in force.
+    /// Another generation is active.
     GenerationMismatch = "GENERATION_MISMATCH",
     /// The plan would remove limits that have open reservations or debt.
     Destructive = "DESTRUCTIVE",
@@ -181,7 +181,7 @@ impl ErrorReason {
                 "The reservation id is unknown and too old. The facts contain the oldest accepted time. Or a booking is too old to be taken back."
             }
             IdInFuture => "The time of the reservation id is too far ahead of the ledger's clock.",
-            GenerationMismatch => "Another generation than the expected one is in force.",
+            GenerationMismatch => "Another generation than the expected one is active.",
             Destructive => {
                 "The plan would remove or replace limits that have open reservations or debt. The facts name each limit with its loss."
             }
@@ -209,7 +209,7 @@ impl ErrorReason {
                 "The cluster, node or disk identity is not the expected one. Or the client has refused the member's certificate."
             }
             Unsupported => {
-                "The member does not support the call, or not under the rules version in force. Or it lacks rows of the usage record: ask another member."
+                "The member does not support the call, or not under the active rules version. Or it lacks rows of the usage record: ask another member."
             }
             NodeFailed => "The member is stopping after a fatal error.",
         }

@@ -363,7 +363,7 @@ groups:
         expr: holdfast_gateway_plan_unreadable == 1
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} cannot read the plan in force, and follows an older one"
+          summary: "{{ $labels.instance }} cannot read the active plan, and follows an older one"
           description: "Start it with the program that the nodes have."
           runbook_url: docs/operate/alerts.md#holdfastgatewaytooold
       - alert: HoldfastGatewayClock

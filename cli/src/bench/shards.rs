@@ -74,7 +74,7 @@ impl Gateway {
         match answers.into_iter().find_map(Result::err) {
             None => Ok(()),
             Some(refusal) => Err(calls::failure("take shards", CallError::Rejected(refusal))
-                .advise("The plan in force needs the route `shards` of scripts/plans/bench.yaml.")),
+                .advise("The active plan needs the route `shards` of scripts/plans/bench.yaml.")),
         }
     }
 }

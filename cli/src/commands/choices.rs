@@ -1,4 +1,4 @@
-//! Advice after a wrong name: lists the limits and tiers of the plan in force.
+//! Advice after a wrong name: lists the limits and tiers of the active plan.
 
 use holdfast_client::{Client, Labels};
 use holdfast_ledger::ids::RouteName;
@@ -88,7 +88,7 @@ pub async fn check_labels(client: &Client, labels: &Labels, of_tenant: bool) -> 
     let problem = labels.iter().find_map(|(name, _)| match plan.source_of(name) {
         None => {
             let hint = did_you_mean(name, plan.labels.keys().map(String::as_str).chain([KEY]));
-            Some(format!("the plan in force has no label {name}{hint}"))
+            Some(format!("the active plan has no label {name}{hint}"))
         }
         Some(LabelSource::Tenant) if of_tenant => {
             Some(format!("the label {name} names a group of tenants; use --global in place of the tenant"))

@@ -1,4 +1,4 @@
-//! Parses and formats money. Both need the currency of the plan in force. The plan is read only if an amount is money.
+//! Parses and formats money. Both need the currency of the active plan. The plan is read only if an amount is money.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub async fn typed(client: &Client, parts: &[UnitAmount]) -> Outcome<Amounts> {
     parse::amounts(parts, currency).map_err(Failure::usage)
 }
 
-/// The plan in force if one of the amounts is money.
+/// The active plan if one of the amounts is money.
 pub async fn plan_for<'a>(
     client: &Client,
     mut typed: impl Iterator<Item = &'a Amount>,
@@ -71,7 +71,7 @@ pub async fn for_table(settings: &Settings, client: &Client, has_money: bool) ->
     }
 }
 
-/// The money format with the currency of the plan in force, even if the output is JSON.
+/// The money format with the currency of the active plan, even if the output is JSON.
 pub async fn in_currency(settings: &Settings, client: &Client) -> Money {
     let asks_leader = client.with_deadline(settings.deadline.min(LEADER_TIMEOUT));
     let plan = match in_force(&asks_leader).await {

@@ -29,7 +29,7 @@ const CALL_DEADLINE: Duration = Duration::from_secs(10);
 pub enum FirstPlan {
     /// Publish this document.
     Publish(String),
-    /// Go on with the plan that is in force. Without one, publish this document.
+    /// Go on with the plan that is active. Without one, publish this document.
     OrElse(String),
     /// Begin a new cluster with this sample plan, and with so many days of made-up usage.
     WithPast(Sample, u16),
@@ -45,7 +45,7 @@ pub struct Running {
     pub certificates: Option<Certificates>,
     /// A client of the cluster.
     pub client: Client,
-    /// The generation that was already in force and was kept. `None`: the first plan was published.
+    /// The generation that was already active and was kept. `None`: the first plan was published.
     pub kept_generation: Option<u64>,
 }
 
@@ -201,7 +201,7 @@ impl Running {
     }
 }
 
-/// Publishes the first plan or keeps the plan in force. Returns the generation if the plan was kept.
+/// Publishes the first plan or keeps the active plan. Returns the generation if the plan was kept.
 async fn put_in_force(client: &Client, plan: FirstPlan) -> Outcome<Option<u64>> {
     let document = match plan {
         FirstPlan::WithPast(..) => return Ok(None),
@@ -216,7 +216,7 @@ async fn put_in_force(client: &Client, plan: FirstPlan) -> Outcome<Option<u64>> 
     };
     plan::publish(client, &document, None, false).await.map(|_| None).map_err(|failure| match failure.reason {
         Some(ErrorReason::Destructive) => failure.advise(
-            "Start without --plan and --sample, which keeps the plan in force, and then use `holdfast plan apply FILE --force`.",
+            "Start without --plan and --sample, which keeps the active plan, and then use `holdfast plan apply FILE --force`.",
         ),
         _ => failure,
     })

@@ -22,7 +22,7 @@ static FORMAT: OnceLock<LogFormat> = OnceLock::new();
 pub struct LogLevel(reload::Handle<EnvFilter, Registry>);
 
 impl LogLevel {
-    /// Puts another filter in force.
+    /// Activates another filter.
     ///
     /// # Errors
     /// What is wrong with it. The old one stays.

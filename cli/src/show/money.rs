@@ -15,7 +15,7 @@ const MICROS: i32 = v1::Unit::Micros as i32;
 /// For money in a currency that is not known.
 static UNKNOWN: Money = Money { plan: None };
 
-/// How amounts are shown. Only the plan in force knows the currency; without a plan, money is a number of millionths.
+/// How amounts are shown. Only the active plan knows the currency; without a plan, money is a number of millionths.
 #[derive(Debug, Default)]
 pub struct Money {
     plan: Option<Plan>,

@@ -19,7 +19,7 @@ pub fn plan_status_text(status: &v1::PlanStatusResponse, money: &Money) -> Strin
     if status.generation == 0 {
         return NO_PLAN_TEXT.to_owned();
     }
-    let mut text = format!("generation {} is in force\n", status.generation);
+    let mut text = format!("generation {} is active\n", status.generation);
     if !status.routes.is_empty() {
         let mut rows = Rows::new([
             "route",
@@ -150,6 +150,6 @@ mod tests {
         let none = v1::PlanStatusResponse::default();
         assert_eq!(text(&none), NO_PLAN_TEXT);
         let first = v1::PlanStatusResponse { generation: 1, ..Default::default() };
-        assert_eq!(text(&first), "generation 1 is in force\n");
+        assert_eq!(text(&first), "generation 1 is active\n");
     }
 }

@@ -24,7 +24,11 @@ fn the_command_of_a_refusal_lets_the_run_go_on() {
     let raised = company.paste(&command.replace("AMOUNT", "12.50 USD"));
     has(&raised.stdout, "run-cap for eng-web run=\"it's $(night) = 1\" is 12.50 USD");
     company.run(&reserve);
-    company.fails("reserve eng-web --route chat --label run=other --amount 'micros=6 USD'", 3, "never fits");
+    company.fails(
+        "reserve eng-web --route chat --label run=other --amount 'micros=6 USD'",
+        3,
+        "is smaller than this request",
+    );
 }
 
 #[test]

@@ -142,7 +142,7 @@ fn upgrade(machines: &mut [Machine], held: &str) {
     }
     run(&mut machines[0], at_last);
     // A member that does not lead may answer, and applies the change a little later.
-    eventually("the newest rules are in force", || {
+    eventually("the newest rules are active", || {
         let status = machines[0].run("holdfast upgrade status --json")?;
         let status: Value = serde_json::from_str(&status).unwrap();
         if status["rules_version"] == RULES_VERSION_MAX { Ok(()) } else { Err(status.to_string()) }

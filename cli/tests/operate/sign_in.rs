@@ -39,7 +39,7 @@ fn an_operator_a_lead_and_a_member_work_with_their_tokens() {
     let kim = json!({"sub": "kim", "role": "operator"});
     let (lea, ada) = (json!({"sub": "lea", "leads": "web"}), json!({"sub": "ada", "tenant": "web"}));
     std::fs::write(folder.path().join("plan.yaml"), PLAN).unwrap();
-    eventually("the plan is in force", || {
+    eventually("the plan is active", || {
         let answer = run(&kim, "plan apply plan.yaml");
         if answer.code == 0 { Ok(()) } else { Err(answer.stderr) }
     });

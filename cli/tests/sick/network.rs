@@ -75,5 +75,5 @@ fn case_410_clients_of_a_member_without_peers_go_on_elsewhere() {
     until("the gateway follows another member", || all[1..].iter().any(follows));
     until("the key is refused", || status(&gateway) == 401);
     all[1].node.publish(all[1].folder.path(), &PLAN.replace("100000000", "9"));
-    gateway.logs("the gateway has read the plan in force", 2);
+    gateway.logs("the gateway has read the active plan", 2);
 }

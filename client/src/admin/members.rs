@@ -32,7 +32,7 @@ impl Client {
         self.later_unary(Kind::Repeatable, request, methods::MEMBERS_PROMOTE).await
     }
 
-    /// Removes a member for good. `force` removes it even if the rules version in force cannot remember removed members.
+    /// Removes a member for good. `force` removes it even if the active rules version cannot remember removed members.
     ///
     /// # Errors
     /// *Rejected* with WRONG_STATE if the other members would be without a quorum. The message says what to do.

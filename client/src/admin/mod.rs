@@ -101,7 +101,7 @@ impl Client {
 
     /// Publishes a plan document. `force` publishes the plan even if it removes limits that have holds or debt.
     ///
-    /// The client does not repeat a publish that may have been done. If the outcome is *unknown*, read the plan in force.
+    /// The client does not repeat a publish that may have been done. If the outcome is *unknown*, read the active plan.
     pub async fn publish_plan(
         &self,
         document: &str,
@@ -118,7 +118,7 @@ impl Client {
         self.unary(Kind::Once, request, methods::PLANS_PUBLISH).await
     }
 
-    /// The plan in force, or the plan of a generation.
+    /// The active plan, or the plan of a generation.
     pub async fn plan(&self, generation: Option<u64>) -> Result<v1::GetPlanResponse, CallError> {
         let request = v1::GetPlanRequest { generation, stale: self.options.stale };
         self.unary(Kind::Read, request, methods::PLANS_GET).await
@@ -142,7 +142,7 @@ impl Client {
 
     /// Publishes the content of an earlier generation again.
     ///
-    /// The client does not repeat a roll-back that may have been done. If the outcome is *unknown*, read the plan in force.
+    /// The client does not repeat a roll-back that may have been done. If the outcome is *unknown*, read the active plan.
     pub async fn roll_back_plan(
         &self,
         to: u64,
@@ -153,7 +153,7 @@ impl Client {
         self.unary(Kind::Once, request, methods::PLANS_ROLLBACK).await
     }
 
-    /// How the plan in force is rolled out, and how far generations that were rolled back have drained.
+    /// How the active plan is rolled out, and how far generations that were rolled back have drained.
     pub async fn plan_status(&self) -> Result<v1::PlanStatusResponse, CallError> {
         let request = v1::PlanStatusRequest { stale: self.options.stale };
         self.unary(Kind::Read, request, methods::PLANS_STATUS).await
@@ -211,7 +211,7 @@ impl Client {
     }
 
     /// The record of a tenant as it is now. With a `generation`, returns the last record that a command set up to that
-    /// generation. 0 means the generation in force.
+    /// generation. 0 means the active generation.
     pub async fn tenant(
         &self,
         tenant: &str,

@@ -34,7 +34,7 @@ impl Client {
         self.later_unary(Kind::Read, request, methods::SEARCH_BALANCES).await
     }
 
-    /// A page of the freezes in force.
+    /// A page of the active freezes.
     pub async fn search_freezes(
         &self,
         mut request: v1::SearchFreezesRequest,

@@ -8,10 +8,10 @@ use crate::error::CallError;
 use crate::limits::TENANT_CHANGE_TRIES_MAX;
 
 impl Client {
-    /// Changes the record of a tenant and publishes it. `change` gets the record in force, which is empty if there is none.
+    /// Changes the record of a tenant and publishes it. `change` gets the active record, which is empty if there is none.
     ///
     /// If somebody else publishes at the same time, the client reads the record again and calls `change` again, so that no
-    /// change is lost. If `expected_generation` is set, the call fails instead unless this generation is in force. If `change`
+    /// change is lost. If `expected_generation` is set, the call fails instead unless this generation is active. If `change`
     /// leaves the record as it is, the client publishes nothing.
     ///
     /// ```no_run
@@ -23,13 +23,13 @@ impl Client {
     /// let change = client.change_tenant("acme", None, "ops", |record| {
     ///     record.overrides.insert(limit.clone(), Override::Amount { amount: 20, burst: None });
     /// });
-    /// println!("generation {} is in force", change.await?.generation);
+    /// println!("generation {} is active", change.await?.generation);
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// - *Rejected* with GENERATION_MISMATCH: another generation than the expected one is in force, or others published during
+    /// - *Rejected* with GENERATION_MISMATCH: another generation than the expected one is active, or others published during
     ///   every attempt.
     /// - *Unavailable* with UNSUPPORTED: this program cannot read the record.
     /// - *Unknown*: the record may have been published. Read it with [`Client::tenant`].
@@ -68,7 +68,7 @@ impl Client {
         }
     }
 
-    /// The record in force; an empty one if there is none.
+    /// The active record; an empty one if there is none.
     async fn record_in_force(&self, tenant: &str) -> Result<TenantRecord, CallError> {
         let found = match self.tenant(tenant, None).await {
             Err(error) if error.reason() == Some(ErrorReason::NotFound) => None,

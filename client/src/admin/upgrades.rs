@@ -8,7 +8,7 @@ use crate::core::Kind;
 use crate::error::CallError;
 
 impl Client {
-    /// The rules version in force, and the versions that each member and gateway supports.
+    /// The active rules version, and the versions that each member and gateway supports.
     ///
     /// # Errors
     /// *Invalid* with UNSUPPORTED if all members that answer run the first release.
@@ -26,7 +26,7 @@ impl Client {
         answer
     }
 
-    /// The rules version in force in the asked member's applied state. It asks no other member.
+    /// The active rules version in the asked member's applied state. It asks no other member.
     ///
     /// # Errors
     /// *Invalid* with UNSUPPORTED if the member runs the first release.
@@ -48,7 +48,7 @@ impl Client {
         self.later_unary(Kind::Read, request, methods::UPGRADES_STATUS).await
     }
 
-    /// Puts the newest rules version in force that all members support. `force` does so even if gateways do not support it.
+    /// Activates the newest rules version that all members support. `force` does so even if gateways do not support it.
     /// Repeating the call changes nothing.
     ///
     /// # Errors

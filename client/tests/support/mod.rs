@@ -78,7 +78,7 @@ struct Member {
     reservation: Arc<Mutex<Option<v1::Receipt>>>,
 }
 
-/// The record of the only tenant, and the generation in force.
+/// The record of the only tenant, and the active generation.
 #[derive(Clone, Debug, Default)]
 pub struct PublishedRecord {
     pub generation: u64,

@@ -151,7 +151,7 @@ impl Decisions {
         }
     }
 
-    /// Asks the ledger. If the rules version in force does not support a name in the request yet, asks again with ids.
+    /// Asks the ledger. If the active rules version does not support a name in the request yet, asks again with ids.
     async fn ask(&self, asked: &mut DescribedRequest, until: Instant) -> Result<Grant, Refusal> {
         loop {
             match self.ask_once(asked, until).await {

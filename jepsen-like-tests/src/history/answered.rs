@@ -30,9 +30,9 @@ pub enum Answered {
     },
     /// A plan was published.
     Published {
-        /// The generation in force.
+        /// The active generation.
         generation: u64,
-        /// False if it was in force already.
+        /// False if it was active already.
         changed: bool,
     },
 }

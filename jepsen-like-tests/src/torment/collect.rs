@@ -50,7 +50,7 @@ pub(crate) async fn collect(
             Err(error) => mishaps.push(format!("the quota of {tenant} cannot be read: {error}")),
         }
     }
-    // Beside an earlier release, the rules in force have no record. The rows are read before the entries that made them.
+    // Beside an earlier release, the active rules have no record. The rows are read before the entries that made them.
     let records = match cluster.beside.is_some() {
         true => Ok(Vec::new()),
         false => records(cluster).await,

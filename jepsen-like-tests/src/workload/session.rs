@@ -325,7 +325,7 @@ mod tests {
         let mut operation = fixture::reserve(1, 0, 10, 7);
         (operation.id, operation.call, operation.outcome) = (id, call, Outcome::Unknown);
         session.observe(&operation);
-        assert!(session.next_call(fixture::AT_MS).is_some(), "the freeze may still be in force");
+        assert!(session.next_call(fixture::AT_MS).is_some(), "the freeze may still be active");
         operation.outcome = Outcome::Ok;
         session.observe(&operation);
         assert_eq!(session.next_call(fixture::AT_MS), None);

@@ -62,13 +62,13 @@ impl Book {
         Ok(Answer::Adjusted(receipt))
     }
 
-    /// Checks that the plan in force has the limit, and that the limit is keyed by exactly the values that are given.
+    /// Checks that the active plan has the limit, and that the limit is keyed by exactly the values that are given.
     fn check_place(&self, key: &LineageId) -> Result<(), Refusal> {
         let plan = &self.generations.plan().ok_or_else(no_plan)?.published.plan;
 
         let limit = plan
             .limit(&key.limit)
-            .ok_or_else(|| invalid("limit", format!("the plan in force has no limit {}", key.limit)))?;
+            .ok_or_else(|| invalid("limit", format!("the active plan has no limit {}", key.limit)))?;
         if key.lane != Lane::Enforced || !fits(limit, key) {
             let problem =
                 format!("limit {} is keyed by {}: give exactly these values", limit.id, limit.scope_text());

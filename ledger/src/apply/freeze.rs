@@ -15,14 +15,14 @@ impl Book {
         let plan = self.plan().ok_or_else(no_plan)?;
         if plan.plan.route(&freeze.scope.route).is_none() {
             // A misspelt name would freeze nothing, without anybody noticing.
-            return Err(invalid("route", format!("the plan in force has no route {:?}", freeze.scope.route)));
+            return Err(invalid("route", format!("the active plan has no route {:?}", freeze.scope.route)));
         }
         if labels.iter().count() > 1 {
             return Err(invalid("labels", "a freeze has at most one label"));
         }
         if let Some((name, _)) = labels.iter().next() {
             match plan.plan.source_of(name) {
-                None => return Err(invalid("labels", format!("the plan in force has no label {name}"))),
+                None => return Err(invalid("labels", format!("the active plan has no label {name}"))),
                 Some(LabelSource::Tenant) => {
                     return Err(invalid(
                         "labels",

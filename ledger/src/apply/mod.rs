@@ -112,7 +112,7 @@ table::commands! {
     PublishPlan(PublishPlan) {
         apply: book.apply_publish_plan(it), needs: it.plan.needs.0.clone(), actor: Some(&mut it.actor),
     }
-    /// A publish in the log whose document is not a valid plan under the rules in force. Never proposed.
+    /// A publish in the log whose document is not a valid plan under the active rules. Never proposed.
     UnreadablePlan(UnreadablePlan) {
         apply: Err::<Answer, _>(invalid("document", &it.problem)), needs: None, actor: Some(&mut it.actor),
     }
@@ -268,7 +268,7 @@ impl Book {
         }
     }
 
-    /// The refusal of a command that needs a later rules version than the one in force.
+    /// The refusal of a command that needs a later rules version than the active one.
     pub fn check_rules(&self, command: &Command) -> Option<Refusal> {
         let in_force = self.header.rules_version;
         let need = command.need_beyond(in_force)?;

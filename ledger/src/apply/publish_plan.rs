@@ -1,4 +1,4 @@
-//! Publish a plan: it opens the next generation, unless it equals the plan in force.
+//! Publish a plan: it opens the next generation, unless it equals the active plan.
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ impl Book {
         Ok(self.open_generation(Successor { document, plan, actor, forced, roll_back: None }))
     }
 
-    /// Refuses a command that expects another generation than the one in force.
+    /// Refuses a command that expects another generation than the active one.
     pub(super) fn check_generation(&self, expected: Option<u64>) -> Result<(), Refusal> {
         let generation = self.header.generation;
         match expected {
@@ -55,7 +55,7 @@ impl Book {
         self.header.generation
     }
 
-    /// Puts a plan in force as the next generation.
+    /// Puts an active plan as the next generation.
     pub(super) fn open_generation(&mut self, successor: Successor) -> Answer {
         let Successor { document, plan, actor, forced, roll_back } = successor;
         let generation = self.next_generation();

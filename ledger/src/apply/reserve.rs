@@ -435,7 +435,7 @@ pub(crate) fn no_plan() -> Refusal {
 }
 
 pub(crate) fn no_route(request: &Request) -> Refusal {
-    invalid("route", format!("no route of the plan in force matches {:?}", request.route))
+    invalid("route", format!("no route of the active plan matches {:?}", request.route))
 }
 
 /// Checks a request against its route. Returns what is asked, with defaults.

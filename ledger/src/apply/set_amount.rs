@@ -61,7 +61,7 @@ fn check_subject(plan: &Plan, subject: &LineageId, amount: Override) -> Result<(
         ));
     }
     if let Some(route) = subject.route().filter(|route| plan.route(route).is_none()) {
-        return Err(invalid("route", format!("the plan in force has no route {route:?}")));
+        return Err(invalid("route", format!("the active plan has no route {route:?}")));
     }
     let check_value =
         |(name, value)| plan.labels.get(name).map_or(Ok(()), |label| label.check_value(name, value));

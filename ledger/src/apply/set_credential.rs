@@ -59,7 +59,7 @@ impl Book {
         Ok(Answer::Credential { changed: self.set_credential(set, options)? })
     }
 
-    /// Most credentials under the rules in force.
+    /// Most credentials under the active rules.
     pub(crate) fn credentials_max(&self) -> usize {
         if self.header.rules_version >= NEIGHBOURS { CREDENTIALS_MAX } else { CREDENTIALS_MAX_EARLIER }
     }

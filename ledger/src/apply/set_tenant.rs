@@ -1,4 +1,4 @@
-//! Set or remove a tenant's record: this opens the next generation, unless the record equals the one in force.
+//! Set or remove a tenant's record: this opens the next generation, unless the record equals the active one.
 
 use std::sync::Arc;
 
@@ -53,7 +53,7 @@ impl Book {
     }
 }
 
-/// Checks that the plan in force has what a record names, and that a record may change it.
+/// Checks that the active plan has what a record names, and that a record may change it.
 fn check_record(record: &TenantRecord, plan: &Plan) -> Result<(), Refusal> {
     let problems = plan.check_record(record);
     if problems.is_empty() {

@@ -45,7 +45,7 @@ impl Book {
         self.generations.plans = kept;
     }
 
-    /// Keeps only the record in force of each tenant.
+    /// Keeps only the active record of each tenant.
     fn drop_tenant_versions(&mut self) {
         let mut dropped: u128 = 0;
         let mut standing = SharedMap::default();

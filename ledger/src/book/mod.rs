@@ -338,22 +338,22 @@ impl Book {
         (self.header.index, self.header.term)
     }
 
-    /// The generation in force; 0 before the first publish.
+    /// The active generation; 0 before the first publish.
     pub fn generation(&self) -> u64 {
         self.header.generation
     }
 
-    /// The rules version in force.
+    /// The active rules version.
     pub fn rules_version(&self) -> u32 {
         self.header.rules_version
     }
 
-    /// The plan in force.
+    /// The active plan.
     pub fn plan(&self) -> Option<&PublishedPlan> {
         self.generations.plan().map(|plan| &plan.published)
     }
 
-    /// The plan that was in force at a generation, if it is still kept.
+    /// The plan that was active at a generation, if it is still kept.
     pub fn plan_at(&self, generation: u64) -> Option<&PublishedPlan> {
         self.generations.plan_at(generation).map(|plan| &plan.published)
     }
@@ -373,12 +373,12 @@ impl Book {
         self.generations.version_at(tenant, generation)
     }
 
-    /// The freezes in force, by scope.
+    /// The active freezes, by scope.
     pub fn freezes(&self) -> impl Iterator<Item = &Freeze> {
         self.freezes.values()
     }
 
-    /// The calendars of the plan in force whose bounds the leader computes, each with the end of its known bounds, ms.
+    /// The calendars of the active plan whose bounds the leader computes, each with the end of its known bounds, ms.
     pub fn calendars(&self) -> impl Iterator<Item = (Arc<Calendar>, Option<u64>)> {
         let calendars = self.plan().map(|plan| plan.plan.calendars()).unwrap_or_default();
         calendars.into_iter().filter(|calendar| calendar.period.wants_bounds()).map(|calendar| {

@@ -45,7 +45,7 @@ pub use rollout::{Rollout, RolloutBy};
 pub use route::{Emergency, Route};
 pub use tenant::{Override, Overrides, TenantRecord};
 
-/// A whole plan. Publishing a plan that equals the one in force changes nothing.
+/// A whole plan. Publishing a plan that equals the active one changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     /// ISO 4217 code of the currency that `micros` are millionths of; `None` if no limit counts money.

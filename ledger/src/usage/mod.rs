@@ -113,7 +113,7 @@ pub struct Row {
 pub enum Content {
     /// The first row of a cluster.
     Beginning {
-        /// The generation in force; 0: there never was a plan, so nothing was used before.
+        /// The active generation; 0: there never was a plan, so nothing was used before.
         generation: u64,
     },
     /// A reservation has ended, or its estimate was corrected.

@@ -177,7 +177,7 @@ pub fn refusal(refusal: &Refusal) -> String {
         Refusal::IdTooOld { floor_ms } => format!("id too old: floor {}", time::show(*floor_ms)),
         Refusal::IdInFuture { latest_ms } => format!("id in future: latest {}", time::show(*latest_ms)),
         Refusal::GenerationMismatch { generation } => {
-            format!("generation mismatch: {generation} is in force")
+            format!("generation mismatch: {generation} is active")
         }
         Refusal::Destructive { losses } => {
             let losses: Vec<String> = losses.iter().map(loss).collect();
@@ -189,7 +189,7 @@ pub fn refusal(refusal: &Refusal) -> String {
             format!("epoch closed: {running} runs")
         }
         Refusal::Reversal(obstacle) => format!("refused: {obstacle:?}"),
-        Refusal::NeedsRules { need, in_force } => format!("unsupported: {need}; {in_force} is in force"),
+        Refusal::NeedsRules { need, in_force } => format!("unsupported: {need}; {in_force} is active"),
         Refusal::NotRegistered => "not registered".to_owned(),
         Refusal::Fenced { boot_epoch } => format!("fenced: boot epoch {boot_epoch}"),
         Refusal::ForeignShard => "foreign shard".to_owned(),

@@ -58,7 +58,7 @@ impl Model {
         verdict
     }
 
-    /// The unit of a lineage that the plan in force has.
+    /// The unit of a lineage that the active plan has.
     fn unit_of(&self, key: &Key) -> Option<Unit> {
         let limit = self.plan()?.limit(&key.limit)?;
         (key.subject.suits(limit) && key.lane == Lane::Enforced).then_some(limit.unit)

@@ -28,7 +28,7 @@ pub enum Fact {
     Reverse(u64, u64),
     /// An operator grants capacity, or takes it (negative).
     Capacity(i128),
-    /// An operator charges usage, or corrects it (negative). With the generation in force.
+    /// An operator charges usage, or corrects it (negative). With the active generation.
     Usage(i128, u64),
     /// The limit gives this much more until an instant.
     Boost(AdjustmentId, u64, u64),

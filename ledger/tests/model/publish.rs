@@ -21,7 +21,7 @@ use crate::verdict::Verdict;
 impl Model {
     pub fn publish(&mut self, publish: &PublishPlan) -> Verdict {
         let generation = self.generation();
-        // A plan that is in force already is no change, whatever generation was expected. So a repeated publish whose answer
+        // A plan that is active already is no change, whatever generation was expected. So a repeated publish whose answer
         // was lost succeeds.
         if self.plan().is_some_and(|plan| **plan == *publish.plan) {
             return Verdict::Published { generation, changed: false };
@@ -79,7 +79,7 @@ impl Model {
     pub fn set_tenant(&mut self, set: &SetTenant) -> Verdict {
         let generation = self.generation();
         let Some(era) = self.eras.last() else { return Verdict::Invalid };
-        // As for plans. This holds even if the record would be invalid under the plan in force.
+        // As for plans. This holds even if the record would be invalid under the active plan.
         if era.records.get(&set.tenant) == set.record.as_ref() {
             return Verdict::Published { generation, changed: false };
         }

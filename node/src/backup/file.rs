@@ -34,7 +34,7 @@ pub struct Contents {
     pub term: u64,
     /// The book's clock, ms.
     pub book_ms: u64,
-    /// The rules version in force.
+    /// The active rules version.
     pub rules_version: u32,
     /// The plan generation in force; 0: there is no plan.
     pub generation: u64,

@@ -1,6 +1,6 @@
 //! Failpoints: named places in the node's code where a test can make the node crash, fail or wait.
 //!
-//! The code names a place in one line: `points::hit(Point::LogSynced)?;`. [`Point`] has all names. In a simulated cluster
+//! The code names a place in one line: `failpoints::hit(Point::LogSynced)?;`. [`Point`] has all names. In a simulated cluster
 //! each machine has its own [orders](crate::testing::machine::Machine::order). A real process takes them from the
 //! environment variable [`VARIABLE`].
 //!

@@ -29,12 +29,12 @@ impl fmt::Display for DivergedMember {
     }
 }
 
-/// A digest with the rules version that was in force when it was computed.
+/// A digest with the rules version that was active when it was computed.
 type VersionedDigest = (u32, u128);
 
 /// The voters whose book differs from that of a majority, by id. Empty if no majority of the voters agrees.
 ///
-/// The rules version in force at an index decides how the digest is computed. All correct books have the same version
+/// The active rules version at an index decides how the digest is computed. All correct books have the same version
 /// there, so a digest with another version also counts as different.
 pub(crate) fn find_diverged(
     voters: &[NodeId],

@@ -148,7 +148,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         Ok(self.progress(node_id, changed))
     }
 
-    /// Removes a member permanently. `force` removes it even if the rules version in force cannot record the removal. The
+    /// Removes a member permanently. `force` removes it even if the active rules version cannot record the removal. The
     /// member's id must then never be used again.
     ///
     /// # Errors

@@ -120,7 +120,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         if supports < in_force {
             return Err(MembershipError::Refused(format!(
                 "node {node_id} runs an earlier release, which supports rules up to version {supports}. Version {in_force} \
-                 is in force: start the node with the program of the other members"
+                 is active: start the node with the program of the other members"
             )));
         }
         Ok(Member {

@@ -27,7 +27,7 @@ pub struct Sample {
     pub learners: u64,
     /// The newest rules version that the node supports.
     pub rules_supported: u32,
-    /// The rules version in force.
+    /// The active rules version.
     pub rules_version: u32,
     /// The bytes of the process that are in memory. 0: not known.
     pub resident_bytes: u64,
@@ -167,7 +167,7 @@ impl Page<'_> {
         self.gauge("voters", "Members that vote; 0 if the node is no member yet", s.voters)?;
         self.gauge("learners", "Members without a vote", s.learners)?;
         self.build_info(s.rules_supported)?;
-        self.gauge("rules_version", "The rules version in force", s.rules_version.into())?;
+        self.gauge("rules_version", "The active rules version", s.rules_version.into())?;
         self.gauge("memory_resident_bytes", "Bytes of the process that are in memory", s.resident_bytes)?;
         self.gauge("open_files_max", "The limit on open files of the process", holdfast_open_files::limit())?;
         self.gauge("term", "Raft term", s.term)?;
@@ -180,7 +180,7 @@ impl Page<'_> {
         let copied = "Members with a second process that runs with a copy of their disk";
         self.gauge("raft_copied_disks", copied, s.copied_disks)?;
         self.gauge("revision", "Revision of the book: the number of applied commands", s.revision)?;
-        self.gauge("generation", "Plan generation in force", s.generation)?;
+        self.gauge("generation", "Active plan generation", s.generation)?;
         self.gauge("queue_depth", "Commands that wait to be proposed", s.queue_depth)?;
         self.gauge("entries_under_way", "Log entries under way", s.counters.entries_under_way)?;
         self.open(&s.open)?;

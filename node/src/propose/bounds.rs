@@ -1,4 +1,4 @@
-//! The epoch bounds in a log entry: those that the plan in force needs soon, and those of every plan that the entry
+//! The epoch bounds in a log entry: those that the active plan needs soon, and those of every plan that the entry
 //! publishes.
 
 use std::sync::Arc;

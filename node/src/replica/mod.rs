@@ -41,7 +41,7 @@ pub struct EntryDigest {
     pub index: u64,
     /// The book's revision after that entry.
     pub revision: u64,
-    /// The rules version in force after that entry: it decides how the digest is computed.
+    /// The active rules version after that entry: it decides how the digest is computed.
     pub rules_version: u32,
     /// The digest.
     pub digest: u128,
@@ -181,7 +181,7 @@ impl Replica {
         self.term.store(term, Ordering::Release);
     }
 
-    /// The rules version in force in this node's book.
+    /// The active rules version in this node's book.
     pub fn rules_version(&self) -> u32 {
         self.rules_version.load(Ordering::Acquire)
     }

@@ -17,7 +17,7 @@ use super::slack_text::Text;
 /// In an epoch up to this length, a date has the time of day too, ms.
 const SHORT_EPOCH_MS: u64 = 3 * 86_400_000;
 
-/// The body of the request. `plan` is the one in force. `has_missed`: earlier events may have been lost.
+/// The body of the request. `plan` is the active one. `has_missed`: earlier events may have been lost.
 pub(super) fn body(event: &Event, plan: Option<&Plan>, has_missed: bool) -> String {
     let mut text = message(event, plan);
     if has_missed {
@@ -104,7 +104,7 @@ fn message(event: &Event, plan: Option<&Plan>) -> Text {
             let mut text = about("Upgrade finished");
             text.words("By ")
                 .name(actor.as_str())
-                .words(&format!(": rules version {rules_version} is in force."));
+                .words(&format!(": rules version {rules_version} is active."));
             text
         }
         // It waited already when the webhook had the other form.

@@ -279,8 +279,7 @@ async fn with_two_tenants(nodes: u64, adjust: fn(&mut NodeConfig)) -> Cluster {
         adjust(config);
     });
     let admin = with(&cluster, ADMIN).await;
-    eventually("the plan is in force", async || admin.publish_plan(PLAN, None, false, "test").await.ok())
-        .await;
+    eventually("the plan is active", async || admin.publish_plan(PLAN, None, false, "test").await.ok()).await;
     for name in ["acme", "beta"] {
         admin.set_credential(&set(name, tenant(name))).await.unwrap();
     }

@@ -87,7 +87,7 @@ async fn a_malformed_reserve_names_its_field() {
         assert_eq!(said.reason, ErrorReason::Invalid);
         assert!(said.message.contains("unit"), "{said}");
     }
-    // The book refuses amounts that the plan in force does not allow.
+    // The book refuses amounts that the active plan does not allow.
     for tokens in [200_001, u64::MAX] {
         let said = failure(&ledger.reserve(reserve(&id(), "acme", tokens)).await.unwrap_err());
         assert_eq!(said.reason, ErrorReason::Invalid, "{said}");

@@ -142,7 +142,7 @@ async fn certificates_have_their_roles_at_every_member_of_a_closed_cluster() {
         Client::builder(addresses.clone()).tls(certificates).deadline(TIMEOUT).connect_lazy().unwrap()
     };
     let admin = with(Role::Admin, "ada");
-    eventually("the plan is in force", async || admin.publish_plan(PLAN, None, false, "somebody").await.ok())
+    eventually("the plan is active", async || admin.publish_plan(PLAN, None, false, "somebody").await.ok())
         .await;
     assert_eq!(admin.plan(None).await.unwrap().head.unwrap().actor, "ada");
 

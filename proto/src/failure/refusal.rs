@@ -1,8 +1,10 @@
 //! Refusals of the ledger as failures.
 
+use holdfast_ledger::Unit;
 use holdfast_ledger::answer::{Reason, Refusal, Rejection};
 use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::loss::LimitLoss;
+use holdfast_ledger::plan::Level;
 use holdfast_ledger::usage::reversal::Obstacle;
 
 use super::Failure;
@@ -50,7 +52,7 @@ impl From<&Refusal> for Failure {
                 Failure::new(ErrorReason::IdInFuture, message).with_metadata("latest_ms", latest_ms)
             }
             Refusal::GenerationMismatch { generation } => {
-                let message = format!("another generation is in force: {generation}");
+                let message = format!("another generation is active: {generation}");
                 let failure = Failure::new(ErrorReason::GenerationMismatch, message);
                 failure.with_metadata("generation", generation)
             }
@@ -69,7 +71,7 @@ impl From<&Refusal> for Failure {
             }
             Refusal::NeedsRules { need, in_force } => {
                 let message = format!(
-                    "{need}, but version {in_force} is in force; an operator can raise it with `holdfast upgrade finish`"
+                    "{need}, but version {in_force} is active; an operator can raise it with `holdfast upgrade finish`"
                 );
                 let failure = Failure::new(ErrorReason::Unsupported, message);
                 failure.with_metadata("rules_version", in_force).with_metadata("needs", need.rules_version)
@@ -148,16 +150,27 @@ fn of_reversal(obstacle: Obstacle) -> Failure {
     }
 }
 
+/// `the limit team-month on money for the tenant has too little left`. Agents react to phrases such as "try again in" and "too large".
+fn problem_of(Rejection { limit, unit, reason, .. }: &Rejection, whose: &str) -> String {
+    let state = match reason {
+        Reason::NeverFits => "is smaller than this request",
+        Reason::Debt => "is overspent",
+        Reason::Held => "is held by running requests",
+        Reason::Spent | Reason::Frozen => "has too little left",
+    };
+    format!(
+        "the limit {limit} on {} for {whose} {state}",
+        if *unit == Unit::Micros { "money" } else { unit.as_str() }
+    )
+}
+
 /// A rejection that names the labels of its limit, and the command that lets the subject go on.
 fn rejected_for(rejection: &Rejection, lineage: &LineageId) -> Failure {
-    let Rejection { limit, unit, reason, .. } = rejection;
+    let limit = &rejection.limit;
     let command = format!("holdfast limit set {limit} AMOUNT{}", subject_flags(&lineage.into()));
     let mut failure = Failure::from(rejection);
-    let message = format!(
-        "limit {limit} ({unit}, {}): {}; an operator can raise it with `{command}`",
-        lineage.labels(),
-        reason.as_str()
-    );
+    let problem = problem_of(rejection, &lineage.labels().to_string());
+    let message = format!("{problem}; an operator can raise it with `{command}`");
     // A status must fit into a header, also with the longest names.
     if message.len() <= MESSAGE_TEXT_BYTES_MAX {
         failure = Failure { message, ..failure }.with_metadata("raise", command);
@@ -181,14 +194,25 @@ fn destructive(losses: &[LimitLoss]) -> Failure {
 
 impl From<&Rejection> for Failure {
     fn from(rejection: &Rejection) -> Self {
-        let Rejection { limit, level, unit, reason, .. } = rejection;
+        let Rejection { level, reason, retry_after_ms, .. } = rejection;
+        let whose = match level {
+            Level::Global => "all tenants",
+            Level::Tenant => "the tenant",
+            Level::User => "the user",
+        };
+        let advice = match (reason, retry_after_ms) {
+            (Reason::NeverFits, _) => "send a smaller request, or ask an operator to raise the limit",
+            (Reason::Held, _) => "wait until they end",
+            (_, Some(_)) => "wait, or ask an operator to raise the limit",
+            (_, None) => "ask an operator to raise the limit",
+        };
         let message = match reason {
             // No limit is to blame, although the facts name one.
             Reason::Frozen => {
                 "requests of this tenant or user are frozen on this route until an operator lifts the freeze"
                     .to_owned()
             }
-            _ => format!("limit {limit} ({unit}, {}): {}", level.as_str(), reason.as_str()),
+            _ => format!("{}; {advice}", problem_of(rejection, whose)),
         };
         let mut failure = Failure::new(error_reason(*reason), message);
         failure.facts.retry_after_ms = rejection.retry_after_ms;
@@ -217,9 +241,6 @@ pub(super) fn rejection_reason(reason: ErrorReason) -> Option<Reason> {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use holdfast_ledger::Unit;
-    use holdfast_ledger::plan::Level;
-
     use super::*;
 
     #[test]
@@ -238,6 +259,9 @@ mod tests {
         assert!(!failure.message.contains("tenant-day"), "{failure}");
         assert_eq!(failure.facts.rejection.as_ref(), Some(&rejection), "released clients read the facts");
         let spent = Failure::from(&Rejection { reason: Reason::Spent, ..rejection });
-        assert_eq!(spent.message, "limit tenant-day (tokens, tenant): spent");
+        assert_eq!(
+            spent.message,
+            "the limit tenant-day on tokens for the tenant has too little left; ask an operator to raise the limit"
+        );
     }
 }

@@ -73,7 +73,7 @@ pub struct Receipt {
     /// SHA-256 of the canonical request.
     #[prost(bytes = "bytes", tag = "6")]
     pub request_digest: ::prost::bytes::Bytes,
-    /// The generation in force at its admission.
+    /// The active generation at its admission.
     #[prost(uint64, tag = "7")]
     pub generation: u64,
     /// The tier at admission.
@@ -1010,7 +1010,7 @@ pub struct Event {
     /// PLAN_PUBLISHED: the plan was published with `force`.
     #[prost(bool, tag = "31")]
     pub forced: bool,
-    /// ROLLED_BACK: the generation whose plan is in force again, and the first generation that was rolled back. The last one is the
+    /// ROLLED_BACK: the generation whose plan is active again, and the first generation that was rolled back. The last one is the
     /// one before `generation`.
     #[prost(uint64, optional, tag = "32")]
     pub restored: ::core::option::Option<u64>,
@@ -1089,7 +1089,7 @@ pub struct GetQuotaResponse {
     /// The instant of the lines.
     #[prost(uint64, tag = "2")]
     pub at_ms: u64,
-    /// The generation in force.
+    /// The active generation.
     #[prost(uint64, tag = "3")]
     pub generation: u64,
     #[prost(message, repeated, tag = "4")]
@@ -3441,7 +3441,7 @@ pub struct ListTopResponse {
     /// The instant of the lines.
     #[prost(uint64, tag = "2")]
     pub at_ms: u64,
-    /// The generation in force.
+    /// The active generation.
     #[prost(uint64, tag = "3")]
     pub generation: u64,
     /// The largest usage first. Usage and held amounts count together.
@@ -3973,7 +3973,7 @@ pub mod usage_server {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PublishRequest {
-    /// The generation that the publisher expects to be in force. The publish is refused if another one is, unless that already has
+    /// The generation that the publisher expects to be active. The publish is refused if another one is, unless that already has
     /// the same content (a repeated publish). Absent: any.
     #[prost(uint64, optional, tag = "1")]
     pub expected_generation: ::core::option::Option<u64>,
@@ -3992,10 +3992,10 @@ pub struct PublishRequest {
 pub struct PublishResponse {
     #[prost(uint64, tag = "1")]
     pub revision: u64,
-    /// The generation in force.
+    /// The active generation.
     #[prost(uint64, tag = "2")]
     pub generation: u64,
-    /// False: the same content was already in force.
+    /// False: the same content was already active.
     #[prost(bool, tag = "3")]
     pub changed: bool,
 }
@@ -4004,7 +4004,7 @@ pub struct RollbackRequest {
     /// The generation whose plan comes into force again.
     #[prost(uint64, tag = "1")]
     pub generation: u64,
-    /// The generation that the caller expects to be in force. The rollback is refused if another one is. Absent: any.
+    /// The generation that the caller expects to be active. The rollback is refused if another one is. Absent: any.
     #[prost(uint64, optional, tag = "2")]
     pub expected_generation: ::core::option::Option<u64>,
     #[prost(string, tag = "3")]
@@ -4020,10 +4020,10 @@ pub struct PlanStatusRequest {
 pub struct PlanStatusResponse {
     #[prost(uint64, tag = "1")]
     pub revision: u64,
-    /// The generation in force.
+    /// The active generation.
     #[prost(uint64, tag = "2")]
     pub generation: u64,
-    /// The routes of the plan in force that are not fully enforced.
+    /// The routes of the active plan that are not fully enforced.
     #[prost(message, repeated, tag = "3")]
     pub routes: ::prost::alloc::vec::Vec<RouteRollout>,
     /// All stored rollbacks, newest first.
@@ -4082,7 +4082,7 @@ pub struct RollbackStatus {
     /// The generation that the rollback made.
     #[prost(uint64, tag = "1")]
     pub generation: u64,
-    /// The generation whose plan is in force again.
+    /// The generation whose plan is active again.
     #[prost(uint64, tag = "2")]
     pub restored: u64,
     /// The generations that were rolled back.
@@ -4133,7 +4133,7 @@ pub struct DrainDebt {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetPlanRequest {
-    /// Absent: the one in force.
+    /// Absent: the active one.
     #[prost(uint64, optional, tag = "1")]
     pub generation: ::core::option::Option<u64>,
     #[prost(bool, tag = "2")]
@@ -4173,7 +4173,7 @@ pub struct ListPlansRequest {
 pub struct ListPlansResponse {
     #[prost(uint64, tag = "1")]
     pub revision: u64,
-    /// The generation in force. A change of a tenant record also makes a generation, so this may be later than the newest plan's.
+    /// The active generation. A change of a tenant record also makes a generation, so this may be later than the newest plan's.
     #[prost(uint64, tag = "2")]
     pub generation: u64,
     #[prost(message, repeated, tag = "3")]
@@ -4189,7 +4189,7 @@ pub struct PlanRef {
 pub mod plan_ref {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Plan {
-        /// A published generation; 0: the one in force.
+        /// A published generation; 0: the active one.
         #[prost(uint64, tag = "1")]
         Generation(u64),
         /// A document, published or not.
@@ -4215,10 +4215,10 @@ pub struct DiffPlansResponse {
     /// The changes from the first to the second, in the document's order.
     #[prost(message, repeated, tag = "2")]
     pub changes: ::prost::alloc::vec::Vec<PlanChange>,
-    /// If the first is in force: the holds and debts that would be lost if the second were published now, by limit.
+    /// If the first is active: the holds and debts that would be lost if the second were published now, by limit.
     #[prost(message, repeated, tag = "3")]
     pub losses: ::prost::alloc::vec::Vec<LimitLoss>,
-    /// If the first is in force: the changes that would have no effect, since a command has set something else. At most 1 000 of each
+    /// If the first is active: the changes that would have no effect, since a command has set something else. At most 1 000 of each
     /// kind, and the number of further ones.
     #[prost(message, repeated, tag = "4")]
     pub hidden_amounts: ::prost::alloc::vec::Vec<HiddenAmount>,
@@ -4226,7 +4226,7 @@ pub struct DiffPlansResponse {
     pub hidden_labels: ::prost::alloc::vec::Vec<HiddenLabel>,
     #[prost(uint64, tag = "6")]
     pub hidden_more: u64,
-    /// If the first is in force: the limits whose new period would begin only later.
+    /// If the first is active: the limits whose new period would begin only later.
     #[prost(message, repeated, tag = "7")]
     pub late_periods: ::prost::alloc::vec::Vec<LatePeriod>,
 }
@@ -4351,8 +4351,8 @@ pub struct GetTenantRequest {
     pub tenant: ::prost::alloc::string::String,
     #[prost(bool, tag = "2")]
     pub stale: bool,
-    /// Return what SetTenant last set or removed up to this generation; 0: up to the one in force. The plan's own record is then not
-    /// returned. Absent: return the record in force, whether SetTenant or the plan set it.
+    /// Return what SetTenant last set or removed up to this generation; 0: up to the active one. The plan's own record is then not
+    /// returned. Absent: return the active record, whether SetTenant or the plan set it.
     #[prost(uint64, optional, tag = "3")]
     pub generation: ::core::option::Option<u64>,
 }
@@ -4361,7 +4361,7 @@ pub struct GetTenantRequest {
 pub struct GetTenantResponse {
     #[prost(uint64, tag = "1")]
     pub revision: u64,
-    /// The generation in force.
+    /// The active generation.
     #[prost(uint64, tag = "2")]
     pub generation: u64,
     /// Without a record: SetTenant removed it.
@@ -4858,7 +4858,7 @@ pub mod plans_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Publishes a plan document. Does nothing if its content is already in force.
+        /// Publishes a plan document. Does nothing if its content is already active.
         pub async fn publish(
             &mut self,
             request: impl tonic::IntoRequest<super::PublishRequest>,
@@ -4882,7 +4882,7 @@ pub mod plans_client {
             req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Plans", "Publish"));
             self.inner.unary(req, path, codec).await
         }
-        /// The plan in force, or an earlier one that is still stored.
+        /// The active plan, or an earlier one that is still stored.
         pub async fn get(
             &mut self,
             request: impl tonic::IntoRequest<super::GetPlanRequest>,
@@ -4974,7 +4974,7 @@ pub mod plans_client {
                 .insert(GrpcMethod::new("holdfast.v1.Plans", "Rollback"));
             self.inner.unary(req, path, codec).await
         }
-        /// The roll-out of the plan in force, and what is still open of rolled-back generations.
+        /// The roll-out of the active plan, and what is still open of rolled-back generations.
         pub async fn status(
             &mut self,
             request: impl tonic::IntoRequest<super::PlanStatusRequest>,
@@ -5280,7 +5280,7 @@ pub mod plans_server {
     /// Generated trait containing gRPC methods that should be implemented for use with PlansServer.
     #[async_trait]
     pub trait Plans: std::marker::Send + std::marker::Sync + 'static {
-        /// Publishes a plan document. Does nothing if its content is already in force.
+        /// Publishes a plan document. Does nothing if its content is already active.
         async fn publish(
             &self,
             request: tonic::Request<super::PublishRequest>,
@@ -5290,7 +5290,7 @@ pub mod plans_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
-        /// The plan in force, or an earlier one that is still stored.
+        /// The active plan, or an earlier one that is still stored.
         async fn get(
             &self,
             request: tonic::Request<super::GetPlanRequest>,
@@ -5331,7 +5331,7 @@ pub mod plans_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
-        /// The roll-out of the plan in force, and what is still open of rolled-back generations.
+        /// The roll-out of the active plan, and what is still open of rolled-back generations.
         async fn status(
             &self,
             request: tonic::Request<super::PlanStatusRequest>,
@@ -6445,7 +6445,7 @@ pub struct ExplainResponse {
     /// The instant of the decision.
     #[prost(uint64, tag = "2")]
     pub at_ms: u64,
-    /// The generation in force.
+    /// The active generation.
     #[prost(uint64, tag = "3")]
     pub generation: u64,
     /// The plan's route for the request.
@@ -7214,7 +7214,7 @@ pub struct AuditResponse {
     pub sums: ::prost::alloc::vec::Vec<ColumnSum>,
     #[prost(message, repeated, tag = "10")]
     pub violations: ::prost::alloc::vec::Vec<Violation>,
-    /// The rules version in force. It determines how the digest is computed. 0: the member runs the first release.
+    /// The active rules version. It determines how the digest is computed. 0: the member runs the first release.
     #[prost(uint32, tag = "11")]
     pub rules_version: u32,
 }
@@ -7245,7 +7245,7 @@ pub struct FreezeRequest {
     /// Absent: the whole tenant.
     #[prost(string, optional, tag = "2")]
     pub user: ::core::option::Option<::prost::alloc::string::String>,
-    /// A route of the plan in force.
+    /// A route of the active plan.
     #[prost(string, tag = "3")]
     pub route: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
@@ -8612,7 +8612,7 @@ pub struct PromoteMemberRequest {
 pub struct RemoveMemberRequest {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// Remove it even if the rules version in force cannot remember removed members.
+    /// Remove it even if the active rules version cannot remember removed members.
     #[prost(bool, tag = "2")]
     pub force: bool,
     /// Remove it even if it may have rows of the usage record that no other member has.
@@ -9748,8 +9748,8 @@ pub struct UpgradeStatusRequest {
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpgradeStatusResponse {
-    /// The rules version in force in the asked member's applied state. 0: the cluster has not processed a command yet. The first one
-    /// puts the newest version in force that all members support.
+    /// The active rules version in the asked member's applied state. 0: the cluster has not processed a command yet. The first one
+    /// activates the newest version that all members support.
     #[prost(uint32, tag = "1")]
     pub rules_version: u32,
     /// The newest version that any member supports.
@@ -9813,10 +9813,10 @@ pub struct FinishUpgradeRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FinishUpgradeResponse {
-    /// The rules version in force.
+    /// The active rules version.
     #[prost(uint32, tag = "1")]
     pub rules_version: u32,
-    /// False: this version was already in force.
+    /// False: this version was already active.
     #[prost(bool, tag = "2")]
     pub raised: bool,
     #[prost(uint64, tag = "3")]
@@ -9833,7 +9833,7 @@ pub mod upgrades_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Upgrades to a newer release. Its new features belong to a rules version and work once that version is in force. Until then,
+    /// Upgrades to a newer release. Its new features belong to a rules version and work once that version is active. Until then,
     /// every member can go back to the earlier release.
     #[derive(Debug, Clone)]
     pub struct UpgradesClient<T> {
@@ -9915,7 +9915,7 @@ pub mod upgrades_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// The rules version in force, and the versions that members and gateways support. Any member answers.
+        /// The active rules version, and the versions that members and gateways support. Any member answers.
         pub async fn status(
             &mut self,
             request: impl tonic::IntoRequest<super::UpgradeStatusRequest>,
@@ -9940,7 +9940,7 @@ pub mod upgrades_client {
                 .insert(GrpcMethod::new("holdfast.v1.Upgrades", "Status"));
             self.inner.unary(req, path, codec).await
         }
-        /// Puts the newest rules version of the members in force. The leader answers this call, and refuses it while a member or a
+        /// Activates the newest rules version of the members. The leader answers this call, and refuses it while a member or a
         /// gateway does not support the version. Afterwards, members cannot run earlier releases.
         pub async fn finish(
             &mut self,
@@ -9981,7 +9981,7 @@ pub mod upgrades_server {
     /// Generated trait containing gRPC methods that should be implemented for use with UpgradesServer.
     #[async_trait]
     pub trait Upgrades: std::marker::Send + std::marker::Sync + 'static {
-        /// The rules version in force, and the versions that members and gateways support. Any member answers.
+        /// The active rules version, and the versions that members and gateways support. Any member answers.
         async fn status(
             &self,
             request: tonic::Request<super::UpgradeStatusRequest>,
@@ -9991,7 +9991,7 @@ pub mod upgrades_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
-        /// Puts the newest rules version of the members in force. The leader answers this call, and refuses it while a member or a
+        /// Activates the newest rules version of the members. The leader answers this call, and refuses it while a member or a
         /// gateway does not support the version. Afterwards, members cannot run earlier releases.
         async fn finish(
             &self,
@@ -10003,7 +10003,7 @@ pub mod upgrades_server {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
     }
-    /// Upgrades to a newer release. Its new features belong to a rules version and work once that version is in force. Until then,
+    /// Upgrades to a newer release. Its new features belong to a rules version and work once that version is active. Until then,
     /// every member can go back to the earlier release.
     #[derive(Debug)]
     pub struct UpgradesServer<T> {
@@ -13969,7 +13969,7 @@ pub mod search_client {
                 .insert(GrpcMethod::new("holdfast.v1.Search", "Balances"));
             self.inner.unary(req, path, codec).await
         }
-        /// The freezes in force.
+        /// The active freezes.
         pub async fn freezes(
             &mut self,
             request: impl tonic::IntoRequest<super::SearchFreezesRequest>,
@@ -14064,7 +14064,7 @@ pub mod search_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
-        /// The freezes in force.
+        /// The active freezes.
         async fn freezes(
             &self,
             request: tonic::Request<super::SearchFreezesRequest>,
@@ -15572,7 +15572,7 @@ pub struct DigestAt {
     /// 16 bytes, big endian.
     #[prost(bytes = "bytes", tag = "3")]
     pub digest: ::prost::bytes::Bytes,
-    /// The rules version in force at the index. It determines how the digest is computed. Absent: the first version.
+    /// The active rules version at the index. It determines how the digest is computed. Absent: the first version.
     #[prost(uint32, tag = "4")]
     pub rules_version: u32,
 }

@@ -103,7 +103,7 @@ impl TryFrom<&v1::LogCommand> for Command {
     }
 }
 
-/// The rules version in force decides which documents are valid, and every running node supports it (`RaiseRules`). So a
+/// The active rules version decides which documents are valid, and every running node supports it (`RaiseRules`). So a
 /// document that this node cannot parse is invalid on all nodes, and all refuse it alike.
 fn decode_publish(wire: &v1::LogPublishPlan) -> Result<Command, FieldError> {
     let document: Arc<str> = wire.document.as_str().into();

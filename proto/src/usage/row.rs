@@ -69,7 +69,7 @@ pub struct RowContext<'a> {
     pub record: u64,
     /// The book's time, ms.
     pub at_ms: u64,
-    /// That of the plan in force.
+    /// That of the active plan.
     pub currency: Option<&'a str>,
     /// The legs of all rows.
     pub legs: &'a [RowLeg],

@@ -230,7 +230,7 @@ impl Shared {
         Revoked::read(text, &self.current().roots, &provider().signature_verification_algorithms)
     }
 
-    /// Puts a new revocation list in force, if it can be used. Otherwise, `notices` say why.
+    /// Activates a new revocation list, if it can be used. Otherwise, `notices` say why.
     pub(crate) fn renew_list(&self, list: &Result<Vec<u8>, String>) {
         let revoked = self.revoked(list);
         let is_good = revoked.is_ok();

@@ -131,7 +131,7 @@ struct RevocationState {
 }
 
 impl Revocations {
-    /// Puts the contents of a new file in force. If they cannot be used, the last good ones stay.
+    /// Activates the contents of a new file. If they cannot be used, the last good ones stay.
     pub(crate) fn replace(&self, found: Result<Revoked, String>) {
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
         match found {
@@ -166,12 +166,11 @@ impl Revocations {
     pub(crate) fn problem(&self, now_s: u64) -> Option<String> {
         let state = self.state();
         if let Some(problem) = &state.problem {
-            return Some(format!("{problem}. The last good list stays in force"));
+            return Some(format!("{problem}. The last good list stays active"));
         }
         let has_ended = state.revoked.end.is_some_and(|end| end <= now_s);
         has_ended.then(|| {
-            "has a revocation list that has ended. It stays in force, but may lack newer revocations"
-                .to_owned()
+            "has a revocation list that has ended. It stays active, but may lack newer revocations".to_owned()
         })
     }
 }

@@ -272,7 +272,7 @@ async fn a_revoked_certificate_ends_its_open_connections_and_gets_no_new_one() {
 
     let revoked = site.authority.revoke(&[second.cert.display().to_string()]).unwrap();
     assert_eq!(revoked.len(), 2, "{revoked:?}");
-    eventually("the list is in force", || node.revoked() == 2).await;
+    eventually("the list is active", || node.revoked() == 2).await;
     client.write_all(b"x").await.unwrap();
     client.flush().await.unwrap();
     let heard = server.read_u8().await.unwrap_err().to_string();
@@ -299,7 +299,7 @@ async fn a_revoked_certificate_ends_its_open_connections_and_gets_no_new_one() {
     // A damaged list changes nothing, but no program starts with it.
     std::fs::write(site.authority.list(), "nonsense").unwrap();
     eventually("the node has seen it", || node.misses_revocations()).await;
-    assert!(node.notices().iter().any(|notice| notice.contains("The last good list stays in force")));
+    assert!(node.notices().iter().any(|notice| notice.contains("The last good list stays active")));
     assert_eq!(node.revoked(), 3);
     let why = Certificates::open(&gateways, None).unwrap_err().to_string();
     assert!(why.contains("ca.crl: has no revocation list"), "{why}");

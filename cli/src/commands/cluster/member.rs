@@ -48,7 +48,7 @@ pub enum Command {
     Remove {
         /// Its node id
         id: u64,
-        /// Remove it even if the rules version in force is too old to remember it. Never start that node again
+        /// Remove it even if the active rules version is too old to remember it. Never start that node again
         #[arg(long)]
         force: bool,
         /// Do not wait until another member has all rows of the usage record. Rows that only this member has are lost

@@ -23,6 +23,6 @@ group! {
     clock(Command) as_client,
     /// Take backups of the ledger, check them, and begin a new cluster with one
     snapshot(Command) as_is,
-    /// Show the state of an upgrade, and finish it: put the rules of the newer release in force
+    /// Show the state of an upgrade, and finish it: activate the rules of the newer release
     upgrade(Command) as_client,
 }

@@ -1,4 +1,4 @@
-//! `holdfast upgrade`: shows the rules version in force and who supports newer ones, and puts a newer one in force.
+//! `holdfast upgrade`: shows the active rules version and who supports newer ones, and activates a newer one.
 
 use holdfast_proto::v1;
 use serde_json::{Value, json};
@@ -11,9 +11,9 @@ use crate::settings::Settings;
 /// Commands on upgrades.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Show the rules version in force, and the versions that members and gateways support
+    /// Show the active rules version, and the versions that members and gateways support
     Status,
-    /// Put the newest rules version in force. All members and gateways must support it; afterwards no member can be downgraded
+    /// Activate the newest rules version. All members and gateways must support it; afterwards no member can be downgraded
     Finish {
         /// Finish even if some gateways do not support the version; those gateways keep their current plan
         #[arg(long)]
@@ -35,8 +35,8 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
             let done = done.map_err(|error| calls::failure("upgrade finish", error))?;
             let v1::FinishUpgradeResponse { rules_version, raised, revision, .. } = done;
             settings.output.show(&document! { rules_version, raised, revision }, || match done.raised {
-                true => format!("rules version {} is in force\n", done.rules_version),
-                false => format!("rules version {} was in force already\n", done.rules_version),
+                true => format!("rules version {} is active\n", done.rules_version),
+                false => format!("rules version {} was active already\n", done.rules_version),
             })
         }
     }
@@ -108,18 +108,18 @@ fn text(status: &v1::UpgradeStatusResponse) -> String {
     }
     let next = match () {
         () if *rules_version == 0 => {
-            format!("The cluster's first command puts version {newest} in force if all members support it.")
+            format!("The cluster's first command activates version {newest} if all members support it.")
         }
         () if newest <= rules_version => "There is no newer version.".to_owned(),
-        () if can_finish(status) => format!("`holdfast upgrade finish` puts version {newest} in force."),
+        () if can_finish(status) => format!("`holdfast upgrade finish` activates version {newest}."),
         () => format!(
             "These do not support version {newest} yet: {}. Start them with the newer program, then run `holdfast upgrade finish`.",
             behind(status).join(", ")
         ),
     };
     let in_force = match rules_version {
-        0 => "no rules version is in force yet: the cluster has not processed any command".to_owned(),
-        version => format!("rules version {version} is in force"),
+        0 => "no rules version is active yet: the cluster has not processed any command".to_owned(),
+        version => format!("rules version {version} is active"),
     };
     format!("{in_force}\n\n{}\n{next}\n", rows.text())
 }

@@ -84,7 +84,7 @@ pub struct LiteLlm {
     /// A saved answer of /v1/access_group or /access_group/list, for the groups in lists of models; may be repeated
     #[arg(long, value_name = "FILE")]
     access_groups: Vec<PathBuf>,
-    /// Set the amounts, and what is spent of them, in the cluster, where the imported plan must be in force; can be repeated without harm
+    /// Set the amounts, and what is spent of them, in the cluster, where the imported plan must be active; can be repeated without harm
     #[arg(long, conflicts_with = "out")]
     set_amounts: bool,
     /// LiteLLM's price list, model_prices_and_context_window.json, for models without a price in the configuration
@@ -129,7 +129,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     show(settings, &args, &imported, &notes)
 }
 
-/// Sets the rows in the cluster. It begins only if the plan in force has all their limits.
+/// Sets the rows in the cluster. It begins only if the active plan has all their limits.
 async fn set_amounts(settings: &Settings, imported: &Imported, notes: &Notes) -> Outcome {
     let rows = &imported.rows;
     let (client, actor) = (calls::client(settings)?, named_actor()?);
@@ -140,7 +140,7 @@ async fn set_amounts(settings: &Settings, imported: &Imported, notes: &Notes) ->
         let wrong = |problem: String| Failure::failed(format!("{}: {}: {problem}", row.found.at, row.limit));
         let set = row.to_set(&actor).map_err(wrong)?;
         let Some(limit) = plan.limit(&set.subject.limit) else {
-            return Err(wrong("the plan in force does not have this limit".to_owned()).advise(nothing));
+            return Err(wrong("the active plan does not have this limit".to_owned()).advise(nothing));
         };
         set.amount.map_or(Ok(()), |amount| limit.check_amount(amount)).map_err(wrong)?;
         sets.push(set);
@@ -322,7 +322,7 @@ fn show(settings: &Settings, args: &LiteLlm, imported: &Imported, notes: &Notes)
     // The amounts come first, so that no new key is ever without them.
     let about =
         script(
-            "These commands set amounts, once the plan is in force. --set-amounts does the same faster.",
+            "These commands set amounts, once the plan is active. --set-amounts does the same faster.",
             &amounts,
         ) + &script(
             "These commands set what is spent. Run them once, before LiteLLM resets the budgets.",

@@ -186,11 +186,11 @@ fn limit_of<'a>(plan: &'a Plan, args: &Args) -> Outcome<&'a Limit> {
                     "To count usage by {name}, add a limit with `scope: {name}` to the plan. With the amount `unlimited` it refuses nobody."
                 ),
             };
-            Failure::failed(format!("the plan in force has no total of the {name} level")).advise(advice)
+            Failure::failed(format!("the active plan has no total of the {name} level")).advise(advice)
         });
     };
     let found = plan.limits.iter().find(|limit| limit.id.as_str() == id).ok_or_else(|| {
-        Failure::usage(format!("the plan in force has no limit {id:?}"))
+        Failure::usage(format!("the active plan has no limit {id:?}"))
             .advise(format!("Limits of the plan: {}.", others(None)))
     })?;
     match wanted {
@@ -219,7 +219,7 @@ fn limit_with<'a>(plan: &'a Plan, labels: &Labels) -> Outcome<&'a Limit> {
     let mut found = plan.limits.iter().filter(|limit| is_keyed_by(limit, labels));
     match (found.next(), found.next()) {
         (Some(limit), None) => Ok(limit),
-        (None, _) => Err(Failure::usage(format!("no limit of the plan in force has subjects with {labels}"))),
+        (None, _) => Err(Failure::usage(format!("no limit of the active plan has subjects with {labels}"))),
         _ => Err(Failure::usage(format!("several limits have subjects with {labels}")).advise(format!(
             "Name one with --limit: {}.",
             choices::limits(plan, |limit| is_keyed_by(limit, labels))

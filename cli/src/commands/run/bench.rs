@@ -226,9 +226,9 @@ async fn report(settings: &Settings, plan: &Plan) -> Outcome {
         let advice = if kinds.contains(&"413") {
             "Use a smaller --prompt-bytes, or raise requests.body_bytes_max of the gateway."
         } else if plan.target.is_some() {
-            "Check that the plan in force has the route. If the gateway has TLS, give https://HOST:PORT and --cacert."
+            "Check that the active plan has the route. If the gateway has TLS, give https://HOST:PORT and --cacert."
         } else {
-            "Check that the plan in force has the route. For a cluster that only serves tests, scripts/plans/bench.yaml has it."
+            "Check that the active plan has the route. For a cluster that only serves tests, scripts/plans/bench.yaml has it."
         };
         return Err(
             Failure::failed(format!("no command succeeded; errors: {}", kinds.join(", "))).advise(advice)

@@ -26,7 +26,7 @@ pub struct Args {
     /// Directory for the data. It is kept: the next start with it continues the same cluster [default: a temporary directory]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// The plan to apply [default: the plan in force in --data, else the three-level sample]
+    /// The plan to apply [default: the active plan in --data, else the three-level sample]
     #[arg(long, value_name = "FILE")]
     plan: Option<PathBuf>,
     /// The sample plan to apply, with its own demo traffic
@@ -85,7 +85,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let mut running = Running::start(&wanted, plan, &mut stop).await?;
     if let Some(generation) = running.kept_generation {
         eprintln!(
-            "holdfast dev: the plan of generation {generation} stays in force; --plan FILE applies another one"
+            "holdfast dev: the plan of generation {generation} stays active; --plan FILE applies another one"
         );
     }
     let outcome = match running.start_gateway(&mut stop).await {
@@ -173,7 +173,7 @@ impl Shell {
     }
 }
 
-/// `has_sample`: a sample plan is in force, and its tenants have not used anything yet.
+/// `has_sample`: a sample plan is active, and its tenants have not used anything yet.
 fn welcome(running: &Running, company: Option<&Company>, has_sample: bool) -> String {
     let mut rows = Rows::new(["node", "client", "peer", "http", "pid", "data"]);
     for row in running.node_rows() {

@@ -93,7 +93,7 @@ impl Reloads {
         self.runtime.0.as_ref()?.block_on(self.hangup.recv())
     }
 
-    /// `filter`: the log level in force.
+    /// `filter`: the active log level.
     fn reload<R: Reload>(&self, level: &LogLevel, filter: &str, target: &mut R) -> Result<R::Config, String> {
         let config = service::configuration_again(self.file.as_deref(), self.flags.clone());
         let config = config.map_err(|failure| failure.problem)?;

@@ -49,7 +49,7 @@ impl Client {
     /// Adds what a gateway has counted since its last report. Repeating the call counts nothing twice.
     ///
     /// # Errors
-    /// *Invalid* with UNSUPPORTED until rules version 5 is in force.
+    /// *Invalid* with UNSUPPORTED until rules version 5 is active.
     pub async fn report_traffic(&self, report: v1::ReportTrafficRequest) -> Result<(), CallError> {
         self.later_unary(Kind::Repeatable, report, methods::USAGE_REPORT_TRAFFIC).await.map(drop)
     }

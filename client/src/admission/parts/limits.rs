@@ -155,7 +155,7 @@ pub const TRAFFIC_ROWS_MAX: u64 = 4_000;
 /// How long the gateway waits for the ledger to take the last traffic report when it stops.
 pub const TRAFFIC_LAST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Pause between two traffic reports while the rules version in force does not support reports. So the gateway begins to report
+/// Pause between two traffic reports while the active rules version does not support reports. So the gateway begins to report
 /// at most this long after `holdfast upgrade finish`.
 pub const TRAFFIC_UNSUPPORTED_PAUSE: Duration = Duration::from_secs(5 * 60);
 

@@ -36,7 +36,7 @@ pub struct AdmissionMetrics {
     pub shards: Gauge,
     /// 1 if another process was registered under this gateway's name.
     pub(crate) shards_fenced: Gauge,
-    /// 1 while this gateway cannot read the plan in force.
+    /// 1 while this gateway cannot read the active plan.
     pub(crate) plan_unreadable: Gauge,
     /// Records in the journal.
     pub(crate) journal_operations: Gauge,
@@ -108,7 +108,7 @@ impl AdmissionMetrics {
         let fenced =
             "1 if another process was registered under this gateway's name; give each gateway its own name";
         r.register("shards_fenced", fenced, self.shards_fenced.clone());
-        let unreadable = "1 while this gateway cannot read the plan in force and uses an earlier one; start it with the newer program";
+        let unreadable = "1 while this gateway cannot read the active plan and uses an earlier one; start it with the newer program";
         r.register("plan_unreadable", unreadable, self.plan_unreadable.clone());
         let journal = "Operations in the journal: running, or ended and not yet confirmed by the ledger";
         r.register("journal_operations", journal, self.journal_operations.clone());

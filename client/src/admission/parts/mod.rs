@@ -60,7 +60,7 @@ pub enum Refusal {
     Limit(Failure),
     /// The idempotency key was used before with another request.
     KeyConflict,
-    /// The request is invalid, by itself or under the plan in force.
+    /// The request is invalid, by itself or under the active plan.
     Invalid(Failure),
     /// The ledger did not answer in time, or was not asked because it did not answer lately. If the request holds anything, the
     /// client releases it.

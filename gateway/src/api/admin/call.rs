@@ -168,7 +168,7 @@ impl Call {
         Ok((self.client.with_page_size(entries_max), after))
     }
 
-    /// The plan in force. Members and leads may not read it, so show them only names and units. The gateway's copy may be a
+    /// The active plan. Members and leads may not read it, so show them only names and units. The gateway's copy may be a
     /// moment behind, and an amount must not be read in the unit of an earlier plan.
     pub(super) async fn plan(&self) -> Result<Option<(u64, Arc<Plan>)>, Problem> {
         let client = self.api.client.with_deadline(patience(&self.api)).with_fast_failure();
@@ -182,7 +182,7 @@ impl Call {
         }
         let Some(answer) = if_there(client.plan(None).await).map_err(of_call)? else { return Ok(None) };
         let plan = Plan::parse(&answer.document)
-            .map_err(|_| unsupported("this gateway cannot read the plan in force; upgrade it"))?;
+            .map_err(|_| unsupported("this gateway cannot read the active plan; upgrade it"))?;
         Ok(Some((answer.head.unwrap_or_default().generation, Arc::new(plan))))
     }
 

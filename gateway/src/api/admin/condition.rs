@@ -34,7 +34,7 @@ impl Call {
         (!self.headers.contains_key(IF_MATCH) || names_it(IF_MATCH)) && !names_it(IF_NONE_MATCH)
     }
 
-    /// Makes a change if the caller's condition holds. `write` gets the generation that must be in force. Also returns the
+    /// Makes a change if the caller's condition holds. `write` gets the generation that must be active. Also returns the
     /// entity tag from before the change.
     pub(super) async fn change_if<R, W>(
         &self,

@@ -19,7 +19,7 @@ const NAMED_MAX: usize = 20;
 /// How many of a limit's largest balances are looked at.
 const LOOKED_AT: u32 = 1_000;
 
-/// `before` is in force, and `diff` compares it with `after`.
+/// `before` is active, and `diff` compares it with `after`.
 pub(super) async fn effect(
     call: &Call,
     before: &Plan,

@@ -78,7 +78,7 @@ operations! {
         "Removes the amount of a subject, so that the plan's counts again";
     adjust "POST /api/admin/adjustments" (changes::NewAdjustment) = changes::adjust, "Books an adjustment or a boost, once for each id";
     listFreezes "GET /api/admin/freezes" ? "tenant after most" = balances::freezes,
-        "The freezes in force. A page ends with the last freeze of a tenant";
+        "The active freezes. A page ends with the last freeze of a tenant";
     freeze "POST /api/admin/freezes" (changes::NewFreeze) = changes::freeze, "Refuses new requests of a subject on a route";
     unfreeze "POST /api/admin/freezes/lift" (changes::NewFreeze) = changes::unfreeze, "Lifts the freeze with exactly these names";
 
@@ -126,12 +126,12 @@ operations! {
     listUnknown "GET /api/admin/unknown" ? "tenant after most" = decisions::unknown, "Reservations with unknown usage, oldest first";
     resolveUnknown "POST /api/admin/unknown/{id}/resolve" (decisions::Resolution) = decisions::resolve, "Says what such a reservation has used";
 
-    getPlan "GET /api/admin/plan" = plans::get, "The plan in force";
-    applyPlan "PUT /api/admin/plan" (plans::NewPlan) if "match" = plans::apply, "Puts a plan in force. Needs a condition";
+    getPlan "GET /api/admin/plan" = plans::get, "The active plan";
+    applyPlan "PUT /api/admin/plan" (plans::NewPlan) if "match" = plans::apply, "Activates a plan. Needs a condition";
     checkPlan "POST /api/admin/plan/check" (plans::PlanDocument) = plans::check, "The problems and warnings of a document, by line";
     diffPlan "POST /api/admin/plan/diff" (plans::Comparison) = plans::diff, "What a document or a generation would change, and for whom";
     rollBackPlan "POST /api/admin/plan/rollback" (plans::Rollback) if "match" = plans::roll_back,
-        "Puts an earlier plan in force again. Needs a condition";
+        "Activates an earlier plan again. Needs a condition";
     getPlanStatus "GET /api/admin/plan/status" = plans::status, "The decisions of the shadow lane, and what rollbacks have left open";
     listPlans "GET /api/admin/plans" = plans::list, "The stored plans, newest first";
     getPlanVersion "GET /api/admin/plans/{generation}" = plans::get, "The plan of a generation";

@@ -138,7 +138,7 @@ pub(super) async fn diff(call: &Call, Comparison { document, from, to }: Compari
     Ok(PlanDiff::of(&diff, effect))
 }
 
-/// The plan of a generation; 0: the one in force.
+/// The plan of a generation; 0: the active one.
 async fn stored(call: &Call, generation: u64) -> Result<Plan, Problem> {
     let document = call.client.plan(Some(generation).filter(|generation| *generation > 0)).await?.document;
     aside(move || Plan::parse(&document))
@@ -173,7 +173,7 @@ pub(super) async fn roll_back(call: &Call, Rollback { to }: Rollback) -> Answer<
     publish(call, |generation| call.client.roll_back_plan(to, Some(generation), actor.as_str())).await
 }
 
-/// Puts a plan in force. It replaces the whole plan, so the caller must say which one it has seen.
+/// Puts an active plan. It replaces the whole plan, so the caller must say which one it has seen.
 async fn publish<W: Future<Output = Result<v1::PublishResponse, CallError>>>(
     call: &Call,
     write: impl Fn(u64) -> W,
@@ -190,7 +190,7 @@ async fn publish<W: Future<Output = Result<v1::PublishResponse, CallError>>>(
             etag: known.plans.first().map(|head| etag(head.generation)),
         })
     };
-    let (answer, before) = call.change_if("the plan in force", read, write).await?;
+    let (answer, before) = call.change_if("the active plan", read, write).await?;
     let tag = before.filter(|_| !answer.changed).unwrap_or_else(|| etag(answer.generation));
     let mut changed = Changed::published(&answer);
     changed.etag = Some(tag.clone());

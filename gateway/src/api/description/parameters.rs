@@ -47,7 +47,7 @@ fn meaning(kind: &str) -> (Value, &'static str) {
         "search" => (text, "A part of a name, in any case"),
         "after" => (text, "`next` of the page before"),
         "most" => (count(100, USAGE_LINES_MAX), "The maximum number of entries"),
-        "If-Match" => (text, "The `etag` that was read. If another one is in force, the answer is 412"),
+        "If-Match" => (text, "The `etag` that was read. If another one is active, the answer is 412"),
         "If-None-Match" => (text, "`*` for the first plan"),
 
         "from" => (text, "Only rows that were booked from this day or instant (RFC 3339) on"),

@@ -223,9 +223,8 @@ async fn renew(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer> 
             let route = policy.plan().route(&whose.subject.route);
             let usual_ms =
                 route.map(|route| if is_held { route.hold_ttl_ms } else { route.usage_deadline_ms });
-            usual_ms.ok_or_else(|| {
-                invalid("hold_ttl_ms is missing: the plan in force no longer has this route")
-            })?
+            usual_ms
+                .ok_or_else(|| invalid("hold_ttl_ms is missing: the active plan no longer has this route"))?
         }
     };
     let renewed = call.ask(client.submit(Command::Renew(Renew { id, extend_ms }))).await;
@@ -248,7 +247,7 @@ async fn correct(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer
 }
 
 impl Call {
-    /// The plan in force.
+    /// The active plan.
     async fn policy(&self) -> Result<Arc<Policy>, ErrorAnswer> {
         let policy = self.api.admission.awaited_policy().await;
         let breaker = &self.api.breaker;

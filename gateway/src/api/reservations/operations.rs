@@ -59,7 +59,7 @@ fn operations() -> [Operation; 8] {
 }
 
 const PROBLEMS: &[(&str, &str)] = &[
-    ("400", "The request is malformed, or invalid under the plan in force. Nothing was changed"),
+    ("400", "The request is malformed, or invalid under the active plan. Nothing was changed"),
     ("401", "The credential is missing or not valid"),
     (
         "403",

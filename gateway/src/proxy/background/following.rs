@@ -143,7 +143,7 @@ impl Following {
 
     async fn settle(&mut self, proxy: &Proxy, found: Found) {
         let tally = &mut self.tally;
-        // After a restart, other models have the prices of the plan in force.
+        // After a restart, other models have the prices of the active plan.
         if let Some(policy) = proxy.admission.policy().filter(|_| tally.prices.policy.is_none()) {
             // A guess is known by its place in the plan, and not by its figures.
             let listed = policy.price(tally.model.as_ref().map_or("", |model| model.as_str()));

@@ -65,7 +65,7 @@ pub fn explore(script: &Script) -> Explored {
     explored
 }
 
-/// The first state: the script's first plan is in force.
+/// The first state: the script's first plan is active.
 fn begin(script: &Script) -> State {
     let outcomes = Outcomes(script.clients.iter().map(|_| Vec::new()).collect());
     let mut state =

@@ -50,7 +50,7 @@ pub(super) enum Act {
 }
 
 impl Script {
-    /// A script with these plans, of which the first is in force, and these records.
+    /// A script with these plans, of which the first is active, and these records.
     pub(super) fn new(name: &'static str, plans: Vec<Plan>, records: Vec<Record>) -> Script {
         // Leaked, since scripts are few and exist until the program ends.
         let family = Box::leak(Box::new(Family::of((plans, records))));
@@ -320,7 +320,7 @@ pub(super) fn publish(which: usize) -> Step {
     Step { wait_ms: 0, act: Act::Publish(which, None) }
 }
 
-/// Publishes a plan of the script if the given generation is in force.
+/// Publishes a plan of the script if the given generation is active.
 pub(super) fn publish_over(which: usize, generation: u64) -> Step {
     Step { wait_ms: 0, act: Act::Publish(which, Some(generation)) }
 }

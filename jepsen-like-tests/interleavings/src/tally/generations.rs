@@ -38,7 +38,7 @@ impl Tally {
         }
     }
 
-    /// Checks a publish. The plan that is already in force changes nothing, whatever generation was expected.
+    /// Checks a publish. The plan that is already active changes nothing, whatever generation was expected.
     fn on_plan(
         &mut self,
         word: &str,
@@ -63,7 +63,7 @@ impl Tally {
         };
         if !right {
             self.find(Kind::Lifecycle, || {
-                format!("{word} over generation {generation}, in force already: {in_force}: {answer:?}")
+                format!("{word} over generation {generation}, active already: {in_force}: {answer:?}")
             });
         }
         if let Answer::Published { changed: true, .. } = answer {

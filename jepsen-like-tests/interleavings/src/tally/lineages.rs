@@ -86,7 +86,7 @@ pub struct Lineages {
 }
 
 impl Lineages {
-    /// The lineages of a family's limits, none of them in force.
+    /// The lineages of a family's limits, none of them active.
     pub fn new(family: &'static Family) -> Self {
         let mut rows = Vec::new();
         let lanes = if family.has_shadow { &[Lane::Enforced, Lane::Shadow][..] } else { &[Lane::Enforced] };

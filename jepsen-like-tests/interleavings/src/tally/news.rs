@@ -31,7 +31,7 @@ pub(super) enum News {
     Adjusted(AdjustmentId),
     Reversed(ReservationId),
     Published(u64),
-    /// The new generation, and the one that is in force again.
+    /// The new generation, and the one that is active again.
     RolledBack(u64, u64),
     TenantSet(u64),
     AmountSet(u64),

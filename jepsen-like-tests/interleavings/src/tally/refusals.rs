@@ -116,7 +116,7 @@ impl Tally {
         Decision::Admitted(tiers.max().unwrap_or(Tier::Normal), granted)
     }
 
-    /// The unit of a lineage's limit under the plan in force.
+    /// The unit of a lineage's limit under the active plan.
     pub(super) fn unit_at(&self, place: Place) -> Unit {
         let limit = self.lineages.at(place).limit;
         self.plan.as_ref().map_or(Unit::Requests, |plan| super::lives::unit_of(plan, limit))

@@ -246,7 +246,7 @@ impl World<'_> {
         self.call(gateway, holdfast_client::Command::Correct(correct), 0);
     }
 
-    /// The generation in force on the member that has applied most.
+    /// The active generation on the member that has applied most.
     fn in_force(&self) -> Option<u64> {
         self.cluster.foremost().map(|member| self.cluster.members[member].book.generation())
     }

@@ -231,7 +231,7 @@ fn are_plainly_right(before: &Before, after: &Columns) -> bool {
 
 impl Book {
     /// Updates the generation that a lineage's debt belongs to. Repaid debt has no generation. Debt that no settlement caused
-    /// gets the generation in force.
+    /// gets the active generation.
     fn date_debt(&mut self, slot: u32) {
         let generation = self.header.generation;
         let row = self.lineages.get_mut(slot);

@@ -238,7 +238,7 @@ impl Book {
         })
     }
 
-    /// Touches every lineage. Afterwards the lineages need only the generation in force.
+    /// Touches every lineage. Afterwards the lineages need only the active generation.
     pub(crate) fn touch_all(&mut self) {
         let slots: Vec<u32> = self.lineages.iter().map(|(slot, _)| slot).collect();
         for slot in slots {

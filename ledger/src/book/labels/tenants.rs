@@ -44,7 +44,7 @@ impl Generations {
 }
 
 impl Book {
-    /// The labels of a tenant that are in force.
+    /// The labels of a tenant that are active.
     pub fn labels_of(&self, tenant: &TenantId) -> Labels {
         self.plan().map_or(Labels::NONE, |published| self.generations.labels_of(&published.plan, tenant))
     }

@@ -124,7 +124,7 @@ impl<'a> AmountsFor<'a> {
         self.0.is_empty()
     }
 
-    /// The narrowest amount that was in force at a generation.
+    /// The narrowest amount that was active at a generation.
     pub(crate) fn at(&self, generation: u64) -> Option<&'a AmountVersion> {
         let in_force = self.0.iter().filter_map(|versions| version_at(versions, generation));
         let set = in_force.filter(|version| version.amount.is_some());

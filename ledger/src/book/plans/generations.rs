@@ -1,4 +1,4 @@
-//! The generations: which plan and which tenant records were in force when.
+//! The generations: which plan and which tenant records were active when.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -85,13 +85,13 @@ impl Generations {
         self.plans.last()
     }
 
-    /// The plan in force at a generation, if it is kept.
+    /// The active plan at a generation, if it is kept.
     pub(crate) fn plan_at(&self, generation: u64) -> Option<&Arc<PlanVersion>> {
         let next = self.plans.partition_point(|plan| plan.published.generation <= generation);
         self.plans.get(next.checked_sub(1)?)
     }
 
-    /// The tenant record that a command had set and that was in force at a generation.
+    /// The tenant record that a command had set and that was active at a generation.
     pub(crate) fn record_at(&self, tenant: &TenantId, generation: u64) -> Option<&Arc<TenantRecord>> {
         self.version_at(tenant, generation)?.record.as_ref()
     }

@@ -71,7 +71,7 @@ impl Book {
         losses.into_values().filter(counts).collect()
     }
 
-    /// The limits in force that would lose their balances, because the plan removes or changes them.
+    /// The active limits that would lose their balances, because the plan removes or changes them.
     fn lossy_changes<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = (&'a Limit, LossyChange)> {
         let in_force = self.generations.plan().map(|known| known.published.plan.limits.as_slice());
         in_force.unwrap_or_default().iter().filter_map(|limit| {

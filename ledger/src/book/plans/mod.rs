@@ -1,4 +1,4 @@
-//! Plans in the book: which one was in force when, and what a change of plan does.
+//! Plans in the book: which one was active when, and what a change of plan does.
 
 pub(super) mod amounts;
 pub(super) mod calendars;

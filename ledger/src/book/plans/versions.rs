@@ -48,7 +48,7 @@ impl<V: Version> Versions<V> {
         self.rows.get(key).map_or(&[], Vec::as_slice)
     }
 
-    /// The version in force, unless it is a removal.
+    /// The active version, unless it is a removal.
     pub(crate) fn in_force(&self, key: &V::Of) -> Option<&V> {
         self.of(key).last().filter(|version| !version.is_removal())
     }
@@ -66,13 +66,13 @@ impl<V: Version> Versions<V> {
     }
 
     /// Removes old versions of the row whose oldest version was replaced first. A lineage that has seen generation `seen` needs no
-    /// version older than the one in force at `seen`. Stops when the removed versions reach a weight of `most`.
+    /// version older than the active one at `seen`. Stops when the removed versions reach a weight of `most`.
     pub(crate) fn drop_superseded(&mut self, seen: u64, most: usize) -> Vec<V> {
         let oldest = self.superseded.first_key_value().filter(|(generation, _)| **generation <= seen);
         let Some(key) = oldest.map(|(_, key)| key.clone()) else { return Vec::new() };
         let Some(versions) = self.rows.get_mut(&key) else { return Vec::new() };
         let passed = versions.partition_point(|version| version.generation() <= seen);
-        // The last passed version is still in force and stays. But a removal is not needed once the versions before it are gone.
+        // The last passed version is still active and stays. But a removal is not needed once the versions before it are gone.
         let needless = passed.minus(usize::from(!versions[passed.minus(1)].is_removal()));
         let mut work = 0;
         let light = versions[..needless].iter().take_while(|version| {

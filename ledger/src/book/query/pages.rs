@@ -8,7 +8,7 @@ use crate::shard::GatewayRow;
 use crate::webhook::WebhookRow;
 
 impl Book {
-    /// The records in force that commands set, by tenant. `after`: only those of later tenants.
+    /// The active records that commands set, by tenant. `after`: only those of later tenants.
     pub fn tenants_after(&self, after: Option<&TenantId>) -> impl Iterator<Item = &TenantVersion> {
         let last = self.generations.tenants.rows.after(after).filter_map(|(_, versions)| versions.last());
         last.filter(|version| version.record.is_some())

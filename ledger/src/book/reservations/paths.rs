@@ -69,7 +69,7 @@ pub(crate) struct Path {
 }
 
 impl Path {
-    /// The path of a request under the plan in force.
+    /// The path of a request under the active plan.
     pub(crate) fn of(
         generations: &Generations,
         request: &Request,

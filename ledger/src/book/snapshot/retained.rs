@@ -86,7 +86,7 @@ impl BookSnapshot {
     }
 
     /// Every reservation that ended after this instant is still remembered, ms. `None`: none was ever forgotten. A reservation is
-    /// remembered for the id window of the plan in force at its end, plus [`ID_AHEAD_MS`].
+    /// remembered for the id window of the active plan at its end, plus [`ID_AHEAD_MS`].
     fn forgotten_until_ms(&self) -> Option<u64> {
         let before =
             |window_ms: u64| self.header().clock_ms.checked_sub(window_ms.saturating_add(ID_AHEAD_MS));

@@ -64,7 +64,7 @@ impl Plan {
     /// What to tell somebody who names a limit that the plan does not have.
     pub fn no_limit(&self, id: &LimitId) -> String {
         let hint = did_you_mean(id.as_str(), self.limits.iter().map(|limit| limit.id.as_str()));
-        format!("the plan in force has no limit {id}{hint}")
+        format!("the active plan has no limit {id}{hint}")
     }
 }
 

@@ -294,7 +294,7 @@ impl Script {
         script
     }
 
-    /// The command of a step. `plan`: the plan in force, which tenant records and adjustments depend on.
+    /// The command of a step. `plan`: the active plan, which tenant records and adjustments depend on.
     pub fn command(&self, act: &Act, plan: Option<&Plan>) -> Option<Command> {
         let actor = ActorName::new("tester").unwrap();
         let operation = |number: &u8| OperationId::new(format!("op{number}")).unwrap();
@@ -441,7 +441,7 @@ impl Script {
     }
 }
 
-/// The lineage of a limit for a subject, keyed by the limit's scope in the plan in force. Without such a limit it is a global
+/// The lineage of a limit for a subject, keyed by the limit's scope in the active plan. Without such a limit it is a global
 /// one.
 fn key_of(limit: &str, subject: Asker, plan: Option<&Plan>) -> LineageKey {
     let id = limit.parse().unwrap();
@@ -732,7 +732,7 @@ impl Writer {
         Act::Adjust { id, limit: self.limit(), subject, old_epoch, what }
     }
 
-    /// Usually a limit of the plan in force.
+    /// Usually a limit of the active plan.
     fn limit(&mut self) -> &'static str {
         let more = if self.has_labels { &labelled::LIMITS[..] } else { &[] };
         let all = || plans::LIMITS.iter().chain(&priced::LIMITS).chain(more).map(|(id, ..)| *id);

@@ -336,17 +336,17 @@ impl PlansService {
         Ok(v1::ListTenantsResponse { revision, generation, tenants, next })
     }
 
-    /// The plan of a generation (0: the one in force) in this node's book, with the book's revision.
+    /// The plan of a generation (0: the active one) in this node's book, with the book's revision.
     fn published(&self, generation: u64) -> (u64, Result<PublishedPlan, Failure>) {
         self.cx.replica().read(|book| {
             let found = match generation {
                 0 => book.plan(),
-                // `plan_at` would give the plan in force for a future generation.
+                // `plan_at` would give the active plan for a future generation.
                 future if future > book.generation() => None,
                 past => book.plan_at(past),
             };
             let missing = || match generation {
-                0 => failures::not_found("plan in force"),
+                0 => failures::not_found("active plan"),
                 _ => failures::not_found(format!("plan of generation {generation}")),
             };
             (book.revision(), found.cloned().ok_or_else(missing))

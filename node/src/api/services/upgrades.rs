@@ -1,4 +1,4 @@
-//! The `Upgrades` service: shows the rules versions that members and gateways support, and raises the one in force.
+//! The `Upgrades` service: shows the rules versions that members and gateways support, and raises the active one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ impl UpgradesService {
         }
     }
 
-    /// The rules version in force. 0 for an empty book: its first log entry sets the version.
+    /// The active rules version. 0 for an empty book: its first log entry sets the version.
     fn rules_in_force(&self) -> u32 {
         self.cx.replica().read(|book| if book.revision() == 0 { 0 } else { book.rules_version() })
     }
@@ -122,7 +122,7 @@ impl UpgradesService {
         }
         if !behind.is_empty() {
             let message = format!(
-                "cannot put rules version {newest} in force yet: {}. Version {in_force} stays in force",
+                "cannot activate rules version {newest} yet: {}. Version {in_force} stays active",
                 behind.join("; ")
             );
             let failure = Failure::new(ErrorReason::Unsupported, message);
@@ -131,7 +131,7 @@ impl UpgradesService {
         let raise = Command::RaiseRules { rules_version: newest, actor: Some(actor) };
         match self.cx.propose_one(raise, at).await? {
             (Answer::Rules { rules_version }, revision) => {
-                let what = format!("rules version {rules_version} is in force");
+                let what = format!("rules version {rules_version} is active");
                 self.cx.log_act("RULES_RAISED", Some(&request.get_ref().actor), &what);
                 Ok(v1::FinishUpgradeResponse { rules_version, raised: true, revision })
             }

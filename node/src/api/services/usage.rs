@@ -149,7 +149,7 @@ pub(super) async fn wait_for_turn(turns: &Arc<Semaphore>, at: Instant) -> Option
     tokio::time::timeout_at(at, Arc::clone(turns).acquire_owned()).await.ok()?.ok()
 }
 
-/// Refuses a limit that the plan in force does not have, and names those that it has, as far as they fit in a message.
+/// Refuses a limit that the active plan does not have, and names those that it has, as far as they fit in a message.
 pub(super) fn check_limit(book: &Book, limit: &LimitId) -> Result<(), Failure> {
     let Some(published) = book.plan() else {
         return Err(failures::not_found(format!("limit {limit}, because no plan is published yet")));
@@ -166,5 +166,5 @@ pub(super) fn check_limit(book: &Book, limit: &LimitId) -> Result<(), Failure> {
         known.push_str(if known.is_empty() { "" } else { ", " });
         known.push_str(limit.id.as_str());
     }
-    Err(failures::not_found(format!("limit {limit}; the plan in force has {known}")))
+    Err(failures::not_found(format!("limit {limit}; the active plan has {known}")))
 }

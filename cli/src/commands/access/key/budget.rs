@@ -84,7 +84,7 @@ fn limit_of<'a>(plan: &'a Plan, budget: &Budget) -> Outcome<&'a Limit> {
                 ),
             };
             Err(Failure::usage(format!(
-                "--budget needs a limit of keys{counts}, and the plan in force has none"
+                "--budget needs a limit of keys{counts}, and the active plan has none"
             ))
             .advise(advice))
         }

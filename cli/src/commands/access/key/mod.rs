@@ -281,7 +281,7 @@ async fn remove_amounts(client: &Client, tenant: &str, id: &CredentialId) -> Out
         if_there(client.plan(None).await).map_err(|error| calls::failure("reading the plan", error))?;
     let Some(plan) = plan else { return Ok(Vec::new()) };
     let plan = Plan::parse(&plan.document)
-        .map_err(|_| Failure::failed("this version of the program cannot read the plan in force"))?;
+        .map_err(|_| Failure::failed("this version of the program cannot read the active plan"))?;
     let removed = client.remove_key_amounts(&plan, tenant, id, &named_actor()?).await;
     removed.map_err(|error| calls::failure("removing the key's amounts", error))
 }

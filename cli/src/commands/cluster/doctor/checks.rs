@@ -249,7 +249,7 @@ fn versions(seen: &Seen, found: &mut Findings) {
             programs.entry(one_line(version)).or_default().push(who.to_owned());
         }
         if found.positive(who, page, "holdfast_gateway_plan_unreadable").is_some() {
-            let text = "It cannot read the plan in force, and follows an older one.";
+            let text = "It cannot read the active plan, and follows an older one.";
             found.add_of(who, Problem, text, "Start it with the program that the nodes have.");
         }
     }
@@ -270,10 +270,8 @@ fn versions(seen: &Seen, found: &mut Findings) {
         && all.members.len() == seen.call.members.len()
         && upgrade::can_finish(all)
     {
-        let text = format!(
-            "Rules version {} is in force, and all support version {}.",
-            all.rules_version, all.newest
-        );
+        let text =
+            format!("Rules version {} is active, and all support version {}.", all.rules_version, all.newest);
         found.add(Warning, text, "Run `holdfast upgrade finish` when you no longer want to go back.");
     }
 }

@@ -33,20 +33,20 @@ pub enum Command {
         /// The plan file (schema admissionBudget.v1); - reads standard input
         file: PathBuf,
     },
-    /// Publish a plan, which puts it in force
+    /// Publish a plan, which activates it
     ///
-    /// Records, amounts and labels that commands have set stay in force. The result names each change that they hide.
+    /// Records, amounts and labels that commands have set stay active. The result names each change that they hide.
     Apply {
         /// The plan file; - reads standard input
         file: PathBuf,
-        /// Refuse unless this generation, or this same document, is in force
+        /// Refuse unless this generation, or this same document, is active
         #[arg(long, value_name = "N")]
         expected_generation: Option<u64>,
         /// Publish even if the plan removes limits that still have reservations or debt; `plan diff` lists them
         #[arg(long)]
         force: bool,
     },
-    /// Print the plan in force, unchanged
+    /// Print the active plan, unchanged
     Get {
         /// Print the plan of this generation instead
         #[arg(long, value_name = "N")]
@@ -54,14 +54,14 @@ pub enum Command {
     },
     /// List the stored generations, newest first
     List,
-    /// Put an earlier plan in force again, as a new generation
+    /// Activate an earlier plan again, as a new generation
     ///
     /// Reservations and debts of the generations in between stay valid. `plan status` shows which are still open.
     Rollback {
-        /// The generation to go back to [default: the one before the generation in force]
+        /// The generation to go back to [default: the one before the active generation]
         #[arg(long, value_name = "N")]
         to: Option<u64>,
-        /// Refuse unless this generation is in force
+        /// Refuse unless this generation is active
         #[arg(long, value_name = "N")]
         expected_generation: Option<u64>,
     },
@@ -72,7 +72,7 @@ pub enum Command {
         /// The plan file; - reads standard input
         #[arg(required_unless_present = "to")]
         file: Option<PathBuf>,
-        /// Compare with this generation instead of the one in force
+        /// Compare with this generation instead of the active one
         #[arg(long, value_name = "N")]
         from: Option<u64>,
         /// Compare to this generation instead of a file
@@ -169,7 +169,7 @@ fn read_plan(file: &Path) -> Outcome<String> {
 }
 
 async fn apply(settings: &Settings, file: &Path, expected_generation: Option<u64>, force: bool) -> Outcome {
-    let nothing = "Nothing was published; the plan in force has not changed.";
+    let nothing = "Nothing was published; the active plan has not changed.";
     let document = read_plan(file).map_err(|failure| failure.advise(nothing))?;
     let (remarks, lines) = remarks(&document);
     if !settings.output.is_json() {
@@ -184,7 +184,7 @@ async fn apply(settings: &Settings, file: &Path, expected_generation: Option<u64
     settings.output.show(&result, || published_text(&answer, &file.display().to_string()) + &hidden)
 }
 
-/// Compares the plan in force with one that is about to be published, to find the changes that commands hide. Fails only if no
+/// Compares the active plan with one that is about to be published, to find the changes that commands hide. Fails only if no
 /// member answers: the first plan has nothing to compare with, and the publish reports other problems itself.
 async fn diff_to(client: &Client, what: &str, plan: v1::plan_ref::Plan) -> Outcome<Hidden> {
     use ErrorReason::{NoLeader, NoQuorum, NotLeader, Unreachable};
@@ -235,7 +235,7 @@ async fn check_rules_version(client: &Client, file: &Path, document: &str) -> Ou
         return Ok(());
     }
     Err(Failure { kind: Kind::Refused, ..wrong_document(file, &problems) }.advise(format!(
-        "Nothing was published. Rules version {in_force} is in force: run `holdfast upgrade finish` first, or use fewer limits."
+        "Nothing was published. Rules version {in_force} is active: run `holdfast upgrade finish` first, or use fewer limits."
     )))
 }
 
@@ -258,12 +258,12 @@ pub fn published(settings: &Settings, answer: &v1::PublishResponse, what: &str) 
 /// The result of a publish, as text. `what` names the plan or record that was published.
 pub fn published_text(answer: &v1::PublishResponse, what: &str) -> String {
     match answer.changed {
-        true => format!("{what} is in force: generation {}\n", answer.generation),
-        false => format!("{what} changes nothing: generation {} stays in force\n", answer.generation),
+        true => format!("{what} is active: generation {}\n", answer.generation),
+        false => format!("{what} changes nothing: generation {} stays active\n", answer.generation),
     }
 }
 
-/// Reads a published plan; `None`: the one in force.
+/// Reads a published plan; `None`: the active one.
 async fn get_plan(client: &Client, generation: Option<u64>) -> Outcome<v1::GetPlanResponse> {
     client.plan(generation).await.map_err(|error| calls::failure("plan get", error))
 }
@@ -311,7 +311,7 @@ async fn rollback(settings: &Settings, to: Option<u64>, expected_generation: Opt
             let known = plans(&client).await?;
             let before = known.plans.get(1).map(|head| head.generation);
             let to = before
-                .ok_or_else(|| Failure::failed("no plan is stored from before the generation in force"))?;
+                .ok_or_else(|| Failure::failed("no plan is stored from before the active generation"))?;
             // Refuse the rollback if another generation has come into force since `plans` was read.
             (to, expected_generation.or(Some(known.generation)))
         }
@@ -343,7 +343,7 @@ async fn diff(settings: &Settings, file: Option<&Path>, from: Option<u64>, to: O
     use v1::plan_ref::Plan as Ref;
     let document = file.map(read_plan).transpose()?;
     let plan = document.as_ref().and_then(|document| Plan::parse(document).ok());
-    // Generation 0 stands for the plan in force.
+    // Generation 0 stands for the active plan.
     let [from, to] = [from, to].map(|generation| generation.filter(|generation| *generation > 0));
     let target = match document {
         Some(document) => Ref::Document(document),

@@ -41,7 +41,7 @@ pub async fn run(
     let what = format!("tenant set {tenant}");
     let id: TenantId = tenant.parse().map_err(|error| Failure::usage(format!("the tenant {error}")))?;
     let text = read_document(file)?;
-    // A record can only be read with the plan in force, which has the limits and tiers.
+    // A record can only be read with the active plan, which has the limits and tiers.
     let plan = in_force(client).await?;
     let (named, document) = printed_record::as_document(&text).unzip();
     let (record, labels) = TenantRecord::parse_with_labels(document.as_ref().unwrap_or(&text), &plan)
@@ -61,7 +61,7 @@ pub async fn run(
     if let Some(labels) = labels {
         let changed =
             replace_labels(client, &plan, &id, &labels, &mut warnings).await.map_err(|failure| {
-                failure.advise("The record is in force, but perhaps not its labels. Repeat the command.")
+                failure.advise("The record is active, but perhaps not its labels. Repeat the command.")
             })?;
         if let Some((later, changes)) = changed {
             (answer, of_labels) =
@@ -90,7 +90,7 @@ pub async fn run(
             _ if !is_replaced => text,
             none if none.is_empty() && dropped > 0 => {
                 text + &format!(
-                    "`{}` puts the earlier record in force again.\n",
+                    "`{}` activates the earlier record again.\n",
                     tenant_command("rollback", tenant, "")
                 )
             }

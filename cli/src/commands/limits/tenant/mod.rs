@@ -113,7 +113,7 @@ async fn get(settings: &Settings, client: &Client, tenant: &str, generation: Opt
 pub fn hidden_text(tenant: &str, money: &Money) -> String {
     match money.plan().is_some_and(|plan| plan.tenants.contains_key(tenant)) {
         true => format!(
-            "It replaces the plan's record. `holdfast tenant set {} --remove` puts that one in force again.\n",
+            "It replaces the plan's record. `holdfast tenant set {} --remove` activates that one again.\n",
             argument(tenant)
         ),
         false => String::new(),
@@ -206,7 +206,7 @@ async fn list(settings: &Settings, client: &Client) -> Outcome {
     }
 }
 
-/// The plan in force; `None` if there is none, or if a newer release wrote it.
+/// The active plan; `None` if there is none, or if a newer release wrote it.
 async fn plan_of_tenants(client: &Client) -> Outcome<Option<Plan>> {
     let document = match client.plan(None).await {
         Err(CallError::Rejected(no)) if no.reason == ErrorReason::NotFound => return Ok(None),
@@ -215,13 +215,13 @@ async fn plan_of_tenants(client: &Client) -> Outcome<Option<Plan>> {
     let plan = Plan::parse(&document).ok();
     if plan.is_none() {
         eprintln!(
-            "holdfast: this version of the program cannot read the plan in force, so its tenants are missing"
+            "holdfast: this version of the program cannot read the active plan, so its tenants are missing"
         );
     }
     Ok(plan)
 }
 
-/// The records in force on a page, by tenant. `set` are those that commands have set; each replaces the plan's. The page begins after
+/// The active records on a page, by tenant. `set` are those that commands have set; each replaces the plan's. The page begins after
 /// the tenant `after` and ends with the tenant `last`, which is empty on the last page.
 fn in_force(
     set: &[v1::TenantEntry],

@@ -42,7 +42,7 @@ pub struct Args {
     /// Remove the record. The plan's own record or defaults for the tenant then apply again
     #[arg(long, conflicts_with_all = ["tier", "limits", "no_limits"])]
     remove: bool,
-    /// Refuse unless this generation is in force
+    /// Refuse unless this generation is active
     #[arg(long, value_name = "N")]
     expected_generation: Option<u64>,
 }

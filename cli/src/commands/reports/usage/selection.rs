@@ -115,7 +115,7 @@ pub async fn unknown_names(client: &Client, selection: &v1::UsageSelection, by: 
             label,
             plan.labels.keys().map(String::as_str).chain(columns().map(|name| name as &str)),
         );
-        format!("{} is neither a column nor a label of the plan in force{hint}", name(label))
+        format!("{} is neither a column nor a label of the active plan{hint}", name(label))
     };
     labels.into_iter().filter(|label| !plan.labels.contains_key(*label)).map(warning).collect()
 }

@@ -263,8 +263,8 @@ async fn record_in_force(client: &Client, tenant: &str) -> Result<v1::TenantEntr
     Ok(entry.unwrap_or_else(|| v1::TenantEntry { tenant: tenant.to_owned(), record: None }))
 }
 
-/// Reads the plan in force. If this gateway cannot read it, keeps the plan that it has; if it has none, takes the newest
-/// earlier plan that it can read. The ledger always decides by the plan in force.
+/// Reads the active plan. If this gateway cannot read it, keeps the plan that it has; if it has none, takes the newest
+/// earlier plan that it can read. The ledger always decides by the active plan.
 async fn read_plan(
     client: &Client,
     supports: u32,
@@ -300,9 +300,7 @@ async fn read_plan(
             return Ok(of(earlier.generation, plan, unreadable, records));
         }
     }
-    Err(format!(
-        "this gateway can read none of the plans that the ledger keeps; the plan in force: {problem}"
-    ))
+    Err(format!("this gateway can read none of the plans that the ledger keeps; the active plan: {problem}"))
 }
 
 /// The active rules version. The status of the usage record might wait behind long reports. Members of the first release do not
@@ -339,14 +337,14 @@ fn publish(
                 let Unreadable { generation, problem } = unreadable;
                 tracing::warn!(
                     generation, %problem,
-                    "this gateway cannot read the plan in force and uses an earlier one; start it with the program that the \
+                    "this gateway cannot read the active plan and uses an earlier one; start it with the program that the \
                      members run"
                 );
             }
         }
         None => {
             if before.is_none_or(|before| before.generation != policy.generation) {
-                tracing::info!(generation = policy.generation, "the gateway has read the plan in force");
+                tracing::info!(generation = policy.generation, "the gateway has read the active plan");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The plan in force and the records of tenants. A background task keeps them up to date; requests never wait for it.
+//! The active plan and the records of tenants. A background task keeps them up to date; requests never wait for it.
 
 mod follow;
 mod models;
@@ -33,7 +33,7 @@ pub struct Policy {
     /// Prices by model, since the price book may have thousands of patterns to compare.
     prices: Arc<Cache<String, Option<Arc<Price>>>>,
     aliases: Arc<Aliases>,
-    /// Set if `plan` is an earlier one, because the plan in force cannot be read.
+    /// Set if `plan` is an earlier one, because the active plan cannot be read.
     unreadable: Option<Unreadable>,
     records: TenantRecords,
     /// The active rules version. 0 if the members do not tell it.

@@ -1,4 +1,4 @@
-//! Imitates the ledger's command `Report` while the rules version in force is below 10, and recognises reports that were booked so.
+//! Imitates the ledger's command `Report` while the active rules version is below 10, and recognises reports that were booked so.
 //!
 //! The gateway reserves the least amounts and settles with the full usage. If a limit refuses this reservation, the gateway closes
 //! the id, so that nobody can reserve under it, and [charges](Charges) each limit in the background. Then it closes two
@@ -126,7 +126,7 @@ impl Legacy {
         let policy = latest.borrow().clone();
         let not_read = || Failure::new(ErrorReason::Unreachable, "the gateway has not read the plan yet");
         let policy = policy.ok_or_else(|| CallError::Unavailable(not_read()))?;
-        let no_route = || FieldError::new("route", "the plan in force has no route for this request");
+        let no_route = || FieldError::new("route", "the active plan has no route for this request");
         let lane = policy.lane(request).ok_or_else(no_route)?;
         if charges.book().open.len() >= ENVOY_CHARGES_MAX {
             return Err(CallError::Unavailable(Failure::overloaded("charges")));

@@ -49,7 +49,7 @@ struct Reporter {
     last: u64,
     /// A report that the ledger has not confirmed. It may have arrived, so it keeps its number.
     pending: Option<v1::ReportTrafficRequest>,
-    /// When to send the next report. Set if the rules version in force does not have reports.
+    /// When to send the next report. Set if the active rules version does not have reports.
     unsupported_until: Option<Instant>,
 }
 

@@ -163,10 +163,10 @@ pub(super) fn scripts() -> Vec<Script> {
         .client([publish(1), reserve(3, BRAVO, 2_000), release(3)])
         .client([set_tenant(0, Some(0)), tick(), tick()])
         .client([tick(), tick(), tick()])
-        .always("the record is in force, whichever comes first", |o| {
+        .always("the record is active, whichever comes first", |o| {
             o.at(0, 1) == "never fits" && o.at(0, 2) == "reserved"
         })
-        .always("the new plan is in force for the other tenant", |o| o.at(1, 1) == "reserved"),
+        .always("the new plan is active for the other tenant", |o| o.at(1, 1) == "reserved"),
         Script::new(
             "a limit is added while reservations are open",
             two(plan(vec![total(1_000)]), plan(vec![total(1_000), slots(1)])),

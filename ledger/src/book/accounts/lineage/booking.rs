@@ -179,7 +179,7 @@ impl Lineage {
         take(&mut self.debt, repaid, "debt");
     }
 
-    /// Records which generation new debt belongs to. `generation`: the one that admitted the reservation, or the one in force
+    /// Records which generation new debt belongs to. `generation`: the one that admitted the reservation, or the active one
     /// at an operator's charge. `before`: the debt before the booking.
     pub(crate) fn note_debt(&mut self, before: u128, generation: u64) {
         if self.debt > before {

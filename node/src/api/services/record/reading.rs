@@ -133,7 +133,7 @@ fn with_times(mut failure: Failure, reader: &mut Reader<'_>, now_ms: u64) -> Opt
 }
 
 impl Context {
-    /// Whether the rules in force have the record. An empty book has no rules yet, and an empty record.
+    /// Whether the active rules have the record. An empty book has no rules yet, and an empty record.
     pub(in crate::api) fn is_recording(&self) -> bool {
         self.replica().rules_version() >= RECORD_NEED.rules_version || self.replica().revision() == 0
     }
