@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn case_130_money_is_typed_as_money() {
+    fn money_is_typed_as_money() {
         let micros = |text: &str, currency| amount(text).and_then(|typed| typed.number(currency));
         let euros = Some("EUR");
         assert_eq!(micros("150 EUR", euros), Ok(150_000_000));

@@ -105,7 +105,7 @@ fn shown(messages: &[Value]) -> Vec<&str> {
 }
 
 #[test]
-fn case_251_slack_gets_alerts_of_global_limits_with_subject_and_money() {
+fn slack_gets_alerts_of_global_limits_with_subject_and_money() {
     let (node, folder) = node_with(&[
         "all: { scope: global, unit: micros, period: { limit: 2500 EUR, every: PERIOD }, ladder: { notify: [50%, forecast] } }",
         "own: { scope: user, unit: tokens, period: { limit: 10_000, every: lifetime } }",

@@ -65,7 +65,7 @@ fn a_key_a_run_and_a_department_reach_their_limits_and_the_suggested_commands_wo
         "refused after 20 requests: the run fix-bug-42 has reached its limit run-cap",
     ]);
     for key in ["crm-bot", "newsletter"] {
-        // Case 358: the department begins within its budget, also after the demo's month.
+        // The department begins within its budget, also after the demo's month.
         demo.line(&[key, "admitted"]);
         demo.line(&[key, "the department sales has reached its limit department-month"]);
     }

@@ -149,7 +149,7 @@ fn a_gateway_configuration_is_checked_with_what_goes_over_it() {
 }
 
 #[test]
-fn case_136_a_check_lists_what_is_forwarded() {
+fn a_check_lists_what_is_forwarded() {
     let check = |args: &[&str]| {
         let mut command = program();
         command.args(["gateway", "--check", "--upstream", "https://api.my.internal/v1"]).args(args);
@@ -188,7 +188,7 @@ fn a_gateway_takes_flags_before_its_variables_before_those_of_the_program() {
 }
 
 #[test]
-fn case_138_the_encoding_of_a_configuration() {
+fn the_encoding_of_a_configuration() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("windows.toml");
     let text = "\u{feff}log_level = \"info\"\r\n";

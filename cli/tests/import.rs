@@ -139,7 +139,7 @@ fn enforce(node: &Node, folder: &Path, import: &[String]) -> Value {
 }
 
 #[test]
-fn case_238_the_budget_of_a_member_binds_all_its_keys() {
+fn the_budget_of_a_member_binds_all_its_keys() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let member = json!({"user_id": "ada", "litellm_budget_table": {"max_budget": 1}});

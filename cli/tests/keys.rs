@@ -166,7 +166,7 @@ fn an_expired_key_is_listed_so_and_needs_a_new_end() {
 }
 
 #[test]
-fn case_348_no_control_character_of_a_description_reaches_the_terminal() {
+fn no_control_character_of_a_description_reaches_the_terminal() {
     let folder = tempfile::tempdir().unwrap();
     let node = Site::new(folder.path(), "").start(&["--bootstrap"]);
     let text = "a\x1b[2J\u{9b}b\nc\u{202e}";

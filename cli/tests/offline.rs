@@ -129,7 +129,7 @@ fn wrong_usage_is_exit_code_2_and_says_nothing_on_stdout() {
 
 /// A script reads standard error as it reads standard output.
 #[test]
-fn case_131_errors_are_json_if_results_are() {
+fn errors_are_json_if_results_are() {
     let one_endpoint = [("HOLDFAST_ENDPOINTS", "127.0.0.1:1"), ("HOLDFAST_DEADLINE", "300ms")];
     for (args, kind, word) in [
         (&["quota", "--json"][..], "usage", "<TENANT>"),
@@ -282,7 +282,7 @@ fn every_problem_of_a_plan_is_named_by_its_line() {
 }
 
 #[test]
-fn case_138_a_plan_as_people_save_it() {
+fn a_plan_as_people_save_it() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("plan.yaml");
     let check = |bytes: &[u8]| {

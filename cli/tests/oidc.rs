@@ -39,7 +39,7 @@ fn token(provider: &Provider, more: Value) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_340_oidc_check_says_what_each_provider_has_done() {
+async fn oidc_check_says_what_each_provider_has_done() {
     let provider = Provider::start().await;
     let config = settings(&provider);
     for (claims, words) in [
@@ -66,7 +66,7 @@ async fn case_340_oidc_check_says_what_each_provider_has_done() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_340_the_log_names_each_refused_person_once_and_never_the_token() {
+async fn the_log_names_each_refused_person_once_and_never_the_token() {
     let (provider, folder) = (Provider::start().await, tempfile::tempdir().unwrap());
     let node = Site::new(folder.path(), &settings(&provider)).start(&["--bootstrap"]);
     let tokens = ["ada", "ada", "bob"].map(|name| {

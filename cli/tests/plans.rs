@@ -1,4 +1,4 @@
-//! Plans that are valid and cannot work: case 208 and its kind.
+//! Plans that are valid and cannot work.
 
 use serde_json::Value;
 
@@ -39,7 +39,7 @@ fn assert_warns(plan: &str, places: &[&str]) {
 }
 
 #[test]
-fn case_208_a_route_that_earlier_ones_hide_is_refused_by_line() {
+fn a_route_that_earlier_ones_hide_is_refused_by_line() {
     for (earlier, later, is_hidden) in [
         (&["route: 'chat.*'"][..], "route: chat.generate", true),
         (&["route: 'chat*'"], "route: 'chat.*', model: large", true),
@@ -63,7 +63,7 @@ fn case_208_a_route_that_earlier_ones_hide_is_refused_by_line() {
 }
 
 #[test]
-fn case_208_what_works_only_in_part_is_warned_of_by_line() {
+fn what_works_only_in_part_is_warned_of_by_line() {
     let slots = |limit: u64| format!("  slots: {{ scope: tenant, unit: slots, concurrency: {limit} }}\n");
     let priced = format!("{MONEY}{PRICES}");
     let shard = format!("on_unavailable: shard\n    {SIZES}");
@@ -96,7 +96,7 @@ fn case_208_what_works_only_in_part_is_warned_of_by_line() {
 }
 
 #[test]
-fn case_202_a_shared_limit_that_nothing_protects_is_warned_of_by_line() {
+fn a_shared_limit_that_nothing_protects_is_warned_of_by_line() {
     let (global, tenant) = (total("all", "global", ""), total("each", "tenant", ""));
     let user_rate = RATE.replace("tenant", "user");
     for (limits, places) in [
@@ -307,7 +307,7 @@ fn apply_publishes_a_plan_with_warnings_and_none_with_a_hidden_route() {
 }
 
 #[test]
-fn case_208_a_request_with_33_limits_is_admitted_and_booked_on_each() {
+fn a_request_with_33_limits_is_admitted_and_booked_on_each() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("plan.yaml");
     let limits: String = (0..33).map(|at| total(&format!("l{at}"), "tenant", "")).collect();

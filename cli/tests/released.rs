@@ -137,7 +137,7 @@ fn restored(folder: &Path, backup: &str) -> (Node, [(&'static str, HeldPort); 3]
 
 /// Raises the rules version of the first release, whose rules and gateways both stand in the way of something.
 fn finish_the_upgrade_from_the_first_release(dev: &Dev, folder: &Path) {
-    // Case 208: these rules would publish the plan, and then refuse each of its requests.
+    // These rules would publish the plan, and then refuse each of its requests.
     let many = folder.join("many.yaml");
     let limits = (0..31)
         .map(|at| format!("  more-{at}: {{ scope: tenant, unit: requests, bucket: {{ amount: 9 }} }}\n"));

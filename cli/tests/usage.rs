@@ -60,7 +60,7 @@ fn disputes_metric(node: &Node) -> String {
 }
 
 #[test]
-fn case_202_a_wrong_number_closes_no_shared_limit_of_the_sample_on_any_route() {
+fn a_wrong_number_closes_no_shared_limit_of_the_sample_on_any_route() {
     let (_folder, node) = start(SAMPLE);
     let caller = caller(&node);
     for route in ["chat.generate", "embeddings", "anything"] {
@@ -155,7 +155,7 @@ fn a_report_is_booked_once_for_its_id_or_key() {
 }
 
 #[test]
-fn case_216_open_reservations_are_listed_and_unknown_ones_resolved_by_gateway_tenant_or_age() {
+fn open_reservations_are_listed_and_unknown_ones_resolved_by_gateway_tenant_or_age() {
     let (_folder, node) = start(PLAN);
     let reserve = |tenant: &str| {
         id_of(&node, &format!("reserve {tenant} --route chat --amount tokens=100 --hold-ttl 1h"))

@@ -493,7 +493,7 @@ async fn calls_on_a_closed_client_fail_at_once() {
 }
 
 #[tokio::test]
-async fn case_117_an_id_that_is_refused_for_its_time_is_made_anew() {
+async fn an_id_that_is_refused_for_its_time_is_made_anew() {
     let time = |asked: &ReceivedCommand| asked.id().parse::<ReservationId>().unwrap().time_ms();
     let refusals = [
         (ErrorReason::IdInFuture, "latest_ms", -3_600_000_i64),

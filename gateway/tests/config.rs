@@ -168,7 +168,7 @@ methods = ["get"]
 }
 
 #[test]
-fn case_136_another_path_leaves_the_built_in_ones() {
+fn another_path_leaves_the_built_in_ones() {
     let forwarded = |file: &str| -> Vec<String> {
         let config: GatewayConfig = load(file, [], []).unwrap();
         config.forwarded().into_iter().map(|rule| rule.path).collect()
@@ -193,7 +193,7 @@ fn case_136_another_path_leaves_the_built_in_ones() {
 }
 
 #[test]
-fn case_124_the_summary_names_what_is_sent_where() {
+fn the_summary_names_what_is_sent_where() {
     let url = "[upstream]\nurl = \"https://me:secret@api.my.internal:8443/v1beta/openai/\"\n";
     let config: GatewayConfig = load(url, [], []).unwrap();
     let summary = config.summary();
@@ -315,7 +315,7 @@ fn urls_and_origins_that_cannot_work_are_named() {
 }
 
 #[test]
-fn case_132_the_secret_of_stored_responses_is_checked() {
+fn the_secret_of_stored_responses_is_checked() {
     let wrong = problems("[upstream]\nids_secret_env = \"HOLDFAST_NO_SUCH_SECRET\"\n");
     let wanted =
         "upstream.ids_secret_env (line 2): the environment variable HOLDFAST_NO_SUCH_SECRET is not set";

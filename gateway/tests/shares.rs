@@ -1,4 +1,4 @@
-//! Field cases 206 and 207: a tenant that fills what all tenants share is refused, and the others find room.
+//! A tenant that fills what all tenants share is refused, and the others find room.
 
 use futures_util::StreamExt;
 use futures_util::future::{join_all, select_all};
@@ -61,7 +61,7 @@ async fn metric(door: &Door, name: &str, ceiling: &str) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_207_unfinished_uploads_of_a_frozen_tenant_leave_memory_for_others() {
+async fn unfinished_uploads_of_a_frozen_tenant_leave_memory_for_others() {
     let world = World::new(&plan("", TOKENS)).await;
     let scope = FreezeScope::of_route("acme".parse().unwrap(), None, "all".parse().unwrap());
     let freeze = Freeze { scope, actor: "test".parse().unwrap(), reason: "abuse".into() };
@@ -176,7 +176,7 @@ async fn a_flood_through_envoy_does_not_make_requests_of_an_open_route_free() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cases_206_and_303_a_long_quota_comes_whole_or_in_pages_as_asked() {
+async fn a_long_quota_comes_whole_or_in_pages_as_asked() {
     let by_model = "  by-model: { scope: tenant+model, unit: tokens, period: { limit: 99, every: day } }\n";
     let world = World::new(&plan("    hold_ttl: 1h\n", &format!("{by_model}{TOKENS}"))).await;
     let door = world.door("a", |_| {}).await;

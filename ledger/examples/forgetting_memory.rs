@@ -1,4 +1,4 @@
-//! Memory after many users were forgotten (field case 59). A million users (or the number in the first argument) make one
+//! Memory after many users were forgotten. A million users (or the number in the first argument) make one
 //! reservation each, besides a few that stay. Two id windows after the last period has ended, the live heap must be at most 10
 //! % larger than before. Runs once with users that release, and once with users that settle and so leave statements.
 //!

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn case_251_a_slack_address_is_known_and_its_path_is_not_shown() -> Result<(), UrlError> {
+    fn a_slack_address_is_known_and_its_path_is_not_shown() -> Result<(), UrlError> {
         let own = WebhookUrl::new("https://hooks.slack.com/services/T0/B0/hidden")?;
         assert!(own.is_slack() && own.clone().for_slack() == own);
         assert_eq!(format!("{own:?}"), "https://hooks.slack.com");

@@ -1,4 +1,4 @@
-//! Field case 20: the result of requests does not depend on how many of them share a log entry.
+//! The result of requests does not depend on how many of them share a log entry.
 
 use std::sync::Arc;
 

@@ -79,7 +79,7 @@ fn remaining(rules_version: u32, rules: &[(u64, &str)], at_ms: u64, publishes: u
 }
 
 #[test]
-fn case_209_an_idle_tenant_keeps_what_it_carried_over() {
+fn an_idle_tenant_keeps_what_it_carried_over() {
     let rules = [(0, "period: { limit: 1000, carry_over: 500, every: 1h }")];
     assert_eq!(remaining(NEIGHBOURS - 1, &rules, HOUR_MS + 1, 66), 1_000);
     for publishes in [0, 66, 140] {
@@ -88,7 +88,7 @@ fn case_209_an_idle_tenant_keeps_what_it_carried_over() {
 }
 
 #[test]
-fn case_209_what_is_carried_adds_up_over_the_plans_of_several_epochs() {
+fn what_is_carried_adds_up_over_the_plans_of_several_epochs() {
     let rules = [
         (0, "period: { limit: 100, carry_over: 5000, every: 1h }"),
         (HOUR_MS + 1, "period: { limit: 200, carry_over: 5000, every: 1h }"),
@@ -100,7 +100,7 @@ fn case_209_what_is_carried_adds_up_over_the_plans_of_several_epochs() {
 }
 
 #[test]
-fn case_209_a_raised_bucket_of_an_idle_tenant_fills_at_its_rate() {
+fn a_raised_bucket_of_an_idle_tenant_fills_at_its_rate() {
     let rules = [(0, "bucket: { amount: 100, per: 1h }"), (1, "bucket: { amount: 1000, per: 1h }")];
     for publishes in [0, 140] {
         assert_eq!(remaining(NEIGHBOURS, &rules, HOUR_MS / 2 + 1, publishes), 600);
@@ -108,7 +108,7 @@ fn case_209_a_raised_bucket_of_an_idle_tenant_fills_at_its_rate() {
 }
 
 #[test]
-fn case_208_a_request_can_meet_more_than_32_limits() {
+fn a_request_can_meet_more_than_32_limits() {
     let limit = |number| {
         format!("  l{number}: {{ scope: tenant, unit: tokens, period: {{ limit: 9, every: lifetime }} }}\n")
     };

@@ -216,7 +216,7 @@ fn the_nearest_word_on_a_subject_decides_its_rule() {
     assert!(matches!(plan.effective_rule(g, Some(&set), None), Rule::Period { limit: 100, .. }), "global");
 }
 
-/// Field case 47: an invalid plan is refused as a whole, and every problem is reported with its line.
+/// An invalid plan is refused as a whole, and every problem is reported with its line.
 #[test]
 fn all_problems_of_a_document_are_reported_at_once_by_line() {
     let document = "\
@@ -857,7 +857,7 @@ fn later_price_keys_are_shown_and_need_their_rules() {
 }
 
 #[test]
-fn case_138_a_currency_in_small_letters_is_the_currency() {
+fn a_currency_in_small_letters_is_the_currency() {
     let text = with_rest("prices: {models: {m: {input: 1 cny, output: 2 CNY}}}\n");
     let plan = Plan::parse(&text.replace("currency: CNY", "currency: cny")).unwrap();
     assert_eq!(plan.currency.as_deref(), Some("CNY"));

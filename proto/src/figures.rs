@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn case_220_a_total_without_a_match_goes_first() {
+    fn a_total_without_a_match_goes_first() {
         let all = ("all", "tenant", "micros", "period: { limit: 5, every: day }");
         for (unit, part) in [
             ("micros", "model: opus"),

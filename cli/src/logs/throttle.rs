@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn case_127_a_place_that_repeats_itself_is_cut_short() {
+    fn a_place_that_repeats_itself_is_cut_short() {
         let written = Written::default();
         let writer = written.clone();
         let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(move || writer.clone());

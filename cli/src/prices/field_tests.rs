@@ -58,7 +58,7 @@ fn assert_costs(book: &PriceBook, cases: &[(&str, &str, u64)]) {
 }
 
 #[test]
-fn case_223_speeds_tiers_and_long_cache_writes_of_lite_llm() {
+fn speeds_tiers_and_long_cache_writes_of_lite_llm() {
     let (book, notes) = book(&json!({
         "opus": chat("anthropic", json!({"provider_specific_entry": {"fast": 6, "us": 1.1, "free_images": 2}})),
         "sol": chat("openai", json!({
@@ -90,7 +90,7 @@ fn case_223_speeds_tiers_and_long_cache_writes_of_lite_llm() {
 }
 
 #[test]
-fn case_223_modes_of_models_dev() {
+fn modes_of_models_dev() {
     let mode = |input: u32, output: u32, body| json!({"cost": {"input": input, "output": output}, "provider": {"body": body}});
     let (book, notes) = book(&json!({"maker": {"models": {"m": {
         "cost": {"input": 1, "output": 5, "cache_read": 0.1, "tiers": [
@@ -120,7 +120,7 @@ fn case_223_modes_of_models_dev() {
 }
 
 #[test]
-fn case_228_the_maker_goes_before_resellers() {
+fn the_maker_goes_before_resellers() {
     let at = |provider: &str, input: f64| chat(provider, json!({"input_cost_per_token": input * 1e-6}));
     let (lite_llm, _) = book(&json!({
         "xai/grok-9": at("xai", 1.0), "azure_ai/grok-9": at("azure_ai", 11.0), "oci/grok-9": at("oci", 11.0),

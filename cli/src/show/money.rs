@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn case_130_money_is_shown_as_money() {
+    fn money_is_shown_as_money() {
         let money = euros();
         for (micros, text) in [
             (0, "0 EUR"),

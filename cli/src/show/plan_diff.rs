@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn case_130_changed_budgets_are_shown_as_money() {
+    fn changed_budgets_are_shown_as_money() {
         let plan = |limit: &str, tenants: &str| {
             let currency = &limit[limit.len() - 3..];
             let text = format!(

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn case_131_boosts_have_their_ids_and_freezes_their_operator() {
+    fn boosts_have_their_ids_and_freezes_their_operator() {
         let boost =
             v1::RunningBoost { id: "01M8Q9Q53R2JJWPWFWMCK9B8MR".into(), amount: 500, until_ms: 60_000 };
         let line = v1::QuotaLine {

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn case_129_the_largest_usage_has_its_share_and_its_end() {
+    fn the_largest_usage_has_its_share_and_its_end() {
         const DAY_MS: u64 = 86_400_000;
         let plan = "schema: admissionBudget.v1\ncurrency: EUR\nroutes:\n  - name: chat\nlimits:\n  \
                     month: { scope: tenant, unit: micros, period: { limit: 100 EUR, every: month } }\n";

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn case_129_models_are_added_up_over_tenants_and_hours() {
+    fn models_are_added_up_over_tenants_and_hours() {
         let traffic = Traffic::of(&answer(), 0, 2);
         assert_eq!(
             traffic.models_text(2, &Money::default()),
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn case_129_refusals_name_tenant_limit_and_reason() {
+    fn refusals_name_tenant_limit_and_reason() {
         let traffic = Traffic::of(&answer(), 0, 2);
         assert_eq!(
             traffic.refusals_text(9),

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn case_130_durations_are_shown_as_durations() {
+    fn durations_are_shown_as_durations() {
         for (ms, text) in [
             (25, "25 ms"),
             (1_500, "1.5 s"),

@@ -35,7 +35,7 @@ fn every_call_of_an_admin_has_an_event() {
     known.sort_unstable();
     assert_eq!(
         calls, known,
-        "a new call needs an event (node/src/api/acts.rs), and a step in the test of case 250"
+        "a new call needs an event (node/src/api/acts.rs), and a step in the test of all acts"
     );
 }
 
@@ -61,7 +61,7 @@ fn chat_server() -> (String, Receiver<String>) {
 }
 
 #[test]
-fn case_250_acts_have_names_and_removed_members_end_cleanly() {
+fn acts_have_names_and_removed_members_end_cleanly() {
     let site = Site::new("test");
     let cert = site.sign(Role::Admin, "kim", Validity::days(1));
     let kim = ["--cacert", "ca.pem", "--cert", &cert];

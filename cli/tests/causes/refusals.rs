@@ -102,7 +102,7 @@ fn client(site: &Site, endpoints: &[&str], cert: &str) -> Client {
 }
 
 #[test]
-fn case_249_a_refusal_is_no_lost_quorum() {
+fn a_refusal_is_no_lost_quorum() {
     let site = Site::new("test");
     let sign = |role, name| site.sign(role, name, Validity::days(1));
     let (cert, lost) = (sign(Role::Admin, "kim"), sign(Role::Admin, "eve"));

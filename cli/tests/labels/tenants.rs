@@ -28,7 +28,7 @@ fn a_label_moves_a_tenant_to_another_group() {
 }
 
 #[test]
-fn case_242_diff_and_apply_name_what_commands_hide_and_how_to_remove_it() {
+fn diff_and_apply_name_what_commands_hide_and_how_to_remove_it() {
     let company = Company::start(PLAN);
     company.run("tenant set eng-web --limit qps=20");
     company.run("limit set run-cap 7 USD --tenant lab --label 'run=a b'");
@@ -68,7 +68,7 @@ fn case_242_diff_and_apply_name_what_commands_hide_and_how_to_remove_it() {
 }
 
 #[test]
-fn case_243_a_file_names_what_it_drops() {
+fn a_file_names_what_it_drops() {
     let company = Company::start(PLAN);
     company.write("raise.yaml", "users:\n  ada: { limits: { user-total: 200 USD } }\n");
     let set = company.run("tenant set eng-web --file raise.yaml");
@@ -99,7 +99,7 @@ fn case_243_a_file_names_what_it_drops() {
 }
 
 #[test]
-fn case_243_what_get_prints_can_be_set() {
+fn what_get_prints_can_be_set() {
     let company = Company::start(PLAN);
     let record = "limits: { qps: { amount: 5, burst: 9 }, run-cap: unlimited }\nusers: { Zoë M: { limits: { user-total: 1.50 USD } } }\n";
     company.write("record.yaml", record);
@@ -118,7 +118,7 @@ fn case_243_what_get_prints_can_be_set() {
 }
 
 #[test]
-fn case_243_a_tenant_that_nothing_knows_gets_a_warning_with_the_near_name() {
+fn a_tenant_that_nothing_knows_gets_a_warning_with_the_near_name() {
     let company = Company::start(PLAN);
     for command in [
         "key create ci --tenant eng-wbe",

@@ -60,7 +60,7 @@ fn edit(file: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 }
 
 #[test]
-fn case_322_each_row_is_written_once_and_comes_back() {
+fn each_row_is_written_once_and_comes_back() {
     let folder = tempfile::tempdir().unwrap();
     let (node, directory) = used(folder.path(), 4);
     let old = files(&directory, "rows");
@@ -192,7 +192,7 @@ fn a_missing_cut_or_foreign_file_costs_only_its_own_rows() {
 }
 
 #[test]
-fn case_324_a_damaged_block_stops_no_backup() {
+fn a_damaged_block_stops_no_backup() {
     let folder = tempfile::tempdir().unwrap();
     let (node, directory) = used(folder.path(), 3);
     node.kill();

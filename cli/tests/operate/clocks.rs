@@ -80,10 +80,10 @@ fn status_is_honest_without_a_quorum() {
         if reply.status == 503 && reply.body.contains(&missing) { Ok(()) } else { Err(reply.body) }
     });
 
-    case_127_a_node_alone_logs_little(&dev, &data);
+    a_node_alone_logs_little(&dev, &data);
 }
 
-fn case_127_a_node_alone_logs_little(dev: &Dev, data: &Path) {
+fn a_node_alone_logs_little(dev: &Dev, data: &Path) {
     let after_it_began =
         || log_of(data, 2).split_once("no quorum: 1 of 3").map(|(_, after)| after.to_owned());
     eventually("the node logs that it is alone", || {
@@ -118,7 +118,7 @@ fn a_wrong_clock_is_named_and_writes_go_on() {
     dev.until("the wrong clock is named", &["status"], is_named);
     eventually("writes go on", || write("trial"));
 
-    // Field case 126: of the two clocks that are left, one is 8 h ahead.
+    // Of the two clocks that are left, one is 8 h ahead.
     dev.kill_node(0);
     eventually("writes go on with two members", || write("standard"));
     dev.until("the right clock is not blamed", &["status"], is_named);

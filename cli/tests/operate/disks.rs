@@ -116,7 +116,7 @@ fn stored(data: &Path, member: u64) -> Option<u64> {
 }
 
 #[test]
-fn case_125_a_disk_that_was_put_back_is_named_catches_up_and_its_node_votes_again() {
+fn a_disk_that_was_put_back_is_named_catches_up_and_its_node_votes_again() {
     let folder = tempfile::tempdir().unwrap();
     let mut nodes = Nodes::start_all(folder.path().join("data"));
     let leader = nodes.leader(1);

@@ -91,7 +91,7 @@ fn commands<const N: usize>(section: &str) -> [String; N] {
 }
 
 #[test]
-fn case_219_a_new_member_tells_the_same_history() {
+fn a_new_member_tells_the_same_history() {
     let folder = tempfile::tempdir().unwrap();
     let founders = [1, 2, 3].map(|id| Place::new(folder.path(), id));
     // Snapshots cut the log, so the new member cannot make the rows by itself.

@@ -226,7 +226,7 @@ fn backups_under_load_have_the_bill_after_everything_is_lost() {
 }
 
 #[test]
-fn case_248_the_installed_cluster_serves_again_from_its_last_survivor() {
+fn the_installed_cluster_serves_again_from_its_last_survivor() {
     let folder = tempfile::tempdir().unwrap();
     let (site, [mut first, second, third, mut gateway], key, _provider) = install(&folder, 24);
 

@@ -53,7 +53,7 @@ fn is_refused(answer: &Answer, why: &str) {
 }
 
 #[test]
-fn case_245_a_killed_member_gives_its_whole_book_and_stays_as_it_is() {
+fn a_killed_member_gives_its_whole_book_and_stays_as_it_is() {
     let folder = tempfile::tempdir().unwrap();
     let out = folder.path().join("out");
     std::fs::create_dir(&out).unwrap();

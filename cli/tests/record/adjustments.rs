@@ -30,7 +30,7 @@ fn cells(node: &Node, options: &str, title: &str) -> Vec<String> {
 }
 
 #[test]
-fn case_306_setting_the_usage_of_a_limit_leaves_the_bill_as_it_is() {
+fn setting_the_usage_of_a_limit_leaves_the_bill_as_it_is() {
     let (_folder, node) = start(PLAN);
     for _ in 0..8 {
         ask(&node, "report web --user ada --route chat --amount micros=25000 --amount tokens=10");
@@ -67,7 +67,7 @@ fn case_306_setting_the_usage_of_a_limit_leaves_the_bill_as_it_is() {
 }
 
 #[test]
-fn case_307_no_export_has_an_adjustment_as_cost() {
+fn no_export_has_an_adjustment_as_cost() {
     let (_folder, node) = start(PLAN);
     ask(&node, "report web --user ada --route chat --amount micros=10USD");
     ask(&node, "adjust team --tenant web --correct 4USD --reason refund");

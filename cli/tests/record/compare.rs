@@ -172,7 +172,7 @@ fn total(node: &Node, files: &str) -> (Value, String) {
 }
 
 #[test]
-fn case_419_a_bill_is_read_rightly_or_with_a_warning() {
+fn a_bill_is_read_rightly_or_with_a_warning() {
     let (folder, node) = start(PLAN);
     let (day, folder) = (book(&node), folder.path());
     let start = format!("{day}T00:00:00Z").parse::<jiff::Timestamp>().unwrap().as_second();
@@ -236,7 +236,7 @@ fn answer(model: &str, status: u32) -> v1::UsageDetails {
 }
 
 #[test]
-fn cases_420_and_421_the_files_of_the_consoles_have_one_line_for_each_model() {
+fn the_files_of_the_consoles_have_one_line_for_each_model() {
     let (folder, node) = start(PLAN);
     let requests = [
         ("claude-sonnet-4-5", answer("claude-sonnet-4-5-20250929", 200)),

@@ -14,7 +14,7 @@ limits:
 ";
 
 #[test]
-fn case_331_a_report_by_epoch_equals_the_statements() {
+fn a_report_by_epoch_equals_the_statements() {
     let (_folder, node) = start(&PLAN.replace("month", "2s"));
     let id = ask(&node, "reserve web --route chat --amount micros=301USD")["id"].take();
     let id = id.as_str().unwrap();
@@ -43,7 +43,7 @@ fn case_331_a_report_by_epoch_equals_the_statements() {
 }
 
 #[test]
-fn case_413_a_new_period_gets_a_warning_with_its_date() {
+fn a_new_period_gets_a_warning_with_its_date() {
     let plan = |every: &str| PLAN.replace("month", every).replace("scope: tenant", "scope: tenant+user+key");
     let (folder, node) = start(&plan("year"));
     let end = ask(&node, "quota web --user kim --label key=ci")["limits"][0]["reset_at"].take();
@@ -62,7 +62,7 @@ fn case_413_a_new_period_gets_a_warning_with_its_date() {
 }
 
 #[test]
-fn case_360_true_may_have_a_capital() {
+fn true_may_have_a_capital() {
     let (_folder, node) = start(&format!("{PLAN}labels:\n  project: {{ from: caller, required: True }}\n"));
     assert_fails(&node, "reserve web --route chat --amount micros=1", 2, "project is required");
 }

@@ -30,7 +30,7 @@ fn wait_for_rows(node: &Node, kind: &str, count: usize) {
 }
 
 #[test]
-fn case_217_every_statement_of_an_idle_node_can_be_read() {
+fn every_statement_of_an_idle_node_can_be_read() {
     /// Their statements are more than the 16 384 that the book keeps.
     const USERS: usize = 2_800;
     let total =
@@ -60,7 +60,7 @@ fn case_217_every_statement_of_an_idle_node_can_be_read() {
 
 /// The holds expire while the node is stopped, and so in its first entry.
 #[test]
-fn case_218_pages_have_all_expiries_of_one_revision() {
+fn pages_have_all_expiries_of_one_revision() {
     let ttl = Duration::from_secs(600);
     let folder = tempfile::tempdir().unwrap();
     let site = Site::new(folder.path(), "");
@@ -84,7 +84,7 @@ fn case_218_pages_have_all_expiries_of_one_revision() {
 }
 
 #[test]
-fn case_219_a_member_that_has_lost_rows_gives_no_shorter_answer() {
+fn a_member_that_has_lost_rows_gives_no_shorter_answer() {
     let folder = tempfile::tempdir().unwrap();
     let site =
         Site::new(folder.path(), "snapshot = { log_bytes = 65536, commands = 100, entries_kept = 0 }\n");

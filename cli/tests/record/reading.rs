@@ -143,7 +143,7 @@ fn verify_passes_only_if_every_member_answers() {
 }
 
 #[test]
-fn case_220_top_shows_the_limit_without_a_match() {
+fn top_shows_the_limit_without_a_match() {
     let (_folder, node) = start(PLAN);
     book(&node);
     assert!(run(&node, "top").stdout.starts_with("team-month: "));

@@ -49,7 +49,7 @@ fn follow_advice(node: &Node, answer: &Value) {
 }
 
 #[test]
-fn case_307_a_reversal_in_part_lowers_the_bill_and_every_limit() {
+fn a_reversal_in_part_lowers_the_bill_and_every_limit() {
     let (_folder, node) = start(PLAN);
     let id = report(&node, "", "10USD");
     let said = run(&node, &format!("usage reverse {id} --amount micros=4USD --reason refund")).stdout;
@@ -76,7 +76,7 @@ fn case_307_a_reversal_in_part_lowers_the_bill_and_every_limit() {
 }
 
 #[test]
-fn case_308_one_command_takes_back_a_wrong_report() {
+fn one_command_takes_back_a_wrong_report() {
     let (_folder, node) = start(PLAN);
     let caller = caller(&node);
     report(&node, &caller, "1USD");
@@ -94,7 +94,7 @@ fn case_308_one_command_takes_back_a_wrong_report() {
 }
 
 #[test]
-fn case_308_in_the_next_epoch_the_debt_ends() {
+fn in_the_next_epoch_the_debt_ends() {
     let (_folder, node) = start(&PLAN.replace("lifetime", "5s"));
     let caller = caller(&node);
     report(&node, &caller, "1USD");
@@ -195,7 +195,7 @@ fn an_operators_report_neither_freezes_nor_is_disputed() {
 }
 
 #[test]
-fn cases_416_and_418_a_refund_waits_for_a_dispute_and_tells_the_tenant() {
+fn a_refund_waits_for_a_dispute_and_tells_the_tenant() {
     let (_folder, node) = start(PLAN);
     let id = report(&node, &caller(&node), "60USD");
     let refund = format!("usage refund {id} --amount 1USD --reason goodwill");

@@ -1,4 +1,4 @@
-//! Field case 247: how a gateway stops.
+//! How a gateway stops.
 
 use std::net::TcpStream;
 
@@ -13,7 +13,7 @@ const CHAT: &str = "/v1/chat/completions";
 const NOT_READY_LONG: &str = "--set=requests.not_ready_ms=3600000";
 
 #[test]
-fn case_247_a_gateway_says_not_ready_first_and_finishes_its_streams() {
+fn a_gateway_says_not_ready_first_and_finishes_its_streams() {
     let folder = tempfile::tempdir().unwrap();
     let (node, provider) = (ledger(folder.path()), Provider::start());
     let config = format!("upstream.url = {:?}\n", provider.url);
@@ -53,7 +53,7 @@ fn case_247_a_gateway_says_not_ready_first_and_finishes_its_streams() {
 }
 
 #[test]
-fn case_247_a_stream_that_is_cut_ends_with_an_error_event() {
+fn a_stream_that_is_cut_ends_with_an_error_event() {
     let folder = tempfile::tempdir().unwrap();
     let (node, provider) = (ledger(folder.path()), Provider::start());
     let config = format!("requests.drain_ms = 1\n[upstream]\nurl = {:?}\ndialect = \"both\"\n", provider.url);

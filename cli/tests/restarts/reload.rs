@@ -1,4 +1,4 @@
-//! Field case 246: SIGHUP reloads the configuration, and never ends a node or a gateway.
+//! SIGHUP reloads the configuration, and never ends a node or a gateway.
 
 use std::io::Write;
 use std::process::Command;
@@ -23,7 +23,7 @@ fn status_of(gateway: &Service, model: &str) -> u16 {
 }
 
 #[test]
-fn case_246_a_node_reloads_its_log_level() {
+fn a_node_reloads_its_log_level() {
     let folder = tempfile::tempdir().unwrap();
     Site::new(folder.path(), "");
     let config = folder.path().join("node.toml");
@@ -52,7 +52,7 @@ fn case_246_a_node_reloads_its_log_level() {
 }
 
 #[test]
-fn case_246_a_signal_during_the_start_waits() {
+fn a_signal_during_the_start_waits() {
     let folder = tempfile::tempdir().unwrap();
     Site::new(folder.path(), "");
     let node = std::fs::read_to_string(folder.path().join("node.toml")).unwrap();
@@ -76,7 +76,7 @@ fn case_246_a_signal_during_the_start_waits() {
 }
 
 #[test]
-fn case_246_a_gateway_reloads_its_upstreams() {
+fn a_gateway_reloads_its_upstreams() {
     let folder = tempfile::tempdir().unwrap();
     let (node, one, two) = (ledger(folder.path()), Provider::start(), Provider::start());
     let narrow = entry("one", &one, "slots = 1\nturn_ms = 50");

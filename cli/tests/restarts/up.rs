@@ -162,7 +162,7 @@ fn one_command_is_a_closed_installation_that_drains_and_starts_again() {
 }
 
 #[test]
-fn case_345_the_first_admin_signs_in_at_the_console() {
+fn the_first_admin_signs_in_at_the_console() {
     let home = Home::new();
     let _up = home.start(home.up("sk"));
     let (address, key) = (home.ports[0].address(), std::fs::read_to_string(home.path("admin.key")).unwrap());
@@ -333,7 +333,7 @@ fn prices_update_shows_and_applies_a_list() {
 }
 
 #[test]
-fn case_355_any_agent_gets_a_shorter_answer_and_its_session_is_a_run() {
+fn any_agent_gets_a_shorter_answer_and_its_session_is_a_run() {
     let (home, other) = (Home::new(), Provider::start());
     let mut command = home.up("sk");
     command.env("ANTHROPIC_BASE_URL", &other.url).env("GOOGLE_GEMINI_BASE_URL", &other.url);

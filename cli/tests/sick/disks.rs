@@ -17,7 +17,7 @@ fn until_it_says_so(member: &Member, file: &str) {
 }
 
 #[test]
-fn case_409_a_leader_whose_disk_hangs_gives_way_and_says_why() {
+fn a_leader_whose_disk_hangs_gives_way_and_says_why() {
     let more = format!("{QUICK}{SNAPSHOTS}");
     let mut all = Member::start(1, &more).with_two(&more);
     for file in ["", "usage"] {
@@ -37,7 +37,7 @@ fn case_409_a_leader_whose_disk_hangs_gives_way_and_says_why() {
 }
 
 #[test]
-fn case_409_without_a_better_disk_the_leader_stays() {
+fn without_a_better_disk_the_leader_stays() {
     let more = format!("{QUICK}{SNAPSHOTS}");
     let hang_together = |all: &mut [Member], file: &str| {
         all.iter().for_each(|member| member.order_disk(&format!("hang {file}")));

@@ -29,7 +29,7 @@ fn relay(to: String, open: Connections) -> String {
 }
 
 #[test]
-fn case_410_clients_of_a_member_without_peers_go_on_elsewhere() {
+fn clients_of_a_member_without_peers_go_on_elsewhere() {
     let open = Arc::new(Mutex::new(Some(Vec::new())));
     let all = Member::behind(1, "", |address| relay(address, Arc::clone(&open))).with_two("");
     let mut gateway = Service::gateway(all[0].folder.path(), all[0].node.address(), "", &[]).ready();

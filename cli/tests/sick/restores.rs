@@ -16,7 +16,7 @@ fn tokens() -> Option<v1::Amounts> {
 }
 
 #[test]
-fn case_411_after_a_restore_chats_are_told_to_retry_and_doctor_names_lost_shards() {
+fn after_a_restore_chats_are_told_to_retry_and_doctor_names_lost_shards() {
     let (old, folder) = (Member::start(1, ""), tempfile::tempdir().unwrap());
     let route = "routes:\n  - { name: lent, on_unavailable: shard, emergency: { per_gateway_max: { tokens: 50 }, total_max: { tokens: 100 } } }";
     old.node.publish(folder.path(), &PLAN.replace("routes:", route));
@@ -65,7 +65,7 @@ fn case_411_after_a_restore_chats_are_told_to_retry_and_doctor_names_lost_shards
 
 /// A member of 0.3.0 would drop the field from its row.
 #[test]
-fn case_412_a_run_has_only_the_details_that_every_member_knows() {
+fn a_run_has_only_the_details_that_every_member_knows() {
     for (rules, stored) in [("10", 0), ("11", 2)] {
         let folder = tempfile::tempdir().unwrap();
         let node = Site::new(folder.path(), "").start(&["--bootstrap", "--rules-version", rules]);

@@ -17,7 +17,7 @@ fn old_and_new() -> (Member, Member) {
 }
 
 #[test]
-fn case_321_a_removal_waits_until_another_member_has_all_rows() {
+fn a_removal_waits_until_another_member_has_all_rows() {
     let (old, new) = old_and_new();
     let run = |words: &[&str]| {
         let mut command = program();
@@ -37,7 +37,7 @@ fn case_321_a_removal_waits_until_another_member_has_all_rows() {
 }
 
 #[test]
-fn case_325_rows_are_lost_only_on_demand_and_doctor_says_so() {
+fn rows_are_lost_only_on_demand_and_doctor_says_so() {
     let (old, new) = old_and_new();
     let mut replace = vec!["member", "replace", "1", "--with", "2", "--peer", &new.peer, "--no-wait"];
     old.succeeds(&replace);
@@ -49,7 +49,7 @@ fn case_325_rows_are_lost_only_on_demand_and_doctor_says_so() {
 }
 
 #[test]
-fn case_327_a_lower_maximum_frees_a_full_disk_at_the_start() {
+fn a_lower_maximum_frees_a_full_disk_at_the_start() {
     let folder = tempfile::tempdir().unwrap();
     let site = Site::new(folder.path(), "");
     site.start(&["--bootstrap"]).stop();

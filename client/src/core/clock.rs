@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn case_117_answers_tell_the_difference() {
+    fn answers_tell_the_difference() {
         let clock = LedgerClock::default();
         assert_eq!((clock.at(1_000_000), clock.difference_ms()), (1_000_000, None));
         // A slow answer says little: the clocks may agree.
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn case_117_a_refused_id_tells_which_one_is_accepted() {
+    fn a_refused_id_tells_which_one_is_accepted() {
         let refuse = |clock: &LedgerClock, reason, fact, ms: u64| {
             clock.refused(&Failure::new(reason, "").with_metadata(fact, ms), 2_000_000, 2_000_010);
         };

@@ -423,7 +423,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn case_121_sdks_do_not_retry_what_takes_a_minute() {
+    fn sdks_do_not_retry_what_takes_a_minute() {
         let told = |ms: u64, most_ms: u64| {
             let busy = ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "busy", "busy").with_retry_after(ms);
             let (headers, _) = busy.with_longest_wait(most_ms).told(Style::default());
@@ -469,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn case_123_a_wrong_path_is_told_to_every_client() {
+    fn a_wrong_path_is_told_to_every_client() {
         let wrong = ErrorAnswer::no_path("//v1/x\"", Some("/v1/x"));
         let (_, body) = wrong.told(Style::Both);
         let body: Value = serde_json::from_str(&body).unwrap();

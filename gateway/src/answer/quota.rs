@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn case_122_a_policy_describes_the_rate() {
+    fn a_policy_describes_the_rate() {
         // Amount, period in ms, burst.
         for (bucket, wanted) in [
             ((20, 60_000, 5), (5, 15)),

@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn case_240_an_address_counts_as_its_path() {
+    fn an_address_counts_as_its_path() {
         let route = |text: &str| {
             read(&[&[("tenant", "acme"), ("route", text)]]).map(|asked| asked.request.route.to_string()).ok()
         };

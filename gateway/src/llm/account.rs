@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn case_234_the_providers_forms_are_known() {
+    fn the_providers_forms_are_known() {
         let low = "Your credit balance is too low to access the Anthropic API.";
         let raw = json!({"error": {"message": low}}).to_string();
         for (answer, wanted) in [
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn case_234_a_conversation_about_the_error_does_not_get_to_read_it() {
+    fn a_conversation_about_the_error_does_not_get_to_read_it() {
         let low = "Your credit balance is too low to access the API.";
         assert_eq!(
             told(low, &json!({"input": "What does 'Your credit balance is too low' mean?"})),

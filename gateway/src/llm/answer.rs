@@ -162,7 +162,7 @@ mod tests {
     use crate::llm::ResponseState;
 
     #[test]
-    fn case_133_an_answer_without_usage_is_as_long_as_what_the_model_wrote() {
+    fn an_answer_without_usage_is_as_long_as_what_the_model_wrote() {
         let estimate = |text: &str| read_answer(Form::Chat, text.as_bytes()).completion;
         let choice = r#"{"index":0,"message":{"role":"assistant","content":"abcdef","reasoning":"abc"}}"#;
         assert_eq!(estimate(&format!(r#"{{"id":"a","choices":[{choice},{choice}]}}"#)), Some(6));
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn case_111_what_has_only_begun_has_no_estimate() {
+    fn what_has_only_begun_has_no_estimate() {
         for status in ["queued", "in_progress"] {
             let begun = format!(r#"{{"status":"{status}","output":[],"usage":null}}"#);
             assert_eq!(read_answer(Form::Responses, begun.as_bytes()), Answer::default());
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn case_111_the_state_of_a_response_is_read() {
+    fn the_state_of_a_response_is_read() {
         let running = |status: &str| {
             let body = format!(r#"{{"id":"resp_1","object":"response","status":{status},"usage":null}}"#);
             ResponseState::read(body.as_bytes()).map(|state| (state.id.clone(), state.is_running()))
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn case_112_an_error_object_is_known_from_a_page() {
+    fn an_error_object_is_known_from_a_page() {
         assert!(is_error(br#"{"error":{"code":"model_not_found","message":"m"}}"#));
         assert!(is_error(br#"{"error":"model not found"}"#));
         assert!(is_error(br#"[{"error":{"code":403,"status":"PERMISSION_DENIED"}}]"#));

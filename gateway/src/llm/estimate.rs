@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn case_114_what_a_model_made_is_no_text_when_it_comes_back() {
+    fn what_a_model_made_is_no_text_when_it_comes_back() {
         let prompt = |text: &str| of(Form::Responses, text).prompt - FRAME_TOKENS;
         let bytes = "A".repeat(1 << 20);
         let picture = format!(r#"{{"input":[{{"type":"image_generation_call","result":"{bytes}"}}]}}"#);
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn case_227_a_document_counts_by_its_length() {
+    fn a_document_counts_by_its_length() {
         let bytes = "A".repeat(2_000_000);
         for part in [
             format!(r#"{{"source":{{"data":"{bytes}","media_type":"application/pdf"}}}}"#),

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn case_407_fields_that_need_tools_go_with_them() {
+    fn fields_that_need_tools_go_with_them() {
         let asked = r#"{"max_tokens":9,"tools":[1],"tool_choice":"auto","parallel_tool_calls":false}"#;
         assert_eq!(degraded(asked).0, r#"{"max_tokens":9}"#);
     }
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn case_115_no_limit_is_lower_than_providers_accept() {
+    fn no_limit_is_lower_than_providers_accept() {
         let bounded = |form, most| {
             let mut body = Body::parse(b"{}").unwrap();
             bound_completion(form, &mut body, most).unwrap();

@@ -250,7 +250,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn case_110_what_a_model_writes_counts_under_every_name() {
+    fn what_a_model_writes_counts_under_every_name() {
         let estimate = |events: &[&str]| {
             let mut seen = Seen::default();
             for event in events {
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn case_110_random_pieces_are_as_long_as_the_whole() {
+    fn random_pieces_are_as_long_as_the_whole() {
         let mut random = ChaCha8Rng::seed_from_u64(110);
         let fields = ["content", "reasoning", "reasoning_content", "thinking", "refusal"];
         for _ in 0..2_000 {
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn case_114_a_picture_in_a_stream_is_no_text() {
+    fn a_picture_in_a_stream_is_no_text() {
         let mut seen = Seen::default();
         let bytes = "A".repeat(100_000);
         let item = format!(r#"{{"type":"image_generation_call","result":"{bytes}"}}"#);

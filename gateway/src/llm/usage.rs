@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn case_29_a_usage_without_a_total_is_added_up() {
+    fn a_usage_without_a_total_is_added_up() {
         assert_eq!(read(r#"{"input_tokens":7000,"output_tokens":3000}"#).unwrap().total, 10_000);
         assert_eq!(read(r#"{"prompt_tokens":7000,"completion_tokens":3000}"#).unwrap().total, 10_000);
         assert_eq!(read(r#"{"prompt_tokens":7000}"#).unwrap().total, 7_000);
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn case_108_reasoning_that_is_counted_apart_is_output() {
+    fn reasoning_that_is_counted_apart_is_output() {
         let output = |text: &str| {
             let classes = classes(text);
             (classes.total(), classes.output, classes.reasoning)
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn case_109_written_and_spoken_tokens_have_their_own_classes() {
+    fn written_and_spoken_tokens_have_their_own_classes() {
         let counts = r#""prompt_tokens":10000,"completion_tokens":20,"total_tokens":10020"#;
         let written =
             TokenClasses { input: 1_000, cache_write: 9_000, output: 20, ..TokenClasses::default() };
@@ -366,7 +366,7 @@ mod tests {
 
     /// Whatever a provider leaves out or counts apart, no token is lost and none has two prices.
     #[test]
-    fn case_108_random_reports_add_up() {
+    fn random_reports_add_up() {
         let mut random = ChaCha8Rng::seed_from_u64(108);
         for _ in 0..20_000 {
             let mut field = |name: &str| {

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn case_116_only_what_the_gateway_has_added_is_left_out_or_renamed() {
+    fn only_what_the_gateway_has_added_is_left_out_or_renamed() {
         let sent = |text, takes| {
             String::from_utf8(
                 outgoing(text).for_upstream(takes, Added::default(), &BTreeMap::new()).joined().to_vec(),
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn case_116_a_refusal_that_names_a_field_changes_it_once() {
+    fn a_refusal_that_names_a_field_changes_it_once() {
         let refused = |takes: &mut Takes, added: &mut Added, status, said: &str| {
             takes.correct(added, StatusCode::from_u16(status).unwrap(), said.as_bytes())
         };

@@ -104,7 +104,7 @@ mod tests {
     use crate::config::GatewayConfig;
 
     #[test]
-    fn case_123_a_wrong_path_has_a_right_one() {
+    fn a_wrong_path_has_a_right_one() {
         let rules = GatewayConfig::default().forwarded();
         let right = |asked: &str| right_path(asked, &rules);
         for asked in [
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn case_111_callers_can_read_and_cancel_their_responses() {
+    fn callers_can_read_and_cancel_their_responses() {
         let (rules, get) = (GatewayConfig::default().forwarded(), Method::GET);
         let rule = |method: &Method, path: &str| stored_rule(method, path, &rules).map(|rule| rule.route);
         let route = Some("chat.generate".to_owned());

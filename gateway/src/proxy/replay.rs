@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn case_134_a_question_is_charged_once_until_it_has_an_answer() {
+    fn a_question_is_charged_once_until_it_has_an_answer() {
         let replays = Replays::new(&Ceilings::new(10));
         let (acme, first) = (&"acme".parse().unwrap(), Instant::now());
         assert!(!replays.left_unanswered(acme, 1, first, false));

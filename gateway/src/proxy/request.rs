@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn case_111_what_is_answered_later_is_followed_or_refused_by_name() {
+    fn what_is_answered_later_is_followed_or_refused_by_name() {
         let read = |form, text: &str| {
             let parsed =
                 ParsedRequest::read(form, &HeaderMap::new(), Bytes::copy_from_slice(text.as_bytes()), 10);
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn case_115_a_limit_that_the_provider_refuses_is_not_reserved() {
+    fn a_limit_that_the_provider_refuses_is_not_reserved() {
         let read = |headers: &HeaderMap, most: u64| {
             let body = format!(r#"{{"model":"a","max_output_tokens":{most}}}"#);
             ParsedRequest::read(Form::Responses, headers, body.into(), 10)
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn case_118_a_refusal_says_at_how_many_tokens_the_request_was_estimated() {
+    fn a_refusal_says_at_how_many_tokens_the_request_was_estimated() {
         let headers = HeaderMap::new();
         let read = |form, text: &'static str| {
             ParsedRequest::read(form, &headers, Bytes::from_static(text.as_bytes()), 4_096).unwrap()
@@ -485,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn case_119_a_path_may_accept_less_for_its_requests() {
+    fn a_path_may_accept_less_for_its_requests() {
         let mut headers = HeaderMap::new();
         let read = |headers: &HeaderMap, least| {
             let mut parsed =

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn case_135_the_log_has_the_message_and_no_key() {
+    fn the_log_has_the_message_and_no_key() {
         let said = |body: &str| shown(&message(body.as_bytes()), &upstream());
         assert_eq!(
             said(r#"{"error":{"message":"The model gpt-4o-mini-2024-07-18 is gone"}}"#),

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn case_357_the_provider_does_not_learn_who_the_person_is() {
+    fn the_provider_does_not_learn_who_the_person_is() {
         let passes = |name: &'static str| {
             let headers =
                 HeaderMap::from_iter([(HeaderName::from_static(name), HeaderValue::from_static("a"))]);
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn case_120_names_of_secrets_are_known() {
+    fn names_of_secrets_are_known() {
         for secret in [
             "api-key",
             "X-Api-Key",

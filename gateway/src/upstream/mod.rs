@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn case_124_the_base_urls_of_providers_work() {
+    fn the_base_urls_of_providers_work() {
         let chat = |base: &str| uri(base, "/v1/chat/completions?a=/v1");
         for (base, wanted) in [
             ("https://api.openai.com", "https://api.openai.com/v1/chat/completions"),

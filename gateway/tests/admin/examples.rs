@@ -15,7 +15,7 @@ fn examples(section: &str, beginning: &str) -> Vec<&'static str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_305_the_examples_of_keys_and_of_usage_work() {
+async fn the_examples_of_keys_and_of_usage_work() {
     let company = Company::new().await;
     let ada = company.member("acme", "ada");
     for body in examples("Keys", "{\"") {

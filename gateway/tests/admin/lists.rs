@@ -137,7 +137,7 @@ async fn the_cluster_shows_its_last_audit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_330_exports_that_nobody_reads_block_no_tenant_and_are_cut_off() {
+async fn exports_that_nobody_reads_block_no_tenant_and_are_cut_off() {
     use holdfast_client::{Amounts, Unit, usage, v1};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let mut company = Company::new().await;

@@ -37,7 +37,7 @@ impl Company {
 }
 
 #[tokio::test]
-async fn case_342_a_person_learns_what_blocks_her_and_who_can_change_it() {
+async fn a_person_learns_what_blocks_her_and_who_can_change_it() {
     let company = Company::new().await;
     let (ada, lead) =
         (company.member("acme", "ada"), company.provider.token(json!({"sub": "lee", "leads": "acme"})));
@@ -85,7 +85,7 @@ async fn case_342_a_person_learns_what_blocks_her_and_who_can_change_it() {
 }
 
 #[tokio::test]
-async fn case_344_a_team_without_its_required_label_is_told_and_counted() {
+async fn a_team_without_its_required_label_is_told_and_counted() {
     let company = Company::new().await;
     let plan =
         usual_plan().replace("{ from: tenant }", "{ from: tenant, required: true }\n  run: { from: caller }");

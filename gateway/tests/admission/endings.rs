@@ -16,9 +16,9 @@ use crate::world::{World, plan};
 
 const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 1_000_000, every: day } }\n";
 
-/// Field case 49: 50 running requests.
+/// 50 running requests.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_49_what_runs_at_the_stop_is_settled() {
+async fn what_runs_at_the_stop_is_settled() {
     let requests = "  requests: { scope: tenant, unit: requests, period: { limit: 1000, every: year } }\n";
     let world = World::new(&plan("", &format!("{TOKENS}{requests}"))).await;
     let door = world.door("a", |config| config.requests.drain_ms = 100).await;
@@ -77,9 +77,9 @@ impl OperationReceipts for Accounts {
     }
 }
 
-/// Field case 22, second half: the exact receipt comes later.
+/// The exact receipt comes later.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_22_a_receipt_that_comes_later_corrects_the_estimate() {
+async fn a_receipt_that_comes_later_corrects_the_estimate() {
     let world = World::new(&plan("", TOKENS)).await;
     let plain = world.door("b", |_| {}).await;
     let accounts = Arc::new(Accounts(false.into()));

@@ -12,9 +12,9 @@ use crate::world::{World, plan};
 
 const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 1000, every: day } }\n";
 
-/// Field case 31: every way in which an upstream can fail before its first byte.
+/// Every way in which an upstream can fail before its first byte.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_31_what_never_began_costs_nothing() {
+async fn what_never_began_costs_nothing() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", |_| {}).await;
     let faults = [
@@ -70,7 +70,7 @@ async fn nobody_knows_what_an_upstream_did_that_said_nothing() {
 
 /// A proxy on the way gave up, and the provider may still work on the request. A provider's refusal is the caller's.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_112_what_a_status_of_the_upstream_costs() {
+async fn what_a_status_of_the_upstream_costs() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", |_| {}).await;
     let ask = async |tenant: &str, status: u16| {
@@ -96,7 +96,7 @@ const TOKENS_AND_REQUESTS: &str = "  tokens: { scope: tenant, unit: tokens, peri
                                    \x20 requests: { scope: tenant, unit: requests, period: { limit: 100, every: year } }\n";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_134_a_question_without_an_answer_is_charged_once() {
+async fn a_question_without_an_answer_is_charged_once() {
     let world = World::new(&plan("", TOKENS_AND_REQUESTS)).await;
     let door = world.door("a", |_| {}).await;
     let ask = async |most: u64| {
@@ -121,7 +121,7 @@ async fn case_134_a_question_without_an_answer_is_charged_once() {
 
 /// The caller hangs up before the answer begins, and repeats the request, as official SDKs do after their timeout.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_113_who_stops_waiting_and_asks_again_pays_for_each_attempt() {
+async fn who_stops_waiting_and_asks_again_pays_for_each_attempt() {
     let world = World::new(&plan("", TOKENS_AND_REQUESTS)).await;
     let door = world.door("a", |_| {}).await;
     let slow = chat(json!({"max_tokens": 500, "metadata": {"stand_in_stall_after": 0}}));
@@ -201,9 +201,9 @@ async fn who_does_not_read_holds_up_nobody_for_long() {
 /// Header names and values.
 type Headers<'a> = &'a [(&'a str, &'a str)];
 
-/// Field case 30, and other malformed requests.
+/// Malformed requests.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_30_what_makes_no_sense_holds_nothing() {
+async fn what_makes_no_sense_holds_nothing() {
     let slots = "  slots: { scope: tenant, unit: slots, concurrency: 1 }\n";
     let world = World::new(&plan("", slots)).await;
     let door = world.door("a", |config| config.requests.body_bytes_max = 10_000).await;
@@ -239,9 +239,9 @@ async fn case_30_what_makes_no_sense_holds_nothing() {
     assert_eq!((missing.status.as_u16(), &missing.document()["code"]), (404, &json!("not_found")));
 }
 
-/// Field case 50: one member is up, but there is no quorum.
+/// One member is up, but there is no quorum.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_50_without_the_ledger_the_answer_is_quick_and_never_429() {
+async fn without_the_ledger_the_answer_is_quick_and_never_429() {
     let mut world = World::of(3, &plan("", TOKENS)).await;
     let adjust = |config: &mut GatewayConfig| {
         (config.ledger.deadline_ms, config.ledger.breaker_failures, config.ledger.breaker_ms) =

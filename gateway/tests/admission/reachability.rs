@@ -35,7 +35,7 @@ async fn until_readyz(door: &Door, status: u16, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_211_a_gateway_is_ready_again_without_a_request() {
+async fn a_gateway_is_ready_again_without_a_request() {
     let (world, relay) = Relay::world(&plan("", POOL)).await;
     let adjust = |config: &mut GatewayConfig| {
         config.endpoints = vec![relay.address.clone()];
@@ -52,7 +52,7 @@ async fn case_211_a_gateway_is_ready_again_without_a_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_211_an_idle_gateway_notices_a_silent_ledger() {
+async fn an_idle_gateway_notices_a_silent_ledger() {
     let (world, relay) = Relay::world(&plan("", POOL)).await;
     let adjust = |config: &mut GatewayConfig| {
         config.endpoints = vec![relay.address.clone()];
@@ -66,7 +66,7 @@ async fn case_211_an_idle_gateway_notices_a_silent_ledger() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_212_a_gateway_with_an_open_route_stays_ready() {
+async fn a_gateway_with_an_open_route_stays_ready() {
     let mut world = World::new(&plan(OPEN, POOL)).await;
     let door = world.door("a", cut_off_soon).await;
     world.cluster.stop(0);
@@ -75,7 +75,7 @@ async fn case_212_a_gateway_with_an_open_route_stays_ready() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_212_a_gateway_is_ready_while_a_shard_has_something_left() {
+async fn a_gateway_is_ready_while_a_shard_has_something_left() {
     let mut world = World::new(&plan(ROUTE, POOL)).await;
     let door = world.door("a", cut_off_soon).await;
     warm(&world, &door, "a").await;
@@ -88,7 +88,7 @@ async fn case_212_a_gateway_is_ready_while_a_shard_has_something_left() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_213_nobody_waits_for_members_that_all_refuse_connections() {
+async fn nobody_waits_for_members_that_all_refuse_connections() {
     let mut world = World::of(3, &plan(OPEN, POOL)).await;
     let (proxy, api) = (world.door("a", long_deadlines).await, world.door("b", long_deadlines).await);
     let keys = world.door("c", long_deadlines).await;
@@ -113,7 +113,7 @@ async fn case_213_nobody_waits_for_members_that_all_refuse_connections() {
 
 /// Each member has refused connections at some time, but never all of them at once.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_213_callers_still_wait_for_an_election() {
+async fn callers_still_wait_for_an_election() {
     let mut world = World::of(3, &plan("", POOL)).await;
     let door = world.door("a", long_deadlines).await;
     for _ in 0..4 {
@@ -126,7 +126,7 @@ async fn case_213_callers_still_wait_for_an_election() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_213_the_first_request_earns_a_shard() {
+async fn the_first_request_earns_a_shard() {
     let world = World::new(&plan(ROUTE, POOL)).await;
     let door = world.door("a", |config| config.shard_round_ms = 1_000).await;
     assert_eq!(door.chat("acme", json!({"max_tokens": 1})).await.status, 200);
@@ -155,7 +155,7 @@ async fn expiring(world: &World, id: &str, lives_ms: u64) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_210_an_expired_key_ends_on_time() {
+async fn an_expired_key_ends_on_time() {
     const LIVES_MS: u64 = 5_000;
     for is_away in [false, true] {
         let mut world = World::new(&plan(OPEN, POOL)).await;

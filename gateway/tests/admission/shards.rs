@@ -44,9 +44,9 @@ pub async fn warm(world: &World, door: &Door, name: &str) -> u64 {
     asked.get()
 }
 
-/// Field case 52: a pool of 100, and two gateways with shards of 10 that cannot reach the ledger.
+/// A pool of 100, and two gateways with shards of 10 that cannot reach the ledger.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_52_gateways_that_are_cut_off_spend_their_shards_and_nothing_else() {
+async fn gateways_that_are_cut_off_spend_their_shards_and_nothing_else() {
     let mut world = World::new(&plan(ROUTE, POOL)).await;
     let doors = [world.door("a", cut_off_soon).await, world.door("b", cut_off_soon).await];
     let online = warm(&world, &doors[0], "a").await + warm(&world, &doors[1], "b").await;

@@ -35,7 +35,7 @@ async fn until_it_has(world: &World, gateway: &str, unit: Unit, least: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_214_a_gateway_asks_for_the_slots_that_are_in_use() {
+async fn a_gateway_asks_for_the_slots_that_are_in_use() {
     let world = World::new(&plan(ROUTE, SLOTS)).await;
     let (proxy, api, other) = (door(&world, "a").await, door(&world, "b").await, door(&world, "c").await);
     chats(&proxy, "acme", 30).await;
@@ -61,7 +61,7 @@ async fn case_214_a_gateway_asks_for_the_slots_that_are_in_use() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_214_gateways_that_want_more_slots_than_there_are_share_them() {
+async fn gateways_that_want_more_slots_than_there_are_share_them() {
     let world = World::new(&plan(ROUTE, SLOTS)).await;
     let (slow, mut running) =
         (chat(json!({"stream": true, "metadata": {"stand_in_stall_after": 1}})), Vec::new());
@@ -81,7 +81,7 @@ async fn case_214_gateways_that_want_more_slots_than_there_are_share_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_214_gateways_share_totals_and_the_caps_of_the_plan() {
+async fn gateways_share_totals_and_the_caps_of_the_plan() {
     let total = |scope: &str, limit: u64| {
         format!(
             "  pool: {{ scope: {scope}, unit: requests, period: {{ limit: {limit}, every: lifetime }} }}\n"

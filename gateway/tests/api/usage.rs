@@ -42,7 +42,7 @@ async fn reported(door: &Door, query: &str, requests: u64) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_129_operators_see_who_uses_what() {
+async fn operators_see_who_uses_what() {
     let world = World::new(&plan("", LIMITS)).await;
     let door = world.door("a", |config| {
         config.traffic_round_ms = 20;
@@ -208,7 +208,7 @@ async fn headers_of_a_trace_reach_the_provider() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_425_the_defaults_of_the_description_work_together() {
+async fn the_defaults_of_the_description_work_together() {
     let world = World::new(&plan("", LIMITS)).await;
     let door = world.door("a", |_| {}).await;
     let addresses = Schemas::of(&door).await.with_defaults();
@@ -220,7 +220,7 @@ async fn case_425_the_defaults_of_the_description_work_together() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_426_the_description_has_every_column_and_every_text_of_a_large_number() {
+async fn the_description_has_every_column_and_every_text_of_a_large_number() {
     let huge = "  huge: { scope: tenant, unit: micros, period: { limit: 18_000_000_000_000_000_000, every: day } }\n";
     let world = World::new(&plan("", &format!("{huge}{LIMITS}"))).await;
     let door = world.door("a", |_| {}).await;

@@ -5,7 +5,7 @@ use serde_json::json;
 use super::{CHAT, MESSAGES, ask, before_echo, usage};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_221_the_model_that_answers_is_paid_and_the_dearest_is_held() {
+async fn the_model_that_answers_is_paid_and_the_dearest_is_held() {
     let (world, door) = before_echo(|_| {}).await;
     let request = json!({"model": "tiny:free", "models": ["tiny:free", "big"]});
     let answer = json!({"model": "big", "usage": {"prompt_tokens": 10_000, "completion_tokens": 1_000}});
@@ -35,7 +35,7 @@ async fn a_model_in_a_field_of_another_case_is_held_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_222_an_advisor_has_its_own_price() {
+async fn an_advisor_has_its_own_price() {
     let (world, door) = before_echo(|_| {}).await;
     let advice =
         json!({"type": "advisor_message", "model": "wise", "input_tokens": 100_000, "output_tokens": 2_000});
@@ -56,7 +56,7 @@ async fn case_222_an_advisor_has_its_own_price() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_223_a_faster_answer_is_held_and_paid_at_its_price() {
+async fn a_faster_answer_is_held_and_paid_at_its_price() {
     let (world, door) = before_echo(|_| {}).await;
     let (fast, answer) =
         (json!({"model": "small", "speed": "fast"}), usage(10, 10, json!({"speed": "fast"})));
@@ -66,7 +66,7 @@ async fn case_223_a_faster_answer_is_held_and_paid_at_its_price() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_224_searches_are_held_and_paid() {
+async fn searches_are_held_and_paid() {
     let (world, door) = before_echo(|_| {}).await;
     let request = json!({"model": "small", "tools": [{"type": "web_search_20250305", "name": "web_search", "max_uses": 5}]});
     let answer = usage(2_000, 200, json!({"server_tool_use": {"web_search_requests": 5}}));
@@ -77,7 +77,7 @@ async fn case_224_searches_are_held_and_paid() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_225_tokens_of_pictures_have_their_own_price() {
+async fn tokens_of_pictures_have_their_own_price() {
     let (world, door) = before_echo(|_| {}).await;
     let usage = json!({"prompt_tokens": 10, "completion_tokens": 1_345, "completion_tokens_details": {"image_tokens": 1_120}});
     ask(&door, "acme", CHAT, json!({"model": "painter"}), json!({"usage": usage})).await;
@@ -85,7 +85,7 @@ async fn case_225_tokens_of_pictures_have_their_own_price() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_226_each_request_is_rounded_up() {
+async fn each_request_is_rounded_up() {
     let (world, door) = before_echo(|_| {}).await;
     for _ in 0..100 {
         let answer = json!({"usage": {"prompt_tokens": 8, "total_tokens": 8}});
@@ -95,7 +95,7 @@ async fn case_226_each_request_is_rounded_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_227_a_long_document_does_not_pass_on_a_small_budget() {
+async fn a_long_document_does_not_pass_on_a_small_budget() {
     let (_world, door) = before_echo(|_| {}).await;
     let source = json!({"type": "base64", "media_type": "application/pdf", "data": "A".repeat(2_000_000)});
     let request =

@@ -61,9 +61,9 @@ async fn all_descriptors_are_one_reservation() {
     assert_eq!(told(&ask("bob").await), [(Code::Ok, "tenant", 94), (Code::Ok, "user", 4)]);
 }
 
-/// Field case 20, and the sources of the number of hits.
+/// The sources of the number of hits.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_20_ten_hits_count_ten_however_they_come() {
+async fn ten_hits_count_ten_however_they_come() {
     let world = World::new(&plan("", LIMITS)).await;
     let envoy = EnvoyClient::new(&world, |_| {}).await;
     for hits in [1, 2, 0, 2] {
@@ -75,9 +75,9 @@ async fn case_20_ten_hits_count_ten_however_they_come() {
     assert_eq!(world.used("acme", "tenant").await, 10);
 }
 
-/// Field case 12: Envoy and the client crate share one limit.
+/// Envoy and the client crate share one limit.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_12_what_others_hold_is_not_there_for_envoy() {
+async fn what_others_hold_is_not_there_for_envoy() {
     let world = World::new(&plan("", LIMITS)).await;
     let envoy = EnvoyClient::new(&world, |_| {}).await;
     let held =
@@ -88,9 +88,9 @@ async fn case_12_what_others_hold_is_not_there_for_envoy() {
     drop(held);
 }
 
-/// Field case 41: the protocol has only 32 bits, the ledger has 64.
+/// The protocol has only 32 bits, the ledger has 64.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_41_large_amounts_saturate() {
+async fn large_amounts_saturate() {
     let large = "  all: { scope: tenant, unit: requests, period: { limit: 30_000_000_000, every: month } }\n";
     let world = World::new(&plan("", large)).await;
     let envoy = EnvoyClient::new(&world, |_| {}).await;
@@ -104,9 +104,9 @@ async fn case_41_large_amounts_saturate() {
     assert_eq!(world.line("acme", None, "all").await.remaining, Some(25_000_000_000));
 }
 
-/// Field case 101: ids of identity providers and paths are names.
+/// Ids of identity providers and paths are names.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_101_every_name_is_counted() {
+async fn every_name_is_counted() {
     let world = World::new(&plan("", LIMITS)).await;
     let envoy = EnvoyClient::new(&world, |config| config.envoy.route = "path".into()).await;
     let path = ("path", "/api/v1/items");
@@ -123,7 +123,7 @@ async fn case_101_every_name_is_counted() {
 
 /// During an upgrade, the ledger cannot take such names yet. Each user is counted by itself all the same.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_101_every_name_is_counted_under_earlier_rules() {
+async fn every_name_is_counted_under_earlier_rules() {
     let cluster = Cluster::found(1, |node| node.rules_version = 3);
     let world = World::with(cluster, &plan("", LIMITS)).await;
     let envoy = EnvoyClient::new(&world, |config| config.envoy.route = "path".into()).await;
@@ -146,7 +146,7 @@ async fn case_101_every_name_is_counted_under_earlier_rules() {
 
 /// Such a request cannot be counted. With an error, Envoy would let it through.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_101_what_is_no_name_is_refused() {
+async fn what_is_no_name_is_refused() {
     let world = World::new(&plan("", LIMITS)).await;
     let envoy = EnvoyClient::new(&world, |_| {}).await;
     for user in ["a\nb", " a", "{}", "", "x".repeat(257).as_str()] {
@@ -160,9 +160,9 @@ async fn case_101_what_is_no_name_is_refused() {
     assert_eq!(world.used("acme", "tenant").await, 0);
 }
 
-/// Field case 107: Envoy takes an error for permission, so nobody gets one for a wrong request.
+/// Envoy takes an error for permission, so nobody gets one for a wrong request.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_107_what_names_nobody_is_refused() {
+async fn what_names_nobody_is_refused() {
     let world = World::new(&plan("", LIMITS)).await;
     let envoy = EnvoyClient::new(&world, |config| config.envoy.user = "person".into()).await;
     let long = "a".repeat(100_000);
@@ -201,7 +201,7 @@ async fn case_107_what_names_nobody_is_refused() {
 
 /// The ledger refuses a request that no route of the plan matches.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_107_what_the_ledger_cannot_count_is_refused_or_allowed() {
+async fn what_the_ledger_cannot_count_is_refused_or_allowed() {
     let one_route = format!("schema: admissionBudget.v1\nroutes:\n  - name: search\nlimits:\n{LIMITS}");
     let world = World::new(&one_route).await;
     let acme: &[_] = &[("tenant", "acme"), ("route", "search")];

@@ -27,7 +27,7 @@ async fn wait_until_used(world: &World, tenant: &str, tokens: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_203_a_report_at_two_gateways_is_booked_once() {
+async fn a_report_at_two_gateways_is_booked_once() {
     let world = World::new(&plan("", TOKENS)).await;
     let (one, other) =
         (EnvoyClient::new(&world, count_tokens).await, EnvoyClient::new(&world, another).await);
@@ -40,7 +40,7 @@ async fn case_203_a_report_at_two_gateways_is_booked_once() {
 
 /// A caller that knows the key of Envoy's report reserves with it first.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_201_a_caller_cannot_take_the_key_of_a_report() {
+async fn a_caller_cannot_take_the_key_of_a_report() {
     let mut first = World::new(&plan("", TOKENS)).await;
     first.cluster.stop(0);
     first.cluster.configs[0].history.enabled = true;
@@ -87,7 +87,7 @@ async fn a_report_outlasts_the_id_window_and_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_205_the_reports_of_a_tenant_past_its_share_wait_and_delay_nobody() {
+async fn the_reports_of_a_tenant_past_its_share_wait_and_delay_nobody() {
     let plan = plan("    on_unavailable: open\n", TOKENS);
     let world = World::new(&format!("{plan}ceilings: {{ reservations: 64 }}\n")).await;
     let envoy = EnvoyClient::new(&world, count_tokens).await;

@@ -125,7 +125,7 @@ async fn what_was_let_through_is_booked_when_the_ledger_is_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_213_envoy_does_not_wait_for_members_that_refuse_connections() {
+async fn envoy_does_not_wait_for_members_that_refuse_connections() {
     let mut world = World::new(&format!("{ROUTES}limits:\n{LIMITS}")).await;
     let envoy = EnvoyClient::new(&world, |config| config.envoy.deadline_ms = 60_000).await;
     world.cluster.stop(0);

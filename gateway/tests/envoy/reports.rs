@@ -16,9 +16,9 @@ pub fn count_tokens(config: &mut GatewayConfig) {
     config.envoy.counts = vec![EnvoyCount { key, value, unit: EnvoyUnit::Tokens, reported: true }];
 }
 
-/// Field case 105: used and debt after each report.
+/// Used and debt after each report.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_105_a_report_is_always_booked() {
+async fn a_report_is_always_booked() {
     let world = World::new(&plan("", LIMITS)).await;
     let envoy = EnvoyClient::new(&world, |_| {}).await;
     let mut question = request(ACME, 0);
@@ -54,7 +54,7 @@ async fn a_refused_request_is_not_charged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_105_the_same_report_is_booked_once() {
+async fn the_same_report_is_booked_once() {
     let limits = "  tokens: { scope: tenant, unit: tokens, period: { limit: 100, every: lifetime } }\n";
     let world = World::new(&plan("", limits)).await;
     let envoy = EnvoyClient::new(&world, count_tokens).await;
@@ -108,9 +108,9 @@ async fn reports_on_used_up_limits_are_added_up() {
     world.audit().await;
 }
 
-/// Field case 106: the gateway before a model counts requests, and reports tokens when the model has answered.
+/// The gateway before a model counts requests, and reports tokens when the model has answered.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_106_token_limits_hold() {
+async fn token_limits_hold() {
     let limits = "  requests: { scope: tenant, unit: requests, period: { limit: 100, every: lifetime } }\n\
                   \x20 tokens: { scope: user, unit: tokens, period: { limit: 1000, every: lifetime } }\n";
     let world = World::new(&plan("", limits)).await;

@@ -37,9 +37,9 @@ async fn ask(envoy: &EnvoyClient) -> (bool, bool) {
     (is_admitted, header(&answer, "x-holdfast-shard").is_some())
 }
 
-/// Field case 52, for Envoy: without the ledger, requests and tokens come from a shard, and nothing else does.
+/// Without the ledger, requests and tokens come from a shard, and nothing else does.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_52_envoy_gets_answers_from_a_shard() {
+async fn envoy_gets_answers_from_a_shard() {
     let mut world = World::new(&plan(ROUTE, POOLS)).await;
     let envoy = EnvoyClient::new(&world, adjust).await;
     let (online, offline, reported) = (Cell::new(0), Cell::new(0), Cell::new(0));
@@ -91,7 +91,7 @@ async fn case_52_envoy_gets_answers_from_a_shard() {
         lines.iter().any(|line| line.used >= 5_000).then_some(())
     })
     .await;
-    // Field case 202: the report was a breach, and other tenants go on.
+    // The report was a breach, and other tenants go on.
     eventually("the global limit is open", async || {
         (envoy.count(&[&[("tenant", "beta"), ("usage", "tokens")]], 0).await == Code::Ok).then_some(())
     })

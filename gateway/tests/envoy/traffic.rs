@@ -7,7 +7,7 @@ use crate::world::{World, plan};
 const LIMITS: &str = "  all: { scope: tenant, unit: requests, period: { limit: 2, every: lifetime } }\n";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_129_requests_of_envoy_are_counted() {
+async fn requests_of_envoy_are_counted() {
     let mut world = World::new(&plan("    on_unavailable: open\n", LIMITS)).await;
     let envoy = EnvoyClient::new(&world, |config| {
         (config.traffic_round_ms, config.envoy.deadline_ms) = (20, 2_000);

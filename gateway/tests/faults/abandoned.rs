@@ -16,7 +16,7 @@ async fn leave_at(trial: &Trial<'_>, path: &str, text: &str) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_405_who_leaves_when_the_model_has_finished_pays_the_usage() {
+async fn who_leaves_when_the_model_has_finished_pays_the_usage() {
     let world = world().await;
     let delta = r#"{"type":"message_delta","usage":{"output_tokens":6000}}"#;
     let completed =
@@ -34,7 +34,7 @@ async fn case_405_who_leaves_when_the_model_has_finished_pays_the_usage() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_405_by_a_setting_every_abandoned_stream_is_read_to_its_end() {
+async fn by_a_setting_every_abandoned_stream_is_read_to_its_end() {
     let world = world().await;
     let long = events(&[ROLE, WAIT, WORD, WAIT, WORD, WAIT, FINISH, USAGE]);
     for text in [ROLE, WORD] {

@@ -4,7 +4,7 @@ use super::*;
 use crate::cluster::eventually;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_363_a_new_token_is_sent_and_ids_stay_valid_at_all_gateways() {
+async fn a_new_token_is_sent_and_ids_stay_valid_at_all_gateways() {
     let (world, folder) = (world().await, tempfile::tempdir().unwrap());
     let save = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
     save("ids", "a secret that all gateways share");
@@ -39,7 +39,7 @@ async fn case_363_a_new_token_is_sent_and_ids_stay_valid_at_all_gateways() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_364_a_caller_reads_neither_the_project_nor_the_role() {
+async fn a_caller_reads_neither_the_project_nor_the_role() {
     let world = world().await;
     let denied = r#"{"error":{"type":"permission_error","code":"model_not_found","message":"The role moon may not","details":["moon"]}}"#;
     for (reply, kept) in [

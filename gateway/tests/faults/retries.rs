@@ -9,7 +9,7 @@ fn wait(status: u16, retry_after: &str) -> Reply {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_404_an_upstream_is_skipped_for_as_long_as_it_asks() {
+async fn an_upstream_is_skipped_for_as_long_as_it_asks() {
     let world = world().await;
     for reply in [wait(429, "60"), wait(503, "1e30"), wait(429, "Fri, 01 Jan 2100 00:00:00 GMT")] {
         let replies = [reply, events(&GOOD)];
@@ -34,7 +34,7 @@ async fn case_404_an_upstream_is_skipped_for_as_long_as_it_asks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_404_a_caller_cannot_make_others_wait() {
+async fn a_caller_cannot_make_others_wait() {
     let world = world().await;
     for (tenant, more) in
         [("acme", json!({"model": "rare"})), ("acme", json!({"max_tokens": 500_000})), ("own", json!({}))]

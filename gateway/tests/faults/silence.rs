@@ -23,7 +23,7 @@ async fn door(world: &World, name: &str, upstreams: &[&Upstream], adjust: fn(&mu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_350_a_silent_stream_gets_keep_alives_until_its_pause_is_over() {
+async fn a_silent_stream_gets_keep_alives_until_its_pause_is_over() {
     let world = world().await;
     let provider = Provider::start(&[events(&[ROLE, WORD, STALL])]).await;
     let upstream = Upstream { pause_ms: 2_000, ..provider.upstream };
@@ -39,7 +39,7 @@ async fn case_350_a_silent_stream_gets_keep_alives_until_its_pause_is_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_350_a_stream_that_is_held_back_gets_no_keep_alives() {
+async fn a_stream_that_is_held_back_gets_no_keep_alives() {
     let world = world().await;
     let failing = Provider::start(&[events(&[ROLE, WAIT, WAIT, super::OVERLOADED])]).await;
     let door = door(&world, "a", &[&failing.upstream], |_| {}).await;
@@ -51,7 +51,7 @@ async fn case_350_a_stream_that_is_held_back_gets_no_keep_alives() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_350_a_stream_without_headers_begins_early_and_still_fails_over() {
+async fn a_stream_without_headers_begins_early_and_still_fails_over() {
     let world = world().await;
     let overloaded = events(&[ROLE, WAIT, WAIT, WAIT, super::OVERLOADED]);
     let refusal = r#"{"error": {"message": "too long", "code": "context_length_exceeded"}}"#;
@@ -88,7 +88,7 @@ async fn case_350_a_stream_without_headers_begins_early_and_still_fails_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_352_one_switch_turns_off_all_comments() {
+async fn one_switch_turns_off_all_comments() {
     let limits = "  all: { scope: tenant, unit: requests, period: { limit: 9, every: day } }
 prices:
   models: { large: { input: 2 EUR, output: 10 EUR } }

@@ -21,7 +21,7 @@ fn failures() -> Vec<(&'static str, Reply)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_401_a_failure_before_content_goes_to_the_spare_and_opens_the_breaker() {
+async fn a_failure_before_content_goes_to_the_spare_and_opens_the_breaker() {
     let world = world().await;
     let lost = [(CHAT, events(&[ROLE, CUT])), (CHAT, whole(200, r#"{"choices":[{"mess"#))];
     for (path, reply) in failures().into_iter().chain(lost) {
@@ -36,7 +36,7 @@ async fn case_401_a_failure_before_content_goes_to_the_spare_and_opens_the_break
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_401_without_a_spare_it_costs_nothing_also_after_the_hold_back() {
+async fn without_a_spare_it_costs_nothing_also_after_the_hold_back() {
     let world = world().await;
     for (path, reply) in failures() {
         for hold_back_ms in [60_000, 0] {
@@ -55,7 +55,7 @@ async fn case_401_without_a_spare_it_costs_nothing_also_after_the_hold_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_401_after_the_hold_back_only_later_requests_go_to_the_spare() {
+async fn after_the_hold_back_only_later_requests_go_to_the_spare() {
     let world = world().await;
     let trial = Trial::with_spare(&world, &[events(&[ROLE, OVERLOADED])], |it| it.hold_back_ms = 0).await;
     for _ in 0..5 {
@@ -66,7 +66,7 @@ async fn case_401_after_the_hold_back_only_later_requests_go_to_the_spare() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_401_an_empty_answer_is_an_answer_and_is_paid() {
+async fn an_empty_answer_is_an_answer_and_is_paid() {
     let world = world().await;
     let billed = r#"{"type":"response.failed","response":{"error":{"code":"server_error"},"usage":{"input_tokens":9,"output_tokens":9}}}"#;
     let thinks = r#"{"type":"response.output_item.added","item":{"type":"reasoning"}}"#;
@@ -92,7 +92,7 @@ async fn case_401_an_empty_answer_is_an_answer_and_is_paid() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_401_an_error_that_a_caller_may_have_caused_opens_no_breaker() {
+async fn an_error_that_a_caller_may_have_caused_opens_no_breaker() {
     let world = world().await;
     let own = r#"{"error":{"type":"invalid_request_error","message":"overloaded is no field"}}"#;
     let unknown = r#"{"error":{"code":"new_kind","message":"overloaded is no field"}}"#;
@@ -106,7 +106,7 @@ async fn case_401_an_error_that_a_caller_may_have_caused_opens_no_breaker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_402_the_time_to_the_first_content_is_limited() {
+async fn the_time_to_the_first_content_is_limited() {
     let world = world().await;
     // Comments that keep the connection alive are no content.
     let slow = [events(&[[ROLE].as_slice(), &[WAIT; 200], &GOOD].concat())];
@@ -130,7 +130,7 @@ async fn case_402_the_time_to_the_first_content_is_limited() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_403_half_an_answer_ends_with_an_error_event() {
+async fn half_an_answer_ends_with_an_error_event() {
     let world = world().await;
     let second = r#"{"choices":[{"index":1,"delta":{"content":"Hi"}}]}"#;
     for (path, half) in [

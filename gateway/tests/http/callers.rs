@@ -82,10 +82,8 @@ async fn a_foreign_tenant_answers_like_an_absent_one() {
     assert_eq!(ask("a%20b").await, absent);
     assert_eq!(ask("acme").await.0, 200);
 }
-
-/// Field cases 18 and 19.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_18_who_pays_is_what_the_credential_says() {
+async fn who_pays_is_what_the_credential_says() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", |config| config.dev_identity = false).await;
     let secrets = [world.key("k1", "acme/u1").await, world.key("k2", "acme/u1").await];
@@ -126,7 +124,7 @@ async fn case_18_who_pays_is_what_the_credential_says() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_120_a_secret_is_read_from_any_usual_header_and_never_goes_upstream() {
+async fn a_secret_is_read_from_any_usual_header_and_never_goes_upstream() {
     let world = World::new(&plan("", TOKENS)).await;
     let adjust = |config: &mut GatewayConfig| {
         config.dev_identity = false;

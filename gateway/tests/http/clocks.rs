@@ -7,7 +7,7 @@ use crate::world::{World, plan};
 const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 100_000, every: day } }\n";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_117_a_wrong_clock_refuses_nobody() {
+async fn a_wrong_clock_refuses_nobody() {
     let world = World::new(&plan("", TOKENS)).await;
     for (name, skew_ms, said) in [
         ("fast", 60_000, "ahead of the ledger's"),

@@ -32,7 +32,7 @@ async fn rest(connection: &mut TcpStream) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_137_an_idle_connection_outlives_a_request_that_does_not_arrive() {
+async fn an_idle_connection_outlives_a_request_that_does_not_arrive() {
     let world = World::new(&plan("", LIMITS)).await;
     let door = world.door("a", |config: &mut GatewayConfig| config.requests.arrival_ms = 1_000).await;
     let mut idle = connect(&door).await;
@@ -55,7 +55,7 @@ async fn case_137_an_idle_connection_outlives_a_request_that_does_not_arrive() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_137_http_2_is_refused_by_name() {
+async fn http_2_is_refused_by_name() {
     let world = World::new(&plan("", LIMITS)).await;
     let door = world.door("a", |_| {}).await;
     let mut connection = connect(&door).await;

@@ -24,7 +24,7 @@ async fn assert_invalid(envoy: &EnvoyClient, entries: Pairs<'_>, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_241_unrelated_descriptor_keys_have_their_own_limits_and_statuses() {
+async fn unrelated_descriptor_keys_have_their_own_limits_and_statuses() {
     // Nothing refills while the test runs.
     let world = World::new(&UNRELATED.replace("per: 60s", "per: 24h")).await;
     let envoy = EnvoyClient::new(&world, |config| config.envoy.default_tenant = "edge".into()).await;

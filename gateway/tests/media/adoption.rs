@@ -52,7 +52,7 @@ async fn running(world: &World) -> Vec<holdfast_client::Receipt> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_311_a_gateway_with_an_empty_directory_settles_its_earlier_work() {
+async fn a_gateway_with_an_empty_directory_settles_its_earlier_work() {
     let world = world().await;
     let door = world.door("a", never_asks).await;
     for kind in KINDS {
@@ -64,7 +64,7 @@ async fn case_311_a_gateway_with_an_empty_directory_settles_its_earlier_work() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_311_another_gateway_adopts_the_work_of_a_lost_one() {
+async fn another_gateway_adopts_the_work_of_a_lost_one() {
     let world = hasty_world().await;
     let (lost, _other) = (world.door("a", never_asks).await, world.door("b", asks).await);
     for kind in KINDS {
@@ -77,7 +77,7 @@ async fn case_311_another_gateway_adopts_the_work_of_a_lost_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_311_adopted_work_is_renewed_before_its_usage_is_unknown() {
+async fn adopted_work_is_renewed_before_its_usage_is_unknown() {
     let world = World::new(&plan("    usage_deadline: 12s\n", LIMITS)).await;
     let (lost, other) = (world.door("a", never_asks).await, world.door("b", asks).await);
     let path = begin(&lost, ("acme", BATCHES), slow(BATCHES)).await;
@@ -101,7 +101,7 @@ async fn case_311_adopted_work_is_renewed_before_its_usage_is_unknown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_311_real_usage_corrects_an_estimate() {
+async fn real_usage_corrects_an_estimate() {
     let world = world().await;
     let door = world.door("a", never_asks).await;
     for kind in KINDS {

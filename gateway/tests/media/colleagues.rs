@@ -75,7 +75,7 @@ async fn assert_reaches(door: &Door, who: Who<'_>, objects: &[(&str, String)], r
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_336_a_colleague_can_neither_read_list_cancel_delete_nor_use_them() {
+async fn a_colleague_can_neither_read_list_cancel_delete_nor_use_them() {
     let world = world().await;
     let first = world.door("a", deletes).await;
     let (own, common) = (store(&first, ADA).await, store(&first, TEAM).await);
@@ -157,7 +157,7 @@ async fn ids_from_before_the_upgrade_stay_those_of_the_tenant() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_337_a_call_that_costs_nothing_opens_no_value_of_a_label() {
+async fn a_call_that_costs_nothing_opens_no_value_of_a_label() {
     for (required, opened) in [(false, 0), (true, 1)] {
         let limits = format!(
             "  run: {{ scope: tenant+run, unit: requests, period: {{ limit: 50, every: lifetime }} }}\n{LIMITS}\

@@ -41,7 +41,7 @@ async fn make(door: &Door, path: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_312_pages_may_go_to_any_gateway() {
+async fn pages_may_go_to_any_gateway() {
     let world = world().await;
     let doors = world.doors(asks).await;
     for path in [FILES, BATCHES, MESSAGE_BATCHES] {

@@ -93,7 +93,7 @@ async fn uploads_are_booked_in_every_format() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_317_a_picture_without_a_model_gets_none() {
+async fn a_picture_without_a_model_gets_none() {
     let world = world().await;
     let door = world.door("a", |_| {}).await;
     assert_refused(&post(&door, "acme", IMAGES, json!({"prompt": "a"})).await, 400, "model is missing");
@@ -103,7 +103,7 @@ async fn case_317_a_picture_without_a_model_gets_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_314_each_abandoned_picture_is_booked_until_the_budget_refuses() {
+async fn each_abandoned_picture_is_booked_until_the_budget_refuses() {
     let world = world().await;
     let doors = [world.door("a", |_| {}).await, world.door("b", |_| {}).await];
     // 2 EUR each, of 10.

@@ -109,7 +109,7 @@ pub(super) async fn nothing_runs(world: &World) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_309_work_that_is_deleted_at_another_gateway_costs_what_it_has_used() {
+async fn work_that_is_deleted_at_another_gateway_costs_what_it_has_used() {
     let world = world().await;
     let (first, second) = (world.door("a", deletes).await, world.door("b", deletes).await);
     for (name, kind) in KINDS {
@@ -147,7 +147,7 @@ async fn case_309_work_that_is_deleted_at_another_gateway_costs_what_it_has_used
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_309_nothing_is_deleted_while_its_usage_is_unread() {
+async fn nothing_is_deleted_while_its_usage_is_unread() {
     let world = world().await;
     let doors = [world.door("a", deletes).await, world.door("b", deletes).await];
     let refused = async |(tenant, kind)| {
@@ -166,7 +166,7 @@ async fn case_309_nothing_is_deleted_while_its_usage_is_unread() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_309_the_ledger_has_a_streamed_response_before_its_caller_has_the_id() {
+async fn the_ledger_has_a_streamed_response_before_its_caller_has_the_id() {
     let world = world().await;
     let (first, second) = (world.door("a", deletes).await, world.door("b", deletes).await);
     let (_stream, path) = begin_stream(&first, "acme", slow(RESPONSES)).await;
@@ -191,7 +191,7 @@ async fn stalled_downloads_of_one_tenant_delay_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_310_the_price_of_long_prompts_is_not_for_sums() {
+async fn the_price_of_long_prompts_is_not_for_sums() {
     let world = world().await;
     let door = world.door("a", never_asks).await;
     let mut longer = plain("long");
@@ -217,7 +217,7 @@ async fn case_310_the_price_of_long_prompts_is_not_for_sums() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_315_nothing_refuses_a_cancel() {
+async fn nothing_refuses_a_cancel() {
     let few = "  few: { scope: tenant, unit: slots, concurrency: 1, match: { tenant: \"full*\" } }\n";
     let world = World::new(&plan("", &format!("{few}{LIMITS}"))).await;
     let doors = world.doors(asks).await;
@@ -238,7 +238,7 @@ async fn case_315_nothing_refuses_a_cancel() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_406_a_frozen_tenant_repeats_a_cancel_only_a_few_times() {
+async fn a_frozen_tenant_repeats_a_cancel_only_a_few_times() {
     let world = world().await;
     let door = world.door("a", never_asks).await;
     let mut paths = Vec::new();

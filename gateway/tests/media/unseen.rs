@@ -40,7 +40,7 @@ async fn messages(door: &Door, model: &str, block: Value) -> Answer {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_313_a_line_that_names_stored_content_needs_the_longest_prompt_of_its_model() {
+async fn a_line_that_names_stored_content_needs_the_longest_prompt_of_its_model() {
     let world = World::new(&plan("", LIMITS)).await;
     let doors = [world.door("a", both_apis).await, world.door("b", both_apis).await];
     let line = |more: Value| {
@@ -80,7 +80,7 @@ async fn case_313_a_line_that_names_stored_content_needs_the_longest_prompt_of_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_318_a_file_in_a_request_belongs_to_its_tenant() {
+async fn a_file_in_a_request_belongs_to_its_tenant() {
     let world = World::new(&plan("", LIMITS)).await;
     let doors = [world.door("a", both_apis).await, world.door("b", both_apis).await];
     let line = json!({"custom_id": "r", "url": "/v1/chat/completions", "body": chat(json!({}))}).to_string();

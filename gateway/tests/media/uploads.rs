@@ -28,14 +28,14 @@ fn small_limits(config: &mut GatewayConfig) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_354_the_defaults_take_a_recording_of_20_megabytes() {
+async fn the_defaults_take_a_recording_of_20_megabytes() {
     let world = world().await;
     let answer = transcribe(&world.door("a", asks).await, "acme", 20_000_000).await;
     assert_eq!(answer.status, 200, "{}", answer.text);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_354_only_files_and_batches_may_be_larger_than_a_chat() {
+async fn only_files_and_batches_may_be_larger_than_a_chat() {
     let world = world().await;
     let door = world.door("a", small_limits).await;
     let mut long = plain("small");
@@ -60,7 +60,7 @@ async fn case_354_only_files_and_batches_may_be_larger_than_a_chat() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_354_slow_uploads_take_only_their_share_and_no_memory_of_chats() {
+async fn slow_uploads_take_only_their_share_and_no_memory_of_chats() {
     let world = world().await;
     let door = world.door("a", small_limits).await;
     let stall = async |tenant: &str, used: u64| {

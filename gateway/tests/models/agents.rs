@@ -28,7 +28,7 @@ async fn spend(world: &World, door: &Door, micros: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_230_a_debt_closes_no_free_path_but_its_requests_still_count() {
+async fn a_debt_closes_no_free_path_but_its_requests_still_count() {
     let calls = "  calls: { scope: tenant, unit: requests, period: { limit: 6, every: day } }\n";
     let world = World::new(&budget("", "day", calls)).await;
     let provider = Provider::answering(json!({"id": "resp_1"})).await;
@@ -52,7 +52,7 @@ async fn case_230_a_debt_closes_no_free_path_but_its_requests_still_count() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_233_a_huge_limit_does_not_strand_the_end_of_a_budget() {
+async fn a_huge_limit_does_not_strand_the_end_of_a_budget() {
     let provider = Provider::answering(json!({})).await;
     let huge = json!({"max_tokens": 128_000, "thinking": {"type": "enabled", "budget_tokens": 64_000}});
     for (route, headers, is_granted) in [
@@ -145,7 +145,7 @@ async fn codex_is_told_why_it_has_to_stop_and_to_leave_websockets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_356_agents_that_repeat_every_429_get_402_if_waiting_does_not_help() {
+async fn agents_that_repeat_every_429_get_402_if_waiting_does_not_help() {
     let rate = "  rate: { scope: tenant, unit: requests, match: { tenant: fast }, bucket: { amount: 1, per: 10s } }\n";
     let world = World::new(&budget("", "lifetime", rate)).await;
     let provider = Provider::answering(json!({})).await;

@@ -25,7 +25,7 @@ fn priced(plan: &str, models: &[(&str, u32)]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_239_each_upstream_gets_its_own_model_and_is_paid_by_its_price() {
+async fn each_upstream_gets_its_own_model_and_is_paid_by_its_price() {
     let world = World::new(&priced(&plan("", MONEY), &[("big", 2), ("huge", 7), ("tiny", 1)])).await;
     let (failing, spare) = (
         Provider::start(StatusCode::INTERNAL_SERVER_ERROR, json!({})).await,

@@ -22,7 +22,7 @@ async fn world() -> World {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_318_a_model_counts_also_in_the_query_and_in_headers() {
+async fn a_model_counts_also_in_the_query_and_in_headers() {
     let (world, provider) = (world().await, Provider::answering(json!({})).await);
     let door = door(&world, "a", vec![provider.named("a", &[("smart", "big")])]).await;
     let ask = async |tenant: &str, query: &str, model: &str| {

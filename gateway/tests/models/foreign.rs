@@ -12,7 +12,7 @@ const CALLS: &str = "  calls: { scope: tenant, unit: requests, period: { limit: 
 const BETA: [(&str, &str); 1] = [("x-tenant", "beta")];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_236_a_caller_has_no_say_in_the_platforms_account() {
+async fn a_caller_has_no_say_in_the_platforms_account() {
     let (world, provider) = (World::new(&plan("", CALLS)).await, Provider::answering(json!({})).await);
     let door = door(&world, "a", vec![provider.named("a", &[])]).await;
     let private = [
@@ -33,7 +33,7 @@ async fn case_236_a_caller_has_no_say_in_the_platforms_account() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_318_the_provider_gets_its_own_id_of_a_file() {
+async fn the_provider_gets_its_own_id_of_a_file() {
     let (world, provider) =
         (World::new(&plan("", CALLS)).await, Provider::answering(json!({"id": "file-1"})).await);
     let adjust = |config: &mut GatewayConfig| {
@@ -59,7 +59,7 @@ async fn case_318_the_provider_gets_its_own_id_of_a_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_236_a_thread_and_a_container_belong_to_their_tenant() {
+async fn a_thread_and_a_container_belong_to_their_tenant() {
     let world = World::new(&plan("", CALLS)).await;
     let call = json!([{"type": "tool_use", "id": "toolu_1", "input": {"container": {"id": "7"}}}]);
     let provider =
@@ -105,7 +105,7 @@ async fn case_236_a_thread_and_a_container_belong_to_their_tenant() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_236_spoken_answers_and_containers_of_openai_belong_to_their_tenant() {
+async fn spoken_answers_and_containers_of_openai_belong_to_their_tenant() {
     let world = World::new(&plan("", CALLS)).await;
     let spoken = json!([{"message": {"audio": {"id": "audio_1"}, "tool_calls": [{"id": "call_1"}]}}]);
     let output = json!([{"type": "code_interpreter_call", "id": "ci_1", "container_id": "cntr_1"}]);
@@ -146,7 +146,7 @@ async fn case_236_spoken_answers_and_containers_of_openai_belong_to_their_tenant
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_232_no_item_is_refused_for_its_type_and_none_names_a_foreign_one() {
+async fn no_item_is_refused_for_its_type_and_none_names_a_foreign_one() {
     let world = World::new(&plan("", CALLS)).await;
     let provider = Provider::answering(json!({"output": [{"type": "next_years_call", "id": "ny_1"}]})).await;
     let door = door(&world, "a", vec![provider.named("a", &[])]).await;

@@ -88,7 +88,7 @@ async fn a_lead_divides_what_the_tenant_has_and_no_more() {
 }
 
 #[tokio::test]
-async fn case_347_a_grant_counts_when_a_lead_changes_the_amount() {
+async fn a_grant_counts_when_a_lead_changes_the_amount() {
     let company = Company::new().await;
     let (lea, ledger) = (company.as_person(json!({"sub": "lea", "leads": "acme"})), &company.world.ledger);
     let ada = || subject("person", "acme", "ada");
@@ -108,7 +108,7 @@ async fn case_347_a_grant_counts_when_a_lead_changes_the_amount() {
 }
 
 #[tokio::test]
-async fn case_346_of_several_creations_of_one_key_only_one_succeeds() {
+async fn of_several_creations_of_one_key_only_one_succeeds() {
     let company = Company::new().await;
     for (name, claims) in
         [("a", json!({"sub": "lea", "leads": "acme"})), ("b", json!({"sub": "kim", "role": "operator"}))]

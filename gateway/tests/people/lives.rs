@@ -71,7 +71,7 @@ impl Company {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_333_the_key_of_an_old_team_stops_and_its_holder_can_remove_it() {
+async fn the_key_of_an_old_team_stops_and_its_holder_can_remove_it() {
     let company = Company::modern(None).await;
     let mut before = company.signed_in(json!({"sub": "mo", "tenant": "acme"})).await;
     let (id, key) = company.key_by(&mut before, json!({"name": "old"})).await;
@@ -115,7 +115,7 @@ async fn case_333_the_key_of_an_old_team_stops_and_its_holder_can_remove_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_334_joining_a_group_moves_nobody() {
+async fn joining_a_group_moves_nobody() {
     let (company, plain) = tokio::join!(Company::modern(None), Company::new());
     let both = json!({"sub": "ada", "tenant": ["all-hands", "beta"]});
     for (company, may_choose) in [(&company, true), (&plain, false)] {
@@ -152,7 +152,7 @@ async fn case_334_joining_a_group_moves_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_335_keys_have_the_labels_that_their_person_has_now() {
+async fn keys_have_the_labels_that_their_person_has_now() {
     let company = Company::modern(None).await;
     let with = |project: Value| json!({"sub": "ada", "tenant": "acme", "project": project});
     let mut lea = company.signed_in(json!({"sub": "lea", "leads": "acme"})).await;
@@ -215,7 +215,7 @@ async fn keys_pause_without_a_sign_in_and_come_back_with_one_that_succeeds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_339_a_session_outlasts_its_token_and_cannot_renew_itself() {
+async fn a_session_outlasts_its_token_and_cannot_renew_itself() {
     let company = Company::modern(None).await;
     let claims = json!({"sub": "ada", "tenant": "acme", "exp": now_s() + 5});
     let (mut ada, token) = (company.signed_in(claims.clone()).await, company.provider.token(claims));
@@ -261,7 +261,7 @@ async fn simultaneous_sign_ins_all_count_and_a_person_has_only_so_many_sessions(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_340_claims_come_from_userinfo_if_it_is_about_the_same_person() {
+async fn claims_come_from_userinfo_if_it_is_about_the_same_person() {
     let company = Company::modern(None).await;
     company
         .provider
@@ -405,7 +405,7 @@ async fn an_operator_stops_a_stranger_but_no_admin() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_341_leads_find_their_people_by_name_and_members_their_leads() {
+async fn leads_find_their_people_by_name_and_members_their_leads() {
     let company = Company::modern(None).await;
     let mut ada =
         company.signed_in(json!({"sub": "5f7c", "tenant": ["acme", "shop"], "name": "Ada <b>Poe"})).await;

@@ -82,7 +82,7 @@ impl Browser {
 }
 
 #[tokio::test]
-async fn case_338_the_code_flow_gives_a_small_session_that_any_gateway_takes() {
+async fn the_code_flow_gives_a_small_session_that_any_gateway_takes() {
     let Company { world, door, provider } = &Company::new().await;
     let groups: Vec<_> = (0..150).map(|n| format!("{n:036}")).collect();
     provider.orders(|orders| orders.signs_in = json!({"sub": "ada", "tenant": "acme", "groups": groups}));
@@ -124,7 +124,7 @@ async fn signing_out_in_an_outage_still_clears_the_browser() {
 }
 
 #[tokio::test]
-async fn case_353_a_browser_finds_the_console_also_under_a_prefix() {
+async fn a_browser_finds_the_console_also_under_a_prefix() {
     let Company { world, door, provider } = &Company::new().await;
     let start = door.get("/", &[("accept", "text/html,*/*")]).await;
     assert!(start.status == 307 && start.headers["location"] == "console/");
@@ -156,7 +156,7 @@ async fn case_353_a_browser_finds_the_console_also_under_a_prefix() {
 }
 
 #[tokio::test]
-async fn case_353_a_session_counts_behind_a_proxy_that_signs_people_in_and_changes_the_host() {
+async fn a_session_counts_behind_a_proxy_that_signs_people_in_and_changes_the_host() {
     let Company { world, door, provider } = &Company::new().await;
     world.set_key("kim", "hf_kim", Holder::Operator).await;
     let proxy = |token| {

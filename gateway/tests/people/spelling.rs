@@ -49,7 +49,7 @@ fn freeze(user: &str) -> Value {
 }
 
 #[tokio::test]
-async fn case_332_every_spelling_has_the_same_budget_and_the_same_freeze() {
+async fn every_spelling_has_the_same_budget_and_the_same_freeze() {
     let company = Company::with_spelling(true).await;
     let Company { world, door, .. } = &company;
     let mut front = company.key("acme", "", "front");

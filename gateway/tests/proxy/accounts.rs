@@ -55,7 +55,7 @@ async fn door(world: &World, name: &str, upstreams: &[&Upstream]) -> Door {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_234_an_error_of_the_account_goes_to_the_next_upstream() {
+async fn an_error_of_the_account_goes_to_the_next_upstream() {
     let world = World::new(&plan("", LIMITS)).await;
     let ((broke, at_broke), (good, _)) =
         (provider("broke", as_ordered).await, provider("good", |_| completion(4)).await);
@@ -92,7 +92,7 @@ async fn case_234_an_error_of_the_account_goes_to_the_next_upstream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_234_a_caller_cannot_close_an_upstream_for_others() {
+async fn a_caller_cannot_close_an_upstream_for_others() {
     let world = World::new(&plan("", LIMITS)).await;
     let echo = |request: &Value| {
         let error = |status, message: String| (status, json!({"error": {"message": message}}).to_string());
@@ -116,7 +116,7 @@ async fn case_234_a_caller_cannot_close_an_upstream_for_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_229_a_server_that_ignores_the_newer_limit_overruns_once() {
+async fn a_server_that_ignores_the_newer_limit_overruns_once() {
     let world = World::new(&plan("", LIMITS)).await;
     let (older, got) = provider("older", |request| match request["max_tokens"].as_u64() {
         Some(_) if request["model"] == "new" => (
@@ -144,7 +144,7 @@ async fn case_229_a_server_that_ignores_the_newer_limit_overruns_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_229_a_grant_is_kept_after_the_first_overrun() {
+async fn a_grant_is_kept_after_the_first_overrun() {
     let world = World::new(&plan("", &LIMITS.replace("100_000", "500"))).await;
     let (older, _) =
         provider("older", |request| completion(request["max_tokens"].as_u64().unwrap_or(10_000))).await;

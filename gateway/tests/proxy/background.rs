@@ -1,4 +1,4 @@
-//! Field case 111: responses on which the provider works in the background. What they use is settled when it is known, whoever asks
+//! Responses on which the provider works in the background. What they use is settled when it is known, whoever asks
 //! for it first.
 
 use holdfast_gateway::GatewayConfig;
@@ -50,7 +50,7 @@ async fn send(door: &Door, method: &str, path: &str, tenant: &str) -> Answer {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_111_the_gateway_asks_until_a_response_has_ended() {
+async fn the_gateway_asks_until_a_response_has_ended() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", asks).await;
     begin(&door, "acme", json!({"stand_in_tokens_per_s": 200})).await;
@@ -83,7 +83,7 @@ async fn case_111_the_gateway_asks_until_a_response_has_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_111_a_stream_that_never_names_its_response_costs_what_was_held() {
+async fn a_stream_that_never_names_its_response_costs_what_was_held() {
     let world = World::new(&plan("", TOKENS)).await;
     let provider = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", provider.local_addr().unwrap());
@@ -104,7 +104,7 @@ async fn case_111_a_stream_that_never_names_its_response_costs_what_was_held() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_111_a_response_that_a_caller_reads_or_cancels_is_settled_at_once() {
+async fn a_response_that_a_caller_reads_or_cancels_is_settled_at_once() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", never_asks).await;
     let (ended, running) = (begin(&door, "acme", json!({})).await, json!({"stand_in_tokens_per_s": 1}));
@@ -129,7 +129,7 @@ async fn case_111_a_response_that_a_caller_reads_or_cancels_is_settled_at_once()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_111_the_next_start_asks_for_what_still_runs() {
+async fn the_next_start_asks_for_what_still_runs() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", never_asks).await;
     begin(&door, "acme", json!({})).await;

@@ -32,7 +32,7 @@ async fn provider(
 
 /// A request without a bound is taken for a long one. The refusal names the bound that fits.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_118_a_refusal_says_what_would_fit() {
+async fn a_refusal_says_what_would_fit() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", |_| {}).await;
     let refused = door.chat("acme", json!({})).await;
@@ -56,7 +56,7 @@ async fn case_118_a_refusal_says_what_would_fit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_122_a_bucket_is_described_with_its_burst() {
+async fn a_bucket_is_described_with_its_burst() {
     let rate = "  rate: { scope: tenant, unit: requests, bucket: { amount: 20, per: 60s, burst: 5 } }\n";
     let world = World::new(&plan("", rate)).await;
     let door = world.door("a", |_| {}).await;
@@ -65,7 +65,7 @@ async fn case_122_a_bucket_is_described_with_its_burst() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_123_a_wrong_path_is_answered_with_the_right_one() {
+async fn a_wrong_path_is_answered_with_the_right_one() {
     let world = World::new(&plan("", REQUESTS)).await;
     let door = world.door("a", |_| {}).await;
     for path in ["//v1/chat/completions", "/chat/completions", "/v1/chat/completions/"] {
@@ -81,7 +81,7 @@ async fn case_123_a_wrong_path_is_answered_with_the_right_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_123_pages_of_configured_origins_may_call() {
+async fn pages_of_configured_origins_may_call() {
     let world = World::new(&plan("", REQUESTS)).await;
     let page = "https://app.my.internal";
     let door = world.door("a", |config| config.cors_origins = vec![page.into()]).await;
@@ -120,7 +120,7 @@ async fn case_123_pages_of_configured_origins_may_call() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_124_the_url_may_end_in_the_version() {
+async fn the_url_may_end_in_the_version() {
     let world = World::new(&plan("", REQUESTS)).await;
     let door = world.door("a", |config| config.upstream.url.push_str("/v1/")).await;
     assert_eq!(door.chat("acme", json!({})).await.status, 200);
@@ -128,7 +128,7 @@ async fn case_124_the_url_may_end_in_the_version() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_135_the_caller_learns_when_to_try_again() {
+async fn the_caller_learns_when_to_try_again() {
     let world = World::new(&plan("", REQUESTS)).await;
     let spent = r#"{"error":{"message":"You exceeded your current quota","code":"insufficient_quota"}}"#;
     let cases = [
@@ -158,7 +158,7 @@ async fn case_135_the_caller_learns_when_to_try_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_136_one_more_path_leaves_the_others() {
+async fn one_more_path_leaves_the_others() {
     let world = World::new(&plan("", REQUESTS)).await;
     let rerank = PathRule {
         path: "/v1/rerank".into(),

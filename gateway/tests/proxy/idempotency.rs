@@ -73,7 +73,7 @@ async fn what_came_to_nothing_may_be_tried_again() {
 
 /// The provider may still work on the first attempt.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_134_a_key_without_an_answer_is_charged_once() {
+async fn a_key_without_an_answer_is_charged_once() {
     let world = World::new(&plan("", TOKENS)).await;
     let (one, other) = (world.door("a", |_| {}).await, world.door("b", |_| {}).await);
     let lost = json!({"max_tokens": 500, "metadata": {"stand_in_status": 504}});

@@ -76,7 +76,7 @@ async fn the_gateway_follows_every_record() {
     assert_eq!((refill("a").await, refill("d").await), ("5".into(), "2".into()), "the records stay");
 }
 
-/// Field cases 14 and 60: degraded first, refused at the end.
+/// Degraded first, refused at the end.
 #[tokio::test(flavor = "multi_thread")]
 async fn callers_learn_early_and_are_refused_late() {
     let degrade = "    degrade:\n      light: { max_tokens: 50 }\n      heavy: { model: { large: small }, without: tools }\n";
@@ -112,9 +112,9 @@ async fn callers_learn_early_and_are_refused_late() {
     assert_eq!(door.chat("beta", json!({"max_tokens": 500})).await.status, 200);
 }
 
-/// Field case 5: four gateways with five parallel requests each, and five slots.
+/// Four gateways with five parallel requests each, and five slots.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_5_slots_hold_over_all_gateways() {
+async fn slots_hold_over_all_gateways() {
     let slots = "  slots: { scope: global, unit: slots, concurrency: 5 }\n";
     let world = World::new(&plan("", slots)).await;
     let doors = join_all(["a", "b", "c", "d"].map(|name| world.door(name, |_| {}))).await;
@@ -132,10 +132,10 @@ async fn case_5_slots_hold_over_all_gateways() {
     assert!(answers.iter().all(|answer| answer.status == 200));
 }
 
-/// Field case 54: a thousand concurrent requests over three gateways and three members cross each threshold once. So do the
+/// A thousand concurrent requests over three gateways and three members cross each threshold once. So do the
 /// requests after an operator has given something back.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_54_one_alert_however_many_cross() {
+async fn one_alert_however_many_cross() {
     let total = "  total: { scope: tenant, unit: requests, period: { limit: 1000, every: year } }\n";
     let world = World::of(3, &plan("", total)).await;
     let doors = join_all(["a", "b", "c"].map(|name| world.door(name, |_| {}))).await;
@@ -157,9 +157,9 @@ async fn case_54_one_alert_however_many_cross() {
     assert_eq!(crossed, [Some(80), Some(95)]);
 }
 
-/// Field cases 6 and 8: a refusal names the limit that refused. A limit that does not count the request is not reported.
+/// A refusal names the limit that refused. A limit that does not count the request is not reported.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_8_a_limit_of_one_model_leaves_the_others_alone() {
+async fn a_limit_of_one_model_leaves_the_others_alone() {
     let limits = "  all: { scope: tenant, unit: requests, bucket: { amount: 1000, per: 60s } }\n\
                   \x20 x: { scope: tenant, unit: requests, match: { model: x }, bucket: { amount: 10, per: 60s } }\n";
     let world = World::new(&plan("", limits)).await;
@@ -169,7 +169,7 @@ async fn case_8_a_limit_of_one_model_leaves_the_others_alone() {
     assert_eq!(refused.len(), 1);
     let error = &refused[0].document()["error"];
     assert_eq!((&error["limit"], &error["code"]), (&json!("x"), &json!("rate_limit_exceeded")));
-    // Field case 56: the reset time is that of the limit that refused.
+    // The reset time is that of the limit that refused.
     let wait: u64 = refused[0].headers["retry-after"].to_str().unwrap().parse().unwrap();
     assert!((1..=6).contains(&wait), "{wait}");
     assert_eq!(refused[0].headers["x-ratelimit-remaining-requests"], "0");
@@ -181,9 +181,9 @@ async fn case_8_a_limit_of_one_model_leaves_the_others_alone() {
     assert!(!other.headers["ratelimit"].to_str().unwrap().contains("\"x\""), "{:?}", other.headers);
 }
 
-/// Field cases 7 and 8: if each model has its own balance of a limit, only that of the requested model is reported.
+/// If each model has its own balance of a limit, only that of the requested model is reported.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_7_each_models_own_line_speaks() {
+async fn each_models_own_line_speaks() {
     let limits = "  m: { scope: tenant+model, unit: requests, period: { limit: 2, every: year } }\n";
     let world = World::new(&plan("", limits)).await;
     let door = world.door("a", |_| {}).await;
@@ -202,9 +202,9 @@ async fn case_7_each_models_own_line_speaks() {
     assert_eq!(left("a").await, (200, "0".into()));
 }
 
-/// Field case 56: 5 a minute and 100 000 a year.
+/// 5 a minute and 100 000 a year.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_56_the_reset_is_that_of_the_limit_that_refused() {
+async fn the_reset_is_that_of_the_limit_that_refused() {
     let limits = "  minute: { scope: tenant, unit: requests, bucket: { amount: 5, per: 60s } }\n\
                   \x20 year: { scope: tenant, unit: requests, period: { limit: 100000, every: year } }\n";
     let world = World::new(&plan("", limits)).await;
@@ -223,9 +223,9 @@ async fn case_56_the_reset_is_that_of_the_limit_that_refused() {
     assert!((1..=12).contains(&seconds("retry-after")) && seconds("x-ratelimit-reset-requests") <= 12);
 }
 
-/// Field case 12: the gateway and the client crate share one limit.
+/// The gateway and the client crate share one limit.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_12_the_ledger_is_one_whatever_the_door() {
+async fn the_ledger_is_one_whatever_the_door() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", |_| {}).await;
     let mut held = world.ledger.reserve(Request::new("acme", "chat.generate").tokens(800)).await.unwrap();
@@ -236,9 +236,9 @@ async fn case_12_the_ledger_is_one_whatever_the_door() {
     assert_eq!(held.receipt().reserved.get(Unit::Tokens), Some(800));
 }
 
-/// Field case 13: the ledger grants less than asked for, and the answer says so.
+/// The ledger grants less than asked for, and the answer says so.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_13_a_caller_may_make_do_with_less() {
+async fn a_caller_may_make_do_with_less() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", |_| {}).await;
     let body = chat(json!({"max_tokens": 5000}));
@@ -253,7 +253,7 @@ async fn case_13_a_caller_may_make_do_with_less() {
 
 /// The Responses API accepts no `max_output_tokens` below 16.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_115_a_grant_that_the_provider_refuses_is_refused_here() {
+async fn a_grant_that_the_provider_refuses_is_refused_here() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", |_| {}).await;
     let ask = async |most: u64| {
@@ -274,10 +274,8 @@ async fn case_115_a_grant_that_the_provider_refuses_is_refused_here() {
     assert_eq!(world.seen.requests().pop().unwrap().max_tokens, Some(16));
     assert_eq!(ask(15).await.status, 400);
 }
-
-/// Field case 43.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_43_money_needs_a_price() {
+async fn money_needs_a_price() {
     let prices = "  money: { scope: tenant, unit: micros, period: { limit: 1 EUR, every: month } }\n\
                   prices:\n  models:\n    large: { input: 1000 EUR, output: 20_000 EUR }\n    free: { input: 0, output: 0 }\n";
     let world = World::new(&plan("", prices)).await;
@@ -296,10 +294,10 @@ async fn case_43_money_needs_a_price() {
     assert_eq!(door.chat("acme", json!({"model": "free"})).await.status, 200);
 }
 
-/// Field case 43, variants: without a price book, requests are refused if a limit counts money. A price for unknown models is
+/// Without a price book, requests are refused if a limit counts money. A price for unknown models is
 /// enough. Without such a limit, no price is needed.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_43_money_is_counted_where_a_limit_counts_it() {
+async fn money_is_counted_where_a_limit_counts_it() {
     let money = "  money: { scope: tenant, unit: micros, match: { model: large }, period: { limit: 1 EUR, every: month } }\n";
     let world = World::new(&plan("", money)).await;
     let door = world.door("a", |_| {}).await;
@@ -321,9 +319,9 @@ async fn case_43_money_is_counted_where_a_limit_counts_it() {
     assert_eq!(admitted.await.headers["x-quota-used"], "900");
 }
 
-/// Field case 58: the number of metric series does not grow with users. Of models, a bounded number has series of its own.
+/// The number of metric series does not grow with users. Of models, a bounded number has series of its own.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_58_metrics_do_not_grow_with_callers() {
+async fn metrics_do_not_grow_with_callers() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", |_| {}).await;
     let series = async || {

@@ -25,9 +25,9 @@ async fn ask(door: &Door, tenant: &str, more: Value) -> Answer {
     door.post("/v1/messages", &[("x-tenant", tenant)], &message(more)).await
 }
 
-/// Field case 109, with the usage of each provider: 1000 tokens of input, 9000 written to the cache, 20 of output.
+/// With the usage of each provider: 1000 tokens of input, 9000 written to the cache, 20 of output.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_109_each_class_of_tokens_has_its_price() {
+async fn each_class_of_tokens_has_its_price() {
     let money = "  money: { scope: tenant, unit: micros, period: { limit: 1 EUR, every: month } }\n\
                  prices:\n  models:\n    large: { input: 2.50 EUR, output: 10 EUR, cached: 0.25 EUR, \
                  cache_write: 3.125 EUR, cache_write_hour: 5 EUR }\n";
@@ -125,9 +125,9 @@ async fn a_refusal_has_the_form_that_clients_of_anthropic_read() {
     assert_eq!(world.seen.count(), 1);
 }
 
-/// Field case 131. The limits of the tenant are far from their ends.
+/// The limits of the tenant are far from their ends.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_131_a_freeze_blames_no_limit() {
+async fn a_freeze_blames_no_limit() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", both).await;
     let scope = FreezeScope::of_route("acme".parse().unwrap(), None, "all".parse().unwrap());

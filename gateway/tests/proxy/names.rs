@@ -9,9 +9,9 @@ const LIMITS: &str = "  tokens: { scope: tenant+user+model, unit: tokens, period
                       prices:\n\
                       \x20 models: { \"*\": { input: 1 EUR, output: 1 EUR } }\n";
 
-/// Field case 102: whatever a provider calls a model is its name. The same for users.
+/// Whatever a provider calls a model is its name. The same for users.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_102_models_have_the_names_of_their_providers() {
+async fn models_have_the_names_of_their_providers() {
     let world = World::new(&plan("", LIMITS)).await;
     let door = world.door("a", |_| {}).await;
     let key = world.key("gw1", "acme/auth0|5f7c").await;
@@ -32,9 +32,9 @@ async fn case_102_models_have_the_names_of_their_providers() {
     world.audit().await;
 }
 
-/// Field case 104: a stored prompt names the model, so the request has none.
+/// A stored prompt names the model, so the request has none.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_104_a_stored_prompt_names_the_model() {
+async fn a_stored_prompt_names_the_model() {
     let prices =
         "  models: { large: { input: 9 EUR, output: 9 EUR } }\n  unknown: { input: 2 EUR, output: 2 EUR }\n";
     let limits =

@@ -35,7 +35,7 @@ fn without_id(answer: &Answer, id: &str) -> (u16, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_132_a_response_belongs_to_the_tenant_that_made_it() {
+async fn a_response_belongs_to_the_tenant_that_made_it() {
     let world = World::new(&plan("", TOKENS)).await;
     let first = world.door("a", with_stored_responses).await;
     let whole = ask(&first, "acme", json!({})).await.document();
@@ -86,7 +86,7 @@ async fn case_132_a_response_belongs_to_the_tenant_that_made_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_137_a_compressed_body_is_refused_with_the_way_out() {
+async fn a_compressed_body_is_refused_with_the_way_out() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", |_| {}).await;
     let body = crate::client::chat(json!({}));

@@ -27,9 +27,9 @@ async fn usage_is_settled_and_shown_only_to_those_who_asked() {
     assert_eq!(last["usage"]["total_tokens"], world.line("beta", None, "tokens").await.used);
 }
 
-/// Field case 21: 1000 held, the stream breaks.
+/// 1000 held, the stream breaks.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_21_a_broken_stream_is_settled_with_what_was_seen() {
+async fn a_broken_stream_is_settled_with_what_was_seen() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", |_| {}).await;
     let broken = door
@@ -49,7 +49,7 @@ async fn is_estimated(world: &World, answer: &Answer) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_108_reasoning_that_is_counted_apart_is_paid() {
+async fn reasoning_that_is_counted_apart_is_paid() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", |_| {}).await;
     for stream in [false, true] {
@@ -64,7 +64,7 @@ async fn case_108_reasoning_that_is_counted_apart_is_paid() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_110_reasoning_counts_in_a_stream_that_is_cut() {
+async fn reasoning_counts_in_a_stream_that_is_cut() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", |_| {}).await;
     for field in ["reasoning", "reasoning_content", "thinking"] {
@@ -80,7 +80,7 @@ async fn case_110_reasoning_counts_in_a_stream_that_is_cut() {
 
 /// The request names no bound, so 4096 tokens are held for an answer of 20.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_133_without_usage_what_was_seen_counts() {
+async fn without_usage_what_was_seen_counts() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", |_| {}).await;
     let ask = async |tenant: &str, stream: bool, metadata: Value| {
@@ -104,9 +104,9 @@ async fn case_133_without_usage_what_was_seen_counts() {
     world.audit().await;
 }
 
-/// Field case 22: the provider reports no usage. What it has written counts, and no more than the request allows.
+/// The provider reports no usage. What it has written counts, and no more than the request allows.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_22_without_usage_the_answer_counts() {
+async fn without_usage_the_answer_counts() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", |_| {}).await;
     for stream in [false, true] {
@@ -116,15 +116,15 @@ async fn case_22_without_usage_the_answer_counts() {
         let used = world.used(&tenant, "tokens").await;
         assert!((5000..5100).contains(&used), "{used}");
     }
-    // Field case 29: a usage without its total is added up.
+    // A usage without its total is added up.
     let more = json!({"metadata": {"stand_in_usage": "no_total", "stand_in_prompt_tokens": 7000, "stand_in_tokens": 3000}});
     assert_eq!(door.chat("c", more).await.status, 200);
     assert_eq!(world.used("c", "tokens").await, 10_000);
 }
 
-/// Field case 23: the caller hangs up.
+/// The caller hangs up.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_23_who_hangs_up_pays_for_what_ran() {
+async fn who_hangs_up_pays_for_what_ran() {
     let world = World::new(&plan("", TOKENS)).await;
     let door = world.door("a", |_| {}).await;
     let long = json!({"stream": true, "max_tokens": 4000, "metadata": {"stand_in_tokens_per_s": 200, "stand_in_tokens": 4000}});
@@ -140,9 +140,9 @@ async fn case_23_who_hangs_up_pays_for_what_ran() {
     world.audit().await;
 }
 
-/// Field case 27: a stream that lasts longer than its usage deadline is renewed.
+/// A stream that lasts longer than its usage deadline is renewed.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_27_a_long_stream_is_renewed() {
+async fn a_long_stream_is_renewed() {
     let world = World::new(&plan("    usage_deadline: 1s\n", TOKENS)).await;
     let door = world.door("a", |_| {}).await;
     let long = json!({"stream": true, "max_tokens": 40, "metadata": {"stand_in_tokens_per_s": 10, "stand_in_tokens": 30}});

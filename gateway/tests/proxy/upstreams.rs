@@ -308,7 +308,7 @@ async fn a_stored_response_is_continued_where_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_116_what_an_upstream_does_not_take_is_found_out_once() {
+async fn what_an_upstream_does_not_take_is_found_out_once() {
     let limits = LIMITS.replace("100_000", "2000");
     let world = World::new(&plan("", &limits)).await;
     let strict = provider(json!({"stand_in_refuses": "stream_options,max_completion_tokens"})).await;

@@ -154,7 +154,7 @@ async fn a_running_gateway_counts_sums_until_the_upgrade_and_details_after_it() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_220_the_default_limit_counts_everything_and_csv_names_the_model() {
+async fn the_default_limit_counts_everything_and_csv_names_the_model() {
     let month = "unit: tokens, period: { limit: 10_000, every: month }";
     let limits = format!(
         "  team-month: {{ scope: tenant, {month} }}
@@ -173,7 +173,7 @@ async fn case_220_the_default_limit_counts_everything_and_csv_names_the_model() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_306_both_apis_leave_an_adjustment_out_and_say_so() {
+async fn both_apis_leave_an_adjustment_out_and_say_so() {
     let world = World::new(&plan("", PRICED)).await;
     let door = world.door("a", |_| {}).await;
     for tenant in ["acme", "beta"] {

@@ -36,7 +36,7 @@ async fn shards_are_closed(world: &World) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_219_requests_of_a_shard_arrive_once_after_a_kill_and_equal_the_ledger() {
+async fn requests_of_a_shard_arrive_once_after_a_kill_and_equal_the_ledger() {
     let labels =
         "labels: { department: { from: tenant } }\ntenants: { acme: { labels: { department: research } } }\n";
     let mut world = World::new(&plan(ROUTE, &format!("{POOL}{labels}"))).await;

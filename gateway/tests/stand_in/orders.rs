@@ -116,7 +116,7 @@ async fn the_price_classes_as_ordered() {
     assert_eq!(answer["usage"]["completion_tokens_details"]["audio_tokens"], 3);
 }
 
-/// Field case 116: providers that do not know a field.
+/// Providers that do not know a field.
 #[tokio::test]
 async fn fields_that_a_provider_refuses() {
     let upstream = Upstream::of(json!({"stand_in_refuses": "stream_options,max_completion_tokens"})).await;

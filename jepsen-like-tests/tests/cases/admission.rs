@@ -1,4 +1,4 @@
-//! Cases 2 to 5: many concurrent requests.
+//! Many concurrent requests.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::{admitted, all_at_once, assert_sound, id, plan, reserve, settle, star
 const TOKENS_100: &str =
     "  tokens:\n    scope: tenant\n    unit: tokens\n    period: { limit: 100, every: lifetime }\n";
 
-/// Case 2 on the ledger alone: limit 100, 60 held; settle 60 and reserve 50 in random order, 10 000 rounds.
+/// A settlement races a reserve, on the ledger alone: limit 100, 60 held; settle 60 and reserve 50 in random order, 10 000 rounds.
 #[test]
 fn a_settle_never_lets_a_reserve_slip_in() {
     let at_ms = 1_800_000_000_000;
@@ -70,7 +70,7 @@ fn a_settle_never_lets_a_reserve_slip_in() {
     assert!(book.audit().ok, "{:?}", book.audit().violations);
 }
 
-/// Case 2 on the cluster, with fewer rounds.
+/// The same race on the cluster, with fewer rounds.
 #[test]
 fn a_settle_races_a_reserve_on_the_cluster() {
     Sim::with_seed(2).block_on(async {
@@ -97,7 +97,7 @@ async fn race(limits: &str, calls: usize, call: jepsen_like_tests::history::Call
     count
 }
 
-/// Case 3: three gateways with 60 parallel requests each, and one limit of 100.
+/// Three gateways with 60 parallel requests each, and one limit of 100.
 #[test]
 fn exactly_a_hundred_of_180_parallel_requests_are_admitted() {
     let limits =
@@ -106,7 +106,7 @@ fn exactly_a_hundred_of_180_parallel_requests_are_admitted() {
     assert_eq!(count, 100);
 }
 
-/// Case 4: limit 1000, 20 parallel reserves with an estimate of 100.
+/// Limit 1000, 20 parallel reserves with an estimate of 100.
 #[test]
 fn exactly_ten_of_twenty_parallel_reserves_fit() {
     let limits =
@@ -115,7 +115,7 @@ fn exactly_ten_of_twenty_parallel_reserves_fit() {
     assert_eq!(count, 10);
 }
 
-/// Case 5: a limit of 5 slots, four gateways with 5 parallel requests each.
+/// A limit of 5 slots, four gateways with 5 parallel requests each.
 #[test]
 fn five_of_twenty_parallel_requests_run() {
     let limits = "  slots:\n    scope: tenant\n    unit: slots\n    concurrency: { limit: 5 }\n";

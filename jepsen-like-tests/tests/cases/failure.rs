@@ -1,4 +1,4 @@
-//! Case 53, and a power loss of all machines.
+//! Failures of nodes, and a power loss of all machines.
 
 use holdfast_ledger::command::Command;
 use holdfast_node::testing::sim_disk::Loss;
@@ -12,7 +12,7 @@ use crate::{assert_sound, id, plan, reserve};
 const WIDE: &str =
     "  tokens:\n    scope: tenant\n    unit: tokens\n    period: { limit: 100000, every: lifetime }\n";
 
-/// Case 53: the leader dies between the commit and its answer. The new leader returns the original receipt for the same id.
+/// The leader dies between the commit and its answer. The new leader returns the original receipt for the same id.
 #[test]
 fn the_new_leader_gives_the_receipt_that_the_old_one_could_not_send() {
     Sim::with_seed(53).block_on(async {

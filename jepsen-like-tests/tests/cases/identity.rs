@@ -1,4 +1,4 @@
-//! Case 16: a repeated settle, and one with a different amount.
+//! A repeated settle, and one with a different amount.
 
 use jepsen_like_tests::history::{Answered, Outcome};
 use jepsen_like_tests::sim::{Scenario, Sim, WorldOptions};

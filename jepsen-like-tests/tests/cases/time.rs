@@ -1,4 +1,4 @@
-//! Case 37: the leader's clock jumps by 11 seconds forward or back every 5 seconds.
+//! The leader's clock jumps by 11 seconds forward or back every 5 seconds.
 
 use std::time::Duration;
 

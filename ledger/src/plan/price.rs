@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn case_109_tokens_written_to_the_cache_have_their_own_price() {
+    fn tokens_written_to_the_cache_have_their_own_price() {
         let written =
             Price { input: 2_500_000, output: 10_000_000, cache_write: 3_125_000, ..Price::default() };
         let tokens = TokenClasses { input: 1_000, cache_write: 9_000, output: 20, ..TokenClasses::default() };

@@ -82,7 +82,7 @@ fn reasons(outcome: &Outcome) -> Vec<Option<Reason>> {
 const HUNDRED: &str = "  l: { unit: tokens, scope: global, bucket: { amount: 100, per: 1m } }\n";
 
 #[test]
-fn case_1_five_reserves_on_a_bucket_of_100() {
+fn five_reserves_on_a_bucket_of_100() {
     let mut writer = Writer::new(HUNDRED);
     for (number, amount) in [58, 80, 175, 175, 175].into_iter().enumerate() {
         writer.reserve(u32::try_from(number).unwrap(), tokens(amount));
@@ -92,7 +92,7 @@ fn case_1_five_reserves_on_a_bucket_of_100() {
 }
 
 #[test]
-fn case_3_180_requests_on_a_limit_of_100() {
+fn requests_on_a_limit_of_100() {
     let mut writer =
         Writer::new("  l: { unit: requests, scope: global, period: { limit: 100, every: month } }\n");
     (0..180).for_each(|number| writer.reserve(number, Amounts::NONE));
@@ -100,7 +100,7 @@ fn case_3_180_requests_on_a_limit_of_100() {
 }
 
 #[test]
-fn case_4_twenty_estimates_of_100_on_1000() {
+fn twenty_estimates_of_100_on_1000() {
     let mut writer =
         Writer::new("  l: { unit: tokens, scope: global, period: { limit: 1000, every: day } }\n");
     (0..20).for_each(|number| writer.reserve(number, tokens(100)));
@@ -110,7 +110,7 @@ fn case_4_twenty_estimates_of_100_on_1000() {
 }
 
 #[test]
-fn case_13_granted_up_to_what_there_is() {
+fn granted_up_to_what_there_is() {
     let mut writer =
         Writer::new("  l: { unit: tokens, scope: global, period: { limit: 100, every: day } }\n");
     writer.reserve(0, tokens(50));
@@ -125,7 +125,7 @@ fn case_13_granted_up_to_what_there_is() {
 }
 
 #[test]
-fn case_24_an_overrun_is_repaid_before_anything_is_admitted() {
+fn an_overrun_is_repaid_before_anything_is_admitted() {
     let mut writer =
         Writer::new("  l: { unit: tokens, scope: global, bucket: { amount: 1, per: 1s, burst: 1505 } }\n");
     writer.reserve(0, tokens(1505));
@@ -142,7 +142,7 @@ fn case_24_an_overrun_is_repaid_before_anything_is_admitted() {
 }
 
 #[test]
-fn case_36_a_bucket_has_no_boundary_to_burst_over() {
+fn a_bucket_has_no_boundary_to_burst_over() {
     let mut writer =
         Writer::new("  l: { unit: requests, scope: global, bucket: { amount: 10, per: 60s } }\n");
     (0..10).for_each(|number| writer.reserve(number, Amounts::NONE));
@@ -161,7 +161,7 @@ fn case_36_a_bucket_has_no_boundary_to_burst_over() {
 }
 
 #[test]
-fn case_40_debt_is_repaid_by_the_next_grant_or_forgiven() {
+fn debt_is_repaid_by_the_next_grant_or_forgiven() {
     for (carry, available) in [("", 85), (", carry_debt: false", 100)] {
         let limit =
             format!("  l: {{ unit: tokens, scope: global, period: {{ limit: 100, every: day{carry} }} }}\n");
@@ -177,7 +177,7 @@ fn case_40_debt_is_repaid_by_the_next_grant_or_forgiven() {
 }
 
 #[test]
-fn case_45_exactly_250_charges_fit() {
+fn exactly_250_charges_fit() {
     let mut writer =
         Writer::new("  l: { unit: tokens, scope: global, period: { limit: 25_000_000, every: month } }\n");
     for number in 0..250 {

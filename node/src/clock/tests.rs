@@ -96,7 +96,7 @@ fn a_clock_off_the_median_does_not_stamp_and_one_bad_member_does_not_matter() {
 }
 
 #[test]
-fn case_126_the_ledgers_time_decides_between_two_clocks() {
+fn the_ledgers_time_decides_between_two_clocks() {
     run(async {
         for (own_ms, other_ms) in [(0, 8 * HOUR_MS), (8 * HOUR_MS, 0)] {
             let begin_ms = 100 * HOUR_MS;

@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn case_321_only_a_staying_member_that_lacks_nothing_lets_another_go() {
+    fn only_a_staying_member_that_lacks_nothing_lets_another_go() {
         let lacking = |id, rows_missing| Seat { rows_missing, ..voter(id) };
         let risk = |other| seats([lacking(1, 5), lacking(2, 9), other]).rows_at_risk(2);
         assert_eq!((risk(voter(3)), risk(lacking(3, 1))), (None, Some(1)));

@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn case_127_a_line_when_it_begins_and_one_a_minute() {
+    fn a_line_when_it_begins_and_one_a_minute() {
         SimRuntime::with_seed(1).block_on(async {
             let mut trouble = Trouble::<<SimRuntime as AsyncRuntime>::Instant>::new();
             let timeout = Duration::from_secs(2);

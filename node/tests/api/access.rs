@@ -245,7 +245,7 @@ async fn a_stream_without_a_credential_counts_as_long_as_it_is_used() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_210_an_expired_key_is_told_so() {
+async fn an_expired_key_is_told_so() {
     let cluster = Cluster::found(1, closed);
     let admin = with(&cluster, ADMIN).await;
     eventually("the cluster has a leader", async || admin.plans().await.ok()).await;

@@ -68,7 +68,7 @@ async fn booked(client: &Client) -> (u64, u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_201_a_caller_reads_a_gateways_reservation_and_cannot_change_it() {
+async fn a_caller_reads_a_gateways_reservation_and_cannot_change_it() {
     let (_cluster, [_, gateway, acme]) = found().await;
     let id = gateway.as_gateway().reserve(Request::new("acme", "chat").tokens(90)).await.unwrap().detach().id;
     let operation = || "op".parse().unwrap();
@@ -98,7 +98,7 @@ async fn case_201_a_caller_reads_a_gateways_reservation_and_cannot_change_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_202_a_report_is_booked_once_and_its_excess_waits_for_an_operator() {
+async fn a_report_is_booked_once_and_its_excess_waits_for_an_operator() {
     let (_cluster, [admin, gateway, acme]) = found().await;
     // A tenant's key cannot claim that a gateway has measured it.
     let absurd = report(1_000_000);

@@ -218,7 +218,7 @@ fn machines_that_start_with_a_wrong_clock_are_corrected_without_an_operator() {
 }
 
 #[test]
-fn case_126_of_two_known_clocks_the_right_one_is_not_blamed() {
+fn of_two_known_clocks_the_right_one_is_not_blamed() {
     run(12, async {
         let (mut sim, _, leader) = founded(12).await;
         put_acked(&sim, 1).await;

@@ -106,7 +106,7 @@ fn quota(sim: &Sim) -> Vec<QuotaLine> {
     sim.node(sim.leader().unwrap()).unwrap().replica().read(|book| book.quota(&tenant(), None, now_ms))
 }
 
-/// Field case 28: a hold of 26 h, a power loss of all members, and midnight. Settled usage counts in the day of the hold.
+/// A hold of 26 h, a power loss of all members, and midnight. Settled usage counts in the day of the hold.
 #[test]
 fn a_long_hold_survives_a_restart_of_all_and_settles_in_its_own_epoch() {
     for seed in holdfast_seeds::below(4) {
@@ -160,7 +160,7 @@ fn a_long_hold_survives_a_restart_of_all_and_settles_in_its_own_epoch() {
     }
 }
 
-/// Field case 33 and similar ones: days of 23 and 25 hours, zones with half-hour offsets and half-hour shifts, and months
+/// Days of 23 and 25 hours, zones with half-hour offsets and half-hour shifts, and months
 /// and weeks with an anchor. The test makes reservations at the start of each epoch and a minute before its end.
 #[test]
 fn epochs_of_zones_and_anchors_end_when_their_calendars_say() {

@@ -238,7 +238,7 @@ fn growing_to_five_and_back_under_load_loses_nothing() {
 
 /// A limit of 10 an hour, 4 of them used. Then every node is replaced, one after the other. Of 10 more requests, 6 are admitted.
 #[test]
-fn case_048_a_limit_survives_the_replacement_of_every_node() {
+fn a_limit_survives_the_replacement_of_every_node() {
     run(48, async {
         let (mut sim, _, _) = founded(48).await;
         publish(&sim, "  hourly: { scope: tenant, unit: tokens, period: { limit: 10, every: 1h } }\n").await;

@@ -244,7 +244,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn case_131_a_refusal_by_a_freeze_blames_no_limit() {
+    fn a_refusal_by_a_freeze_blames_no_limit() {
         let rejection = Rejection {
             generation: 1,
             limit: "tenant-day".parse().unwrap(),

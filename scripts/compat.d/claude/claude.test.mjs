@@ -47,7 +47,7 @@ async function turn(session, prompt = "Go on.", gateway = process.env.GATEWAY) {
   return { status, retries, text: result.result, session: result.session_id };
 }
 
-test("case 233: a session uses a tool, compacts, spends the end of its budget, and goes on after a raise", async () => {
+test("a session uses a tool, compacts, spends the end of its budget, and goes on after a raise", async () => {
   const provider = await startProvider(answer);
   writeFileSync(NOTE, "kingfisher");
   const { status, text, session } = await turn(undefined, "Read the note.");

@@ -58,7 +58,7 @@ async function turn(session, prompt = "Go on.") {
   return { status, retries, text, session: events.find(({ type }) => type === "thread.started").thread_id };
 }
 
-test("case 232: a session uses a tool, compacts, spends the end of its budget, and goes on after a raise", async () => {
+test("a session uses a tool, compacts, spends the end of its budget, and goes on after a raise", async () => {
   const provider = await startProvider(answer);
   configure(`openai_base_url = "${GATEWAY}/v1"\n`);
   const { status, retries, text, session } = await turn(undefined, "Compute it.");

@@ -156,7 +156,7 @@ def as_of_0_3_0(database: Database, table: str) -> None:
                      ALTER TABLE {table} DROP adjusted, DROP adjusted_unit, DROP free_attempts""")
 
 
-def test_case_307_the_view_mends_a_table_that_has_adjustments_as_cost(database: Database) -> None:
+def test_the_view_mends_a_table_that_has_adjustments_as_cost(database: Database) -> None:
     as_of_0_3_0(database, "earlier")
     holdfast("adjust", "money", "--tenant", "web", "--correct", "0.50 USD", "--reason", "a refund")
     assert database.export("earlier")["rows"] > 0
@@ -209,7 +209,7 @@ def test_tls_checks_what_its_mode_says(database: Database) -> None:
 
 
 @pytest.mark.parametrize("protocol", ["TLSv1.2", "TLSv1.3"])
-def test_case_329_certificates_without_extensions(database: Database, protocol: str) -> None:
+def test_certificates_without_extensions(database: Database, protocol: str) -> None:
     """As PostgreSQL's manual makes them. Before OpenSSL 3.2, they are of X.509 version 1."""
     own = database.folder / "own"
 
@@ -254,7 +254,7 @@ def test_case_329_certificates_without_extensions(database: Database, protocol: 
         database.start()
 
 
-def test_case_328_exports_share_one_connection_of_pgbouncer(database: Database) -> None:
+def test_exports_share_one_connection_of_pgbouncer(database: Database) -> None:
     folder = database.folder
     (folder / "users").write_text('"postgres" ""\n')
     (folder / "bouncer.ini").write_text(f"""[databases]
@@ -281,7 +281,7 @@ default_pool_size = 1
     assert database.last("pooled") == last_of_the_record()
 
 
-def test_case_326_the_view_counts_each_request_once_after_a_restore(database: Database, start: Start, tmp_path: Path) -> None:
+def test_the_view_counts_each_request_once_after_a_restore(database: Database, start: Start, tmp_path: Path) -> None:
     held = {cluster: {name: hold_port() for name in ("client", "peer", "http")} for cluster in ("old", "new")}
 
     def config(cluster: str) -> str:

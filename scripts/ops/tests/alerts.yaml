@@ -96,7 +96,7 @@ tests:
           - { labels: '{alertname="HoldfastMemberGone"}', value: 1 }
           - { labels: '{alertname="HoldfastNoQuorum"}', value: 1 }
 
-  # Case 244: all nodes are down for 100 minutes.
+  # All nodes are down for 100 minutes.
   - interval: 1m
     input_series:
       - { series: 'up{job="holdfast-gateway", instance="g"}', values: "1x300" }
@@ -116,7 +116,7 @@ tests:
         expr: count by (alertname) (ALERTS{alertstate="firing"})
         exp_samples: []
 
-  # Case 244: all nodes of one cluster leave service discovery, and another cluster is well.
+  # All nodes of one cluster leave service discovery, and another cluster is well.
   - interval: 1m
     input_series:
       - { series: 'up{job="holdfast-gateway", instance="g"}', values: "1x300" }
@@ -138,7 +138,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="HoldfastAllNodesDown"}', value: 1 }
 
-  # Case 244: Prometheus has never seen a node or a gateway.
+  # Prometheus has never seen a node or a gateway.
   - interval: 1m
     input_series: []
     promql_expr_test:
@@ -148,7 +148,7 @@ tests:
           - { labels: '{alertname="HoldfastAllNodesDown"}', value: 1 }
           - { labels: '{alertname="HoldfastGatewaysMissing"}', value: 1 }
 
-  # Case 244: a member stays dead, and its target is gone. A node that waits to join hides nothing. After 90 minutes the member is removed,
+  # A member stays dead, and its target is gone. A node that waits to join hides nothing. After 90 minutes the member is removed,
   # which only the leader knows yet.
   - interval: 1m
     input_series:
@@ -214,7 +214,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="HoldfastMemberGone"}', value: 1 }
 
-  # Case 244: a gateway stays dead, until it is retired after 90 minutes. Then the other one dies, and at last leaves service discovery.
+  # A gateway stays dead, until it is retired after 90 minutes. Then the other one dies, and at last leaves service discovery.
   - interval: 1m
     input_series:
       - { series: 'holdfast_has_leader{job="holdfast", instance="a"}', values: "1x300" }
@@ -239,7 +239,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="HoldfastGatewaysMissing"}', value: 1 }
 
-  # Case 244: there never was a backup.
+  # There never was a backup.
   - interval: 1m
     input_series:
       - { series: 'holdfast_backup_interval_seconds{job="holdfast", instance="a"}', values: "0x300" }

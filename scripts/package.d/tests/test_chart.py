@@ -87,7 +87,7 @@ def check_values():
 
 
 def check_extras():
-    """Field case 361: further variables and volumes come after the chart's own, in each container of their component only."""
+    """Further variables and volumes come after the chart's own, in each container of their component only."""
     base = {"backups": {"volume": {"emptyDir": {}}, "restore": "a.backup"}, "gateway": {"keepDeployment": True}}
     extras = {
         key: {
@@ -197,7 +197,7 @@ def used(release):
 
 
 def update_the_gateway(release, key, stand_in):
-    """Field case 247: the next pod settles a background response that the one before has begun."""
+    """The next pod settles a background response that the one before has begun."""
     slow = {"input": "Hello", "background": True, "metadata": {"stand_in_tokens_per_s": "10"}}
     assert post(release.pods[GATEWAY], key, slow)["status"] == "queued"
     stand_in.send_signal(signal.SIGSTOP)

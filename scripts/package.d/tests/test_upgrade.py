@@ -1,5 +1,5 @@
-"""`helm upgrade` from the chart of each release keeps gateways serving (field case 304), stops no node while another is down, and says
-how volumes grow (field case 361). Helm is real; its cluster is cluster.py."""
+"""`helm upgrade` from the chart of each release keeps gateways serving, stops no node while another is down, and says
+how volumes grow. Helm is real; its cluster is cluster.py."""
 
 import contextlib
 import copy

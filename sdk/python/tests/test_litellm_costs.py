@@ -176,7 +176,7 @@ def rows(cluster: Cluster, team: str, count: int) -> list[int]:
 
 
 @pytest.mark.parametrize("team", CALLS)
-def test_case_237_litellms_cost_is_booked(
+def test_litellms_cost_is_booked(
     proxy: str, cluster: Cluster, provider: Provider, team: str
 ) -> None:
     path, request, micros = CALLS[team]
@@ -191,19 +191,19 @@ def test_case_237_litellms_cost_is_booked(
     assert len(provider.asked) == asked
 
 
-def test_case_237_litellm_holds_the_price_of_pictures(proxy: str, cluster: Cluster) -> None:
+def test_litellm_holds_the_price_of_pictures(proxy: str, cluster: Cluster) -> None:
     with holdfast.Client(cluster.url) as client:
         client.report("poor", "other", micros=1_000_000_000 - 79_999)
     path, request, _ = CALLS["images"]
     assert ask(proxy, "poor", path, **request).status_code == 429
 
 
-def test_case_237_litellm_passes_an_error_through_for_nothing(proxy: str, cluster: Cluster) -> None:
+def test_litellm_passes_an_error_through_for_nothing(proxy: str, cluster: Cluster) -> None:
     assert ask(proxy, "wrong", "/anthropic/v1/unknown", json=HELLO).status_code == 400
     assert rows(cluster, "wrong", 1) == [0]
 
 
-def test_case_237_litellms_cost_of_a_batch_is_booked_once(proxy: str, cluster: Cluster, start: Start) -> None:
+def test_litellms_cost_of_a_batch_is_booked_once(proxy: str, cluster: Cluster, start: Start) -> None:
     batch = {name: BATCH[name] for name in ("endpoint", "input_file_id", "completion_window")}
     assert ask(proxy, "batch", "/v1/batches", json=batch).is_success
     assert rows(cluster, "batch", 1) == [0]
@@ -218,7 +218,7 @@ def test_case_237_litellms_cost_of_a_batch_is_booked_once(proxy: str, cluster: C
         assert rows(cluster, "batch", 3) == [0, 75_000, micros]
 
 
-def test_case_237_litellms_cost_of_a_background_response_corrects_its_estimate(
+def test_litellms_cost_of_a_background_response_corrects_its_estimate(
     proxy: str, cluster: Cluster
 ) -> None:
     made = ask(proxy, "later", "/v1/responses", json={"model": "mini", "input": "Hello", "background": True})

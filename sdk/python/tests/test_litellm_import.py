@@ -89,7 +89,7 @@ def imported(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Cluster
 
 
 def test_each_imported_budget_binds(imported: tuple[Cluster, str]) -> None:
-    """With case 238: the budget of a member binds its two keys together."""
+    """The budget of a member binds its two keys together."""
     cluster, proxy = imported
     answers = 0
 

@@ -265,7 +265,7 @@ fn a_file_is_read_as_editors_save_it() {
 }
 
 #[test]
-fn case_138_utf_16_is_read_and_another_encoding_is_named() {
+fn utf_16_is_read_and_another_encoding_is_named() {
     let utf16 =
         |bytes: fn(u16) -> [u8; 2], text: &str| -> Vec<u8> { text.encode_utf16().flat_map(bytes).collect() };
     let clean: Shop = load(CLEAN, [], []).unwrap();

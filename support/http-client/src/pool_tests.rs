@@ -85,7 +85,7 @@ async fn an_answer_that_is_dropped_or_broken_ends_its_connection() {
 }
 
 #[tokio::test]
-async fn case_235_a_connection_that_was_idle_for_long_gets_no_request() {
+async fn a_connection_that_was_idle_for_long_gets_no_request() {
     let (listener, pool) = server().await;
     let (mut first, _) = join!(accept(&listener, WHOLE), get(&pool));
     tokio::time::pause();
@@ -99,7 +99,7 @@ async fn case_235_a_connection_that_was_idle_for_long_gets_no_request() {
 }
 
 #[tokio::test]
-async fn case_235_a_request_that_meets_the_end_of_an_idle_connection_is_sent_again() {
+async fn a_request_that_meets_the_end_of_an_idle_connection_is_sent_again() {
     for ends_first in [false, true] {
         let (listener, mut pool) = server().await;
         pool.connector.reset_delay = Duration::from_secs(30);

@@ -73,7 +73,7 @@ fn assert_has(text: &str, parts: &[&str]) {
 }
 
 #[test]
-fn case_239_names_of_ones_own_become_aliases() {
+fn names_of_ones_own_become_aliases() {
     let (imported, ..) = run(CONFIG, &json!({}));
     let document = &imported.upstreams.document;
     let config: GatewayConfig = toml::from_str(document).unwrap();
@@ -110,7 +110,7 @@ fn case_239_names_of_ones_own_become_aliases() {
 }
 
 #[test]
-fn case_239_lists_of_models_bind_the_same_callers() {
+fn lists_of_models_bind_the_same_callers() {
     let member = json!({"user_id": "kim", "litellm_budget_table": {"allowed_models": ["gpt-9-mini"]}});
     let (imported, plan, notes) = run(
         CONFIG,

@@ -285,7 +285,7 @@ fn random_exports_become_valid_plans_and_rows() {
 }
 
 #[test]
-fn case_359_settings_that_change_requests_or_costs_get_a_note() {
+fn settings_that_change_requests_or_costs_get_a_note() {
     let config = "model_list:
   - model_name: smart
     litellm_params: { model: gpt-5, api_key: os.environ/KEY, reasoning_effort: high, input_cost_per_token: 0.000005, output_cost_per_token: 0.00003 }
@@ -301,7 +301,7 @@ general_settings:
 }
 
 #[test]
-fn cases_422_and_423_spending_counts_on_default_budgets_and_is_no_debt() {
+fn spending_counts_on_default_budgets_and_is_no_debt() {
     let members = json!([{"user_id": "ada", "spend": 18}, {"user_id": "bo", "spend": 2, "litellm_budget_table": {"rpm_limit": 5}}]);
     let default =
         json!({"max_budget": 20, "budget_duration": "1mo", "budget_reset_at": "2030-01-01T00:00:00Z"});
@@ -335,7 +335,7 @@ fn cases_422_and_423_spending_counts_on_default_budgets_and_is_no_debt() {
 }
 
 #[test]
-fn case_424_a_full_page_of_customers_gets_a_note() {
+fn a_full_page_of_customers_gets_a_note() {
     for (count, notes) in [(49, &[][..]), (50, &["&page=2"]), (100, &["&page=2"]), (101, &[])] {
         let customers: Value = (0..count).map(|number| json!({"user_id": format!("c{number}")})).collect();
         Outcome::of(NO_MODELS, &json!({"end_users": customers})).assert_notes(notes);

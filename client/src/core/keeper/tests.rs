@@ -501,7 +501,7 @@ fn a_subject_that_needs_other_units_gets_a_new_shard_at_once() {
 }
 
 #[test]
-fn case_214_a_shard_that_gave_way_stays_smaller_for_one_ttl() {
+fn a_shard_that_gave_way_stays_smaller_for_one_ttl() {
     // Columns: what the ledger gave. Expected: what is asked for in its place.
     for (has, half) in [(50, Some(25)), (1, None)] {
         let mut world = World::new(1, Amounts::NONE);

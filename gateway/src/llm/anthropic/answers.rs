@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn case_110_every_kind_of_block_counts_when_the_stream_breaks() {
+    fn every_kind_of_block_counts_when_the_stream_breaks() {
         let begin = |block: Value| {
             json!({"type": "content_block_start", "index": 0, "content_block": block}).to_string()
         };

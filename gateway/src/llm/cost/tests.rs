@@ -63,7 +63,7 @@ fn marks(bill: &Bill) -> Vec<&str> {
 }
 
 #[test]
-fn case_221_the_name_in_the_answer_finds_its_price() {
+fn the_name_in_the_answer_finds_its_price() {
     for (request, answered, wanted) in [
         (json!({"model": "small"}), "big", 7_500),
         (json!({"model": "small"}), "big-2026-01-31", 7_500),
@@ -83,7 +83,7 @@ fn case_221_the_name_in_the_answer_finds_its_price() {
 }
 
 #[test]
-fn case_222_each_attempt_has_the_price_of_its_model() {
+fn each_attempt_has_the_price_of_its_model() {
     let entry = |kind: &str, model: Option<&str>, input: u64, output: u64| json!({"type": kind, "model": model, "input_tokens": input, "output_tokens": output});
     let own = entry("message", Some("small"), 1_000, 100);
     for (iterations, wanted) in [
@@ -114,7 +114,7 @@ fn case_222_each_attempt_has_the_price_of_its_model() {
 }
 
 #[test]
-fn case_223_options_of_the_answer_count_and_those_of_the_request_only_upwards() {
+fn options_of_the_answer_count_and_those_of_the_request_only_upwards() {
     assert_eq!(cost(json!({"speed": "fast", "inference_geo": "us", "service_tier": "standard"})), 9_900);
     for (asked, answered, wanted) in [
         ("priority", Some("default"), 1_500),
@@ -134,7 +134,7 @@ fn case_223_options_of_the_answer_count_and_those_of_the_request_only_upwards() 
 }
 
 #[test]
-fn case_224_fees_are_found_wherever_providers_count_them() {
+fn fees_are_found_wherever_providers_count_them() {
     for searches in [
         json!({"server_tool_use": {"web_search_requests": 5, "web_fetch_requests": 0}}),
         json!({"num_search_queries": 5}),
@@ -166,7 +166,7 @@ fn case_224_fees_are_found_wherever_providers_count_them() {
 }
 
 #[test]
-fn case_225_the_picture_tool_has_the_price_of_its_model() {
+fn the_picture_tool_has_the_price_of_its_model() {
     let mut answer = json!({"output": [{"type": "image_generation_call"}], "usage": usage(json!({}))});
     assert_eq!(bill(json!({}), answer.clone()).cost(), 41_500);
     answer["tool_usage"] =

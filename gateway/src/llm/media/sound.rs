@@ -424,13 +424,13 @@ mod tests {
     }
 
     #[test]
-    fn case_408_a_part_of_a_recording_counts_from_its_own_start() {
+    fn a_part_of_a_recording_counts_from_its_own_start() {
         assert_eq!(parts().iter().map(|file| seconds_of(file)).collect::<Vec<_>>(), [Some(30); 5]);
         assert_eq!(seconds_of(&parts()[4][..42]), Some(1), "a FLAC file without frames");
     }
 
     #[test]
-    fn case_316_a_recording_without_a_length_in_its_head_is_measured() {
+    fn a_recording_without_a_length_in_its_head_is_measured() {
         assert_eq!(streamed().iter().map(|file| seconds_of(file)).collect::<Vec<_>>(), [Some(7); 3]);
     }
 

@@ -296,7 +296,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn case_111_only_answers_about_a_response_settle_it() {
+    fn only_answers_about_a_response_settle_it() {
         let is_about = |asked: &str| names(&asked.parse().unwrap(), "resp_1");
         for asked in
             ["/v1/responses/resp_1", "/v1/responses/resp_1/cancel", "/v1/responses/resp_1?stream=true"]
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn case_111_a_stream_without_usage_settles_nothing() {
+    fn a_stream_without_usage_settles_nothing() {
         let asked: Uri = "/v1/responses/resp_1?stream=true&starting_after=9".parse().unwrap();
         let ended = |end: &str| {
             let mut seen = Seen::default();

@@ -252,7 +252,7 @@ mod tests {
 
     /// Otherwise its reservation would stay open for ever.
     #[tokio::test]
-    async fn case_111_the_gateway_gives_up_a_response_that_does_not_end() {
+    async fn the_gateway_gives_up_a_response_that_does_not_end() {
         let silent = holdfast_ports::HeldPort::refusing().unwrap();
         let url = format!("http://{}", silent.address());
         let upstream = Upstream::new(0, &config::Upstream { url, ..Default::default() }).unwrap();

@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn case_231_each_model_is_logged_but_no_flood_of_them() {
+    fn each_model_is_logged_but_no_flood_of_them() {
         let notices = Notices::default();
         assert_eq!(["a", "b", "a"].map(|model| notices.is_due("unknown_price", model)), [true, true, false]);
         let lines = (0..10_000).filter(|model| notices.is_due("unknown_price", &model.to_string())).count();

@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn case_132_paths_of_stored_objects_need_a_tag() {
+    fn paths_of_stored_objects_need_a_tag() {
         let acme = ids("acme");
         let (response, item) = (tagged(&acme, "resp_1"), tagged(&acme, "msg_1"));
         let address =
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn case_132_a_request_gets_the_ids_of_the_provider() {
+    fn a_request_gets_the_ids_of_the_provider() {
         let acme = ids("acme");
         let claim = |value: Value| {
             let mut body = Body::parse(value.to_string().as_bytes()).unwrap();
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn case_132_a_conversation_goes_on_after_the_secret_has_changed() {
+    fn a_conversation_goes_on_after_the_secret_has_changed() {
         let (acme, before) = (ids("acme"), ids_with(None, "acme"));
         let claim = |item: Value| {
             let mut body = Body::parse(json!({"input": [item]}).to_string().as_bytes()).unwrap();
@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn case_132_what_callers_have_written_stays() {
+    fn what_callers_have_written_stays() {
         let found = json!({"results": [{"attributes": {"id": "7"}}], "arguments": {"id": "8"}}).to_string();
         assert_eq!(ids("acme").tagged(found.clone().into()), found);
     }

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn case_132_only_ids_change_in_any_json() {
+    fn only_ids_change_in_any_json() {
         let mut random = ChaCha8Rng::seed_from_u64(132);
         for round in 0..5_000 {
             let value = any_value(&mut random, 4);

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn case_132_an_id_belongs_to_one_tenant() {
+    fn an_id_belongs_to_one_tenant() {
         let (acme, beta) = (tags(&[""], "acme"), tags(&[""], "beta"));
         let id = acme.add_to("resp_1").unwrap();
         // Callers keep such ids, so a tag never changes.
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn case_336_no_digit_of_a_users_tag_can_be_changed() {
+    fn no_digit_of_a_users_tag_can_be_changed() {
         let of = |user: &str| {
             let owner = Some(Owner::of(&"acme".parse().unwrap(), &user.parse().unwrap()));
             Tags { caller: owner, owner, ..tags(&[""], "acme") }

@@ -30,7 +30,7 @@ async fn assert_read_only(door: &Door, who: &str, id: ReservationId) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_201_a_caller_cannot_end_what_a_gateway_runs() {
+async fn a_caller_cannot_end_what_a_gateway_runs() {
     let world = World::new(&plan("", TOKENS)).await;
     let (one, other) = (world.door("a", |_| {}).await, world.door("b", |_| {}).await);
     let (running, id) = stream(&one, "acme/kim").await;
@@ -57,7 +57,7 @@ async fn case_201_a_caller_cannot_end_what_a_gateway_runs() {
 /// A gateway that is cut off admits the id of another gateway's request from its shard. When it has the ledger again, it ends
 /// what is held there under the id.
 #[tokio::test(flavor = "multi_thread")]
-async fn case_201_nor_by_way_of_a_shard() {
+async fn nor_by_way_of_a_shard() {
     let (world, relay) = Relay::world(&plan(ROUTE, POOL)).await;
     let door = world
         .door("a", |config| {

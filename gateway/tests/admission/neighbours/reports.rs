@@ -16,7 +16,7 @@ use crate::world::{Door, World, plan};
 const SMALL: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 1000, every: lifetime } }\n";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_202_an_absurd_report_closes_no_shared_limit() {
+async fn an_absurd_report_closes_no_shared_limit() {
     let world = World::new(include_str!("../../../../scripts/plans/three-level.yaml")).await;
     let door = world.door("a", |_| {}).await;
     for (user, used) in [("kim", json!({"tokens": 1_798_261_032})), ("lee", json!({"requests": 5_000_000}))] {
@@ -33,7 +33,7 @@ async fn case_202_an_absurd_report_closes_no_shared_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_202_nor_does_an_overrun_on_a_shard() {
+async fn nor_does_an_overrun_on_a_shard() {
     let route = "    on_unavailable: shard
     execution_max: { tokens: 1000 }
     emergency: { per_gateway_max: { requests: 10, tokens: 1000 }, total_max: { requests: 20, tokens: 2000 } }
@@ -77,7 +77,7 @@ async fn case_202_nor_does_an_overrun_on_a_shard() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_203_a_report_at_two_gateways_at_once_is_booked_once() {
+async fn a_report_at_two_gateways_at_once_is_booked_once() {
     let rate = "  rate: { scope: tenant, unit: requests, bucket: { amount: 1, per: 1h, burst: 1 } }\n";
     let world = World::new(&plan("", &format!("{SMALL}{rate}"))).await;
     let (one, other) = (world.door("a", |_| {}).await, world.door("b", |_| {}).await);
@@ -94,7 +94,7 @@ async fn case_203_a_report_at_two_gateways_at_once_is_booked_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_204_a_breach_freezes_also_if_a_limit_is_empty() {
+async fn a_breach_freezes_also_if_a_limit_is_empty() {
     let limits = "  rate: { scope: tenant, unit: tokens, bucket: { amount: 10, per: 1h, burst: 10 } }\n";
     let world = World::new(&plan("    execution_max: { tokens: 1000 }\n", limits)).await;
     let door = world.door("a", |_| {}).await;
@@ -105,7 +105,7 @@ async fn case_204_a_breach_freezes_also_if_a_limit_is_empty() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_205_no_report_waits_behind_those_of_another_tenant() {
+async fn no_report_waits_behind_those_of_another_tenant() {
     let of_user = "  user: { scope: user, unit: tokens, period: { limit: 1000, every: lifetime } }\n";
     let world = World::new(&plan("", &format!("{SMALL}{of_user}"))).await;
     let door = world.door("a", |_| {}).await;

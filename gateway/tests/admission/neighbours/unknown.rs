@@ -15,7 +15,7 @@ fn three_slots() -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_215_an_estimate_is_accepted_after_the_deadline() {
+async fn an_estimate_is_accepted_after_the_deadline() {
     let (world, relay) = Relay::world(&three_slots()).await;
     let door = world.door("a", |config| config.endpoints = vec![relay.address.clone()]).await;
     let (running, id) = stream(&door, "acme").await;
@@ -35,7 +35,7 @@ async fn case_215_an_estimate_is_accepted_after_the_deadline() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_216_the_slots_of_a_lost_gateway_return() {
+async fn the_slots_of_a_lost_gateway_return() {
     let world = World::new(&three_slots()).await;
     let (lost, other) = (world.door("a", |_| {}).await, world.door("b", |_| {}).await);
     let _running = [stream(&lost, "acme").await, stream(&lost, "acme").await, stream(&lost, "acme").await];

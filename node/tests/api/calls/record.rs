@@ -225,7 +225,7 @@ async fn rows_that_are_gone_or_lost_are_an_error_and_no_shorter_answer() {
         let status = client.record_status().await.ok();
         let status = status.filter(|status| status.first_kept > 1 && status.bytes <= 1 << 20)?;
         let after = Some(v1::UsageCursor { record: status.record, number: 1 });
-        // Case 323: a range with only an end.
+        // A range with only an end.
         let until = Some(v1::UsageSelection { until_ms: status.first_at_ms, ..Default::default() });
         let errors = [
             rows(&client, v1::ListUsageRequest { after, ..Default::default() }).await.err(),

@@ -75,7 +75,7 @@ async fn an_answer_brings_what_is_left_after_it_if_that_is_wanted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn case_206_an_answer_has_its_own_lines_however_many_models_its_tenant_has() {
+async fn an_answer_has_its_own_lines_however_many_models_its_tenant_has() {
     const PLAN: &str = "
 schema: admissionBudget.v1
 routes:
@@ -113,7 +113,7 @@ limits:
     let mut quotas = v1::quotas_client::QuotasClient::new(cluster.channel(leader));
     let part = quotas.get_quota(ask).await.unwrap().into_inner();
     let room = holdfast_proto::limits::MESSAGE_BYTES_MAX - prost::Message::encoded_len(&part);
-    assert!(room < 100_000, "case 303: lines are left out although {room} bytes are free");
+    assert!(room < 100_000, "lines are left out although {room} bytes are free");
     let rest = plain.quota_page("acme", None, &part.next).await.unwrap();
     let sent: std::collections::HashSet<_> =
         part.lines.iter().map(|line| (&line.limit_id, &line.model)).collect();

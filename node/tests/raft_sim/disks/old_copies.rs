@@ -1,4 +1,4 @@
-//! Disks that were put back to an older copy (field case 125), and power losses, which must never look like that.
+//! Disks that were put back to an older copy, and power losses, which must never look like that.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -118,7 +118,7 @@ fn lacks(sim: &Sim, node: u64) -> Option<u64> {
 }
 
 #[test]
-fn case_125_the_disk_is_put_back_and_then_the_leader_dies() {
+fn the_disk_is_put_back_and_then_the_leader_dies() {
     for seed in holdfast_seeds::below(5) {
         run(seed, async move {
             let mut restored = Restored::new(seed).await;
@@ -133,7 +133,7 @@ fn case_125_the_disk_is_put_back_and_then_the_leader_dies() {
 }
 
 #[test]
-fn case_125_the_leader_dies_and_then_the_disk_is_put_back() {
+fn the_leader_dies_and_then_the_disk_is_put_back() {
     for seed in holdfast_seeds::below(5) {
         run(seed, async move {
             let mut restored = Restored::new(seed).await;
@@ -158,7 +158,7 @@ fn case_125_the_leader_dies_and_then_the_disk_is_put_back() {
 }
 
 #[test]
-fn case_125_the_leader_sends_the_rest_to_an_older_copy() {
+fn the_leader_sends_the_rest_to_an_older_copy() {
     for seed in holdfast_seeds::below(5) {
         run(seed, async move {
             let mut restored = Restored::new(seed).await;

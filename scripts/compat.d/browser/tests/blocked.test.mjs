@@ -41,7 +41,7 @@ after(async () => {
 
 const setLimit = (limit, amount, ...subject) => cluster.holdfast("limit", "set", limit, amount, ...subject);
 
-test("case 342: she sees first that her key is blocked, and her lead's button unblocks her", async () => {
+test("she sees first that her key is blocked, and her lead's button unblocks her", async () => {
   await setLimit("key-month", "2.003 USD", "--tenant", "web", "--label", "key=laptop");
   assert.equal((await chat(cluster.gateway, key, DOLLAR)).status, 429);
   await ada.awaits("mine", "Mine", "Your requests are refused now");
@@ -60,7 +60,7 @@ test("case 342: she sees first that her key is blocked, and her lead's button un
   await ada.inspects("no longer blocked");
 });
 
-test("case 342: her department's limit is named without its amounts, and her lead gets no button", async () => {
+test("her department's limit is named without its amounts, and her lead gets no button", async () => {
   await setLimit("department-month", "1.77 USD", "--label", "department=engineering");
   await ada.awaits("mine", "Mine", /department-month is .* Only an operator can raise/);
   assert.equal(await ada.page.getByText("1.77").count(), 0);
@@ -70,7 +70,7 @@ test("case 342: her department's limit is named without its amounts, and her lea
   await setLimit("department-month", "900 USD", "--label", "department=engineering");
 });
 
-test("case 343: the check beside a refused run asks about that run", async () => {
+test("the check beside a refused run asks about that run", async () => {
   await setLimit("run-cap", "2.003 USD", "--tenant", "web", "--label", "run=night");
   assert.equal((await chat(cluster.gateway, key, 100, { headers: { "x-run-id": "later" } })).status, 200);
   assert.equal((await chat(cluster.gateway, key, DOLLAR, { headers: { "x-run-id": "night" } })).status, 429);
@@ -81,7 +81,7 @@ test("case 343: the check beside a refused run asks about that run", async () =>
   await ada.inspects("a refused run");
 });
 
-test("case 349: an amount that would block somebody needs a second button", async () => {
+test("an amount that would block somebody needs a second button", async () => {
   await lena.open("subject?tenant=web&user=ada", "ada");
   await lena.press("Raise person-month of ada");
   await lena.find("textbox", "New amount (USD)").fill("5.000");
@@ -97,7 +97,7 @@ test("case 349: an amount that would block somebody needs a second button", asyn
   await setLimit("person-month", "68 USD", "--tenant", "web", "--user", "ada");
 });
 
-test("case 344: the overview has a team without a department, a model without a price, and a provider that fails", async () => {
+test("the overview has a team without a department, a model without a price, and a provider that fails", async () => {
   const { secret } = await cluster.holdfast("key", "create", "first", "--tenant", "newcomers");
   assert.equal((await chat(cluster.gateway, secret, 100)).status, 400);
   assert.equal((await chat(cluster.gateway, key, 100, { model: "brand-new" })).status, 400);

@@ -108,7 +108,7 @@ test("an observer exports the month, and can change nothing", async () => {
   await fin.press("Export");
   const [download] = await Promise.all([fin.page.waitForEvent("download"), fin.press("Download")]);
   const file = readFileSync(await download.path(), "utf8");
-  assert.ok(file.startsWith("\uFEFFrecord,"), "case 320: Excel needs a byte order mark");
+  assert.ok(file.startsWith("\uFEFFrecord,"), "Excel needs a byte order mark");
   const [titles, ...rows] = file.trim().split("\r\n").map((line) => line.split(","));
   const column = (title) => rows.map((row) => row[titles.findIndex((one) => one.replaceAll('"', "") === title)]);
   assert.deepEqual(column("user"), ['"ada"', '"ada"', '"ada"']);

@@ -56,7 +56,7 @@ async function isRefused(secret, words) {
   for (const url of cluster.gateways) await eventually(async () => assert.match((await chat(url, secret, 20)).error.message, words));
 }
 
-test("cases 338 and 339: he joins, and makes his first key after his token has expired", async () => {
+test("he joins, and makes his first key after his token has expired", async () => {
   await (await signedIn("lena", "", "Mine")).leaves();
   mo = await signedIn(MO, "", "Mine");
   const cookies = (await mo.page.context().cookies(front)).filter(({ name }) => name.includes("holdfast"));
@@ -70,7 +70,7 @@ test("cases 338 and 339: he joins, and makes his first key after his token has e
   await mo.awaits("requests", "Requests", /^\$1\.000/);
 });
 
-test("case 341: he is blocked, and his lead finds him by his name and raises his budget", async () => {
+test("he is blocked, and his lead finds him by his name and raises his budget", async () => {
   assert.equal((await chat(front, key, 1.5 * DOLLAR - 100)).status, 200);
   assert.equal((await chat(front, key, DOLLAR)).status, 429);
   await mo.awaits("mine", "Mine", "Your requests are refused now");
@@ -85,7 +85,7 @@ test("case 341: he is blocked, and his lead finds him by his name and raises his
   await lena.leaves();
 });
 
-test("case 333: he changes teams, so his old key stops, and he removes it", async () => {
+test("he changes teams, so his old key stops, and he removes it", async () => {
   people[MO].team = "accounts";
   await (await signedIn(MO, "", "Mine")).leaves();
   await isRefused(key, /not in the team web/);
@@ -123,7 +123,7 @@ test("he leaves: an operator freezes him, and then removes him", async () => {
   await olga.leaves();
 });
 
-test("case 340: a provider that has its claims only in userinfo works too", async (context) => {
+test("a provider that has its claims only in userinfo works too", async (context) => {
   const thin = await startClosedCluster({ identity: { people, hasThinTokens: true } });
   context.after(thin.stop);
   const lena = await signedIn("lena", "", "Mine", thin.gateway);

@@ -302,7 +302,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn case_131_the_plans_tenants_are_listed_unless_a_command_has_set_their_record() {
+    fn the_plans_tenants_are_listed_unless_a_command_has_set_their_record() {
         let plan = "schema: admissionBudget.v1\nroutes:\n  - name: chat\nlimits:\n  \
                     qps: { scope: tenant, unit: requests, bucket: { amount: 5 } }\n\
                     tiers: { big: { limits: { qps: 10 } } }\n\

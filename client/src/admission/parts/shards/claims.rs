@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn case_214_which_shards_are_claimed() {
+    fn which_shards_are_claimed() {
         let singles: Vec<_> = ["t0", "t1", "t2", "t3", "t4", "t5"].map(|tenant| ("a", tenant, 1)).into();
         // Columns: the shards, how many subjects lack slots at "me". Expected: the shards that it claims.
         for (shards, lacks, claimed) in [
