@@ -7,14 +7,14 @@
 //!
 //! # Floors
 //!
-//! A module imports only from the floors below its own. So no door imports another. `tests/floors.rs` checks this.
+//! A module imports only from the floors below its own. So no entry point imports another. `tests/floors.rs` checks this.
 //! All dealings with the ledger are in [`holdfast_client::admission`].
 //!
 //! | floor | |
 //! | --- | --- |
 //! | `serve` | makes the parts, starts, reloads and stops them |
-//! | `http` | the HTTP port: connections, access, and the router that joins two doors |
-//! | `proxy`, `api`, `envoy` | the doors, each with its own state: forwarded requests, the gateway's own paths, Envoy's calls |
+//! | `http` | the HTTP port: connections, access, and the router that joins two entry points |
+//! | `proxy`, `api`, `envoy` | the entry points, each with its own state: forwarded requests, the gateway's own paths, Envoy's calls |
 //! | `identity`, `upstream` | who calls; the servers that requests go to |
 //! | `answer`, `registry` | errors and quota headers; stored work that all gateways know |
 //! | `config`, `metrics`, `review` | what operators set, what they see, and what cannot work in their plans |

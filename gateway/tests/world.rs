@@ -33,7 +33,7 @@ pub struct World {
 }
 
 /// A running gateway.
-pub struct Door {
+pub struct RunningGateway {
     pub address: SocketAddr,
     http: hyper_util::client::legacy::Client<HttpConnector, Full<Bytes>>,
     stop: Option<oneshot::Sender<()>>,
@@ -42,17 +42,17 @@ pub struct Door {
     runtime: Option<Runtime>,
 }
 
-/// Gateways behind a load balancer. Each use as a [`Door`] goes to the next one, beginning with the first.
-pub struct Doors {
-    doors: Vec<Door>,
+/// Gateways behind a load balancer. Each use as a [`RunningGateway`] goes to the next one, beginning with the first.
+pub struct BalancedGateways {
+    gateways: Vec<RunningGateway>,
     turn: AtomicUsize,
 }
 
-impl std::ops::Deref for Doors {
-    type Target = Door;
+impl std::ops::Deref for BalancedGateways {
+    type Target = RunningGateway;
 
-    fn deref(&self) -> &Door {
-        &self.doors[self.turn.fetch_add(1, Ordering::Relaxed) % self.doors.len()]
+    fn deref(&self) -> &RunningGateway {
+        &self.gateways[self.turn.fetch_add(1, Ordering::Relaxed) % self.gateways.len()]
     }
 }
 
@@ -115,14 +115,14 @@ impl World {
     }
 
     /// Starts a gateway with this name and its own journal.
-    pub async fn door(&self, name: &str, adjust: impl FnOnce(&mut GatewayConfig)) -> Door {
+    pub async fn gateway(&self, name: &str, adjust: impl FnOnce(&mut GatewayConfig)) -> RunningGateway {
         self.serve(self.config(name, adjust), None).await.unwrap()
     }
 
     /// Starts the gateways `a` and `b`, which take requests in turn.
-    pub async fn doors(&self, adjust: impl Fn(&mut GatewayConfig)) -> Doors {
-        Doors {
-            doors: vec![self.door("a", &adjust).await, self.door("b", &adjust).await],
+    pub async fn gateways(&self, adjust: impl Fn(&mut GatewayConfig)) -> BalancedGateways {
+        BalancedGateways {
+            gateways: vec![self.gateway("a", &adjust).await, self.gateway("b", &adjust).await],
             turn: AtomicUsize::new(0),
         }
     }
@@ -149,7 +149,7 @@ impl World {
         &self,
         config: GatewayConfig,
         receipts: Option<Arc<dyn OperationReceipts>>,
-    ) -> Option<Door> {
+    ) -> Option<RunningGateway> {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         self.serve_on(runtime, config, receipts).await
@@ -161,19 +161,19 @@ impl World {
         runtime: Runtime,
         config: GatewayConfig,
         receipts: Option<Arc<dyn OperationReceipts>>,
-    ) -> Option<Door> {
+    ) -> Option<RunningGateway> {
         let gateway = runtime.spawn(Gateway::bind(config)).await.unwrap().unwrap();
         let gateway = receipts.into_iter().fold(gateway, Gateway::with_receipts);
         let address = gateway.address().unwrap();
         let (stop, stopped) = oneshot::channel();
         let task = runtime.spawn(gateway.run(async { drop(stopped.await) }));
         let http = hyper_util::client::legacy::Client::builder(TokioExecutor::new()).build_http();
-        let door = Door { address, http, stop: Some(stop), task, runtime: Some(runtime) };
-        let is_ready = eventually("the gateway is ready", async || match door.task.is_finished() {
+        let entry = RunningGateway { address, http, stop: Some(stop), task, runtime: Some(runtime) };
+        let is_ready = eventually("the gateway is ready", async || match entry.task.is_finished() {
             true => Some(false),
-            false => door.is_ready().await.then_some(true),
+            false => entry.is_ready().await.then_some(true),
         });
-        is_ready.await.then_some(door)
+        is_ready.await.then_some(entry)
     }
 
     /// The quota line of a limit, from the ledger.
@@ -198,7 +198,7 @@ impl World {
     }
 }
 
-impl Door {
+impl RunningGateway {
     /// False if it is not ready, or has ended.
     async fn is_ready(&self) -> bool {
         let answer = self.http.get(format!("http://{}/readyz", self.address).parse().unwrap()).await;
@@ -257,7 +257,7 @@ impl Door {
 }
 
 /// Ends the gateway as a crash would: nothing is settled, and no caller gets an answer.
-impl Drop for Door {
+impl Drop for RunningGateway {
     fn drop(&mut self) {
         self.runtime.take().unwrap().shutdown_background();
     }

@@ -19,7 +19,7 @@ use crate::tasks::health::watch_health;
 use crate::tasks::presence::Presence;
 use crate::tasks::rollback::{ask_voters, keep};
 use crate::tasks::timers::Timers;
-use crate::tasks::usage::Keeper;
+use crate::tasks::usage::RowRepair;
 
 impl RaftStartMode {
     /// The peer addresses of the members that it names.
@@ -47,7 +47,7 @@ pub async fn start<R: AsyncRuntime>(mut parts: NodeParts) -> Result<NodeHandle<R
     let timers = Timers::new(leadership.clone(), proposer.clone());
     let reads = Reads::start(leadership.clone(), &settings, metrics.clone());
     let (leader_tx, leader_rx) = R::Watch::channel(None);
-    let keeper = Keeper {
+    let keeper = RowRepair {
         shared: shared.clone(),
         record: peers.record.clone(),
         transport: transport.clone(),

@@ -10,7 +10,7 @@ use holdfast_tls::authority::Validity;
 use serde_json::Value;
 
 use super::logs::{check_json, check_text};
-use super::site::{Place, Site, until_says};
+use super::site::{NodePorts, Site, until_says};
 use crate::common::node::SOON;
 
 /// Each call that only admins may make, with its event and who makes it in the test below.
@@ -65,7 +65,7 @@ fn acts_have_names_and_removed_members_end_cleanly() {
     let site = Site::new("test");
     let cert = site.sign(Role::Admin, "kim", Validity::days(1));
     let kim = ["--cacert", "ca.pem", "--cert", &cert];
-    let [first, second, third, fourth] = [1, 2, 3, 4].map(Place::new);
+    let [first, second, third, fourth] = [1, 2, 3, 4].map(NodePorts::new);
     let at = first.client.as_str();
 
     // Under older rules, the log has the act.
@@ -106,7 +106,7 @@ fn acts_have_names_and_removed_members_end_cleanly() {
     assert!(unit.contains("\nRestart=on-failure\n"), "systemd must not start it again after exit code 0");
 
     check_json(&four.kill());
-    let moved = Place::new(4);
+    let moved = NodePorts::new(4);
     let four = site.node(&moved, &[], &json[1..]);
     until_says(&["MEMBER_MOVED", &moved.peer, "by node-4"], || site.done(at, &kim, "events"));
     // Node 2 may have won an election. A call that moves nothing is no act.

@@ -7,7 +7,7 @@ use holdfast_tls::{Certificates, Role, Settings};
 use serde_json::Value;
 
 use super::logs::{check_json, check_text};
-use super::site::{Place, Process, Site, until_says};
+use super::site::{NodePorts, Process, Site, until_says};
 use crate::common::http::{Reply, send_once};
 use crate::common::node::{self, SOON};
 
@@ -78,7 +78,7 @@ impl Gateway {
         until_says(&[words], || self.ask("GET", "/readyz", "", "").body);
     }
 
-    /// Checks that every door names the cause, and that none blames the caller's key.
+    /// Checks that every entry point names the cause, and that none blames the caller's key.
     fn check_refused(&self, admin: Option<&str>, tenant: &str, logged: &str) {
         let cause = "refuses the certificate or the key of this gateway";
         self.until_ready_says(cause);
@@ -108,7 +108,7 @@ fn a_refusal_is_no_lost_quorum() {
     let (cert, lost) = (sign(Role::Admin, "kim"), sign(Role::Admin, "eve"));
     site.revoke(&lost);
     let kim = ["--cacert", "ca.pem", "--cert", &cert];
-    let places = [1, 2, 3].map(Place::new);
+    let places = [1, 2, 3].map(NodePorts::new);
     let [one, two, three] =
         places.each_ref().map(|place| site.node(place, &places.each_ref(), &["--bootstrap"]));
     let all = places.each_ref().map(|place| place.client.as_str());

@@ -20,7 +20,7 @@ pub struct Site {
 }
 
 /// The ports of a node.
-pub struct Place {
+pub struct NodePorts {
     pub id: u64,
     pub client: String,
     pub peer: String,
@@ -28,11 +28,11 @@ pub struct Place {
     _ports: [HeldPort; 3],
 }
 
-impl Place {
-    pub fn new(id: u64) -> Place {
+impl NodePorts {
+    pub fn new(id: u64) -> NodePorts {
         let ports = [(); 3].map(|()| HeldPort::any().unwrap());
         let [client, peer, http] = ports.each_ref().map(HeldPort::address);
-        Place { id, client, peer, http, _ports: ports }
+        NodePorts { id, client, peer, http, _ports: ports }
     }
 }
 
@@ -83,9 +83,9 @@ impl Site {
     }
 
     /// Writes the configuration of a node, and starts it with further arguments.
-    pub fn node(&self, place: &Place, founders: &[&Place], more: &[&str]) -> Process {
-        let Place { id, client, peer, http, .. } = place;
-        let member = |Place { id, client, peer, http, .. }: &&Place| {
+    pub fn node(&self, place: &NodePorts, founders: &[&NodePorts], more: &[&str]) -> Process {
+        let NodePorts { id, client, peer, http, .. } = place;
+        let member = |NodePorts { id, client, peer, http, .. }: &&NodePorts| {
             format!("{{ id = {id}, peer = {peer:?}, client = {client:?}, http = {http:?} }}")
         };
         let members = founders.iter().map(member).collect::<Vec<_>>().join(", ");

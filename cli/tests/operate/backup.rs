@@ -36,14 +36,14 @@ limits:
 const SECRETS: [&str; 2] = ["first-start-first-start-first-start", "second-start-second-start-second"];
 
 /// The configuration file of a node with fixed ports. They stay bound, so that no other test gets them.
-pub(super) struct Place {
+pub(super) struct NodeFile {
     pub(super) config: PathBuf,
     pub(super) peer: String,
     _ports: [HeldPort; 3],
 }
 
-impl Place {
-    pub(super) fn new(folder: &Path, node_id: u64) -> Place {
+impl NodeFile {
+    pub(super) fn new(folder: &Path, node_id: u64) -> NodeFile {
         let ports = [(); 3].map(|()| HeldPort::any().unwrap());
         let at = |port: usize| ports[port].address();
         let data = folder.join(format!("node-{node_id}"));
@@ -57,7 +57,7 @@ impl Place {
         );
         let config = folder.join(format!("node-{node_id}.toml"));
         std::fs::write(&config, text).unwrap();
-        Place { config, peer: at(1), _ports: ports }
+        NodeFile { config, peer: at(1), _ports: ports }
     }
 }
 
@@ -124,7 +124,7 @@ async fn old_gateway_is_fenced(client: Client, shard: &str) {
 #[test]
 fn a_lost_cluster_begins_anew_with_its_backup() {
     let folder = tempfile::tempdir().unwrap();
-    let (first, second) = (Place::new(folder.path(), 1), Place::new(folder.path(), 2));
+    let (first, second) = (NodeFile::new(folder.path(), 1), NodeFile::new(folder.path(), 2));
     let backup = folder.path().join("ledger.backup").display().to_string();
     let replaced = [
         ("ledger.backup", backup.as_str()),

@@ -7,7 +7,7 @@ use holdfast_client::{ErrorReason, v1};
 use serde_json::{Value, json};
 
 use crate::common::node::{Node, Site, eventually};
-use crate::operate::backup::Place;
+use crate::operate::backup::NodeFile;
 use crate::operate::backup_usage::{PLAN, page, serve, settle, snapshot};
 
 fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
@@ -49,7 +49,7 @@ fn used(folder: &Path, count: usize) -> (Node, PathBuf) {
     (node, directory)
 }
 
-fn restore(from: &Path, place: &Place) -> Value {
+fn restore(from: &Path, place: &NodeFile) -> Value {
     snapshot(&["restore", "--config", place.config.to_str().unwrap()], from).document()
 }
 
@@ -86,7 +86,7 @@ fn each_row_is_written_once_and_comes_back() {
     eventually("doctor is content", || if is_scolded() { Err(String::new()) } else { Ok(()) });
     node.kill();
 
-    let place = Place::new(folder.path(), 1);
+    let place = NodeFile::new(folder.path(), 1);
     assert_eq!(restore(&directory, &place)["warnings"], Value::Null);
     let node = serve(&place, &[&format!("--set=backup.dir={}", directory.display())]);
     node.ask(&["key", "create", "new", "--operator"]).document();
@@ -142,7 +142,7 @@ fn a_missing_cut_or_foreign_file_costs_only_its_own_rows() {
     for name in [&b"caf\xe9.rows"[..], b"._test.backup"].map(std::ffi::OsStr::from_bytes) {
         std::fs::write(directory.join(name), "something else").unwrap();
     }
-    let place = Place::new(folder.path(), 1);
+    let place = NodeFile::new(folder.path(), 1);
     let restored = restore(&directory, &place);
     assert_eq!(restored["backup"]["usage_gaps"], json!([0, 2, 4].map(|at| range(&all[at]))));
     assert_eq!(restored["warnings"].as_array().unwrap().len(), 5, "{restored}");
@@ -197,7 +197,7 @@ fn a_damaged_block_stops_no_backup() {
     let (node, directory) = used(folder.path(), 3);
     node.kill();
     // The log of a restored node cannot make the rows again. Each file becomes one block.
-    let (place, data) = (Place::new(folder.path(), 1), folder.path().join("node-1"));
+    let (place, data) = (NodeFile::new(folder.path(), 1), folder.path().join("node-1"));
     let before = restore(&directory, &place);
     let all = files(&directory, "rows");
     let (gaps, second_block) = (json!([range(&all[1])]), all[0].metadata().unwrap().len() as usize - 12);
@@ -236,8 +236,8 @@ fn a_damaged_block_stops_no_backup() {
 }
 
 /// The first node of a third cluster.
-fn other(folder: &Path) -> Place {
-    let place = Place::new(folder, 2);
+fn other(folder: &Path) -> NodeFile {
+    let place = NodeFile::new(folder, 2);
     edit(&place.config, |text| *text = String::from_utf8_lossy(text).replace("later", "third").into());
     place
 }

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use crate::common::node::{Node, Site, eventually};
 use crate::common::{Answer, program};
-use crate::operate::backup::Place;
+use crate::operate::backup::NodeFile;
 
 pub(super) const PLAN: &str = "schema: admissionBudget.v1
 routes: [{ name: chat }]
@@ -49,12 +49,12 @@ impl Lost {
         Lost { folder, backup, rows, late }
     }
 
-    fn restore(&self, place: &Place) -> Answer {
+    fn restore(&self, place: &NodeFile) -> Answer {
         snapshot(&["restore", "--config", place.config.to_str().unwrap()], &self.backup)
     }
 
     /// The first node of the new cluster, after a settlement.
-    fn restored(&self, place: &Place) -> Node {
+    fn restored(&self, place: &NodeFile) -> Node {
         self.restore(place).document();
         let node = serve(place, &[]);
         settle(&node);
@@ -66,7 +66,7 @@ pub(super) fn snapshot(words: &[&str], file: &Path) -> Answer {
     Answer::of(program().args(["--json", "snapshot"]).args(words).arg(file).output().unwrap())
 }
 
-pub(super) fn serve(place: &Place, more: &[&str]) -> Node {
+pub(super) fn serve(place: &NodeFile, more: &[&str]) -> Node {
     let mut command = program();
     command.args(["serve", "--stop-with-stdin", "--config"]).arg(&place.config).args(more);
     Node::start(command)
@@ -110,7 +110,7 @@ fn assert_is_clean(node: &Node, members: usize) {
 #[test]
 fn the_rows_of_a_backup_keep_their_id_and_new_ones_get_another() {
     let lost = Lost::with_backup(&["--with-usage"]);
-    let places = [1, 2].map(|id| Place::new(lost.folder.path(), id));
+    let places = [1, 2].map(|id| NodeFile::new(lost.folder.path(), id));
     let node = lost.restored(&places[0]);
     let rows = page(&node, None).unwrap().rows;
     let (old, new) = rows.split_at(lost.rows.len());
@@ -139,7 +139,7 @@ fn the_rows_of_a_backup_keep_their_id_and_new_ones_get_another() {
 fn without_them_the_earlier_rows_are_gone() {
     let lost = Lost::with_backup(&[]);
     assert!(std::fs::read(&lost.backup).unwrap().starts_with(b"HBAK\x01\x00"));
-    let place = Place::new(lost.folder.path(), 1);
+    let place = NodeFile::new(lost.folder.path(), 1);
     let node = lost.restored(&place);
     let (gone, first) =
         (page(&node, Some(v1::UsageCursor::default())).unwrap_err(), lost.rows.len() as u64 + 1);
@@ -177,7 +177,7 @@ fn without_them_the_earlier_rows_are_gone() {
     let saved = node.ask(&["snapshot", "save", "--with-usage", again.to_str().unwrap()]).document();
     assert_eq!(saved["usage_rows"], rows_at(&node, &saved).len(), "{saved}");
 
-    let second = Place::new(lost.folder.path(), 2);
+    let second = NodeFile::new(lost.folder.path(), 2);
     let joined = serve(&second, &["--join"]);
     node.ask(&["member", "add", "2", "--peer", &second.peer]).document();
     let copied = joined.with_client(async |client| {
@@ -189,7 +189,7 @@ fn without_them_the_earlier_rows_are_gone() {
 #[test]
 fn a_damaged_file_is_refused_and_changes_nothing() {
     let lost = Lost::with_backup(&["--with-usage"]);
-    let (place, whole) = (Place::new(lost.folder.path(), 1), std::fs::read(&lost.backup).unwrap());
+    let (place, whole) = (NodeFile::new(lost.folder.path(), 1), std::fs::read(&lost.backup).unwrap());
     let last_block = whole.windows(4).rposition(|bytes| bytes == b"HFU\x01").unwrap();
     let mut flipped = whole.clone();
     *flipped.last_mut().unwrap() ^= 1;
@@ -225,7 +225,7 @@ fn a_member_that_lacks_rows_says_so() {
     node.ask(&["snapshot", "save", "--with-usage", backup.to_str().unwrap()]).document();
     node.kill();
     // The log of a restored node cannot make the earlier rows again.
-    let place = Place::new(folder.path(), 1);
+    let place = NodeFile::new(folder.path(), 1);
     snapshot(&["restore", "--config", place.config.to_str().unwrap()], &backup).document();
     std::fs::remove_dir_all(folder.path().join("node-1/usage")).unwrap();
     let node = serve(&place, &[]);

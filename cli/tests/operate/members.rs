@@ -21,7 +21,7 @@ const FOURTH: &str = "10.0.0.4:7421";
 const FIFTH: &str = "10.0.0.5:7421";
 
 /// A node's place: its configuration with free ports.
-struct Place {
+struct NodeSetup {
     id: u64,
     client: String,
     peer: String,
@@ -30,20 +30,20 @@ struct Place {
     _ports: [HeldPort; 3],
 }
 
-impl Place {
-    fn new(folder: &Path, id: u64) -> Place {
+impl NodeSetup {
+    fn new(folder: &Path, id: u64) -> NodeSetup {
         let ports = [(); 3].map(|()| HeldPort::any().unwrap());
         let [client, peer, http] = ports.each_ref().map(HeldPort::address);
-        Place { id, client, peer, http, folder: folder.to_owned(), _ports: ports }
+        NodeSetup { id, client, peer, http, folder: folder.to_owned(), _ports: ports }
     }
 
     /// Starts the node with the page's command. Its configuration lists the founding members.
     ///
     /// A member counts as silent after four heartbeats, and a command that needs it is then refused. So the heartbeats are long.
-    fn serve(&self, command: &str, founders: &[Place]) -> Command {
-        let Place { id, client, peer, http, folder, .. } = self;
-        let member = |place: &Place| {
-            let Place { id, client, peer, http, .. } = place;
+    fn serve(&self, command: &str, founders: &[NodeSetup]) -> Command {
+        let NodeSetup { id, client, peer, http, folder, .. } = self;
+        let member = |place: &NodeSetup| {
+            let NodeSetup { id, client, peer, http, .. } = place;
             format!("{{ id = {id}, peer = {peer:?}, client = {client:?}, http = {http:?} }}")
         };
         let members: Vec<String> = founders.iter().map(member).collect();
@@ -66,7 +66,7 @@ impl Place {
 }
 
 /// Runs a command of the page at a member.
-fn run(member: &Place, command: &str) -> Answer {
+fn run(member: &NodeSetup, command: &str) -> Answer {
     let mut words = command.split_whitespace();
     assert_eq!(words.next(), Some("holdfast"), "{command}");
     let mut running = program();
@@ -75,7 +75,7 @@ fn run(member: &Place, command: &str) -> Answer {
 }
 
 /// Runs a command of the page that must say this. It is repeated only while the cluster is unavailable.
-fn check(member: &Place, command: &str, says: &str) {
+fn check(member: &NodeSetup, command: &str, says: &str) {
     let answer = eventually(command, || {
         let answer = run(member, command);
         if answer.code == 4 { Err(answer.stderr) } else { Ok(answer) }
@@ -93,7 +93,7 @@ fn commands<const N: usize>(section: &str) -> [String; N] {
 #[test]
 fn a_new_member_tells_the_same_history() {
     let folder = tempfile::tempdir().unwrap();
-    let founders = [1, 2, 3].map(|id| Place::new(folder.path(), id));
+    let founders = [1, 2, 3].map(|id| NodeSetup::new(folder.path(), id));
     // Snapshots cut the log, so the new member cannot make the rows by itself.
     let found = "holdfast serve --config holdfast.toml --bootstrap --set=snapshot.commands=100 --set=snapshot.entries_kept=0";
     let [one, _two, three] = founders.each_ref().map(|place| Node::start(place.serve(found, &founders)));
@@ -110,7 +110,7 @@ fn a_new_member_tells_the_same_history() {
     });
 
     three.kill();
-    let fourth = Place::new(folder.path(), 4);
+    let fourth = NodeSetup::new(folder.path(), 4);
     let [join, replace, _] = commands(REPLACE);
     let four = Node::start(fourth.serve(&join, &[]));
     check(&founders[0], &replace.replace(FOURTH, &fourth.peer), "replaced node 3");
@@ -124,10 +124,10 @@ fn a_new_member_tells_the_same_history() {
 #[test]
 fn members_are_replaced_moved_added_and_removed() {
     let folder = tempfile::tempdir().unwrap();
-    let founders = [1, 2, 3].map(|id| Place::new(folder.path(), id));
+    let founders = [1, 2, 3].map(|id| NodeSetup::new(folder.path(), id));
     let [first, second, third] = &founders;
     let found = "holdfast serve --config holdfast.toml --bootstrap";
-    let start = |place: &Place| Node::start(place.serve(found, &founders));
+    let start = |place: &NodeSetup| Node::start(place.serve(found, &founders));
     let (_one, two, three) = (start(first), start(second), start(third));
     let plan =
         concat!("holdfast plan apply ", env!("CARGO_MANIFEST_DIR"), "/../scripts/plans/three-level.yaml");
@@ -138,7 +138,7 @@ fn members_are_replaced_moved_added_and_removed() {
 
     three.kill();
     let [join, replace, list] = commands(REPLACE);
-    let fourth = Place::new(folder.path(), 4);
+    let fourth = NodeSetup::new(folder.path(), 4);
     let _four = Node::start(fourth.serve(&join, &[]));
     let replace = replace.replace(FOURTH, &fourth.peer);
     check(first, &replace, "replaced node 3");
@@ -150,7 +150,7 @@ fn members_are_replaced_moved_added_and_removed() {
 
     two.kill();
     let [again, list] = commands(MOVE);
-    let moved = Place::new(folder.path(), 2);
+    let moved = NodeSetup::new(folder.path(), 2);
     let _two = Node::start(moved.serve(&again, &founders));
     eventually("the cluster knows the new address", || {
         let answer = run(first, &list);
@@ -159,7 +159,7 @@ fn members_are_replaced_moved_added_and_removed() {
     });
 
     let [join, add, remove, hand_over] = commands(GROW);
-    let fifth = Place::new(folder.path(), 5);
+    let fifth = NodeSetup::new(folder.path(), 5);
     let five = Node::start(fifth.serve(&join, &[]));
     check(first, &add.replace(FIFTH, &fifth.peer), "and votes\n");
     check(first, &remove, "node 5 is removed");

@@ -1,4 +1,4 @@
-//! Refusals of a model. All doors give them before the ledger is asked.
+//! Refusals of a model. All entry points give them before the ledger is asked.
 
 use axum::http::StatusCode;
 use holdfast_client::admission::parts::policy::{Ambiguous, Policy};

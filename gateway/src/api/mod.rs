@@ -1,4 +1,4 @@
-//! The door for the paths that the gateway answers itself: reservations, quotas, usage, operators' corrections,
+//! The entry point for the paths that the gateway answers itself: reservations, quotas, usage, operators' corrections,
 //! health checks, metrics and the API description.
 
 mod admin;

@@ -17,7 +17,7 @@ use super::upstreams::wrong_pattern;
 use super::{ApiKey, Envoy, GatewayConfig, Requests, Upstream};
 
 impl GatewayConfig {
-    pub(super) fn check_doors(&self, findings: &mut Findings) {
+    pub(super) fn check_entry_points(&self, findings: &mut Findings) {
         for (key, listen) in [("listen", &self.listen), ("envoy_listen", &self.envoy_listen)] {
             if key == "envoy_listen" && listen.is_empty() {
                 continue;

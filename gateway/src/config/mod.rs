@@ -192,7 +192,7 @@ impl Configuration for GatewayConfig {
     }
 
     fn check(&self, findings: &mut Findings) {
-        self.check_doors(findings);
+        self.check_entry_points(findings);
         self.check_tls(findings);
         self.check_names(findings);
         self.check_envoy(findings);

@@ -5,7 +5,7 @@ use holdfast_tls::Peer;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
-use super::EnvoyDoor;
+use super::EnvoyState;
 use crate::config::AccessMode;
 use crate::identity::EXPIRED;
 
@@ -14,16 +14,16 @@ const ENVOY: &str = "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimi
 
 /// Refuses an Envoy call that lacks the required role, unless access is open.
 pub(super) async fn check(
-    door: &EnvoyDoor,
+    state: &EnvoyState,
     metadata: &MetadataMap,
     peer: Option<&Peer>,
 ) -> Result<(), Status> {
-    if door.config.access.mode == AccessMode::Open {
+    if state.config.access.mode == AccessMode::Open {
         return Ok(());
     }
     let may = of_rpc(ENVOY).map_or(May::Only(&[Role::Gateway]), |(_, _, may)| may);
     let headers = metadata.clone().into_headers();
-    match door.credentials.caller(&headers, peer).await {
+    match state.credentials.caller(&headers, peer).await {
         Ok(caller) if may.admits(caller.role()) => Ok(()),
         Ok(caller) => {
             let role = caller.role();

@@ -12,7 +12,7 @@ use prost_types::value::Kind;
 use prost_types::{Struct, Value};
 use tokio::time::{Instant, timeout_at};
 
-use super::EnvoyDoor;
+use super::EnvoyState;
 use super::descriptors::DescribedRequest;
 use super::reports;
 
@@ -60,13 +60,13 @@ impl Hold {
 
 /// Starts a reservation, and waits for that as long as Envoy can. If the start fails, the hold expires and the usage becomes a report.
 pub(super) async fn start(
-    door: &EnvoyDoor,
+    state: &EnvoyState,
     reservation: Reservation,
     until: Instant,
     permit: impl Send + 'static,
 ) -> Hold {
-    let (id, reports) = (reservation.detach().id, Arc::clone(&door.reports));
-    let started = door.tasks.spawn(async move {
+    let (id, reports) = (reservation.detach().id, Arc::clone(&state.reports));
+    let started = state.tasks.spawn(async move {
         reports.start_hold(id).await;
         drop(permit);
     });
@@ -76,17 +76,17 @@ pub(super) async fn start(
 
 /// Settles a hold, now or when the ledger answers. It goes on if Envoy stops waiting. Without a permit, it waits for the tenant's turn.
 pub(super) async fn settle(
-    door: &Arc<EnvoyDoor>,
+    state: &Arc<EnvoyState>,
     id: ReservationId,
     asked: DescribedRequest,
     permit: Option<impl Send + 'static>,
 ) {
-    let shared = Arc::clone(door);
-    let settled = door.tasks.spawn(async move {
-        let (door, settlement) = (&shared, Settlement::of_envoy(id, reports::usage(&shared, &asked)));
-        let turn = door.admission.breaker().enter(Some(&asked.request.tenant));
-        let is_due = permit.is_some() && turn.is_ok() && door.outage.lasts().is_none();
-        door.reports.settle_hold(settlement, is_due).await;
+    let shared = Arc::clone(state);
+    let settled = state.tasks.spawn(async move {
+        let (state, settlement) = (&shared, Settlement::of_envoy(id, reports::usage(&shared, &asked)));
+        let turn = state.admission.breaker().enter(Some(&asked.request.tenant));
+        let is_due = permit.is_some() && turn.is_ok() && state.outage.lasts().is_none();
+        state.reports.settle_hold(settlement, is_due).await;
     });
     let _ = settled.await;
 }

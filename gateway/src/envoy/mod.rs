@@ -26,7 +26,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use self::api::service::ratelimit::v3::rate_limit_service_server::{RateLimitServiceServer, SERVICE_NAME};
-pub(crate) use self::state::EnvoyDoor;
+pub(crate) use self::state::EnvoyState;
 use crate::limits::{ENVOY_CLOSING, ENVOY_MESSAGE_BYTES_MAX, ENVOY_STREAMS_MAX, HANDSHAKES_MAX};
 use service::Decisions;
 
@@ -39,7 +39,7 @@ mod api {
 
 /// Answers until `closed` is cancelled, then finishes the open requests. Health checks fail as soon as `leaving` is cancelled.
 pub(crate) async fn serve(
-    door: Arc<EnvoyDoor>,
+    state: Arc<EnvoyState>,
     listener: TcpListener,
     acceptor: Acceptor,
     leaving: CancellationToken,
@@ -47,7 +47,7 @@ pub(crate) async fn serve(
 ) {
     let (reporter, health) = tonic_health::server::health_reporter();
     set_health(&reporter, ServingStatus::NotServing).await;
-    let decisions = RateLimitServiceServer::new(Decisions::new(Arc::clone(&door)));
+    let decisions = RateLimitServiceServer::new(Decisions::new(Arc::clone(&state)));
     let server = Server::builder()
         .max_concurrent_streams(ENVOY_STREAMS_MAX)
         .add_service(health)
@@ -56,16 +56,16 @@ pub(crate) async fn serve(
     let served = grpc::serve(server, incoming, closed.clone().cancelled_owned());
     let watch = async {
         // All requests are refused until the plan is known.
-        let is_known = door.policy.clone().wait_for(Option::is_some).await.is_ok();
+        let is_known = state.policy.clone().wait_for(Option::is_some).await.is_ok();
         if is_known {
             set_health(&reporter, ServingStatus::Serving).await;
         }
-        door.outage.watch().await
+        state.outage.watch().await
     };
     let watch = async {
         leaving.run_until_cancelled(watch).await;
         set_health(&reporter, ServingStatus::NotServing).await;
-        door.outage.watch().await
+        state.outage.watch().await
     };
     let grace_period = async {
         closed.cancelled().await;

@@ -7,7 +7,7 @@ use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::IdempotencyKey;
 use sha2::{Digest, Sha256};
 
-use super::EnvoyDoor;
+use super::EnvoyState;
 use super::api::service::ratelimit::v3::rate_limit_response::Code;
 use super::descriptors::{DescribedRequest, Invalid};
 use super::service::Undecided;
@@ -16,24 +16,24 @@ use super::service::Undecided;
 ///
 /// # Errors
 /// The report is invalid, or it will be booked later.
-pub(super) async fn book(door: &EnvoyDoor, asked: &DescribedRequest) -> Result<Code, Undecided> {
-    let usage = usage(door, asked);
+pub(super) async fn book(state: &EnvoyState, asked: &DescribedRequest) -> Result<Code, Undecided> {
+    let usage = usage(state, asked);
     let request = usage.report.request.clone();
-    let booked = match door.reports.book_or_wait(usage).await {
+    let booked = match state.reports.book_or_wait(usage).await {
         Ok(booked) => booked,
         Err(error) => {
             let is_unanswered = matches!(error, CallError::Unavailable(_) | CallError::Unknown(_));
             if is_unanswered && error.reason() != Some(ErrorReason::Overloaded) {
-                door.outage.suspect();
-                set_aside(door, asked);
+                state.outage.suspect();
+                set_aside(state, asked);
             }
             let wrong = error.failure().and_then(Invalid::of_ledger);
             return Err(wrong.map_or_else(|| Undecided::Unavailable(error.to_string()), Undecided::Invalid));
         }
     };
-    if let Some(policy) = door.admission.policy().filter(|_| booked.is_new()) {
+    if let Some(policy) = state.admission.policy().filter(|_| booked.is_new()) {
         // The size of emergency shards is based on the actual usage.
-        door.shards.admitted(&request, &policy);
+        state.shards.admitted(&request, &policy);
     }
     let Booked::Receipt(decided) = booked else { return Ok(Code::OverLimit) };
     let Done::Receipt(receipt) = decided.done else { return Ok(Code::OverLimit) };
@@ -47,17 +47,17 @@ pub(super) async fn book(door: &EnvoyDoor, asked: &DescribedRequest) -> Result<C
 }
 
 /// Books a report in the background. `is_cut_off`: the ledger is out of reach.
-pub(super) async fn book_later(door: &EnvoyDoor, asked: &DescribedRequest, is_cut_off: bool) {
+pub(super) async fn book_later(state: &EnvoyState, asked: &DescribedRequest, is_cut_off: bool) {
     if is_cut_off {
-        set_aside(door, asked);
+        set_aside(state, asked);
     }
-    door.reports.book_later(usage(door, asked)).await;
+    state.reports.book_later(usage(state, asked)).await;
 }
 
 /// A shard must not admit what is used already. It does not book the report, which reaches all limits later.
-fn set_aside(door: &EnvoyDoor, asked: &DescribedRequest) {
-    if let Some(policy) = door.admission.policy() {
-        door.shards.set_aside(
+fn set_aside(state: &EnvoyState, asked: &DescribedRequest) {
+    if let Some(policy) = state.admission.policy() {
+        state.shards.set_aside(
             &policy.shard_subject(&asked.request),
             asked.request.user.as_ref(),
             &asked.used,
@@ -65,9 +65,9 @@ fn set_aside(door: &EnvoyDoor, asked: &DescribedRequest) {
     }
 }
 
-pub(super) fn usage(door: &EnvoyDoor, asked: &DescribedRequest) -> Usage {
+pub(super) fn usage(state: &EnvoyState, asked: &DescribedRequest) -> Usage {
     let request = Request { amounts: asked.used, ..asked.request.clone() };
-    door.reports.usage(request, asked.labels.clone(), key(asked), Origin::Envoy, asked.details.clone())
+    state.reports.usage(request, asked.labels.clone(), key(asked), Origin::Envoy, asked.details.clone())
 }
 
 /// The same for each repetition of a report, also in earlier releases. `None` if Envoy sends no request id.

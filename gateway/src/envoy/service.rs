@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Request, Response, Status};
 
-use super::EnvoyDoor;
+use super::EnvoyState;
 use super::access;
 use super::answer::{admitted, invalid, refused, unavailable, undecided, without_numbers};
 use super::api::service::ratelimit::v3::rate_limit_response::Code;
@@ -41,7 +41,7 @@ const BOOKED_LATER: &str = "usage that Envoy reported will be booked later";
 
 /// Envoy's rate limit service.
 pub(super) struct Decisions {
-    door: Arc<EnvoyDoor>,
+    state: Arc<EnvoyState>,
     /// Permits for admitted requests. A request holds its permit until it is settled.
     booking: Ceiling,
     questions: Questions,
@@ -57,9 +57,9 @@ pub(super) enum Undecided {
 }
 
 impl Decisions {
-    pub(super) fn new(door: Arc<EnvoyDoor>) -> Self {
-        let booking = door.metrics.admission.ceilings.add("envoy_bookings", ENVOY_BOOKING_MAX as u64);
-        Decisions { door, booking, questions: Questions::new(), log_throttle: LogThrottle::default() }
+    pub(super) fn new(state: Arc<EnvoyState>) -> Self {
+        let booking = state.metrics.admission.ceilings.add("envoy_bookings", ENVOY_BOOKING_MAX as u64);
+        Decisions { state, booking, questions: Questions::new(), log_throttle: LogThrottle::default() }
     }
 
     async fn decide(
@@ -68,13 +68,13 @@ impl Decisions {
         trace_id: String,
         until: Instant,
     ) -> Result<RateLimitResponse, Undecided> {
-        let (region, policy) = (self.door.region.clone(), self.door.admission.policy());
+        let (region, policy) = (self.state.region.clone(), self.state.admission.policy());
         let plan = policy.as_ref().map(|policy| policy.plan());
         let mut asked =
-            DescribedRequest::read(&self.door.config.envoy, plan, region, &self.questions, request)
+            DescribedRequest::read(&self.state.config.envoy, plan, region, &self.questions, request)
                 .map_err(Undecided::Invalid)?;
-        asked.request.user = self.door.config.access.spelling().optional(asked.request.user);
-        asked.details = self.door.admission.details(v1::UsageDetails { trace_id, ..Default::default() });
+        asked.request.user = self.state.config.access.spelling().optional(asked.request.user);
+        asked.details = self.state.admission.details(v1::UsageDetails { trace_id, ..Default::default() });
         let checked = policy.as_ref().map(|policy| check_model(policy, &mut asked.request, &asked.labels));
         // What was used is booked, also with a model that is not allowed.
         if let Some(Err(problem)) = checked.filter(|_| !asked.has_run()) {
@@ -84,7 +84,7 @@ impl Decisions {
         if asked.has_run() && asked.reported.is_empty() {
             let answer = without_numbers(Code::Ok, asked.shown.len());
             if let Some(Hold::Of(id)) = asked.hold {
-                hold::settle(&self.door, id, asked, permit.ok()).await;
+                hold::settle(&self.state, id, asked, permit.ok()).await;
             }
             return Ok(answer);
         }
@@ -92,7 +92,7 @@ impl Decisions {
             Ok(permit) => permit,
             Err(full) => {
                 if !asked.reported.is_empty() {
-                    reports::book_later(&self.door, &asked, self.door.outage.lasts().is_some()).await;
+                    reports::book_later(&self.state, &asked, self.state.outage.lasts().is_some()).await;
                 }
                 return self.at_ceiling(&asked, full);
             }
@@ -102,41 +102,42 @@ impl Decisions {
         }
         // The request may have labels, which were not read then.
         let policy = policy.ok_or_else(|| Undecided::Unavailable("the plan was not read yet".to_owned()))?;
-        let _slots = self.door.shards.running(&asked.request, &policy);
-        if self.door.outage.lasts().is_some() {
+        let _slots = self.state.shards.running(&asked.request, &policy);
+        if self.state.outage.lasts().is_some() {
             return self.without_ledger(&asked, until, permit).await;
         }
         let decided = self.ask(&mut asked, until).await;
-        match decided.inspect_err(|no| self.door.admission.count_refusal(no, &asked.request, &asked.labels)) {
+        match decided.inspect_err(|no| self.state.admission.count_refusal(no, &asked.request, &asked.labels))
+        {
             Ok(admission) => {
                 let mut answer = admitted(&asked, &admission);
                 if asked.hold.is_some()
                     && let Some(reservation) = admission.reservation
                 {
                     answer.dynamic_metadata =
-                        Some(hold::start(&self.door, reservation, until, permit).await.metadata());
+                        Some(hold::start(&self.state, reservation, until, permit).await.metadata());
                     return Ok(answer);
                 }
-                self.door.traffic.counted(&asked.request, asked.used);
+                self.state.traffic.counted(&asked.request, asked.used);
                 if let Some(reservation) = admission.reservation {
                     self.book(reservation, &asked, permit)?;
                 } else if let Some(at_once) = admission.at_once {
                     let (AtOnce { answer, operation }, used, details) = (*at_once, asked.used, asked.details);
-                    self.door.tasks.spawn(async move {
+                    self.state.tasks.spawn(async move {
                         operation.book(answer.state, used, details).await;
                         drop(permit);
                     });
                 }
                 Ok(answer)
             }
-            Err(Refusal::Limit(failure)) => Ok(refused(&asked, failure, self.door.admission.policy())),
+            Err(Refusal::Limit(failure)) => Ok(refused(&asked, failure, self.state.admission.policy())),
             Err(Refusal::Invalid(failure)) => match Invalid::of_ledger(&failure) {
                 Some(wrong) => Err(Undecided::Invalid(wrong)),
                 None => self.without_decision(&asked, failure.to_string()),
             },
             Err(Refusal::Unavailable(why)) => {
-                self.door.outage.suspect();
-                match self.door.outage.lasts() {
+                self.state.outage.suspect();
+                match self.state.outage.lasts() {
                     Some(_) if Instant::now() < until => self.without_ledger(&asked, until, permit).await,
                     _ => self.without_decision(&asked, why),
                 }
@@ -165,9 +166,9 @@ impl Decisions {
     async fn ask_once(&self, asked: &DescribedRequest, until: Instant) -> Result<Grant, Refusal> {
         let left = until.saturating_duration_since(Instant::now());
         let is_booked_now = !asked.is_question() && asked.hold.is_none();
-        match is_booked_now && self.door.admission.expects_to_admit(&asked.request, &asked.labels) {
-            true => self.door.admission.ask_at_once(&asked.request, &asked.labels, left).await,
-            false => self.door.admission.ask(&asked.request, &asked.labels, None, left).await,
+        match is_booked_now && self.state.admission.expects_to_admit(&asked.request, &asked.labels) {
+            true => self.state.admission.ask_at_once(&asked.request, &asked.labels, left).await,
+            false => self.state.admission.ask(&asked.request, &asked.labels, None, left).await,
         }
     }
 
@@ -178,10 +179,10 @@ impl Decisions {
         until: Instant,
         permit: Permit,
     ) -> Result<RateLimitResponse, Undecided> {
-        let why = self.door.outage.why().to_owned();
-        let Some(policy) = self.door.admission.policy() else { return Err(Undecided::Unavailable(why)) };
+        let why = self.state.outage.why().to_owned();
+        let Some(policy) = self.state.admission.policy() else { return Err(Undecided::Unavailable(why)) };
         let mut admission =
-            match self.door.admission.without_ledger(&asked.request, &asked.labels, policy, why) {
+            match self.state.admission.without_ledger(&asked.request, &asked.labels, policy, why) {
                 Ok(admission) => admission,
                 Err(Refusal::Unavailable(why)) => return self.without_decision(asked, why),
                 Err(Refusal::Invalid(failure)) => return Err(wrong_label(failure)),
@@ -197,7 +198,7 @@ impl Decisions {
         match admission.shard.take() {
             Some(run) if !asked.is_question() => {
                 self.spend(run, asked, until, permit).await?;
-                self.door.traffic.counted(&asked.request, asked.used);
+                self.state.traffic.counted(&asked.request, asked.used);
             }
             Some(_) => {}
             None => self.note_open(asked),
@@ -208,14 +209,14 @@ impl Decisions {
     /// Keeps the row of a request that has passed uncounted. A report gets its row when it is booked, and an estimate gets none.
     fn note_open(&self, asked: &DescribedRequest) {
         if !asked.is_question() && asked.reported.is_empty() && asked.hold.is_none() {
-            self.door.traffic.counted(&asked.request, asked.used);
-            self.door.runs.passed(&asked.request, &asked.labels, asked.used, &asked.details);
+            self.state.traffic.counted(&asked.request, asked.used);
+            self.state.runs.passed(&asked.request, &asked.labels, asked.used, &asked.details);
         }
     }
 
     /// The answer if a ceiling of this gateway has refused. In an outage, the plan decides.
     fn at_ceiling(&self, asked: &DescribedRequest, full: Full) -> Result<RateLimitResponse, Undecided> {
-        match full.is_share && self.door.outage.lasts().is_none() {
+        match full.is_share && self.state.outage.lasts().is_none() {
             true => self.past_share(asked, &full.into()),
             false => self.without_decision(asked, full.to_string()),
         }
@@ -228,7 +229,7 @@ impl Decisions {
         asked: &DescribedRequest,
         failure: &Failure,
     ) -> Result<RateLimitResponse, Undecided> {
-        match self.door.admission.policy().and_then(|policy| policy.lane(&asked.request)) {
+        match self.state.admission.policy().and_then(|policy| policy.lane(&asked.request)) {
             Some(Lane::Shadow) => self.without_decision(asked, failure.to_string()),
             _ => Ok(undecided(asked.shown.len(), &ErrorAnswer::limiter_busy(failure))),
         }
@@ -241,16 +242,18 @@ impl Decisions {
         asked: &DescribedRequest,
         why: String,
     ) -> Result<RateLimitResponse, Undecided> {
-        let policy = self.door.admission.policy().filter(|policy| passes(policy, &asked.request));
+        let policy = self.state.admission.policy().filter(|policy| passes(policy, &asked.request));
         let Some(policy) = policy else { return Err(Undecided::Unavailable(why)) };
         let answer = match policy.lane(&asked.request) {
             Some(Lane::Shadow) => without_numbers(Code::Ok, asked.shown.len()),
-            _ => match self.door.admission.without_ledger(&asked.request, &asked.labels, policy, why.clone())
-            {
-                Ok(admission) => admitted(asked, &admission),
-                Err(Refusal::Invalid(failure)) => return Err(wrong_label(failure)),
-                Err(_) => return Err(Undecided::Unavailable(why)),
-            },
+            _ => {
+                match self.state.admission.without_ledger(&asked.request, &asked.labels, policy, why.clone())
+                {
+                    Ok(admission) => admitted(asked, &admission),
+                    Err(Refusal::Invalid(failure)) => return Err(wrong_label(failure)),
+                    Err(_) => return Err(Undecided::Unavailable(why)),
+                }
+            }
         };
         self.note_open(asked);
         Ok(answer)
@@ -265,10 +268,10 @@ impl Decisions {
     ) -> Result<(), Undecided> {
         let (used, details) = ((!asked.is_question()).then_some(asked.used), asked.details.clone());
         // On an error, dropping the reservation releases it.
-        let operation = operation_id(&self.door.config.name, reservation.id())
+        let operation = operation_id(&self.state.config.name, reservation.id())
             .map_err(|error| Undecided::Unavailable(format!("the operation id {error}")))?;
-        let operations = Arc::clone(&self.door.operations);
-        self.door.tasks.spawn(async move {
+        let operations = Arc::clone(&self.state.operations);
+        self.state.tasks.spawn(async move {
             match used {
                 Some(used) => operations.book(reservation, operation, used, details).await,
                 // If this fails, dropping the reservation releases it later.
@@ -292,7 +295,7 @@ impl Decisions {
     ) -> Result<(), Undecided> {
         let (used, details) = (asked.used, asked.details.clone());
         let (tell, mut started) = oneshot::channel();
-        self.door.tasks.spawn(async move {
+        self.state.tasks.spawn(async move {
             match run.start(None).await {
                 Ok(()) => match tell.send(Ok(())) {
                     Ok(()) => run.end(OperationEnd::used(used), &details),
@@ -329,18 +332,18 @@ impl Decisions {
         until: Instant,
         permit: Permit,
     ) -> Result<RateLimitResponse, Undecided> {
-        let policy = self.door.admission.policy();
+        let policy = self.state.admission.policy();
         let passes = policy.is_some_and(|policy| passes(&policy, &asked.request));
         let descriptors = asked.shown.len();
-        let door = Arc::clone(&self.door);
+        let state = Arc::clone(&self.state);
         // The calls of one tenant must not fill the connection to the ledger.
-        let turn = self.door.admission.breaker().enter(Some(&asked.request.tenant));
-        let decided = self.door.tasks.spawn(async move {
-            let is_cut_off = door.outage.lasts().is_some();
+        let turn = self.state.admission.breaker().enter(Some(&asked.request.tenant));
+        let decided = self.state.tasks.spawn(async move {
+            let is_cut_off = state.outage.lasts().is_some();
             let decided = match turn.is_ok() && !is_cut_off {
-                true => reports::book(&door, &asked).await,
+                true => reports::book(&state, &asked).await,
                 false => {
-                    reports::book_later(&door, &asked, is_cut_off).await;
+                    reports::book_later(&state, &asked, is_cut_off).await;
                     Err(Undecided::Unavailable(BOOKED_LATER.to_owned()))
                 }
             };
@@ -359,8 +362,8 @@ impl Decisions {
     /// The answer to an invalid request. It is refused unless the configuration lets it through.
     fn answer_invalid(&self, request: &RateLimitRequest, wrong: &Invalid) -> RateLimitResponse {
         let (reason, detail) = (wrong.reason, wrong.detail.as_str());
-        self.door.metrics.envoy_invalid.get_or_create(&Reason { reason }).inc();
-        let is_allowed = self.door.config.envoy.allow_invalid;
+        self.state.metrics.envoy_invalid.get_or_create(&Reason { reason }).inc();
+        let is_allowed = self.state.config.envoy.allow_invalid;
         if let Some(requests) = self.log_throttle.due(reason) {
             let done = if is_allowed { "let through UNCOUNTED" } else { "refused" };
             tracing::warn!(requests, reason, detail, "invalid requests of Envoy were {done}");
@@ -378,7 +381,7 @@ impl Decisions {
         request: &RateLimitRequest,
         why: String,
     ) -> Result<RateLimitResponse, Status> {
-        let is_error = self.door.config.envoy.error_if_unavailable;
+        let is_error = self.state.config.envoy.error_if_unavailable;
         if let Some(requests) = self.log_throttle.due("unavailable") {
             let done = match is_error {
                 true => {
@@ -414,10 +417,10 @@ impl RateLimitService for Decisions {
         &self,
         request: Request<RateLimitRequest>,
     ) -> Result<Response<RateLimitResponse>, Status> {
-        let until = Instant::now() + answer_timeout(self.door.config.envoy.deadline_ms, request.metadata());
+        let until = Instant::now() + answer_timeout(self.state.config.envoy.deadline_ms, request.metadata());
         let peer = request.extensions().get::<Caller>().and_then(|caller| caller.peer.as_ref());
-        if let Err(refused) = access::check(&self.door, request.metadata(), peer).await {
-            self.door.metrics.decisions.get_or_create(&Outcome { outcome: "denied" }).inc();
+        if let Err(refused) = access::check(&self.state, request.metadata(), peer).await {
+            self.state.metrics.decisions.get_or_create(&Outcome { outcome: "denied" }).inc();
             return Err(refused);
         }
         let trace_id = trace_id(request.metadata().as_ref()).unwrap_or_default().to_owned();
@@ -428,7 +431,7 @@ impl RateLimitService for Decisions {
             Err(Undecided::Invalid(wrong)) => ("invalid", Ok(self.answer_invalid(request, &wrong))),
             Err(Undecided::Unavailable(why)) => ("unavailable", self.answer_unavailable(request, why)),
         };
-        self.door.metrics.decisions.get_or_create(&Outcome { outcome }).inc();
+        self.state.metrics.decisions.get_or_create(&Outcome { outcome }).inc();
         answer.map(Response::new)
     }
 }

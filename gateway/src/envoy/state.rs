@@ -18,7 +18,7 @@ use crate::identity::Credentials;
 use crate::metrics::Metrics;
 
 /// The state of Envoy's port.
-pub(crate) struct EnvoyDoor {
+pub(crate) struct EnvoyState {
     /// The region that serves the requests.
     pub(super) region: Option<RegionName>,
     pub(super) credentials: Arc<Credentials>,
@@ -37,7 +37,7 @@ pub(crate) struct EnvoyDoor {
     pub(super) config: Arc<GatewayConfig>,
 }
 
-impl EnvoyDoor {
+impl EnvoyState {
     pub(crate) fn new(
         config: Arc<GatewayConfig>,
         accounting: &Accounting,
@@ -50,7 +50,7 @@ impl EnvoyDoor {
         let bounds =
             BreakerSettings { deadline_ms, breaker_failures: u32::MAX, ..config.admission().breaker };
         let breaker = accounting.breaker.of_port(&bounds, "envoy_waiting");
-        EnvoyDoor {
+        EnvoyState {
             region: config.region_name(),
             credentials,
             policy: accounting.policy.clone(),

@@ -1,4 +1,4 @@
-//! The HTTP port: its connections, the check of access, and the router that joins the doors [`crate::proxy`] and [`crate::api`].
+//! The HTTP port: its connections, the check of access, and the router that joins the entry points [`crate::proxy`] and [`crate::api`].
 
 mod access;
 mod connection;

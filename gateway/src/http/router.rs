@@ -1,4 +1,4 @@
-//! Leads each request to its door: forwarded paths to the proxy, the gateway's own to the JSON API.
+//! Leads each request to its entry point: forwarded paths to the proxy, the gateway's own to the JSON API.
 
 use std::sync::Arc;
 

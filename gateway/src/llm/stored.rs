@@ -4,7 +4,7 @@ use memchr::memmem;
 use serde_json::Value;
 
 use super::Api;
-use super::body::{Body, Place};
+use super::body::{Body, KeyPath};
 use super::json::{elements, members, named};
 
 /// The keys of the ids of files. Providers keep adding places for them, so they count at any place.
@@ -139,7 +139,7 @@ impl Body {
 
 /// A place in a request for the id of a stored object.
 pub(crate) struct Reference {
-    pub(crate) place: Place,
+    pub(crate) place: KeyPath,
     /// The kind of object, in messages.
     pub(crate) what: &'static str,
     /// Whether the request means the same without it. An unknown id is then left out, and not refused.
@@ -147,11 +147,11 @@ pub(crate) struct Reference {
 }
 
 impl Reference {
-    pub(super) const fn to(what: &'static str, place: Place) -> Reference {
+    pub(super) const fn to(what: &'static str, place: KeyPath) -> Reference {
         Reference { place, what, is_hint: false }
     }
 
-    pub(super) const fn hint(place: Place) -> Reference {
+    pub(super) const fn hint(place: KeyPath) -> Reference {
         Reference { place, what: "", is_hint: true }
     }
 }

@@ -74,7 +74,7 @@ fn check_encoding(headers: &HeaderMap) -> Result<(), ErrorAnswer> {
 }
 
 /// Reads the whole body. The permit is for the memory of the bytes that have arrived, not for the announced length.
-async fn arrive(
+pub(super) async fn arrive(
     proxy: &Proxy,
     tenant: &TenantId,
     mut body: Body,

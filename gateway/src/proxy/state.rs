@@ -114,7 +114,7 @@ impl Proxy {
                 Scheduler::new(std::thread::available_parallelism().map_or(1, usize::from), usize::MAX)
             }),
             tasks: accounting.tasks.clone(),
-            stored_ids: Arc::new(StoredIds::new(upstreams.keepers.clone()).sharing_files_of(&config)),
+            stored_ids: Arc::new(StoredIds::new(upstreams.signers.clone()).sharing_files_of(&config)),
             upstreams: Arc::new(upstreams),
             aliases: Arc::new(config.aliases()),
             background: Arc::new(Background::new(ceilings)),
@@ -138,7 +138,7 @@ impl Proxy {
         }
         let upstreams = self.upstreams.reopen(&config).map_err(|problem| vec![problem])?;
         Ok(Proxy {
-            stored_ids: Arc::new(StoredIds::new(upstreams.keepers.clone()).sharing_files_of(&config)),
+            stored_ids: Arc::new(StoredIds::new(upstreams.signers.clone()).sharing_files_of(&config)),
             upstreams: Arc::new(upstreams),
             aliases: Arc::new(config.aliases()),
             config: Arc::new(config),

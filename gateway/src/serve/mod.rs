@@ -33,7 +33,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::api::{self, JsonApi};
 use crate::config::{AccessMode, ConfigProblem, GatewayConfig};
-use crate::envoy::{self, EnvoyDoor};
+use crate::envoy::{self, EnvoyState};
 use crate::http::{Listener, Paths};
 use crate::identity::{Credentials, OwnCertificates};
 use crate::limits::END_DEADLINE;
@@ -208,9 +208,9 @@ impl Gateway {
 
         let closed = CancellationToken::new();
         if let Some(listener) = envoy {
-            let door =
-                Arc::new(EnvoyDoor::new(config.clone(), &accounting, metrics.clone(), credentials.clone()));
-            tasks.spawn(envoy::serve(door, listener, grpc, leaving.clone(), closed.clone()).boxed());
+            let target =
+                Arc::new(EnvoyState::new(config.clone(), &accounting, metrics.clone(), credentials.clone()));
+            tasks.spawn(envoy::serve(target, listener, grpc, leaving.clone(), closed.clone()).boxed());
         }
         let shutdown = async {
             shutdown.cancelled().await;

@@ -38,7 +38,7 @@ use crate::llm::Api;
 use crate::metrics::gen_ai::provider_at;
 
 pub(crate) use failover::{Candidates, FreeSlot, UpstreamSlot, busy};
-pub(crate) use selection::{Home, Keeper, MODELS_PATH, Target, Upstreams, model_in_path};
+pub(crate) use selection::{Home, IdSigner, MODELS_PATH, Target, Upstreams, model_in_path};
 
 /// An upstream that requests can be sent to.
 pub(crate) struct Upstream {

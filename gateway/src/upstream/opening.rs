@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Keeper, Upstream, Upstreams};
+use super::{IdSigner, Upstream, Upstreams};
 use crate::config::{self, ConfigProblem, GatewayConfig};
 
 impl Upstreams {
@@ -14,7 +14,7 @@ impl Upstreams {
         let none = Upstreams {
             all: Vec::new(),
             is_only_one: true,
-            keepers: Vec::new(),
+            signers: Vec::new(),
             names: Vec::new(),
             own_secret: rand::random(),
         };
@@ -26,13 +26,13 @@ impl Upstreams {
     /// # Errors
     /// As [`Upstreams::open`]. Nothing has changed then.
     pub(crate) fn reopen(&self, config: &GatewayConfig) -> Result<Upstreams, ConfigProblem> {
-        let (mut all, mut keepers, mut names) = (Vec::new(), Vec::new(), self.names.clone());
+        let (mut all, mut signers, mut names) = (Vec::new(), Vec::new(), self.names.clone());
         let is_only_one = config.upstreams.is_empty();
         for (key, wanted) in config.used_upstreams() {
             let wrong = |problem: String| ConfigProblem::new(key.clone(), problem);
             let index = self.index_for(wanted, config, &mut names);
             let secret = wanted.ids_secret().map_err(wrong)?.unwrap_or_else(|| self.own_secret.to_vec());
-            keepers.push((wanted.stores_responses(), Keeper { index, name: wanted.name.clone(), secret }));
+            signers.push((wanted.stores_responses(), IdSigner { index, name: wanted.name.clone(), secret }));
             let new = Upstream::new(index, wanted).map_err(wrong)?;
             let new = if is_only_one { new } else { new.beside_others() };
             all.push(match self.at(index) {
@@ -41,9 +41,9 @@ impl Upstreams {
             });
         }
         // Tags without the name of an upstream belong to the first one with their secret. Earlier releases made them for responses.
-        keepers.sort_by_key(|(stores_responses, _)| !stores_responses);
-        let keepers = keepers.into_iter().map(|(_, keeper)| keeper).collect();
-        let next = Upstreams { all, is_only_one, keepers, names, own_secret: self.own_secret };
+        signers.sort_by_key(|(stores_responses, _)| !stores_responses);
+        let signers = signers.into_iter().map(|(_, signer)| signer).collect();
+        let next = Upstreams { all, is_only_one, signers, names, own_secret: self.own_secret };
         self.hand_over_to(&next);
         Ok(next)
     }
@@ -75,8 +75,8 @@ impl Upstreams {
                 earlier.successor.get_or_init(|| later);
             }
         }
-        for Keeper { index, name, secret } in &next.keepers {
-            if self.keepers.iter().any(|earlier| earlier.index == *index && earlier.secret != *secret) {
+        for IdSigner { index, name, secret } in &next.signers {
+            if self.signers.iter().any(|earlier| earlier.index == *index && earlier.secret != *secret) {
                 tracing::warn!(
                     upstream = name,
                     "the secret for ids has changed, so callers cannot use the ids of responses, files and batches from before; \

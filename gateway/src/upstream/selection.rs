@@ -27,7 +27,7 @@ pub(crate) struct Upstreams {
     /// True for `[upstream]`, false for `[[upstreams]]`.
     pub(crate) is_only_one: bool,
     /// What tags the objects that they store.
-    pub(crate) keepers: Vec<Keeper>,
+    pub(crate) signers: Vec<IdSigner>,
     /// The names of all upstreams since the start, by index.
     pub(super) names: Vec<String>,
     /// The secret of upstreams that have none. No other gateway knows it.
@@ -36,7 +36,7 @@ pub(crate) struct Upstreams {
 
 /// An upstream that stores objects.
 #[derive(Clone)]
-pub(crate) struct Keeper {
+pub(crate) struct IdSigner {
     /// The index of the upstream.
     pub(crate) index: usize,
     pub(crate) name: String,

@@ -149,7 +149,7 @@ async fn bad_input_is_named_and_changes_nothing() {
         413,
         &read(
             company
-                .door
+                .gateway
                 .send("POST", "/api/admin/keys", &[("authorization", &bearer)], " ".repeat(100_000))
                 .await,
         )
@@ -162,7 +162,7 @@ async fn bad_input_is_named_and_changes_nothing() {
 async fn a_refund_without_an_answer_names_the_id_to_repeat() {
     let limit = "  tokens: { scope: tenant, unit: tokens, period: { limit: 100, every: lifetime } }\n";
     let (world, relay) = Relay::world(&crate::world::plan("", limit)).await;
-    let door = world.door("a", |config| config.endpoints = vec![relay.address.clone()]).await;
+    let gateway = world.gateway("a", |config| config.endpoints = vec![relay.address.clone()]).await;
     let mut running =
         world.ledger.reserve(holdfast_client::Request::new("acme", "chat").tokens(10)).await.unwrap();
     running.start("op").await.unwrap();
@@ -171,12 +171,13 @@ async fn a_refund_without_an_answer_names_the_id_to_repeat() {
     let (path, bearer) =
         (format!("/api/admin/usage/requests/{}/reverse", running.id()), format!("Bearer {OPERATOR}"));
     let refund = async |id: &Value| {
-        door.post(
-            &path,
-            &[("authorization", &bearer)],
-            &json!({"id": id, "amounts": {"tokens": 4}, "reason": "lost answer"}),
-        )
-        .await
+        gateway
+            .post(
+                &path,
+                &[("authorization", &bearer)],
+                &json!({"id": id, "amounts": {"tokens": 4}, "reason": "lost answer"}),
+            )
+            .await
     };
     relay.delay_after("lost answer", Way::Answers);
     let lost = refund(&Value::Null).await;

@@ -165,7 +165,7 @@ async fn exports_that_nobody_reads_block_no_tenant_and_are_cut_off() {
     };
     let mut unread = Vec::new();
     for _ in 0..32 {
-        unread.push(export(company.door.address).await);
+        unread.push(export(company.gateway.address).await);
     }
     assert!(unread[0].1 && !unread[31].1);
     let member = company.member("acme", "7");
@@ -176,10 +176,10 @@ async fn exports_that_nobody_reads_block_no_tenant_and_are_cut_off() {
     }
     drop(unread);
 
-    company.door = company.world.door("b", |config| config.requests.unread_ms = 100).await;
-    let ((mut stream, is_begun), mut rest) = (export(company.door.address).await, Vec::new());
+    company.gateway = company.world.gateway("b", |config| config.requests.unread_ms = 100).await;
+    let ((mut stream, is_begun), mut rest) = (export(company.gateway.address).await, Vec::new());
     crate::cluster::eventually("its place is free", async || {
-        let metrics = company.door.get("/metrics", &[]).await.text;
+        let metrics = company.gateway.get("/metrics", &[]).await.text;
         metrics.contains("used{ceiling=\"record_exports\"} 0").then_some(())
     })
     .await;

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use crate::api::reservations::with;
 use crate::client::{Answer, chat, read};
 use crate::cluster::{Cluster, eventually};
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 const LIMITS: &str =
     "  company: { scope: global, unit: tokens, period: { limit: 100_000_000, every: lifetime } }
@@ -44,7 +44,7 @@ fn usual_plan() -> String {
 /// Two tenants in two departments, and a gateway.
 struct Company {
     world: World,
-    door: Door,
+    gateway: RunningGateway,
     provider: Provider,
     /// With the operator's key.
     ledger: Client,
@@ -70,13 +70,13 @@ impl Company {
         let endpoints = world.cluster.configs.iter().map(|node| &node.client.listen);
         let ledger = Client::builder(endpoints).token(OPERATOR).connect_lazy().unwrap();
         eventually("the cluster answers", async || ledger.plans().await.ok()).await;
-        let door = world
-            .door("a", |config| {
+        let gateway = world
+            .gateway("a", |config| {
                 (config.dev_identity, config.oidc) = (false, provider.settings());
                 config.ledger.token_env = "PATH".into();
             })
             .await;
-        Company { world, door, provider, ledger }
+        Company { world, gateway, provider, ledger }
     }
 
     fn member(&self, tenant: &str, user: &str) -> String {
@@ -93,7 +93,7 @@ impl Company {
             .chain((!secret.is_empty()).then_some(("authorization", &*bearer)))
             .collect();
         read(
-            self.door
+            self.gateway
                 .send(method, &path, &headers, if body.is_null() { String::new() } else { body.to_string() })
                 .await,
         )
@@ -115,7 +115,9 @@ impl Company {
         let body = chat(
             json!({"max_tokens": 40, "metadata": {"stand_in_prompt_tokens": 60, "stand_in_tokens": 40}}),
         );
-        self.door.post("/v1/chat/completions", &[("authorization", &format!("Bearer {secret}"))], &body).await
+        self.gateway
+            .post("/v1/chat/completions", &[("authorization", &format!("Bearer {secret}"))], &body)
+            .await
     }
 
     /// Books a request that has used so much. Returns its id.

@@ -126,18 +126,19 @@ async fn the_first_plan_is_published_in_a_cluster_without_one() {
     let gateway = holdfast_gateway::Gateway::bind(world.config("a", |config| config.endpoints = endpoints))
         .await
         .unwrap();
-    let mut door = world.door("b", |_| {}).await;
-    door.address = gateway.address().unwrap();
+    let mut entry = world.gateway("b", |_| {}).await;
+    entry.address = gateway.address().unwrap();
     tokio::spawn(gateway.run(std::future::pending()));
-    assert_eq!(with(200, &door.get("/api/me", &[]).await)["plan"], Value::Null);
-    with(404, &door.get("/api/admin/plan", &[]).await);
+    assert_eq!(with(200, &entry.get("/api/me", &[]).await)["plan"], Value::Null);
+    with(404, &entry.get("/api/admin/plan", &[]).await);
     assert_eq!(
-        with(200, &door.post("/api/admin/plan/diff", &[], &with_person("5 EUR")).await)["same"],
+        with(200, &entry.post("/api/admin/plan/diff", &[], &with_person("5 EUR")).await)["same"],
         false
     );
     let first = async || {
         read(
-            door.send("PUT", "/api/admin/plan", &[("if-none-match", "*")], with_person("5 EUR").to_string())
+            entry
+                .send("PUT", "/api/admin/plan", &[("if-none-match", "*")], with_person("5 EUR").to_string())
                 .await,
         )
         .await
@@ -154,8 +155,8 @@ async fn the_api_waits_for_the_rules_that_limit_a_caller_to_its_reach() {
         "  tokens: { scope: tenant, unit: tokens, period: { limit: 5000, every: day } }\n",
     );
     let mut world = World::with(Cluster::found(1, |node| node.rules_version = 9), &plan).await;
-    let door = world.door("a", |_| {}).await;
-    assert_eq!(with(501, &door.get("/api/admin/plan", &[]).await)["code"], "unsupported");
+    let entry = world.gateway("a", |_| {}).await;
+    assert_eq!(with(501, &entry.get("/api/admin/plan", &[]).await)["code"], "unsupported");
     world.upgrade().await;
-    with(200, &door.get("/api/admin/plan", &[]).await);
+    with(200, &entry.get("/api/admin/plan", &[]).await);
 }

@@ -261,7 +261,7 @@ fn fault_of_refusal(
 
 async fn ask_everything(mode: AccessMode) {
     let company = Company::with(mode).await;
-    let (roles, schemas) = (roles(&company).await, Schemas::of(&company.door).await);
+    let (roles, schemas) = (roles(&company).await, Schemas::of(&company.gateway).await);
     let described = schemas.operations("admin");
     assert_eq!(CASES.iter().map(|case| case.0).collect::<BTreeSet<_>>(), described.keys().copied().collect());
     for (tenant, user) in SUBJECTS {

@@ -94,7 +94,9 @@ async fn a_team_without_its_required_label_is_told_and_counted() {
     let (_, key) = company.own_key(&noa, "laptop").await;
     let block = company.block(&noa, &key).await;
     assert!(block["cause"] == "rule" && block["message"].as_str().unwrap().contains("department"), "{block}");
-    assert!(company.door.get("/metrics", &[]).await.text.contains("holdfast_gateway_label_refusals_total 1"));
+    assert!(
+        company.gateway.get("/metrics", &[]).await.text.contains("holdfast_gateway_label_refusals_total 1")
+    );
 }
 
 #[tokio::test]

@@ -21,21 +21,21 @@ const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 
 async fn what_runs_at_the_stop_is_settled() {
     let requests = "  requests: { scope: tenant, unit: requests, period: { limit: 1000, every: year } }\n";
     let world = World::new(&plan("", &format!("{TOKENS}{requests}"))).await;
-    let door = world.door("a", |config| config.requests.drain_ms = 100).await;
+    let entry = world.gateway("a", |config| config.requests.drain_ms = 100).await;
     let long = chat(
         json!({"stream": true, "max_tokens": 1000, "metadata": {"stand_in_tokens_per_s": 50, "stand_in_tokens": 1000}}),
     );
-    let streams = join_all((0..50).map(|_| door.begin("acme", &[], &long))).await;
+    let streams = join_all((0..50).map(|_| entry.begin("acme", &[], &long))).await;
     assert!(streams.iter().all(|stream| stream.status() == 200));
-    door.stop().await;
+    entry.stop().await;
     let line = world.line("acme", None, "tokens").await;
     assert_eq!(line.held, 0, "all are settled when the gateway has stopped");
     assert!(line.used > 0 && line.used < 50 * 1000, "with what the gateway has seen: {line:?}");
     assert_eq!(world.line("acme", None, "requests").await.used, 50, "each was settled and none released");
     // The next start finds nothing to end.
-    let door = world.door("a", |_| {}).await;
-    assert!(door.get("/metrics", &[]).await.text.contains("holdfast_gateway_journal_operations 0\n"));
-    door.stop().await;
+    let entry = world.gateway("a", |_| {}).await;
+    assert!(entry.get("/metrics", &[]).await.text.contains("holdfast_gateway_journal_operations 0\n"));
+    entry.stop().await;
     assert_eq!(world.line("acme", None, "tokens").await.used, line.used);
     world.audit().await;
 }
@@ -43,28 +43,28 @@ async fn what_runs_at_the_stop_is_settled() {
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_crash_the_journal_ends_what_ran() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |_| {}).await;
+    let entry = world.gateway("a", |_| {}).await;
     let long = chat(json!({"stream": true, "max_tokens": 100, "metadata": {"stand_in_stall_after": 3}}));
-    let streams = join_all((0..20).map(|_| door.begin("acme", &[], &long))).await;
+    let streams = join_all((0..20).map(|_| entry.begin("acme", &[], &long))).await;
     assert_eq!(streams.len(), 20);
     assert!(world.line("acme", None, "tokens").await.held >= 20 * 100);
     // Ends the gateway as a crash would.
-    drop(door);
+    drop(entry);
     drop(streams);
     let config = world.config("a", |_| {});
-    let door =
+    let entry =
         eventually("the journal is free again", async || world.serve(config.clone(), None).await).await;
     let used = world.used("acme", "tokens").await;
     assert!(used >= 20 * 100, "their usage is not known, so the held amounts count: {used}");
     // All of them were unknown for less than ten minutes, and the metric shows it.
     let unknown = |count| format!("holdfast_gateway_unknown_seconds_bucket{{le=\"512\"}} {count}\n");
     eventually("all are counted as reconciled, and perhaps the spare operation", async || {
-        let metrics = door.get("/metrics", &[]).await.text;
+        let metrics = entry.get("/metrics", &[]).await.text;
         (metrics.contains(&unknown(20)) || metrics.contains(&unknown(21))).then_some(())
     })
     .await;
     world.audit().await;
-    door.stop().await;
+    entry.stop().await;
 }
 
 /// An executor that counts usage itself, and reports it later.
@@ -81,11 +81,11 @@ impl OperationReceipts for Accounts {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_receipt_that_comes_later_corrects_the_estimate() {
     let world = World::new(&plan("", TOKENS)).await;
-    let plain = world.door("b", |_| {}).await;
+    let plain = world.gateway("b", |_| {}).await;
     let accounts = Arc::new(Accounts(false.into()));
-    let door = world.serve(world.config("a", |_| {}), Some(Arc::clone(&accounts) as _)).await.unwrap();
+    let entry = world.serve(world.config("a", |_| {}), Some(Arc::clone(&accounts) as _)).await.unwrap();
     let more = json!({"max_tokens": 5000, "metadata": {"stand_in_usage": "none"}});
-    assert_eq!(door.chat("acme", more.clone()).await.status, 200);
+    assert_eq!(entry.chat("acme", more.clone()).await.status, 200);
     assert_eq!(plain.chat("beta", more).await.status, 200);
     assert!(world.used("acme", "tokens").await >= 5000);
     accounts.0.store(true, std::sync::atomic::Ordering::Relaxed);

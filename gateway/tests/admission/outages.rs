@@ -16,7 +16,7 @@ const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_never_began_costs_nothing() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     let faults = [
         (json!({"stand_in_status": 500}), 502),
         (json!({"stand_in_status": 503}), 502),
@@ -27,7 +27,7 @@ async fn what_never_began_costs_nothing() {
         let (fault, status) = &faults[round % faults.len()];
         for stream in [false, true] {
             let failed =
-                door.chat("acme", json!({"max_tokens": 900, "stream": stream, "metadata": fault})).await;
+                gateway.chat("acme", json!({"max_tokens": 900, "stream": stream, "metadata": fault})).await;
             assert_eq!(failed.status.as_u16(), *status, "{fault} {}", failed.text);
             assert!(
                 !failed.text.contains("stand-in"),
@@ -39,16 +39,17 @@ async fn what_never_began_costs_nothing() {
     let line = world.line("acme", None, "tokens").await;
     assert_eq!((line.used, line.held), (0, 0));
     // If the provider refuses a request as wrong, the caller sees that, and no tokens are charged.
-    let refused = door.chat("acme", json!({"max_tokens": 9, "metadata": {"stand_in_status": 400}})).await;
+    let refused = gateway.chat("acme", json!({"max_tokens": 9, "metadata": {"stand_in_status": 400}})).await;
     assert_eq!(refused.status, 400);
-    assert_eq!(door.chat("acme", json!({"max_tokens": 900})).await.status, 200);
+    assert_eq!(gateway.chat("acme", json!({"max_tokens": 900})).await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_knows_what_an_upstream_did_that_said_nothing() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |config| config.upstream.first_byte_ms = 200).await;
-    let answer = door.chat("acme", json!({"max_tokens": 500, "metadata": {"stand_in_stall_after": 0}})).await;
+    let gateway = world.gateway("a", |config| config.upstream.first_byte_ms = 200).await;
+    let answer =
+        gateway.chat("acme", json!({"max_tokens": 500, "metadata": {"stand_in_stall_after": 0}})).await;
     assert_eq!(
         (answer.status.as_u16(), &answer.document()["error"]["code"]),
         (504, &json!("upstream_timeout"))
@@ -59,7 +60,7 @@ async fn nobody_knows_what_an_upstream_did_that_said_nothing() {
         [json!({"stand_in_cut_after": 0}), json!({"stand_in_status": 504})].into_iter().enumerate()
     {
         let tenant = format!("t{at}");
-        let lost = door.chat(&tenant, json!({"max_tokens": 500, "metadata": fault})).await;
+        let lost = gateway.chat(&tenant, json!({"max_tokens": 500, "metadata": fault})).await;
         assert_eq!(
             (lost.status.as_u16(), &lost.document()["error"]["code"]),
             (502, &json!("upstream_failed"))
@@ -72,9 +73,9 @@ async fn nobody_knows_what_an_upstream_did_that_said_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_status_of_the_upstream_costs() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     let ask = async |tenant: &str, status: u16| {
-        door.chat(tenant, json!({"max_tokens": 500, "metadata": {"stand_in_status": status}})).await
+        gateway.chat(tenant, json!({"max_tokens": 500, "metadata": {"stand_in_status": status}})).await
     };
     let lost = ask("lost", 524).await;
     assert_eq!((lost.status.as_u16(), &lost.headers["x-should-retry"]), (502, &"false".parse().unwrap()));
@@ -98,10 +99,10 @@ const TOKENS_AND_REQUESTS: &str = "  tokens: { scope: tenant, unit: tokens, peri
 #[tokio::test(flavor = "multi_thread")]
 async fn a_question_without_an_answer_is_charged_once() {
     let world = World::new(&plan("", TOKENS_AND_REQUESTS)).await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     let ask = async |most: u64| {
         let metadata = json!({"stand_in_status": 504});
-        let failed = door.chat("acme", json!({"max_tokens": most, "metadata": metadata})).await;
+        let failed = gateway.chat("acme", json!({"max_tokens": most, "metadata": metadata})).await;
         assert_eq!(
             (failed.status.as_u16(), &failed.headers["x-should-retry"]),
             (502, &"false".parse().unwrap())
@@ -115,7 +116,7 @@ async fn a_question_without_an_answer_is_charged_once() {
     }
     assert_eq!(world.used("acme", "requests").await, 27, "each attempt is a request");
     assert!(ask(501).await > charged + 500, "another question");
-    crate::record::rows(&door, "where=free_attempts=1", 26).await;
+    crate::record::rows(&gateway, "where=free_attempts=1", 26).await;
     world.audit().await;
 }
 
@@ -123,7 +124,7 @@ async fn a_question_without_an_answer_is_charged_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_stops_waiting_and_asks_again_pays_for_each_attempt() {
     let world = World::new(&plan("", TOKENS_AND_REQUESTS)).await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     let slow = chat(json!({"max_tokens": 500, "metadata": {"stand_in_stall_after": 0}}));
     let mut charged = Vec::new();
     for attempt in 1..=3 {
@@ -131,7 +132,7 @@ async fn who_stops_waiting_and_asks_again_pays_for_each_attempt() {
             (world.seen.count() == attempt).then_some(())
         });
         tokio::select! {
-            _ = door.begin("acme", &[], &slow) => panic!("the answer never begins"),
+            _ = gateway.begin("acme", &[], &slow) => panic!("the answer never begins"),
             () = arrived => {}
         }
         charged.push(world.used("acme", "tokens").await);
@@ -144,8 +145,8 @@ async fn an_upstream_that_is_not_there_costs_nothing() {
     let world = World::new(&plan("", TOKENS)).await;
     let silent = HeldPort::refusing().unwrap();
     let gone = silent.address();
-    let door = world.door("a", |config| config.upstream.url = format!("http://{gone}")).await;
-    assert_eq!(door.chat("acme", json!({"max_tokens": 500})).await.status, 502);
+    let gateway = world.gateway("a", |config| config.upstream.url = format!("http://{gone}")).await;
+    assert_eq!(gateway.chat("acme", json!({"max_tokens": 500})).await.status, 502);
     assert_eq!(world.used("acme", "tokens").await, 0);
 }
 
@@ -157,12 +158,12 @@ async fn bodies_get_memory_or_wait() {
         (config.requests.body_bytes_max, config.requests.bodies_bytes_max) = (100_000, 100_000);
         (config.upstream.slots, config.requests.arrival_ms) = (1, 500);
     };
-    let door = world.door("a", adjust).await;
+    let gateway = world.gateway("a", adjust).await;
     let first = chat(json!({"stream": true, "max_tokens": 9, "metadata": {"stand_in_stall_after": 1}}));
-    let running = door.begin("acme", &[], &first).await;
+    let running = gateway.begin("acme", &[], &first).await;
     // The first body was forwarded, so it takes no memory any more. The next request waits for a slot, with its body in memory.
     let large = chat(json!({"max_tokens": 9, "x": "x".repeat(60_000)}));
-    let ask = async |tenant| door.post("/v1/chat/completions", &[("x-tenant", tenant)], &large).await;
+    let ask = async |tenant| gateway.post("/v1/chat/completions", &[("x-tenant", tenant)], &large).await;
     let (waited, refused) = tokio::join!(ask("beta"), async {
         eventually("the large one waits for its turn", async || {
             (world.line("beta", None, "tokens").await.held > 0).then_some(())
@@ -188,12 +189,12 @@ async fn who_does_not_read_holds_up_nobody_for_long() {
     ))
     .await;
     let adjust = |config: &mut GatewayConfig| (config.upstream.slots, config.requests.unread_ms) = (1, 200);
-    let door = world.door("a", adjust).await;
+    let gateway = world.gateway("a", adjust).await;
     // More than all buffers hold.
     let endless =
         chat(json!({"stream": true, "max_tokens": 2_000_000, "metadata": {"stand_in_tokens": 2_000_000}}));
-    let unread = door.begin("acme", &[], &endless).await;
-    assert_eq!(door.chat("beta", json!({"max_tokens": 9})).await.status, 200);
+    let unread = gateway.begin("acme", &[], &endless).await;
+    assert_eq!(gateway.chat("beta", json!({"max_tokens": 9})).await.status, 200);
     drop(unread);
     assert!(world.used("acme", "tokens").await > 0, "what was sent is charged");
 }
@@ -206,9 +207,9 @@ type Headers<'a> = &'a [(&'a str, &'a str)];
 async fn what_makes_no_sense_holds_nothing() {
     let slots = "  slots: { scope: tenant, unit: slots, concurrency: 1 }\n";
     let world = World::new(&plan("", slots)).await;
-    let door = world.door("a", |config| config.requests.body_bytes_max = 10_000).await;
+    let gateway = world.gateway("a", |config| config.requests.body_bytes_max = 10_000).await;
     let send = async |headers: &[(&str, &str)], body: &str| {
-        read(door.send("POST", "/v1/chat/completions", headers, body.into()).await).await
+        read(gateway.send("POST", "/v1/chat/completions", headers, body.into()).await).await
     };
     let acme = [("x-tenant", "acme")];
     let large = format!("{{\"model\":\"large\",\"x\":\"{}\"}}", "x".repeat(10_000));
@@ -234,8 +235,8 @@ async fn what_makes_no_sense_holds_nothing() {
         );
     }
     assert_eq!(world.seen.count(), 0);
-    assert_eq!(door.chat("acme", json!({})).await.status, 200);
-    let missing = door.get("/v1/nothing", &acme).await;
+    assert_eq!(gateway.chat("acme", json!({})).await.status, 200);
+    let missing = gateway.get("/v1/nothing", &acme).await;
     assert_eq!((missing.status.as_u16(), &missing.document()["code"]), (404, &json!("not_found")));
 }
 
@@ -247,11 +248,11 @@ async fn without_the_ledger_the_answer_is_quick_and_never_429() {
         (config.ledger.deadline_ms, config.ledger.breaker_failures, config.ledger.breaker_ms) =
             (200, 3, 60_000);
     };
-    let door = world.door("a", adjust).await;
+    let gateway = world.gateway("a", adjust).await;
     world.cluster.stop_all(&[0, 1]);
     let began = Instant::now();
     for _ in 0..200 {
-        let refused = door.chat("acme", json!({})).await;
+        let refused = gateway.chat("acme", json!({})).await;
         assert_eq!(
             (refused.status.as_u16(), &refused.document()["error"]["code"]),
             (503, &json!("limiter_unavailable"))
@@ -259,9 +260,9 @@ async fn without_the_ledger_the_answer_is_quick_and_never_429() {
     }
     // Only three requests wait for their deadline. If all did, this would take 40 s.
     assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
-    assert_eq!(door.get("/readyz", &[]).await.text, "the ledger is out of reach\n");
-    assert_eq!(door.get("/livez", &[]).await.status, 200);
-    door.stop().await;
+    assert_eq!(gateway.get("/readyz", &[]).await.text, "the ledger is out of reach\n");
+    assert_eq!(gateway.get("/livez", &[]).await.status, 200);
+    gateway.stop().await;
     assert_eq!(world.seen.count(), 0);
 }
 
@@ -276,10 +277,10 @@ async fn keys_are_believed_while_the_ledger_is_away() {
     };
     // The key comes first: a late event of its creation would make the gateway forget it.
     let known = world.key("k1", "acme").await;
-    let door = world.door("a", adjust).await;
+    let gateway = world.gateway("a", adjust).await;
     let ask = async |key: &str| {
         let headers = [("authorization", key)];
-        door.post("/v1/chat/completions", &headers, &chat(json!({"max_tokens": 9}))).await
+        gateway.post("/v1/chat/completions", &headers, &chat(json!({"max_tokens": 9}))).await
     };
     assert_eq!(ask(&known).await.status, 200);
     world.cluster.stop(0);
@@ -294,7 +295,7 @@ async fn keys_are_believed_while_the_ledger_is_away() {
         );
     }
     assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
-    assert!(door.get("/readyz", &[]).await.text.starts_with("ok\nthe ledger is out of reach"));
+    assert!(gateway.get("/readyz", &[]).await.text.starts_with("ok\nthe ledger is out of reach"));
     let told = ask("Bearer hf_k9_nothing").await.text;
     assert!(!told.contains("127.0.0.1"), "the answer does not name any node: {told}");
 }
@@ -303,8 +304,8 @@ async fn keys_are_believed_while_the_ledger_is_away() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_breaker_closes_by_itself() {
     let mut world = World::new(&plan("", TOKENS)).await;
-    let door = world
-        .door("a", |config| {
+    let gateway = world
+        .gateway("a", |config| {
             config.ledger.deadline_ms = 20;
             config.ledger.breaker_failures = 3;
             config.ledger.breaker_ms = 100;
@@ -312,13 +313,13 @@ async fn the_breaker_closes_by_itself() {
         .await;
     world.cluster.stop(0);
     eventually("the breaker is open", async || {
-        assert_eq!(door.chat("acme", json!({})).await.status, 503);
-        (door.get("/readyz", &[]).await.status == 503).then_some(())
+        assert_eq!(gateway.chat("acme", json!({})).await.status, 503);
+        (gateway.get("/readyz", &[]).await.status == 503).then_some(())
     })
     .await;
     world.cluster.start(0);
     eventually("it is closed", async || {
-        (door.chat("acme", json!({"max_tokens": 1})).await.status == 200).then_some(())
+        (gateway.chat("acme", json!({"max_tokens": 1})).await.status == 200).then_some(())
     })
     .await;
     assert_eq!(world.seen.count(), 1);
@@ -327,11 +328,11 @@ async fn the_breaker_closes_by_itself() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_route_may_be_open_while_the_ledger_is_away() {
     let mut world = World::new(&plan("    on_unavailable: open\n", TOKENS)).await;
-    let door = world.door("a", |config| config.ledger.deadline_ms = 20).await;
+    let gateway = world.gateway("a", |config| config.ledger.deadline_ms = 20).await;
     world.cluster.stop(0);
-    let answer = door.chat("acme", json!({})).await;
+    let answer = gateway.chat("acme", json!({})).await;
     assert_eq!((answer.status.as_u16(), answer.headers.get("x-holdfast-reservation")), (200, None));
-    assert!(door.get("/metrics", &[]).await.text.contains("holdfast_gateway_uncounted_total 1"));
+    assert!(gateway.get("/metrics", &[]).await.text.contains("holdfast_gateway_uncounted_total 1"));
 }
 
 /// The ledger fails between the reservation of a request and its start.
@@ -339,9 +340,9 @@ async fn a_route_may_be_open_while_the_ledger_is_away() {
 async fn an_open_route_lets_through_what_was_held_already() {
     let requests = "  requests: { scope: tenant, unit: requests, period: { limit: 100, every: day } }\n";
     let mut world = World::new(&plan("    on_unavailable: open\n", requests)).await;
-    let door =
-        world.door("a", |config| (config.upstream.slots, config.ledger.deadline_ms) = (1, 1_000)).await;
-    let slow = || door.chat("acme", json!({"max_tokens": 9, "metadata": {"stand_in_delay_ms": 2000}}));
+    let gateway =
+        world.gateway("a", |config| (config.upstream.slots, config.ledger.deadline_ms) = (1, 1_000)).await;
+    let slow = || gateway.chat("acme", json!({"max_tokens": 9, "metadata": {"stand_in_delay_ms": 2000}}));
     let (first, second, ()) = tokio::join!(slow(), slow(), async {
         eventually("one runs and the other one waits for its turn", async || {
             (world.line("acme", None, "requests").await.held == 2).then_some(())
@@ -355,15 +356,16 @@ async fn an_open_route_lets_through_what_was_held_already() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_busy_upstream_is_shared_and_refuses_when_nobody_can_wait() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |config| (config.upstream.slots, config.upstream.turn_ms) = (1, 100)).await;
+    let gateway =
+        world.gateway("a", |config| (config.upstream.slots, config.upstream.turn_ms) = (1, 100)).await;
     let slow = chat(json!({"stream": true, "max_tokens": 100, "metadata": {"stand_in_stall_after": 2}}));
-    let running = door.begin("acme", &[], &slow).await;
-    let busy = door.chat("beta", json!({"max_tokens": 9})).await;
+    let running = gateway.begin("acme", &[], &slow).await;
+    let busy = gateway.chat("beta", json!({"max_tokens": 9})).await;
     assert_eq!((busy.status.as_u16(), &busy.document()["error"]["code"]), (503, &json!("upstream_busy")));
     assert_eq!(world.used("beta", "tokens").await, 0);
     drop(running);
     eventually("the slot is free again", async || {
-        (door.chat("beta", json!({"max_tokens": 9})).await.status == 200).then_some(())
+        (gateway.chat("beta", json!({"max_tokens": 9})).await.status == 200).then_some(())
     })
     .await;
 }
@@ -371,11 +373,11 @@ async fn a_busy_upstream_is_shared_and_refuses_when_nobody_can_wait() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hold_lasts_as_long_as_the_wait_for_a_turn() {
     let world = World::new(&plan("    hold_ttl: 1s\n", TOKENS)).await;
-    let door = world.door("a", |config| config.upstream.slots = 1).await;
+    let gateway = world.gateway("a", |config| config.upstream.slots = 1).await;
     let first = json!({"max_tokens": 20, "metadata": {"stand_in_delay_ms": 3000}});
-    let (first, second) = tokio::join!(door.chat("acme", first), async {
+    let (first, second) = tokio::join!(gateway.chat("acme", first), async {
         eventually("the first one runs", async || (world.seen.count() == 1).then_some(())).await;
-        door.chat("beta", json!({"max_tokens": 20})).await
+        gateway.chat("beta", json!({"max_tokens": 20})).await
     });
     assert_eq!((first.status.as_u16(), second.status.as_u16()), (200, 200), "{}", second.text);
 }

@@ -14,7 +14,7 @@ use crate::api::reservations::{new_id, reserve};
 use crate::client::{Answer, chat};
 use crate::cluster::eventually;
 use crate::relay::{Relay, Way};
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 const OPEN: &str = "    on_unavailable: open\n";
 
@@ -26,9 +26,9 @@ fn long_deadlines(config: &mut GatewayConfig) {
     config.ledger.deadline_ms = 600_000;
 }
 
-async fn until_readyz(door: &Door, status: u16, text: &str) {
+async fn until_readyz(gateway: &RunningGateway, status: u16, text: &str) {
     eventually(&format!("/readyz says {status} {text:?}"), async || {
-        let ready = door.get("/readyz", &[]).await;
+        let ready = gateway.get("/readyz", &[]).await;
         (ready.status == status && ready.text.starts_with(text)).then_some(())
     })
     .await;
@@ -41,14 +41,14 @@ async fn a_gateway_is_ready_again_without_a_request() {
         config.endpoints = vec![relay.address.clone()];
         config.ledger.deadline_ms = 200;
     };
-    let door = world.door("a", adjust).await;
+    let gateway = world.gateway("a", adjust).await;
     relay.delay(Way::Requests);
     for _ in 0..6 {
-        assert_eq!(door.chat("acme", json!({})).await.status, 503);
+        assert_eq!(gateway.chat("acme", json!({})).await.status, 503);
     }
-    assert_eq!(door.get("/readyz", &[]).await.status, 503);
+    assert_eq!(gateway.get("/readyz", &[]).await.status, 503);
     relay.resume();
-    until_readyz(&door, 200, "ok\n").await;
+    until_readyz(&gateway, 200, "ok\n").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -58,40 +58,40 @@ async fn an_idle_gateway_notices_a_silent_ledger() {
         config.endpoints = vec![relay.address.clone()];
         config.ledger.deadline_ms = 200;
     };
-    let door = world.door("a", adjust).await;
+    let gateway = world.gateway("a", adjust).await;
     relay.delay(Way::Answers);
-    until_readyz(&door, 503, "the ledger is out of reach").await;
+    until_readyz(&gateway, 503, "the ledger is out of reach").await;
     relay.resume();
-    until_readyz(&door, 200, "ok\n").await;
+    until_readyz(&gateway, 200, "ok\n").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gateway_with_an_open_route_stays_ready() {
     let mut world = World::new(&plan(OPEN, POOL)).await;
-    let door = world.door("a", cut_off_soon).await;
+    let gateway = world.gateway("a", cut_off_soon).await;
     world.cluster.stop(0);
-    assert_eq!(door.chat("acme", json!({})).await.status, 200);
-    until_readyz(&door, 200, "ok\nthe ledger is out of reach").await;
+    assert_eq!(gateway.chat("acme", json!({})).await.status, 200);
+    until_readyz(&gateway, 200, "ok\nthe ledger is out of reach").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gateway_is_ready_while_a_shard_has_something_left() {
     let mut world = World::new(&plan(ROUTE, POOL)).await;
-    let door = world.door("a", cut_off_soon).await;
-    warm(&world, &door, "a").await;
+    let gateway = world.gateway("a", cut_off_soon).await;
+    warm(&world, &gateway, "a").await;
     world.cluster.stop(0);
     for _ in 0..10 {
-        until_readyz(&door, 200, "ok\nthe ledger is out of reach").await;
-        assert_eq!(door.chat("acme", json!({"max_tokens": 1})).await.status, 200);
+        until_readyz(&gateway, 200, "ok\nthe ledger is out of reach").await;
+        assert_eq!(gateway.chat("acme", json!({"max_tokens": 1})).await.status, 200);
     }
-    assert_eq!(door.get("/readyz", &[]).await.status, 503);
+    assert_eq!(gateway.get("/readyz", &[]).await.status, 503);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_waits_for_members_that_all_refuse_connections() {
     let mut world = World::of(3, &plan(OPEN, POOL)).await;
-    let (proxy, api) = (world.door("a", long_deadlines).await, world.door("b", long_deadlines).await);
-    let keys = world.door("c", long_deadlines).await;
+    let (proxy, api) = (world.gateway("a", long_deadlines).await, world.gateway("b", long_deadlines).await);
+    let keys = world.gateway("c", long_deadlines).await;
     world.cluster.stop_all(&[0, 1, 2]);
     let (body, key) =
         (json!({"route": "chat", "amounts": {"tokens": 1}}), [("authorization", "Bearer hf_k_1")]);
@@ -115,11 +115,11 @@ async fn nobody_waits_for_members_that_all_refuse_connections() {
 #[tokio::test(flavor = "multi_thread")]
 async fn callers_still_wait_for_an_election() {
     let mut world = World::of(3, &plan("", POOL)).await;
-    let door = world.door("a", long_deadlines).await;
+    let gateway = world.gateway("a", long_deadlines).await;
     for _ in 0..4 {
         let leader = world.cluster.leader().await;
         world.cluster.stop(leader);
-        let answer = door.chat("acme", json!({"max_tokens": 1})).await;
+        let answer = gateway.chat("acme", json!({"max_tokens": 1})).await;
         assert_eq!(answer.status, 200, "{}", answer.text);
         world.cluster.start(leader);
     }
@@ -128,11 +128,11 @@ async fn callers_still_wait_for_an_election() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_request_earns_a_shard() {
     let world = World::new(&plan(ROUTE, POOL)).await;
-    let door = world.door("a", |config| config.shard_round_ms = 1_000).await;
-    assert_eq!(door.chat("acme", json!({"max_tokens": 1})).await.status, 200);
+    let gateway = world.gateway("a", |config| config.shard_round_ms = 1_000).await;
+    assert_eq!(gateway.chat("acme", json!({"max_tokens": 1})).await.status, 200);
     // The gateway learns this route from the request.
     let body = json!({"route": "search", "amounts": {"tokens": 1}});
-    assert_eq!(reserve(&door, "beta", new_id(&world), body).await.status, 200);
+    assert_eq!(reserve(&gateway, "beta", new_id(&world), body).await.status, 200);
     eventually("both have a shard", async || {
         let shards = world.ledger.shards(v1::ListShardsRequest::default()).await.unwrap().shards;
         (shards.len() == 2).then_some(())
@@ -161,10 +161,13 @@ async fn an_expired_key_ends_on_time() {
         let mut world = World::new(&plan(OPEN, POOL)).await;
         let key = expiring(&world, "k1", LIVES_MS).await;
         let end_ms = world.ledger.ledger_ms() + LIVES_MS;
-        let (door, other) = (world.door("a", cut_off_soon).await, world.door("b", cut_off_soon).await);
+        let (gateway, other) =
+            (world.gateway("a", cut_off_soon).await, world.gateway("b", cut_off_soon).await);
         let headers = [("authorization", key.as_str())];
-        let ask = async |door: &Door| door.post("/v1/chat/completions", &headers, &chat(json!({}))).await;
-        assert_eq!(ask(&door).await.status, 200);
+        let ask = async |gateway: &RunningGateway| {
+            gateway.post("/v1/chat/completions", &headers, &chat(json!({}))).await
+        };
+        assert_eq!(ask(&gateway).await.status, 200);
         if is_away {
             world.cluster.stop(0);
         }
@@ -174,9 +177,9 @@ async fn an_expired_key_ends_on_time() {
         let check = |answer: Answer| {
             assert!(answer.status == 401 && answer.text.contains("expired"), "{is_away}: {}", answer.text);
         };
-        check(ask(&door).await);
-        check(door.get("/api/quota/acme", &headers).await);
-        check(door.get(&format!("/v1/reservations/{}", new_id(&world)), &headers).await);
+        check(ask(&gateway).await);
+        check(gateway.get("/api/quota/acme", &headers).await);
+        check(gateway.get(&format!("/v1/reservations/{}", new_id(&world)), &headers).await);
         if !is_away {
             check(ask(&other).await);
         }

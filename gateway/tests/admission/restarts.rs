@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::admission::shards::{POOL, ROUTE, cut_off_soon, requests, warm};
 use crate::client::chat;
 use crate::cluster::eventually;
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 /// The shard that a request was admitted from.
 fn shard_of(headers: &HeaderMap) -> String {
@@ -18,10 +18,10 @@ fn shard_of(headers: &HeaderMap) -> String {
 }
 
 /// Sends so many requests while the ledger does not answer. Returns the shard that admitted them.
-async fn admit(door: &Door, count: usize) -> String {
+async fn admit(gateway: &RunningGateway, count: usize) -> String {
     let mut shard = String::new();
     for _ in 0..count {
-        let answer = door.chat("acme", json!({"max_tokens": 1})).await;
+        let answer = gateway.chat("acme", json!({"max_tokens": 1})).await;
         assert_eq!(answer.status, 200, "{}", answer.text);
         shard = shard_of(&answer.headers);
     }
@@ -38,28 +38,28 @@ async fn entry(world: &World, id: &str) -> v1::ShardEntry {
 /// spent, are unknown, and came back.
 async fn closed_by_next_start(world: &World, id: &str) -> (Option<u64>, Option<u64>, Option<u64>) {
     let config = world.config("a", cut_off_soon);
-    let door =
+    let gateway =
         eventually("the journal is free again", async || world.serve(config.clone(), None).await).await;
     let closed = eventually("the shard is closed", async || {
         Some(entry(world, id).await).filter(|shard| shard.state == v1::ShardState::Closed as i32)
     });
     let v1::ShardEntry { spent, unknown, back, .. } = closed.await;
-    door.stop().await;
+    gateway.stop().await;
     (requests(&spent), requests(&unknown), requests(&back))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_gateway_gives_back_what_it_did_not_use() {
     let mut world = World::new(&plan(ROUTE, POOL)).await;
-    let door = world.door("a", cut_off_soon).await;
-    let online = warm(&world, &door, "a").await;
+    let gateway = world.gateway("a", cut_off_soon).await;
+    let online = warm(&world, &gateway, "a").await;
     world.cluster.stop(0);
-    let shard = admit(&door, 3).await;
+    let shard = admit(&gateway, 3).await;
     let long = chat(json!({"stream": true, "max_tokens": 100, "metadata": {"stand_in_stall_after": 3}}));
-    let running = door.begin("acme", &[], &long).await;
+    let running = gateway.begin("acme", &[], &long).await;
     assert_eq!(shard_of(running.headers()), shard);
     // Ends the gateway as a crash would.
-    drop(door);
+    drop(gateway);
     world.cluster.start(0);
     assert_eq!(closed_by_next_start(&world, &shard).await, (Some(3), Some(1), Some(6)));
     drop(running);
@@ -71,11 +71,11 @@ async fn a_killed_gateway_gives_back_what_it_did_not_use() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gateway_that_stops_while_it_is_cut_off_tells_at_its_next_start() {
     let mut world = World::new(&plan(ROUTE, POOL)).await;
-    let door = world.door("a", cut_off_soon).await;
-    let online = warm(&world, &door, "a").await;
+    let gateway = world.gateway("a", cut_off_soon).await;
+    let online = warm(&world, &gateway, "a").await;
     world.cluster.stop(0);
-    let shard = admit(&door, 2).await;
-    door.stop().await;
+    let shard = admit(&gateway, 2).await;
+    gateway.stop().await;
     world.cluster.start(0);
     assert_eq!(closed_by_next_start(&world, &shard).await, (Some(2), None, Some(8)));
     let line = world.line("acme", None, "pool").await;
@@ -91,25 +91,25 @@ async fn boot_epoch(world: &World) -> Option<u64> {
 
 /// Starts the gateway again with this data directory, and waits until it is registered. By then it has closed the shards that
 /// it knows.
-async fn start_with(world: &World, data: &Path) -> Door {
+async fn start_with(world: &World, data: &Path) -> RunningGateway {
     let before = eventually("the ledger is back", async || boot_epoch(world).await).await;
     let config = world.config("a", |config| {
         cut_off_soon(config);
         config.data_dir = data.to_owned();
     });
-    let door =
+    let gateway =
         eventually("the journal is free again", async || world.serve(config.clone(), None).await).await;
     eventually("it is registered", async || (boot_epoch(world).await? > before).then_some(())).await;
-    door
+    gateway
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_copy_of_the_journal_gives_nothing_back() {
     let mut world = World::new(&plan(ROUTE, POOL)).await;
-    let door = world.door("a", cut_off_soon).await;
+    let gateway = world.gateway("a", cut_off_soon).await;
     // Requests before the registration are not counted.
     eventually("it is registered", async || boot_epoch(&world).await).await;
-    assert_eq!(door.chat("acme", json!({"max_tokens": 1})).await.status, 200);
+    assert_eq!(gateway.chat("acme", json!({"max_tokens": 1})).await.status, 200);
     let request = || v1::ListShardsRequest { gateway: Some("a".into()), ..Default::default() };
     let first = eventually("there is a shard", async || {
         world.ledger.shards(request()).await.unwrap().shards.into_iter().next()
@@ -120,10 +120,10 @@ async fn an_old_copy_of_the_journal_gives_nothing_back() {
     let names = |log: &[u8]| log.windows(first.id.len()).any(|text| text == first.id.as_bytes());
     let data = world.config("a", |_| {}).data_dir;
     let copied = eventually("the journal has it", async || Some(log(&data)).filter(|log| names(log))).await;
-    warm(&world, &door, "a").await;
+    warm(&world, &gateway, "a").await;
     world.cluster.stop(0);
-    assert_eq!(admit(&door, 3).await, first.id);
-    drop(door);
+    assert_eq!(admit(&gateway, 3).await, first.id);
+    drop(gateway);
     world.cluster.start(0);
 
     let copy = data.join("copy");
@@ -142,33 +142,33 @@ async fn an_old_copy_of_the_journal_gives_nothing_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_its_journal_a_gateway_gives_nothing_back() {
     let mut world = World::new(&plan(ROUTE, POOL)).await;
-    let door = world.door("a", cut_off_soon).await;
-    warm(&world, &door, "a").await;
+    let gateway = world.gateway("a", cut_off_soon).await;
+    warm(&world, &gateway, "a").await;
     world.cluster.stop(0);
-    let shard = admit(&door, 1).await;
-    drop(door);
+    let shard = admit(&gateway, 1).await;
+    drop(gateway);
     world.cluster.start(0);
-    let door = start_with(&world, &world.config("a", |_| {}).data_dir.join("new")).await;
+    let gateway = start_with(&world, &world.config("a", |_| {}).data_dir.join("new")).await;
     assert_eq!(entry(&world, &shard).await.state, v1::ShardState::Issued as i32);
     assert_eq!(world.line("acme", None, "pool").await.in_shards, 10);
-    door.stop().await;
+    gateway.stop().await;
     assert_eq!(entry(&world, &shard).await.state, v1::ShardState::Issued as i32);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gateway_whose_name_another_one_has_taken_gives_its_shards_back() {
     let world = World::new(&plan(ROUTE, POOL)).await;
-    let door = world.door("a", cut_off_soon).await;
-    let online = warm(&world, &door, "a").await;
+    let gateway = world.gateway("a", cut_off_soon).await;
+    let online = warm(&world, &gateway, "a").await;
     let newer = start_with(&world, &world.config("a", |_| {}).data_dir.join("new")).await;
     // The gateway notices it when it asks for another shard.
-    assert_eq!(door.chat("beta", json!({"max_tokens": 1})).await.status, 200);
+    assert_eq!(gateway.chat("beta", json!({"max_tokens": 1})).await.status, 200);
     eventually("all came back", async || {
         let line = world.line("acme", None, "pool").await;
         (line.in_shards == 0 && line.used == online).then_some(())
     })
     .await;
-    assert!(door.get("/metrics", &[]).await.text.contains("holdfast_gateway_shards_fenced 1\n"));
-    door.stop().await;
+    assert!(gateway.get("/metrics", &[]).await.text.contains("holdfast_gateway_shards_fenced 1\n"));
+    gateway.stop().await;
     newer.stop().await;
 }

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::api::reservations::{new_id, reserve};
 use crate::cluster::eventually;
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 pub const ROUTE: &str = "    on_unavailable: shard
     emergency: { per_gateway_max: { requests: 10 }, total_max: { requests: 20 } }
@@ -28,13 +28,13 @@ pub fn requests(amounts: &Option<v1::Amounts>) -> Option<u64> {
 }
 
 /// Sends requests until the gateway has a shard. Returns how many it has sent.
-pub async fn warm(world: &World, door: &Door, name: &str) -> u64 {
+pub async fn warm(world: &World, gateway: &RunningGateway, name: &str) -> u64 {
     let asked = Cell::new(0);
     eventually("the gateway has a shard of 10", async || {
         // With more requests, the pool would not give two full shards, and a tenant with one request would get no shard.
         if asked.get() < 8 {
             asked.set(asked.get() + 1);
-            assert_eq!(door.chat("acme", json!({"max_tokens": 1})).await.status, 200);
+            assert_eq!(gateway.chat("acme", json!({"max_tokens": 1})).await.status, 200);
         }
         let request = v1::ListShardsRequest { gateway: Some(name.into()), ..Default::default() };
         let shards = world.ledger.shards(request).await.unwrap().shards;
@@ -48,13 +48,13 @@ pub async fn warm(world: &World, door: &Door, name: &str) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn gateways_that_are_cut_off_spend_their_shards_and_nothing_else() {
     let mut world = World::new(&plan(ROUTE, POOL)).await;
-    let doors = [world.door("a", cut_off_soon).await, world.door("b", cut_off_soon).await];
-    let online = warm(&world, &doors[0], "a").await + warm(&world, &doors[1], "b").await;
+    let gateways = [world.gateway("a", cut_off_soon).await, world.gateway("b", cut_off_soon).await];
+    let online = warm(&world, &gateways[0], "a").await + warm(&world, &gateways[1], "b").await;
     world.cluster.stop(0);
     let mut offline = 0;
-    for door in &doors {
+    for gateway in &gateways {
         for _ in 0..15 {
-            let answer = door.chat("acme", json!({"max_tokens": 1})).await;
+            let answer = gateway.chat("acme", json!({"max_tokens": 1})).await;
             let shard = answer.headers.get("x-holdfast-shard").map(|id| id.to_str().unwrap().to_owned());
             match (answer.status.as_u16(), shard) {
                 (200, Some(shard)) => {
@@ -71,13 +71,13 @@ async fn gateways_that_are_cut_off_spend_their_shards_and_nothing_else() {
     assert_eq!(offline, 20);
     assert_eq!(world.seen.count() as u64, online + offline);
     world.cluster.start(0);
-    for door in doors {
+    for gateway in gateways {
         // The gateway gives back what it did not use.
         eventually("the ledger is back", async || {
-            (door.get("/readyz", &[]).await.status == 200).then_some(())
+            (gateway.get("/readyz", &[]).await.status == 200).then_some(())
         })
         .await;
-        door.stop().await;
+        gateway.stop().await;
     }
     eventually("the book is exact", async || {
         let line = world.line("acme", None, "pool").await;
@@ -103,11 +103,11 @@ async fn a_shard_is_there_for_more_than_one_request_from_the_first_failure_on() 
             min_tokens: 0,
         }];
     };
-    let door = world.door("a", adjust).await;
-    warm(&world, &door, "a").await;
+    let gateway = world.gateway("a", adjust).await;
+    warm(&world, &gateway, "a").await;
     world.cluster.stop(0);
     for nth in 0..4 {
-        let answer = door.chat("acme", json!({"max_tokens": 1})).await;
+        let answer = gateway.chat("acme", json!({"max_tokens": 1})).await;
         assert_eq!(answer.status, 200, "request {nth}: {}", answer.text);
     }
 }
@@ -116,13 +116,17 @@ async fn a_shard_is_there_for_more_than_one_request_from_the_first_failure_on() 
 async fn a_request_that_is_too_large_anyway_costs_nobody_a_shard() {
     let shared = "  all: { scope: global, unit: tokens, period: { limit: 10_000, every: lifetime } }\n";
     let world = World::new(&plan(ROUTE, &format!("{POOL}{shared}"))).await;
-    let door = world.door("a", cut_off_soon).await;
-    assert_eq!(door.chat("acme", json!({"max_tokens": 1})).await.status, 200);
+    let gateway = world.gateway("a", cut_off_soon).await;
+    assert_eq!(gateway.chat("acme", json!({"max_tokens": 1})).await.status, 200);
     for (tokens, cause) in [(1_000_000, "REJECTED_NEVER_FITS"), (10_000, "REJECTED_SPENT")] {
-        let refused =
-            reserve(&door, "beta", new_id(&world), json!({"route": "chat", "amounts": {"tokens": tokens}}))
-                .await;
+        let refused = reserve(
+            &gateway,
+            "beta",
+            new_id(&world),
+            json!({"route": "chat", "amounts": {"tokens": tokens}}),
+        )
+        .await;
         assert_eq!(refused.document()["cause"], cause, "{}", refused.text);
     }
-    warm(&world, &door, "a").await;
+    warm(&world, &gateway, "a").await;
 }

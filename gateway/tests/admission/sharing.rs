@@ -6,18 +6,18 @@ use serde_json::json;
 use crate::api::reservations::{new_id, post, reserve};
 use crate::client::chat;
 use crate::cluster::eventually;
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 const ROUTE: &str = "    on_unavailable: shard\n    emergency: { per_gateway_max: { requests: 1000 }, total_max: { requests: 2000 } }\n";
 const SLOTS: &str = "  slots: { scope: tenant, unit: slots, concurrency: 40 }\n";
 
-async fn door(world: &World, name: &str) -> Door {
-    world.door(name, |config| config.shard_round_ms = 200).await
+async fn start_gateway(world: &World, name: &str) -> RunningGateway {
+    world.gateway(name, |config| config.shard_round_ms = 200).await
 }
 
-async fn chats(door: &Door, tenant: &str, count: u64) {
+async fn chats(gateway: &RunningGateway, tenant: &str, count: u64) {
     for _ in 0..count {
-        assert_eq!(door.chat(tenant, json!({"max_tokens": 1})).await.status, 200);
+        assert_eq!(gateway.chat(tenant, json!({"max_tokens": 1})).await.status, 200);
     }
 }
 
@@ -37,14 +37,18 @@ async fn until_it_has(world: &World, gateway: &str, unit: Unit, least: u64) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gateway_asks_for_the_slots_that_are_in_use() {
     let world = World::new(&plan(ROUTE, SLOTS)).await;
-    let (proxy, api, other) = (door(&world, "a").await, door(&world, "b").await, door(&world, "c").await);
+    let (proxy, api, other) = (
+        start_gateway(&world, "a").await,
+        start_gateway(&world, "b").await,
+        start_gateway(&world, "c").await,
+    );
     chats(&proxy, "acme", 30).await;
     for nth in 0..30 {
         let (id, body) = (new_id(&world), json!({"route": "chat", "amounts": {"tokens": 1}, "start": {}}));
         assert_eq!(reserve(&api, "acme", id, body).await.status, 200);
         // A load balancer may send the settlement to another gateway.
-        let door = if nth % 2 == 0 { &api } else { &other };
-        assert_eq!(post(door, "acme", id, "settle", json!({"used": {"tokens": 1}})).await.status, 200);
+        let gateway = if nth % 2 == 0 { &api } else { &other };
+        assert_eq!(post(gateway, "acme", id, "settle", json!({"used": {"tokens": 1}})).await.status, 200);
     }
     for gateway in ["a", "b"] {
         until_it_has(&world, gateway, Unit::Requests, 30).await;
@@ -65,16 +69,16 @@ async fn gateways_that_want_more_slots_than_there_are_share_them() {
     let world = World::new(&plan(ROUTE, SLOTS)).await;
     let (slow, mut running) =
         (chat(json!({"stream": true, "metadata": {"stand_in_stall_after": 1}})), Vec::new());
-    let doors = [door(&world, "a").await, door(&world, "b").await];
-    for (door, name, least) in [(&doors[0], "a", 7), (&doors[1], "b", 2)] {
+    let entries = [start_gateway(&world, "a").await, start_gateway(&world, "b").await];
+    for (gateway, name, least) in [(&entries[0], "a", 7), (&entries[1], "b", 2)] {
         for _ in 0..12 {
-            running.push(door.begin("acme", &[], &slow).await);
+            running.push(gateway.begin("acme", &[], &slow).await);
         }
         // Slots in use are not available, so the share is that of the rest.
         until_it_has(&world, name, Unit::Slots, least).await;
     }
     until_it_has(&world, "a", Unit::Slots, 1).await;
-    let page = doors[1].get("/metrics", &[]).await.text;
+    let page = entries[1].get("/metrics", &[]).await.text;
     assert!(page.contains("holdfast_gateway_shard_asks_refused_total"), "{page}");
     assert!(!page.contains("holdfast_gateway_shard_asks_refused_total 0"), "{page}");
     world.audit().await;
@@ -95,7 +99,7 @@ async fn gateways_share_totals_and_the_caps_of_the_plan() {
         (capped, total("tenant", 10_000), "beta"),
     ] {
         let world = World::new(&plan(route, &limit)).await;
-        let (first, second) = (door(&world, "a").await, door(&world, "b").await);
+        let (first, second) = (start_gateway(&world, "a").await, start_gateway(&world, "b").await);
         chats(&first, "acme", 30).await;
         until_it_has(&world, "a", Unit::Requests, 40).await;
         chats(&second, tenant, 10).await;

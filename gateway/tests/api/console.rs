@@ -6,7 +6,7 @@ use std::path::Path;
 use holdfast_gateway::AccessMode;
 
 use crate::client::Answer;
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 5000, every: day } }\n";
 
@@ -28,8 +28,8 @@ fn assets() -> Vec<(String, String)> {
     found
 }
 
-async fn closed_door(world: &World) -> Door {
-    world.door("a", |config| (config.dev_identity, config.access.mode) = (false, AccessMode::Closed)).await
+async fn closed_gateway(world: &World) -> RunningGateway {
+    world.gateway("a", |config| (config.dev_identity, config.access.mode) = (false, AccessMode::Closed)).await
 }
 
 fn assert_strict(answer: &Answer, path: &str) {
@@ -53,8 +53,8 @@ fn assert_strict(answer: &Answer, path: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_file_is_served_with_strict_headers_and_without_a_credential() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = closed_door(&world).await;
-    let page = door.get("/console/", &[]).await;
+    let gateway = closed_gateway(&world).await;
+    let page = gateway.get("/console/", &[]).await;
     assert_eq!(
         (page.status.as_u16(), page.headers["content-type"].to_str().unwrap()),
         (200, "text/html; charset=utf-8")
@@ -62,7 +62,7 @@ async fn every_file_is_served_with_strict_headers_and_without_a_credential() {
     assert_strict(&page, "/console/");
 
     for (name, text) in assets() {
-        let answer = door.get(&format!("/console/assets/{name}"), &[]).await;
+        let answer = gateway.get(&format!("/console/assets/{name}"), &[]).await;
         assert_eq!(answer.status, 200, "add {name} to src/api/console/files.rs");
         assert!(answer.text == text, "{name} has another text");
         assert_strict(&answer, &name);
@@ -75,26 +75,26 @@ async fn every_file_is_served_with_strict_headers_and_without_a_credential() {
         assert!(page.text.contains(&format!("href=\"assets/{name}\"")), "the page does not name {name}");
     }
 
-    let short = door.get("/console", &[]).await;
+    let short = gateway.get("/console", &[]).await;
     assert_eq!((short.status.as_u16(), short.headers["location"].to_str().unwrap()), (308, "console/"));
     for path in ["nothing.js", "../mod.rs", "%2e%2e/files.rs", "app", "%ff"] {
-        assert_eq!(door.get(&format!("/console/assets/{path}"), &[]).await.status, 404, "{path}");
+        assert_eq!(gateway.get(&format!("/console/assets/{path}"), &[]).await.status, 404, "{path}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_that_the_browser_has_is_not_sent_again() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = closed_door(&world).await;
-    let first = door.get("/console/assets/main.js", &[]).await;
+    let gateway = closed_gateway(&world).await;
+    let first = gateway.get("/console/assets/main.js", &[]).await;
     let etag = first.headers["etag"].to_str().unwrap();
     for known in [etag.to_owned(), format!("\"earlier\", W/{etag}")] {
-        let again = door.get("/console/assets/main.js", &[("if-none-match", &known)]).await;
+        let again = gateway.get("/console/assets/main.js", &[("if-none-match", &known)]).await;
         assert_eq!((again.status.as_u16(), again.text.as_str()), (304, ""), "{known}");
         assert_eq!(again.headers["etag"], etag);
         assert_strict(&again, "main.js");
     }
-    assert_eq!(door.get("/console/", &[("if-none-match", etag)]).await.status, 200);
+    assert_eq!(gateway.get("/console/", &[("if-none-match", etag)]).await.status, 200);
 }
 
 /// Not every browser enforces the policy's rule against markup from text.

@@ -82,7 +82,7 @@ impl<'a> Types<'a> {
 async fn the_types_of_the_console_are_those_of_the_description() {
     let limits = "  tokens: { scope: tenant, unit: tokens, period: { limit: 5000, every: day } }\n";
     let world = World::new(&plan("", limits)).await;
-    let description = world.door("a", |_| ()).await.get("/openapi.json", &[]).await.document();
+    let description = world.gateway("a", |_| ()).await.get("/openapi.json", &[]).await.document();
     let mut types = Types { schemas: &description["components"]["schemas"], used: BTreeMap::new() };
     let paths = description["paths"].as_object().unwrap().values();
     for operation in paths.flat_map(|path| path.as_object().unwrap().values()) {

@@ -16,15 +16,15 @@ fn tokens(tokens: u64) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refusal_because_of_holds_waits_seconds_unless_another_limit_is_spent() {
     let world = World::new(&plan("", LIMITS)).await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     let spent = new_id(&world);
-    with(200, &reserve(&door, "acme/eve", spent, tokens(300)).await);
-    with(200, &post(&door, "acme/eve", spent, "settle", json!({"used": {"tokens": 300}})).await);
-    with(200, &reserve(&door, "acme/ada", new_id(&world), tokens(600)).await);
+    with(200, &reserve(&gateway, "acme/eve", spent, tokens(300)).await);
+    with(200, &post(&gateway, "acme/eve", spent, "settle", json!({"used": {"tokens": 300}})).await);
+    with(200, &reserve(&gateway, "acme/ada", new_id(&world), tokens(600)).await);
     for (who, wait_ms, should_retry) in
         [("acme/bob", json!(5_000), "true"), ("acme/eve", Value::Null, "false")]
     {
-        let refused = reserve(&door, who, new_id(&world), tokens(600)).await;
+        let refused = reserve(&gateway, who, new_id(&world), tokens(600)).await;
         let problem = refused.document();
         assert_eq!(
             (&problem["cause"], &problem["retry_after_ms"]),
@@ -40,10 +40,10 @@ async fn a_refusal_because_of_holds_waits_seconds_unless_another_limit_is_spent(
 async fn a_reserve_has_the_headers_and_the_degrading_of_the_gateway() {
     let route = "    degrade: { heavy: { model: { large: small }, max_tokens: 64, without: [tools] } }\n";
     let world = World::new(&plan(route, LIMITS)).await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     let asked = async |who, amount| {
         let path = format!("/v1/reservations/{}?quota=true", new_id(&world));
-        ask(&door, who, "PUT", &path, tokens(amount)).await.document()
+        ask(&gateway, who, "PUT", &path, tokens(amount)).await.document()
     };
     let first = asked("acme/ada", 500).await;
     let told = ["x-quota-used", "x-quota-limit", "x-quota-tier"].map(|name| first["headers"][name].as_str());

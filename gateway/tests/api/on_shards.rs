@@ -10,7 +10,7 @@ use crate::admission::shards::{POOL, ROUTE, cut_off_soon};
 use crate::api::reservations::{new_id, post, refusal, refused, reserve, show, with};
 use crate::api::schemas::Schemas;
 use crate::cluster::eventually;
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 pub fn started() -> Value {
     json!({"route": "chat", "amounts": {"tokens": 10}, "start": {}})
@@ -23,7 +23,7 @@ fn has(shard: &v1::ShardEntry, unit: v1::Unit, least: u64) -> bool {
 }
 
 /// Reserves and settles until the gateway has a shard for 10 requests, 5 of them at a time. Returns how many it has made.
-pub async fn warm(world: &World, door: &Door) -> u64 {
+pub async fn warm(world: &World, entry: &RunningGateway) -> u64 {
     eventually("the gateway is registered", async || {
         let known = world.ledger.shard_keys().await.ok()?.gateways;
         known.iter().any(|gateway| gateway.name == "a").then_some(())
@@ -34,8 +34,8 @@ pub async fn warm(world: &World, door: &Door) -> u64 {
         if made.get() < 40 {
             made.set(made.get() + 1);
             let id = new_id(world);
-            with(200, &reserve(door, "acme", id, started()).await);
-            with(200, &post(door, "acme", id, "settle", json!({"used": {"tokens": 10}})).await);
+            with(200, &reserve(entry, "acme", id, started()).await);
+            with(200, &post(entry, "acme", id, "settle", json!({"used": {"tokens": 10}})).await);
         }
         let request = v1::ListShardsRequest { gateway: Some("a".into()), ..Default::default() };
         let shards = world.ledger.shards(request).await.unwrap().shards;
@@ -56,53 +56,53 @@ pub async fn is_closed(world: &World, id: ReservationId) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reservation_begins_on_a_shard_and_moves_to_the_ledger() {
     let mut world = World::new(&plan(ROUTE, POOL)).await;
-    let (door, other) = (world.door("a", cut_off_soon).await, world.door("b", |_| {}).await);
-    let schemas = Schemas::of(&door).await;
-    let online = warm(&world, &door).await;
+    let (entry, other) = (world.gateway("a", cut_off_soon).await, world.gateway("b", |_| {}).await);
+    let schemas = Schemas::of(&entry).await;
+    let online = warm(&world, &entry).await;
     let [ended, running, held, released, keyed, foreign] = [(); 6].map(|()| new_id(&world));
     world.cluster.stop(0);
 
     // A whole life without the ledger.
-    let answer = reserve(&door, "acme", ended, started()).await;
+    let answer = reserve(&entry, "acme", ended, started()).await;
     let first = with(200, &answer);
     schemas.check("Receipt", &first);
     assert_eq!(first["schema"], "limitReservation.v1");
     assert_eq!((&first["state"], &first["operation"]), (&json!("STARTED"), &json!(ended.to_string())));
     assert_eq!(first["holdfast"]["shard"], answer.headers["x-holdfast-shard"].to_str().unwrap());
-    assert_eq!(with(200, &reserve(&door, "acme", ended, started()).await), first, "a repetition");
+    assert_eq!(with(200, &reserve(&entry, "acme", ended, started()).await), first, "a repetition");
     let other_content = json!({"route": "chat", "amounts": {"tokens": 11}, "start": {}});
-    assert_eq!(refusal(&reserve(&door, "acme", ended, other_content).await), refused(409, "CONFLICT"));
-    let unit = post(&door, "acme", ended, "settle", json!({"used": {"micros": 1}})).await;
+    assert_eq!(refusal(&reserve(&entry, "acme", ended, other_content).await), refused(409, "CONFLICT"));
+    let unit = post(&entry, "acme", ended, "settle", json!({"used": {"micros": 1}})).await;
     assert_eq!(refusal(&unit), refused(400, "INVALID"));
     for _ in 0..2 {
-        let settled = with(200, &post(&door, "acme", ended, "settle", json!({"used": {"tokens": 7}})).await);
+        let settled = with(200, &post(&entry, "acme", ended, "settle", json!({"used": {"tokens": 7}})).await);
         schemas.check("Receipt", &settled);
         assert_eq!((&settled["state"], &settled["actual"]["tokens"]), (&json!("SETTLED"), &json!(7)));
     }
     for (call, wanted) in [("settle", "CONFLICT"), ("correct", "WRONG_STATE"), ("renew", "WRONG_STATE")] {
         let body = if call == "renew" { json!({}) } else { json!({"used": {"tokens": 8}}) };
-        assert_eq!(refusal(&post(&door, "acme", ended, call, body).await), refused(409, wanted), "{call}");
+        assert_eq!(refusal(&post(&entry, "acme", ended, call, body).await), refused(409, wanted), "{call}");
     }
 
     // Others that end later, or without any work.
-    with(200, &reserve(&door, "acme", running, started()).await);
-    with(200, &post(&door, "acme", running, "renew", json!({})).await);
+    with(200, &reserve(&entry, "acme", running, started()).await);
+    with(200, &post(&entry, "acme", running, "renew", json!({})).await);
     let hold = json!({"route": "chat", "amounts": {"tokens": 10}});
     for id in [held, released] {
-        assert_eq!(with(200, &reserve(&door, "acme", id, hold.clone()).await)["state"], "RESERVED");
+        assert_eq!(with(200, &reserve(&entry, "acme", id, hold.clone()).await)["state"], "RESERVED");
     }
-    assert_eq!(with(200, &post(&door, "acme", released, "release", json!({})).await)["state"], "RELEASED");
+    assert_eq!(with(200, &post(&entry, "acme", released, "release", json!({})).await)["state"], "RELEASED");
     let named = json!({"route": "chat", "amounts": {"tokens": 10}, "start": {}, "key": "job-1"});
-    with(200, &reserve(&door, "acme", keyed, named.clone()).await);
-    let again = with(200, &reserve(&door, "acme", new_id(&world), named).await);
+    with(200, &reserve(&entry, "acme", keyed, named.clone()).await);
+    let again = with(200, &reserve(&entry, "acme", new_id(&world), named).await);
     assert_eq!(again["id"], keyed.to_string(), "the key has a reservation");
 
     // Who has no shard, and who may not see the reservation.
-    for answer in [reserve(&door, "beta", foreign, started()).await, show(&door, "beta", running).await] {
+    for answer in [reserve(&entry, "beta", foreign, started()).await, show(&entry, "beta", running).await] {
         assert_eq!((answer.status.as_u16(), &answer.document()["effect"]), (503, &json!("none")));
     }
     let none = json!({"route": "chat", "amounts": {"requests": 0}});
-    assert_eq!(reserve(&door, "acme", new_id(&world), none).await.status, 503, "the ledger would refuse it");
+    assert_eq!(reserve(&entry, "acme", new_id(&world), none).await.status, 503, "the ledger would refuse it");
 
     world.cluster.start(0);
     for id in [running, held] {
@@ -115,19 +115,19 @@ async fn a_reservation_begins_on_a_shard_and_moves_to_the_ledger() {
     for id in [running, held] {
         let settled = with(200, &post(&other, "acme", id, "settle", json!({"used": {"tokens": 9}})).await);
         assert_eq!((&settled["state"], settled.get("holdfast")), (&json!("SETTLED"), None));
-        assert_eq!(with(200, &show(&door, "acme", id).await)["state"], "SETTLED");
+        assert_eq!(with(200, &show(&entry, "acme", id).await)["state"], "SETTLED");
     }
     // What has ended on the shard cannot run again elsewhere.
     for id in [ended, released] {
         eventually("the id is closed", async || is_closed(&world, id).await.then_some(())).await;
     }
     assert_eq!(refusal(&reserve(&other, "acme", ended, started()).await), refused(409, "WRONG_STATE"));
-    assert_eq!(with(200, &show(&door, "acme", ended).await)["state"], "SETTLED");
+    assert_eq!(with(200, &show(&entry, "acme", ended).await)["state"], "SETTLED");
     // One with a key stays where it is.
-    let settled = with(200, &post(&door, "acme", keyed, "settle", json!({"used": {"tokens": 1}})).await);
+    let settled = with(200, &post(&entry, "acme", keyed, "settle", json!({"used": {"tokens": 1}})).await);
     assert!(settled["holdfast"]["shard"].is_string(), "{settled}");
 
-    door.stop().await;
+    entry.stop().await;
     eventually("the book is exact", async || {
         let line = world.line("acme", None, "pool").await;
         (line.in_shards == 0 && line.held == 0 && line.used == online + 4).then_some(())

@@ -7,33 +7,37 @@ use crate::admission::shards::{POOL, ROUTE, cut_off_soon};
 use crate::api::on_shards::{started, warm};
 use crate::api::reservations::{new_id, post, reserve, with};
 use crate::cluster::eventually;
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 const TOKENS: &str =
     "  tokens: { scope: tenant, unit: tokens, period: { limit: 10_000, every: lifetime } }\n";
 
 /// Whether the gateway says that it has stored the settlement.
-async fn is_kept(door: &Door, who: &str, id: ReservationId, tokens: u64) -> bool {
-    let answer = post(door, who, id, "settle", json!({"used": {"tokens": tokens}})).await;
+async fn is_kept(gateway: &RunningGateway, who: &str, id: ReservationId, tokens: u64) -> bool {
+    let answer = post(gateway, who, id, "settle", json!({"used": {"tokens": tokens}})).await;
     assert!(answer.status.is_server_error(), "{}", answer.text);
     let problem = answer.document();
     answer.status == 504 && problem["journaled"] == true && problem["effect"] == "unknown"
 }
 
-async fn uses(door: &Door, ceiling: &str, count: u64) -> bool {
-    door.get("/metrics", &[]).await.text.contains(&format!("ceiling_used{{ceiling=\"{ceiling}\"}} {count}\n"))
+async fn uses(gateway: &RunningGateway, ceiling: &str, count: u64) -> bool {
+    gateway
+        .get("/metrics", &[])
+        .await
+        .text
+        .contains(&format!("ceiling_used{{ceiling=\"{ceiling}\"}} {count}\n"))
 }
 
-async fn until_nothing_waits(door: &Door) {
-    eventually("no settlement waits", async || uses(door, "waiting_settlements", 0).await.then_some(()))
+async fn until_nothing_waits(gateway: &RunningGateway) {
+    eventually("no settlement waits", async || uses(gateway, "waiting_settlements", 0).await.then_some(()))
         .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_settlement_outlasts_the_outage_and_a_crash_of_its_gateway() {
     let mut world = World::new(&plan("", TOKENS)).await;
-    let (first, other) = (world.door("a", cut_off_soon).await, world.door("b", cut_off_soon).await);
-    let patient = world.door("c", |_| {}).await;
+    let (first, other) = (world.gateway("a", cut_off_soon).await, world.gateway("b", cut_off_soon).await);
+    let patient = world.gateway("c", |_| {}).await;
     let ids = [(); 3].map(|()| new_id(&world));
     for id in ids {
         with(
@@ -56,7 +60,7 @@ async fn a_settlement_outlasts_the_outage_and_a_crash_of_its_gateway() {
     assert!(is_kept(&other, "", ids[2], 4).await, "an operator settles");
     drop(first);
     world.cluster.start(0);
-    let again = world.door("a", |_| {}).await;
+    let again = world.gateway("a", |_| {}).await;
     assert_eq!(world.used("acme", "tokens").await, 234);
     until_nothing_waits(&again).await;
     until_nothing_waits(&other).await;
@@ -66,7 +70,7 @@ async fn a_settlement_outlasts_the_outage_and_a_crash_of_its_gateway() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outage_lets_nobody_settle_what_is_not_theirs() {
     let mut world = World::new(&plan("", TOKENS)).await;
-    let (door, patient) = (world.door("a", cut_off_soon).await, world.door("b", |_| {}).await);
+    let (gateway, patient) = (world.gateway("a", cut_off_soon).await, world.gateway("b", |_| {}).await);
     let of_ada = new_id(&world);
     with(
         200,
@@ -83,24 +87,24 @@ async fn an_outage_lets_nobody_settle_what_is_not_theirs() {
     forwarded.start("op").await.unwrap();
     world.cluster.stop(0);
     for (who, id) in [("beta", of_ada), ("acme/bob", of_ada), ("acme", forwarded.id())] {
-        assert!(is_kept(&door, who, id, 0).await);
+        assert!(is_kept(&gateway, who, id, 0).await);
     }
-    assert!(uses(&door, "waiting_settlements", 3).await);
-    assert!(uses(&door, "waiting_reports", 0).await, "they take no room from usage that would be lost");
+    assert!(uses(&gateway, "waiting_settlements", 3).await);
+    assert!(uses(&gateway, "waiting_reports", 0).await, "they take no room from usage that would be lost");
     world.cluster.start(0);
-    until_nothing_waits(&door).await;
+    until_nothing_waits(&gateway).await;
     assert_eq!(world.line("acme", None, "tokens").await.held, 650);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reservation_on_a_shard_can_be_settled_at_another_gateway() {
     let mut world = World::new(&plan(ROUTE, &format!("{POOL}{TOKENS}"))).await;
-    let (door, other) = (world.door("a", cut_off_soon).await, world.door("b", cut_off_soon).await);
-    let before = warm(&world, &door).await * 10;
+    let (gateway, other) = (world.gateway("a", cut_off_soon).await, world.gateway("b", cut_off_soon).await);
+    let before = warm(&world, &gateway).await * 10;
     world.cluster.stop(0);
     let id = eventually("a shard admits it", async || {
         let id = new_id(&world);
-        (reserve(&door, "acme", id, started()).await.status == 200).then_some(id)
+        (reserve(&gateway, "acme", id, started()).await.status == 200).then_some(id)
     })
     .await;
     assert!(is_kept(&other, "acme", id, 3).await);

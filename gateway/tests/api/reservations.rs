@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use crate::api::schemas::Schemas;
 use crate::client::{Answer, read};
 use crate::cluster::eventually;
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 1000, every: day } }\n";
 
@@ -18,29 +18,35 @@ pub fn new_id(world: &World) -> ReservationId {
 }
 
 /// Sends a request of a tenant or `tenant/user`; of an operator if `who` is empty.
-pub async fn ask(door: &Door, who: &str, method: &str, path: &str, body: impl ToString) -> Answer {
+pub async fn ask(
+    gateway: &RunningGateway,
+    who: &str,
+    method: &str,
+    path: &str,
+    body: impl ToString,
+) -> Answer {
     let (tenant, user) = who.split_once('/').map_or((who, None), |(tenant, user)| (tenant, Some(user)));
     let mut headers = Vec::new();
     headers.extend(Some(("x-tenant", tenant)).filter(|_| !tenant.is_empty()));
     headers.extend(user.map(|user| ("x-user", user)));
-    read(door.send(method, path, &headers, body.to_string()).await).await
+    read(gateway.send(method, path, &headers, body.to_string()).await).await
 }
 
-pub async fn reserve(door: &Door, who: &str, id: ReservationId, body: Value) -> Answer {
-    ask(door, who, "PUT", &format!("/v1/reservations/{id}"), body).await
+pub async fn reserve(gateway: &RunningGateway, who: &str, id: ReservationId, body: Value) -> Answer {
+    ask(gateway, who, "PUT", &format!("/v1/reservations/{id}"), body).await
 }
 
-pub async fn post(door: &Door, who: &str, id: ReservationId, call: &str, body: Value) -> Answer {
-    ask(door, who, "POST", &format!("/v1/reservations/{id}/{call}"), body).await
+pub async fn post(gateway: &RunningGateway, who: &str, id: ReservationId, call: &str, body: Value) -> Answer {
+    ask(gateway, who, "POST", &format!("/v1/reservations/{id}/{call}"), body).await
 }
 
-pub async fn show(door: &Door, who: &str, id: ReservationId) -> Answer {
-    ask(door, who, "GET", &format!("/v1/reservations/{id}"), "").await
+pub async fn show(gateway: &RunningGateway, who: &str, id: ReservationId) -> Answer {
+    ask(gateway, who, "GET", &format!("/v1/reservations/{id}"), "").await
 }
 
-pub async fn report(door: &Door, who: &str, id: ReservationId, tokens: u64) -> Answer {
+pub async fn report(gateway: &RunningGateway, who: &str, id: ReservationId, tokens: u64) -> Answer {
     let body = json!({"id": id.to_string(), "route": "chat", "used": {"tokens": tokens}});
-    ask(door, who, "POST", "/v1/usage", body).await
+    ask(gateway, who, "POST", "/v1/usage", body).await
 }
 
 /// The document of an answer with this status.
@@ -62,7 +68,7 @@ pub fn refused(status: u16, reason: &str) -> (u16, String) {
 async fn a_reservation_is_the_same_at_every_gateway() {
     let world = World::new(&plan("", TOKENS)).await;
     let (one, other) =
-        (world.door("a", |config| config.traffic_round_ms = 20).await, world.door("b", |_| {}).await);
+        (world.gateway("a", |config| config.traffic_round_ms = 20).await, world.gateway("b", |_| {}).await);
     let schemas = Schemas::of(&one).await;
 
     // Reserved and started in one step, with retries at another gateway.
@@ -77,10 +83,10 @@ async fn a_reservation_is_the_same_at_every_gateway() {
     let used = json!({"used": {"tokens": 212}});
     let settled = with(200, &post(&one, "acme", id, "settle", used.clone()).await);
     assert_eq!((&settled["state"], &settled["actual"]["tokens"]), (&json!("SETTLED"), &json!(212)));
-    for door in [&one, &other] {
-        let repeated = with(200, &post(door, "acme", id, "settle", used.clone()).await);
+    for gateway in [&one, &other] {
+        let repeated = with(200, &post(gateway, "acme", id, "settle", used.clone()).await);
         assert_eq!(repeated["ended_revision"], settled["ended_revision"]);
-        let changed = post(door, "acme", id, "settle", json!({"used": {"tokens": 213}})).await;
+        let changed = post(gateway, "acme", id, "settle", json!({"used": {"tokens": 213}})).await;
         schemas.check("ReservationProblem", &changed.document());
         assert_eq!(refusal(&changed), refused(409, "CONFLICT"));
     }
@@ -101,8 +107,8 @@ async fn a_reservation_is_the_same_at_every_gateway() {
         with(200, &post(&other, "acme", id, "settle", json!({"used": {}, "estimated": true})).await);
     assert_eq!((&guessed["actual"]["tokens"], &guessed["estimated"]), (&json!(100), &json!(true)));
     let real = json!({"used": {"tokens": 88}, "reason": "the provider's bill"});
-    for door in [&one, &other] {
-        let corrected = with(200, &post(door, "acme", id, "correct", real.clone()).await);
+    for gateway in [&one, &other] {
+        let corrected = with(200, &post(gateway, "acme", id, "correct", real.clone()).await);
         assert_eq!(corrected["correction"]["actual"]["tokens"], 88);
     }
     assert_eq!(
@@ -138,33 +144,33 @@ async fn a_reservation_is_the_same_at_every_gateway() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_foreign_reservation_looks_like_none() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |_| {}).await;
-    let other_door = world.door("b", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    let other_gateway = world.gateway("b", |_| {}).await;
     let (id, unknown) = (new_id(&world), new_id(&world));
     let request = json!({"route": "chat", "amounts": {"tokens": 10}});
-    with(200, &reserve(&door, "acme/ada", id, request.clone()).await);
+    with(200, &reserve(&gateway, "acme/ada", id, request.clone()).await);
     let used = json!({"used": {"tokens": 1}});
     let calls = [("start", json!({})), ("settle", used.clone()), ("renew", json!({})), ("correct", used)];
     for who in ["beta", "beta/ada", "acme/bob"] {
-        for door in [&door, &other_door] {
+        for gateway in [&gateway, &other_gateway] {
             for (call, body) in &calls {
-                let foreign = post(door, who, id, call, body.clone()).await;
-                let absent = post(door, who, unknown, call, body.clone()).await;
+                let foreign = post(gateway, who, id, call, body.clone()).await;
+                let absent = post(gateway, who, unknown, call, body.clone()).await;
                 assert_eq!(
                     (refusal(&foreign), foreign.text),
                     (refused(404, "NOT_FOUND"), absent.text),
                     "{who} {call}"
                 );
             }
-            assert_eq!(show(door, who, id).await.text, show(door, who, unknown).await.text);
-            assert_eq!(with(200, &post(door, who, id, "release", json!({})).await)["tombstone"], true);
-            let taken = reserve(door, who, id, json!({"route": "chat", "amounts": {"tokens": 10}})).await;
+            assert_eq!(show(gateway, who, id).await.text, show(gateway, who, unknown).await.text);
+            assert_eq!(with(200, &post(gateway, who, id, "release", json!({})).await)["tombstone"], true);
+            let taken = reserve(gateway, who, id, json!({"route": "chat", "amounts": {"tokens": 10}})).await;
             assert_eq!((refusal(&taken), taken.document().get("state")), (refused(409, "CONFLICT"), None));
         }
     }
     // The tenant itself and an operator see it. Nothing has happened to it.
     for who in ["acme", "acme/ada", ""] {
-        assert_eq!(with(200, &show(&door, who, id).await)["state"], "RESERVED", "{who:?}");
+        assert_eq!(with(200, &show(&gateway, who, id).await)["state"], "RESERVED", "{who:?}");
     }
 
     // Who is charged.
@@ -178,7 +184,7 @@ async fn a_foreign_reservation_looks_like_none() {
         ("acme/ada", named("user", "bob"), refused(403, "DENIED")),
         ("", request.clone(), refused(400, "INVALID")),
     ] {
-        assert_eq!(refusal(&reserve(&door, who, new_id(&world), body).await), wanted, "{who:?}");
+        assert_eq!(refusal(&reserve(&gateway, who, new_id(&world), body).await), wanted, "{who:?}");
     }
     for (who, body, user) in [
         ("acme", named("tenant", "acme"), Value::Null),
@@ -186,10 +192,10 @@ async fn a_foreign_reservation_looks_like_none() {
         ("acme/ada", named("user", "ada"), json!("ada")),
         ("", named("tenant", "acme"), Value::Null),
     ] {
-        let receipt = with(200, &reserve(&door, who, new_id(&world), body).await);
+        let receipt = with(200, &reserve(&gateway, who, new_id(&world), body).await);
         assert_eq!((&receipt["tenant"], &receipt["user"]), (&json!("acme"), &user));
     }
-    let strict = world.door("c", |config| config.dev_identity = false).await;
+    let strict = world.gateway("c", |config| config.dev_identity = false).await;
     assert_eq!(refusal(&show(&strict, "acme", id).await), refused(401, "UNAUTHENTICATED"));
     let key = world.key("k1", "acme").await;
     assert_eq!(
@@ -201,7 +207,7 @@ async fn a_foreign_reservation_looks_like_none() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_wrong_changes_nothing() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     let path = format!("/v1/reservations/{}", new_id(&world));
     for body in [
         "",
@@ -223,7 +229,11 @@ async fn what_is_wrong_changes_nothing() {
         r#"{"route":"chat","amounts":{"tokens":1},"start":{"usage_deadline_ms":18446744073709551615}}"#,
         r#"{"route":"chat","amounts":{"tokens":1},"start":{"deadline":1}}"#,
     ] {
-        assert_eq!(refusal(&ask(&door, "acme", "PUT", &path, body).await), refused(400, "INVALID"), "{body}");
+        assert_eq!(
+            refusal(&ask(&gateway, "acme", "PUT", &path, body).await),
+            refused(400, "INVALID"),
+            "{body}"
+        );
     }
     let good = json!({"route": "chat", "amounts": {"tokens": 1}});
     for (path, wanted) in [
@@ -238,16 +248,16 @@ async fn what_is_wrong_changes_nothing() {
             refused(422, "ID_IN_FUTURE"),
         ),
     ] {
-        assert_eq!(refusal(&ask(&door, "acme", "PUT", &path, &good).await), wanted, "{path}");
+        assert_eq!(refusal(&ask(&gateway, "acme", "PUT", &path, &good).await), wanted, "{path}");
     }
     // The caller reads the answer only after it has sent everything.
-    let large = ask(&door, "acme", "PUT", &path, " ".repeat(100 << 20)).await;
+    let large = ask(&gateway, "acme", "PUT", &path, " ".repeat(100 << 20)).await;
     assert_eq!(refusal(&large), refused(413, "INVALID"));
 
     // Half a request: its sender waits, or is gone.
     let half =
         format!("PUT {path} HTTP/1.1\r\nhost: a\r\nx-tenant: acme\r\ncontent-length: 50\r\n\r\n{{\"route\":");
-    let hasty = world.door("b", |config: &mut GatewayConfig| config.requests.arrival_ms = 500).await;
+    let hasty = world.gateway("b", |config: &mut GatewayConfig| config.requests.arrival_ms = 500).await;
     let mut waiting = TcpStream::connect(hasty.address).await.unwrap();
     waiting.write_all(half.as_bytes()).await.unwrap();
     let mut gone = TcpStream::connect(hasty.address).await.unwrap();
@@ -260,18 +270,18 @@ async fn what_is_wrong_changes_nothing() {
     let line = world.line("acme", None, "tokens").await;
     assert_eq!((line.used, line.held), (0, 0));
     // None of them has used up the id.
-    with(200, &ask(&door, "acme", "PUT", &path, &good).await);
+    with(200, &ask(&gateway, "acme", "PUT", &path, &good).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_limit_refuses_as_it_does_elsewhere() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     let request = json!({"route": "chat", "amounts": {"tokens": 600}});
-    with(200, &reserve(&door, "acme", new_id(&world), request.clone()).await);
-    let no = reserve(&door, "acme", new_id(&world), request).await;
+    with(200, &reserve(&gateway, "acme", new_id(&world), request.clone()).await);
+    let no = reserve(&gateway, "acme", new_id(&world), request).await;
     let document = with(429, &no);
-    Schemas::of(&door).await.check("ReservationProblem", &document);
+    Schemas::of(&gateway).await.check("ReservationProblem", &document);
     for (name, wanted) in [
         ("reason", json!("REJECTED")),
         ("cause", json!("REJECTED_HELD")),
@@ -290,26 +300,28 @@ async fn a_limit_refuses_as_it_does_elsewhere() {
     assert_eq!(document["retry_after_ms"].as_u64(), wait_ms);
 
     let less = json!({"route": "chat", "amounts": {"tokens": 600}, "minimum": {"tokens": 100}});
-    let granted = with(200, &reserve(&door, "acme", new_id(&world), less).await);
+    let granted = with(200, &reserve(&gateway, "acme", new_id(&world), less).await);
     assert_eq!((&granted["reserved"]["tokens"], &granted["asked"]["tokens"]), (&json!(400), &json!(600)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn usage_is_booked_once_whatever_the_limits_say() {
     let world = World::new(&plan("", TOKENS)).await;
-    let (one, other) = (world.door("a", |_| {}).await, world.door("b", |_| {}).await);
-    let report = async |door: &Door, id: ReservationId, tokens: u64| report(door, "acme", id, tokens).await;
+    let (one, other) = (world.gateway("a", |_| {}).await, world.gateway("b", |_| {}).await);
+    let report = async |gateway: &RunningGateway, id: ReservationId, tokens: u64| {
+        report(gateway, "acme", id, tokens).await
+    };
     let (first, second, third) = (new_id(&world), new_id(&world), new_id(&world));
-    for door in [&one, &one, &other] {
-        assert_eq!(with(200, &report(door, first, 700).await)["state"], "SETTLED");
-        assert_eq!(with(200, &report(door, second, 700).await)["state"], "SETTLED_WITH_DEBT");
+    for gateway in [&one, &one, &other] {
+        assert_eq!(with(200, &report(gateway, first, 700).await)["state"], "SETTLED");
+        assert_eq!(with(200, &report(gateway, second, 700).await)["state"], "SETTLED_WITH_DEBT");
     }
     assert_eq!(refusal(&report(&other, first, 701).await), refused(409, "CONFLICT"));
     assert_eq!(world.used("acme", "tokens").await, 1_400);
     // The limit is in debt, so it admits nothing. The usage counts all the same.
     let schemas = Schemas::of(&one).await;
-    for door in [&one, &one, &other] {
-        let booked = with(200, &report(door, third, 500).await);
+    for gateway in [&one, &one, &other] {
+        let booked = with(200, &report(gateway, third, 500).await);
         schemas.check("Receipt", &booked);
         assert_eq!(
             (&booked["schema"], &booked["actual"]["tokens"]),
@@ -327,8 +339,8 @@ async fn usage_is_booked_once_whatever_the_limits_say() {
     // An id that was released, but not charged. The gateway's own client releases an id if a limit refuses it after a lost answer.
     let closed = new_id(&world);
     with(200, &post(&one, "acme", closed, "release", json!({})).await);
-    for door in [&one, &one, &other] {
-        assert_eq!(with(200, &report(door, closed, 5).await)["charged"], true);
+    for gateway in [&one, &one, &other] {
+        assert_eq!(with(200, &report(gateway, closed, 5).await)["charged"], true);
     }
     with(200, &report(&one, new_id(&world), 7).await);
     used(1_912).await;
@@ -354,19 +366,19 @@ async fn a_request_without_an_answer_is_repeated_with_its_id() {
     let adjust = |config: &mut GatewayConfig| {
         (config.ledger.deadline_ms, config.ledger.breaker_ms) = (300, 50);
     };
-    let (short_timeout, door) = (world.door("a", adjust).await, world.door("b", |_| {}).await);
+    let (short_timeout, gateway) = (world.gateway("a", adjust).await, world.gateway("b", |_| {}).await);
     let request = json!({"route": "chat", "amounts": {"tokens": 10}, "start": {}});
     // Callers that hang up at once.
     let ids: Vec<ReservationId> = (0..20).map(|_| new_id(&world)).collect();
     for id in &ids {
-        let (mut caller, body) = (TcpStream::connect(door.address).await.unwrap(), request.to_string());
+        let (mut caller, body) = (TcpStream::connect(gateway.address).await.unwrap(), request.to_string());
         let head = format!("PUT /v1/reservations/{id} HTTP/1.1\r\nhost: a\r\nx-tenant: acme\r\n");
         let text = format!("{head}content-length: {}\r\n\r\n{body}", body.len());
         caller.write_all(text.as_bytes()).await.unwrap();
     }
     for id in &ids {
-        with(200, &reserve(&door, "acme", *id, request.clone()).await);
-        with(200, &post(&door, "acme", *id, "settle", json!({"used": {"tokens": 10}})).await);
+        with(200, &reserve(&gateway, "acme", *id, request.clone()).await);
+        with(200, &post(&gateway, "acme", *id, "settle", json!({"used": {"tokens": 10}})).await);
     }
     assert_eq!(world.used("acme", "tokens").await, 200);
 
@@ -384,7 +396,7 @@ async fn a_request_without_an_answer_is_repeated_with_its_id() {
     }
     world.cluster.start(0);
     eventually("the request is admitted", async || {
-        (reserve(&door, "acme", id, request.clone()).await.status == 200).then_some(())
+        (reserve(&gateway, "acme", id, request.clone()).await.status == 200).then_some(())
     })
     .await;
     let line = world.line("acme", None, "tokens").await;
@@ -402,20 +414,20 @@ async fn a_configured_path_goes_first() {
         min_tokens: 0,
     };
     let both = [forwards("/v1/usage"), forwards("/v1/reservations/*")];
-    let door = world.door("a", |config| config.paths.extend(both)).await;
-    let refused = ask(&door, "acme", "PUT", "/v1/reservations/1", "{}").await;
+    let gateway = world.gateway("a", |config| config.paths.extend(both)).await;
+    let refused = ask(&gateway, "acme", "PUT", "/v1/reservations/1", "{}").await;
     assert_eq!((refused.status.as_u16(), &refused.headers["allow"]), (405, &"POST".parse().unwrap()));
 
     let everything = PathRule { methods: vec![Method::Get], ..forwards("/v1/*") };
-    let door = world.door("b", |config| config.paths = vec![everything]).await;
-    let forwarded = ask(&door, "acme", "GET", "/v1/usage", "").await;
+    let gateway = world.gateway("b", |config| config.paths = vec![everything]).await;
+    let forwarded = ask(&gateway, "acme", "GET", "/v1/usage", "").await;
     assert!(forwarded.text.contains("unknown request: GET /v1/usage"), "{}", forwarded.text);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_is_delivered_twice_with_one_key_counts_once() {
     let world = World::new(&plan("", TOKENS)).await;
-    let doors = world.doors(|_| {}).await;
+    let gateways = world.gateways(|_| {}).await;
     let send = async |method: &str, key: &str, mut body: Value| {
         let id = new_id(&world).to_string();
         let path = if method == "PUT" {
@@ -425,7 +437,7 @@ async fn a_request_that_is_delivered_twice_with_one_key_counts_once() {
         };
         body.as_object_mut().unwrap().extend((method == "POST").then(|| ("id".to_owned(), id.into())));
         read(
-            doors
+            gateways
                 .send(method, &path, &[("x-tenant", "acme"), ("idempotency-key", key)], body.to_string())
                 .await,
         )

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::client::Answer;
-use crate::world::Door;
+use crate::world::RunningGateway;
 
 /// The description of the API.
 pub struct Schemas(Value);
 
 impl Schemas {
-    pub async fn of(door: &Door) -> Schemas {
-        Schemas(door.get("/openapi.json", &[]).await.document())
+    pub async fn of(gateway: &RunningGateway) -> Schemas {
+        Schemas(gateway.get("/openapi.json", &[]).await.document())
     }
 
     /// Asserts that a document has the schema of this name.

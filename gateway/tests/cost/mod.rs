@@ -8,7 +8,7 @@ use holdfast_gateway::{Dialect, GatewayConfig};
 use serde_json::{Value, json};
 
 use crate::client::Answer;
-use crate::world::{Door, World};
+use crate::world::{RunningGateway, World};
 
 const PLAN: &str = r#"schema: admissionBudget.v1
 currency: USD
@@ -35,7 +35,7 @@ const CHAT: &str = "/v1/chat/completions";
 const MESSAGES: &str = "/v1/messages";
 
 /// A gateway before a provider that answers with `metadata.answer`, or with the events in `metadata.events`.
-async fn before_echo(adjust: impl FnOnce(&mut GatewayConfig)) -> (World, Door) {
+async fn before_echo(adjust: impl FnOnce(&mut GatewayConfig)) -> (World, RunningGateway) {
     let echo = async |axum::Json(body): axum::Json<Value>| match body["metadata"]["events"].as_array() {
         Some(events) => {
             let text: String = events.iter().map(|event| format!("data: {event}\n\n")).collect();
@@ -48,19 +48,19 @@ async fn before_echo(adjust: impl FnOnce(&mut GatewayConfig)) -> (World, Door) {
     let router = axum::Router::new().fallback(echo).layer(axum::extract::DefaultBodyLimit::disable());
     tokio::spawn(async move { axum::serve(listener, router).await });
     let world = World::new(PLAN).await;
-    let door = world.door("a", |config| {
+    let gateway = world.gateway("a", |config| {
         (config.upstream.url, config.upstream.dialect) = (url, Dialect::Both);
         adjust(config);
     });
-    let door = door.await;
-    (world, door)
+    let gateway = gateway.await;
+    (world, gateway)
 }
 
 /// Sends a short request with further fields, and dictates its answer.
-async fn ask(door: &Door, tenant: &str, path: &str, more: Value, answer: Value) -> Answer {
+async fn ask(gateway: &RunningGateway, tenant: &str, path: &str, more: Value, answer: Value) -> Answer {
     let mut body = json!({"messages": [], "max_tokens": 1_000, "metadata": {"answer": answer}});
     body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-    door.post(path, &[("x-tenant", tenant)], &body).await
+    gateway.post(path, &[("x-tenant", tenant)], &body).await
 }
 
 fn usage(input: u64, output: u64, more: Value) -> Value {

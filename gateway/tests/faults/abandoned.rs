@@ -6,7 +6,8 @@ use super::*;
 
 /// Reads a stream until it has this text, and closes it. Returns what the caller pays.
 async fn leave_at(trial: &Trial<'_>, path: &str, text: &str) -> u64 {
-    let begun = trial.door.send("POST", path, &[("x-tenant", trial.tenant())], request().to_string()).await;
+    let begun =
+        trial.gateway.send("POST", path, &[("x-tenant", trial.tenant())], request().to_string()).await;
     let (mut body, mut read) = (begun.into_body(), String::new());
     while !read.contains(text) {
         read.push_str(str::from_utf8(&body.frame().await.unwrap().unwrap().into_data().unwrap()).unwrap());

@@ -16,10 +16,11 @@ async fn a_new_token_is_sent_and_ids_stay_valid_at_all_gateways() {
             config.upstream.tenant_key_files = [("beta".into(), folder.path().join("beta"))].into();
             config.upstream.ids_secret_file.clone_from(&ids_secret_file);
         };
-        let (door, acme) = (world.door(name, files).await, [("x-tenant", "acme")]);
-        let made = door.post(RESPONSES, &acme, &json!({"model": "large", "input": "Hello"})).await.document();
+        let (gateway, acme) = (world.gateway(name, files).await, [("x-tenant", "acme")]);
+        let made =
+            gateway.post(RESPONSES, &acme, &json!({"model": "large", "input": "Hello"})).await.document();
         let sends = async |tenant: &str, token: &str| {
-            assert_eq!(door.chat(tenant, json!({})).await.status, 200);
+            assert_eq!(gateway.chat(tenant, json!({})).await.status, 200);
             (world.seen.requests().pop().unwrap().headers["authorization"] == format!("Bearer {token}"))
                 .then_some(())
         };
@@ -32,8 +33,8 @@ async fn a_new_token_is_sent_and_ids_stay_valid_at_all_gateways() {
         eventually("the new token is sent", async || sends("acme", "ya29.second-0123456789").await).await;
 
         let next = json!({"model": "large", "input": "More", "previous_response_id": made["id"]});
-        assert_eq!(door.post(RESPONSES, &acme, &next).await.status, 200);
-        let later = world.door(&format!("{name}-later"), files).await;
+        assert_eq!(gateway.post(RESPONSES, &acme, &next).await.status, 200);
+        let later = world.gateway(&format!("{name}-later"), files).await;
         assert_eq!(later.post(RESPONSES, &acme, &next).await.status, if name == "with" { 200 } else { 404 });
     }
 }

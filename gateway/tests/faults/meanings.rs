@@ -88,13 +88,13 @@ async fn a_fallback_that_cannot_serve_makes_nothing_worse() {
     for useless in [error(404, "DeploymentNotFound", ""), whole(401, "{}")] {
         let first = Provider::start(&[with(whole(429, "{}"), "retry-after", "20"), events(&GOOD)]).await;
         let both = vec![first.upstream.clone(), Provider::start(&[useless]).await.upstream];
-        let door = world
-            .door(&first.upstream.name, |config| {
+        let gateway = world
+            .gateway(&first.upstream.name, |config| {
                 (config.upstream, config.upstreams) = (Upstream::default(), both)
             })
             .await;
         for wanted in ["503 20", "200", "200", "200"] {
-            assert_eq!(told(&door.post(CHAT, &[("x-tenant", "acme")], &request()).await), wanted);
+            assert_eq!(told(&gateway.post(CHAT, &[("x-tenant", "acme")], &request()).await), wanted);
         }
     }
 }

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::client::{Answer, chat};
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 const CHAT: &str = "/v1/chat/completions";
 const MESSAGES: &str = "/v1/messages";
@@ -132,7 +132,7 @@ async fn world() -> World {
 /// A gateway in front of a provider with faults and perhaps a good spare, with a tenant of its own.
 struct Trial<'a> {
     world: &'a World,
-    door: Door,
+    gateway: RunningGateway,
     first: Provider,
     spare: Provider,
 }
@@ -155,12 +155,12 @@ impl<'a> Trial<'a> {
         let (mut first, spare) = (Provider::start(replies).await, Provider::start(&[events(&GOOD)]).await);
         adjust(&mut first.upstream);
         let all = [first.upstream.clone(), spare.upstream.clone()][..count].to_vec();
-        let door = world
-            .door(&first.upstream.name, |config| {
+        let gateway = world
+            .gateway(&first.upstream.name, |config| {
                 (config.upstream, config.upstreams) = (Upstream::default(), all)
             })
             .await;
-        Trial { world, door, first, spare }
+        Trial { world, gateway, first, spare }
     }
 
     fn tenant(&self) -> &str {
@@ -168,7 +168,7 @@ impl<'a> Trial<'a> {
     }
 
     async fn ask(&self, path: &str) -> Answer {
-        self.door.post(path, &[("x-tenant", self.tenant())], &request()).await
+        self.gateway.post(path, &[("x-tenant", self.tenant())], &request()).await
     }
 
     async fn used(&self) -> u64 {

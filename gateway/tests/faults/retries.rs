@@ -15,7 +15,7 @@ async fn an_upstream_is_skipped_for_as_long_as_it_asks() {
         let replies = [reply, events(&GOOD)];
         let trial = Trial::with_spare(&world, &replies, |_| {}).await;
         for tenant in ["acme", "acme", "beta"] {
-            assert!(is_good(&trial.door.post(CHAT, &[("x-tenant", tenant)], &request()).await));
+            assert!(is_good(&trial.gateway.post(CHAT, &[("x-tenant", tenant)], &request()).await));
         }
         assert_eq!((trial.first.count(), trial.spare.count()), (1, 3));
         let alone = Trial::alone(&world, &replies, |_| {}).await;
@@ -41,7 +41,7 @@ async fn a_caller_cannot_make_others_wait() {
     {
         let own_key = |it: &mut Upstream| it.tenant_keys = [("own".into(), "HOME".into())].into();
         let trial = Trial::with_spare(&world, &[wait(429, "60"), events(&GOOD)], own_key).await;
-        assert!(is_good(&trial.door.chat(tenant, more).await) && is_good(&trial.ask(CHAT).await));
+        assert!(is_good(&trial.gateway.chat(tenant, more).await) && is_good(&trial.ask(CHAT).await));
         assert_eq!(trial.first.count(), 2);
     }
 }

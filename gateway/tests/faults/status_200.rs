@@ -114,7 +114,7 @@ async fn the_time_to_the_first_content_is_limited() {
     for _ in 0..7 {
         assert!(is_good(&trial.ask(CHAT).await));
     }
-    let metrics = trial.door.get("/metrics", &[]).await.text;
+    let metrics = trial.gateway.get("/metrics", &[]).await.text;
     assert!(metrics.contains("outcome=\"late\"} 7"), "a caller can make a model slow, so no breaker opens");
     assert_eq!(trial.used().await, 7 * USED);
     for (hold_back_ms, status) in [(60_000, 504), (0, 200)] {
@@ -159,11 +159,13 @@ async fn a_path_of_the_operator_may_have_answers_in_another_format() {
     let world = world().await;
     let provider =
         Provider::start(&[whole(200, r#"{"said":"Hello"}"#), events(&[r#"{"said":"Hello"}"#])]).await;
-    let door = world
-        .door("a", |config| (config.upstream, config.paths[0].path) = (provider.upstream, "/generate".into()))
+    let gateway = world
+        .gateway("a", |config| {
+            (config.upstream, config.paths[0].path) = (provider.upstream, "/generate".into())
+        })
         .await;
     for tenant in ["whole", "stream"] {
-        assert!(is_good(&door.post("/generate", &[("x-tenant", tenant)], &request()).await));
+        assert!(is_good(&gateway.post("/generate", &[("x-tenant", tenant)], &request()).await));
         assert!(world.used(tenant, "tokens").await > 0);
     }
 }

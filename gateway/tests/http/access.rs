@@ -15,8 +15,8 @@ const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_credential_a_closed_gateway_answers_only_probes() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world
-        .door("a", |config| (config.dev_identity, config.access.mode) = (false, AccessMode::Closed))
+    let gateway = world
+        .gateway("a", |config| (config.dev_identity, config.access.mode) = (false, AccessMode::Closed))
         .await;
     let described = holdfast_gateway::openapi();
     let mut asked = vec![("get".to_owned(), "/openapi.json".to_owned())];
@@ -25,7 +25,7 @@ async fn without_a_credential_a_closed_gateway_answers_only_probes() {
         asked.extend(methods.as_object().unwrap().keys().map(|method| (method.clone(), path.clone())));
     }
     for (method, path) in asked {
-        let answer = read(door.send(&method.to_uppercase(), &path, &[], "{}".to_owned()).await).await;
+        let answer = read(gateway.send(&method.to_uppercase(), &path, &[], "{}".to_owned()).await).await;
         let is_probe = matches!(path.as_str(), "/livez" | "/readyz");
         assert_eq!(answer.status == 401, !is_probe, "{method} {path}: {} {}", answer.status, answer.text);
     }
@@ -34,13 +34,13 @@ async fn without_a_credential_a_closed_gateway_answers_only_probes() {
     let tenant = world.key("k1", "acme").await;
     let observer = [("authorization", "Bearer hf_eyes_secret")];
     for path in ["/metrics", "/api/usage", "/api/quota/beta", "/openapi.json"] {
-        assert_eq!(door.get(path, &observer).await.status, 200, "{path}");
+        assert_eq!(gateway.get(path, &observer).await.status, 200, "{path}");
     }
-    assert_eq!(door.get("/usage", &observer).await.status, 307);
-    let set = door.post("/admin/quota/set", &observer, &json!({"tenantId": "acme", "limit": 1})).await;
+    assert_eq!(gateway.get("/usage", &observer).await.status, 307);
+    let set = gateway.post("/admin/quota/set", &observer, &json!({"tenantId": "acme", "limit": 1})).await;
     assert_eq!((set.status.as_u16(), &set.document()["code"]), (403, &json!("operators_only")));
-    assert_eq!(door.get("/metrics", &[("authorization", tenant.as_str())]).await.status, 403);
-    let chat = door.post("/v1/chat/completions", &observer, &chat(json!({}))).await;
+    assert_eq!(gateway.get("/metrics", &[("authorization", tenant.as_str())]).await.status, 403);
+    let chat = gateway.post("/v1/chat/completions", &observer, &chat(json!({}))).await;
     assert_eq!(chat.status, 403);
 }
 
@@ -53,15 +53,15 @@ async fn a_cluster_is_closed_while_a_gateway_serves() {
     world.set_key("edge", secret.trim(), Holder::Gateway).await;
     world.set_key("ops", "hf_ops_secret", Holder::Operator).await;
     let acme = world.key("k1", "acme").await;
-    let door = world
-        .door("a", |config| {
+    let gateway = world
+        .gateway("a", |config| {
             config.dev_identity = false;
             config.ledger.token_env = "PATH".into();
         })
         .await;
     let ask = async || {
         let body = chat(json!({"max_tokens": 5}));
-        door.post("/v1/chat/completions", &[("authorization", acme.as_str())], &body).await.status.as_u16()
+        gateway.post("/v1/chat/completions", &[("authorization", acme.as_str())], &body).await.status.as_u16()
     };
     assert_eq!(ask().await, 200);
 
@@ -77,7 +77,7 @@ async fn a_cluster_is_closed_while_a_gateway_serves() {
 
     // The ledger records the operator, and not the gateway.
     let operator = [("authorization", "Bearer hf_ops_secret")];
-    let set = door.post("/admin/quota/set", &operator, &json!({"tenantId": "acme", "limit": 4000})).await;
+    let set = gateway.post("/admin/quota/set", &operator, &json!({"tenantId": "acme", "limit": 4000})).await;
     assert_eq!(set.status, 200, "{}", set.text);
     let client = world.ledger.with_token("hf_ops_secret").unwrap();
     assert_eq!(client.tenant("acme", Some(0)).await.unwrap().setting.unwrap().actor, "ops");
@@ -87,17 +87,17 @@ async fn a_cluster_is_closed_while_a_gateway_serves() {
     client.remove_credential(&remove).await.unwrap();
     assert_eq!(ask().await, 503);
     let acme = [("authorization", acme.as_str())];
-    assert_eq!(door.get("/api/quota/acme", &acme).await.status, 503);
+    assert_eq!(gateway.get("/api/quota/acme", &acme).await.status, 503);
 }
 
 /// `admin::roles` does the same for the admin API, and `media::colleagues` for what is stored at a provider.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_other_route_tells_of_a_colleague_or_changes_her_reservation() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |config| config.dev_identity = false).await;
+    let gateway = world.gateway("a", |config| config.dev_identity = false).await;
     let (ada, bob) = (world.key("k1", "acme/ada.poe").await, world.key("k2", "acme/bob").await);
     assert_eq!(
-        door.post("/v1/chat/completions", &[("authorization", &ada)], &chat(json!({}))).await.status,
+        gateway.post("/v1/chat/completions", &[("authorization", &ada)], &chat(json!({}))).await.status,
         200
     );
     world.used("acme", "tokens").await;
@@ -113,14 +113,14 @@ async fn no_other_route_tells_of_a_colleague_or_changes_her_reservation() {
                 let (path, body) =
                     (format!("{path}{query}"), body.map(ToString::to_string).unwrap_or_default());
                 let answer =
-                    read(door.send(&method.to_uppercase(), &path, &[("authorization", &bob)], body).await)
+                    read(gateway.send(&method.to_uppercase(), &path, &[("authorization", &bob)], body).await)
                         .await;
                 assert!(!answer.text.contains("ada.poe"), "{method} {path}: {}", answer.text);
             }
         }
     }
     for (path, words) in [(own.as_str(), "RESERVED"), ("/api/usage/rows", "ada.poe")] {
-        let answer = door.get(path, &[("authorization", &ada)]).await;
+        let answer = gateway.get(path, &[("authorization", &ada)]).await;
         assert!(answer.text.contains(words), "{}", answer.text);
     }
 }

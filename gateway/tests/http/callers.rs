@@ -17,17 +17,20 @@ const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 
 #[tokio::test(flavor = "multi_thread")]
 async fn operators_set_what_was_used_and_what_there_is() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     // An operator can change a limit again at once, before the gateway has heard of the first change.
     for limit in [6_000, 7_000, 8_000, 5_000] {
-        let set = door.post("/admin/quota/set", &[], &json!({"tenantId": "demo", "limit": limit})).await;
+        let set = gateway.post("/admin/quota/set", &[], &json!({"tenantId": "demo", "limit": limit})).await;
         assert_eq!((set.status.as_u16(), &set.document()["limit"]), (200, &json!(limit)), "{}", set.text);
     }
-    let set = door.post("/admin/quota/set", &[], &json!({"tenantId": "demo", "used": 4800.0})).await;
+    let set = gateway.post("/admin/quota/set", &[], &json!({"tenantId": "demo", "used": 4800.0})).await;
     assert_eq!((set.status.as_u16(), &set.document()["used"]), (200, &json!(4800)), "{}", set.text);
-    assert_eq!(door.chat("demo", json!({"max_tokens": 100})).await.headers["x-quota-tier"], "DEGRADED_HEAVY");
+    assert_eq!(
+        gateway.chat("demo", json!({"max_tokens": 100})).await.headers["x-quota-tier"],
+        "DEGRADED_HEAVY"
+    );
     let raised =
-        door.post("/admin/quota/set", &[], &json!({"tenantId": "demo", "used": 10, "limit": 9000})).await;
+        gateway.post("/admin/quota/set", &[], &json!({"tenantId": "demo", "used": 10, "limit": 9000})).await;
     let raised = raised.document();
     assert_eq!((&raised["used"], &raised["limit"]), (&json!(10), &json!(9000)));
     let record = world.ledger.tenant("demo", None).await.unwrap().tenant.unwrap().record.unwrap();
@@ -46,7 +49,7 @@ async fn operators_set_what_was_used_and_what_there_is() {
             "counts each model by itself",
         ),
     ] {
-        let refused = door.post("/admin/quota/set", &[], &body).await;
+        let refused = gateway.post("/admin/quota/set", &[], &body).await;
         assert_eq!(refused.status, 400);
         assert_eq!(refused.headers["content-type"], "application/problem+json");
         assert!(refused.document()["detail"].as_str().unwrap().contains(wanted), "{}", refused.text);
@@ -60,20 +63,21 @@ async fn operators_set_what_was_used_and_what_there_is() {
     assert_eq!(world.line("demo", None, "by-model").await.limit, Some(1000));
     // Many changes at the same time all succeed.
     let sets: Vec<_> = (0..20).map(|at| json!({"tenantId": format!("t{at}"), "limit": 100 + at})).collect();
-    let answers = join_all(sets.iter().map(|set| door.post("/admin/quota/set", &[], set))).await;
+    let answers = join_all(sets.iter().map(|set| gateway.post("/admin/quota/set", &[], set))).await;
     assert!(answers.iter().all(|answer| answer.status == 200));
-    let tenant =
-        door.post("/admin/quota/set", &[("x-tenant", "demo")], &json!({"tenantId": "demo", "used": 0})).await;
+    let tenant = gateway
+        .post("/admin/quota/set", &[("x-tenant", "demo")], &json!({"tenantId": "demo", "used": 0}))
+        .await;
     assert_eq!(tenant.status, 403);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_foreign_tenant_answers_like_an_absent_one() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |_| {}).await;
-    door.chat("beta", json!({})).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    gateway.chat("beta", json!({})).await;
     let ask = async |tenant: &str| {
-        let answer = door.get(&format!("/api/quota/{tenant}"), &[("x-tenant", "acme")]).await;
+        let answer = gateway.get(&format!("/api/quota/{tenant}"), &[("x-tenant", "acme")]).await;
         (answer.status.as_u16(), answer.text)
     };
     let absent = ask("nobody-has-this-name").await;
@@ -85,17 +89,18 @@ async fn a_foreign_tenant_answers_like_an_absent_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_pays_is_what_the_credential_says() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |config| config.dev_identity = false).await;
+    let gateway = world.gateway("a", |config| config.dev_identity = false).await;
     let secrets = [world.key("k1", "acme/u1").await, world.key("k2", "acme/u1").await];
     let actor: ActorName = "test".parse().unwrap();
     let send = async |authorization: &str| {
         let headers = [("authorization", authorization), ("x-tenant", "beta"), ("x-user", "u2")];
-        door.post(
-            "/v1/chat/completions",
-            &headers,
-            &crate::client::chat(json!({"user": "u2", "max_tokens": 50})),
-        )
-        .await
+        gateway
+            .post(
+                "/v1/chat/completions",
+                &headers,
+                &crate::client::chat(json!({"user": "u2", "max_tokens": 50})),
+            )
+            .await
     };
     assert_eq!(send(&secrets[0]).await.status, 200);
     let used = world.line("acme", Some("u1"), "mine").await.used;
@@ -131,7 +136,7 @@ async fn a_secret_is_read_from_any_usual_header_and_never_goes_upstream() {
         // Any variable that is set can stand for the provider's key.
         config.upstream.api_key_env = "PATH".into();
     };
-    let door = world.door("a", adjust).await;
+    let gateway = world.gateway("a", adjust).await;
     let bearer = world.key("k1", "acme/u1").await;
     let secret = bearer.strip_prefix("Bearer ").unwrap();
     let others = [
@@ -148,7 +153,7 @@ async fn a_secret_is_read_from_any_usual_header_and_never_goes_upstream() {
     for (name, value) in [("authorization", bearer.as_str()), ("api-key", secret), ("x-api-key", secret)] {
         let before = world.line("acme", Some("u1"), "mine").await.used;
         let headers = [&[(name, value)][..], &others].concat();
-        let answer = door.post(path, &headers, &crate::client::chat(json!({"max_tokens": 50}))).await;
+        let answer = gateway.post(path, &headers, &crate::client::chat(json!({"max_tokens": 50}))).await;
         assert_eq!(answer.status, 200, "{name}: {}", answer.text);
         assert!(world.line("acme", Some("u1"), "mine").await.used > before, "{name}");
         let mut arrived = world.seen.requests().pop().unwrap();
@@ -156,6 +161,6 @@ async fn a_secret_is_read_from_any_usual_header_and_never_goes_upstream() {
         assert_eq!((arrived.query.as_str(), arrived.headers["x-client"].as_str()), ("api-version=1", "kept"));
         assert!(!format!("{:?}", arrived.headers).contains("secret"), "{name}: {:?}", arrived.headers);
     }
-    let wrong = door.post("/v1/chat/completions", &[("api-key", "hf_k9_nothing")], &json!({})).await;
+    let wrong = gateway.post("/v1/chat/completions", &[("api-key", "hf_k9_nothing")], &json!({})).await;
     assert_eq!(wrong.status, 401);
 }

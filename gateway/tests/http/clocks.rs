@@ -14,19 +14,19 @@ async fn a_wrong_clock_refuses_nobody() {
         ("slow", -1_200_000, "behind the ledger's"),
         ("right", 0, ""),
     ] {
-        let door = world.door(name, |config| config.clock_skew_ms = skew_ms).await;
+        let gateway = world.gateway(name, |config| config.clock_skew_ms = skew_ms).await;
         for _ in 0..3 {
-            let answer = door.chat("acme", json!({"max_tokens": 1})).await;
+            let answer = gateway.chat("acme", json!({"max_tokens": 1})).await;
             assert_eq!(answer.status, 200, "{name}: {}", answer.text);
         }
-        let set = door.post("/admin/quota/set", &[], &json!({"tenantId": "acme", "used": 10})).await;
+        let set = gateway.post("/admin/quota/set", &[], &json!({"tenantId": "acme", "used": 10})).await;
         assert_eq!(set.status, 200, "{name}: {}", set.text);
 
-        let ready = door.get("/readyz", &[]).await;
+        let ready = gateway.get("/readyz", &[]).await;
         assert_eq!(ready.status, 200);
         assert!(ready.text.starts_with("ok\n") && ready.text.contains(said), "{name}: {}", ready.text);
         assert_eq!(ready.text == "ok\n", skew_ms == 0, "{name}: {}", ready.text);
-        let metrics = door.get("/metrics", &[]).await.text;
+        let metrics = gateway.get("/metrics", &[]).await.text;
         let value =
             metrics.lines().find_map(|line| line.strip_prefix("holdfast_gateway_clock_ahead_seconds "));
         let ahead_s: f64 = value.unwrap().parse().unwrap();

@@ -5,13 +5,13 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 const LIMITS: &str = "  requests: { scope: tenant, unit: requests, period: { limit: 1000, every: day } }\n";
 const REQUEST: &[u8] = b"GET /livez HTTP/1.1\r\nhost: gateway\r\n\r\n";
 
-async fn connect(door: &Door) -> TcpStream {
-    TcpStream::connect(door.address).await.unwrap()
+async fn connect(gateway: &RunningGateway) -> TcpStream {
+    TcpStream::connect(gateway.address).await.unwrap()
 }
 
 /// Sends a request and reads the answer.
@@ -34,22 +34,22 @@ async fn rest(connection: &mut TcpStream) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_connection_outlives_a_request_that_does_not_arrive() {
     let world = World::new(&plan("", LIMITS)).await;
-    let door = world.door("a", |config: &mut GatewayConfig| config.requests.arrival_ms = 1_000).await;
-    let mut idle = connect(&door).await;
+    let gateway = world.gateway("a", |config: &mut GatewayConfig| config.requests.arrival_ms = 1_000).await;
+    let mut idle = connect(&gateway).await;
     ask(&mut idle).await;
     // A new connection without a request, and one whose second request stops in the middle, end after `arrival_ms`.
-    assert_eq!(rest(&mut connect(&door).await).await, b"");
-    let mut slow = connect(&door).await;
+    assert_eq!(rest(&mut connect(&gateway).await).await, b"");
+    let mut slow = connect(&gateway).await;
     ask(&mut slow).await;
     slow.write_all(&REQUEST[..20]).await.unwrap();
     assert_eq!(rest(&mut slow).await, b"");
     ask(&mut idle).await;
 
-    let door = world.door("b", |config: &mut GatewayConfig| config.requests.idle_ms = 300).await;
+    let gateway = world.gateway("b", |config: &mut GatewayConfig| config.requests.idle_ms = 300).await;
     // A running request is not idle.
     let slow = json!({"max_tokens": 5, "metadata": {"stand_in_delay_ms": 700}});
-    assert_eq!(door.chat("acme", slow).await.status, 200);
-    let mut idle = connect(&door).await;
+    assert_eq!(gateway.chat("acme", slow).await.status, 200);
+    let mut idle = connect(&gateway).await;
     ask(&mut idle).await;
     assert_eq!(rest(&mut idle).await, b"");
 }
@@ -57,8 +57,8 @@ async fn an_idle_connection_outlives_a_request_that_does_not_arrive() {
 #[tokio::test(flavor = "multi_thread")]
 async fn http_2_is_refused_by_name() {
     let world = World::new(&plan("", LIMITS)).await;
-    let door = world.door("a", |_| {}).await;
-    let mut connection = connect(&door).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    let mut connection = connect(&gateway).await;
     // The preface of a client, then empty settings.
     connection.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
     let answer = rest(&mut connection).await;

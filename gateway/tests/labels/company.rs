@@ -33,13 +33,13 @@ fn plan_with(narrowest: &str, amount: u64) -> String {
 async fn company_department_team_person_key_model_and_run_bind_in_one_reservation() {
     let world = World::new(&plan_with("", 0)).await;
     let key = key(&world, "laptop", "acme/ada", KeyOptions::default()).await;
-    let doors = [world.door("a", |_| {}).await, world.door("b", |_| {}).await];
+    let gateways = [world.gateway("a", |_| {}).await, world.gateway("b", |_| {}).await];
     let of_request = world.ledger.with_labels(labels(&[("key", "laptop"), ("run", "r1")]));
     let mut admitted = 0;
     for (room, (narrowest, _)) in (11..).zip(LEVELS) {
         admitted += room;
         world.ledger.publish_plan(&plan_with(narrowest, admitted), None, false, "test").await.unwrap();
-        let callers = (0..200).map(|caller| ask(&doors[caller % 2], &key, &[("x-run-id", "r1")]));
+        let callers = (0..200).map(|caller| ask(&gateways[caller % 2], &key, &[("x-run-id", "r1")]));
         let (passed, refused): (Vec<_>, Vec<_>) =
             join_all(callers).await.into_iter().partition(|answer| answer.status == 200);
         assert_eq!((passed.len() as u64, world.seen.count()), (room, admitted), "{narrowest}");
@@ -49,7 +49,7 @@ async fn company_department_team_person_key_model_and_run_bind_in_one_reservatio
         }
 
         let id = passed[0].headers["x-holdfast-reservation"].to_str().unwrap();
-        let receipt = doors[0].get(&format!("/v1/reservations/{id}"), &[]).await.document();
+        let receipt = gateways[0].get(&format!("/v1/reservations/{id}"), &[]).await.document();
         assert_eq!(receipt["legs"].as_array().unwrap().len(), LEVELS.len());
         let lines = eventually("nothing is held any more", async || {
             let mut lines = world.ledger.quota_global().await.unwrap().lines;

@@ -1,4 +1,4 @@
-//! Labels at every door of the gateway, with a real node.
+//! Labels at every entry point of the gateway, with a real node.
 
 mod api;
 mod company;
@@ -16,7 +16,7 @@ use holdfast_proto::ledger::plan::Override;
 use serde_json::{Value, json};
 
 use crate::client::{Answer, chat, read};
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 /// Names with their values: labels or headers.
 type Pairs<'a> = &'a [(&'a str, &'a str)];
@@ -98,7 +98,7 @@ async fn taken(world: &World, limit: &str, of: Pairs<'_>) -> u64 {
 
 /// Sends a request with a key and further headers.
 async fn send(
-    door: &Door,
+    gateway: &RunningGateway,
     key: &str,
     method: &str,
     path: &str,
@@ -106,16 +106,16 @@ async fn send(
     body: impl ToString,
 ) -> Answer {
     let headers = [&[("authorization", key)], headers].concat();
-    read(door.send(method, path, &headers, body.to_string()).await).await
+    read(gateway.send(method, path, &headers, body.to_string()).await).await
 }
 
 /// Sends a short chat.
-async fn ask(door: &Door, key: &str, headers: Pairs<'_>) -> Answer {
-    ask_with(door, key, headers, json!({"max_tokens": 1})).await
+async fn ask(gateway: &RunningGateway, key: &str, headers: Pairs<'_>) -> Answer {
+    ask_with(gateway, key, headers, json!({"max_tokens": 1})).await
 }
 
-async fn ask_with(door: &Door, key: &str, headers: Pairs<'_>, more: Value) -> Answer {
-    send(door, key, "POST", "/v1/chat/completions", headers, chat(more)).await
+async fn ask_with(gateway: &RunningGateway, key: &str, headers: Pairs<'_>, more: Value) -> Answer {
+    send(gateway, key, "POST", "/v1/chat/completions", headers, chat(more)).await
 }
 
 /// Asserts that a chat was refused as invalid, with this text in its message.

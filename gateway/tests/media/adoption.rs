@@ -15,19 +15,19 @@ use super::two_gateways::{
 use super::{LIMITS, world};
 use crate::client::read;
 use crate::cluster::{Cluster, eventually};
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 async fn hasty_world() -> World {
     World::new(&plan("    usage_deadline: 4s\n", LIMITS)).await
 }
 
 /// Starts a gateway on an empty directory.
-async fn anew(world: &World, name: &str, adjust: fn(&mut GatewayConfig)) -> Door {
-    let door = world.door(name, |config| {
+async fn anew(world: &World, name: &str, adjust: fn(&mut GatewayConfig)) -> RunningGateway {
+    let gateway = world.gateway(name, |config| {
         adjust(config);
         config.data_dir.set_extension(rand::random::<u64>().to_string());
     });
-    door.await
+    gateway.await
 }
 
 async fn all_are_settled(world: &World) {
@@ -54,19 +54,19 @@ async fn running(world: &World) -> Vec<holdfast_client::Receipt> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gateway_with_an_empty_directory_settles_its_earlier_work() {
     let world = world().await;
-    let door = world.door("a", never_asks).await;
+    let gateway = world.gateway("a", never_asks).await;
     for kind in KINDS {
-        begin(&door, kind, json!({})).await;
+        begin(&gateway, kind, json!({})).await;
     }
-    drop(door);
-    let _door = anew(&world, "a", asks).await;
+    drop(gateway);
+    let _gateway = anew(&world, "a", asks).await;
     all_are_settled(&world).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_gateway_adopts_the_work_of_a_lost_one() {
     let world = hasty_world().await;
-    let (lost, _other) = (world.door("a", never_asks).await, world.door("b", asks).await);
+    let (lost, _other) = (world.gateway("a", never_asks).await, world.gateway("b", asks).await);
     for kind in KINDS {
         begin(&lost, kind, json!({})).await;
     }
@@ -79,14 +79,14 @@ async fn another_gateway_adopts_the_work_of_a_lost_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn adopted_work_is_renewed_before_its_usage_is_unknown() {
     let world = World::new(&plan("    usage_deadline: 12s\n", LIMITS)).await;
-    let (lost, other) = (world.door("a", never_asks).await, world.door("b", asks).await);
+    let (lost, other) = (world.gateway("a", never_asks).await, world.gateway("b", asks).await);
     let path = begin(&lost, ("acme", BATCHES), slow(BATCHES)).await;
     // A gateway that has another provider must leave the work alone.
     let elsewhere = holdfast_stand_in::StandIn::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", elsewhere.address());
     tokio::spawn(elsewhere.run(std::future::pending()));
     drop(lost);
-    let foreign = world.door("a", |config| {
+    let foreign = world.gateway("a", |config| {
         asks(config);
         config.upstream.url = url;
         config.data_dir.set_extension("new");
@@ -103,11 +103,11 @@ async fn adopted_work_is_renewed_before_its_usage_is_unknown() {
 #[tokio::test(flavor = "multi_thread")]
 async fn real_usage_corrects_an_estimate() {
     let world = world().await;
-    let door = world.door("a", never_asks).await;
+    let gateway = world.gateway("a", never_asks).await;
     for kind in KINDS {
-        begin(&door, kind, json!({})).await;
+        begin(&gateway, kind, json!({})).await;
     }
-    drop(door);
+    drop(gateway);
     for receipt in running(&world).await {
         let (id, operation) = (receipt.id, receipt.operation.unwrap());
         let guess = Settle { id, operation, actual: Amounts::NONE, estimated: true };
@@ -115,7 +115,7 @@ async fn real_usage_corrects_an_estimate() {
         assert!(receipt.reserved.get(Unit::Micros) > Some(10 * LARGE));
     }
     assert!(world.used("acme", "money").await > 10 * LARGE);
-    let _door = anew(&world, "a", asks).await;
+    let _gateway = anew(&world, "a", asks).await;
     nothing_runs(&world).await;
     all_are_settled(&world).await;
 }
@@ -123,13 +123,13 @@ async fn real_usage_corrects_an_estimate() {
 #[tokio::test(flavor = "multi_thread")]
 async fn work_from_before_the_upgrade_moves_into_the_ledger() {
     let mut world = World::with(Cluster::found(1, |node| node.rules_version = 11), &plan("", LIMITS)).await;
-    let (first, second) = (world.door("a", deletes).await, world.door("b", deletes).await);
+    let (first, second) = (world.gateway("a", deletes).await, world.gateway("b", deletes).await);
     let mut paths = Vec::new();
     for kind in KINDS {
         paths.push(begin(&first, kind, json!({})).await);
     }
-    let listed = async |door: &Door| {
-        let page = send(door, "beta", "GET", MESSAGE_BATCHES).await;
+    let listed = async |gateway: &RunningGateway| {
+        let page = send(gateway, "beta", "GET", MESSAGE_BATCHES).await;
         if page.status == 200 { ids(&page.document()).len() } else { 0 }
     };
     assert_eq!((listed(&first).await, listed(&second).await), (1, 0));
@@ -154,21 +154,21 @@ async fn a_gateway_whose_only_upstream_stores_no_responses_resumes_its_batches()
             (config.upstream.dialect, config.response_pause_ms) = (Dialect::Anthropic, pause_ms);
         }
     };
-    let door = world.door("a", anthropic(3_600_000)).await;
-    begin(&door, ("acme", MESSAGE_BATCHES), json!({})).await;
-    door.stop().await;
-    let _door = world.door("a", anthropic(20)).await;
+    let gateway = world.gateway("a", anthropic(3_600_000)).await;
+    begin(&gateway, ("acme", MESSAGE_BATCHES), json!({})).await;
+    gateway.stop().await;
+    let _gateway = world.gateway("a", anthropic(20)).await;
     assert_eq!(world.used("acme", "money").await, 2 * LARGE);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn work_that_the_ledger_cannot_store_is_cancelled_and_its_id_is_not_told() {
     let mut world = world().await;
-    let door = world.door("a", asks).await;
+    let gateway = world.gateway("a", asks).await;
     let post = async |tenant: &str, streams: bool| {
         let mut body = response(tenant, json!({"stand_in_delay_ms": 4_000, "stand_in_tokens_per_s": 1}));
         body["stream"] = streams.into();
-        door.post(&format!("{RESPONSES}?key=hunter2"), &[("x-tenant", tenant)], &body).await
+        gateway.post(&format!("{RESPONSES}?key=hunter2"), &[("x-tenant", tenant)], &body).await
     };
     let fails = async {
         eventually("the provider has both", async || (world.seen.count() == 2).then_some(())).await;
@@ -197,15 +197,15 @@ async fn the_ledger_equals_the_bill_of_the_provider() {
     println!("SEED={seed}");
     let (world, mut random) = (hasty_world().await, ChaCha8Rng::seed_from_u64(seed));
     // The first gateway never polls by itself, so it has unsettled batches when it is lost.
-    let mut doors = vec![world.door("a", never_asks).await, world.door("b", asks).await];
+    let mut gateways = vec![world.gateway("a", never_asks).await, world.gateway("b", asks).await];
     let (tenants, mut batches) = (["acme", "beta"], Vec::new());
     let lost_at = random.random_range(20..40);
     for step in 0..60 {
         if step == lost_at {
-            drop(doors.remove(0));
-            doors.insert(0, anew(&world, "c", asks).await);
+            drop(gateways.remove(0));
+            gateways.insert(0, anew(&world, "c", asks).await);
         }
-        let door = &doors[step % 2];
+        let gateway = &gateways[step % 2];
         if batches.is_empty() || random.random_bool(0.5) {
             let (tenant, path) =
                 (tenants[random.random_range(0..2)], [BATCHES, MESSAGE_BATCHES][random.random_range(0..2)]);
@@ -223,20 +223,20 @@ async fn the_ledger_equals_the_bill_of_the_provider() {
             let stalls = lines.iter().any(|line| line["metadata"]["stand_in_stall_after"] == 0);
             batches.push((
                 tenant,
-                format!("{path}/{}", id_of(&create(door, tenant, path, &lines).await)),
+                format!("{path}/{}", id_of(&create(gateway, tenant, path, &lines).await)),
                 stalls,
             ));
             continue;
         }
         let (tenant, path, _) = batches.swap_remove(random.random_range(0..batches.len()));
-        let ended = send(door, tenant, "POST", &format!("{path}/cancel")).await.document();
+        let ended = send(gateway, tenant, "POST", &format!("{path}/cancel")).await.document();
         let file = ended["output_file_id"].as_str().map(|id| format!("/v1/files/{id}"));
         if random.random_bool(0.7) {
-            delete(&doors[(step + 1) % 2], tenant, &file.unwrap_or(path)).await;
+            delete(&gateways[(step + 1) % 2], tenant, &file.unwrap_or(path)).await;
         }
     }
     for (tenant, path, _) in batches.iter().filter(|(.., stalls)| *stalls) {
-        assert_eq!(send(&doors[0], tenant, "POST", &format!("{path}/cancel")).await.status, 200);
+        assert_eq!(send(&gateways[0], tenant, "POST", &format!("{path}/cancel")).await.status, 200);
     }
 
     let (mut micros, mut tokens) = (0, 0);
@@ -258,13 +258,13 @@ async fn the_ledger_equals_the_bill_of_the_provider() {
 #[tokio::test(flavor = "multi_thread")]
 async fn work_that_the_ledger_has_settled_and_forgotten_is_not_booked_again() {
     let world = World::new(&(plan("", LIMITS) + "id_window: 10s\n")).await;
-    let (lost, other) = (world.door("a", never_asks).await, world.door("b", never_asks).await);
+    let (lost, other) = (world.gateway("a", never_asks).await, world.gateway("b", never_asks).await);
     let path = begin(&lost, ("acme", MESSAGE_BATCHES), json!({})).await;
     let id = running(&world).await[0].id;
     drop(lost);
     send(&other, "acme", "GET", &path).await;
     eventually("the ledger has forgotten it", async || world.ledger.get(id).await.err()).await;
-    let back = world.door("a", asks).await;
+    let back = world.gateway("a", asks).await;
     eventually("it follows nothing", async || {
         back.get("/metrics", &[]).await.text.contains("background_responses 0").then_some(())
     })

@@ -7,7 +7,7 @@ use super::two_gateways::delete_at_provider;
 use super::{assert_refused, upload, world};
 use crate::client::{Answer, read};
 use crate::cluster::eventually;
-use crate::world::{Door, World};
+use crate::world::{RunningGateway, World};
 
 pub(super) const CHATS: &str = "/v1/chat/completions";
 pub(super) const BATCHES: &str = "/v1/batches";
@@ -40,32 +40,37 @@ pub(super) fn plain(model: &str) -> Value {
     request(model, json!({}))
 }
 
-pub(super) async fn send(door: &Door, tenant: &str, method: &str, path: &str) -> Answer {
-    read(door.send(method, path, &[("x-tenant", tenant)], String::new()).await).await
+pub(super) async fn send(gateway: &RunningGateway, tenant: &str, method: &str, path: &str) -> Answer {
+    read(gateway.send(method, path, &[("x-tenant", tenant)], String::new()).await).await
 }
 
-pub(super) async fn upload_lines(door: &Door, tenant: &str, url: &str, requests: &[Value]) -> Answer {
+pub(super) async fn upload_lines(
+    gateway: &RunningGateway,
+    tenant: &str,
+    url: &str,
+    requests: &[Value],
+) -> Answer {
     let line = |(at, body)| {
         format!("{}\n", json!({"custom_id": format!("r{at}"), "method": "POST", "url": url, "body": body}))
     };
     let file: String = requests.iter().enumerate().map(line).collect();
-    upload(door, tenant, "/v1/files", &[("purpose", "batch")], ("file", file.as_bytes())).await
+    upload(gateway, tenant, "/v1/files", &[("purpose", "batch")], ("file", file.as_bytes())).await
 }
 
-async fn from_file(door: &Door, tenant: &str, url: &str, file: &str) -> Answer {
+async fn from_file(gateway: &RunningGateway, tenant: &str, url: &str, file: &str) -> Answer {
     let batch = json!({"input_file_id": file, "endpoint": url, "completion_window": "24h"});
-    door.post(BATCHES, &[("x-tenant", tenant)], &batch).await
+    gateway.post(BATCHES, &[("x-tenant", tenant)], &batch).await
 }
 
 /// Makes a batch of chats or of messages.
-pub(super) async fn create(door: &Door, tenant: &str, path: &str, requests: &[Value]) -> Answer {
+pub(super) async fn create(gateway: &RunningGateway, tenant: &str, path: &str, requests: &[Value]) -> Answer {
     if path == BATCHES {
-        let file = id_of(&upload_lines(door, tenant, CHATS, requests).await);
-        return from_file(door, tenant, CHATS, &file).await;
+        let file = id_of(&upload_lines(gateway, tenant, CHATS, requests).await);
+        return from_file(gateway, tenant, CHATS, &file).await;
     }
     let line = |(at, params)| json!({"custom_id": format!("r{at}"), "params": params});
     let requests: Vec<Value> = requests.iter().enumerate().map(line).collect();
-    door.post(path, &[("x-tenant", tenant)], &json!({"requests": requests})).await
+    gateway.post(path, &[("x-tenant", tenant)], &json!({"requests": requests})).await
 }
 
 #[track_caller]
@@ -81,15 +86,15 @@ pub(super) async fn held(world: &World, tenant: &str) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_pays_for_what_has_run_also_if_nobody_fetches_it() {
     let world = world().await;
-    let door = world.door("a", asks).await;
+    let gateway = world.gateway("a", asks).await;
     let failing = request("large", json!({"stand_in_status": 400}));
     let expiring = request("large", json!({"stand_in_cut_after": 0}));
     for (tenant, path) in [("acme", BATCHES), ("beta", MESSAGE_BATCHES)] {
         let lines = [plain("large"), plain("small"), plain("smart"), failing.clone(), expiring.clone()];
-        id_of(&create(&door, tenant, path, &lines).await);
+        id_of(&create(&gateway, tenant, path, &lines).await);
         assert_eq!(world.used(tenant, "money").await, 2 * LARGE + SMALL, "{path}");
         assert_eq!(world.used(tenant, "tokens").await, 3_300);
-        id_of(&create(&door, tenant, path, std::slice::from_ref(&failing)).await);
+        id_of(&create(&gateway, tenant, path, std::slice::from_ref(&failing)).await);
         assert_eq!(world.used(tenant, "money").await, 2 * LARGE + SMALL, "{path}");
     }
     assert_eq!(world.used("beta", "requests").await, 4);
@@ -99,19 +104,19 @@ async fn a_batch_pays_for_what_has_run_also_if_nobody_fetches_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cancelled_batch_is_settled_before_its_results_can_be_deleted() {
     let world = world().await;
-    let door = world.door("a", never_asks).await;
+    let gateway = world.gateway("a", never_asks).await;
     let lines = [plain("large"), request("small", json!({"stand_in_stall_after": 0}))];
     for (tenant, path) in [("acme", BATCHES), ("beta", MESSAGE_BATCHES)] {
-        let batch = format!("{path}/{}", id_of(&create(&door, tenant, path, &lines).await));
+        let batch = format!("{path}/{}", id_of(&create(&gateway, tenant, path, &lines).await));
         // 2 000 tokens at 20 and at 2, and two short prompts.
         assert!((44_000..44_200).contains(&held(&world, tenant).await), "{path}");
-        let ended = send(&door, tenant, "POST", &format!("{batch}/cancel")).await.document();
+        let ended = send(&gateway, tenant, "POST", &format!("{batch}/cancel")).await.document();
         let file = ended["output_file_id"].as_str().map(|id| format!("/v1/files/{id}"));
         let results =
             file.as_ref().map_or_else(|| format!("{batch}/results"), |file| format!("{file}/content"));
         assert!(ended["results_url"].as_str().is_none_or(|url| url == results), "{ended}");
-        assert!(send(&door, tenant, "GET", &results).await.text.contains("large counts tokens"));
-        assert_eq!(send(&door, tenant, "DELETE", &file.unwrap_or(batch)).await.status, 200);
+        assert!(send(&gateway, tenant, "GET", &results).await.text.contains("large counts tokens"));
+        assert_eq!(send(&gateway, tenant, "DELETE", &file.unwrap_or(batch)).await.status, 200);
         assert_eq!(world.used(tenant, "money").await, LARGE, "{path}");
     }
 }
@@ -119,51 +124,51 @@ async fn a_cancelled_batch_is_settled_before_its_results_can_be_deleted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn results_that_are_gone_or_have_no_usage_cost_their_share_of_the_hold() {
     let world = world().await;
-    let door = world.door("a", never_asks).await;
+    let gateway = world.gateway("a", never_asks).await;
     let silent = request("large", json!({"stand_in_usage": "none"}));
-    let id = id_of(&create(&door, "acme", BATCHES, &[plain("large"), silent]).await);
+    let id = id_of(&create(&gateway, "acme", BATCHES, &[plain("large"), silent]).await);
     let share = held(&world, "acme").await.div_ceil(2);
-    send(&door, "acme", "GET", &format!("{BATCHES}/{id}")).await;
+    send(&gateway, "acme", "GET", &format!("{BATCHES}/{id}")).await;
     assert_eq!(world.used("acme", "money").await, LARGE + share);
 
     let batch = format!(
         "{MESSAGE_BATCHES}/{}",
-        id_of(&create(&door, "beta", MESSAGE_BATCHES, &[plain("large")]).await)
+        id_of(&create(&gateway, "beta", MESSAGE_BATCHES, &[plain("large")]).await)
     );
     let whole = held(&world, "beta").await;
     delete_at_provider(&world, &batch).await;
-    door.stop().await;
-    let _door = world.door("a", asks).await;
+    gateway.stop().await;
+    let _gateway = world.gateway("a", asks).await;
     assert_eq!(world.used("beta", "money").await, whole);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_start_settles_the_batches_that_still_run() {
     let world = world().await;
-    let door = world.door("a", never_asks).await;
+    let gateway = world.gateway("a", never_asks).await;
     let lines = [plain("small"), plain("large")];
-    id_of(&create(&door, "acme", BATCHES, &lines).await);
-    let id = id_of(&create(&door, "beta", MESSAGE_BATCHES, &lines).await);
+    id_of(&create(&gateway, "acme", BATCHES, &lines).await);
+    let id = id_of(&create(&gateway, "beta", MESSAGE_BATCHES, &lines).await);
     let (images, painting) =
         ("/v1/images/generations", json!({"model": "painter", "prompt": "a cat...", "n": 2}));
-    let file = id_of(&upload_lines(&door, "gamma", images, &[painting]).await);
-    id_of(&from_file(&door, "gamma", images, &file).await);
+    let file = id_of(&upload_lines(&gateway, "gamma", images, &[painting]).await);
+    id_of(&from_file(&gateway, "gamma", images, &file).await);
     // Ends the gateway as a crash would.
-    drop(door);
+    drop(gateway);
     let config = world.config("a", asks);
-    let door =
+    let gateway =
         eventually("the journal is free again", async || world.serve(config.clone(), None).await).await;
     for (tenant, micros) in [("acme", LARGE + SMALL), ("beta", LARGE + SMALL), ("gamma", 80_010)] {
         assert_eq!(world.used(tenant, "money").await, micros, "{tenant}");
     }
-    assert_eq!(send(&door, "beta", "GET", MESSAGE_BATCHES).await.document()["data"][0]["id"], id);
+    assert_eq!(send(&gateway, "beta", "GET", MESSAGE_BATCHES).await.document()["data"][0]["id"], id);
     world.audit().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_line_that_could_not_run_alone_refuses_its_batch() {
     let world = world().await;
-    let door = world.door("a", asks).await;
+    let gateway = world.gateway("a", asks).await;
     let mut huge = plain("large");
     huge["max_tokens"] = 300_000.into();
     for path in [BATCHES, MESSAGE_BATCHES] {
@@ -174,20 +179,24 @@ async fn a_line_that_could_not_run_alone_refuses_its_batch() {
             ("acme", vec![plain("rare"); 3], 429, "rare"),
             ("acme", vec![plain("small"), plain("small"), plain("rare")], 429, "rare"),
         ] {
-            assert_refused(&create(&door, tenant, path, &lines).await, status, words);
-            assert_eq!(send(&door, tenant, "GET", path).await.document()["data"], json!([]));
+            assert_refused(&create(&gateway, tenant, path, &lines).await, status, words);
+            assert_eq!(send(&gateway, tenant, "GET", path).await.document()["data"], json!([]));
         }
-        id_of(&create(&door, "narrow", path, &[plain("smart")]).await);
+        id_of(&create(&gateway, "narrow", path, &[plain("smart")]).await);
     }
     assert_eq!(world.used("acme", "money").await, 0);
-    assert_refused(&upload_lines(&door, "acme", "/v1/videos", &[plain("large")]).await, 400, "cannot charge");
+    assert_refused(
+        &upload_lines(&gateway, "acme", "/v1/videos", &[plain("large")]).await,
+        400,
+        "cannot charge",
+    );
     let continued = json!({"model": "large", "input": "a", "previous_response_id": "resp_1"});
-    assert_refused(&upload_lines(&door, "acme", "/v1/responses", &[continued]).await, 404, "resp_1");
+    assert_refused(&upload_lines(&gateway, "acme", "/v1/responses", &[continued]).await, 404, "resp_1");
     for (purpose, file, words) in
         [("fine-tune", "{}", "purpose"), ("batch", "a", "request 1"), ("batch", "\n", "1 to")]
     {
         let answer =
-            upload(&door, "acme", "/v1/files", &[("purpose", purpose)], ("file", file.as_bytes())).await;
+            upload(&gateway, "acme", "/v1/files", &[("purpose", purpose)], ("file", file.as_bytes())).await;
         assert_refused(&answer, 400, words);
     }
 }
@@ -195,32 +204,33 @@ async fn a_line_that_could_not_run_alone_refuses_its_batch() {
 #[tokio::test(flavor = "multi_thread")]
 async fn another_tenant_can_neither_read_list_cancel_nor_use_them() {
     let world = world().await;
-    let door = world.door("a", asks).await;
+    let gateway = world.gateway("a", asks).await;
     let lines = [request("small", json!({"stand_in_stall_after": 0}))];
-    let file = id_of(&upload_lines(&door, "acme", CHATS, &lines).await);
-    let batch = id_of(&from_file(&door, "acme", CHATS, &file).await);
-    let messages = id_of(&create(&door, "acme", MESSAGE_BATCHES, &lines).await);
+    let file = id_of(&upload_lines(&gateway, "acme", CHATS, &lines).await);
+    let batch = id_of(&from_file(&gateway, "acme", CHATS, &file).await);
+    let messages = id_of(&create(&gateway, "acme", MESSAGE_BATCHES, &lines).await);
     let untagged = |id: &str| id.split("_hf_").next().unwrap().to_owned();
     for (path, id) in [("/v1/files", &file), (BATCHES, &batch), (MESSAGE_BATCHES, &messages)] {
-        assert_eq!(id_of(&send(&door, "acme", "GET", &format!("{path}/{id}")).await), *id);
-        assert_eq!(send(&door, "acme", "GET", path).await.document()["data"][0]["id"], *id);
-        assert_eq!(send(&door, "beta", "GET", path).await.document()["data"], json!([]));
+        assert_eq!(id_of(&send(&gateway, "acme", "GET", &format!("{path}/{id}")).await), *id);
+        assert_eq!(send(&gateway, "acme", "GET", path).await.document()["data"][0]["id"], *id);
+        assert_eq!(send(&gateway, "beta", "GET", path).await.document()["data"], json!([]));
         for id in [id.clone(), untagged(id)] {
             for (method, end) in
                 [("GET", ""), ("DELETE", ""), ("POST", "/cancel"), ("GET", "/content"), ("GET", "/results")]
             {
-                let answer = send(&door, "beta", method, &format!("{path}/{id}{end}")).await;
+                let answer = send(&gateway, "beta", method, &format!("{path}/{id}{end}")).await;
                 assert!(
                     answer.status == 404 && !answer.text.contains("no such object"),
                     "{method} {path}{end}"
                 );
             }
-            assert_eq!(from_file(&door, "beta", CHATS, &id).await.status, 404);
+            assert_eq!(from_file(&gateway, "beta", CHATS, &id).await.status, 404);
         }
     }
-    let newer = id_of(&from_file(&door, "acme", CHATS, &file).await);
-    let page =
-        async |query: &str| send(&door, "acme", "GET", &format!("{BATCHES}?limit=1{query}")).await.document();
+    let newer = id_of(&from_file(&gateway, "acme", CHATS, &file).await);
+    let page = async |query: &str| {
+        send(&gateway, "acme", "GET", &format!("{BATCHES}?limit=1{query}")).await.document()
+    };
     let (first, second) = (page("").await, page(&format!("&after={newer}")).await);
     assert_eq!((&first["last_id"], &first["has_more"]), (&json!(newer), &json!(true)));
     assert_eq!((&second["last_id"], &second["has_more"]), (&json!(batch), &json!(false)));

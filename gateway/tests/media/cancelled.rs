@@ -14,14 +14,14 @@ use tokio::sync::watch;
 use super::batches::{never_asks, send};
 use super::two_gateways::{RESPONSES, begin_stream, nothing_runs};
 use super::{assert_refused, world};
-use crate::world::{Door, World};
+use crate::world::{RunningGateway, World};
 
 /// Each stream has 3 000 bytes of text. They count as 1 000 tokens, for 40 millionths each.
 const STREAMED: u64 = 40_000;
 
 /// Starts a provider with one response, and two gateways. A cancelled response has no text, and these fields.
 /// `streams_at_once`: whether the stream of the first request has the text too.
-async fn doors(world: &World, name: &str, fields: Value, streams_at_once: bool) -> [Door; 2] {
+async fn gateways(world: &World, name: &str, fields: Value, streams_at_once: bool) -> [RunningGateway; 2] {
     let (is_cancelled, id) = (Arc::new(watch::Sender::new(false)), format!("resp_{name}"));
     let answer = async move |uri: Uri| {
         let is_first = uri.path() == RESPONSES;
@@ -55,15 +55,15 @@ async fn doors(world: &World, name: &str, fields: Value, streams_at_once: bool) 
         async move { answer(uri).await }
     });
     tokio::spawn(async move { axum::serve(listener, app).await });
-    let door = async |number| {
+    let gateway = async |number| {
         world
-            .door(&format!("{name}-{number}"), |config| {
+            .gateway(&format!("{name}-{number}"), |config| {
                 never_asks(config);
                 config.upstream.url = url.clone();
             })
             .await
     };
-    [door(1).await, door(2).await]
+    [gateway(1).await, gateway(2).await]
 }
 
 async fn read_text(stream: &mut Incoming) {
@@ -73,8 +73,8 @@ async fn read_text(stream: &mut Incoming) {
     }
 }
 
-async fn cancel_and_pay(world: &World, door: &Door, tenant: &str, path: &str) -> u64 {
-    assert_eq!(send(door, tenant, "POST", &format!("{path}/cancel")).await.status, 200);
+async fn cancel_and_pay(world: &World, gateway: &RunningGateway, tenant: &str, path: &str) -> u64 {
+    assert_eq!(send(gateway, tenant, "POST", &format!("{path}/cancel")).await.status, 200);
     nothing_runs(world).await;
     world.used(tenant, "money").await
 }
@@ -89,11 +89,11 @@ async fn a_cancelled_stream_costs_its_text_at_whichever_gateway_it_is_cancelled(
         ("bare", json!({"usage": zeros}), 1, true),
         ("prompt", json!({"output": [], "usage": {"input_tokens": 5, "output_tokens": 0}}), 0, true),
     ] {
-        let doors = doors(&world, tenant, fields, true).await;
-        let (mut stream, path) = begin_stream(&doors[0], tenant, json!({})).await;
+        let gateways = gateways(&world, tenant, fields, true).await;
+        let (mut stream, path) = begin_stream(&gateways[0], tenant, json!({})).await;
         read_text(&mut stream).await;
         let _open = (!leaves).then_some(stream);
-        let paid = cancel_and_pay(&world, &doors[cancels_at], tenant, &path).await;
+        let paid = cancel_and_pay(&world, &gateways[cancels_at], tenant, &path).await;
         assert!((STREAMED..STREAMED + 500).contains(&paid), "{tenant}: {paid}");
     }
     world.audit().await;
@@ -102,7 +102,7 @@ async fn a_cancelled_stream_costs_its_text_at_whichever_gateway_it_is_cancelled(
 #[tokio::test(flavor = "multi_thread")]
 async fn text_that_is_read_in_a_later_stream_is_paid_or_refused() {
     let world = world().await;
-    let [first, second] = doors(&world, "acme", json!({"output": []}), false).await;
+    let [first, second] = gateways(&world, "acme", json!({"output": []}), false).await;
     let (_, path) = begin_stream(&first, "acme", json!({})).await;
     let again = format!("{path}?stream=true");
     let mut stream = second.send("GET", &again, &[("x-tenant", "acme")], String::new()).await.into_body();
@@ -115,9 +115,9 @@ async fn text_that_is_read_in_a_later_stream_is_paid_or_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn usage_that_a_cancelled_response_reports_is_believed() {
     let world = world().await;
-    let [door, _] =
-        doors(&world, "acme", json!({"usage": {"input_tokens": 10, "output_tokens": 700}}), true).await;
-    let (mut stream, path) = begin_stream(&door, "acme", json!({})).await;
+    let [gateway, _] =
+        gateways(&world, "acme", json!({"usage": {"input_tokens": 10, "output_tokens": 700}}), true).await;
+    let (mut stream, path) = begin_stream(&gateway, "acme", json!({})).await;
     read_text(&mut stream).await;
-    assert_eq!(cancel_and_pay(&world, &door, "acme", &path).await, 10 * 10 + 700 * 40);
+    assert_eq!(cancel_and_pay(&world, &gateway, "acme", &path).await, 10 * 10 + 700 * 40);
 }

@@ -11,7 +11,7 @@ use super::two_gateways::{RESPONSES, deletes, entries};
 use super::{LIMITS, world};
 use crate::client::{Answer, read};
 use crate::cluster::{Cluster, eventually};
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 const FILES: &str = "/v1/files";
 
@@ -22,43 +22,44 @@ const ADA: Who<'_> = &[("x-tenant", "acme"), ("x-user", "ada")];
 const BOB: Who<'_> = &[("x-tenant", "acme"), ("x-user", "bob")];
 const TEAM: Who<'_> = &[("x-tenant", "acme")];
 
-async fn send(door: &Door, who: Who<'_>, method: &str, path: &str) -> Answer {
-    read(door.send(method, path, who, String::new()).await).await
+async fn send(gateway: &RunningGateway, who: Who<'_>, method: &str, path: &str) -> Answer {
+    read(gateway.send(method, path, who, String::new()).await).await
 }
 
-async fn upload(door: &Door, who: Who<'_>, request: Value) -> Answer {
+async fn upload(gateway: &RunningGateway, who: Who<'_>, request: Value) -> Answer {
     let line = json!({"custom_id": "a", "method": "POST", "url": CHATS, "body": request});
     let part = "--b\r\nContent-Disposition: form-data; name=";
     let body = format!("{part}purpose\r\n\r\nbatch\r\n{part}file; filename=a\r\n\r\n{line}\r\n--b--\r\n");
     let headers = [who, &[("content-type", "multipart/form-data; boundary=b")]].concat();
-    read(door.send("POST", FILES, &headers, body).await).await
+    read(gateway.send("POST", FILES, &headers, body).await).await
 }
 
-async fn batch(door: &Door, who: Who<'_>, file: &str) -> Answer {
-    door.post(BATCHES, who, &json!({"input_file_id": file, "endpoint": CHATS})).await
+async fn batch(gateway: &RunningGateway, who: Who<'_>, file: &str) -> Answer {
+    gateway.post(BATCHES, who, &json!({"input_file_id": file, "endpoint": CHATS})).await
 }
 
-async fn respond(door: &Door, who: Who<'_>, previous: Option<&str>) -> Answer {
-    door.post(RESPONSES, who, &json!({"model": "large", "input": "a", "previous_response_id": previous}))
+async fn respond(gateway: &RunningGateway, who: Who<'_>, previous: Option<&str>) -> Answer {
+    gateway
+        .post(RESPONSES, who, &json!({"model": "large", "input": "a", "previous_response_id": previous}))
         .await
 }
 
 /// Makes one object of each kind. Returns their collections and ids.
-async fn store(door: &Door, who: Who<'_>) -> [(&'static str, String); 4] {
-    let file = id_of(&upload(door, who, plain("small")).await);
+async fn store(gateway: &RunningGateway, who: Who<'_>) -> [(&'static str, String); 4] {
+    let file = id_of(&upload(gateway, who, plain("small")).await);
     let messages = json!({"requests": [{"custom_id": "a", "params": plain("small")}]});
     [
-        (BATCHES, id_of(&batch(door, who, &file).await)),
+        (BATCHES, id_of(&batch(gateway, who, &file).await)),
         (FILES, file),
-        (MESSAGE_BATCHES, id_of(&door.post(MESSAGE_BATCHES, who, &messages).await)),
-        (RESPONSES, id_of(&respond(door, who, None).await)),
+        (MESSAGE_BATCHES, id_of(&gateway.post(MESSAGE_BATCHES, who, &messages).await)),
+        (RESPONSES, id_of(&respond(gateway, who, None).await)),
     ]
 }
 
 /// Asserts that a caller reads and lists all these objects under the same ids, or none of them.
-async fn assert_reaches(door: &Door, who: Who<'_>, objects: &[(&str, String)], reaches: bool) {
+async fn assert_reaches(gateway: &RunningGateway, who: Who<'_>, objects: &[(&str, String)], reaches: bool) {
     for (path, id) in objects {
-        let answer = send(door, who, "GET", &format!("{path}/{id}")).await;
+        let answer = send(gateway, who, "GET", &format!("{path}/{id}")).await;
         assert_eq!(
             (answer.status == 200).then(|| id_of(&answer)).as_ref(),
             reaches.then_some(id),
@@ -66,7 +67,7 @@ async fn assert_reaches(door: &Door, who: Who<'_>, objects: &[(&str, String)], r
         );
         if *path != RESPONSES {
             assert_eq!(
-                ids(&send(door, who, "GET", path).await.document()).contains(id),
+                ids(&send(gateway, who, "GET", path).await.document()).contains(id),
                 reaches,
                 "{who:?} {path}"
             );
@@ -77,26 +78,26 @@ async fn assert_reaches(door: &Door, who: Who<'_>, objects: &[(&str, String)], r
 #[tokio::test(flavor = "multi_thread")]
 async fn a_colleague_can_neither_read_list_cancel_delete_nor_use_them() {
     let world = world().await;
-    let first = world.door("a", deletes).await;
+    let first = world.gateway("a", deletes).await;
     let (own, common) = (store(&first, ADA).await, store(&first, TEAM).await);
     // The next start writes the entries of running batches again.
     first.stop().await;
-    let (_first, door) = (world.door("a", deletes).await, world.door("b", deletes).await);
+    let (_first, gateway) = (world.gateway("a", deletes).await, world.gateway("b", deletes).await);
     assert_eq!(entries(&world, "stored_objects").await.len(), 6);
     for (who, reaches) in [(BOB, false), (ADA, true), (TEAM, true)] {
-        assert_reaches(&door, who, &own, reaches).await;
-        assert_reaches(&door, who, &common, true).await;
+        assert_reaches(&gateway, who, &own, reaches).await;
+        assert_reaches(&gateway, who, &common, true).await;
     }
 
     // The output is hers too, also if the team's key has read its id.
-    let ended = send(&door, TEAM, "GET", &format!("{BATCHES}/{}", own[0].1)).await.document();
+    let ended = send(&gateway, TEAM, "GET", &format!("{BATCHES}/{}", own[0].1)).await.document();
     let output = (FILES, ended["output_file_id"].as_str().unwrap().to_owned());
-    assert_eq!(send(&door, ADA, "GET", &format!("{FILES}/{}/content", output.1)).await.status, 200);
+    assert_eq!(send(&gateway, ADA, "GET", &format!("{FILES}/{}/content", output.1)).await.status, 200);
     for (path, id) in own.iter().chain([&output]) {
         for (method, end) in
             [("GET", ""), ("DELETE", ""), ("POST", "/cancel"), ("GET", "/content"), ("GET", "/results")]
         {
-            let answer = send(&door, BOB, method, &format!("{path}/{id}{end}")).await;
+            let answer = send(&gateway, BOB, method, &format!("{path}/{id}{end}")).await;
             assert!(answer.status == 404 && !answer.text.contains("no such object"), "{method} {path}{end}");
         }
     }
@@ -104,10 +105,10 @@ async fn a_colleague_can_neither_read_list_cancel_delete_nor_use_them() {
     quoting["messages"][0]["content"] = json!([{"type": "file", "file": {"file_id": own[1].1}}]);
     for (who, status) in [(BOB, 404), (ADA, 200)] {
         for answer in [
-            batch(&door, who, &own[1].1).await,
-            respond(&door, who, Some(&own[3].1)).await,
-            door.post(CHATS, who, &quoting).await,
-            upload(&door, who, quoting.clone()).await,
+            batch(&gateway, who, &own[1].1).await,
+            respond(&gateway, who, Some(&own[3].1)).await,
+            gateway.post(CHATS, who, &quoting).await,
+            upload(&gateway, who, quoting.clone()).await,
         ] {
             assert_eq!(answer.status, status, "{who:?}: {}", answer.text);
         }
@@ -133,27 +134,27 @@ async fn the_users_of_a_front_end_are_kept_apart_by_a_setting() {
             deletes(config);
             config.requests.user_header_owns_ids = is_on;
         };
-        let door = world.door(name, adjust).await;
-        let own = store(&door, &named("ada")).await;
-        assert_reaches(&door, ADA, &own, true).await;
-        assert_reaches(&door, &named("bob"), &own, !is_on).await;
+        let gateway = world.gateway(name, adjust).await;
+        let own = store(&gateway, &named("ada")).await;
+        assert_reaches(&gateway, ADA, &own, true).await;
+        assert_reaches(&gateway, &named("bob"), &own, !is_on).await;
         // Only a key for a front end can name a user.
-        assert_reaches(&door, &[BOB, &[("x-holdfast-user", "ada")]].concat(), &own, !is_on).await;
+        assert_reaches(&gateway, &[BOB, &[("x-holdfast-user", "ada")]].concat(), &own, !is_on).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ids_from_before_the_upgrade_stay_those_of_the_tenant() {
     let mut world = World::with(Cluster::found(1, |node| node.rules_version = 11), &plan("", LIMITS)).await;
-    let door = world.door("a", deletes).await;
-    let earlier = store(&door, ADA).await;
+    let gateway = world.gateway("a", deletes).await;
+    let earlier = store(&gateway, ADA).await;
     world.upgrade().await;
     eventually("the ledger has the lists", async || {
         (entries(&world, "stored_objects").await.len() == 3).then_some(())
     })
     .await;
-    assert_reaches(&door, BOB, &earlier, true).await;
-    assert_reaches(&door, BOB, &store(&door, ADA).await, false).await;
+    assert_reaches(&gateway, BOB, &earlier, true).await;
+    assert_reaches(&gateway, BOB, &store(&gateway, ADA).await, false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -165,20 +166,20 @@ async fn a_call_that_costs_nothing_opens_no_value_of_a_label() {
             opened + 1
         );
         let world = World::new(&plan("", &limits)).await;
-        let door = world.door("a", deletes).await;
+        let gateway = world.gateway("a", deletes).await;
         for run in ["1", "2"] {
             let bob = [BOB, &[("x-run-id", run)]].concat();
             for answer in [
-                send(&door, &bob, "GET", "/v1/models").await,
-                send(&door, &bob, "GET", BATCHES).await,
-                door.post("/v1/messages/count_tokens", &bob, &plain("small")).await,
-                upload(&door, &bob, plain("small")).await,
+                send(&gateway, &bob, "GET", "/v1/models").await,
+                send(&gateway, &bob, "GET", BATCHES).await,
+                gateway.post("/v1/messages/count_tokens", &bob, &plain("small")).await,
+                upload(&gateway, &bob, plain("small")).await,
             ] {
                 assert_eq!(answer.status, 200, "{}", answer.text);
             }
         }
         for (run, status) in [("session", 200), ("another", 429)] {
-            let answer = door.post(CHATS, &[ADA, &[("x-run-id", run)]].concat(), &plain("small")).await;
+            let answer = gateway.post(CHATS, &[ADA, &[("x-run-id", run)]].concat(), &plain("small")).await;
             assert_eq!(answer.status, status, "{}", answer.text);
         }
     }

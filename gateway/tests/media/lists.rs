@@ -11,7 +11,7 @@ use super::two_gateways::{RESPONSES, entries, response};
 use super::{LIMITS, assert_refused, world};
 use crate::admission::shards::cut_off_soon;
 use crate::cluster::eventually;
-use crate::world::{Door, Doors, World, plan};
+use crate::world::{BalancedGateways, RunningGateway, World, plan};
 
 const FILES: &str = "/v1/files";
 
@@ -20,12 +20,12 @@ pub(super) fn ids(page: &Value) -> Vec<String> {
 }
 
 /// Reads a list in pages of two, each at the next gateway.
-async fn listed(doors: &Doors, path: &str, query: &str) -> Vec<String> {
+async fn listed(gateways: &BalancedGateways, path: &str, query: &str) -> Vec<String> {
     let cursor = if path == MESSAGE_BATCHES { "after_id" } else { "after" };
     let mut all = Vec::new();
     loop {
         let after = all.last().map(|last| format!("&{cursor}={last}")).unwrap_or_default();
-        let page = send(doors, "acme", "GET", &format!("{path}?limit=2{query}{after}")).await.document();
+        let page = send(gateways, "acme", "GET", &format!("{path}?limit=2{query}{after}")).await.document();
         all.extend(ids(&page));
         if page["has_more"] == false {
             return all;
@@ -33,32 +33,32 @@ async fn listed(doors: &Doors, path: &str, query: &str) -> Vec<String> {
     }
 }
 
-async fn make(door: &Door, path: &str) -> String {
+async fn make(gateway: &RunningGateway, path: &str) -> String {
     id_of(&match path {
-        FILES => upload_lines(door, "acme", CHATS, &[plain("small")]).await,
-        _ => create(door, "acme", path, &[plain("small")]).await,
+        FILES => upload_lines(gateway, "acme", CHATS, &[plain("small")]).await,
+        _ => create(gateway, "acme", path, &[plain("small")]).await,
     })
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_may_go_to_any_gateway() {
     let world = world().await;
-    let doors = world.doors(asks).await;
+    let gateways = world.gateways(asks).await;
     for path in [FILES, BATCHES, MESSAGE_BATCHES] {
         let mut made = Vec::new();
         for _ in 0..6 {
-            made.push(make(&doors, path).await);
+            made.push(make(&gateways, path).await);
         }
-        assert_eq!(listed(&doors, path, "&order=asc").await, made, "{path}");
+        assert_eq!(listed(&gateways, path, "&order=asc").await, made, "{path}");
         made.reverse();
-        assert_eq!(listed(&doors, path, "").await, made, "{path}");
-        assert_eq!(send(&doors, "beta", "GET", path).await.document()["data"], json!([]));
+        assert_eq!(listed(&gateways, path, "").await, made, "{path}");
+        assert_eq!(send(&gateways, "beta", "GET", path).await.document()["data"], json!([]));
         if path == FILES {
             // A caller deletes what it has read, and asks for the next page.
             for id in &made[..4] {
-                assert_eq!(send(&doors, "acme", "DELETE", &format!("{path}/{id}")).await.status, 200);
+                assert_eq!(send(&gateways, "acme", "DELETE", &format!("{path}/{id}")).await.status, 200);
             }
-            let page = send(&doors, "acme", "GET", &format!("{path}?limit=2&after={}", made[1])).await;
+            let page = send(&gateways, "acme", "GET", &format!("{path}?limit=2&after={}", made[1])).await;
             assert_eq!(ids(&page.document()), made[4..]);
         }
     }
@@ -72,20 +72,20 @@ async fn pages_may_go_to_any_gateway() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_the_ledger_an_open_route_takes_uploads_and_responses_and_refuses_lists() {
     let mut world = World::new(&plan("    on_unavailable: open\n", LIMITS)).await;
-    let doors = world
-        .doors(|config| {
+    let gateways = world
+        .gateways(|config| {
             asks(config);
             cut_off_soon(config);
         })
         .await;
     world.cluster.stop(0);
-    let file = make(&doors, FILES).await;
-    id_of(&doors.post(RESPONSES, &[("x-tenant", "acme")], &response("acme", json!({}))).await);
+    let file = make(&gateways, FILES).await;
+    id_of(&gateways.post(RESPONSES, &[("x-tenant", "acme")], &response("acme", json!({}))).await);
     for (method, path) in [("GET", FILES.to_owned()), ("DELETE", format!("{FILES}/{file}"))] {
-        assert_refused(&send(&doors, "acme", method, &path).await, 503, "limiter_unavailable");
+        assert_refused(&send(&gateways, "acme", method, &path).await, 503, "limiter_unavailable");
     }
     world.cluster.start(0);
-    let other = world.door("c", asks).await;
+    let other = world.gateway("c", asks).await;
     eventually("another gateway lists the upload", async || {
         let page = send(&other, "acme", "GET", FILES).await;
         (page.status == 200 && ids(&page.document()) == [file.clone()]).then_some(())
@@ -126,15 +126,15 @@ async fn fill(world: &World, space: &str, tenant: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_share_of_the_registry_refuses_work_before_the_provider_gets_it() {
     let world = world().await;
-    let door = world.door("a", never_asks).await;
+    let gateway = world.gateway("a", never_asks).await;
     fill(&world, "running_work", "runs").await;
     fill(&world, "stored_objects", "stores").await;
     let lines = [plain("small")];
     for answer in [
-        create(&door, "runs", MESSAGE_BATCHES, &lines).await,
-        door.post(RESPONSES, &[("x-tenant", "runs")], &response("runs", json!({}))).await,
-        create(&door, "stores", MESSAGE_BATCHES, &lines).await,
-        upload_lines(&door, "stores", CHATS, &lines).await,
+        create(&gateway, "runs", MESSAGE_BATCHES, &lines).await,
+        gateway.post(RESPONSES, &[("x-tenant", "runs")], &response("runs", json!({}))).await,
+        create(&gateway, "stores", MESSAGE_BATCHES, &lines).await,
+        upload_lines(&gateway, "stores", CHATS, &lines).await,
     ] {
         assert_refused(&answer, 503, "share of registry");
     }
@@ -143,15 +143,15 @@ async fn a_full_share_of_the_registry_refuses_work_before_the_provider_gets_it()
     }
     assert_eq!(world.seen.count(), 0);
     // The provider numbers its objects, so this is its first one.
-    assert!(make(&door, MESSAGE_BATCHES).await.starts_with("msgbatch_0000000000000001"));
+    assert!(make(&gateway, MESSAGE_BATCHES).await.starts_with("msgbatch_0000000000000001"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deleted_and_refused_uploads_leave_their_room_to_new_ones() {
     let world = world().await;
-    let door = world.door("a", never_asks).await;
+    let gateway = world.gateway("a", never_asks).await;
     let astray = world
-        .door("b", |config| {
+        .gateway("b", |config| {
             never_asks(config);
             config.upstream.url.push_str("/nowhere/v1");
         })
@@ -164,7 +164,7 @@ async fn deleted_and_refused_uploads_leave_their_room_to_new_ones() {
     fill(&world, "stored_objects", "acme").await;
     let mut made = Vec::new();
     for large in entries(&world, "stored_objects").await {
-        let answer = upload_lines(&door, "acme", CHATS, &[plain("small")]).await;
+        let answer = upload_lines(&gateway, "acme", CHATS, &[plain("small")]).await;
         if answer.status == 200 {
             made.push(id_of(&answer));
             break;
@@ -185,13 +185,13 @@ async fn deleted_and_refused_uploads_leave_their_room_to_new_ones() {
             .unwrap();
     }
     loop {
-        match upload_lines(&door, "acme", CHATS, &[plain("small")]).await {
+        match upload_lines(&gateway, "acme", CHATS, &[plain("small")]).await {
             answer if answer.status == 200 => made.push(id_of(&answer)),
             answer => break assert_refused(&answer, 503, "share of registry"),
         }
     }
     for id in &made[made.len() - 3..] {
-        assert_eq!(send(&door, "acme", "DELETE", &format!("{FILES}/{id}")).await.status, 200);
+        assert_eq!(send(&gateway, "acme", "DELETE", &format!("{FILES}/{id}")).await.status, 200);
     }
-    make(&door, FILES).await;
+    make(&gateway, FILES).await;
 }

@@ -17,7 +17,7 @@ use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 
 use crate::client::{Answer, read};
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 const LIMITS: &str = r#"
   money: { scope: tenant, unit: micros, period: { limit: 10 EUR, every: lifetime } }
@@ -53,7 +53,7 @@ async fn world() -> World {
 
 /// Sends fields and one file as `multipart/form-data`.
 pub async fn upload(
-    door: &Door,
+    gateway: &RunningGateway,
     tenant: &str,
     path: &str,
     fields: &[(&str, &str)],
@@ -64,7 +64,7 @@ pub async fn upload(
         fields.iter().map(|(name, text)| format!("{}\r\n\r\n{text}\r\n", head(name))).collect();
     let before = format!("{fields}{}; filename=\"a.bin\"\r\n\r\n", head(file.0));
     let body = Bytes::from([before.as_bytes(), file.1, b"\r\n--b--\r\n"].concat());
-    let request = Request::post(format!("http://{}{path}", door.address))
+    let request = Request::post(format!("http://{}{path}", gateway.address))
         .header("x-tenant", tenant)
         .header("content-type", "multipart/form-data; boundary=b");
     let client = Client::builder(TokioExecutor::new()).build_http();

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{assert_refused, paid, upload, world};
 use crate::client::Answer;
 use crate::cluster::eventually;
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 const IMAGES: &str = "/v1/images/generations";
 const SPEECH: &str = "/v1/audio/speech";
@@ -19,14 +19,14 @@ fn recording(seconds: usize) -> Vec<u8> {
     [&head[..], &vec![0xfe; seconds * 32_000]].concat()
 }
 
-async fn post(door: &Door, tenant: &str, path: &str, body: Value) -> Answer {
-    door.post(path, &[("x-tenant", tenant)], &body).await
+async fn post(gateway: &RunningGateway, tenant: &str, path: &str, body: Value) -> Answer {
+    gateway.post(path, &[("x-tenant", tenant)], &body).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_answer_is_booked_at_its_price() {
     let world = world().await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     let documents = vec!["abcd"; 150];
     let cases = [
         // The stand-in counts 2 tokens for this prompt, and 1 000 for an image.
@@ -57,7 +57,7 @@ async fn each_answer_is_booked_at_its_price() {
     ];
     for (at, (path, body, micros, tokens)) in cases.into_iter().enumerate() {
         let tenant = format!("t{at}");
-        let answer = post(&door, &tenant, path, body).await;
+        let answer = post(&gateway, &tenant, path, body).await;
         let booked = (paid(&world, &tenant, &answer).await, world.used(&tenant, "tokens").await);
         assert_eq!(booked, (micros, tokens), "case {at}");
     }
@@ -67,13 +67,13 @@ async fn each_answer_is_booked_at_its_price() {
 #[tokio::test(flavor = "multi_thread")]
 async fn uploads_are_booked_in_every_format() {
     let world = world().await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     let sound = recording(30);
     for path in [TRANSCRIPTIONS, "/v1/audio/translations"] {
         for format in ["json", "text", "srt", "vtt", "verbose_json"] {
             let (tenant, fields) =
                 (format!("{path}-{format}"), [("model", "whisper"), ("response_format", format)]);
-            let answer = upload(&door, &tenant, path, &fields, ("file", &sound)).await;
+            let answer = upload(&gateway, &tenant, path, &fields, ("file", &sound)).await;
             assert_eq!(paid(&world, &tenant, &answer).await, 3_000, "{tenant}");
             assert!(answer.text.contains("has listened"), "{}", answer.text);
         }
@@ -81,23 +81,23 @@ async fn uploads_are_booked_in_every_format() {
     // 300 tokens of sound, and 20 of text.
     for stream in ["false", "true"] {
         let fields = [("model", "listener"), ("stream", stream)];
-        let answer = upload(&door, stream, TRANSCRIPTIONS, &fields, ("file", &sound)).await;
+        let answer = upload(&gateway, stream, TRANSCRIPTIONS, &fields, ("file", &sound)).await;
         assert_eq!(paid(&world, stream, &answer).await, 2_000);
     }
     let fields = [("model", "painter"), ("prompt", "a cat..."), ("n", "2")];
-    let edited = upload(&door, "edit", "/v1/images/edits", &fields, ("image[]", b"\x89PNG")).await;
+    let edited = upload(&gateway, "edit", "/v1/images/edits", &fields, ("image[]", b"\x89PNG")).await;
     assert_eq!(paid(&world, "edit", &edited).await, 90_010);
     let fields = [("model", "dall-e-2"), ("size", "500x500")];
-    let varied = upload(&door, "vary", "/v1/images/variations", &fields, ("image", b"\x89PNG")).await;
+    let varied = upload(&gateway, "vary", "/v1/images/variations", &fields, ("image", b"\x89PNG")).await;
     assert_eq!(paid(&world, "vary", &varied).await, 5_000);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_picture_without_a_model_gets_none() {
     let world = world().await;
-    let door = world.door("a", |_| {}).await;
-    assert_refused(&post(&door, "acme", IMAGES, json!({"prompt": "a"})).await, 400, "model is missing");
-    let varied = upload(&door, "acme", "/v1/images/variations", &[], ("image", b"\x89PNG")).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    assert_refused(&post(&gateway, "acme", IMAGES, json!({"prompt": "a"})).await, 400, "model is missing");
+    let varied = upload(&gateway, "acme", "/v1/images/variations", &[], ("image", b"\x89PNG")).await;
     assert_refused(&varied, 400, "model is missing");
     assert_eq!(world.seen.count(), 0);
 }
@@ -105,26 +105,26 @@ async fn a_picture_without_a_model_gets_none() {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_abandoned_picture_is_booked_until_the_budget_refuses() {
     let world = world().await;
-    let doors = [world.door("a", |_| {}).await, world.door("b", |_| {}).await];
+    let gateways = [world.gateway("a", |_| {}).await, world.gateway("b", |_| {}).await];
     // 2 EUR each, of 10.
     let body = json!({"model": "dall-e-3", "prompt": "a", "n": 50, "metadata": {"stand_in_stall_after": 0}});
-    for (attempt, door) in (1..=5).zip(doors.iter().cycle()) {
+    for (attempt, gateway) in (1..=5).zip(gateways.iter().cycle()) {
         let arrived = eventually("the upstream has the request", async || {
             (world.seen.count() == attempt).then_some(())
         });
         tokio::select! {
-            answer = post(door, "acme", IMAGES, body.clone()) => panic!("{}", answer.text),
+            answer = post(gateway, "acme", IMAGES, body.clone()) => panic!("{}", answer.text),
             () = arrived => {}
         }
         assert_eq!(world.used("acme", "money").await, attempt * 2_000_000);
     }
-    assert_refused(&post(&doors[0], "acme", IMAGES, body).await, 429, "money");
+    assert_refused(&post(&gateways[0], "acme", IMAGES, body).await, 429, "money");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_paid_does_not_run() {
     let world = world().await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     for (path, body, status, words) in [
         (IMAGES, json!({"model": "unknown", "prompt": "a"}), 400, "unknown_price"),
         (IMAGES, json!({"model": "only-prompt", "prompt": "a"}), 400, "images, pixels"),
@@ -142,12 +142,12 @@ async fn what_cannot_be_paid_does_not_run() {
         (SPEECH, json!({"input": "a"}), 400, "model is missing"),
         (TRANSCRIPTIONS, json!({"model": "whisper", "url": "https://a.internal"}), 400, "file is missing"),
     ] {
-        assert_refused(&post(&door, "acme", path, body).await, status, words);
+        assert_refused(&post(&gateway, "acme", path, body).await, status, words);
     }
     let twice = [("model", "whisper"), ("model", "listener")];
-    assert_refused(&upload(&door, "acme", TRANSCRIPTIONS, &twice, ("file", b"a")).await, 400, "one part");
+    assert_refused(&upload(&gateway, "acme", TRANSCRIPTIONS, &twice, ("file", b"a")).await, 400, "one part");
     assert_refused(
-        &upload(&door, "narrow", TRANSCRIPTIONS, &twice[..1], ("file", b"a")).await,
+        &upload(&gateway, "narrow", TRANSCRIPTIONS, &twice[..1], ("file", b"a")).await,
         403,
         "whisper",
     );
@@ -158,32 +158,33 @@ async fn what_cannot_be_paid_does_not_run() {
 async fn an_upload_has_the_limits_of_its_model_under_every_name() {
     let world = world().await;
     let alias = ("smart".to_owned(), "rare-whisper".to_owned());
-    let door = world.door("a", |config| config.upstream.aliases.extend([alias])).await;
+    let gateway = world.gateway("a", |config| config.upstream.aliases.extend([alias])).await;
     let (sound, azures) = (recording(1), "/openai/deployments/smart/audio/transcriptions");
     for (path, model) in [(TRANSCRIPTIONS, "smart"), (azures, "listener")] {
-        let answer = upload(&door, "acme", path, &[("model", model)], ("file", &sound)).await;
+        let answer = upload(&gateway, "acme", path, &[("model", model)], ("file", &sound)).await;
         assert_eq!(answer.status, 200, "{}", answer.text);
         assert_eq!(world.seen.requests().last().unwrap().model, "rare-whisper");
     }
     assert_eq!(world.used("acme", "money").await, 200);
-    let third = upload(&door, "acme", TRANSCRIPTIONS, &[("model", "rare-whisper")], ("file", &sound)).await;
+    let third =
+        upload(&gateway, "acme", TRANSCRIPTIONS, &[("model", "rare-whisper")], ("file", &sound)).await;
     assert_refused(&third, 429, "rare");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_caller_that_hangs_up_pays_the_hold_and_a_failed_request_is_free() {
     let world = world().await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     let body =
         |order: Value| json!({"model": "dall-e-3", "prompt": "a", "n": 2, "stream": true, "metadata": order});
     let stalled = body(json!({"stand_in_stall_after": 2})).to_string();
-    let begun = door.send("POST", IMAGES, &[("x-tenant", "acme")], stalled).await;
+    let begun = gateway.send("POST", IMAGES, &[("x-tenant", "acme")], stalled).await;
     eventually("one image is sent", async || (world.seen.requests()[0].events == 2).then_some(())).await;
     assert_eq!(world.line("acme", None, "money").await.held, 80_000);
     drop(begun);
     assert_eq!(world.used("acme", "money").await, 80_000);
     for order in [json!({"stand_in_status": 400}), json!({"stand_in_error_after": 1})] {
-        post(&door, "beta", IMAGES, body(order)).await;
+        post(&gateway, "beta", IMAGES, body(order)).await;
         assert_eq!(world.used("beta", "money").await, 0);
     }
 }
@@ -193,15 +194,15 @@ async fn earlier_configurations_and_plans_keep_their_meaning() {
     let world = world().await;
     let (path, route) = (IMAGES.to_owned(), "images".to_owned());
     let rule = PathRule { path, route, form: Form::Plain, methods: vec![Method::Post], min_tokens: 0 };
-    let door = world.door("a", |config| config.paths = vec![rule]).await;
+    let gateway = world.gateway("a", |config| config.paths = vec![rule]).await;
     let body = json!({"model": "unknown", "prompt": "a"});
-    assert_eq!(paid(&world, "acme", &post(&door, "acme", IMAGES, body.clone()).await).await, 0);
+    assert_eq!(paid(&world, "acme", &post(&gateway, "acme", IMAGES, body.clone()).await).await, 0);
     assert_eq!(world.used("acme", "requests").await, 1);
 
     let tokens = "  tokens: { scope: tenant, unit: tokens, period: { limit: 100_000, every: day } }\n";
     let world = World::new(&plan("", tokens).replace('*', "chat.generate")).await;
-    let door = world.door("a", |_| {}).await;
-    assert_eq!(door.chat("acme", json!({})).await.status, 200);
-    let refused = post(&door, "acme", IMAGES, body).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    assert_eq!(gateway.chat("acme", json!({})).await.status, 200);
+    let refused = post(&gateway, "acme", IMAGES, body).await;
     assert!(refused.status.is_client_error() && refused.text.contains("route"), "{}", refused.text);
 }

@@ -19,7 +19,7 @@ use super::batches::{
 };
 use super::{LIMITS, assert_refused, world};
 use crate::cluster::eventually;
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 pub(super) const RESPONSES: &str = "/v1/responses";
 
@@ -42,20 +42,24 @@ pub(super) fn response(tenant: &str, orders: Value) -> Value {
 }
 
 /// Begins work that costs two times [`LARGE`] if it runs to its end. Returns its path.
-pub(super) async fn begin(door: &Door, (tenant, path): (&str, &str), orders: Value) -> String {
+pub(super) async fn begin(gateway: &RunningGateway, (tenant, path): (&str, &str), orders: Value) -> String {
     let answer = match path {
-        RESPONSES => door.post(path, &[("x-tenant", tenant)], &response(tenant, orders)).await,
-        _ => create(door, tenant, path, &vec![request("large", orders); 2]).await,
+        RESPONSES => gateway.post(path, &[("x-tenant", tenant)], &response(tenant, orders)).await,
+        _ => create(gateway, tenant, path, &vec![request("large", orders); 2]).await,
     };
     format!("{path}/{}", id_of(&answer))
 }
 
 /// Begins a streamed background response, and reads it up to its id. Returns the stream and the path of the response.
-pub(super) async fn begin_stream(door: &Door, tenant: &str, orders: Value) -> (Incoming, String) {
+pub(super) async fn begin_stream(
+    gateway: &RunningGateway,
+    tenant: &str,
+    orders: Value,
+) -> (Incoming, String) {
     let mut body = response(tenant, orders);
     body["stream"] = true.into();
     let mut stream =
-        door.send("POST", RESPONSES, &[("x-tenant", tenant)], body.to_string()).await.into_body();
+        gateway.send("POST", RESPONSES, &[("x-tenant", tenant)], body.to_string()).await.into_body();
     let first = stream.frame().await.unwrap().unwrap().into_data().unwrap();
     let data = str::from_utf8(&first).unwrap().lines().find_map(|line| line.strip_prefix("data: ")).unwrap();
     let event: Value = serde_json::from_str(data).unwrap();
@@ -80,17 +84,17 @@ pub(super) fn deletes(config: &mut GatewayConfig) {
 }
 
 /// The path of what holds the usage of work. Callers learn the id of an output file from a list, which settles nothing.
-pub(super) async fn holder(door: &Door, tenant: &str, path: &str) -> String {
+pub(super) async fn holder(gateway: &RunningGateway, tenant: &str, path: &str) -> String {
     let Some(id) = path.strip_prefix("/v1/batches/") else { return path.to_owned() };
-    let list = send(door, tenant, "GET", BATCHES).await.document();
+    let list = send(gateway, tenant, "GET", BATCHES).await.document();
     let batch = list["data"].as_array().unwrap().iter().find(|batch| batch["id"] == id).unwrap();
     format!("/v1/files/{}", batch["output_file_id"].as_str().unwrap())
 }
 
 /// Repeats a DELETE as an SDK does.
-pub(super) async fn delete(door: &Door, tenant: &str, path: &str) {
+pub(super) async fn delete(gateway: &RunningGateway, tenant: &str, path: &str) {
     let deleted = eventually("it is deleted", async || {
-        Some(send(door, tenant, "DELETE", path).await).filter(|answer| answer.status != 503)
+        Some(send(gateway, tenant, "DELETE", path).await).filter(|answer| answer.status != 503)
     });
     let deleted = deleted.await;
     assert_eq!(deleted.status, 200, "{path}: {}", deleted.text);
@@ -111,7 +115,7 @@ pub(super) async fn nothing_runs(world: &World) {
 #[tokio::test(flavor = "multi_thread")]
 async fn work_that_is_deleted_at_another_gateway_costs_what_it_has_used() {
     let world = world().await;
-    let (first, second) = (world.door("a", deletes).await, world.door("b", deletes).await);
+    let (first, second) = (world.gateway("a", deletes).await, world.gateway("b", deletes).await);
     for (name, kind) in KINDS {
         for (tenant, reads) in [(name.to_owned(), false), (format!("{name}-reads"), true)] {
             let path = begin(&first, (&tenant, kind), json!({})).await;
@@ -129,7 +133,7 @@ async fn work_that_is_deleted_at_another_gateway_costs_what_it_has_used() {
 
     // The first gateway now finds that the provider has lost the work. Its guess changes nothing.
     first.stop().await;
-    let first = world.door("a", asks).await;
+    let first = world.gateway("a", asks).await;
     eventually("its journal is empty", async || {
         first
             .get("/metrics", &[])
@@ -149,13 +153,14 @@ async fn work_that_is_deleted_at_another_gateway_costs_what_it_has_used() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_deleted_while_its_usage_is_unread() {
     let world = world().await;
-    let doors = [world.door("a", deletes).await, world.door("b", deletes).await];
+    let gateways = [world.gateway("a", deletes).await, world.gateway("b", deletes).await];
     let refused = async |(tenant, kind)| {
         let unread =
             if kind == RESPONSES { slow(kind) } else { json!({"stand_in_results_delay_ms": 3_600_000}) };
-        let path = begin(&doors[0], (tenant, kind), unread).await;
-        let holder = holder(&doors[0], tenant, &path).await;
-        for answer in join_all(doors.iter().map(|door| send(door, tenant, "DELETE", &holder))).await {
+        let path = begin(&gateways[0], (tenant, kind), unread).await;
+        let holder = holder(&gateways[0], tenant, &path).await;
+        for answer in join_all(gateways.iter().map(|gateway| send(gateway, tenant, "DELETE", &holder))).await
+        {
             assert_refused(&answer, 503, "has not been booked");
             assert!(answer.headers.contains_key("retry-after"));
         }
@@ -168,7 +173,7 @@ async fn nothing_is_deleted_while_its_usage_is_unread() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_ledger_has_a_streamed_response_before_its_caller_has_the_id() {
     let world = world().await;
-    let (first, second) = (world.door("a", deletes).await, world.door("b", deletes).await);
+    let (first, second) = (world.gateway("a", deletes).await, world.gateway("b", deletes).await);
     let (_stream, path) = begin_stream(&first, "acme", slow(RESPONSES)).await;
     assert_refused(&send(&second, "acme", "DELETE", &path).await, 503, "has not been booked");
     let cancelled = send(&second, "acme", "POST", &format!("{path}/cancel")).await.document();
@@ -178,13 +183,13 @@ async fn the_ledger_has_a_streamed_response_before_its_caller_has_the_id() {
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_downloads_of_one_tenant_delay_no_other() {
     let world = world().await;
-    let door = world.door("a", asks).await;
+    let gateway = world.gateway("a", asks).await;
     for _ in 0..holdfast_gateway::limits::RESPONSE_QUESTIONS_MAX + 4 {
         let stalls = request("small", json!({"stand_in_results_delay_ms": 3_600_000}));
-        id_of(&create(&door, "hog", MESSAGE_BATCHES, &[stalls]).await);
+        id_of(&create(&gateway, "hog", MESSAGE_BATCHES, &[stalls]).await);
     }
     for (tenant, kind) in KINDS {
-        let begun = tokio::time::timeout(crate::cluster::TIMEOUT, begin(&door, (tenant, kind), json!({})));
+        let begun = tokio::time::timeout(crate::cluster::TIMEOUT, begin(&gateway, (tenant, kind), json!({})));
         begun.await.unwrap();
         assert_eq!(world.used(tenant, "money").await, 2 * LARGE, "{tenant}");
     }
@@ -193,14 +198,14 @@ async fn stalled_downloads_of_one_tenant_delay_no_other() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_price_of_long_prompts_is_not_for_sums() {
     let world = world().await;
-    let door = world.door("a", never_asks).await;
+    let gateway = world.gateway("a", never_asks).await;
     let mut longer = plain("long");
     longer["metadata"]["stand_in_prompt_tokens"] = 2_000.into();
     // The provider numbers its objects: an upload, its batch, and then its results.
     for (tenant, line, results, micros) in
         [("acme", plain("long"), 3, 3 * LARGE), ("beta", longer, 6, 3 * 24_000)]
     {
-        let id = id_of(&create(&door, tenant, BATCHES, &vec![line; 3]).await);
+        let id = id_of(&create(&gateway, tenant, BATCHES, &vec![line; 3]).await);
         let own = id.split("_hf_").next().unwrap();
         let url = format!("{}{BATCHES}/{own}", world.config("a", |_| {}).upstream.url);
         let http = Client::builder(TokioExecutor::new()).build_http::<Empty<Bytes>>();
@@ -208,7 +213,7 @@ async fn the_price_of_long_prompts_is_not_for_sums() {
         delete_at_provider(&world, &format!("/v1/files/file-{results:016x}")).await;
         // Only the batch's sum of tokens is left.
         let settled = async || {
-            send(&door, tenant, "GET", &format!("{BATCHES}/{id}")).await;
+            send(&gateway, tenant, "GET", &format!("{BATCHES}/{id}")).await;
             (held(&world, tenant).await == 0).then_some(())
         };
         eventually("it is settled", settled).await;
@@ -220,30 +225,30 @@ async fn the_price_of_long_prompts_is_not_for_sums() {
 async fn nothing_refuses_a_cancel() {
     let few = "  few: { scope: tenant, unit: slots, concurrency: 1, match: { tenant: \"full*\" } }\n";
     let world = World::new(&plan("", &format!("{few}{LIMITS}"))).await;
-    let doors = world.doors(asks).await;
+    let gateways = world.gateways(asks).await;
     for (name, kind) in KINDS {
         for tenant in [name.to_owned(), format!("full-{name}")] {
-            let path = begin(&doors, (&tenant, kind), slow(kind)).await;
+            let path = begin(&gateways, (&tenant, kind), slow(kind)).await;
             if tenant == name {
                 let scope = FreezeScope::of_route(name.parse().unwrap(), None, "all".parse().unwrap());
                 let freeze = Freeze { scope, actor: "ops".parse().unwrap(), reason: "leaked".into() };
                 world.ledger.freeze(&freeze).await.unwrap();
             }
-            let cancelled = send(&doors, &tenant, "POST", &format!("{path}/cancel")).await;
+            let cancelled = send(&gateways, &tenant, "POST", &format!("{path}/cancel")).await;
             assert_eq!(cancelled.status, 200, "{tenant}: {}", cancelled.text);
             assert!(world.used(&tenant, "money").await < 2 * LARGE, "{tenant}");
         }
-        assert_eq!(doors.chat(name, json!({"max_tokens": 9})).await.status, 429, "it is still frozen");
+        assert_eq!(gateways.chat(name, json!({"max_tokens": 9})).await.status, 429, "it is still frozen");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_tenant_repeats_a_cancel_only_a_few_times() {
     let world = world().await;
-    let door = world.door("a", never_asks).await;
+    let gateway = world.gateway("a", never_asks).await;
     let mut paths = Vec::new();
     for (_, kind) in KINDS {
-        paths.push(begin(&door, ("acme", kind), slow(kind)).await);
+        paths.push(begin(&gateway, ("acme", kind), slow(kind)).await);
     }
     let scope = FreezeScope::of_route("acme".parse().unwrap(), None, "all".parse().unwrap());
     world
@@ -253,12 +258,12 @@ async fn a_frozen_tenant_repeats_a_cancel_only_a_few_times() {
         .unwrap();
     for path in paths {
         for round in 0..10 {
-            let status = send(&door, "acme", "POST", &format!("{path}/cancel?round={round}")).await.status;
+            let status = send(&gateway, "acme", "POST", &format!("{path}/cancel?round={round}")).await.status;
             assert_eq!(status == 429, round >= 3, "{path}, round {round}: {status}");
         }
     }
     // A gateway reports its traffic when it stops.
-    door.stop().await;
+    gateway.stop().await;
     let traffic = world.ledger.traffic(0, Some("acme")).await.unwrap();
     assert_eq!(traffic.hours.iter().flat_map(|hour| &hour.refused).map(|row| row.requests).sum::<u64>(), 21);
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{LIMITS, assert_refused, upload};
 use crate::client::{Answer, chat};
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 const ACME: [(&str, &str); 1] = [("x-tenant", "acme")];
 
@@ -22,33 +22,34 @@ fn id_of(answer: &Answer) -> String {
 }
 
 /// Uploads the lines at one gateway, and makes the batch at the other.
-async fn batch(doors: &[Door; 2], url: &str, bodies: &[Value]) -> Answer {
+async fn batch(gateways: &[RunningGateway; 2], url: &str, bodies: &[Value]) -> Answer {
     let line = |(at, body)| {
         format!("{}\n", json!({"custom_id": format!("r{at}"), "method": "POST", "url": url, "body": body}))
     };
     let file: String = bodies.iter().enumerate().map(line).collect();
     let file =
-        upload(&doors[0], "acme", "/v1/files", &[("purpose", "batch")], ("file", file.as_bytes())).await;
-    doors[1].post("/v1/batches", &ACME, &json!({"input_file_id": id_of(&file), "endpoint": url})).await
+        upload(&gateways[0], "acme", "/v1/files", &[("purpose", "batch")], ("file", file.as_bytes())).await;
+    gateways[1].post("/v1/batches", &ACME, &json!({"input_file_id": id_of(&file), "endpoint": url})).await
 }
 
-async fn messages(door: &Door, model: &str, block: Value) -> Answer {
+async fn messages(gateway: &RunningGateway, model: &str, block: Value) -> Answer {
     let params =
         json!({"model": model, "max_tokens": 16, "messages": [{"role": "user", "content": [block]}]});
-    door.post("/v1/messages/batches", &ACME, &json!({"requests": [{"custom_id": "r", "params": params}]}))
+    gateway
+        .post("/v1/messages/batches", &ACME, &json!({"requests": [{"custom_id": "r", "params": params}]}))
         .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_line_that_names_stored_content_needs_the_longest_prompt_of_its_model() {
     let world = World::new(&plan("", LIMITS)).await;
-    let doors = [world.door("a", both_apis).await, world.door("b", both_apis).await];
+    let gateways = [world.gateway("a", both_apis).await, world.gateway("b", both_apis).await];
     let line = |more: Value| {
         let mut line = json!({"model": "large", "input": "Go on", "max_output_tokens": 16});
         line.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         line
     };
-    let earlier = doors[1].post("/v1/responses", &ACME, &line(json!({}))).await;
+    let earlier = gateways[1].post("/v1/responses", &ACME, &line(json!({}))).await;
     let part = |part: Value| json!({"input": [{"role": "user", "content": [part]}]});
     for named in [
         json!({"previous_response_id": id_of(&earlier)}),
@@ -57,35 +58,35 @@ async fn a_line_that_names_stored_content_needs_the_longest_prompt_of_its_model(
         json!({"tools": [{"type": "file_search", "vector_store_ids": ["vs_1"]}]}),
         part(json!({"type": "input_file", "file_url": "https://files.internal/a.pdf"})),
     ] {
-        let refused = batch(&doors, "/v1/responses", &[line(json!({})), line(named)]).await;
+        let refused = batch(&gateways, "/v1/responses", &[line(json!({})), line(named)]).await;
         assert_refused(&refused, 400, "has no input_max");
         assert_refused(&refused, 400, "request 2 of the batch");
     }
     let by_url =
         |kind: &str| json!({"type": kind, "source": {"type": "url", "url": "https://files.internal/a"}});
-    assert_refused(&messages(&doors[0], "large", by_url("document")).await, 400, "has no input_max");
+    assert_refused(&messages(&gateways[0], "large", by_url("document")).await, 400, "has no input_max");
     assert_eq!(world.line("acme", None, "money").await.held, 0);
-    id_of(&messages(&doors[0], "large", by_url("image")).await);
+    id_of(&messages(&gateways[0], "large", by_url("image")).await);
     assert!(world.line("acme", None, "tokens").await.held < 2_000, "a picture keeps its hold");
 
     let known = LIMITS.replace("output: 40 EUR, discount", "output: 40 EUR, input_max: 100_000, discount");
     let world = World::new(&plan("", &known)).await;
-    let doors = [world.door("a", both_apis).await, world.door("b", both_apis).await];
-    let earlier = id_of(&doors[1].post("/v1/responses", &ACME, &line(json!({}))).await);
+    let gateways = [world.gateway("a", both_apis).await, world.gateway("b", both_apis).await];
+    let earlier = id_of(&gateways[1].post("/v1/responses", &ACME, &line(json!({}))).await);
     // Each line may cost half a euro, and the budget has 10.
     let lines = vec![line(json!({"previous_response_id": earlier})); 20];
-    assert_refused(&batch(&doors, "/v1/responses", &lines).await, 429, "money");
-    id_of(&batch(&doors, "/v1/responses", &lines[..2]).await);
+    assert_refused(&batch(&gateways, "/v1/responses", &lines).await, 429, "money");
+    id_of(&batch(&gateways, "/v1/responses", &lines[..2]).await);
     assert_eq!(world.line("acme", None, "money").await.held, 2 * (100_000 * 5 + 16 * 20));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_in_a_request_belongs_to_its_tenant() {
     let world = World::new(&plan("", LIMITS)).await;
-    let doors = [world.door("a", both_apis).await, world.door("b", both_apis).await];
+    let gateways = [world.gateway("a", both_apis).await, world.gateway("b", both_apis).await];
     let line = json!({"custom_id": "r", "url": "/v1/chat/completions", "body": chat(json!({}))}).to_string();
     let tagged = id_of(
-        &upload(&doors[0], "acme", "/v1/files", &[("purpose", "batch")], ("file", line.as_bytes())).await,
+        &upload(&gateways[0], "acme", "/v1/files", &[("purpose", "batch")], ("file", line.as_bytes())).await,
     );
     let own = tagged.split("_hf_").next().unwrap();
     let content = |part: Value| json!([{"role": "user", "content": [part]}]);
@@ -111,11 +112,12 @@ async fn a_file_in_a_request_belongs_to_its_tenant() {
     };
     let count = world.seen.count();
     for (tenant, id) in [("beta", tagged.as_str()), ("beta", own), ("acme", own)] {
-        for ((path, mut body), door) in requests(id).into_iter().zip(doors.iter().cycle()) {
+        for ((path, mut body), gateway) in requests(id).into_iter().zip(gateways.iter().cycle()) {
             body.as_object_mut().unwrap().entry("model").or_insert("large".into());
             for text in [body.to_string(), body.to_string().replace("file_id", "file\\u005Fid")] {
                 let answer =
-                    crate::client::read(door.send("POST", path, &[("x-tenant", tenant)], text).await).await;
+                    crate::client::read(gateway.send("POST", path, &[("x-tenant", tenant)], text).await)
+                        .await;
                 assert_refused(&answer, 404, "File with id");
             }
         }

@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use serde_json::json;
 
-use super::{ACME, Provider, answered, ask, door, message, refusal};
+use super::{ACME, Provider, answered, ask, gateway, message, refusal};
 use crate::api::reservations::{new_id, reserve};
 use crate::client::chat;
 use crate::world::{World, plan};
@@ -35,21 +35,21 @@ async fn each_upstream_gets_its_own_model_and_is_paid_by_its_price() {
         failing.named("a", &[("smart", "huge")]),
         spare.named("b", &[("smart", "big"), ("fast", "tiny")]),
     ];
-    let door = door(&world, "a", upstreams).await;
+    let gateway = gateway(&world, "a", upstreams).await;
 
-    answered(&ask(&door, "acme", "smart").await);
+    answered(&ask(&gateway, "acme", "smart").await);
     assert_eq!((&failing.last().body["model"], &spare.last().body["model"]), (&json!("huge"), &json!("big")));
     assert_eq!(world.used("acme", "money").await, 2 * 1_100);
 
     // An upstream that takes all models does not take the aliases of another one.
-    answered(&door.post("/openai/deployments/fast/chat/completions", &ACME, &chat(json!({}))).await);
+    answered(&gateway.post("/openai/deployments/fast/chat/completions", &ACME, &chat(json!({}))).await);
     assert_eq!((failing.count(), &spare.last().body["model"]), (1, &json!("tiny")));
     assert_eq!(world.used("acme", "money").await, 3 * 1_100);
 
-    answered(&door.post("/v1/messages/count_tokens", &ACME, &chat(json!({"model": "fast"}))).await);
+    answered(&gateway.post("/v1/messages/count_tokens", &ACME, &chat(json!({"model": "fast"}))).await);
     assert_eq!(spare.last().body["model"], "tiny");
     let further = json!({"model": "fast", "fallbacks": [{"model": "smart"}], "tools": [{"model": "smart", "type": "advisor_1"}]});
-    answered(&message(&door, &ACME, further).await);
+    answered(&message(&gateway, &ACME, further).await);
     let sent = spare.last().body;
     assert_eq!((&sent["fallbacks"][0]["model"], &sent["tools"][0]["model"]), (&json!("big"), &json!("big")));
 }
@@ -60,9 +60,9 @@ async fn the_hold_pays_for_the_dearest_model_behind_a_name() {
     let world = World::new(&priced(&plan("", &little), &[("big", 1), ("huge", 100)])).await;
     let provider = Provider::answering(json!({})).await;
     let upstreams = vec![provider.named("a", &[("smart", "big")]), provider.named("b", &[("smart", "huge")])];
-    let door = door(&world, "a", upstreams).await;
-    refusal(&ask(&door, "acme", "smart").await, 429, "insufficient_quota");
-    answered(&ask(&door, "acme", "big").await);
+    let gateway = gateway(&world, "a", upstreams).await;
+    refusal(&ask(&gateway, "acme", "smart").await, 429, "insufficient_quota");
+    answered(&ask(&gateway, "acme", "big").await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -71,19 +71,21 @@ async fn a_price_and_a_limit_on_either_name_bind_both() {
     for known in ["smart", "big"] {
         let limits = format!("{MONEY}{}", twice("dear", known));
         let world = World::new(&priced(&plan("", &limits), &[(known, 3), ("\"*\"", 1)])).await;
-        let door = door(&world, "a", vec![provider.named("a", &[("smart", "big"), ("clever", "big")])]).await;
+        let gateway =
+            gateway(&world, "a", vec![provider.named("a", &[("smart", "big"), ("clever", "big")])]).await;
         for model in ["smart", "big"] {
-            answered(&ask(&door, "acme", model).await);
+            answered(&ask(&gateway, "acme", model).await);
         }
         assert_eq!(world.used("acme", "money").await, 2 * 3 * 1_100, "{known}");
         for model in ["smart", "big", "clever"] {
-            refusal(&ask(&door, "acme", model).await, 429, "insufficient_quota");
-            let behind_another = door.chat("acme", json!({"model": "tiny", "models": ["tiny", model]})).await;
+            refusal(&ask(&gateway, "acme", model).await, 429, "insufficient_quota");
+            let behind_another =
+                gateway.chat("acme", json!({"model": "tiny", "models": ["tiny", model]})).await;
             refusal(&behind_another, 429, "insufficient_quota");
             let own = json!({"route": "chat", "model": model, "amounts": {"requests": 1}});
-            assert_eq!(reserve(&door, "acme", new_id(&world), own).await.status, 429, "{known} {model}");
+            assert_eq!(reserve(&gateway, "acme", new_id(&world), own).await.status, 429, "{known} {model}");
         }
-        answered(&ask(&door, "acme", "tiny").await);
+        answered(&ask(&gateway, "acme", "tiny").await);
     }
 }
 
@@ -92,11 +94,12 @@ async fn all_names_of_a_model_share_its_balance() {
     let each = "  each: { scope: tenant+model, unit: requests, period: { limit: 2, every: day } }\n";
     let world = World::new(&priced(&plan("", each), &[("big", 3), ("tiny", 1)])).await;
     let provider = Provider::answering(json!({})).await;
-    let door = door(&world, "a", vec![provider.named("a", &[("smart", "big"), ("clever", "big")])]).await;
+    let gateway =
+        gateway(&world, "a", vec![provider.named("a", &[("smart", "big"), ("clever", "big")])]).await;
     for (model, status) in [("smart", 200), ("clever", 200), ("big", 429), ("tiny", 200)] {
-        assert_eq!(ask(&door, "acme", model).await.status, status, "{model}");
+        assert_eq!(ask(&gateway, "acme", model).await.status, status, "{model}");
     }
-    assert_eq!(door.chat("acme", json!({"model": "tiny", "models": ["big"]})).await.status, 429);
+    assert_eq!(gateway.chat("acme", json!({"model": "tiny", "models": ["big"]})).await.status, 429);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -116,14 +119,14 @@ async fn a_request_never_runs_past_a_limit_that_its_name_does_not_fit() {
         failing.named("a", &[("smart", "big")]),
         spare.named("b", &[("smart", "huge"), ("fast", "tiny")]),
     ];
-    let door = door(&world, "a", upstreams).await;
-    let text = refusal(&ask(&door, "acme", "fast").await, 400, "ambiguous_model");
+    let gateway = gateway(&world, "a", upstreams).await;
+    let text = refusal(&ask(&gateway, "acme", "fast").await, 400, "ambiguous_model");
     assert!(text.contains("add \"tiny\" to the models of the limit of-fast"), "{text}");
 
     // The spare one is asked only when the first is known to fail, and then under its own limit.
     let mut statuses = Vec::new();
     for _ in 0..8 {
-        statuses.push(ask(&door, "acme", "smart").await.status.as_u16());
+        statuses.push(ask(&gateway, "acme", "smart").await.status.as_u16());
     }
     assert_eq!(statuses, [502, 502, 502, 502, 502, 200, 200, 429]);
     assert_eq!((spare.count(), world.used("acme", "of-huge").await), (2, 2));
@@ -137,11 +140,12 @@ async fn a_plan_degrades_a_model_by_any_of_its_names() {
     let lists = "allowed_models:\n  only-big: { match: { tenant: beta }, models: [big] }\n";
     let world = World::new(&priced(&(plan(route, &limits) + lists), &[("big", 3), ("tiny", 1)])).await;
     let provider = Provider::answering(json!({})).await;
-    let door = door(&world, "a", vec![provider.named("a", &[("smart", "big"), ("fast", "tiny")])]).await;
+    let gateway =
+        gateway(&world, "a", vec![provider.named("a", &[("smart", "big"), ("fast", "tiny")])]).await;
     for (tenant, said, sent, euros) in
         [("acme", "big", "tiny", 1), ("zeta", "smart", "tiny", 1), ("beta", "smart", "big", 3)]
     {
-        answered(&ask(&door, tenant, said).await);
+        answered(&ask(&gateway, tenant, said).await);
         assert_eq!(provider.last().body["model"], sent, "{tenant}");
         assert_eq!(world.used(tenant, "money").await, euros * 1_100, "{tenant}");
     }
@@ -152,10 +156,10 @@ async fn the_price_and_the_list_of_an_alias_are_not_those_of_the_model_that_it_h
     let lists = "allowed_models: { few: { match: { tenant: beta }, models: [big] } }\n";
     let world = World::new(&priced(&(plan("", MONEY) + lists), &[("big", 1), ("best", 10)])).await;
     let provider = Provider::answering(json!({})).await;
-    let door = door(&world, "a", vec![provider.named("a", &[("big", "tiny"), ("best", "big")])]).await;
-    answered(&ask(&door, "acme", "best").await);
+    let gateway = gateway(&world, "a", vec![provider.named("a", &[("big", "tiny"), ("best", "big")])]).await;
+    answered(&ask(&gateway, "acme", "best").await);
     assert_eq!(world.used("acme", "money").await, 11_000);
-    answered(&ask(&door, "beta", "big").await);
+    answered(&ask(&gateway, "beta", "big").await);
     assert_eq!(world.used("beta", "money").await, 1_100);
-    refusal(&ask(&door, "beta", "best").await, 403, "model_not_allowed");
+    refusal(&ask(&gateway, "beta", "best").await, 403, "model_not_allowed");
 }

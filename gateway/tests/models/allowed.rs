@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use serde_json::{Value, json};
 
-use super::{ACME, Provider, answered, ask, door, message, refusal};
+use super::{ACME, Provider, answered, ask, gateway, message, refusal};
 use crate::api::reservations::{new_id, reserve};
 use crate::client::chat;
 use crate::envoy::client::{Code, EnvoyClient};
@@ -24,10 +24,10 @@ async fn world() -> World {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_model_counts_also_in_the_query_and_in_headers() {
     let (world, provider) = (world().await, Provider::answering(json!({})).await);
-    let door = door(&world, "a", vec![provider.named("a", &[("smart", "big")])]).await;
+    let gateway = gateway(&world, "a", vec![provider.named("a", &[("smart", "big")])]).await;
     let ask = async |tenant: &str, query: &str, model: &str| {
         let headers = [("x-tenant", tenant), ("azureml-model-deployment", "big"), ("x-model-hint", "a")];
-        door.post(&format!("/v1/chat/completions?{query}"), &headers, &chat(json!({"model": model}))).await
+        gateway.post(&format!("/v1/chat/completions?{query}"), &headers, &chat(json!({"model": model}))).await
     };
     for query in
         ["model=big", "a=1&%4Dodel=bi%67", "a=1;model=big", "model=tiny&models[]=big", "deployment_id=big"]
@@ -36,7 +36,7 @@ async fn a_model_counts_also_in_the_query_and_in_headers() {
         // Without a list, the caller would pay for the cheaper model.
         assert!(ask("beta", query, "tiny").await.text.contains("name it only in the body"), "{query}");
     }
-    let counted = door.post("/v1/messages/count_tokens?model=big", &ACME, &json!({"model": "tiny"})).await;
+    let counted = gateway.post("/v1/messages/count_tokens?model=big", &ACME, &json!({"model": "tiny"})).await;
     refusal(&counted, 403, "model_not_allowed");
     assert_eq!(provider.count(), 0);
 
@@ -53,19 +53,20 @@ async fn a_model_counts_also_in_the_query_and_in_headers() {
 async fn a_caller_uses_only_what_all_its_lists_have() {
     let (world, provider) = (world().await, Provider::answering(json!({})).await);
     let key = world.key("ci", "acme").await;
-    let door = door(&world, "a", vec![provider.named("a", &[("smart", "big"), ("fast", "tiny")])]).await;
+    let gateway =
+        gateway(&world, "a", vec![provider.named("a", &[("smart", "big"), ("fast", "tiny")])]).await;
     for (tenant, model) in [("acme", "smart"), ("acme", "tiny"), ("acme", "fast"), ("beta", "big")] {
-        answered(&ask(&door, tenant, model).await);
+        answered(&ask(&gateway, tenant, model).await);
     }
     let (count, used) = (provider.count(), world.used("acme", "calls").await);
 
-    let text = refusal(&ask(&door, "acme", "big").await, 403, "model_not_allowed");
+    let text = refusal(&ask(&gateway, "acme", "big").await, 403, "model_not_allowed");
     assert!(
         text.contains("\"big\" is not allowed") && text.contains("free-tier") && text.contains("smart, tin*"),
         "{text}"
     );
     for (model, list) in [("smart", "list ci "), ("huge", "list free-tier ")] {
-        let refused = message(&door, &[("authorization", &key)], json!({"model": model})).await;
+        let refused = message(&gateway, &[("authorization", &key)], json!({"model": model})).await;
         assert!(refusal(&refused, 403, "model_not_allowed").contains(list), "{}", refused.text);
         assert_eq!(refused.document()["error"]["type"], "permission_error");
     }
@@ -81,7 +82,7 @@ async fn a_caller_uses_only_what_all_its_lists_have() {
         ("/v1/responses", json!({"prompt": {"id": "pmpt_1"}})),
         ("/openai/deployments/big/chat/completions", chat(json!({"model": "tiny"}))),
     ] {
-        refusal(&door.post(path, &ACME, &body).await, 403, "model_not_allowed");
+        refusal(&gateway.post(path, &ACME, &body).await, 403, "model_not_allowed");
     }
     assert_eq!((provider.count(), world.used("acme", "calls").await), (count, used));
 }
@@ -93,43 +94,43 @@ async fn a_failover_does_not_reach_a_model_that_is_not_allowed() {
         Provider::start(StatusCode::INTERNAL_SERVER_ERROR, json!({})).await,
         Provider::answering(json!({})).await,
     );
-    let door = door(
+    let gateway = gateway(
         &world,
         "a",
         vec![failing.named("a", &[("fast", "tiny")]), spare.named("b", &[("fast", "big")])],
     )
     .await;
-    assert_eq!((ask(&door, "acme", "fast").await.status.as_u16(), spare.count()), (502, 0));
-    answered(&ask(&door, "beta", "fast").await);
+    assert_eq!((ask(&gateway, "acme", "fast").await.status.as_u16(), spare.count()), (502, 0));
+    answered(&ask(&gateway, "beta", "fast").await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_list_of_models_has_aliases_and_only_what_the_caller_may_use() {
     let (world, provider) = (world().await, Provider::answering(json!({})).await);
     let upstream = provider.named("", &[("smart", "big"), ("secret", "unlisted")]);
-    let door = world.door("a", |config| config.upstream = upstream).await;
+    let gateway = world.gateway("a", |config| config.upstream = upstream).await;
     let ids = |list: Value| {
         list["data"].as_array().unwrap().iter().map(|model| model["id"].clone()).collect::<Value>()
     };
-    assert_eq!(ids(answered(&door.get("/v1/models", &ACME).await)), json!(["smart", "tiny"]));
+    assert_eq!(ids(answered(&gateway.get("/v1/models", &ACME).await)), json!(["smart", "tiny"]));
     let beta = [("x-tenant", "beta"), ("anthropic-version", "2023-06-01")];
     assert_eq!(
-        ids(answered(&door.get("/v1/models", &beta).await)),
+        ids(answered(&gateway.get("/v1/models", &beta).await)),
         json!(["secret", "smart", "big", "tiny"])
     );
-    assert_eq!(answered(&door.get("/v1/models/smart", &ACME).await), json!({"id": "smart"}));
-    assert_eq!(answered(&door.get("/v1/models/secret", &beta).await)["type"], "model");
+    assert_eq!(answered(&gateway.get("/v1/models/smart", &ACME).await), json!({"id": "smart"}));
+    assert_eq!(answered(&gateway.get("/v1/models/secret", &beta).await)["type"], "model");
     for path in ["/v1/models/big", "/v1/models/secret", "/openai/models/b%69g"] {
-        refusal(&door.get(path, &ACME).await, 403, "model_not_allowed");
+        refusal(&gateway.get(path, &ACME).await, 403, "model_not_allowed");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_other_doors_refuse_a_model_too_but_book_what_it_has_used() {
+async fn the_other_entry_points_refuse_a_model_too_but_book_what_it_has_used() {
     let world = world().await;
-    let door = world.door("b", |_| {}).await;
+    let gateway = world.gateway("b", |_| {}).await;
     let of = |model: &str| json!({"route": "chat", "model": model, "amounts": {"requests": 1}});
-    let refused = reserve(&door, "acme", new_id(&world), of("big")).await;
+    let refused = reserve(&gateway, "acme", new_id(&world), of("big")).await;
     let problem = refused.document();
     assert_eq!(
         (refused.status.as_u16(), &problem["code"], &problem["list"]),
@@ -137,9 +138,9 @@ async fn the_other_doors_refuse_a_model_too_but_book_what_it_has_used() {
     );
     let used =
         json!({"id": new_id(&world).to_string(), "route": "chat", "model": "big", "used": {"requests": 1}});
-    answered(&door.post("/v1/usage", &ACME, &used).await);
+    answered(&gateway.post("/v1/usage", &ACME, &used).await);
     assert_eq!(world.used("acme", "calls").await, 1);
-    answered(&reserve(&door, "acme", new_id(&world), of("tiny")).await);
+    answered(&reserve(&gateway, "acme", new_id(&world), of("tiny")).await);
 
     let envoy = EnvoyClient::new(&world, |_| {}).await;
     let refused = envoy.ask(&[&[("tenant", "acme"), ("model", "big")]], 1).await.unwrap();
@@ -154,14 +155,14 @@ async fn the_other_doors_refuse_a_model_too_but_book_what_it_has_used() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_list_also_binds_models_that_a_request_names_in_other_ways() {
     let (world, provider) = (world().await, Provider::answering(json!({})).await);
-    let door = door(&world, "a", vec![provider.named("a", &[])]).await;
+    let gateway = gateway(&world, "a", vec![provider.named("a", &[])]).await;
     let tools = json!([{"type": "image_generation"}]);
     for (body, model) in [
         (json!({"model": "tiny", "input": "a", "tools": tools}), "gpt-image-1"),
         (json!({"model": "tiny", "input": [{"type": "additional_tools", "tools": tools}]}), "gpt-image-1"),
         (json!({"model": "tiny", "input": "a", "MODEL": "big"}), "big"),
     ] {
-        let text = refusal(&door.post("/v1/responses", &ACME, &body).await, 403, "model_not_allowed");
+        let text = refusal(&gateway.post("/v1/responses", &ACME, &body).await, 403, "model_not_allowed");
         assert!(text.contains(model), "{text}");
     }
     assert_eq!(provider.count(), 0);
@@ -178,16 +179,17 @@ prices:
     let world = World::new(&plan("", money)).await;
     let made = json!({"output": [{"type": "image_generation_call", "quality": "low"}]});
     let provider = Provider::answering(made).await;
-    let door = door(&world, "a", vec![provider.named("a", &[])]).await;
+    let gateway = gateway(&world, "a", vec![provider.named("a", &[])]).await;
     let ask = async |quality: &str| {
         let added =
             json!({"type": "additional_tools", "tools": [{"type": "image_generation", "quality": quality}]});
-        door.post(
-            "/v1/responses",
-            &ACME,
-            &json!({"model": "tiny", "max_output_tokens": 100, "input": [added]}),
-        )
-        .await
+        gateway
+            .post(
+                "/v1/responses",
+                &ACME,
+                &json!({"model": "tiny", "max_output_tokens": 100, "input": [added]}),
+            )
+            .await
     };
     refusal(&ask("high").await, 429, "insufficient_quota");
     answered(&ask("low").await);

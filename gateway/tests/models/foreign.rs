@@ -4,7 +4,7 @@ use holdfast_gateway::llm::Form;
 use holdfast_gateway::{GatewayConfig, Method, PathRule};
 use serde_json::{Value, json};
 
-use super::{ACME, Provider, answered, door, message, refusal};
+use super::{ACME, Provider, answered, gateway, message, refusal};
 use crate::client::chat;
 use crate::world::{World, plan};
 
@@ -14,7 +14,7 @@ const BETA: [(&str, &str); 1] = [("x-tenant", "beta")];
 #[tokio::test(flavor = "multi_thread")]
 async fn a_caller_has_no_say_in_the_platforms_account() {
     let (world, provider) = (World::new(&plan("", CALLS)).await, Provider::answering(json!({})).await);
-    let door = door(&world, "a", vec![provider.named("a", &[])]).await;
+    let gateway = gateway(&world, "a", vec![provider.named("a", &[])]).await;
     let private = [
         "anthropic-workspace-id",
         "anthropic-user-profile-id",
@@ -26,7 +26,7 @@ async fn a_caller_has_no_say_in_the_platforms_account() {
     ];
     let public = ["anthropic-beta", "openai-beta", "x-openai-internal-codex-responses-lite", "x-app"];
     let headers: Vec<_> = private.iter().chain(&public).map(|name| (*name, "x")).chain(ACME).collect();
-    answered(&message(&door, &headers, json!({})).await);
+    answered(&message(&gateway, &headers, json!({})).await);
     let arrived = provider.last().headers;
     assert_eq!(private.map(|name| arrived.contains_key(name)), [false; 7]);
     assert_eq!(public.map(|name| arrived.contains_key(name)), [true; 4]);
@@ -40,11 +40,16 @@ async fn the_provider_gets_its_own_id_of_a_file() {
         config.upstream = provider.named("", &[]);
         config.requests.shared_files = vec!["file-handbook*".to_owned()];
     };
-    let door = world.door("a", adjust).await;
+    let gateway = world.gateway("a", adjust).await;
     let line = json!({"custom_id": "r", "url": "/v1/chat/completions", "body": chat(json!({}))}).to_string();
-    let file =
-        crate::media::upload(&door, "acme", "/v1/files", &[("purpose", "batch")], ("file", line.as_bytes()))
-            .await;
+    let file = crate::media::upload(
+        &gateway,
+        "acme",
+        "/v1/files",
+        &[("purpose", "batch")],
+        ("file", line.as_bytes()),
+    )
+    .await;
     let tagged = answered(&file)["id"].as_str().unwrap().to_owned();
     // The arguments of a tool are the caller's own, and so is its text.
     let messages = |id: &str| {
@@ -54,7 +59,7 @@ async fn the_provider_gets_its_own_id_of_a_file() {
             [id, "file-handbook-2"].map(|id| json!({"type": "document", "source": {"file_id": id}}));
         json!([{"role": "user", "content": [call, made, {"type": "text", "text": "\"file_id\":\"8\""}, own, shared]}])
     };
-    answered(&message(&door, &ACME, json!({"messages": messages(&tagged)})).await);
+    answered(&message(&gateway, &ACME, json!({"messages": messages(&tagged)})).await);
     assert_eq!(provider.last().body["messages"], messages("file-1"));
 }
 
@@ -67,10 +72,10 @@ async fn a_thread_and_a_container_belong_to_their_tenant() {
             .await;
     let mut upstream = provider.named("a", &[]);
     upstream.dialect = holdfast_gateway::Dialect::Anthropic;
-    let door = door(&world, "a", vec![upstream]).await;
-    let plain = answered(&message(&door, &ACME, json!({})).await);
+    let gateway = gateway(&world, "a", vec![upstream]).await;
+    let plain = answered(&message(&gateway, &ACME, json!({})).await);
     assert_eq!((&plain["id"], &plain["content"]), (&json!("msg_1"), &call));
-    let first = answered(&message(&door, &ACME, json!({"thread": {"type": "create"}})).await);
+    let first = answered(&message(&gateway, &ACME, json!({"thread": {"type": "create"}})).await);
     assert_eq!(first["content"], call);
 
     let thread = |id: &Value| json!({"thread": {"type": "continue", "previous_message_id": id}});
@@ -81,14 +86,14 @@ async fn a_thread_and_a_container_belong_to_their_tenant() {
         (&|id| json!({"container": {"id": id}}), &plain["container"]["id"], json!("container_1")),
     ];
     for (naming, tagged, own) in uses {
-        answered(&message(&door, &ACME, naming(tagged)).await);
+        answered(&message(&gateway, &ACME, naming(tagged)).await);
         let (field, wanted) = naming(&own).as_object().unwrap().clone().into_iter().next().unwrap();
         assert_eq!(provider.last().body[field], wanted);
         let count = provider.count();
         for id in [tagged, &own] {
-            refusal(&message(&door, &BETA, naming(id)).await, 404, "not_found");
+            refusal(&message(&gateway, &BETA, naming(id)).await, 404, "not_found");
             refusal(
-                &door.post("/v1/messages/count_tokens", &BETA, &chat(naming(id))).await,
+                &gateway.post("/v1/messages/count_tokens", &BETA, &chat(naming(id))).await,
                 404,
                 "not_found",
             );
@@ -98,7 +103,7 @@ async fn a_thread_and_a_container_belong_to_their_tenant() {
     // This only asks why the cache has missed.
     for (headers, sent) in [(ACME, json!("msg_1")), (BETA, Value::Null)] {
         answered(
-            &message(&door, &headers, json!({"diagnostics": {"previous_message_id": first["id"]}})).await,
+            &message(&gateway, &headers, json!({"diagnostics": {"previous_message_id": first["id"]}})).await,
         );
         assert_eq!(provider.last().body["diagnostics"], json!({"previous_message_id": sent}));
     }
@@ -111,8 +116,8 @@ async fn spoken_answers_and_containers_of_openai_belong_to_their_tenant() {
     let output = json!([{"type": "code_interpreter_call", "id": "ci_1", "container_id": "cntr_1"}]);
     let provider = Provider::answering(json!({"id": "cntr_2", "choices": spoken, "output": output})).await;
     let upstream = provider.named("a", &[]);
-    let door = world
-        .door("a", |config| {
+    let gateway = world
+        .gateway("a", |config| {
             config.upstream = upstream;
             config.paths.extend(["/v1/containers", "/v1/containers/*"].map(|path| PathRule {
                 path: path.into(),
@@ -123,24 +128,25 @@ async fn spoken_answers_and_containers_of_openai_belong_to_their_tenant() {
             }));
         })
         .await;
-    let said = &answered(&door.chat("acme", json!({"audio": {"voice": "a"}})).await)["choices"][0]["message"];
+    let said =
+        &answered(&gateway.chat("acme", json!({"audio": {"voice": "a"}})).await)["choices"][0]["message"];
     assert_eq!(said["tool_calls"][0]["id"], "call_1");
     let next = json!({"messages": [{"role": "assistant", "audio": said["audio"]}]});
-    refusal(&door.chat("beta", next.clone()).await, 404, "not_found");
-    answered(&door.chat("acme", next).await);
+    refusal(&gateway.chat("beta", next.clone()).await, 404, "not_found");
+    answered(&gateway.chat("acme", next).await);
     assert_eq!(provider.last().body["messages"][0]["audio"]["id"], "audio_1");
 
-    let ran = answered(&door.post("/v1/responses", &ACME, &json!({"model": "big"})).await);
-    let made = answered(&door.post("/v1/containers", &ACME, &json!({"name": "a"})).await);
+    let ran = answered(&gateway.post("/v1/responses", &ACME, &json!({"model": "big"})).await);
+    let made = answered(&gateway.post("/v1/containers", &ACME, &json!({"name": "a"})).await);
     assert_eq!(made["data"][0]["id"], "big", "a list gives nobody a container");
     for (tagged, own) in [(&ran["output"][0]["container_id"], "cntr_1"), (&made["id"], "cntr_2")] {
         let next = json!({"model": "big", "tools": [{"type": "code_interpreter", "container": tagged}]});
         let files = format!("/v1/containers/{}/files/cfile_1", tagged.as_str().unwrap());
-        refusal(&door.post("/v1/responses", &BETA, &next).await, 404, "not_found");
-        refusal(&door.get(&files, &BETA).await, 404, "not_found");
-        answered(&door.post("/v1/responses", &ACME, &next).await);
+        refusal(&gateway.post("/v1/responses", &BETA, &next).await, 404, "not_found");
+        refusal(&gateway.get(&files, &BETA).await, 404, "not_found");
+        answered(&gateway.post("/v1/responses", &ACME, &next).await);
         assert_eq!(provider.last().body["tools"][0]["container"], own);
-        answered(&door.get(&files, &ACME).await);
+        answered(&gateway.get(&files, &ACME).await);
         assert_eq!(provider.last().path, format!("/v1/containers/{own}/files/cfile_1"));
     }
 }
@@ -149,14 +155,15 @@ async fn spoken_answers_and_containers_of_openai_belong_to_their_tenant() {
 async fn no_item_is_refused_for_its_type_and_none_names_a_foreign_one() {
     let world = World::new(&plan("", CALLS)).await;
     let provider = Provider::answering(json!({"output": [{"type": "next_years_call", "id": "ny_1"}]})).await;
-    let door = door(&world, "a", vec![provider.named("a", &[])]).await;
+    let gateway = gateway(&world, "a", vec![provider.named("a", &[])]).await;
     let send = async |headers: &[(&str, &str)], item: &Value| {
-        door.post(
-            "/v1/responses",
-            headers,
-            &json!({"model": "big", "store": false, "input": [{"role": "user"}, item]}),
-        )
-        .await
+        gateway
+            .post(
+                "/v1/responses",
+                headers,
+                &json!({"model": "big", "store": false, "input": [{"role": "user"}, item]}),
+            )
+            .await
     };
     let mut made = Value::Null;
     for whole in [

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use crate::client::{Answer, chat};
-use crate::world::{Door, World};
+use crate::world::{RunningGateway, World};
 
 const ACME: [(&str, &str); 1] = [("x-tenant", "acme")];
 
@@ -81,22 +81,22 @@ impl Provider {
     }
 }
 
-async fn door(world: &World, name: &str, upstreams: Vec<Upstream>) -> Door {
+async fn gateway(world: &World, name: &str, upstreams: Vec<Upstream>) -> RunningGateway {
     let adjust =
         |config: &mut GatewayConfig| (config.upstream, config.upstreams) = (Upstream::default(), upstreams);
-    world.door(name, adjust).await
+    world.gateway(name, adjust).await
 }
 
 /// Sends a short chat for a model.
-async fn ask(door: &Door, who: &str, model: &str) -> Answer {
-    door.chat(who, json!({"model": model, "max_tokens": 100})).await
+async fn ask(gateway: &RunningGateway, who: &str, model: &str) -> Answer {
+    gateway.chat(who, json!({"model": model, "max_tokens": 100})).await
 }
 
 /// Sends a chat with these fields in Anthropic's API.
-async fn message(door: &Door, headers: &[(&str, &str)], more: Value) -> Answer {
+async fn message(gateway: &RunningGateway, headers: &[(&str, &str)], more: Value) -> Answer {
     let mut body = chat(more);
     body.as_object_mut().unwrap().entry("max_tokens").or_insert(100.into());
-    door.post("/v1/messages", headers, &body).await
+    gateway.post("/v1/messages", headers, &body).await
 }
 
 /// Asserts the status and the code of an error, and returns its message.

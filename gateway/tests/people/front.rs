@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::Company;
 use crate::client::{Answer, chat, read};
-use crate::world::Door;
+use crate::world::RunningGateway;
 
 pub(super) const FRONT: (&str, &str) = ("authorization", "Bearer hf_front");
 
@@ -19,22 +19,22 @@ impl Company {
     }
 }
 
-async fn ask(door: &Door, headers: &[(&str, &str)]) -> Answer {
-    door.post("/v1/chat/completions", headers, &chat(json!({"user": "in-the-body"}))).await
+async fn ask(gateway: &RunningGateway, headers: &[(&str, &str)]) -> Answer {
+    gateway.post("/v1/chat/completions", headers, &chat(json!({"user": "in-the-body"}))).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_named_tenant_and_user_pay_and_nobody_else_can_name_them() {
     let company = Company::new().await;
-    let Company { world, door, .. } = &company;
+    let Company { world, gateway, .. } = &company;
     company.set_front_key().await;
     let ada = [FRONT, ("x-tenant", "acme"), ("x-user", "ada"), ("x-holdfast-user", "bob")];
     for status in [200, 200, 200, 429] {
-        assert_eq!(ask(door, &ada).await.status, status);
+        assert_eq!(ask(gateway, &ada).await.status, status);
     }
     for _ in 0..4 {
         assert_eq!(
-            ask(door, &[FRONT, ("x-tenant", "beta"), ("x-user", "")]).await.status,
+            ask(gateway, &[FRONT, ("x-tenant", "beta"), ("x-user", "")]).await.status,
             200,
             "it has no user"
         );
@@ -58,15 +58,15 @@ async fn the_named_tenant_and_user_pay_and_nobody_else_can_name_them() {
         (vec![("authorization", &careless), ("x-tenant", "acme")], 403, "--forward-only"),
         (vec![("authorization", &other), ("x-tenant", "acme")], 200, ""),
     ] {
-        let answer = ask(door, &headers).await;
+        let answer = ask(gateway, &headers).await;
         assert!(answer.status == status && answer.text.contains(words), "{headers:?}: {}", answer.text);
     }
     assert_eq!([world.used("acme", "team").await, world.used("shop", "team").await], [3, 1]);
 
     // The headers count only for forwarded requests.
-    assert_eq!(door.get("/api/quota/acme", &ada).await.status, 404);
+    assert_eq!(gateway.get("/api/quota/acme", &ada).await.status, 404);
     let report = json!({"id": crate::api::reservations::new_id(world).to_string(), "route": "chat", "used": {"tokens": 1}});
-    assert_eq!(door.post("/v1/usage", &ada, &report).await.status, 403);
+    assert_eq!(gateway.post("/v1/usage", &ada, &report).await.status, 403);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,7 +75,7 @@ async fn what_a_named_user_stores_is_that_users() {
     company.set_front_key().await;
     let as_user = |tenant, user| [FRONT, ("x-tenant", tenant), ("x-user", user)];
     let made = company
-        .door
+        .gateway
         .post("/v1/responses", &as_user("acme", "ada"), &json!({"model": "large", "input": "a"}))
         .await;
     let path = format!("/v1/responses/{}", made.document()["id"].as_str().unwrap());
@@ -83,7 +83,7 @@ async fn what_a_named_user_stores_is_that_users() {
         [(as_user("acme", "ada"), 200), (as_user("acme", "bob"), 404), (as_user("beta", "ada"), 404)]
     {
         assert_eq!(
-            read(company.door.send("GET", &path, &headers, String::new()).await).await.status,
+            read(company.gateway.send("GET", &path, &headers, String::new()).await).await.status,
             status,
             "{headers:?}"
         );

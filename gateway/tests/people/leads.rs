@@ -71,9 +71,9 @@ async fn a_lead_divides_what_the_tenant_has_and_no_more() {
 
     let ada = company.provider.token(json!({"sub": "ada", "tenant": "acme"}));
     lea.set_amount(&amount(subject("person", "acme", "ada"), 0)).await.unwrap();
-    assert_ne!(ask(&company.door, &ada).await.status, 200);
+    assert_ne!(ask(&company.gateway, &ada).await.status, 200);
     lea.set_amount(&amount(subject("person", "acme", "ada"), 60)).await.unwrap();
-    assert_eq!(ask(&company.door, &ada).await.status, 200);
+    assert_eq!(ask(&company.gateway, &ada).await.status, 200);
     lea.adjust(&adjustment(&lea, subject("person", "acme", "ada"), boost(40))).await.unwrap();
     assert_denied(
         lea.adjust(&adjustment(&lea, subject("person", "acme", "ada"), boost(1))).await,
@@ -118,7 +118,7 @@ async fn of_several_creations_of_one_key_only_one_succeeds() {
         let (made, refused): (Vec<_>, Vec<_>) = answers.iter().partition(|answer| answer.status == 201);
         assert_eq!(made.len(), 1);
         assert!(refused.iter().all(|answer| answer.status == 409 && answer.text.contains("exists already")));
-        assert_eq!(ask(&company.door, made[0].document()["secret"].as_str().unwrap()).await.status, 200);
+        assert_eq!(ask(&company.gateway, made[0].document()["secret"].as_str().unwrap()).await.status, 200);
     }
 }
 
@@ -136,7 +136,7 @@ async fn a_lead_makes_keys_only_for_the_tenant_and_its_own_limits() {
     assert_denied(lea.set_key(&with(label("pool", "gpu"), 5)).await, "a limit that tenants share");
     assert_denied(lea.set_key(&with(Labels::NONE, 101)).await, "more than the whole tenant has");
     lea.set_key(&with(label("project", "ads"), 5)).await.unwrap();
-    assert_eq!(ask(&company.door, "hf_ci").await.status, 200);
+    assert_eq!(ask(&company.gateway, "hf_ci").await.status, 200);
 
     // With its secret, the lead could reserve and state the usage.
     company.world.key("backend", "acme").await;
@@ -170,7 +170,7 @@ async fn a_lead_lifts_no_freeze_of_an_operator() {
         }
         assert_denied(lea.unfreeze(&lift(freeze("acme", user))).await, "oidc:kim has made this freeze");
         let token = company.provider.token(json!({"sub": user, "tenant": "acme"}));
-        assert!(ask(&company.door, &token).await.text.contains("frozen"));
+        assert!(ask(&company.gateway, &token).await.text.contains("frozen"));
     }
 }
 

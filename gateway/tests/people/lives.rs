@@ -10,16 +10,17 @@ use super::session::{Browser, CONSOLE};
 use super::{Company, DAY_MS, LIMITS, ask, assert_refused, trust};
 use crate::client::{Answer, chat};
 use crate::cluster::{Cluster, eventually};
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 pub(super) fn now_s() -> u64 {
     std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs()
 }
 
 /// Waits until a key or a token gets this status, with these words.
-pub(super) async fn until(door: &Door, secret: &str, status: u16, words: &str) {
+pub(super) async fn until(gateway: &RunningGateway, secret: &str, status: u16, words: &str) {
     let has_it = async || {
-        Some(ask(door, secret).await).filter(|answer| answer.status == status && answer.text.contains(words))
+        Some(ask(gateway, secret).await)
+            .filter(|answer| answer.status == status && answer.text.contains(words))
     };
     eventually(&format!("the answer is {status} {words}"), has_it).await;
 }
@@ -40,20 +41,20 @@ impl Company {
         let lists =
             "allowed_models:\n  interns: { match: { labels: { project: intern } }, models: [small] }\n";
         let world = World::with(cluster, &plan("", &(limits + lists))).await;
-        let door = world.door("one", |config| trust(config, &provider)).await;
-        Company { world, door, provider }
+        let gateway = world.gateway("one", |config| trust(config, &provider)).await;
+        Company { world, gateway, provider }
     }
 
     pub(super) async fn signed_in(&self, claims: Value) -> Browser {
         let mut browser = Browser::default();
         self.provider.orders(|orders| orders.signs_in = claims);
-        assert_eq!(browser.sign_in(&self.door, "").await, "/console/");
+        assert_eq!(browser.sign_in(&self.gateway, "").await, "/console/");
         browser
     }
 
     pub(super) async fn by(&self, browser: &mut Browser, route: &str, body: Value) -> Answer {
         let (method, path) = route.split_once(' ').unwrap();
-        browser.send(&self.door, method, &format!("/api/admin{path}"), &[CONSOLE], body).await
+        browser.send(&self.gateway, method, &format!("/api/admin{path}"), &[CONSOLE], body).await
     }
 
     /// The id and the secret.
@@ -76,20 +77,20 @@ async fn the_key_of_an_old_team_stops_and_its_holder_can_remove_it() {
     let mut before = company.signed_in(json!({"sub": "mo", "tenant": "acme"})).await;
     let (id, key) = company.key_by(&mut before, json!({"name": "old"})).await;
     let of_operator = company.world.key("given", "acme/mo").await;
-    assert_eq!(ask(&company.door, &key).await.status, 200);
+    assert_eq!(ask(&company.gateway, &key).await.status, 200);
 
     // Providers leave a claim out when they cannot tell it.
     company.signed_in(json!({"sub": "mo", "role": "observer"})).await;
     assert_eq!(company.by_role("observer", "GET /people/mo").await.document()["teams"], json!(["acme"]));
     let mut mo = company.signed_in(json!({"sub": "mo", "tenant": "beta"})).await;
-    until(&company.door, &key, 401, "not in the team acme").await;
+    until(&company.gateway, &key, 401, "not in the team acme").await;
     assert_refused(
         company.world.ledger.on_behalf(&key).unwrap().quota("acme", None).await,
         ErrorReason::Unauthenticated,
         "team",
     );
-    assert_eq!(ask(&company.door, of_operator.trim_start_matches("Bearer ")).await.status, 200);
-    let me = before.me(&company.door, &[CONSOLE]).await.document();
+    assert_eq!(ask(&company.gateway, of_operator.trim_start_matches("Bearer ")).await.status, 200);
+    let me = before.me(&company.gateway, &[CONSOLE]).await.document();
     assert_eq!(
         [&me["tenant"], &me["role"]],
         ["beta", "member"],
@@ -109,9 +110,9 @@ async fn the_key_of_an_old_team_stops_and_its_holder_can_remove_it() {
     company.signed_in(json!({"sub": "mo", "tenant": "acme", "iat": now_s() - 600})).await;
     assert_eq!(company.by_role("observer", "GET /people/mo").await.document()["teams"], json!(["beta"]));
     company.provider.orders(|orders| orders.signs_in = json!({"sub": "mo", "tenant": []}));
-    assert_eq!(Browser::default().sign_in(&company.door, "").await, "/console/?sign_in_error=no_access");
-    until(&company.door, &key, 401, "not in the team beta").await;
-    assert_eq!(mo.me(&company.door, &[CONSOLE]).await.status, 401);
+    assert_eq!(Browser::default().sign_in(&company.gateway, "").await, "/console/?sign_in_error=no_access");
+    until(&company.gateway, &key, 401, "not in the team beta").await;
+    assert_eq!(mo.me(&company.gateway, &[CONSOLE]).await.status, 401);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -145,7 +146,7 @@ async fn joining_a_group_moves_nobody() {
             403
         );
 
-        assert_eq!(ask(&company.door, &company.provider.token(both.clone())).await.status, 200);
+        assert_eq!(ask(&company.gateway, &company.provider.token(both.clone())).await.status, 200);
         assert_eq!(company.world.used("all-hands", "team").await, 1, "a bare token keeps its rule");
         assert!(company.by(&mut ada, "GET /usage/rows", Value::Null).await.text.contains("all-hands"));
     }
@@ -164,16 +165,16 @@ async fn keys_have_the_labels_that_their_person_has_now() {
             json!({"name": "given", "tenant": "acme", "user": "ada", "labels": {"project": "ads"}}),
         )
         .await;
-    assert_eq!(ask(&company.door, &own).await.status, 200);
+    assert_eq!(ask(&company.gateway, &own).await.status, 200);
 
     company.signed_in(with(json!("intern"))).await;
     let (_, copy) = company.key_by(&mut ada, json!({"name": "copy"})).await;
     for key in [&own, &given, &copy] {
-        until(&company.door, key, 403, "model_not_allowed").await;
+        until(&company.gateway, key, 403, "model_not_allowed").await;
     }
     company.signed_in(with(json!([]))).await;
     for key in [&own, &given, &copy] {
-        until(&company.door, key, 200, "").await;
+        until(&company.gateway, key, 200, "").await;
     }
     let labels = async |key| {
         company
@@ -188,7 +189,7 @@ async fn keys_have_the_labels_that_their_person_has_now() {
             .collect::<Vec<_>>()
     };
     assert_eq!((labels(&given).await, labels(&copy).await), (vec!["ads".to_owned()], Vec::new()));
-    assert_eq!(ada.me(&company.door, &[CONSOLE]).await.document()["standing"]["blocked"], false);
+    assert_eq!(ada.me(&company.gateway, &[CONSOLE]).await.document()["standing"]["blocked"], false);
     assert_eq!(
         company.by(&mut lea, "GET /keys?search=oidc:lea", Value::Null).await.document()["keys"]
             .as_array()
@@ -205,13 +206,13 @@ async fn keys_pause_without_a_sign_in_and_come_back_with_one_that_succeeds() {
         .signed_in(json!({"sub": "ada", "tenant": "acme", "iat": now_s() - 31 * DAY_MS / 1_000}))
         .await;
     let (_, key) = company.key_by(&mut ada, json!({"name": "own"})).await;
-    until(&company.door, &key, 401, "has not signed in for 30 days").await;
+    until(&company.gateway, &key, 401, "has not signed in for 30 days").await;
     // Some providers leave the claim out for a person without any group.
     company.provider.orders(|orders| orders.signs_in = json!({"sub": "ada"}));
-    assert_eq!(Browser::default().sign_in(&company.door, "").await, "/console/?sign_in_error=no_access");
+    assert_eq!(Browser::default().sign_in(&company.gateway, "").await, "/console/?sign_in_error=no_access");
     assert!(company.world.ledger.find_credential(&key).await.unwrap_err().to_string().contains("paused"));
     company.signed_in(json!({"sub": "ada", "tenant": "acme"})).await;
-    until(&company.door, &key, 200, "").await;
+    until(&company.gateway, &key, 200, "").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -219,11 +220,11 @@ async fn a_session_outlasts_its_token_and_cannot_renew_itself() {
     let company = Company::modern(None).await;
     let claims = json!({"sub": "ada", "tenant": "acme", "exp": now_s() + 5});
     let (mut ada, token) = (company.signed_in(claims.clone()).await, company.provider.token(claims));
-    until(&company.door, &token, 401, "expired").await;
+    until(&company.gateway, &token, 401, "expired").await;
     company.key_by(&mut ada, json!({"name": "own"})).await;
 
     let (session, ledger) = (ada.0["holdfast_session0"].clone(), &company.world.ledger);
-    assert_eq!(ask(&company.door, &session).await.status, 401);
+    assert_eq!(ask(&company.gateway, &session).await.status, 401);
     for token in [session.clone(), token, String::new()] {
         assert_refused(
             ledger.sign_in(v1::SignInRequest { token, ..Default::default() }).await,
@@ -266,10 +267,10 @@ async fn claims_come_from_userinfo_if_it_is_about_the_same_person() {
     company
         .provider
         .orders(|orders| orders.user_info = json!({"sub": "ada", "tenant": "acme", "name": "Ada"}));
-    let me = company.signed_in(json!({"sub": "ada"})).await.me(&company.door, &[CONSOLE]).await.document();
+    let me = company.signed_in(json!({"sub": "ada"})).await.me(&company.gateway, &[CONSOLE]).await.document();
     assert_eq!([&me["tenant"], &me["display_name"]], ["acme", "Ada"]);
     company.provider.orders(|orders| orders.signs_in = json!({"sub": "bob"}));
-    assert_eq!(Browser::default().sign_in(&company.door, "").await, "/console/?sign_in_error=bad_token");
+    assert_eq!(Browser::default().sign_in(&company.gateway, "").await, "/console/?sign_in_error=bad_token");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -280,7 +281,7 @@ async fn until_the_upgrade_is_finished_the_cookie_has_the_token() {
     assert_eq!(company.by_role("operator", "POST /people/ada/freeze").await.status, 501);
     company.world.upgrade().await;
     eventually("the cookie still counts", async || {
-        (early.clone().me(&company.door, &[CONSOLE]).await.status == 200).then_some(())
+        (early.clone().me(&company.gateway, &[CONSOLE]).await.status == 200).then_some(())
     })
     .await;
     assert!(
@@ -293,7 +294,7 @@ async fn until_the_upgrade_is_finished_the_cookie_has_the_token() {
 async fn one_freeze_stops_a_person_in_every_team_and_in_every_way() {
     let company = Company::modern(None).await;
     let Company { world, provider, .. } = &company;
-    let other = world.door("two", |config| trust(config, provider)).await;
+    let other = world.gateway("two", |config| trust(config, provider)).await;
     let claims = json!({"sub": "mo", "tenant": "acme", "leads": "acme"});
     let mut mo = company.signed_in(claims.clone()).await;
     let (id, key) = company.key_by(&mut mo, json!({"name": "own"})).await;
@@ -330,7 +331,7 @@ async fn one_freeze_stops_a_person_in_every_team_and_in_every_way() {
     assert_eq!(ask(&other, &for_ci).await.status, 200);
     assert_eq!(company.by_role("operator", "POST /people/mo/freeze").await.document()["changed"], false);
 
-    let me = mo.me(&company.door, &[CONSOLE]).await.document();
+    let me = mo.me(&company.gateway, &[CONSOLE]).await.document();
     assert_eq!((&me["role"], &me["standing"]["blocked"]), (&json!("member"), &json!(true)));
     let lift = json!({"tenant": "acme", "user": "mo", "route": "all", "reason": "r"});
     assert_eq!(company.by(&mut mo, "POST /freezes/lift", lift).await.status, 403);
@@ -362,7 +363,7 @@ async fn a_removal_ends_sessions_keys_and_tokens_and_forgets_the_name() {
             Holder::Tenant { tenant: "shop".parse().unwrap(), user: "mo".parse().ok() },
         )
         .await;
-    until(&company.door, &token, 200, "").await;
+    until(&company.gateway, &token, 200, "").await;
 
     let report = company.by_role("operator", "POST /people/mo/remove").await;
     assert_eq!(report.document()["keys_removed"], json!(["given", id]));
@@ -371,13 +372,13 @@ async fn a_removal_ends_sessions_keys_and_tokens_and_forgets_the_name() {
         "{}",
         report.text
     );
-    until(&company.door, &key, 401, "").await;
-    until(&company.door, &token, 401, "has removed this person").await;
-    assert_eq!(mo.me(&company.door, &[CONSOLE]).await.status, 401);
+    until(&company.gateway, &key, 401, "").await;
+    until(&company.gateway, &token, 401, "has removed this person").await;
+    assert_eq!(mo.me(&company.gateway, &[CONSOLE]).await.status, 401);
     let again = company.world.ledger.sign_in(v1::SignInRequest { token, ..Default::default() }).await;
     assert_refused(again, ErrorReason::Denied, "has removed");
     let mut back = company.signed_in(json!({"sub": "mo", "tenant": "beta", "iat": now_s() + 2})).await;
-    until(&company.door, &company.key_by(&mut back, json!({"name": "own"})).await.1, 200, "").await;
+    until(&company.gateway, &company.key_by(&mut back, json!({"name": "own"})).await.1, 200, "").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -388,7 +389,7 @@ async fn an_operator_stops_a_stranger_but_no_admin() {
         json!([])
     );
     assert_eq!(
-        ask(&company.door, &company.provider.token(json!({"sub": "stranger", "tenant": "acme"})))
+        ask(&company.gateway, &company.provider.token(json!({"sub": "stranger", "tenant": "acme"})))
             .await
             .status,
         403
@@ -450,11 +451,11 @@ async fn the_standing_follows_keys_into_other_teams_and_a_pasted_token_can_take_
     for (tenant, is_blocked) in [("acme", false), ("beta", true)] {
         let freeze = json!({"tenant": tenant, "user": "ada", "route": "all", "reason": "a test"});
         assert!(company.call(&operator, "POST /freezes", freeze).await.status.is_success());
-        assert_eq!(ada.me(&company.door, &[CONSOLE]).await.document()["standing"]["blocked"], is_blocked);
+        assert_eq!(ada.me(&company.gateway, &[CONSOLE]).await.document()["standing"]["blocked"], is_blocked);
     }
     let pasted = json!({"key": company.provider.token(json!({"sub": "ada", "tenant": []}))});
     let refused =
-        Browser::default().send(&company.door, "POST", "/console/session", &[CONSOLE], pasted).await;
+        Browser::default().send(&company.gateway, "POST", "/console/session", &[CONSOLE], pasted).await;
     assert_eq!(refused.status, 401);
-    until(&company.door, &key, 401, "not in the team beta").await;
+    until(&company.gateway, &key, 401, "not in the team beta").await;
 }

@@ -27,7 +27,7 @@ async fn the_token_and_all_keys_of_a_member_share_one_budget() {
     let secrets = [token.as_str(), "hf_laptop", "hf_ci"];
     for status in [true, false] {
         for secret in secrets {
-            assert_eq!(ask(&company.door, secret).await.status == 200, status, "{secret}");
+            assert_eq!(ask(&company.gateway, secret).await.status == 200, status, "{secret}");
         }
     }
     assert_eq!(company.world.used("acme", "team").await, 3);
@@ -46,7 +46,7 @@ async fn the_token_and_all_keys_of_a_member_share_one_budget() {
     zoe.remove_credential(&removal(key("ci").set.id.as_str())).await.unwrap();
     for secret in ["hf_laptop", "hf_ci"] {
         eventually("the secret has ended", async || {
-            (ask(&company.door, secret).await.status == 401).then_some(())
+            (ask(&company.gateway, secret).await.status == 401).then_some(())
         })
         .await;
     }
@@ -164,16 +164,17 @@ async fn an_observer_who_is_a_member_reads_everything_and_changes_only_own_keys(
     olga.quota("shop", Some("bob")).await.unwrap();
     olga.set_key(&company.key("acme", "olga", "own")).await.unwrap();
     assert_denied(olga.set_key(&company.key("shop", "bob", "foreign")).await, "another tenant");
-    assert_eq!(ask(&company.door, &token).await.status, 200);
+    assert_eq!(ask(&company.gateway, &token).await.status, 200);
 
     let bearer = format!("Bearer {token}");
-    assert_eq!(company.door.get("/api/quota/shop", &[("authorization", &bearer)]).await.status, 200);
+    assert_eq!(company.gateway.get("/api/quota/shop", &[("authorization", &bearer)]).await.status, 200);
     let id = ReservationId::from_parts(company.world.ledger.ledger_ms(), 1);
     for tenant in ["acme", "shop"] {
         let body =
             json!({"tenant": tenant, "user": "olga", "route": "chat", "amounts": {"tokens": 1}}).to_string();
         let path = format!("/v1/reservations/{id}");
-        let answer = read(company.door.send("PUT", &path, &[("authorization", &bearer)], body).await).await;
+        let answer =
+            read(company.gateway.send("PUT", &path, &[("authorization", &bearer)], body).await).await;
         assert_eq!(answer.status, 403, "{}", answer.text);
     }
     let direct =
@@ -190,7 +191,8 @@ async fn no_key_can_have_the_name_of_a_person() {
     key.set.id = "oidc:ada".parse().unwrap();
     let kim = company.as_person(json!({"sub": "kim", "role": "operator"}));
     assert_refused(kim.set_key(&key).await, ErrorReason::Invalid, "names of people");
-    let answer = ask(&company.door, &company.provider.token(json!({"sub": "kim", "role": "operator"}))).await;
+    let answer =
+        ask(&company.gateway, &company.provider.token(json!({"sub": "kim", "role": "operator"}))).await;
     assert!(answer.status == 403 && answer.text.contains("no_tenant"), "{}", answer.text);
 }
 

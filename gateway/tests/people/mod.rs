@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 
 use crate::client::{Answer, chat, read};
 use crate::cluster::Cluster;
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 const LIMITS: &str = "  department: { scope: department, unit: requests, period: { limit: 7777, every: lifetime } }
   pool: { scope: global, unit: requests, match: { labels: { pool: gpu } }, period: { limit: 55, every: lifetime } }
@@ -45,7 +45,7 @@ const DAY_MS: u64 = 24 * 3_600_000;
 /// A node, a gateway and a provider. The node's access is open, so whatever it refuses is refused because of the token.
 struct Company {
     world: World,
-    door: Door,
+    gateway: RunningGateway,
     provider: Provider,
 }
 
@@ -59,8 +59,8 @@ impl Company {
             node.page_entries_max = 2;
         });
         let world = World::with(cluster, &plan("", LIMITS)).await;
-        let door = world.door("one", |config| trust(config, &provider)).await;
-        Company { world, door, provider }
+        let gateway = world.gateway("one", |config| trust(config, &provider)).await;
+        Company { world, gateway, provider }
     }
 
     /// A client of the ledger with a token, as the command line is with HOLDFAST_TOKEN.
@@ -70,7 +70,7 @@ impl Company {
 
     /// A request of a member with their token, which is booked when this returns.
     async fn spend(&self, tenant: &str, user: &str) {
-        let answer = ask(&self.door, &self.provider.token(json!({"sub": user, "tenant": tenant}))).await;
+        let answer = ask(&self.gateway, &self.provider.token(json!({"sub": user, "tenant": tenant}))).await;
         assert_eq!(answer.status, 200, "{}", answer.text);
         self.world.used(tenant, "team").await;
     }
@@ -96,8 +96,12 @@ impl Company {
     async fn call(&self, secret: &str, route: &str, body: Value) -> Answer {
         let ((method, path), bearer) = (route.split_once(' ').unwrap(), format!("Bearer {secret}"));
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        read(self.door.send(method, &format!("/api/admin{path}"), &[("authorization", &bearer)], body).await)
-            .await
+        read(
+            self.gateway
+                .send(method, &format!("/api/admin{path}"), &[("authorization", &bearer)], body)
+                .await,
+        )
+        .await
     }
 
     async fn revision(&self) -> u64 {
@@ -112,8 +116,9 @@ fn trust(config: &mut GatewayConfig, provider: &Provider) {
 }
 
 /// A chat with a key or a token.
-async fn ask(door: &Door, secret: &str) -> Answer {
-    door.post("/v1/chat/completions", &[("authorization", &format!("Bearer {secret}"))], &chat(json!({})))
+async fn ask(gateway: &RunningGateway, secret: &str) -> Answer {
+    gateway
+        .post("/v1/chat/completions", &[("authorization", &format!("Bearer {secret}"))], &chat(json!({})))
         .await
 }
 

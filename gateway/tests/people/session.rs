@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{Company, ask, trust};
 use crate::client::{Answer, read};
-use crate::world::Door;
+use crate::world::RunningGateway;
 
 pub(super) const CONSOLE: (&str, &str) = ("x-holdfast-console", "1");
 
@@ -31,7 +31,7 @@ pub(super) struct Browser(pub(super) BTreeMap<String, String>);
 impl Browser {
     pub(super) async fn send(
         &mut self,
-        door: &Door,
+        gateway: &RunningGateway,
         method: &str,
         path: &str,
         headers: &[(&str, &str)],
@@ -41,7 +41,8 @@ impl Browser {
             self.0.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join("; ");
         let headers = [headers, &[("cookie", cookies.as_str())]].concat();
         let answer = read(
-            door.send(method, path, &headers, if body.is_null() { String::new() } else { body.to_string() })
+            gateway
+                .send(method, path, &headers, if body.is_null() { String::new() } else { body.to_string() })
                 .await,
         )
         .await;
@@ -59,105 +60,108 @@ impl Browser {
     }
 
     /// Opens an address of the gateway. Returns where it leads.
-    async fn open(&mut self, door: &Door, path: &str) -> String {
-        let answer = self.send(door, "GET", path, &[], Value::Null).await;
+    async fn open(&mut self, gateway: &RunningGateway, path: &str) -> String {
+        let answer = self.send(gateway, "GET", path, &[], Value::Null).await;
         assert_eq!(answer.headers["cache-control"], "no-store");
         answer.headers["location"].to_str().unwrap().to_owned()
     }
 
     /// Goes to the provider. Returns the path and the query with which it sends the browser back.
-    async fn begin(&mut self, door: &Door, query: &str) -> String {
-        let page = self.open(door, &format!("/console/sign-in{query}")).await;
-        sent_back(&page).await.strip_prefix(&format!("http://{}", door.address)).unwrap().to_owned()
+    async fn begin(&mut self, gateway: &RunningGateway, query: &str) -> String {
+        let page = self.open(gateway, &format!("/console/sign-in{query}")).await;
+        sent_back(&page).await.strip_prefix(&format!("http://{}", gateway.address)).unwrap().to_owned()
     }
 
-    pub(super) async fn sign_in(&mut self, door: &Door, query: &str) -> String {
-        let callback = self.begin(door, query).await;
-        self.open(door, &callback).await
+    pub(super) async fn sign_in(&mut self, gateway: &RunningGateway, query: &str) -> String {
+        let callback = self.begin(gateway, query).await;
+        self.open(gateway, &callback).await
     }
 
-    pub(super) async fn me(&mut self, door: &Door, headers: &[(&str, &str)]) -> Answer {
-        self.send(door, "GET", "/api/me", headers, Value::Null).await
+    pub(super) async fn me(&mut self, gateway: &RunningGateway, headers: &[(&str, &str)]) -> Answer {
+        self.send(gateway, "GET", "/api/me", headers, Value::Null).await
     }
 }
 
 #[tokio::test]
 async fn the_code_flow_gives_a_small_session_that_any_gateway_takes() {
-    let Company { world, door, provider } = &Company::new().await;
+    let Company { world, gateway, provider } = &Company::new().await;
     let groups: Vec<_> = (0..150).map(|n| format!("{n:036}")).collect();
     provider.orders(|orders| orders.signs_in = json!({"sub": "ada", "tenant": "acme", "groups": groups}));
-    let config = door.get("/console/config", &[]).await.document();
+    let config = gateway.get("/console/config", &[]).await.document();
     assert_eq!(config, json!({"provider": true, "key": true, "dev": false, "demo": false}));
     let mut browser = Browser::default();
     assert_eq!(
-        browser.sign_in(door, "?return=%2Fconsole%2F%23%2Fuser%3Fq%3Dzo%C3%AB").await,
+        browser.sign_in(gateway, "?return=%2Fconsole%2F%23%2Fuser%3Fq%3Dzo%C3%AB").await,
         "/console/#/user?q=zo%C3%AB"
     );
     assert!(browser.0.len() == 1 && browser.0["holdfast_session0"].len() < 100);
     let mut copy = browser.clone();
 
-    let other = world.door("two", |config| trust(config, provider)).await;
+    let other = world.gateway("two", |config| trust(config, provider)).await;
     let me = browser.me(&other, &[CONSOLE]).await;
     assert!(me.status == 200 && me.text.contains("oidc:ada"), "{}", me.text);
     // The cookie is no credential elsewhere.
     for (method, path) in
         [("POST", "/v1/chat/completions"), ("GET", "/api/quota/acme"), ("GET", "/api/usage/rows")]
     {
-        assert_eq!(browser.send(door, method, path, &[CONSOLE], json!({})).await.status, 401, "{path}");
+        assert_eq!(browser.send(gateway, method, path, &[CONSOLE], json!({})).await.status, 401, "{path}");
     }
-    assert_eq!(browser.send(door, "POST", "/console/sign-out", &[CONSOLE], Value::Null).await.status, 204);
+    assert_eq!(browser.send(gateway, "POST", "/console/sign-out", &[CONSOLE], Value::Null).await.status, 204);
     assert!(browser.0.is_empty());
-    for door in [door, &other] {
-        assert_eq!(copy.me(door, &[CONSOLE]).await.status, 401, "a copy of the cookie");
+    for gateway in [gateway, &other] {
+        assert_eq!(copy.me(gateway, &[CONSOLE]).await.status, 401, "a copy of the cookie");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn signing_out_in_an_outage_still_clears_the_browser() {
-    let Company { mut world, door, provider } = Company::new().await;
+    let Company { mut world, gateway, provider } = Company::new().await;
     provider.orders(|orders| orders.signs_in = json!({"sub": "ada", "tenant": "acme"}));
     let mut browser = Browser::default();
-    browser.sign_in(&door, "").await;
+    browser.sign_in(&gateway, "").await;
     world.cluster.stop(0);
-    assert_eq!(browser.send(&door, "POST", "/console/sign-out", &[CONSOLE], Value::Null).await.status, 204);
+    assert_eq!(
+        browser.send(&gateway, "POST", "/console/sign-out", &[CONSOLE], Value::Null).await.status,
+        204
+    );
     assert!(browser.0.is_empty());
 }
 
 #[tokio::test]
 async fn a_browser_finds_the_console_also_under_a_prefix() {
-    let Company { world, door, provider } = &Company::new().await;
-    let start = door.get("/", &[("accept", "text/html,*/*")]).await;
+    let Company { world, gateway, provider } = &Company::new().await;
+    let start = gateway.get("/", &[("accept", "text/html,*/*")]).await;
     assert!(start.status == 307 && start.headers["location"] == "console/");
-    assert_eq!(door.get("/", &[]).await.status, 404);
+    assert_eq!(gateway.get("/", &[]).await.status, 404);
 
     provider.orders(|orders| orders.signs_in = json!({"sub": "ada", "tenant": "acme"}));
     let public = "https://apps.my.internal/llm";
-    let below = world.door("two", |config| {
+    let below = world.gateway("two", |config| {
         trust(config, provider);
         config.oidc.gateway_url = format!("{public}/");
     });
     let told = [("x-forwarded-prefix", "/llm"), ("x-forwarded-proto", "https"), ("host", "apps.my.internal")];
-    for (door, headers) in [(&below.await, &[][..]), (door, &told)] {
+    for (gateway, headers) in [(&below.await, &[][..]), (gateway, &told)] {
         let mut browser = Browser::default();
         let mut open = async |path: &str| {
-            let answer = browser.send(door, "GET", path, headers, Value::Null).await;
+            let answer = browser.send(gateway, "GET", path, headers, Value::Null).await;
             answer.headers["location"].to_str().unwrap().to_owned()
         };
         assert_eq!(open("/console/callback").await, "/llm/console/?sign_in_error=stale_attempt");
         let callback = sent_back(&open("/console/sign-in?return=/console/%23/mine").await).await;
         assert_eq!(open(callback.strip_prefix(public).unwrap()).await, "/llm/console/#/mine");
         let own = [CONSOLE, ("origin", "https://apps.my.internal")];
-        assert_eq!(browser.me(door, &[headers, &own].concat()).await.status, 200);
+        assert_eq!(browser.me(gateway, &[headers, &own].concat()).await.status, 200);
     }
     for foreign in ["//other.internal", "/\\other.internal", "https://other.internal", "/a/../b", "/a?b"] {
-        let answer = door.get("/console/callback", &[("x-forwarded-prefix", foreign)]).await;
+        let answer = gateway.get("/console/callback", &[("x-forwarded-prefix", foreign)]).await;
         assert_eq!(answer.headers["location"], "/console/?sign_in_error=stale_attempt", "{foreign}");
     }
 }
 
 #[tokio::test]
 async fn a_session_counts_behind_a_proxy_that_signs_people_in_and_changes_the_host() {
-    let Company { world, door, provider } = &Company::new().await;
+    let Company { world, gateway, provider } = &Company::new().await;
     world.set_key("kim", "hf_kim", Holder::Operator).await;
     let proxy = |token| {
         [
@@ -169,19 +173,19 @@ async fn a_session_counts_behind_a_proxy_that_signs_people_in_and_changes_the_ho
     };
     let trusted = format!("Bearer {}", provider.token(json!({"sub": "ada", "tenant": "acme"})));
     let mut browser = Browser::default();
-    assert!(browser.me(door, &proxy(&trusted)).await.text.contains("oidc:ada"));
+    assert!(browser.me(gateway, &proxy(&trusted)).await.text.contains("oidc:ada"));
     let foreign = proxy("Bearer of.the.proxy");
-    assert_eq!(browser.me(door, &foreign).await.status, 401);
+    assert_eq!(browser.me(gateway, &foreign).await.status, 401);
     assert_eq!(
-        browser.send(door, "POST", "/console/session", &foreign, json!({"key": "hf_kim"})).await.status,
+        browser.send(gateway, "POST", "/console/session", &foreign, json!({"key": "hf_kim"})).await.status,
         204
     );
-    assert_eq!(browser.me(door, &foreign).await.document()["name"], "kim");
+    assert_eq!(browser.me(gateway, &foreign).await.document()["name"], "kim");
 }
 
 #[tokio::test]
 async fn a_sign_in_returns_only_to_the_console() {
-    let Company { door, provider, .. } = &Company::new().await;
+    let Company { gateway, provider, .. } = &Company::new().await;
     provider.orders(|orders| orders.signs_in = json!({"sub": "ada", "tenant": "acme"}));
     let long = format!("/console/{}", "x".repeat(3_000));
     for foreign in [
@@ -193,17 +197,17 @@ async fn a_sign_in_returns_only_to_the_console() {
         "",
         &long,
     ] {
-        assert_eq!(Browser::default().sign_in(door, &format!("?return={foreign}")).await, "/console/");
+        assert_eq!(Browser::default().sign_in(gateway, &format!("?return={foreign}")).await, "/console/");
     }
     assert_eq!(
-        Browser::default().sign_in(door, "?return=/console/%5C%0D%0Ax:y").await,
+        Browser::default().sign_in(gateway, "?return=/console/%5C%0D%0Ax:y").await,
         "/console/%5C%0D%0Ax:y"
     );
 }
 
 #[tokio::test]
 async fn a_failed_sign_in_says_why_and_gives_no_session() {
-    let Company { world, door, provider } = &Company::new().await;
+    let Company { world, gateway, provider } = &Company::new().await;
     let failed = |browser: &Browser, back: String, code: &str| {
         assert_eq!(back, format!("/console/?sign_in_error={code}"));
         assert!(browser.0.keys().all(|name| !name.contains("session")));
@@ -218,28 +222,28 @@ async fn a_failed_sign_in_says_why_and_gives_no_session() {
     ] {
         provider.orders(|orders| (orders.signs_in, orders.client_secret) = (claims, secret));
         let mut browser = Browser::default();
-        let back = browser.sign_in(door, "").await;
+        let back = browser.sign_in(gateway, "").await;
         failed(&browser, back, code);
     }
 
     // Somebody sends another browser to the callback of their own sign-in.
     provider.orders(|orders| orders.signs_in = ada);
-    let (foreign, mut browser) = (Browser::default().begin(door, "").await, Browser::default());
-    let back = browser.open(door, &foreign).await;
+    let (foreign, mut browser) = (Browser::default().begin(gateway, "").await, Browser::default());
+    let back = browser.open(gateway, &foreign).await;
     failed(&browser, back, "stale_attempt");
-    let own = browser.begin(door, "").await;
-    let back = browser.open(door, &foreign).await;
+    let own = browser.begin(gateway, "").await;
+    let back = browser.open(gateway, &foreign).await;
     failed(&browser, back, "stale_attempt");
     // A stolen code lacks its verifier.
     let stolen = format!("{}&{}", foreign.split_once('&').unwrap().0, own.split_once('&').unwrap().1);
-    let back = browser.open(door, &stolen).await;
+    let back = browser.open(gateway, &stolen).await;
     failed(&browser, back, "provider_refused");
 
     provider.orders(|orders| orders.is_down = true);
-    let new = world.door("two", |config| trust(config, provider)).await;
+    let new = world.gateway("two", |config| trust(config, provider)).await;
     let back = browser.open(&new, "/console/sign-in").await;
     failed(&browser, back, "provider_unreachable");
-    let back = browser.open(&world.door("three", |_| ()).await, "/console/sign-in").await;
+    let back = browser.open(&world.gateway("three", |_| ()).await, "/console/sign-in").await;
     failed(&browser, back, "not_configured");
 }
 
@@ -267,8 +271,8 @@ async fn the_secret_of_the_console_comes_from_the_environment() {
 #[tokio::test]
 async fn another_site_can_neither_use_a_session_nor_begin_or_end_one() {
     let Company { world, provider, .. } = &Company::new().await;
-    let door = &world
-        .door("two", |config| {
+    let gateway = &world
+        .gateway("two", |config| {
             trust(config, provider);
             config.cors_origins = vec!["*".into()];
         })
@@ -278,35 +282,35 @@ async fn another_site_can_neither_use_a_session_nor_begin_or_end_one() {
     for (body, status) in
         [(json!({"key": "hf_wrong"}), 401), (json!("hf_kim"), 400), (json!({"key": "k".repeat(30_000)}), 400)]
     {
-        let answer = browser.send(door, "POST", "/console/session", &[CONSOLE], body).await;
+        let answer = browser.send(gateway, "POST", "/console/session", &[CONSOLE], body).await;
         assert!(
             answer.status == status && !answer.text.contains("hf_kim") && browser.0.is_empty(),
             "{}",
             answer.text
         );
     }
-    assert_eq!(browser.send(door, "POST", "/console/session", &[CONSOLE], key.clone()).await.status, 204);
-    let own = format!("http://{}", door.address);
+    assert_eq!(browser.send(gateway, "POST", "/console/session", &[CONSOLE], key.clone()).await.status, 204);
+    let own = format!("http://{}", gateway.address);
     assert_eq!(
-        browser.me(door, &[CONSOLE, ("origin", &own), ("sec-fetch-site", "same-origin")]).await.status,
+        browser.me(gateway, &[CONSOLE, ("origin", &own), ("sec-fetch-site", "same-origin")]).await.status,
         200
     );
-    assert_eq!(browser.me(door, &[]).await.status, 401);
+    assert_eq!(browser.me(gateway, &[]).await.status, 401);
 
-    let dev = world.door("dev", |_| ()).await;
+    let dev = world.gateway("dev", |_| ()).await;
     for foreign in [
         ("origin", "https://other.internal"),
         ("origin", "null"),
         ("sec-fetch-site", "cross-site"),
         ("sec-fetch-site", "same-site"),
     ] {
-        for (door, method, path) in [
-            (door, "GET", "/api/me"),
+        for (gateway, method, path) in [
+            (gateway, "GET", "/api/me"),
             (&dev, "GET", "/api/me"),
-            (door, "POST", "/console/session"),
-            (door, "POST", "/console/sign-out"),
+            (gateway, "POST", "/console/session"),
+            (gateway, "POST", "/console/sign-out"),
         ] {
-            let answer = browser.send(door, method, path, &[CONSOLE, foreign], key.clone()).await;
+            let answer = browser.send(gateway, method, path, &[CONSOLE, foreign], key.clone()).await;
             assert!(
                 answer.status == 403 && answer.text.contains("cross_site"),
                 "{path} {foreign:?}: {}",
@@ -318,12 +322,12 @@ async fn another_site_can_neither_use_a_session_nor_begin_or_end_one() {
             );
         }
     }
-    assert_eq!(browser.send(door, "POST", "/console/sign-out", &[], Value::Null).await.status, 403);
+    assert_eq!(browser.send(gateway, "POST", "/console/sign-out", &[], Value::Null).await.status, 403);
 
     // Behind TLS, a cookie that a neighbouring host could have set does not count.
     let tls = [CONSOLE, ("x-forwarded-proto", "https")];
-    assert_eq!(browser.me(door, &tls).await.status, 401);
-    browser.send(door, "POST", "/console/session", &tls, key).await;
-    assert_eq!(browser.me(door, &tls).await.status, 200);
-    assert_eq!(ask(door, "hf_kim").await.status, 403);
+    assert_eq!(browser.me(gateway, &tls).await.status, 401);
+    browser.send(gateway, "POST", "/console/session", &tls, key).await;
+    assert_eq!(browser.me(gateway, &tls).await.status, 200);
+    assert_eq!(ask(gateway, "hf_kim").await.status, 403);
 }

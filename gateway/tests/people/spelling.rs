@@ -23,8 +23,8 @@ impl Company {
             node.oidc.user_claim = "upn".into();
         });
         let world = World::with(cluster, &plan("", LIMITS)).await;
-        let door = world.door("one", |config| spell(config, &provider, is_lower)).await;
-        Company { world, door, provider }
+        let gateway = world.gateway("one", |config| spell(config, &provider, is_lower)).await;
+        Company { world, gateway, provider }
     }
 
     fn eve(&self, name: &str) -> String {
@@ -51,7 +51,7 @@ fn freeze(user: &str) -> Value {
 #[tokio::test]
 async fn every_spelling_has_the_same_budget_and_the_same_freeze() {
     let company = Company::with_spelling(true).await;
-    let Company { world, door, .. } = &company;
+    let Company { world, gateway, .. } = &company;
     let mut front = company.key("acme", "", "front");
     front.options = KeyOptions { names_users: true, ..KeyOptions::default() };
     world.ledger.set_key(&front).await.unwrap();
@@ -62,12 +62,12 @@ async fn every_spelling_has_the_same_budget_and_the_same_freeze() {
         (own.document()["secret"].as_str().unwrap().to_owned(), company.eve("EVE.poe@example.test"));
     let by_front = async || {
         let headers = [("authorization", "Bearer hf_front"), ("x-holdfast-user", EVE)];
-        door.post("/v1/chat/completions", &headers, &chat(json!({}))).await
+        gateway.post("/v1/chat/completions", &headers, &chat(json!({}))).await
     };
     let direct = async || world.ledger.reserve(Request::new("acme", "chat").user(EVE).tokens(1)).await;
 
     assert_eq!(company.by_lead("POST /freezes", freeze(EVE)).await["changed"], true);
-    for answer in [ask(door, &token).await, ask(door, &own).await, by_front().await] {
+    for answer in [ask(gateway, &token).await, ask(gateway, &own).await, by_front().await] {
         assert!(answer.text.contains("frozen"), "{}", answer.text);
     }
     assert!(direct().await.unwrap_err().to_string().contains("frozen"));
@@ -76,7 +76,7 @@ async fn every_spelling_has_the_same_budget_and_the_same_freeze() {
     let subject = json!({"limit": "person", "tenant": "acme", "user": EVE});
     company.by_lead("PUT /amounts", json!({"subject": subject, "amount": 2})).await;
     company.by_lead("POST /adjustments", json!({"subject": subject, "grant": 2, "reason": "a test"})).await;
-    for answer in [ask(door, &token).await, ask(door, &own).await, by_front().await] {
+    for answer in [ask(gateway, &token).await, ask(gateway, &own).await, by_front().await] {
         assert_eq!(answer.status, 200, "{}", answer.text);
     }
     let _held = direct().await.unwrap();
@@ -93,7 +93,7 @@ async fn every_spelling_has_the_same_budget_and_the_same_freeze() {
     eventually("her requests are booked", has_rows).await;
     let asked = json!({"tenant": "acme", "user": EVE, "route": "chat"});
     assert_eq!(company.call(&token, "POST /explain", asked).await.document()["admitted"], false);
-    let quota = door
+    let quota = gateway
         .get(&format!("/api/quota/acme?user={EVE}"), &[("authorization", &format!("Bearer {own}"))])
         .await;
     assert_eq!(quota.status, 200, "{}", quota.text);
@@ -108,7 +108,7 @@ async fn what_has_capitals_from_before_the_setting_can_be_removed() {
     company.by_lead("PUT /amounts", json!({"subject": subject, "amount": 9})).await;
     company.by_lead("POST /freezes", freeze(EVE)).await;
     assert_eq!(
-        ask(&company.door, &company.eve(LOWER)).await.status,
+        ask(&company.gateway, &company.eve(LOWER)).await.status,
         200,
         "without the setting, this is another user"
     );
@@ -117,7 +117,7 @@ async fn what_has_capitals_from_before_the_setting_can_be_removed() {
     company.world.cluster.configs[0].access.lower_case_users = true;
     company.world.cluster.start(0);
     eventually("the node answers", async || company.world.ledger.plans().await.ok()).await;
-    company.door = company.world.door("two", |config| spell(config, &company.provider, true)).await;
+    company.gateway = company.world.gateway("two", |config| spell(config, &company.provider, true)).await;
 
     assert_eq!(company.by_lead("POST /freezes/lift", freeze(EVE)).await["changed"], true);
     let removal = format!("DELETE /amounts?limit=person&tenant=acme&user={EVE}");
@@ -127,7 +127,7 @@ async fn what_has_capitals_from_before_the_setting_can_be_removed() {
         []
     );
     company.by_lead("POST /freezes", freeze(EVE)).await;
-    assert!(ask(&company.door, "hf_old").await.text.contains("frozen"), "the old key is hers too");
+    assert!(ask(&company.gateway, "hf_old").await.text.contains("frozen"), "the old key is hers too");
     assert_eq!(
         company.call(&company.eve(EVE), "DELETE /keys/old", Value::Null).await.document()["changed"],
         true

@@ -12,13 +12,18 @@ use super::{Company, LIMITS, ask, trust};
 use crate::api::reservations::new_id;
 use crate::client::{chat, read};
 use crate::cluster::eventually;
-use crate::world::{Door, plan};
+use crate::world::{RunningGateway, plan};
 
 /// What a credential can do, by one letter for each way in.
 ///
 /// `f`: a forwarded request. `h` and `u`: a reservation and a report by the HTTP API. `a`: a change by the admin API. `g` and `r`: a
 /// reservation and a report at the node's gRPC port. `q`: a read there.
-async fn ways_in(company: &Company, door: &Door, secret: &str, (tenant, user): (&str, &str)) -> String {
+async fn ways_in(
+    company: &Company,
+    gateway: &RunningGateway,
+    secret: &str,
+    (tenant, user): (&str, &str),
+) -> String {
     let (world, bearer) = (&company.world, format!("Bearer {secret}"));
     let cookie = format!("holdfast_session0={secret}");
     let headers = if secret.starts_with("hfs_") {
@@ -27,7 +32,7 @@ async fn ways_in(company: &Company, door: &Door, secret: &str, (tenant, user): (
         [("authorization", bearer.as_str()), CONSOLE]
     };
     let http = async |method: &str, path: &str, body: Value| {
-        read(door.send(method, path, &headers, body.to_string()).await).await.status.is_success()
+        read(gateway.send(method, path, &headers, body.to_string()).await).await.status.is_success()
     };
     let node = world.ledger.on_behalf(secret).unwrap();
     let report = holdfast_proto::ledger::command::Request {
@@ -52,12 +57,13 @@ async fn ways_in(company: &Company, door: &Door, secret: &str, (tenant, user): (
     let mut port = v1::ledger_client::LedgerClient::new(world.cluster.channel(0));
     let (id, name) = (|| new_id(world).to_string(), format!("k{}", rand::random::<u32>()));
     let made =
-        read(door.send("POST", "/api/admin/keys", &headers, json!({"name": name}).to_string()).await).await;
+        read(gateway.send("POST", "/api/admin/keys", &headers, json!({"name": name}).to_string()).await)
+            .await;
     if let Some(id) = made.document()["id"].as_str() {
         company.by_role("operator", &format!("DELETE /keys/{id}")).await;
     }
     let ways = [
-        ('f', ask(door, secret).await.status == 200),
+        ('f', ask(gateway, secret).await.status == 200),
         (
             'h',
             http(
@@ -119,7 +125,7 @@ async fn what_is_stopped_stays_stopped_on_a_later_route_and_after_a_restart() {
         // The gateway remembers them from now on. The last team is not joined yet.
         for ((secret, tenant), open) in all[..5].iter().zip(ALL) {
             assert_eq!(
-                ways_in(&company, &company.door, secret, (tenant, user)).await,
+                ways_in(&company, &company.gateway, secret, (tenant, user)).await,
                 open,
                 "{user} in {tenant}"
             );
@@ -143,7 +149,7 @@ async fn what_is_stopped_stays_stopped_on_a_later_route_and_after_a_restart() {
             assert!(answer.status.is_success(), "{act}: {}", answer.text);
         }
         if user == "sign-out" {
-            browser.send(&company.door, "POST", "/console/sign-out", &[CONSOLE], Value::Null).await;
+            browser.send(&company.gateway, "POST", "/console/sign-out", &[CONSOLE], Value::Null).await;
         }
         credentials.extend(
             all.into_iter().zip(wanted).map(|((secret, tenant), wanted)| (secret, tenant, user, wanted)),
@@ -155,7 +161,7 @@ async fn what_is_stopped_stays_stopped_on_a_later_route_and_after_a_restart() {
         if is_restarted {
             company.world.cluster.stop(0);
             company.world.cluster.start(0);
-            company.door = company.world.door("two", |config| trust(config, &company.provider)).await;
+            company.gateway = company.world.gateway("two", |config| trust(config, &company.provider)).await;
         }
         // A front proxy names the person in the earlier team, and in one that nobody has seen.
         for (user, _) in stops {
@@ -163,7 +169,7 @@ async fn what_is_stopped_stays_stopped_on_a_later_route_and_after_a_restart() {
                 let ask = async |tenant| {
                     let headers = [FRONT, ("x-tenant", tenant), ("x-user", user)];
                     company
-                        .door
+                        .gateway
                         .post("/v1/chat/completions", &headers, &chat(json!({})))
                         .await
                         .status
@@ -183,7 +189,7 @@ async fn what_is_stopped_stays_stopped_on_a_later_route_and_after_a_restart() {
         for (at, (secret, tenant, user, wanted)) in credentials.iter().enumerate() {
             let what = format!("after {user}, credential {} has the ways {wanted:?}", at % ALL.len());
             eventually(&what, async || {
-                (ways_in(&company, &company.door, secret, (tenant, user)).await == *wanted).then_some(())
+                (ways_in(&company, &company.gateway, secret, (tenant, user)).await == *wanted).then_some(())
             })
             .await;
         }
@@ -202,14 +208,14 @@ async fn the_keys_of_a_removed_name_come_back_for_one_tenant_or_for_all() {
         json!([])
     );
     add_route(&company).await;
-    until(&company.door, "hf_shop", 401, "has removed").await;
+    until(&company.gateway, "hf_shop", 401, "has removed").await;
     let operator = company.provider.token(json!({"sub": "op", "role": "operator"}));
     let lift = json!({"tenant": "shop", "user": "ada", "route": "all", "reason": "another Ada"});
     assert_eq!(company.call(&operator, "POST /freezes/lift", lift).await.status, 200);
-    until(&company.door, "hf_shop", 200, "").await;
-    until(&company.door, "hf_acme", 401, "has removed").await;
+    until(&company.gateway, "hf_shop", 200, "").await;
+    until(&company.gateway, "hf_acme", 401, "has removed").await;
     company.by_role("operator", "POST /people/ada/unfreeze").await;
-    until(&company.door, "hf_acme", 200, "").await;
+    until(&company.gateway, "hf_acme", 200, "").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -239,7 +245,7 @@ async fn the_reason_for_a_frozen_key_is_for_its_holder_and_the_leads_of_its_team
     ] {
         let quota: v1::GetQuotaResponse =
             company.world.ledger.on_behalf(&secret).unwrap().quota("acme", user).await.unwrap();
-        let me = company.door.get("/api/me", &[("authorization", &format!("Bearer {secret}"))]).await;
+        let me = company.gateway.get("/api/me", &[("authorization", &format!("Bearer {secret}"))]).await;
         assert_eq!(
             [format!("{quota:?}").contains("LEAKED"), me.text.contains("LEAKED")],
             [sees; 2],

@@ -17,7 +17,7 @@ fn ada(more: Value) -> Value {
 #[tokio::test]
 async fn a_bad_token_is_refused_by_gateway_and_node_and_changes_nothing() {
     let company = Company::new().await;
-    let Company { world, door, provider } = &company;
+    let Company { world, gateway, provider } = &company;
     let (good, stranger) = (provider.token(ada(json!({}))), Provider::start().await);
     let [header, claims, signature] = good.split('.').collect::<Vec<_>>()[..] else { panic!("{good}") };
     let with_header = |header: Value, signature: &str| format!("{}.{claims}.{signature}", part(&header));
@@ -51,7 +51,7 @@ async fn a_bad_token_is_refused_by_gateway_and_node_and_changes_nothing() {
         ("eyJ.x.y".to_owned(), "not a signed JWT"),
     ];
     for (token, words) in &bad {
-        let answer = ask(door, token).await;
+        let answer = ask(gateway, token).await;
         assert!(
             answer.status == 401 && answer.text.contains(words),
             "{words}: {} {}",
@@ -67,7 +67,7 @@ async fn a_bad_token_is_refused_by_gateway_and_node_and_changes_nothing() {
     assert!(world.ledger.credentials().await.unwrap().credentials.is_empty());
     assert_eq!(world.used("acme", "team").await, 0);
 
-    assert_eq!(ask(door, &provider.token(ada(json!({"aud": ["payroll", "holdfast"]})))).await.status, 200);
+    assert_eq!(ask(gateway, &provider.token(ada(json!({"aud": ["payroll", "holdfast"]})))).await.status, 200);
     assert_eq!(world.used("acme", "team").await, 1);
     assert_eq!(world.line("acme", Some("ada"), "person").await.used, 1);
 }
@@ -79,12 +79,12 @@ async fn a_token_that_was_verified_before_still_ends() {
     let token = eventually("a short token has counted", async || {
         let token = company.provider.token(ada(json!({"exp": company.world.ledger.ledger_ms() / 1_000 + 3})));
         let answer =
-            company.door.get("/api/quota/acme", &[("authorization", &format!("Bearer {token}"))]).await;
+            company.gateway.get("/api/quota/acme", &[("authorization", &format!("Bearer {token}"))]).await;
         (answer.status == 200).then_some(token)
     })
     .await;
     eventually("it has ended", async || {
-        ask(&company.door, &token).await.text.contains("has expired").then_some(())
+        ask(&company.gateway, &token).await.text.contains("has expired").then_some(())
     })
     .await;
 }
@@ -92,24 +92,24 @@ async fn a_token_that_was_verified_before_still_ends() {
 #[tokio::test]
 async fn a_new_key_counts_at_once_a_withdrawn_one_no_longer_and_unknown_ones_cause_few_reads() {
     let company = Company::new().await;
-    let Company { world, door, provider } = &company;
+    let Company { world, gateway, provider } = &company;
     let at_node =
         async |token: &str| world.ledger.with_token(token).unwrap().quota("acme", Some("ada")).await;
     let old = provider.token(ada(json!({})));
-    assert_eq!(ask(door, &old).await.status, 200);
+    assert_eq!(ask(gateway, &old).await.status, 200);
     at_node(&old).await.unwrap();
 
     provider.rotate();
     provider.withdraw();
     let new = provider.token(ada(json!({})));
-    assert_eq!(ask(door, &new).await.status, 200);
+    assert_eq!(ask(gateway, &new).await.status, 200);
     at_node(&new).await.unwrap();
-    assert_eq!(ask(door, &old).await.status, 401);
+    assert_eq!(ask(gateway, &old).await.status, 401);
     assert_refused(at_node(&old).await, ErrorReason::Unauthenticated, "does not have");
 
     let (reads, began) = (provider.orders(|orders| orders.key_reads), std::time::Instant::now());
     for _ in 0..50 {
-        assert_eq!(ask(door, &old).await.status, 401);
+        assert_eq!(ask(gateway, &old).await.status, 401);
     }
     let most = began.elapsed().as_secs() / holdfast_oidc::limits::KEYS_PAUSE.as_secs() + 1;
     assert!(provider.orders(|orders| orders.key_reads) - reads <= most as usize);
@@ -117,21 +117,21 @@ async fn a_new_key_counts_at_once_a_withdrawn_one_no_longer_and_unknown_ones_cau
 
 #[tokio::test]
 async fn a_provider_that_is_down_locks_nobody_out_also_after_a_restart() {
-    let Company { mut world, door, provider } = Company::new().await;
+    let Company { mut world, gateway, provider } = Company::new().await;
     let token = |user: &str| provider.token(json!({"sub": user, "tenant": "acme"}));
-    assert_eq!(ask(&door, &token("ada")).await.status, 200);
+    assert_eq!(ask(&gateway, &token("ada")).await.status, 200);
     world.ledger.with_token(&token("ada")).unwrap().quota("acme", None).await.unwrap();
 
     provider.orders(|orders| orders.is_down = true);
-    door.stop().await;
+    gateway.stop().await;
     world.cluster.stop(0);
     world.cluster.start(0);
-    let door = world.door("one", |config| trust(config, &provider)).await;
-    assert_eq!(ask(&door, &token("bob")).await.status, 200);
+    let gateway = world.gateway("one", |config| trust(config, &provider)).await;
+    assert_eq!(ask(&gateway, &token("bob")).await.status, 200);
     world.ledger.with_token(&token("bob")).unwrap().quota("acme", None).await.unwrap();
 
     // A gateway that has never seen the keys says so, and gets them by itself.
-    let new = world.door("two", |config| trust(config, &provider)).await;
+    let new = world.gateway("two", |config| trust(config, &provider)).await;
     let answer = ask(&new, &token("bob")).await;
     assert!(answer.status == 503 && answer.text.contains("identity_provider_unavailable"), "{}", answer.text);
     provider.orders(|orders| orders.is_down = false);
@@ -146,30 +146,30 @@ async fn a_file_of_keys_is_followed_without_the_provider() {
     let file = folder.path().join("keys.json");
     std::fs::write(&file, provider.jwks().to_string()).unwrap();
     provider.orders(|orders| orders.is_down = true);
-    let door = world
-        .door("two", |config| {
+    let gateway = world
+        .gateway("two", |config| {
             trust(config, provider);
             config.oidc.keys_file.clone_from(&file);
         })
         .await;
-    assert_eq!(ask(&door, &provider.token(ada(json!({})))).await.status, 200);
+    assert_eq!(ask(&gateway, &provider.token(ada(json!({})))).await.status, 200);
     provider.rotate();
     std::fs::write(&file, provider.jwks().to_string()).unwrap();
     let new = provider.token(ada(json!({})));
-    eventually("the new key counts", async || (ask(&door, &new).await.status == 200).then_some(())).await;
+    eventually("the new key counts", async || (ask(&gateway, &new).await.status == 200).then_some(())).await;
 }
 
 #[tokio::test]
 async fn what_a_gateway_believes_gains_nothing_at_the_node() {
     let company = Company::new().await;
     let (world, stranger) = (&company.world, Provider::start().await);
-    let door = world.door("misled", |config| trust(config, &stranger)).await;
-    let set = async |door: &crate::world::Door, secret: &str| {
+    let gateway = world.gateway("misled", |config| trust(config, &stranger)).await;
+    let set = async |gateway: &crate::world::RunningGateway, secret: &str| {
         let body = json!({"tenantId": "acme", "limitId": "team", "limit": 5});
-        door.post("/admin/quota/set", &[("authorization", &format!("Bearer {secret}"))], &body).await
+        gateway.post("/admin/quota/set", &[("authorization", &format!("Bearer {secret}"))], &body).await
     };
     let kim = json!({"sub": "kim", "role": "operator"});
-    let answer = set(&door, &stranger.token(kim.clone())).await;
+    let answer = set(&gateway, &stranger.token(kim.clone())).await;
     assert!(answer.text.contains("another identity provider"), "{}", answer.text);
 
     world.set_key("edge", "hf_edge", Holder::Gateway).await;
@@ -185,6 +185,6 @@ async fn what_a_gateway_believes_gains_nothing_at_the_node() {
     assert!(reserved.unwrap_err().to_string().contains("on behalf"));
     assert_eq!(world.line("acme", None, "team").await.limit, Some(100));
 
-    let answer = set(&company.door, &company.provider.token(kim)).await;
+    let answer = set(&company.gateway, &company.provider.token(kim)).await;
     assert_eq!(world.line("acme", None, "team").await.limit, Some(5), "{}", answer.text);
 }

@@ -8,7 +8,7 @@ use holdfast_gateway::Upstream;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 const LIMITS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 100_000, every: day } }\n";
 const LOW: &str = "Your credit balance is too low to access the API. Please go to Plans & Billing.";
@@ -49,9 +49,9 @@ fn completion(tokens: u64) -> (u16, String) {
     (200, json!({"choices": [], "usage": usage}).to_string())
 }
 
-async fn door(world: &World, name: &str, upstreams: &[&Upstream]) -> Door {
+async fn gateway(world: &World, name: &str, upstreams: &[&Upstream]) -> RunningGateway {
     let upstreams = upstreams.iter().copied().cloned().collect();
-    world.door(name, |config| (config.upstream, config.upstreams) = (Upstream::default(), upstreams)).await
+    world.gateway(name, |config| (config.upstream, config.upstreams) = (Upstream::default(), upstreams)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,7 +60,7 @@ async fn an_error_of_the_account_goes_to_the_next_upstream() {
     let ((broke, at_broke), (good, _)) =
         (provider("broke", as_ordered).await, provider("good", |_| completion(4)).await);
     let (both, alone) =
-        (door(&world, "both", &[&broke, &good]).await, door(&world, "alone", &[&broke]).await);
+        (gateway(&world, "both", &[&broke, &good]).await, gateway(&world, "alone", &[&broke]).await);
     let low = json!({"error": {"type": "invalid_request_error", "message": LOW}});
     let role = json!({"choices": [{"delta": {"role": "assistant", "content": ""}}]});
     let spent = json!({"type": "error", "code": "insufficient_quota", "message": "Billing"});
@@ -105,13 +105,13 @@ async fn a_caller_cannot_close_an_upstream_for_others() {
     };
     let ((first, at_first), (second, at_second)) =
         (provider("first", echo).await, provider("second", echo).await);
-    let door = door(&world, "a", &[&first, &second]).await;
+    let gateway = gateway(&world, "a", &[&first, &second]).await;
     for (field, status) in [("first", 400), ("later", 400), ("forbidden", 403)] {
         for _ in 0..6 {
-            assert_eq!(door.chat("evil", json!({"max_tokens": 9, field: LOW})).await.status, status);
+            assert_eq!(gateway.chat("evil", json!({"max_tokens": 9, field: LOW})).await.status, status);
         }
     }
-    assert_eq!(door.chat("acme", json!({"max_tokens": 9})).await.status, 200);
+    assert_eq!(gateway.chat("acme", json!({"max_tokens": 9})).await.status, 200);
     assert_eq!((at_first.lock().len(), at_second.lock().len()), (19, 6));
 }
 
@@ -128,9 +128,9 @@ async fn a_server_that_ignores_the_newer_limit_overruns_once() {
         most => completion(most.unwrap_or(10_000)),
     })
     .await;
-    let door = door(&world, "a", &[&older]).await;
+    let gateway = gateway(&world, "a", &[&older]).await;
     let used = async |tenant: &str, more: Value| {
-        assert_eq!(door.chat(tenant, more).await.status, 200);
+        assert_eq!(gateway.chat(tenant, more).await.status, 200);
         world.used(tenant, "tokens").await
     };
     assert_eq!(used("first", json!({"max_completion_tokens": 485})).await, 10_001);
@@ -152,9 +152,9 @@ async fn a_grant_is_kept_after_the_first_overrun() {
         config.upstream = older;
         config.paths.iter_mut().for_each(|rule| rule.min_tokens = 100);
     };
-    let door = world.door("a", lenient).await;
+    let gateway = world.gateway("a", lenient).await;
     for tenant in ["first", "second"] {
-        assert_eq!(door.chat(tenant, json!({})).await.status, 200);
+        assert_eq!(gateway.chat(tenant, json!({})).await.status, 200);
     }
     let line = world.line("second", None, "tokens").await;
     assert!(line.used <= 500 && line.debt == 0, "{line:?}");

@@ -9,7 +9,7 @@ use tokio::net::TcpListener;
 use crate::client::{Answer, read};
 use crate::cluster::eventually;
 use crate::media::two_gateways::delete_at_provider;
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 100_000, every: day } }\n";
 
@@ -37,30 +37,31 @@ fn body(tenant: &str, more: Value, orders: Value) -> Value {
 }
 
 /// Begins a response. Returns its path.
-async fn begin(door: &Door, tenant: &str, orders: Value) -> String {
-    let answer = door.post("/v1/responses", &[("x-tenant", tenant)], &body(tenant, json!({}), orders)).await;
+async fn begin(gateway: &RunningGateway, tenant: &str, orders: Value) -> String {
+    let answer =
+        gateway.post("/v1/responses", &[("x-tenant", tenant)], &body(tenant, json!({}), orders)).await;
     assert_eq!(answer.status, 200, "{}", answer.text);
     let response = answer.document();
     assert_eq!(response["status"], "queued");
     format!("/v1/responses/{}", response["id"].as_str().unwrap())
 }
 
-async fn send(door: &Door, method: &str, path: &str, tenant: &str) -> Answer {
-    read(door.send(method, path, &[("x-tenant", tenant)], String::new()).await).await
+async fn send(gateway: &RunningGateway, method: &str, path: &str, tenant: &str) -> Answer {
+    read(gateway.send(method, path, &[("x-tenant", tenant)], String::new()).await).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_gateway_asks_until_a_response_has_ended() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", asks).await;
-    begin(&door, "acme", json!({"stand_in_tokens_per_s": 200})).await;
+    let gateway = world.gateway("a", asks).await;
+    begin(&gateway, "acme", json!({"stand_in_tokens_per_s": 200})).await;
     assert_eq!(world.used("acme", "tokens").await, USED);
 
     // The caller hangs up before it has the id.
     let slow = body("beta", json!({}), json!({"stand_in_delay_ms": 300}));
     let arrived = eventually("the provider has it", async || (world.seen.count() == 2).then_some(()));
     tokio::select! {
-        _ = door.post("/v1/responses", &[("x-tenant", "beta")], &slow) => {}
+        _ = gateway.post("/v1/responses", &[("x-tenant", "beta")], &slow) => {}
         () = arrived => {}
     }
     assert_eq!(world.used("beta", "tokens").await, USED);
@@ -69,12 +70,12 @@ async fn the_gateway_asks_until_a_response_has_ended() {
     // It is slow, so that a busy gateway has sent the head by then.
     let orders = json!({"stand_in_cut_after": 6, "stand_in_tokens_per_s": 10});
     let streamed = body("gamma", json!({"stream": true}), orders);
-    let cut = door.post("/v1/responses", &[("x-tenant", "gamma")], &streamed).await;
+    let cut = gateway.post("/v1/responses", &[("x-tenant", "gamma")], &streamed).await;
     assert!(!cut.is_whole && cut.text.contains("response.created"), "{}", cut.text);
     assert_eq!(world.used("gamma", "tokens").await, USED);
 
     eventually("nothing is left", async || {
-        let metrics = door.get("/metrics", &[]).await.text;
+        let metrics = gateway.get("/metrics", &[]).await.text;
         let is_none = |metric: &str| metrics.contains(&format!("\nholdfast_gateway_{metric} 0\n"));
         (is_none("background_responses") && is_none("journal_operations")).then_some(())
     })
@@ -87,7 +88,7 @@ async fn a_stream_that_never_names_its_response_costs_what_was_held() {
     let world = World::new(&plan("", TOKENS)).await;
     let provider = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", provider.local_addr().unwrap());
-    let door = world.door("a", |config| config.upstream.url = url).await;
+    let gateway = world.gateway("a", |config| config.upstream.url = url).await;
     let breaks_off = async {
         let (mut connection, _) = provider.accept().await.unwrap();
         connection.read_u8().await.unwrap();
@@ -98,7 +99,7 @@ async fn a_stream_that_never_names_its_response_costs_what_was_held() {
     };
     let streamed = body("acme", json!({"stream": true}), json!({}));
     let (cut, _connection) =
-        tokio::join!(door.post("/v1/responses", &[("x-tenant", "acme")], &streamed), breaks_off);
+        tokio::join!(gateway.post("/v1/responses", &[("x-tenant", "acme")], &streamed), breaks_off);
     assert!(!cut.is_whole, "{}", cut.text);
     assert!(world.used("acme", "tokens").await > 3_000);
 }
@@ -106,21 +107,21 @@ async fn a_stream_that_never_names_its_response_costs_what_was_held() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_response_that_a_caller_reads_or_cancels_is_settled_at_once() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", never_asks).await;
-    let (ended, running) = (begin(&door, "acme", json!({})).await, json!({"stand_in_tokens_per_s": 1}));
+    let gateway = world.gateway("a", never_asks).await;
+    let (ended, running) = (begin(&gateway, "acme", json!({})).await, json!({"stand_in_tokens_per_s": 1}));
     assert!(world.line("acme", None, "tokens").await.held > 3_000, "it stays open");
-    assert_eq!(send(&door, "GET", &ended, "beta").await.status, 404, "another tenant's");
-    let response = send(&door, "GET", &ended, "acme").await;
+    assert_eq!(send(&gateway, "GET", &ended, "beta").await.status, 404, "another tenant's");
+    let response = send(&gateway, "GET", &ended, "acme").await;
     assert_eq!(response.document()["usage"]["total_tokens"], USED, "{}", response.text);
     assert_eq!(world.used("acme", "tokens").await, USED);
     // Asking again costs no tokens.
-    assert_eq!(send(&door, "GET", &ended, "acme").await.status, 200);
+    assert_eq!(send(&gateway, "GET", &ended, "acme").await.status, 200);
     assert_eq!(world.used("acme", "tokens").await, USED);
 
-    let running = begin(&door, "beta", running).await;
-    assert_eq!(send(&door, "GET", &running, "beta").await.document()["status"], "in_progress");
+    let running = begin(&gateway, "beta", running).await;
+    assert_eq!(send(&gateway, "GET", &running, "beta").await.document()["status"], "in_progress");
     assert!(world.line("beta", None, "tokens").await.held > 3_000, "it stays open");
-    let cancelled = send(&door, "POST", &format!("{running}/cancel"), "beta").await.document();
+    let cancelled = send(&gateway, "POST", &format!("{running}/cancel"), "beta").await.document();
     assert_eq!(cancelled["status"], "cancelled");
     let used = world.used("beta", "tokens").await;
     assert_eq!(cancelled["usage"]["total_tokens"], used, "what it had written by then");
@@ -131,23 +132,23 @@ async fn a_response_that_a_caller_reads_or_cancels_is_settled_at_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_start_asks_for_what_still_runs() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", never_asks).await;
-    begin(&door, "acme", json!({})).await;
-    door.stop().await;
-    let door = world.door("a", never_asks).await;
+    let gateway = world.gateway("a", never_asks).await;
+    begin(&gateway, "acme", json!({})).await;
+    gateway.stop().await;
+    let gateway = world.gateway("a", never_asks).await;
     assert!(world.line("acme", None, "tokens").await.held > 3_000, "a stop does not end it");
-    begin(&door, "beta", json!({})).await;
+    begin(&gateway, "beta", json!({})).await;
     // Ends the gateway as a crash would.
-    drop(door);
+    drop(gateway);
     let config = world.config("a", asks);
-    let door =
+    let gateway =
         eventually("the journal is free again", async || world.serve(config.clone(), None).await).await;
     for tenant in ["acme", "beta"] {
         assert_eq!(world.used(tenant, "tokens").await, USED);
     }
 
     // If the provider does not have it any more, the held amounts are all that is known.
-    let deleted = begin(&door, "gamma", json!({"stand_in_tokens_per_s": 1})).await;
+    let deleted = begin(&gateway, "gamma", json!({"stand_in_tokens_per_s": 1})).await;
     delete_at_provider(&world, &deleted).await;
     assert!(world.used("gamma", "tokens").await > 3_000);
     world.audit().await;

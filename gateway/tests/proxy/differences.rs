@@ -16,14 +16,15 @@ const TOKENS: &str =
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_read_as_json_is_sent_as_json() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |config| config.upstream.dialect = holdfast_gateway::Dialect::Both).await;
+    let gateway =
+        world.gateway("a", |config| config.upstream.dialect = holdfast_gateway::Dialect::Both).await;
     let form = "application/x-www-form-urlencoded";
     for (path, kind) in
         [("/v1/chat/completions", form), ("/v1/messages", "text/plain"), ("/v1/messages/count_tokens", form)]
     {
         let (headers, body) =
             ([("x-tenant", "acme"), ("content-type", kind)], chat(json!({"max_tokens": 5})));
-        let answer = read(door.send("POST", path, &headers, body.to_string()).await).await;
+        let answer = read(gateway.send("POST", path, &headers, body.to_string()).await).await;
         assert_eq!(answer.status, 200, "{path}: {}", answer.text);
     }
 }
@@ -31,12 +32,12 @@ async fn what_was_read_as_json_is_sent_as_json() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_limit_of_minus_one_is_no_limit() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     assert_eq!(
-        door.chat("acme", json!({"max_tokens": -1})).await.document()["usage"]["completion_tokens"],
+        gateway.chat("acme", json!({"max_tokens": -1})).await.document()["usage"]["completion_tokens"],
         20
     );
-    assert_eq!(door.chat("acme", json!({"max_tokens": -7})).await.status, 400);
+    assert_eq!(gateway.chat("acme", json!({"max_tokens": -7})).await.status, 400);
 }
 
 /// A server that has one path for chats and one for embeddings, and gives orders about its site. It notes each path with the header of the key.
@@ -84,9 +85,9 @@ async fn the_path_of_an_sdk_is_tried_once_and_no_order_about_the_site_is_passed_
             api_key_env: "HOME".into(),
             ..Default::default()
         };
-        let door = world.door(name, |config| config.upstream = upstream).await;
+        let gateway = world.gateway(name, |config| config.upstream = upstream).await;
         for _ in 0..2 {
-            let answer = door.chat("acme", json!({"max_tokens": 5})).await;
+            let answer = gateway.chat("acme", json!({"max_tokens": 5})).await;
             let has = ["strict-transport-security", "alt-svc", "x-request-id"]
                 .map(|name| answer.headers.contains_key(name));
             assert_eq!((answer.status.as_u16(), has), (200, [false, false, true]), "{}", answer.text);
@@ -101,10 +102,10 @@ async fn the_path_of_an_sdk_is_tried_once_and_no_order_about_the_site_is_passed_
 async fn the_path_of_one_resource_says_nothing_about_another() {
     let (world, (url, _)) = (World::new(&plan("", TOKENS)).await, server("/base/v1/chat/completions").await);
     let upstream = holdfast_gateway::Upstream { url, url_of_sdk: Some(Sdk::OpenAi), ..Default::default() };
-    let door = world.door("a", |config| config.upstream = upstream).await;
+    let gateway = world.gateway("a", |config| config.upstream = upstream).await;
     let vectors = json!({"model": "embedding", "input": "Hello"});
-    door.post("/v1/embeddings", &[("x-tenant", "other")], &vectors).await;
-    assert_eq!(door.chat("acme", json!({"max_tokens": 5})).await.status, 200);
+    gateway.post("/v1/embeddings", &[("x-tenant", "other")], &vectors).await;
+    assert_eq!(gateway.chat("acme", json!({"max_tokens": 5})).await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -119,10 +120,10 @@ async fn an_error_that_repeats_the_request_shows_no_key_and_no_second_limit() {
     };
     tokio::spawn(async move { axum::serve(listener, axum::Router::new().fallback(echo)).await });
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world
-        .door("a", |config| (config.upstream.url, config.upstream.api_key_file) = (url, key.path().into()))
+    let gateway = world
+        .gateway("a", |config| (config.upstream.url, config.upstream.api_key_file) = (url, key.path().into()))
         .await;
-    let text = door.chat("acme", json!({"max_tokens": 1, "n_predict": 100_000})).await.text;
+    let text = gateway.chat("acme", json!({"max_tokens": 1, "n_predict": 100_000})).await.text;
     assert!(
         text.contains("Bearer …") && text.contains("max_tokens") && !text.contains("n_predict"),
         "{text}"

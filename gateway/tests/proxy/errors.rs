@@ -34,23 +34,23 @@ async fn provider(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refusal_says_what_would_fit() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |_| {}).await;
-    let refused = door.chat("acme", json!({})).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    let refused = gateway.chat("acme", json!({})).await;
     assert_eq!(refused.status, 429);
     let message = refused.document()["error"]["message"].as_str().unwrap().to_owned();
     assert!(message.contains("since it names no max_tokens"), "{message}");
     let (_, most) = message.rsplit_once("send max_tokens of at most ").unwrap();
     let most: u64 = most.parse().unwrap();
-    assert_eq!(door.chat("acme", json!({"max_tokens": most + 1})).await.status, 429);
+    assert_eq!(gateway.chat("acme", json!({"max_tokens": most + 1})).await.status, 429);
     let short = json!({"max_tokens": most, "metadata": {"stand_in_tokens": 5}});
-    assert_eq!(door.chat("acme", short).await.status, 200);
+    assert_eq!(gateway.chat("acme", short).await.status, 200);
 
     // A path can accept what is left.
     let lenient = |config: &mut holdfast_gateway::GatewayConfig| {
         config.paths.iter_mut().for_each(|rule| rule.min_tokens = 100);
     };
-    let door = world.door("b", lenient).await;
-    let admitted = door.chat("beta", json!({"metadata": {"stand_in_tokens": 5}})).await;
+    let gateway = world.gateway("b", lenient).await;
+    let admitted = gateway.chat("beta", json!({"metadata": {"stand_in_tokens": 5}})).await;
     assert_eq!(admitted.status, 200, "{}", admitted.text);
     assert_eq!(admitted.headers["x-quota-granted-tokens"], most.to_string().as_str());
 }
@@ -59,23 +59,23 @@ async fn a_refusal_says_what_would_fit() {
 async fn a_bucket_is_described_with_its_burst() {
     let rate = "  rate: { scope: tenant, unit: requests, bucket: { amount: 20, per: 60s, burst: 5 } }\n";
     let world = World::new(&plan("", rate)).await;
-    let door = world.door("a", |_| {}).await;
-    let answer = door.chat("acme", json!({})).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    let answer = gateway.chat("acme", json!({})).await;
     assert_eq!(answer.headers["ratelimit-policy"], "\"rate\";q=5;w=15;qu=\"requests\"");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_path_is_answered_with_the_right_one() {
     let world = World::new(&plan("", REQUESTS)).await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     for path in ["//v1/chat/completions", "/chat/completions", "/v1/chat/completions/"] {
-        let answer = door.post(path, &[("x-tenant", "acme")], &chat(json!({}))).await;
+        let answer = gateway.post(path, &[("x-tenant", "acme")], &chat(json!({}))).await;
         let error = &answer.document()["error"];
         assert_eq!((answer.status.as_u16(), &error["code"]), (404, &json!("not_found")));
         let wanted = format!("this gateway has no path {path}; the right path is /v1/chat/completions");
         assert_eq!(error["message"], wanted);
     }
-    let wrong = door.get("/v1/chat/completions", &[("x-tenant", "acme")]).await;
+    let wrong = gateway.get("/v1/chat/completions", &[("x-tenant", "acme")]).await;
     assert_eq!((wrong.status.as_u16(), &wrong.headers["allow"]), (405, &"POST".parse().unwrap()));
     assert!(wrong.document()["error"]["message"].as_str().unwrap().contains("GET"), "{}", wrong.text);
 }
@@ -84,8 +84,8 @@ async fn a_wrong_path_is_answered_with_the_right_one() {
 async fn pages_of_configured_origins_may_call() {
     let world = World::new(&plan("", REQUESTS)).await;
     let page = "https://app.my.internal";
-    let door = world.door("a", |config| config.cors_origins = vec![page.into()]).await;
-    let closed = world.door("b", |_| {}).await;
+    let gateway = world.gateway("a", |config| config.cors_origins = vec![page.into()]).await;
+    let closed = world.gateway("b", |_| {}).await;
     let ask = |origin: &'static str| {
         [
             ("origin", origin),
@@ -94,23 +94,23 @@ async fn pages_of_configured_origins_may_call() {
         ]
     };
     let path = "/v1/chat/completions";
-    let preflight = door.send("OPTIONS", path, &ask(page), String::new()).await;
+    let preflight = gateway.send("OPTIONS", path, &ask(page), String::new()).await;
     assert_eq!(preflight.status(), 204);
     assert_eq!(preflight.headers()["access-control-allow-origin"], page);
     assert_eq!(preflight.headers()["access-control-allow-headers"], "authorization, x-stainless-os");
-    for (door, origin, path) in [
-        (&door, "https://other.example", path),
+    for (gateway, origin, path) in [
+        (&gateway, "https://other.example", path),
         (&closed, page, path),
-        (&door, page, "/admin/quota/set"),
-        (&door, page, "/api/usage"),
+        (&gateway, page, "/admin/quota/set"),
+        (&gateway, page, "/api/usage"),
     ] {
-        let refused = door.send("OPTIONS", path, &ask(origin), String::new()).await;
+        let refused = gateway.send("OPTIONS", path, &ask(origin), String::new()).await;
         assert_eq!(refused.status(), 405);
         assert!(!refused.headers().contains_key("access-control-allow-origin"), "{origin} {path}");
     }
     // The page can read every answer, also an error.
     for (body, status) in [(chat(json!({})), 200), (json!({}), 400)] {
-        let answer = door.begin("acme", &[("origin", page)], &body).await;
+        let answer = gateway.begin("acme", &[("origin", page)], &body).await;
         assert_eq!(
             (answer.status().as_u16(), answer.headers()["vary"].to_str().unwrap()),
             (status, "Origin")
@@ -122,8 +122,8 @@ async fn pages_of_configured_origins_may_call() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_url_may_end_in_the_version() {
     let world = World::new(&plan("", REQUESTS)).await;
-    let door = world.door("a", |config| config.upstream.url.push_str("/v1/")).await;
-    assert_eq!(door.chat("acme", json!({})).await.status, 200);
+    let gateway = world.gateway("a", |config| config.upstream.url.push_str("/v1/")).await;
+    assert_eq!(gateway.chat("acme", json!({})).await.status, 200);
     assert_eq!(world.seen.requests().pop().unwrap().path, "/v1/chat/completions");
 }
 
@@ -139,8 +139,8 @@ async fn the_caller_learns_when_to_try_again() {
         (provider(402, &[], "{}").await, 502, None, Some("false")),
     ];
     for (at, (url, status, wait, should_retry)) in cases.into_iter().enumerate() {
-        let door = world.door(&format!("d{at}"), |config| config.upstream.url = url).await;
-        let failed = door.chat("acme", json!({})).await;
+        let gateway = world.gateway(&format!("d{at}"), |config| config.upstream.url = url).await;
+        let failed = gateway.chat("acme", json!({})).await;
         let header = |name: &str| failed.headers.get(name).map(|value| value.to_str().unwrap());
         assert_eq!(failed.status.as_u16(), status, "{}", failed.text);
         assert_eq!(
@@ -167,11 +167,11 @@ async fn one_more_path_leaves_the_others() {
         methods: vec![Method::Post],
         min_tokens: 0,
     };
-    let door = world.door("a", |config| config.paths = vec![rerank]).await;
-    assert_eq!(door.chat("acme", json!({})).await.status, 200);
+    let gateway = world.gateway("a", |config| config.paths = vec![rerank]).await;
+    assert_eq!(gateway.chat("acme", json!({})).await.status, 200);
     let acme = [("x-tenant", "acme")];
-    assert_eq!(door.get("/v1/models", &acme).await.status, 200);
+    assert_eq!(gateway.get("/v1/models", &acme).await.status, 200);
     // A rule with `methods` forwards the body unread, so the stand-in is the one that misses the model.
-    let forwarded = door.post("/v1/rerank", &acme, &json!({})).await;
+    let forwarded = gateway.post("/v1/rerank", &acme, &json!({})).await;
     assert!(forwarded.text.contains("you must provide a model parameter"), "{}", forwarded.text);
 }

@@ -4,12 +4,12 @@ use serde_json::{Value, json};
 
 use crate::client::{Answer, chat, read};
 use crate::cluster::eventually;
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 100_000, every: day } }\n";
 
-async fn send(door: &Door, tenant: &str, key: &str, more: Value) -> Answer {
-    read(door.begin(tenant, &[("idempotency-key", key)], &chat(more)).await).await
+async fn send(gateway: &RunningGateway, tenant: &str, key: &str, more: Value) -> Answer {
+    read(gateway.begin(tenant, &[("idempotency-key", key)], &chat(more)).await).await
 }
 
 fn code(answer: &Answer) -> (u16, Value) {
@@ -19,24 +19,24 @@ fn code(answer: &Answer) -> (u16, Value) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_same_key_is_admitted_once() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |_| {}).await;
-    let first = send(&door, "acme", "k1", json!({})).await;
-    let again = send(&door, "acme", "k1", json!({})).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    let first = send(&gateway, "acme", "k1", json!({})).await;
+    let again = send(&gateway, "acme", "k1", json!({})).await;
     assert_eq!((first.status.as_u16(), again.status.as_u16()), (200, 200));
     assert_eq!(first.text, again.text);
     assert_eq!(first.headers["x-holdfast-reservation"], again.headers["x-holdfast-reservation"]);
     assert_eq!(again.headers["idempotent-replayed"], "true");
-    let other = send(&door, "acme", "k1", json!({"max_tokens": 7})).await;
+    let other = send(&gateway, "acme", "k1", json!({"max_tokens": 7})).await;
     assert_eq!(code(&other), (422, json!("idempotency_key_reused")));
     // The same key of another tenant is another key.
-    assert_eq!(send(&door, "beta", "k1", json!({"max_tokens": 7})).await.status, 200);
+    assert_eq!(send(&gateway, "beta", "k1", json!({"max_tokens": 7})).await.status, 200);
     assert_eq!(world.seen.count(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn other_gateways_know_the_key_too() {
     let world = World::new(&plan("", TOKENS)).await;
-    let (one, other) = (world.door("a", |_| {}).await, world.door("b", |_| {}).await);
+    let (one, other) = (world.gateway("a", |_| {}).await, world.gateway("b", |_| {}).await);
     assert_eq!(send(&one, "acme", "k", json!({"user": "xa"})).await.status, 200);
     // The answer is kept only at the first gateway. The second one does not run the request again.
     assert_eq!(code(&send(&other, "acme", "k", json!({"user": "xa"})).await), (409, json!("already_done")));
@@ -58,10 +58,10 @@ async fn other_gateways_know_the_key_too() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_came_to_nothing_may_be_tried_again() {
     let world = World::new(&plan("", TOKENS)).await;
-    let (one, other) = (world.door("a", |_| {}).await, world.door("b", |_| {}).await);
+    let (one, other) = (world.gateway("a", |_| {}).await, world.gateway("b", |_| {}).await);
     let failing = json!({"metadata": {"stand_in_status": 500}});
-    for door in [&one, &one, &other] {
-        assert_eq!(send(door, "acme", "k", failing.clone()).await.status, 502);
+    for gateway in [&one, &one, &other] {
+        assert_eq!(send(gateway, "acme", "k", failing.clone()).await.status, 502);
     }
     assert_eq!(world.seen.count(), 3);
     eventually("nothing is held", async || {
@@ -75,13 +75,13 @@ async fn what_came_to_nothing_may_be_tried_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_without_an_answer_is_charged_once() {
     let world = World::new(&plan("", TOKENS)).await;
-    let (one, other) = (world.door("a", |_| {}).await, world.door("b", |_| {}).await);
+    let (one, other) = (world.gateway("a", |_| {}).await, world.gateway("b", |_| {}).await);
     let lost = json!({"max_tokens": 500, "metadata": {"stand_in_status": 504}});
     assert_eq!(send(&one, "acme", "k", lost.clone()).await.status, 502);
     let charged = world.used("acme", "tokens").await;
     assert!(charged >= 500);
-    for door in [&one, &other] {
-        let again = send(door, "acme", "k", lost.clone()).await;
+    for gateway in [&one, &other] {
+        let again = send(gateway, "acme", "k", lost.clone()).await;
         assert_eq!(code(&again), (409, json!("already_done")));
         assert_eq!(again.headers["x-should-retry"], "false");
     }
@@ -91,10 +91,10 @@ async fn a_key_without_an_answer_is_charged_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_the_provider_refused_is_refused_again() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     let refused = json!({"metadata": {"stand_in_status": 400}});
-    let first = send(&door, "acme", "k", refused.clone()).await;
-    let again = send(&door, "acme", "k", refused).await;
+    let first = send(&gateway, "acme", "k", refused.clone()).await;
+    let again = send(&gateway, "acme", "k", refused).await;
     assert_eq!((first.status.as_u16(), again.status.as_u16()), (400, 400));
     assert_eq!((first.text, world.seen.count()), (again.text, 1));
 }

@@ -17,7 +17,7 @@ async fn small_requests_pass_while_a_large_body_is_being_read() {
     let runtime =
         Builder::new_multi_thread().worker_threads(1).max_blocking_threads(1).enable_all().build().unwrap();
     let threads = runtime.handle().clone();
-    let door = world.serve_on(runtime, world.config("a", |_| {}), None).await.unwrap();
+    let gateway = world.serve_on(runtime, world.config("a", |_| {}), None).await.unwrap();
     let (release, released) = std::sync::mpsc::channel::<()>();
     threads.spawn_blocking(move || released.recv());
 
@@ -27,14 +27,14 @@ async fn small_requests_pass_while_a_large_body_is_being_read() {
     let small = async {
         eventually("the large body is in memory", async || {
             assert_eq!(world.seen.count(), 0, "the large body was read on the thread for requests");
-            door.get("/metrics", &[]).await.text.contains(&has_arrived).then_some(())
+            gateway.get("/metrics", &[]).await.text.contains(&has_arrived).then_some(())
         })
         .await;
-        assert_eq!(door.chat("beta", json!({})).await.status, 200);
+        assert_eq!(gateway.chat("beta", json!({})).await.status, 200);
         assert_eq!(world.seen.count(), 1);
         drop(release);
     };
-    let (large, ()) = tokio::join!(door.chat("acme", more.clone()), small);
+    let (large, ()) = tokio::join!(gateway.chat("acme", more.clone()), small);
     assert!(large.status == 200 && large.is_whole, "{}", large.text);
 
     // The provider has got the whole prompt.
@@ -50,7 +50,7 @@ async fn huge_bodies_do_not_take_the_turns_of_others() {
     let runtime =
         Builder::new_multi_thread().worker_threads(1).max_blocking_threads(1).enable_all().build().unwrap();
     let threads = runtime.handle().clone();
-    let door = world.serve_on(runtime, world.config("a", |_| {}), None).await.unwrap();
+    let gateway = world.serve_on(runtime, world.config("a", |_| {}), None).await.unwrap();
     let (release, released) = std::sync::mpsc::channel::<()>();
     threads.spawn_blocking(move || released.recv());
 
@@ -60,12 +60,12 @@ async fn huge_bodies_do_not_take_the_turns_of_others() {
         format!("{{ceiling=\"body_bytes\"}} {}\n", count * chat(more.clone()).to_string().len());
     let other = async {
         eventually("the bodies are in memory", async || {
-            door.get("/metrics", &[]).await.text.contains(&have_arrived).then_some(())
+            gateway.get("/metrics", &[]).await.text.contains(&have_arrived).then_some(())
         })
         .await;
         // Each multipart body takes a turn.
         let upload = crate::media::upload(
-            &door,
+            &gateway,
             "beta",
             "/v1/audio/transcriptions",
             &[("model", "whisper")],
@@ -74,5 +74,8 @@ async fn huge_bodies_do_not_take_the_turns_of_others() {
         assert_eq!(tokio::time::timeout(crate::cluster::TIMEOUT, upload).await.unwrap().status, 200);
         drop(release);
     };
-    tokio::join!(futures_util::future::join_all((0..count).map(|_| door.chat("acme", more.clone()))), other);
+    tokio::join!(
+        futures_util::future::join_all((0..count).map(|_| gateway.chat("acme", more.clone()))),
+        other
+    );
 }

@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 
 use crate::client::chat;
 use crate::cluster::eventually;
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 const LIMITS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 100_000, every: day } }\n\
                       \x20 requests: { scope: tenant, unit: requests, period: { limit: 1000, every: day } }\n";
@@ -43,7 +43,7 @@ fn upstream(name: &str, url: &str, models: &[&str]) -> Upstream {
 }
 
 /// A gateway in front of these upstreams.
-async fn door(world: &World, name: &str, upstreams: Vec<Upstream>) -> Door {
+async fn gateway(world: &World, name: &str, upstreams: Vec<Upstream>) -> RunningGateway {
     let adjust = |config: &mut GatewayConfig| {
         (config.upstream, config.upstreams) = (Upstream::default(), upstreams);
         config.paths.push(PathRule {
@@ -54,7 +54,7 @@ async fn door(world: &World, name: &str, upstreams: Vec<Upstream>) -> Door {
             min_tokens: 0,
         });
     };
-    world.door(name, adjust).await
+    world.gateway(name, adjust).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,11 +72,11 @@ async fn the_model_and_the_api_choose_the_upstream() {
     let mut third = local.named("local", &["small", "llama-*"]);
     (third.dialect, third.slots, third.turn_ms) = (Dialect::Both, 1, 100);
     let spare = openai.named("spare", &["llama-*"]);
-    let door = door(&world, "a", vec![first, second, third, spare]).await;
+    let gateway = gateway(&world, "a", vec![first, second, third, spare]).await;
 
     // Each tenant has its key, and Anthropic's API another header.
     for (tenant, key) in [("acme", &own), ("beta", &shared)] {
-        assert_eq!(door.chat(tenant, json!({"model": "gpt-4o"})).await.status, 200);
+        assert_eq!(gateway.chat(tenant, json!({"model": "gpt-4o"})).await.status, 200);
         let sent = openai.seen.requests().pop().unwrap();
         assert_eq!(
             (sent.model.as_str(), &sent.headers["authorization"]),
@@ -85,7 +85,7 @@ async fn the_model_and_the_api_choose_the_upstream() {
     }
     let beta = [("x-tenant", "beta")];
     let message = |model: &str| chat(json!({"model": model, "max_tokens": 9}));
-    let answer = door.post("/v1/messages", &beta, &message("claude-opus")).await;
+    let answer = gateway.post("/v1/messages", &beta, &message("claude-opus")).await;
     assert_eq!(
         (answer.status.as_u16(), &answer.document()["type"]),
         (200, &json!("message")),
@@ -95,32 +95,32 @@ async fn the_model_and_the_api_choose_the_upstream() {
     let sent = claude.seen.requests().pop().unwrap();
     assert_eq!((&sent.headers["x-api-key"], sent.headers.get("authorization")), (&shared, None));
     assert!(sent.headers.contains_key("anthropic-version"));
-    assert_eq!(door.post("/v1/messages", &beta, &message("llama-3")).await.status, 200);
+    assert_eq!(gateway.post("/v1/messages", &beta, &message("llama-3")).await.status, 200);
     assert_eq!(local.seen.count(), 1);
 
     let charged = world.used("beta", "requests").await;
-    let unknown = door.chat("beta", json!({"model": "mistral-small"})).await;
+    let unknown = gateway.chat("beta", json!({"model": "mistral-small"})).await;
     let error = unknown.document()["error"].clone();
     assert_eq!((unknown.status.as_u16(), &error["code"]), (404, &json!("model_not_found")));
     let text = error["message"].as_str().unwrap();
     assert!(text.contains("mistral-small") && text.contains("gpt-*, small, llama-*"), "{text}");
     assert!(!text.contains("127.0.0.1"), "{text}");
-    let unknown = door.post("/v1/messages", &beta, &message("mistral-small")).await;
+    let unknown = gateway.post("/v1/messages", &beta, &message("mistral-small")).await;
     assert_eq!((unknown.status.as_u16(), &unknown.document()["type"]), (404, &json!("error")));
     assert_eq!(world.used("beta", "requests").await, charged);
 
     // One list of the models that each upstream has and takes.
-    let list = door.get("/v1/models", &beta).await.document();
+    let list = gateway.get("/v1/models", &beta).await.document();
     let ids: Vec<&Value> = list["data"].as_array().unwrap().iter().map(|model| &model["id"]).collect();
     assert_eq!(ids, ["small"], "{list}");
 
     // A busy upstream holds up nobody who can go elsewhere.
     let slow = json!({"model": "llama-3", "stream": true, "metadata": {"stand_in_stall_after": 1}});
-    let running = door.begin("acme", &[], &chat(slow)).await;
+    let running = gateway.begin("acme", &[], &chat(slow)).await;
     let before = openai.seen.count();
-    assert_eq!(door.chat("beta", json!({"model": "llama-3"})).await.status, 200);
+    assert_eq!(gateway.chat("beta", json!({"model": "llama-3"})).await.status, 200);
     assert_eq!((local.seen.count(), openai.seen.count()), (2, before + 1));
-    assert_eq!(door.chat("beta", json!({"model": "small"})).await.status, 503, "it has no other upstream");
+    assert_eq!(gateway.chat("beta", json!({"model": "small"})).await.status, 503, "it has no other upstream");
     drop(running);
     world.used("acme", "tokens").await;
     world.audit().await;
@@ -159,17 +159,17 @@ async fn the_next_upstream_answers_and_the_caller_pays_once() {
     let good = provider(json!({})).await;
     upstreams.push(good.named("good", &["m-*"]));
     let names: Vec<String> = upstreams.iter().map(|upstream| upstream.name.clone()).collect();
-    let door = door(&world, "a", upstreams).await;
+    let gateway = gateway(&world, "a", upstreams).await;
 
     for name in names.iter().filter(|name| *name != "good") {
-        let answer = door.chat(name, json!({"model": format!("m-{name}"), "max_tokens": 500})).await;
+        let answer = gateway.chat(name, json!({"model": format!("m-{name}"), "max_tokens": 500})).await;
         assert_eq!(answer.status, 200, "{name}: {}", answer.text);
         let total = answer.document()["usage"]["total_tokens"].as_u64().unwrap();
         assert_eq!(world.used(name, "tokens").await, total, "{name}");
         assert_eq!(world.used(name, "requests").await, 1, "{name}");
     }
     assert_eq!(good.seen.count(), 10);
-    let metrics = door.get("/metrics", &[]).await.text;
+    let metrics = gateway.get("/metrics", &[]).await.text;
     for (name, outcome) in [
         ("unreachable", "unreachable"),
         ("handshake", "unreachable"),
@@ -183,13 +183,13 @@ async fn the_next_upstream_answers_and_the_caller_pays_once() {
 
     // A stream can go on as long as the caller has nothing of it.
     let stream = json!({"model": "m-error", "stream": true, "max_tokens": 5});
-    assert!(door.chat("streams", stream).await.events(true).len() >= 5);
+    assert!(gateway.chat("streams", stream).await.events(true).len() >= 5);
     // After several failures in a row, the upstream is not asked any more.
     for name in ["error", "refused", "broken"] {
         let bad = &failing[name];
         eventually("the upstream is passed over", async || {
             let before = bad.seen.count();
-            assert_eq!(door.chat("acme", json!({"model": format!("m-{name}")})).await.status, 200);
+            assert_eq!(gateway.chat("acme", json!({"model": format!("m-{name}")})).await.status, 200);
             (bad.seen.count() == before).then_some(())
         })
         .await;
@@ -203,7 +203,7 @@ async fn who_hangs_up_between_two_upstreams_pays_nothing() {
     let failing = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let good = provider(json!({})).await;
     let first = upstream("failing", &format!("http://{}", failing.local_addr().unwrap()), &[]);
-    let door = door(&world, "a", vec![first, good.named("good", &[])]).await;
+    let gateway = gateway(&world, "a", vec![first, good.named("good", &[])]).await;
     // It fails at once, but the text of its error does not come. So the gateway waits for it a moment.
     let fails = async {
         let (mut connection, _) = failing.accept().await.unwrap();
@@ -211,7 +211,7 @@ async fn who_hangs_up_between_two_upstreams_pays_nothing() {
         let answer = b"HTTP/1.1 503 Service Unavailable\r\ncontent-length: 9\r\n\r\n";
         connection.write_all(answer).await.unwrap();
         eventually("the gateway has the head of the answer", async || {
-            let metrics = door.get("/metrics", &[]).await.text;
+            let metrics = gateway.get("/metrics", &[]).await.text;
             metrics.contains("first_byte_seconds_count 1\n").then_some(())
         })
         .await;
@@ -219,7 +219,7 @@ async fn who_hangs_up_between_two_upstreams_pays_nothing() {
     };
     let body = chat(json!({"max_tokens": 500}));
     let connection = tokio::select! {
-        _ = door.begin("acme", &[], &body) => panic!("there is no answer yet"),
+        _ = gateway.begin("acme", &[], &body) => panic!("there is no answer yet"),
         connection = fails => connection,
     };
     assert_eq!((world.used("acme", "tokens").await, world.used("acme", "requests").await), (0, 0));
@@ -234,9 +234,9 @@ async fn a_tenants_own_key_fails_for_this_tenant_only() {
     let mut first = one.named("one", &[]);
     // Any variable that is set can stand for a provider's key.
     first.tenant_keys = BTreeMap::from([("acme".to_owned(), "HOME".to_owned())]);
-    let door = door(&world, "a", vec![first, two.named("two", &[])]).await;
+    let gateway = gateway(&world, "a", vec![first, two.named("two", &[])]).await;
     for tenant in ["acme", "acme", "acme", "acme", "acme", "acme", "beta"] {
-        assert_eq!(door.chat(tenant, json!({})).await.status, 200);
+        assert_eq!(gateway.chat(tenant, json!({})).await.status, 200);
     }
     // After so many failures of the gateway's own key, requests would pass over the first upstream.
     assert_eq!((one.seen.count(), two.seen.count()), (7, 7));
@@ -254,11 +254,11 @@ async fn if_all_upstreams_fail_what_may_still_run_is_charged_once() {
         full.named("full", &["b", "c"]),
         lost.named("lost-too", &["b"]),
     ];
-    let door = door(&world, "a", upstreams).await;
+    let gateway = gateway(&world, "a", upstreams).await;
     let ask = async |tenant: &str, more: Value| {
         let mut body = json!({"max_tokens": 500});
         body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-        let answer = door.chat(tenant, body).await;
+        let answer = gateway.chat(tenant, body).await;
         let retry = answer.headers.get("x-should-retry").map(|value| value.to_str().unwrap().to_owned());
         (answer.status.as_u16(), retry, world.used(tenant, "tokens").await)
     };
@@ -282,12 +282,12 @@ async fn a_stored_response_is_continued_where_it_is() {
     let world = World::new(&plan("", LIMITS)).await;
     let (one, two) = (provider(json!({"stand_in_status": 503})).await, provider(json!({})).await);
     let upstreams = vec![one.named("one", &["m", "other"]), two.named("two", &["m"])];
-    let door = door(&world, "a", upstreams).await;
+    let gateway = gateway(&world, "a", upstreams).await;
     let acme = [("x-tenant", "acme")];
     let ask = async |more: Value| {
         let mut body = json!({"model": "m", "input": "Hello", "max_output_tokens": 16});
         body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-        door.post("/v1/responses", &acme, &body).await
+        gateway.post("/v1/responses", &acme, &body).await
     };
     let first = ask(json!({})).await;
     assert_eq!(first.status, 200, "{}", first.text);
@@ -300,7 +300,7 @@ async fn a_stored_response_is_continued_where_it_is() {
     let sealed = json!({"type": "reasoning", "id": item, "summary": [], "encrypted_content": "gAAAAA"});
     assert_eq!(ask(json!({"input": [sealed]})).await.status, 200);
     assert_eq!((one.seen.count(), two.seen.count()), (1, 3), "the other one cannot read it");
-    let found = door.get(&format!("/v1/responses/{id}"), &acme).await;
+    let found = gateway.get(&format!("/v1/responses/{id}"), &acme).await;
     assert_eq!((found.status.as_u16(), &found.document()["id"]), (200, &json!(id)));
     let other = ask(json!({"previous_response_id": id, "model": "other"})).await;
     assert_eq!(other.status, 404);
@@ -312,10 +312,10 @@ async fn what_an_upstream_does_not_take_is_found_out_once() {
     let limits = LIMITS.replace("100_000", "2000");
     let world = World::new(&plan("", &limits)).await;
     let strict = provider(json!({"stand_in_refuses": "stream_options,max_completion_tokens"})).await;
-    let door = world.door("a", |config| config.upstream.url = strict.url.clone()).await;
+    let gateway = world.gateway("a", |config| config.upstream.url = strict.url.clone()).await;
     let stream = json!({"stream": true, "max_tokens": 5});
     for (tenant, asked) in [("acme", 2), ("beta", 3)] {
-        let answer = door.chat(tenant, stream.clone()).await;
+        let answer = gateway.chat(tenant, stream.clone()).await;
         assert_eq!(answer.status, 200, "{}", answer.text);
         assert_eq!(strict.seen.count(), asked);
         assert_eq!(world.used(tenant, "requests").await, 1, "nothing has run before");
@@ -324,7 +324,7 @@ async fn what_an_upstream_does_not_take_is_found_out_once() {
     // The quota has less than the request needs, so the gateway limits it.
     for (tenant, asked) in [("gamma", 5), ("delta", 6)] {
         let least = [("x-quota-min-tokens", "10")];
-        let answer = door.begin(tenant, &least, &chat(json!({"metadata": {"stand_in_tokens": 5}}))).await;
+        let answer = gateway.begin(tenant, &least, &chat(json!({"metadata": {"stand_in_tokens": 5}}))).await;
         assert_eq!((answer.status().as_u16(), strict.seen.count()), (200, asked));
         let sent = strict.seen.requests().pop().unwrap();
         assert!(
@@ -333,7 +333,7 @@ async fn what_an_upstream_does_not_take_is_found_out_once() {
     }
     // What the caller writes stays, and so does the refusal.
     let own = json!({"stream": true, "max_tokens": 5, "stream_options": {"include_usage": true}});
-    let refused = door.chat("acme", own).await;
+    let refused = gateway.chat("acme", own).await;
     assert!(refused.status == 400 && refused.text.contains("stream_options"), "{}", refused.text);
     assert_eq!(strict.seen.count(), 7);
 }
@@ -341,13 +341,13 @@ async fn what_an_upstream_does_not_take_is_found_out_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_an_upstream_for_it_anthropics_api_is_answered_with_the_key_to_set() {
     let world = World::new(&plan("", LIMITS)).await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     let body = chat(json!({"max_tokens": 9}));
-    let answer = door.post("/v1/messages", &[("x-tenant", "acme")], &body).await;
+    let answer = gateway.post("/v1/messages", &[("x-tenant", "acme")], &body).await;
     let error = answer.document();
     assert_eq!((answer.status.as_u16(), &error["type"]), (404, &json!("error")));
     assert!(error["error"]["message"].as_str().unwrap().contains("upstream.dialect"), "{error}");
     assert_eq!((world.seen.count(), world.used("acme", "requests").await), (0, 0));
-    let door = world.door("b", |config| config.upstream.dialect = Dialect::Both).await;
-    assert_eq!(door.post("/v1/messages", &[("x-tenant", "acme")], &body).await.status, 200);
+    let gateway = world.gateway("b", |config| config.upstream.dialect = Dialect::Both).await;
+    assert_eq!(gateway.post("/v1/messages", &[("x-tenant", "acme")], &body).await.status, 200);
 }

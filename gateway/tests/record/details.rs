@@ -1,4 +1,4 @@
-//! Each door says what it knows of a request.
+//! Each entry point says what it knows of a request.
 
 use holdfast_client::{usage, v1};
 use holdfast_gateway::{Dialect, GatewayConfig};
@@ -28,17 +28,17 @@ fn of_hundred_tokens() -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forwarded_request_is_one_row_with_the_arithmetic_of_its_price() {
     let world = World::new(&plan("", PRICED)).await;
-    let door = world.door("a", named_upstream).await;
+    let gateway = world.gateway("a", named_upstream).await;
     let key = world.key("ci", "acme/ada").await;
     let headers = [("authorization", key.as_str()), TRACEPARENT];
     for (path, stream) in
         [("/v1/chat/completions", false), ("/v1/chat/completions", true), ("/v1/messages", true)]
     {
         let body = chat(json!({"max_tokens": 40, "stream": stream, "metadata": hundred_tokens()}));
-        let answer = door.post(path, &headers, &body).await;
+        let answer = gateway.post(path, &headers, &body).await;
         assert_eq!(answer.status, 200, "{}", answer.text);
         let id = answer.headers["x-holdfast-reservation"].to_str().unwrap();
-        let row = rows(&door, &format!("id={id}"), 1).await.remove(0);
+        let row = rows(&gateway, &format!("id={id}"), 1).await.remove(0);
         assert_has(&row, of_hundred_tokens());
         assert_has(&row, json!({"user": "ada", "key": "ci"}));
         match answer.headers.get("request-id") {
@@ -52,8 +52,8 @@ async fn a_forwarded_request_is_one_row_with_the_arithmetic_of_its_price() {
     assert_eq!(costs, [490; 3]);
 
     let failing = chat(json!({"max_tokens": 5, "metadata": {"stand_in_status": 503}}));
-    assert_eq!(door.post("/v1/chat/completions", &headers, &failing).await.status, 502);
-    assert_has(&rows(&door, "status=503", 1).await[0], json!({"upstream": "near", "input_tokens": null}));
+    assert_eq!(gateway.post("/v1/chat/completions", &headers, &failing).await.status, 502);
+    assert_has(&rows(&gateway, "status=503", 1).await[0], json!({"upstream": "near", "input_tokens": null}));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -63,26 +63,26 @@ async fn details_come_from_the_journal_after_a_kill() {
         named_upstream(config);
         config.response_pause_ms = 3_600_000;
     });
-    let door = world.serve(config.clone(), None).await.unwrap();
+    let gateway = world.serve(config.clone(), None).await.unwrap();
     let headers = [("x-tenant", "acme"), TRACEPARENT];
     let later = json!({"model": "large", "input": "a", "background": true, "metadata": hundred_tokens()});
-    with(200, &door.post("/v1/responses", &headers, &later).await);
+    with(200, &gateway.post("/v1/responses", &headers, &later).await);
     let mut slowly = hundred_tokens();
     slowly["stand_in_tokens_per_s"] = 20.into();
     let slow = chat(json!({"max_tokens": 40, "stream": true, "metadata": slowly}));
-    let slow = door.begin("acme", &[TRACEPARENT], &slow).await;
+    let slow = gateway.begin("acme", &[TRACEPARENT], &slow).await;
     world.cluster.stop(0);
     assert!(read(slow).await.is_whole);
     let journal = config.data_dir.join("journal/entries.log");
     let has_end = || std::fs::read(&journal).unwrap().windows(8).any(|bytes| bytes == b"chatcmpl");
     eventually("the journal has the end", async || has_end().then_some(())).await;
-    drop(door);
+    drop(gateway);
 
     world.cluster.start(0);
     let mut config = GatewayConfig { response_pause_ms: 20, ..config };
     cut_off_soon(&mut config);
-    let door = eventually("the journal is free", async || world.serve(config.clone(), None).await).await;
-    for row in rows(&door, "tenant=acme", 2).await {
+    let gateway = eventually("the journal is free", async || world.serve(config.clone(), None).await).await;
+    for row in rows(&gateway, "tenant=acme", 2).await {
         assert_has(&row, of_hundred_tokens());
     }
 }
@@ -90,11 +90,11 @@ async fn details_come_from_the_journal_after_a_kill() {
 #[tokio::test(flavor = "multi_thread")]
 async fn callers_state_details_and_wrong_ones_book_nothing() {
     let world = World::new(&plan("", PRICED)).await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     let id = new_id(&world);
     let held =
         json!({"route": "chat", "model": "large", "amounts": {"tokens": 50, "micros": 500}, "start": {}});
-    with(200, &reserve(&door, "acme", id, held).await);
+    with(200, &reserve(&gateway, "acme", id, held).await);
     let used = json!({"tokens": 30, "micros": 140});
     for (wrong, named) in [
         (json!({"gateway": "b"}), "gateway"),
@@ -108,21 +108,21 @@ async fn callers_state_details_and_wrong_ones_book_nothing() {
         (json!("large"), "cannot be read"),
     ] {
         let problem =
-            with(400, &post(&door, "acme", id, "settle", json!({"used": used, "details": wrong})).await);
+            with(400, &post(&gateway, "acme", id, "settle", json!({"used": used, "details": wrong})).await);
         let detail = problem["detail"].as_str().unwrap();
         assert!(detail.starts_with("details") && detail.contains(named), "{detail}");
     }
     let guess = json!({"used": {}, "estimated": true, "details": {"upstream": "far"}});
-    with(200, &post(&door, "acme", id, "settle", guess).await);
+    with(200, &post(&gateway, "acme", id, "settle", guess).await);
     let details = json!({
         "model": "large-2", "status": 200, "provider_id": "req_7",
         "tokens": {"input": 20, "output": 10}, "prices": {"input": 2_000_000, "output": 10_000_000},
     });
-    with(200, &post(&door, "acme", id, "correct", json!({"used": used, "details": details})).await);
+    with(200, &post(&gateway, "acme", id, "correct", json!({"used": used, "details": details})).await);
     let report = json!({"id": new_id(&world).to_string(), "route": "chat", "used": used, "details": details});
-    with(200, &door.post("/v1/usage", &[("x-tenant", "acme"), TRACEPARENT], &report).await);
+    with(200, &gateway.post("/v1/usage", &[("x-tenant", "acme"), TRACEPARENT], &report).await);
 
-    let rows = rows(&door, "tenant=acme", 3).await;
+    let rows = rows(&gateway, "tenant=acme", 3).await;
     assert_has(&rows[0], json!({"kind": "estimate", "gateway": "a", "upstream": "far", "tokens": 50}));
     assert_has(
         &rows[1],
@@ -149,8 +149,10 @@ async fn requests_of_envoy_name_the_gateway_and_the_key() {
     world.cluster.stop(0);
     assert_eq!(ask().await, Code::Ok);
     world.cluster.start(0);
-    let door = world.door("reader", |_| {}).await;
-    for (row, kind) in rows(&door, "tenant=acme&requests=3", 2).await.iter().zip(["settlement", "open_run"]) {
+    let gateway = world.gateway("reader", |_| {}).await;
+    for (row, kind) in
+        rows(&gateway, "tenant=acme&requests=3", 2).await.iter().zip(["settlement", "open_run"])
+    {
         assert_has(row, json!({"kind": kind, "gateway": "a", "key": "ci"}));
     }
 }

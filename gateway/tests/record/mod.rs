@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::api::reservations::with;
 use crate::cluster::eventually;
-use crate::world::Door;
+use crate::world::RunningGateway;
 
 const TRACE_ID: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const TRACEPARENT: (&str, &str) = ("traceparent", "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01");
@@ -25,10 +25,10 @@ fn hundred_tokens() -> Value {
 }
 
 /// Waits until the record has at least so many rows of a query, and returns them, the oldest first. There must be no more.
-pub async fn rows(door: &Door, query: &str, count: usize) -> Vec<Value> {
+pub async fn rows(gateway: &RunningGateway, query: &str, count: usize) -> Vec<Value> {
     let what = format!("the record has {count} rows with {query}");
     let rows = eventually(&what, async || {
-        let page = door.get(&format!("/api/usage/rows?order=oldest&most=1000&{query}"), &[]).await;
+        let page = gateway.get(&format!("/api/usage/rows?order=oldest&most=1000&{query}"), &[]).await;
         let page = (page.status != 503).then(|| with(200, &page))?;
         Some(page["rows"].as_array().unwrap().clone()).filter(|rows| rows.len() >= count)
     });
@@ -38,8 +38,8 @@ pub async fn rows(door: &Door, query: &str, count: usize) -> Vec<Value> {
 }
 
 /// A sum over all rows of a query.
-async fn sum(door: &Door, query: &str, name: &str) -> u64 {
-    let report = with(200, &door.get(&format!("/api/usage/report?{query}"), &[]).await);
+async fn sum(gateway: &RunningGateway, query: &str, name: &str) -> u64 {
+    let report = with(200, &gateway.get(&format!("/api/usage/report?{query}"), &[]).await);
     report["lines"].as_array().unwrap().iter().map(|line| line[name].as_u64().unwrap()).sum()
 }
 

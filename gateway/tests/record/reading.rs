@@ -18,13 +18,13 @@ fn column(rows: &Value, name: &str) -> Vec<Value> {
 async fn each_role_sees_only_its_rows() {
     let all = "  all: { scope: global, unit: tokens, period: { limit: 100_000, every: lifetime } }\n";
     let world = World::new(&plan("", &format!("{all}{PRICED}"))).await;
-    let door = world.door("a", |config| config.dev_identity = false).await;
+    let gateway = world.gateway("a", |config| config.dev_identity = false).await;
     let (acme, ada, beta) =
         (world.key("k1", "acme").await, world.key("k2", "acme/ada").await, world.key("k3", "beta").await);
     world.set_key("eye", "hf_eye_secret", Holder::Observer).await;
     let body = chat(json!({"max_tokens": 40, "metadata": hundred_tokens()}));
     for key in [&acme, &ada, &beta] {
-        with(200, &door.post("/v1/chat/completions", &[("authorization", key)], &body).await);
+        with(200, &gateway.post("/v1/chat/completions", &[("authorization", key)], &body).await);
     }
     assert_eq!((world.used("acme", "tokens").await, world.used("beta", "tokens").await), (200, 100));
     let eye = "Bearer hf_eye_secret".to_owned();
@@ -37,38 +37,40 @@ async fn each_role_sees_only_its_rows() {
         (&ada, "where=user!=ada", &[]),
     ] {
         let headers = [("authorization", key.as_str())];
-        let page = with(200, &door.get(&format!("/api/usage/rows?legs=true&{query}"), &headers).await);
+        let page = with(200, &gateway.get(&format!("/api/usage/rows?legs=true&{query}"), &headers).await);
         let mut keys = column(&page["rows"], "key");
         keys.sort_by_key(Value::to_string);
         assert_eq!(keys, wanted, "{query}");
         // The balance of a shared limit says what others have used.
         assert_eq!(page.to_string().contains(r#""limit":"all""#), *key == eye, "{page:#}");
-        let sums = with(200, &door.get(&format!("/api/usage/report?by=key&{query}"), &headers).await);
+        let sums = with(200, &gateway.get(&format!("/api/usage/report?by=key&{query}"), &headers).await);
         assert_eq!(
             column(&sums["lines"], "by"),
             wanted.iter().map(|key| json!({"key": key})).collect::<Vec<_>>()
         );
     }
     for path in ["/api/usage/rows", "/api/usage/report"] {
-        with(401, &door.get(path, &[]).await);
+        with(401, &gateway.get(path, &[]).await);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_go_through_all_rows_and_a_report_adds_them_up() {
     let world = World::new(&plan("", PRICED)).await;
-    let door = world.door("a", |_| {}).await;
-    let schemas = Schemas::of(&door).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    let schemas = Schemas::of(&gateway).await;
     for tokens in 1..=5 {
-        with(200, &report(&door, if tokens < 5 { "acme" } else { "=1+1" }, new_id(&world), tokens).await);
+        with(200, &report(&gateway, if tokens < 5 { "acme" } else { "=1+1" }, new_id(&world), tokens).await);
     }
     let mut cursor = String::new();
     for (query, wanted) in [("", vec![5, 4, 3, 2, 1]), ("&order=oldest&where=tokens%3E=2", vec![2, 3, 4, 5])]
     {
         let (mut tokens, mut after) = (Vec::new(), String::new());
         loop {
-            let page =
-                with(200, &door.get(&format!("/api/usage/rows?kind=report&most=2{query}{after}"), &[]).await);
+            let page = with(
+                200,
+                &gateway.get(&format!("/api/usage/rows?kind=report&most=2{query}{after}"), &[]).await,
+            );
             schemas.check("UsageRows", &page);
             assert!(page["rows"].as_array().unwrap().len() <= 2);
             tokens.extend(column(&page["rows"], "tokens"));
@@ -81,17 +83,18 @@ async fn pages_go_through_all_rows_and_a_report_adds_them_up() {
         assert_eq!(tokens, wanted);
     }
     // The last cursor finds what comes later.
-    with(200, &report(&door, "acme", new_id(&world), 10).await);
-    assert_has(&rows(&door, &format!("kind=report&after={cursor}"), 1).await[0], json!({"tokens": 10}));
+    with(200, &report(&gateway, "acme", new_id(&world), 10).await);
+    assert_has(&rows(&gateway, &format!("kind=report&after={cursor}"), 1).await[0], json!({"tokens": 10}));
 
-    let sums = with(200, &door.get("/api/usage/report?by=tenant&from=2020-01-01&zone=Asia/Tokyo", &[]).await);
+    let sums =
+        with(200, &gateway.get("/api/usage/report?by=tenant&from=2020-01-01&zone=Asia/Tokyo", &[]).await);
     schemas.check("UsageSums", &sums);
     assert_eq!(
         (column(&sums["lines"], "tokens"), &sums["from"]),
         (vec![json!(5), json!(20)], &json!("2019-12-31T15:00:00Z"))
     );
-    assert_eq!(with(200, &door.get("/api/usage/report?month=2020-01", &[]).await)["lines"], json!([]));
-    let csv = door.get("/api/usage/report?by=tenant", &[("accept", "text/csv")]).await.text;
+    assert_eq!(with(200, &gateway.get("/api/usage/report?month=2020-01", &[]).await)["lines"], json!([]));
+    let csv = gateway.get("/api/usage/report?by=tenant", &[("accept", "text/csv")]).await.text;
     assert!(
         csv.starts_with("\"tenant\",currency,cost,rows,requests,tokens,") && csv.contains("\r\n\"'=1+1\","),
         "{csv}"
@@ -107,7 +110,7 @@ async fn pages_go_through_all_rows_and_a_report_adds_them_up() {
         ("rows?tenent=acme".to_owned(), 400, "invalid_request"),
         ("report?by=a,b,c,d,e,f,g,h,i".to_owned(), 400, "invalid_request"),
     ] {
-        let answer = door.get(&format!("/api/usage/{query}"), &[]).await;
+        let answer = gateway.get(&format!("/api/usage/{query}"), &[]).await;
         assert_eq!(answer.headers["content-type"], "application/problem+json", "{query}");
         assert_eq!(with(status, &answer)["code"], code, "{query}");
     }
@@ -116,38 +119,39 @@ async fn pages_go_through_all_rows_and_a_report_adds_them_up() {
 #[tokio::test(flavor = "multi_thread")]
 async fn refusals_name_the_caller_and_a_model_without_a_price() {
     let world = World::new(&plan("", PRICED)).await;
-    let door = world.door("a", |config| config.traffic_round_ms = 20).await;
+    let gateway = world.gateway("a", |config| config.traffic_round_ms = 20).await;
     let key = world.key("ci", "acme/ada").await;
     for (more, status) in [(json!({"max_tokens": 200_000}), 429), (json!({"model": "new"}), 400)] {
-        with(status, &door.post("/v1/chat/completions", &[("authorization", &key)], &chat(more)).await);
+        with(status, &gateway.post("/v1/chat/completions", &[("authorization", &key)], &chat(more)).await);
     }
     let caller = "kind=refusals&tenant=acme&user=ada&key=ci";
-    let by_limit = rows(&door, &format!("{caller}&limit=tokens"), 1).await;
+    let by_limit = rows(&gateway, &format!("{caller}&limit=tokens"), 1).await;
     assert_has(&by_limit[0], json!({"reason": "never fits", "refused": 1}));
     assert_has(
-        &rows(&door, &format!("{caller}&model=new"), 1).await[0],
+        &rows(&gateway, &format!("{caller}&model=new"), 1).await[0],
         json!({"reason": "no price", "refused": 1}),
     );
-    let refusals = door.get("/api/usage?by=refusals", &[]).await.text;
+    let refusals = gateway.get("/api/usage?by=refusals", &[]).await.text;
     assert!(refusals.contains("no price for new"), "{refusals}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_gateway_counts_sums_until_the_upgrade_and_details_after_it() {
     let mut world = World::with(Cluster::found(1, |node| node.rules_version = 9), &plan("", PRICED)).await;
-    let door = world.door("a", |config| config.traffic_round_ms = 20).await;
-    let ask =
-        async || with(200, &door.chat("acme", json!({"max_tokens": 40, "metadata": hundred_tokens()})).await);
+    let gateway = world.gateway("a", |config| config.traffic_round_ms = 20).await;
+    let ask = async || {
+        with(200, &gateway.chat("acme", json!({"max_tokens": 40, "metadata": hundred_tokens()})).await)
+    };
     ask().await;
     eventually("the request is in the sums", async || {
-        (door.get("/api/usage?by=models", &[]).await.document()["micros"] == 490).then_some(())
+        (gateway.get("/api/usage?by=models", &[]).await.document()["micros"] == 490).then_some(())
     })
     .await;
-    assert_eq!(with(501, &door.get("/api/usage/rows", &[]).await)["code"], "unsupported");
+    assert_eq!(with(501, &gateway.get("/api/usage/rows", &[]).await)["code"], "unsupported");
     world.upgrade().await;
     eventually("the gateway sends details", async || {
-        door.chat("acme", json!({"max_tokens": 1})).await;
-        let page = door.get("/api/usage/rows?status=200", &[]).await.document();
+        gateway.chat("acme", json!({"max_tokens": 1})).await;
+        let page = gateway.get("/api/usage/rows?status=200", &[]).await.document();
         page["rows"].get(0).map(drop)
     })
     .await;
@@ -163,26 +167,26 @@ async fn the_default_limit_counts_everything_and_csv_names_the_model() {
 "
     );
     let world = World::new(&plan("", &limits)).await;
-    let door = world.door("a", |_| {}).await;
-    with(200, &door.chat("acme", json!({"max_tokens": 1})).await);
-    assert_eq!(with(200, &door.get("/api/usage", &[]).await)["limit"], "team-month");
-    let csv = door.get("/api/usage?format=csv", &[]).await.text;
+    let gateway = world.gateway("a", |_| {}).await;
+    with(200, &gateway.chat("acme", json!({"max_tokens": 1})).await);
+    assert_eq!(with(200, &gateway.get("/api/usage", &[]).await)["limit"], "team-month");
+    let csv = gateway.get("/api/usage?format=csv", &[]).await.text;
     assert!(csv.contains(",used_up_at\r\n\"acme\",,\"team-month\","), "{csv}");
-    let csv = door.get("/api/usage?limit=by-model&format=csv", &[]).await.text;
+    let csv = gateway.get("/api/usage?limit=by-model&format=csv", &[]).await.text;
     assert!(csv.contains(",used_up_at,model\r\n") && csv.ends_with(",\"large\"\r\n"), "{csv}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn both_apis_leave_an_adjustment_out_and_say_so() {
     let world = World::new(&plan("", PRICED)).await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     for tenant in ["acme", "beta"] {
-        with(200, &door.chat(tenant, json!({"max_tokens": 40, "metadata": hundred_tokens()})).await);
+        with(200, &gateway.chat(tenant, json!({"max_tokens": 40, "metadata": hundred_tokens()})).await);
     }
     let reset = json!({"subject": {"limit": "money", "tenant": "beta"}, "set_used": 0, "reason": "a reset"});
-    with(200, &door.post("/api/admin/adjustments", &[], &reset).await);
+    with(200, &gateway.post("/api/admin/adjustments", &[], &reset).await);
     for path in ["/api/usage/report?by=tenant", "/api/admin/usage/report?by=tenant&most=1"] {
-        let report = with(200, &door.get(path, &[]).await);
+        let report = with(200, &gateway.get(path, &[]).await);
         assert_eq!(column(&report["lines"], "micros"), [490, 490], "{path}");
         assert_has(&report["adjustments"][0], json!({"by": {"limit": "money"}, "micros": -490}));
     }

@@ -12,19 +12,19 @@ use crate::api::on_shards::{self, started};
 use crate::api::reservations::{new_id, post, reserve, with};
 use crate::client::chat;
 use crate::cluster::eventually;
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 /// Kills a gateway once its journal has this text. Returns the journal.
-async fn kill(door: Door, config: &GatewayConfig, last: &str) -> Vec<u8> {
+async fn kill(gateway: RunningGateway, config: &GatewayConfig, last: &str) -> Vec<u8> {
     let has_last = |journal: &Vec<u8>| journal.windows(last.len()).any(|bytes| bytes == last.as_bytes());
     let path = config.data_dir.join("journal/entries.log");
     let journal =
         eventually("the journal has the last request", async || fs::read(&path).ok().filter(has_last)).await;
-    drop(door);
+    drop(gateway);
     journal
 }
 
-async fn start(world: &World, config: &GatewayConfig) -> Door {
+async fn start(world: &World, config: &GatewayConfig) -> RunningGateway {
     eventually("the journal is free", async || world.serve(config.clone(), None).await).await
 }
 
@@ -41,27 +41,27 @@ async fn requests_of_a_shard_arrive_once_after_a_kill_and_equal_the_ledger() {
         "labels: { department: { from: tenant } }\ntenants: { acme: { labels: { department: research } } }\n";
     let mut world = World::new(&plan(ROUTE, &format!("{POOL}{labels}"))).await;
     let config = world.config("a", cut_off_soon);
-    let door = start(&world, &config).await;
-    let online = warm(&world, &door, "a").await;
+    let gateway = start(&world, &config).await;
+    let online = warm(&world, &gateway, "a").await;
     world.cluster.stop(0);
     let long = chat(json!({"stream": true, "max_tokens": 100, "metadata": {"stand_in_stall_after": 3}}));
-    let running = door.begin("acme", &[], &long).await;
+    let running = gateway.begin("acme", &[], &long).await;
     let shard = running.headers()["x-holdfast-shard"].to_str().unwrap().to_owned();
     for user in ["ada", "bob", "the-last"] {
-        with(200, &door.chat(&format!("acme/{user}"), json!({"max_tokens": 1})).await);
+        with(200, &gateway.chat(&format!("acme/{user}"), json!({"max_tokens": 1})).await);
     }
-    kill(door, &config, "the-last").await;
+    kill(gateway, &config, "the-last").await;
 
     world.cluster.start(0);
-    let door = start(&world, &config).await;
-    for (row, user) in rows(&door, "kind=shard_run", 3).await.iter().zip(["ada", "bob", "the-last"]) {
+    let gateway = start(&world, &config).await;
+    for (row, user) in rows(&gateway, "kind=shard_run", 3).await.iter().zip(["ada", "bob", "the-last"]) {
         assert_has(row, json!({"user": user, "shard": shard, "gateway": "a", "requests": 1, "status": 200}));
     }
     // The request that was running is unknown, and is in the row of the shard.
-    assert_has(&rows(&door, &format!("kind=shard&id={shard}"), 1).await[0], json!({"requests": 1}));
+    assert_has(&rows(&gateway, &format!("kind=shard&id={shard}"), 1).await[0], json!({"requests": 1}));
     shards_are_closed(&world).await;
     assert_eq!(
-        (sum(&door, "where=department=research", "requests").await, world.used("acme", "pool").await),
+        (sum(&gateway, "where=department=research", "requests").await, world.used("acme", "pool").await),
         (online + 4, online + 4)
     );
 }
@@ -72,27 +72,30 @@ async fn an_overrun_on_a_shard_counts_once_and_the_run_has_the_callers_id() {
         "{POOL}  tokens: {{ scope: tenant, unit: tokens, period: {{ limit: 100_000, every: lifetime }} }}\n"
     );
     let mut world = World::new(&plan(ROUTE, &limits)).await;
-    let door = world.door("a", cut_off_soon).await;
-    let online = on_shards::warm(&world, &door).await;
+    let gateway = world.gateway("a", cut_off_soon).await;
+    let online = on_shards::warm(&world, &gateway).await;
     let id = new_id(&world);
     world.cluster.stop(0);
-    with(200, &reserve(&door, "acme", id, started()).await);
+    with(200, &reserve(&gateway, "acme", id, started()).await);
     let end = json!({"used": {"tokens": 25}, "details": {"provider_id": "req_7", "tokens": {"output": 25}}});
     for _ in 0..2 {
-        with(200, &post(&door, "acme", id, "settle", end.clone()).await);
+        with(200, &post(&gateway, "acme", id, "settle", end.clone()).await);
     }
     world.cluster.start(0);
-    let run = rows(&door, "kind=shard_run", 1).await.remove(0);
+    let run = rows(&gateway, "kind=shard_run", 1).await.remove(0);
     assert_has(
         &run,
         json!({"id": id.to_string(), "tokens": 10, "output_tokens": 25, "provider_id": "req_7"}),
     );
-    let overrun = rows(&door, "kind=report", 1).await.remove(0);
+    let overrun = rows(&gateway, "kind=report", 1).await.remove(0);
     assert_has(&overrun, json!({"tokens": 15, "output_tokens": null, "provider_id": "req_7"}));
-    door.stop().await;
+    gateway.stop().await;
     shards_are_closed(&world).await;
-    let (door, all) = (world.door("reader", |_| {}).await, 10 * online + 25);
-    assert_eq!((sum(&door, "tenant=acme", "tokens").await, world.used("acme", "tokens").await), (all, all));
+    let (gateway, all) = (world.gateway("reader", |_| {}).await, 10 * online + 25);
+    assert_eq!(
+        (sum(&gateway, "tenant=acme", "tokens").await, world.used("acme", "tokens").await),
+        (all, all)
+    );
 }
 
 /// The plan has no shards, so the gateway is never registered. There are more requests than one page takes.
@@ -101,33 +104,33 @@ async fn requests_of_an_open_route_arrive_once_also_from_an_old_journal() {
     const PASSED: usize = 140;
     let mut world = World::new(&plan("    on_unavailable: open\n", PRICED)).await;
     let config = world.config("a", cut_off_soon);
-    let door = start(&world, &config).await;
+    let gateway = start(&world, &config).await;
     world.cluster.stop(0);
     let body = chat(json!({"max_tokens": 40, "metadata": hundred_tokens()}));
     for _ in 0..PASSED {
-        with(200, &door.post("/v1/chat/completions", &[("x-tenant", "acme"), TRACEPARENT], &body).await);
+        with(200, &gateway.post("/v1/chat/completions", &[("x-tenant", "acme"), TRACEPARENT], &body).await);
     }
     let long = chat(json!({"stream": true, "max_tokens": 700, "metadata": {"stand_in_stall_after": 3}}));
-    let _running = door.begin("still-running", &[], &long).await;
-    let journal = kill(door, &config, "still-running").await;
+    let _running = gateway.begin("still-running", &[], &long).await;
+    let journal = kill(gateway, &config, "still-running").await;
 
     world.cluster.start(0);
-    let door = start(&world, &config).await;
-    let passed = rows(&door, "kind=open_run&tenant=acme", PASSED).await;
+    let gateway = start(&world, &config).await;
+    let passed = rows(&gateway, "kind=open_run&tenant=acme", PASSED).await;
     let wanted =
         json!({"gateway": "a", "tokens": 100, "cached_tokens": 20, "micros": 490, "trace_id": TRACE_ID});
     passed.iter().for_each(|row| assert_has(row, wanted.clone()));
     assert_eq!(passed.iter().map(|row| row["id"].as_str()).collect::<BTreeSet<_>>().len(), PASSED);
-    let unknown = rows(&door, "tenant=still-running", 1).await.remove(0);
+    let unknown = rows(&gateway, "tenant=still-running", 1).await.remove(0);
     assert!(unknown["tokens"].as_u64() > Some(700) && unknown["status"].is_null(), "{unknown:#}");
-    door.stop().await;
+    gateway.stop().await;
 
     // As if the gateway had been killed before it could forget what it had sent.
     fs::write(config.data_dir.join("journal/entries.log"), journal).unwrap();
-    let door = start(&world, &config).await;
+    let gateway = start(&world, &config).await;
     let is_sent =
         |metrics: String| metrics.contains("ceiling_used{ceiling=\"waiting_runs\"} 0\n").then_some(());
-    eventually("no run waits", async || is_sent(door.get("/metrics", &[]).await.text)).await;
-    assert_eq!(sum(&door, "tenant=acme", "micros").await, 490 * PASSED as u64);
+    eventually("no run waits", async || is_sent(gateway.get("/metrics", &[]).await.text)).await;
+    assert_eq!(sum(&gateway, "tenant=acme", "micros").await, 490 * PASSED as u64);
     assert_eq!(world.used("acme", "money").await, 0, "no limit counts them");
 }

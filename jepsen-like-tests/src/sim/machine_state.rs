@@ -10,10 +10,10 @@ use parking_lot::Mutex;
 use super::recorder::{Applied, Pace};
 
 /// The places by node id.
-pub(super) type Places = Arc<Mutex<BTreeMap<u64, Place>>>;
+pub(super) type Hosts = Arc<Mutex<BTreeMap<u64, Host>>>;
 
 /// One machine.
-pub(super) struct Place {
+pub(super) struct Host {
     pub(super) pace: Arc<Pace>,
     pub(super) applied: Applied,
     /// How its node becomes part of the cluster at its first start.
@@ -29,9 +29,9 @@ pub(super) struct Place {
     pub(super) has_ended: bool,
 }
 
-impl Place {
+impl Host {
     pub(super) fn new(first: RaftStartMode, sync: Duration) -> Self {
-        Place {
+        Host {
             pace: Arc::new(Pace::new(sync)),
             applied: Applied::default(),
             first,

@@ -178,7 +178,7 @@ fn divide(mut nodes: Vec<u64>, count: usize, from: usize) -> (Vec<u64>, Vec<u64>
 }
 
 fn test_client(world: &World, seed: u64, client: u32) -> SimClient {
-    SimClient::new(world.clone(), client, seed::stream(seed, "door", u64::from(client)), CALL_TIMEOUT_MS)
+    SimClient::new(world.clone(), client, seed::stream(seed, "target", u64::from(client)), CALL_TIMEOUT_MS)
 }
 
 /// Reads every reservation again, and waits until all nodes have the same state.

@@ -97,7 +97,7 @@ impl Scenario {
 }
 
 fn client_of(world: &World, seed: u64, client: u32) -> SimClient {
-    SimClient::new(world.clone(), client, seed::stream(seed, "door", u64::from(client)), 10_000)
+    SimClient::new(world.clone(), client, seed::stream(seed, "target", u64::from(client)), 10_000)
 }
 
 /// Causes one fault of each kind, one after the other. After each of them the cluster must serve again.
@@ -251,7 +251,7 @@ pub fn read_at_a_former_leader(seed: u64, mutant: Option<Mutant>) -> Vec<Finding
         world.wait_until(TIMEOUT, || others.iter().any(leads)).await;
         if let Some(new) = others.iter().copied().find(leads) {
             let at = |client: u32, node: u64| {
-                let rng = seed::stream(seed, "door", u64::from(client));
+                let rng = seed::stream(seed, "target", u64::from(client));
                 SimClient::at(world.clone(), client, rng, 500, node)
             };
             let mix = crate::workload::Mix { tenants: vec!["hot".into()], users: 1, hot_percent: 100 };

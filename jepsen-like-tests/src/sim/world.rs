@@ -21,7 +21,7 @@ use rand_chacha::ChaCha8Rng;
 use super::Sim;
 use super::lazy_disk::lazy_disk;
 use super::links::SimLinks;
-use super::machine_state::{Place, Places};
+use super::machine_state::{Host, Hosts};
 use super::recorder::Tap;
 use crate::applied::NodeApplied;
 use crate::evidence::{LeaderSeen, NodeAudit};
@@ -60,7 +60,7 @@ impl Default for WorldOptions {
 #[derive(Clone)]
 pub struct World {
     cluster: Arc<Mutex<Cluster<Sim>>>,
-    pub(super) places: Places,
+    pub(super) places: Hosts,
     links: Arc<SimLinks>,
     leaders: Arc<Mutex<Vec<LeaderSeen>>>,
     mishaps: Arc<Mutex<Vec<String>>>,
@@ -76,7 +76,7 @@ impl World {
         settings.unsafe_leader_restore = mutant == Some(Mutant::LeaderRestore);
         settings.unsafe_lease_reads = mutant == Some(Mutant::LeaseRead);
         let links = Arc::new(SimLinks::new(seed::stream(seed, "links", 0)));
-        let places = Places::default();
+        let places = Hosts::default();
         let paces = places.clone();
         let sync_latency = Arc::new(move |node: u64| {
             let places = paces.lock();
@@ -106,14 +106,14 @@ impl World {
 
     pub(super) fn add_place(&self, node: u64, first: RaftStartMode) {
         let sync = Duration::from_micros(self.rng.lock().random_range(200..3_000));
-        self.places.lock().insert(node, Place::new(first, sync));
+        self.places.lock().insert(node, Host::new(first, sync));
     }
 
     pub(super) fn cluster(&self) -> MutexGuard<'_, Cluster<Sim>> {
         self.cluster.lock()
     }
 
-    pub(super) fn with_place<T>(&self, node: u64, look: impl FnOnce(&mut Place) -> T) -> Option<T> {
+    pub(super) fn with_place<T>(&self, node: u64, look: impl FnOnce(&mut Host) -> T) -> Option<T> {
         self.places.lock().get_mut(&node).map(look)
     }
 
@@ -181,10 +181,8 @@ impl World {
     /// The applied entries of all nodes, also of lost ones.
     pub fn applied(&self) -> Vec<NodeApplied> {
         let places = self.places.lock();
-        let applied = |(node, place): (&u64, &Place)| NodeApplied {
-            node: *node,
-            entries: place.applied.lock().clone(),
-        };
+        let applied =
+            |(node, place): (&u64, &Host)| NodeApplied { node: *node, entries: place.applied.lock().clone() };
         places.iter().map(applied).collect()
     }
 

@@ -55,7 +55,7 @@ impl Book {
         self.header.generation
     }
 
-    /// Puts an active plan as the next generation.
+    /// Activates a plan as the next generation.
     pub(super) fn open_generation(&mut self, successor: Successor) -> Answer {
         let Successor { document, plan, actor, forced, roll_back } = successor;
         let generation = self.next_generation();

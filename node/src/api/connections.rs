@@ -41,13 +41,13 @@ pub(crate) struct Connections {
 pub(crate) struct Connection {
     commands: Arc<AtomicUsize>,
     all: Arc<Connections>,
-    place: Arc<Place>,
+    place: Arc<Allowance>,
     /// Notified if the caller's tenant has its share of the connections.
     refused: Arc<Notify>,
     caller: Arc<Caller>,
 }
 
-enum Place {
+enum Allowance {
     Seat(Seat),
     /// One of the further places for operators.
     Spare,
@@ -88,12 +88,12 @@ impl Connections {
     pub(crate) fn admit(self: &Arc<Self>, caller: Caller) -> Option<(Connection, ConnectionPermit)> {
         let keeps_a_place = caller.peer.as_ref().is_some_and(Peer::keeps_a_place);
         let place = match self.seats.take(Instant::now()) {
-            Some(seat) => Place::Seat(seat),
-            None if keeps_a_place && take(&self.spare, 1, OPERATOR_CONNECTIONS) => Place::Spare,
+            Some(seat) => Allowance::Seat(seat),
+            None if keeps_a_place && take(&self.spare, 1, OPERATOR_CONNECTIONS) => Allowance::Spare,
             None => {
                 self.seats.ceiling().no_room();
                 self.metrics.connections_refused.inc();
-                take(&self.turned_away, 1, TURNED_AWAY_MAX).then_some(Place::TurnedAway)?
+                take(&self.turned_away, 1, TURNED_AWAY_MAX).then_some(Allowance::TurnedAway)?
             }
         };
         let connection = Connection {
@@ -118,9 +118,9 @@ impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         let Connection { all, place, .. } = &self.0;
         match **place {
-            Place::Seat(_) => {}
-            Place::Spare => _ = all.spare.fetch_sub(1, Ordering::AcqRel),
-            Place::TurnedAway => _ = all.turned_away.fetch_sub(1, Ordering::AcqRel),
+            Allowance::Seat(_) => {}
+            Allowance::Spare => _ = all.spare.fetch_sub(1, Ordering::AcqRel),
+            Allowance::TurnedAway => _ = all.turned_away.fetch_sub(1, Ordering::AcqRel),
         }
         if !self.0.is_turned_away() {
             all.metrics.connections.dec();
@@ -135,7 +135,7 @@ impl Connection {
     /// The tenant has its share of the connections. This one ends soon.
     pub(super) fn name(&self, tenant: Option<&TenantId>) -> Result<(), Full> {
         match &*self.place {
-            Place::Seat(seat) if !seat.is_named() => {
+            Allowance::Seat(seat) if !seat.is_named() => {
                 seat.name(tenant).inspect_err(|_| self.refused.notify_one())
             }
             _ => Ok(()),
@@ -146,7 +146,7 @@ impl Connection {
     pub(crate) async fn ended(self) {
         let told = async || tokio::time::sleep(TURNED_AWAY_LIFE).await;
         match &*self.place {
-            Place::Seat(seat) => {
+            Allowance::Seat(seat) => {
                 let refused = async {
                     loop {
                         self.refused.notified().await;
@@ -162,8 +162,8 @@ impl Connection {
                     () = refused => {}
                 }
             }
-            Place::Spare => std::future::pending().await,
-            Place::TurnedAway => told().await,
+            Allowance::Spare => std::future::pending().await,
+            Allowance::TurnedAway => told().await,
         }
     }
 
@@ -179,7 +179,7 @@ impl Connection {
 
     /// Whether this connection is past the limit, so that its calls only get an error.
     pub(crate) fn is_turned_away(&self) -> bool {
-        matches!(*self.place, Place::TurnedAway)
+        matches!(*self.place, Allowance::TurnedAway)
     }
 
     /// Counts `commands` more commands as under way.

@@ -9,7 +9,7 @@ use holdfast_proto::limits::MESSAGE_BYTES_MAX;
 use holdfast_proto::{FieldError, v1};
 use prost::Message;
 
-use super::access::Reach;
+use super::access::Permissions;
 use super::{Context, fields};
 use crate::limits::PAGE_BYTES_MAX;
 
@@ -59,7 +59,7 @@ impl Context {
         &self,
         mut after: Option<P>,
         page: Option<&v1::Page>,
-        look: impl Fn(Reach<'_>, &Book, Option<&P>, &mut Vec<T>) -> Option<P>,
+        look: impl Fn(Permissions<'_>, &Book, Option<&P>, &mut Vec<T>) -> Option<P>,
     ) -> (u64, Vec<T>) {
         let (mut found, most) =
             (Vec::new(), page.map_or(usize::MAX, |page| self.entries_max(page.entries_max)));

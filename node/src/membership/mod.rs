@@ -22,7 +22,7 @@ use crate::raft::members::{Change, ChangeError};
 use crate::raft::reads::ReadError;
 use crate::raft::types::{Member, NodeId};
 pub use newcomer::NewMember;
-use reconciler::{Changing, Seat, Seats};
+use reconciler::{Changing, MemberView, MemberViews};
 
 /// Why a change of the membership failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -140,7 +140,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
             return Err(self.no_member(node_id));
         }
         self.check(deadline, |seats| check_promotion(seats.get(node_id))).await?;
-        let promote = |seats: &Seats| -> Option<Change> {
+        let promote = |seats: &MemberViews| -> Option<Change> {
             let is_learner = seats.get(node_id).is_some_and(|seat| !seat.is_voter);
             is_learner.then_some(Change::AddVoter(node_id))
         };
@@ -189,7 +189,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
             self.check(deadline, |seats| seats.check_removal(node_id)).await?;
         }
         let member = Some((seat.member.clone(), seat.is_voter));
-        let at_risk = |seats: &Seats| seats.rows_at_risk(node_id).filter(|_| !lose_rows);
+        let at_risk = |seats: &MemberViews| seats.rows_at_risk(node_id).filter(|_| !lose_rows);
         // Gives a new leader the time to hear what the members lack.
         drop(self.check(answer_by, |seats| at_risk(seats).map_or(Ok(()), |_| Err(String::new()))).await);
         // Otherwise two members that leave at the same time could each rely on the rows of the other.
@@ -211,7 +211,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         }
         drop(alone);
         if !is_remembered {
-            self.change_members(deadline, |seats| seats.get(node_id).map(Seat::removal)).await?;
+            self.change_members(deadline, |seats| seats.get(node_id).map(MemberView::removal)).await?;
         }
         while self.seats().get(node_id).is_some() && R::Instant::now() < answer_by {
             R::sleep(CHANGE_POLL).await;
@@ -251,7 +251,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
             return self.add(new.node_id, Member { replaces: Some(old), ..member }, deadline).await;
         }
         self.check_known(transport, new, deadline).await?;
-        let mark = |seats: &Seats| -> Option<Change> {
+        let mark = |seats: &MemberViews| -> Option<Change> {
             let known = seats.get(new.node_id)?.member.clone();
             let marked = Member { replaces: Some(old), stays_learner: false, ..known };
             Some(Change::SetMember(new.node_id, marked))
@@ -283,7 +283,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     fn progress(&self, node_id: NodeId, changed: bool) -> MemberChange {
         let seats = self.seats();
         let seat = seats.get(node_id);
-        let is_complete = |seat: &Seat| {
+        let is_complete = |seat: &MemberView| {
             let replaced = seat.member.replaces.and_then(|old| seats.get(old));
             (seat.is_voter || seat.member.stays_learner) && replaced.is_none()
         };
@@ -320,7 +320,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     async fn check(
         &self,
         deadline: R::Instant,
-        check: impl Fn(&Seats) -> Result<(), String>,
+        check: impl Fn(&MemberViews) -> Result<(), String>,
     ) -> Result<(), MembershipError> {
         let timeout = self.inner.shared.timeouts.heartbeat * CLOCK_SAMPLE_HEARTBEATS;
         let give_up = deadline.min(R::Instant::now() + timeout);
@@ -339,7 +339,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         member: Member,
         deadline: R::Instant,
     ) -> Result<MemberChange, MembershipError> {
-        let add = |seats: &Seats| -> Option<Change> {
+        let add = |seats: &MemberViews| -> Option<Change> {
             let is_new = seats.get(node_id).is_none();
             is_new.then(|| Change::AddLearner(node_id, member.clone()))
         };
@@ -348,7 +348,11 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     }
 
     /// Remembers a member as removed.
-    pub(super) async fn retire(&self, seat: &Seat, deadline: R::Instant) -> Result<(), MembershipError> {
+    pub(super) async fn retire(
+        &self,
+        seat: &MemberView,
+        deadline: R::Instant,
+    ) -> Result<(), MembershipError> {
         let answered = self.propose(&[seat.retirement()], deadline).await?;
         match answered.answers.into_iter().next() {
             Some(Answer::Refused(refusal)) => {
@@ -384,7 +388,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     async fn change_members(
         &self,
         deadline: R::Instant,
-        change: impl Fn(&Seats) -> Option<Change>,
+        change: impl Fn(&MemberViews) -> Option<Change>,
     ) -> Result<bool, MembershipError> {
         loop {
             if let Some(_alone) = self.begin_change() {
@@ -405,7 +409,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     }
 }
 
-fn check_promotion(seat: Option<&Seat>) -> Result<(), String> {
+fn check_promotion(seat: Option<&MemberView>) -> Result<(), String> {
     let Some(seat) = seat.filter(|seat| !seat.is_voter && !seat.has_caught_up()) else { return Ok(()) };
     let id = seat.id;
     Err(match seat.lag {

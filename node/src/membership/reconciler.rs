@@ -22,7 +22,7 @@ use crate::raft::types::{Member, NodeId};
 
 /// A member as the leader sees it.
 #[derive(Clone, Debug)]
-pub(crate) struct Seat {
+pub(crate) struct MemberView {
     pub(crate) id: NodeId,
     pub(crate) member: Member,
     pub(crate) is_voter: bool,
@@ -42,7 +42,7 @@ pub(crate) struct Seat {
     pub(crate) moved: Option<Member>,
 }
 
-impl Seat {
+impl MemberView {
     pub(super) fn has_caught_up(&self) -> bool {
         self.answers && self.lag.is_some_and(|lag| lag <= CAUGHT_UP_ENTRIES)
     }
@@ -63,13 +63,13 @@ impl Seat {
 
 /// All members as the leader sees them.
 #[derive(Clone, Debug)]
-pub(super) struct Seats {
+pub(super) struct MemberViews {
     pub(crate) me: NodeId,
     /// The log entry of the membership.
     pub(crate) version: MembershipVersion,
     /// Whether a change of the voters is half done.
     pub(super) is_joint: bool,
-    pub(crate) all: Vec<Seat>,
+    pub(crate) all: Vec<MemberView>,
 }
 
 /// What the leader does next.
@@ -102,8 +102,8 @@ impl std::fmt::Display for Duty {
     }
 }
 
-impl Seats {
-    pub(crate) fn get(&self, id: NodeId) -> Option<&Seat> {
+impl MemberViews {
+    pub(crate) fn get(&self, id: NodeId) -> Option<&MemberView> {
         self.all.iter().find(|seat| seat.id == id)
     }
 
@@ -115,8 +115,8 @@ impl Seats {
         if !self.get(id).is_some_and(|seat| seat.is_voter) {
             return Ok(());
         }
-        let rest: Vec<&Seat> = self.all.iter().filter(|seat| seat.is_voter && seat.id != id).collect();
-        let ids = |is_meant: fn(&Seat) -> bool| -> Vec<String> {
+        let rest: Vec<&MemberView> = self.all.iter().filter(|seat| seat.is_voter && seat.id != id).collect();
+        let ids = |is_meant: fn(&MemberView) -> bool| -> Vec<String> {
             rest.iter().filter(|seat| is_meant(seat)).map(|seat| seat.id.to_string()).collect()
         };
         let silent = ids(|seat| !seat.answers);
@@ -139,7 +139,7 @@ impl Seats {
     }
 
     /// Whether a member has as much of the usage record as any member that answers. Rows that all have lost cannot be copied.
-    fn has_record(&self, seat: &Seat) -> bool {
+    fn has_record(&self, seat: &MemberView) -> bool {
         let mut others = self.all.iter().filter(|other| other.answers);
         seat.rows_missing < u64::MAX && others.all(|other| seat.rows_missing <= other.rows_missing)
     }
@@ -154,7 +154,7 @@ impl Seats {
     }
 
     /// Whether a new member still copies the usage record, or the member that it replaces has to stay for that record.
-    pub(super) fn waits_for_rows(&self, new: &Seat) -> bool {
+    pub(super) fn waits_for_rows(&self, new: &MemberView) -> bool {
         match new.member.replaces {
             Some(old) => {
                 self.rows_at_risk(old).is_some()
@@ -203,7 +203,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         (!changing.swap(true, Ordering::AcqRel)).then(|| Changing(changing))
     }
 
-    pub(super) fn seats(&self) -> Seats {
+    pub(super) fn seats(&self) -> MemberViews {
         let (shared, view) = (&self.inner.shared, self.inner.leadership.membership_view());
         let retired: BTreeSet<u128> =
             shared.replica.read(|book| book.retired_members().map(|removed| removed.disk_id).collect());
@@ -211,7 +211,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         let silence = shared.timeouts.leader_silence / LEADER_SILENCE_ELECTIONS;
         let seat = |(id, member): (&NodeId, &Member)| {
             let is_me = *id == shared.me();
-            Seat {
+            MemberView {
                 id: *id,
                 member: member.clone(),
                 is_voter: view.voters.contains(id),
@@ -225,7 +225,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
                 moved: shared.moved.entry(*id, member),
             }
         };
-        Seats {
+        MemberViews {
             me: shared.me(),
             version: view.version,
             is_joint: view.is_joint,
@@ -259,7 +259,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     }
 
     /// Returns false if the membership has changed meanwhile.
-    async fn fulfil(&self, seats: &Seats, duty: &Duty) -> Result<bool, MembershipError> {
+    async fn fulfil(&self, seats: &MemberViews, duty: &Duty) -> Result<bool, MembershipError> {
         let deadline = R::Instant::now() + CHANGE_DEADLINE;
         let change: Change = match duty {
             Duty::Finish => Change::Finish,
@@ -294,8 +294,8 @@ mod tests {
 
     use super::*;
 
-    fn voter(id: NodeId) -> Seat {
-        Seat {
+    fn voter(id: NodeId) -> MemberView {
+        MemberView {
             id,
             member: Member::default(),
             is_voter: true,
@@ -309,43 +309,46 @@ mod tests {
         }
     }
 
-    fn learner(id: NodeId) -> Seat {
-        Seat { is_voter: false, ..voter(id) }
+    fn learner(id: NodeId) -> MemberView {
+        MemberView { is_voter: false, ..voter(id) }
     }
 
-    fn dead(seat: Seat) -> Seat {
-        Seat { answers: false, is_dead: true, ..seat }
+    fn dead(seat: MemberView) -> MemberView {
+        MemberView { answers: false, is_dead: true, ..seat }
     }
 
-    fn retired(seat: Seat) -> Seat {
-        Seat { is_retired: true, ..seat }
+    fn retired(seat: MemberView) -> MemberView {
+        MemberView { is_retired: true, ..seat }
     }
 
     /// Node 1 leads.
-    fn seats<const N: usize>(all: [Seat; N]) -> Seats {
-        Seats { me: 1, version: MembershipVersion::default(), is_joint: false, all: all.into() }
+    fn seats<const N: usize>(all: [MemberView; N]) -> MemberViews {
+        MemberViews { me: 1, version: MembershipVersion::default(), is_joint: false, all: all.into() }
     }
 
     #[test]
     fn a_learner_gets_its_vote_when_it_has_caught_up() {
         let next = |seat| seats([voter(1), seat]).next_duty();
         assert_eq!(next(learner(4)), Some(Duty::Promote(4)));
-        assert_eq!(next(Seat { lag: None, ..learner(4) }), None);
-        assert_eq!(next(Seat { lag: Some(CAUGHT_UP_ENTRIES + 1), ..learner(4) }), None);
+        assert_eq!(next(MemberView { lag: None, ..learner(4) }), None);
+        assert_eq!(next(MemberView { lag: Some(CAUGHT_UP_ENTRIES + 1), ..learner(4) }), None);
         assert_eq!(next(dead(learner(4))), None);
         let member = Member { stays_learner: true, ..Member::default() };
-        assert_eq!(next(Seat { member, ..learner(4) }), None);
+        assert_eq!(next(MemberView { member, ..learner(4) }), None);
         assert_eq!(next(retired(learner(4))), Some(Duty::Remove(4)));
     }
 
     #[test]
     fn a_member_is_replaced_step_by_step() {
         let member = Member { replaces: Some(3), ..Member::default() };
-        let new = |seat| Seat { member: member.clone(), ..seat };
+        let new = |seat| MemberView { member: member.clone(), ..seat };
         let next = |new, old| seats([voter(1), voter(2), old, new]).next_duty();
         assert_eq!(next(new(learner(4)), dead(voter(3))), Some(Duty::Promote(4)));
-        assert_eq!(next(Seat { rows_missing: 1, ..new(voter(4)) }, voter(3)), None);
-        assert_eq!(next(Seat { rows_missing: 1, ..new(voter(4)) }, dead(voter(3))), Some(Duty::Retire(3)));
+        assert_eq!(next(MemberView { rows_missing: 1, ..new(voter(4)) }, voter(3)), None);
+        assert_eq!(
+            next(MemberView { rows_missing: 1, ..new(voter(4)) }, dead(voter(3))),
+            Some(Duty::Retire(3))
+        );
         assert_eq!(next(new(voter(4)), dead(voter(3))), Some(Duty::Retire(3)));
         assert_eq!(next(new(voter(4)), dead(retired(voter(3)))), Some(Duty::Remove(3)));
         assert_eq!(seats([voter(1), voter(2), new(voter(4))]).next_duty(), None);
@@ -361,19 +364,22 @@ mod tests {
 
     #[test]
     fn only_a_staying_member_that_lacks_nothing_lets_another_go() {
-        let lacking = |id, rows_missing| Seat { rows_missing, ..voter(id) };
+        let lacking = |id, rows_missing| MemberView { rows_missing, ..voter(id) };
         let risk = |other| seats([lacking(1, 5), lacking(2, 9), other]).rows_at_risk(2);
         assert_eq!((risk(voter(3)), risk(lacking(3, 1))), (None, Some(1)));
-        for unproven in [dead(voter(3)), retired(voter(3)), Seat { lag: None, ..learner(3) }] {
+        for unproven in [dead(voter(3)), retired(voter(3)), MemberView { lag: None, ..learner(3) }] {
             assert_eq!(risk(unproven), Some(5));
         }
         assert_eq!(seats([lacking(1, 5), dead(voter(2))]).rows_at_risk(2), None);
-        assert_eq!(seats([lacking(1, 5), Seat { answers: false, ..voter(2) }]).rows_at_risk(2), Some(5));
+        assert_eq!(
+            seats([lacking(1, 5), MemberView { answers: false, ..voter(2) }]).rows_at_risk(2),
+            Some(5)
+        );
     }
 
     #[test]
     fn a_half_done_change_comes_first() {
-        let joint = Seats { is_joint: true, ..seats([voter(1), learner(4)]) };
+        let joint = MemberViews { is_joint: true, ..seats([voter(1), learner(4)]) };
         assert_eq!(joint.next_duty(), Some(Duty::Finish));
     }
 
@@ -386,7 +392,7 @@ mod tests {
             "{why}"
         );
         assert_eq!(three.check_removal(3), Ok(()));
-        let old_copy = Seat { is_old_copy: true, ..voter(3) };
+        let old_copy = MemberView { is_old_copy: true, ..voter(3) };
         let why = seats([voter(1), voter(2), old_copy]).check_removal(2).unwrap_err();
         assert!(why.contains("only 1 of 2") && why.contains("Wait until node 3 has caught up"), "{why}");
         assert!(seats([voter(1)]).check_removal(1).unwrap_err().contains("the only member that votes"));

@@ -18,14 +18,14 @@ use crate::storage::usage::{Appender, Block, Numbers};
 use crate::usage::UsageRecord;
 
 /// The task.
-pub(crate) struct Keeper<R: AsyncRuntime> {
+pub(crate) struct RowRepair<R: AsyncRuntime> {
     pub(crate) shared: Arc<Shared<R>>,
     pub(crate) record: Arc<UsageRecord>,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) offload: Offload,
 }
 
-impl<R: AsyncRuntime> Keeper<R> {
+impl<R: AsyncRuntime> RowRepair<R> {
     /// Runs until a write fails. Then the node stops.
     pub(crate) async fn run(self) {
         let (mut checked, mut was_missing) = (0, false);

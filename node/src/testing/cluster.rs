@@ -66,7 +66,7 @@ impl<R: AsyncRuntime> Clock for SimClock<R> {
 pub type SimNode<R> = NodeHandle<OnMachine<R>>;
 
 /// The simulated machine, disk and clock of one node, and the node while it runs.
-struct Seat<R: AsyncRuntime> {
+struct SimulatedNode<R: AsyncRuntime> {
     machine: Arc<Machine<R>>,
     disk: SimDisk,
     clock: Arc<SimClock<R>>,
@@ -98,7 +98,7 @@ pub struct Cluster<R: AsyncRuntime> {
     log: LogConfig,
     sync_latency: Arc<dyn Fn(NodeId) -> Duration + Send + Sync>,
     founders: Vec<FoundingMember>,
-    seats: BTreeMap<NodeId, Seat<R>>,
+    seats: BTreeMap<NodeId, SimulatedNode<R>>,
     began: R::Instant,
 }
 
@@ -142,7 +142,8 @@ impl<R: AsyncRuntime> Cluster<R> {
     /// Adds a place for one more node, with an empty disk and a correct clock.
     pub fn add_seat(&mut self, id: NodeId) {
         let clock = Arc::new(SimClock::new(self.began));
-        let seat = Seat { machine: Machine::new(), disk: SimDisk::new(), clock, life: 0, node: None };
+        let seat =
+            SimulatedNode { machine: Machine::new(), disk: SimDisk::new(), clock, life: 0, node: None };
         self.seats.insert(id, seat);
     }
 

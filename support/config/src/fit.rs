@@ -25,7 +25,7 @@ pub(crate) struct Reading<'a> {
 }
 
 /// The place of a value.
-struct Place<'a> {
+struct ValueOrigin<'a> {
     key: String,
     /// A valid value of the same type.
     form: &'a Value,
@@ -81,7 +81,8 @@ impl<'a> Reading<'a> {
 
     fn document(&mut self, document: &Document<'_>, table: &DeTable<'_>) {
         let sample = Value::Table(self.sample.clone());
-        let place = Place { key: String::new(), form: &sample, is_element: false, whole: &|whole| whole };
+        let place =
+            ValueOrigin { key: String::new(), form: &sample, is_element: false, whole: &|whole| whole };
         let fitting = self.table(document, &place, table, &self.sample.clone());
         overlay(&mut self.set, fitting);
     }
@@ -90,7 +91,7 @@ impl<'a> Reading<'a> {
     fn table(
         &mut self,
         document: &Document<'_>,
-        place: &Place<'_>,
+        place: &ValueOrigin<'_>,
         found: &DeTable<'_>,
         form: &Table,
     ) -> Table {
@@ -112,7 +113,7 @@ impl<'a> Reading<'a> {
                 table.insert(name.to_owned(), value);
                 (place.whole)(Value::Table(table))
             };
-            let here = Place { key, form: form_here, is_element: false, whole: &whole };
+            let here = ValueOrigin { key, form: form_here, is_element: false, whole: &whole };
             if let Some(value) = self.value(document, &here, at, value) {
                 fitting.insert(name.to_owned(), value);
             } else if place.is_element {
@@ -126,7 +127,7 @@ impl<'a> Reading<'a> {
     }
 
     /// Reports the required keys that an element of a list does not have.
-    fn fill(&mut self, place: &Place<'_>, found: &DeTable<'_>, form: &Table, fitting: &mut Table) {
+    fn fill(&mut self, place: &ValueOrigin<'_>, found: &DeTable<'_>, form: &Table, fitting: &mut Table) {
         for (name, sample) in form.iter().filter(|(name, _)| !found.contains_key(name.as_str())) {
             let mut without = form.clone();
             without.remove(name);
@@ -141,11 +142,11 @@ impl<'a> Reading<'a> {
     fn value(
         &mut self,
         document: &Document<'_>,
-        place: &Place<'_>,
+        place: &ValueOrigin<'_>,
         at: usize,
         found: &Spanned<DeValue<'_>>,
     ) -> Option<Value> {
-        let Place { key, form, .. } = place;
+        let ValueOrigin { key, form, .. } = place;
         // The keys of a table have their own sources. Its defaults have none.
         if place.is_element || !(found.get_ref().is_table() && form.is_table()) {
             self.findings.set_by(key, document.source(at));
@@ -164,7 +165,8 @@ impl<'a> Reading<'a> {
                 let form = list.first()?;
                 let mut fitting = Vec::new();
                 for (i, item) in found.iter().enumerate() {
-                    let here = Place { key: format!("{key}[{i}]"), form, is_element: true, whole: &whole };
+                    let here =
+                        ValueOrigin { key: format!("{key}[{i}]"), form, is_element: true, whole: &whole };
                     let value = self.value(document, &here, item.span().start, item);
                     fitting.push(value.unwrap_or_else(|| form.clone()));
                 }

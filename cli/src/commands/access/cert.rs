@@ -27,7 +27,7 @@ pub enum Command {
         #[arg(long)]
         cluster: String,
         #[command(flatten)]
-        place: Place,
+        place: CertFiles,
     },
     /// Make or renew the certificate of a node
     Node {
@@ -37,7 +37,7 @@ pub enum Command {
         #[command(flatten)]
         addresses: Addresses,
         #[command(flatten)]
-        place: Place,
+        place: CertFiles,
     },
     /// Make or renew the certificate of a gateway
     Gateway {
@@ -46,7 +46,7 @@ pub enum Command {
         #[command(flatten)]
         addresses: Addresses,
         #[command(flatten)]
-        place: Place,
+        place: CertFiles,
     },
     /// Make or renew the certificate of a person or a program
     Person {
@@ -56,7 +56,7 @@ pub enum Command {
         #[arg(long, value_parser = role)]
         role: Role,
         #[command(flatten)]
-        place: Place,
+        place: CertFiles,
     },
     /// Revoke certificates before their end, for example of a lost laptop, with all others of the same keys
     Revoke {
@@ -79,7 +79,7 @@ pub struct Addresses {
 
 /// Where the files are, and how long the certificate is valid.
 #[derive(Debug, clap::Args)]
-pub struct Place {
+pub struct CertFiles {
     /// The directory of the authority and its certificates
     #[arg(long, default_value = ".", value_name = "DIR")]
     dir: PathBuf,
@@ -88,7 +88,7 @@ pub struct Place {
     days: Option<u32>,
 }
 
-impl Place {
+impl CertFiles {
     fn validity(&self, default: u32) -> Validity {
         Validity::days(self.days.unwrap_or(default))
     }
@@ -167,7 +167,7 @@ fn sign(
     role: Role,
     name: &str,
     addresses: &[String],
-    place: &Place,
+    place: &CertFiles,
     days: u32,
     next: &str,
 ) -> Outcome {

@@ -44,16 +44,16 @@ pub struct Args {
     nodes: u16,
     /// Send chat completions to the gateway at HOST:PORT, or `https://HOST:PORT`. With --dev give no address: it starts a gateway
     /// and a stand-in for the model
-    #[arg(long, value_name = "HOST:PORT", group = "door")]
+    #[arg(long, value_name = "HOST:PORT", group = "target")]
     #[arg(conflicts_with_all = ["mix", "storm", "gateways", "batch", "route"])]
     http: Option<Option<String>>,
     /// Reserve, start and settle over the JSON API of the gateway at HOST:PORT. With --dev give no address
-    #[arg(long, value_name = "HOST:PORT", group = "door")]
+    #[arg(long, value_name = "HOST:PORT", group = "target")]
     #[arg(conflicts_with_all = ["mix", "storm", "gateways", "batch"])]
     json_api: Option<Option<String>>,
     /// With --http or --json-api: file with the callers' secrets from `holdfast key create`, one per line. Without it, callers
     /// name their tenant in X-Tenant, which the gateway accepts only with dev_identity
-    #[arg(long, value_name = "FILE", requires = "door", conflicts_with_all = ["dev", "accounts", "tenant_prefix"])]
+    #[arg(long, value_name = "FILE", requires = "target", conflicts_with_all = ["dev", "accounts", "tenant_prefix"])]
     keys: Option<PathBuf>,
     /// With --http: ask for streamed answers
     #[arg(long, requires = "http")]

@@ -1,4 +1,4 @@
-//! The parts that count usage. A gateway has each of them once, and every door takes those that it needs.
+//! The parts that count usage. A gateway has each of them once, and every entry point takes those that it needs.
 
 use std::sync::Arc;
 use std::time::Duration;

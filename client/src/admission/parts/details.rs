@@ -5,7 +5,7 @@ use crate::usage::{self, Details};
 use crate::v1;
 
 impl Admission {
-    /// What a door knows of a request, with the name of this gateway. Empty while the cluster has no usage record, so that an
+    /// What an entry point knows of a request, with the name of this gateway. Empty while the cluster has no usage record, so that an
     /// earlier release can still read the journal.
     pub fn details(&self, known: v1::UsageDetails) -> Details {
         if self.policy.borrow().as_ref().is_some_and(|policy| !policy.has_record()) {

@@ -1,7 +1,7 @@
 //! Admits requests: asks the ledger, or follows the plan's `on_unavailable` while the ledger does not answer. Bounds how long and
 //! how many requests wait for the ledger.
 //!
-//! The modules here are all that the doors share about the ledger: the plan ([`policy`]), its [`members`] and whether they answer ([`ledger_breaker`]),
+//! The modules here are all that the entry points share about the ledger: the plan ([`policy`]), its [`members`] and whether they answer ([`ledger_breaker`]),
 //! what runs ([`operations`]) and its record on disk ([`journal`]),
 //! emergency [`shards`], usage without a hold ([`reports`]), and
 //! for the usage record: [`details`], requests that ran without the ledger ([`runs`]) and the counts of refusals ([`traffic`]).

@@ -173,7 +173,7 @@ pub(super) async fn roll_back(call: &Call, Rollback { to }: Rollback) -> Answer<
     publish(call, |generation| call.client.roll_back_plan(to, Some(generation), actor.as_str())).await
 }
 
-/// Puts an active plan. It replaces the whole plan, so the caller must say which one it has seen.
+/// Activates a plan. It replaces the whole plan, so the caller must say which one it has seen.
 async fn publish<W: Future<Output = Result<v1::PublishResponse, CallError>>>(
     call: &Call,
     write: impl Fn(u64) -> W,

@@ -22,7 +22,7 @@ use super::json::Abridged;
 use super::size::Size;
 use crate::limits::BODY_FIELDS_MAX;
 
-pub(crate) use places::Place;
+pub(crate) use places::KeyPath;
 
 /// A value of this size is not copied when the body is written. Smaller ones cost less to copy than to send apart.
 const PIECE_BYTES_MIN: usize = 4 << 10;

@@ -10,13 +10,13 @@ use crate::llm::cost::default_picture_model;
 use crate::llm::json::{elements, named};
 
 /// The keys that lead from the top of a body to a text. `*` stands for each element of a list.
-pub(crate) type Place = &'static [&'static str];
+pub(crate) type KeyPath = &'static [&'static str];
 
 /// The field with the request's own model.
 const MODEL: &str = "model";
 
 /// Where a body names further models.
-const OTHER_MODELS: [Place; 8] = [
+const OTHER_MODELS: [KeyPath; 8] = [
     &["svg", "model"],
     &["svg[model]"],
     &["models", "*"],
@@ -34,7 +34,7 @@ impl Body {
     /// The first error of `change`. The body stays as it was.
     pub(crate) fn replace_at<E>(
         &mut self,
-        place: Place,
+        place: KeyPath,
         mut change: impl FnMut(&str) -> Result<Option<Value>, E>,
     ) -> Result<bool, E> {
         let Some(field) = place.first() else { return Ok(false) };
@@ -96,7 +96,7 @@ impl Body {
     }
 
     /// The values at a place, as parts of the text of its first field.
-    pub(in crate::llm) fn written_at(&self, place: Place) -> Found<'_> {
+    pub(in crate::llm) fn written_at(&self, place: KeyPath) -> Found<'_> {
         let Some((field, keys, whole)) =
             place.split_first().and_then(|(field, keys)| Some((field, keys, self.raw(field)?)))
         else {
@@ -133,7 +133,7 @@ impl Body {
 type Found<'a> = Box<dyn Iterator<Item = &'a str> + 'a>;
 
 /// The values that the keys lead to. A key that is repeated counts each time.
-fn find(text: &str, keys: Place) -> Found<'_> {
+fn find(text: &str, keys: KeyPath) -> Found<'_> {
     match keys {
         [] => Box::new(std::iter::once(text)),
         ["*", inner @ ..] => Box::new(elements(text).flat_map(move |value| find(value, inner))),
@@ -203,7 +203,7 @@ mod tests {
 
     #[test]
     fn only_the_texts_at_a_place_change_in_any_json() {
-        let places: [Place; 4] = [&["a"], &["a", "b"], &["a", "*", "b"], &["a", "*", "*"]];
+        let places: [KeyPath; 4] = [&["a"], &["a", "b"], &["a", "*", "b"], &["a", "*", "*"]];
         let (mut random, mut changes) = (ChaCha8Rng::seed_from_u64(236), 0);
         for _ in 0..2_000 {
             let value = json!({"a": any_value(&mut random, 2), "b": any_value(&mut random, 2)});

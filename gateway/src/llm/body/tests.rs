@@ -214,7 +214,7 @@ fn check_against_serde(text: &[u8]) -> bool {
     for name in NAMES {
         assert_eq!(body.size_of(name), plain.size_of(name), "{name} in {shown}");
     }
-    let places: [Place; 6] =
+    let places: [KeyPath; 6] =
         [&["a"], &["a", "a"], &["a", "*"], &["a", "*", "a"], &["a", "a", "*", "b"], &["a", "*", "*", "a"]];
     for place in places {
         assert!(body.written_at(place).eq(plain.written_at(place)), "{place:?} in {shown}");

@@ -29,7 +29,7 @@ use super::request::ParsedRequest;
 use crate::answer::ErrorAnswer;
 use crate::config::{GatewayConfig, PathRule, is_version};
 use crate::llm::{Api, Body, Form, IdFields};
-use crate::upstream::{Home, Keeper};
+use crate::upstream::{Home, IdSigner};
 
 pub(super) use batches::BatchIds;
 pub(super) use tags::Owner;
@@ -60,8 +60,8 @@ pub(super) struct TenantIds {
 }
 
 impl StoredIds {
-    pub(crate) fn new(keepers: Vec<Keeper>) -> Self {
-        StoredIds { tags: Tags::new(keepers), shared_files: Vec::new() }
+    pub(crate) fn new(signers: Vec<IdSigner>) -> Self {
+        StoredIds { tags: Tags::new(signers), shared_files: Vec::new() }
     }
 
     /// If the configuration forwards uploads unread, no file has a tag, so all are shared.
@@ -313,12 +313,12 @@ mod tests {
     use super::*;
 
     fn ids_with(secret: Option<&str>, tenant: &str) -> TenantIds {
-        let keeper = |(index, name): (usize, &str)| Keeper {
+        let signer = |(index, name): (usize, &str)| IdSigner {
             index,
             name: name.to_owned(),
             secret: secret.map_or_else(|| rand::random::<[u8; 32]>().to_vec(), |secret| secret.into()),
         };
-        let all = StoredIds::new(["one", "two"].into_iter().enumerate().map(keeper).collect());
+        let all = StoredIds::new(["one", "two"].into_iter().enumerate().map(signer).collect());
         all.of(&tenant.parse().unwrap(), None, Form::Responses, "/").unwrap()
     }
 

@@ -7,7 +7,7 @@ use holdfast_proto::ledger::ids::{TenantId, UserId};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::upstream::Keeper;
+use crate::upstream::IdSigner;
 
 /// The prefix of a tag. It lets the gateway also recognise tags that were made with another secret.
 const MARK: &str = "_hf_";
@@ -71,9 +71,9 @@ impl Tagger {
 }
 
 impl Tags {
-    pub(super) fn new(keepers: Vec<Keeper>) -> Tags {
+    pub(super) fn new(signers: Vec<IdSigner>) -> Tags {
         let (mut named, mut nameless) = (Vec::new(), Vec::new());
-        for Keeper { index, name, secret } in keepers {
+        for IdSigner { index, name, secret } in signers {
             let tagger = |purpose: &str| {
                 let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(&secret) else {
                     unreachable!("HMAC takes keys of any length")
@@ -157,12 +157,12 @@ mod tests {
 
     /// The tags of a tenant at upstreams with these names, which share a secret.
     fn tags(names: &[&str], tenant: &str) -> Tags {
-        let keeper = |(index, name): (usize, &&str)| Keeper {
+        let signer = |(index, name): (usize, &&str)| IdSigner {
             index,
             name: (*name).to_owned(),
             secret: b"a secret".to_vec(),
         };
-        Tags::new(names.iter().enumerate().map(keeper).collect()).of(&tenant.parse().unwrap(), None)
+        Tags::new(names.iter().enumerate().map(signer).collect()).of(&tenant.parse().unwrap(), None)
     }
 
     #[test]
@@ -181,7 +181,7 @@ mod tests {
             assert_eq!(acme.find(&foreign), None, "{foreign}");
         }
         let opened = || crate::upstream::Upstreams::open(&Default::default()).unwrap();
-        let random = || Tags::new(opened().keepers);
+        let random = || Tags::new(opened().signers);
         assert_eq!(random().find(&random().add_to("resp_1").unwrap()), None);
         assert_eq!(Tags::new(Vec::new()).add_to("resp_1"), None);
     }

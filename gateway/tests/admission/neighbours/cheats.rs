@@ -15,27 +15,27 @@ use crate::api::schemas::Schemas;
 use crate::client::{chat, read};
 use crate::cluster::eventually;
 use crate::relay::{Relay, Way};
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
-async fn assert_read_only(door: &Door, who: &str, id: ReservationId) {
+async fn assert_read_only(gateway: &RunningGateway, who: &str, id: ReservationId) {
     let nothing = json!({"used": {"requests": 0, "tokens": 0}});
     for call in ["settle", "correct", "start", "renew", "release"] {
         let body = if matches!(call, "settle" | "correct") { nothing.clone() } else { json!({}) };
-        let answer = post(door, who, id, call, body).await;
+        let answer = post(gateway, who, id, call, body).await;
         assert_eq!(refusal(&answer), refused(403, "DENIED"), "{who} {call}: {}", answer.text);
         assert_eq!(answer.document()["code"], "run_by_gateway");
     }
-    assert_eq!(refusal(&report(door, who, id, 0).await), refused(409, "CONFLICT"));
-    assert_eq!(with(200, &show(door, who, id).await)["by_gateway"], true);
+    assert_eq!(refusal(&report(gateway, who, id, 0).await), refused(409, "CONFLICT"));
+    assert_eq!(with(200, &show(gateway, who, id).await)["by_gateway"], true);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_caller_cannot_end_what_a_gateway_runs() {
     let world = World::new(&plan("", TOKENS)).await;
-    let (one, other) = (world.door("a", |_| {}).await, world.door("b", |_| {}).await);
+    let (one, other) = (world.gateway("a", |_| {}).await, world.gateway("b", |_| {}).await);
     let (running, id) = stream(&one, "acme/kim").await;
-    for (door, who) in [(&one, "acme/kim"), (&other, "acme/kim"), (&other, "acme")] {
-        assert_read_only(door, who, id).await;
+    for (gateway, who) in [(&one, "acme/kim"), (&other, "acme/kim"), (&other, "acme")] {
+        assert_read_only(gateway, who, id).await;
     }
     assert_eq!(post(&other, "beta", id, "settle", json!({"used": {}})).await.status, 404);
     drop(running);
@@ -59,13 +59,13 @@ async fn a_caller_cannot_end_what_a_gateway_runs() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nor_by_way_of_a_shard() {
     let (world, relay) = Relay::world(&plan(ROUTE, POOL)).await;
-    let door = world
-        .door("a", |config| {
+    let gateway = world
+        .gateway("a", |config| {
             cut_off_soon(config);
             config.endpoints = vec![relay.address.clone()];
         })
         .await;
-    warm(&world, &door).await;
+    warm(&world, &gateway).await;
     let request = holdfast_client::Request::new("acme", "chat").tokens(10);
     let mut running = world.ledger.as_gateway().reserve(request).await.unwrap();
     running.start("elsewhere").await.unwrap();
@@ -73,13 +73,13 @@ async fn nor_by_way_of_a_shard() {
 
     relay.delay(Way::Requests);
     for id in [id, later] {
-        assert!(with(200, &reserve(&door, "acme", id, started()).await)["holdfast"].is_object());
-        with(200, &post(&door, "acme", id, "settle", json!({"used": {"requests": 0}})).await);
+        assert!(with(200, &reserve(&gateway, "acme", id, started()).await)["holdfast"].is_object());
+        with(200, &post(&gateway, "acme", id, "settle", json!({"used": {"requests": 0}})).await);
     }
     relay.resume();
     eventually("the gateway has told the ledger", async || is_closed(&world, later).await.then_some(()))
         .await;
-    door.stop().await;
+    gateway.stop().await;
     let holdfast_client::Done::Receipt(receipt) = world.ledger.get(id).await.unwrap().done else { panic!() };
     assert_eq!(receipt.state, State::Started);
 }
@@ -87,7 +87,7 @@ async fn nor_by_way_of_a_shard() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_for_forwarded_requests_cannot_reserve_or_report() {
     let world = World::new(&plan("", TOKENS)).await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     let holder = Holder::Tenant { tenant: "acme".parse().unwrap(), user: None };
     let secret_hash = SecretHash::of("hf_app_secret");
     let credential = Credential { secret_hash, holder, label: String::new(), expires_at_ms: None };
@@ -102,7 +102,7 @@ async fn a_key_for_forwarded_requests_cannot_reserve_or_report() {
         .await
         .unwrap();
     let (key, id) = ([("authorization", "Bearer hf_app_secret")], new_id(&world));
-    with(200, &reserve(&door, "acme", id, started()).await);
+    with(200, &reserve(&gateway, "acme", id, started()).await);
 
     let path = format!("/v1/reservations/{id}");
     let usage = json!({"id": new_id(&world).to_string(), "route": "chat", "used": {"tokens": 1}});
@@ -111,12 +111,12 @@ async fn a_key_for_forwarded_requests_cannot_reserve_or_report() {
         calls.push(("POST", format!("{path}/{call}"), json!({})));
     }
     for (method, path, body) in calls {
-        let answer = read(door.send(method, &path, &key, body.to_string()).await).await;
+        let answer = read(gateway.send(method, &path, &key, body.to_string()).await).await;
         assert_eq!(with(403, &answer)["code"], "forward_only", "{path}");
     }
-    with(200, &door.get(&path, &key).await);
-    with(200, &door.get("/api/quota/acme", &key).await);
-    with(200, &door.post("/v1/chat/completions", &key, &chat(json!({}))).await);
+    with(200, &gateway.get(&path, &key).await);
+    with(200, &gateway.get("/api/quota/acme", &key).await);
+    with(200, &gateway.post("/v1/chat/completions", &key, &chat(json!({}))).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -124,19 +124,20 @@ async fn a_tenant_past_its_share_of_the_ledger_is_refused_also_on_an_open_route(
     let plan =
         format!("{}ceilings: {{ open_reservations: 16 }}\n", plan("    on_unavailable: open\n", TOKENS));
     let world = World::new(&plan).await;
-    let door = world.door("a", |config| config.ledger.breaker_failures = 1).await;
+    let gateway = world.gateway("a", |config| config.ledger.breaker_failures = 1).await;
     for _ in 0..9 {
-        with(200, &reserve(&door, "acme", new_id(&world), started()).await);
+        with(200, &reserve(&gateway, "acme", new_id(&world), started()).await);
     }
     for _ in 0..2 {
-        for answer in
-            [door.chat("acme", json!({})).await, reserve(&door, "acme", new_id(&world), started()).await]
-        {
+        for answer in [
+            gateway.chat("acme", json!({})).await,
+            reserve(&gateway, "acme", new_id(&world), started()).await,
+        ] {
             assert_eq!((answer.status.as_u16(), &answer.headers["retry-after"]), (503, &1.into()));
             assert!(answer.text.contains("share of open_reservations"), "{}", answer.text);
             assert!(!answer.text.contains("later; try again"), "{}", answer.text);
         }
     }
     assert_eq!(world.seen.count(), 0);
-    assert!(door.chat("beta", json!({})).await.headers.contains_key("x-holdfast-reservation"));
+    assert!(gateway.chat("beta", json!({})).await.headers.contains_key("x-holdfast-reservation"));
 }

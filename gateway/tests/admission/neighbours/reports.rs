@@ -11,23 +11,23 @@ use crate::api::on_shards::{started, warm};
 use crate::api::reservations::{new_id, post, refusal, refused, report, reserve, show, with};
 use crate::api::schemas::Schemas;
 use crate::cluster::{Cluster, eventually};
-use crate::world::{Door, World, plan};
+use crate::world::{RunningGateway, World, plan};
 
 const SMALL: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 1000, every: lifetime } }\n";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_absurd_report_closes_no_shared_limit() {
     let world = World::new(include_str!("../../../../scripts/plans/three-level.yaml")).await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     for (user, used) in [("kim", json!({"tokens": 1_798_261_032})), ("lee", json!({"requests": 5_000_000}))] {
         let body = json!({"id": new_id(&world).to_string(), "route": "chat.generate", "used": used});
         let receipt =
-            with(200, &door.post("/v1/usage", &[("x-tenant", "beta"), ("x-user", user)], &body).await);
-        let answer = door.chat("acme", json!({"max_tokens": 9})).await;
+            with(200, &gateway.post("/v1/usage", &[("x-tenant", "beta"), ("x-user", user)], &body).await);
+        let answer = gateway.chat("acme", json!({"max_tokens": 9})).await;
         assert_eq!(answer.status, 200, "{}", answer.text);
-        Schemas::of(&door).await.check("Receipt", &receipt);
+        Schemas::of(&gateway).await.check("Receipt", &receipt);
         assert!(receipt["disputed"]["global"].is_object(), "{receipt}");
-        assert_eq!(door.chat(&format!("beta/{user}"), json!({"max_tokens": 9})).await.status, 429);
+        assert_eq!(gateway.chat(&format!("beta/{user}"), json!({"max_tokens": 9})).await.status, 429);
     }
     world.audit().await;
 }
@@ -46,23 +46,27 @@ async fn nor_does_an_overrun_on_a_shard() {
     // Forwarded requests use the same shard.
     let (path, route) = ("/v1/chat/completions".into(), "chat".into());
     let chats = PathRule { path, route, form: Form::Chat, methods: vec![Method::Post], min_tokens: 0 };
-    let door = world
-        .door("a", |config| {
+    let gateway = world
+        .gateway("a", |config| {
             cut_off_soon(config);
             config.paths = vec![chats];
         })
         .await;
-    let online = warm(&world, &door).await;
+    let online = warm(&world, &gateway).await;
     let id = new_id(&world);
     world.cluster.stop(0);
-    with(200, &reserve(&door, "acme", id, started()).await);
+    with(200, &reserve(&gateway, "acme", id, started()).await);
     let metadata = json!({"stand_in_prompt_tokens": 7_000_000, "stand_in_tokens": 1});
-    with(200, &door.chat("acme", json!({"max_tokens": 1, "metadata": metadata})).await);
+    with(200, &gateway.chat("acme", json!({"max_tokens": 1, "metadata": metadata})).await);
     for _ in 0..2 {
-        let settled = post(&door, "acme", id, "settle", json!({"used": {"tokens": 5_000_000}})).await;
+        let settled = post(&gateway, "acme", id, "settle", json!({"used": {"tokens": 5_000_000}})).await;
         assert_eq!(with(200, &settled)["actual"]["tokens"], 5_000_000);
     }
-    assert_eq!(reserve(&door, "acme", new_id(&world), started()).await.status, 503, "the shard is used up");
+    assert_eq!(
+        reserve(&gateway, "acme", new_id(&world), started()).await.status,
+        503,
+        "the shard is used up"
+    );
 
     world.cluster.start(0);
     eventually("the tenant pays for everything", async || {
@@ -71,7 +75,7 @@ async fn nor_does_an_overrun_on_a_shard() {
         (used("tokens")? == online * 10 + 12_000_001 && used("pool")? == online + 2).then_some(())
     })
     .await;
-    let other = world.door("b", |_| {}).await;
+    let other = world.gateway("b", |_| {}).await;
     with(200, &other.chat("beta", json!({"max_tokens": 9})).await);
     world.audit().await;
 }
@@ -80,7 +84,7 @@ async fn nor_does_an_overrun_on_a_shard() {
 async fn a_report_at_two_gateways_at_once_is_booked_once() {
     let rate = "  rate: { scope: tenant, unit: requests, bucket: { amount: 1, per: 1h, burst: 1 } }\n";
     let world = World::new(&plan("", &format!("{SMALL}{rate}"))).await;
-    let (one, other) = (world.door("a", |_| {}).await, world.door("b", |_| {}).await);
+    let (one, other) = (world.gateway("a", |_| {}).await, world.gateway("b", |_| {}).await);
     with(200, &report(&one, "acme", new_id(&world), 0).await);
     for _ in 0..50 {
         let id = new_id(&world);
@@ -97,10 +101,10 @@ async fn a_report_at_two_gateways_at_once_is_booked_once() {
 async fn a_breach_freezes_also_if_a_limit_is_empty() {
     let limits = "  rate: { scope: tenant, unit: tokens, bucket: { amount: 10, per: 1h, burst: 10 } }\n";
     let world = World::new(&plan("    execution_max: { tokens: 1000 }\n", limits)).await;
-    let door = world.door("a", |_| {}).await;
-    with(200, &report(&door, "acme", new_id(&world), 20).await);
-    with(200, &report(&door, "acme", new_id(&world), 500_000).await);
-    let no = with(429, &reserve(&door, "acme", new_id(&world), started()).await);
+    let gateway = world.gateway("a", |_| {}).await;
+    with(200, &report(&gateway, "acme", new_id(&world), 20).await);
+    with(200, &report(&gateway, "acme", new_id(&world), 500_000).await);
+    let no = with(429, &reserve(&gateway, "acme", new_id(&world), started()).await);
     assert_eq!(no["cause"], "REJECTED_FROZEN");
 }
 
@@ -108,34 +112,35 @@ async fn a_breach_freezes_also_if_a_limit_is_empty() {
 async fn no_report_waits_behind_those_of_another_tenant() {
     let of_user = "  user: { scope: user, unit: tokens, period: { limit: 1000, every: lifetime } }\n";
     let world = World::new(&plan("", &format!("{SMALL}{of_user}"))).await;
-    let door = world.door("a", |_| {}).await;
+    let gateway = world.gateway("a", |_| {}).await;
     for tenant in ["acme", "beta"] {
-        with(200, &report(&door, tenant, new_id(&world), 1_000).await);
+        with(200, &report(&gateway, tenant, new_id(&world), 1_000).await);
     }
     for round in 0..20 {
-        let one = async |user: u32| report(&door, &format!("acme/{round}-{user}"), new_id(&world), 1).await;
+        let one =
+            async |user: u32| report(&gateway, &format!("acme/{round}-{user}"), new_id(&world), 1).await;
         assert!(join_all((0..32).map(one)).await.iter().all(|answer| answer.status == 200));
     }
-    with(200, &report(&door, "beta", new_id(&world), 7).await);
+    with(200, &report(&gateway, "beta", new_id(&world), 7).await);
     assert_eq!(world.line("beta", None, "tokens").await.used, 1_007);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_report_from_before_the_upgrade_is_not_booked_again() {
     let mut world = World::with(Cluster::found(1, |node| node.rules_version = 9), &plan("", SMALL)).await;
-    let (one, other) = (world.door("a", |_| {}).await, world.door("b", |_| {}).await);
+    let (one, other) = (world.gateway("a", |_| {}).await, world.gateway("b", |_| {}).await);
     let [settled, charged, closed] = [(); 3].map(|()| new_id(&world));
-    let repeat = async |door: &Door, reports: [(ReservationId, u64); 2]| {
+    let repeat = async |gateway: &RunningGateway, reports: [(ReservationId, u64); 2]| {
         for (id, tokens) in reports {
-            let receipt = with(200, &report(door, "acme", id, tokens).await);
-            Schemas::of(door).await.check("Receipt", &receipt);
+            let receipt = with(200, &report(gateway, "acme", id, tokens).await);
+            Schemas::of(gateway).await.check("Receipt", &receipt);
             assert_eq!(receipt["actual"]["tokens"], tokens);
             assert_eq!(receipt["charged"] == true, id != settled);
-            assert_eq!(refusal(&report(door, "acme", id, tokens + 1).await), refused(409, "CONFLICT"));
+            assert_eq!(refusal(&report(gateway, "acme", id, tokens + 1).await), refused(409, "CONFLICT"));
         }
     };
-    for door in [&one, &one, &other] {
-        repeat(door, [(settled, 1_400), (charged, 500)]).await;
+    for gateway in [&one, &one, &other] {
+        repeat(gateway, [(settled, 1_400), (charged, 500)]).await;
     }
     // The gateway's own client releases an id if a limit refuses it after a lost answer.
     with(200, &post(&one, "acme", closed, "release", json!({})).await);
@@ -145,9 +150,9 @@ async fn a_report_from_before_the_upgrade_is_not_booked_again() {
     .await;
 
     world.upgrade().await;
-    for door in [&world.door("c", |_| {}).await, &world.door("d", |_| {}).await] {
-        repeat(door, [(settled, 1_400), (charged, 500)]).await;
-        repeat(door, [(closed, 5), (closed, 5)]).await;
+    for gateway in [&world.gateway("c", |_| {}).await, &world.gateway("d", |_| {}).await] {
+        repeat(gateway, [(settled, 1_400), (charged, 500)]).await;
+        repeat(gateway, [(closed, 5), (closed, 5)]).await;
         assert_eq!(world.used("acme", "tokens").await, 1_905);
     }
     world.audit().await;

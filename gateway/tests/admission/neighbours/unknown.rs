@@ -17,8 +17,8 @@ fn three_slots() -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_estimate_is_accepted_after_the_deadline() {
     let (world, relay) = Relay::world(&three_slots()).await;
-    let door = world.door("a", |config| config.endpoints = vec![relay.address.clone()]).await;
-    let (running, id) = stream(&door, "acme").await;
+    let gateway = world.gateway("a", |config| config.endpoints = vec![relay.address.clone()]).await;
+    let (running, id) = stream(&gateway, "acme").await;
     relay.delay(Way::Requests);
     eventually("the usage is unknown", async || {
         let holdfast_client::Done::Receipt(receipt) = world.ledger.get(id).await.ok()?.done else {
@@ -37,7 +37,7 @@ async fn an_estimate_is_accepted_after_the_deadline() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_slots_of_a_lost_gateway_return() {
     let world = World::new(&three_slots()).await;
-    let (lost, other) = (world.door("a", |_| {}).await, world.door("b", |_| {}).await);
+    let (lost, other) = (world.gateway("a", |_| {}).await, world.gateway("b", |_| {}).await);
     let _running = [stream(&lost, "acme").await, stream(&lost, "acme").await, stream(&lost, "acme").await];
     assert_eq!(other.chat("acme", json!({})).await.status, 429);
     drop(lost);

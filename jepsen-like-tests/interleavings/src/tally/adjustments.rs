@@ -6,7 +6,7 @@ use holdfast_ledger::labels::LineageId;
 
 use super::labels::too_many;
 use super::news::News;
-use super::{AHEAD_MS, Place, Tally, refusal};
+use super::{AHEAD_MS, LineageIndex, Tally, refusal};
 use crate::found::Kind;
 use crate::plans::unit_of_limit;
 
@@ -72,14 +72,14 @@ impl Tally {
     }
 
     /// False: it makes no sense.
-    fn book_adjustment(&mut self, place: Place, adjust: &Adjust) -> bool {
+    fn book_adjustment(&mut self, place: LineageIndex, adjust: &Adjust) -> bool {
         let before = self.lineages.at(place).standing();
         let is_booked = self.change_balance(place, adjust);
         self.lineages.at_mut(place).arm_if_better(before);
         is_booked
     }
 
-    fn change_balance(&mut self, place: Place, adjust: &Adjust) -> bool {
+    fn change_balance(&mut self, place: LineageIndex, adjust: &Adjust) -> bool {
         let (unit, clock_ms) = (unit_of_limit(self.lineages.at(place).limit), self.clock_ms);
         let Some(balance) = self.lineages.balance(place) else { return false };
         let charged = match adjust.what {

@@ -9,7 +9,7 @@ use holdfast_ledger::{Amounts, ReservationId};
 
 use super::neighbours::Ceiling;
 use super::refusals::{Decision, Expected};
-use super::{KnownId, Leg, Life, Place, Tally, receipt};
+use super::{KnownId, Leg, Life, LineageIndex, Tally, receipt};
 use crate::found::Kind;
 use crate::subject::{Dimension, Subject};
 
@@ -202,12 +202,12 @@ impl Tally {
     }
 
     /// The lineages on which a reserve would hold something.
-    pub(super) fn places_for(&self, reserve: &Reserve, lane: Lane) -> Vec<Place> {
+    pub(super) fn places_for(&self, reserve: &Reserve, lane: Lane) -> Vec<LineageIndex> {
         let subject = self.subject_of(&reserve.request).unwrap_or_default();
         self.places(&subject, lane, &reserve.request.amounts_asked())
     }
 
-    pub(super) fn places(&self, subject: &Subject, lane: Lane, amounts: &Amounts) -> Vec<Place> {
+    pub(super) fn places(&self, subject: &Subject, lane: Lane, amounts: &Amounts) -> Vec<LineageIndex> {
         self.asks(subject, lane, amounts).filter_map(|(place, amount)| amount.map(|_| place)).collect()
     }
 

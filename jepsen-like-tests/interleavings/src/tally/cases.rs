@@ -3,7 +3,7 @@
 use holdfast_ledger::answer::Reason;
 use holdfast_ledger::{Amounts, Unit};
 
-use super::{Leg, Place, Tally};
+use super::{Leg, LineageIndex, Tally};
 use crate::subject::{Dimension, Subject};
 
 /// How often each case occurred.
@@ -78,7 +78,7 @@ impl Tally {
         cases.model_beside_frozen += u64::from(is_beside);
     }
 
-    pub(super) fn count_refusal(&mut self, no: &[(Place, Reason)]) {
+    pub(super) fn count_refusal(&mut self, no: &[(LineageIndex, Reason)]) {
         let rows = || no.iter().map(|(place, _)| self.lineages.at(*place));
         let is_by = |dimension| u64::from(rows().any(|row| row.subject.get(dimension).is_some()));
         let limits = || rows().filter_map(|row| self.plan.as_ref()?.limit(row.limit));

@@ -10,7 +10,7 @@ use crate::plans::Family;
 use crate::subject::{Dimension, Named, Subject};
 
 /// The index of a lineage.
-pub type Place = usize;
+pub type LineageIndex = usize;
 
 /// A lineage: its subject, and its balance after its limit has come into force.
 #[derive(Clone)]
@@ -109,23 +109,23 @@ impl Lineages {
     }
 
     /// All lineages with their places.
-    pub fn iter(&self) -> impl Iterator<Item = (Place, &Lineage)> {
+    pub fn iter(&self) -> impl Iterator<Item = (LineageIndex, &Lineage)> {
         self.rows.iter().enumerate()
     }
 
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (Place, &mut Lineage)> {
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (LineageIndex, &mut Lineage)> {
         self.rows.iter_mut().enumerate()
     }
 
     /// The balance at a place, for a booking.
-    pub fn balance(&mut self, place: Place) -> Option<&mut Balance> {
+    pub fn balance(&mut self, place: LineageIndex) -> Option<&mut Balance> {
         let row = self.rows.get_mut(place)?;
         row.touched = true;
         row.balance.as_mut()
     }
 
     /// Takes back usage of the epoch with this start. If that changes nothing, the ledger need not have the lineage.
-    pub(super) fn reverse(&mut self, place: Place, epoch_start_ms: u64, amount: u64, now_ms: u64) {
+    pub(super) fn reverse(&mut self, place: LineageIndex, epoch_start_ms: u64, amount: u64, now_ms: u64) {
         let row = &mut self.rows[place];
         let before = row.standing();
         let Some(balance) = &mut row.balance else { return };
@@ -134,16 +134,16 @@ impl Lineages {
     }
 
     /// The lineage at a place.
-    pub fn at(&self, place: Place) -> &Lineage {
+    pub fn at(&self, place: LineageIndex) -> &Lineage {
         &self.rows[place]
     }
 
-    pub(super) fn at_mut(&mut self, place: Place) -> &mut Lineage {
+    pub(super) fn at_mut(&mut self, place: LineageIndex) -> &mut Lineage {
         &mut self.rows[place]
     }
 
     /// The place of a lineage that the ledger names.
-    pub fn find<'a>(&self, named: impl Into<Named<'a>>) -> Option<Place> {
+    pub fn find<'a>(&self, named: impl Into<Named<'a>>) -> Option<LineageIndex> {
         let Named { limit, lane, subject } = named.into();
         let subject = subject?;
         self.rows.iter().position(|row| row.limit == limit && row.lane == lane && *row.subject == subject)
@@ -157,7 +157,11 @@ impl Lineages {
     }
 
     /// The lineages of a lane that count a request, if their limits match it.
-    pub fn of_request(&self, lane: Lane, request: &Subject) -> impl Iterator<Item = (Place, &Lineage)> {
+    pub fn of_request(
+        &self,
+        lane: Lane,
+        request: &Subject,
+    ) -> impl Iterator<Item = (LineageIndex, &Lineage)> {
         self.iter().filter(move |(_, row)| {
             row.lane == lane
                 && row.counts(request)

@@ -38,7 +38,7 @@ use holdfast_ledger::{Amounts, ReservationId, Unit};
 pub use balance::Balance;
 pub use cases::Cases;
 pub use labels::LabelCases;
-pub use lineages::{Lineages, Place};
+pub use lineages::{LineageIndex, Lineages};
 pub use neighbours::Protections;
 use news::Why;
 
@@ -140,7 +140,7 @@ enum Estimate {
 /// A hold on one lineage.
 #[derive(Clone, Copy, Debug)]
 struct Leg {
-    place: Place,
+    place: LineageIndex,
     unit: Unit,
     amount: u64,
     stretch: u32,
@@ -155,7 +155,7 @@ struct Leg {
 }
 
 impl Leg {
-    fn new(place: Place, unit: Unit, amount: u64, stretch: u32) -> Leg {
+    fn new(place: LineageIndex, unit: Unit, amount: u64, stretch: u32) -> Leg {
         Leg { place, unit, amount, stretch, has_returned: false, spent: 0, unbooked: 0, reversed: 0 }
     }
 }
@@ -177,7 +177,7 @@ pub struct Tally {
     values: BTreeMap<labels::Value, u64>,
     /// The values that have ended with usage, and have not begun again.
     ended_values: Vec<labels::Value>,
-    refused_run: Option<Place>,
+    refused_run: Option<LineageIndex>,
     lineages: Lineages,
     known: BTreeMap<ReservationId, KnownId>,
     /// The frozen subjects. Each has a tenant and a route.

@@ -11,17 +11,17 @@ use holdfast_ledger::{Amounts, ReservationId, Unit};
 use super::balance::Balance;
 use super::balance::Passed;
 use super::decisions::LADDER;
-use super::{Place, Tally};
+use super::{LineageIndex, Tally};
 use crate::found::Kind;
 use crate::subject::{Dimension, Named, Subject};
 
 /// The contents of an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum News {
-    Indebted(Place),
-    Repaid(Place),
-    Forgiven(Place, u128),
-    BoostEnded(Place, AdjustmentId),
+    Indebted(LineageIndex),
+    Repaid(LineageIndex),
+    Forgiven(LineageIndex, u128),
+    BoostEnded(LineageIndex, AdjustmentId),
     Breached(ReservationId),
     /// With the largest amount of each unit on one lineage.
     Dispute(ReservationId, DisputeStep, Amounts),
@@ -285,7 +285,7 @@ impl Tally {
 }
 
 /// The lineage of a debt event.
-fn debt_of(news: &News) -> Option<Place> {
+fn debt_of(news: &News) -> Option<LineageIndex> {
     match news {
         News::Indebted(place) | News::Repaid(place) | News::Forgiven(place, _) => Some(*place),
         _ => None,

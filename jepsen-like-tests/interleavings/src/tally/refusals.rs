@@ -6,7 +6,7 @@ use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
 use super::labels::too_many;
-use super::{AHEAD_MS, Place, Tally, refusal};
+use super::{AHEAD_MS, LineageIndex, Tally, refusal};
 use crate::found::Kind;
 use crate::subject::Subject;
 
@@ -24,7 +24,7 @@ pub(super) enum Decision {
     Admitted(Tier, Amounts),
     Frozen,
     /// Refused by these lineages.
-    Refused(Vec<(Place, Reason)>),
+    Refused(Vec<(LineageIndex, Reason)>),
     /// Only in the shadow lane: the request would be invalid.
     Undecided,
 }
@@ -36,7 +36,7 @@ impl Tally {
         subject: &'a Subject,
         lane: Lane,
         amounts: &'a Amounts,
-    ) -> impl Iterator<Item = (Place, Option<u64>)> + 'a {
+    ) -> impl Iterator<Item = (LineageIndex, Option<u64>)> + 'a {
         self.lineages.of_request(lane, subject).filter_map(|(place, row)| {
             let limit = self.plan.as_ref()?.limit(row.limit).filter(|limit| limit.takes(subject))?;
             Some((place, amounts.get(limit.unit)))
@@ -117,7 +117,7 @@ impl Tally {
     }
 
     /// The unit of a lineage's limit under the active plan.
-    pub(super) fn unit_at(&self, place: Place) -> Unit {
+    pub(super) fn unit_at(&self, place: LineageIndex) -> Unit {
         let limit = self.lineages.at(place).limit;
         self.plan.as_ref().map_or(Unit::Requests, |plan| super::lives::unit_of(plan, limit))
     }
@@ -173,7 +173,7 @@ impl Tally {
     }
 
     /// Notes the events that may follow from a refusal.
-    fn note_refusals(&mut self, reserve: &Reserve, no: &[(Place, Reason)]) {
+    fn note_refusals(&mut self, reserve: &Reserve, no: &[(LineageIndex, Reason)]) {
         let route =
             self.subject_of(&reserve.request).and_then(|subject| self.plan.as_ref()?.route_of(&subject));
         let patience_ms = route.map_or(0, |route| route.usage_deadline_ms);
@@ -202,8 +202,8 @@ impl Tally {
         }
     }
 
-    pub(super) fn describe(&self, no: &[(Place, Reason)]) -> String {
-        let one = |(place, reason): &(Place, Reason)| {
+    pub(super) fn describe(&self, no: &[(LineageIndex, Reason)]) -> String {
+        let one = |(place, reason): &(LineageIndex, Reason)| {
             let row = self.lineages.at(*place);
             let (available, debt) =
                 row.balance.as_ref().map_or((0, 0), |balance| (balance.available(), balance.debt));

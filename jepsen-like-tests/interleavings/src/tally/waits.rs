@@ -7,7 +7,7 @@ use holdfast_ledger::plan::Level;
 use holdfast_ledger::record::Lane;
 
 use super::balance::Shape;
-use super::{Balance, Place, Tally};
+use super::{Balance, LineageIndex, Tally};
 use crate::facts::Rule;
 use crate::found::Kind;
 use crate::subject::Dimension;
@@ -26,7 +26,7 @@ impl Tally {
         &mut self,
         reserve: &Reserve,
         said: &Rejection,
-        no: &[(Place, Reason)],
+        no: &[(LineageIndex, Reason)],
         lane: Lane,
     ) {
         self.count_refusal(no);
@@ -40,7 +40,7 @@ impl Tally {
     }
 
     /// Whether a rejection names its lineage, if that has labels, and otherwise none.
-    pub(super) fn names_its_labels(&self, said: &Refusal, no: &[(Place, Reason)]) -> bool {
+    pub(super) fn names_its_labels(&self, said: &Refusal, no: &[(LineageIndex, Reason)]) -> bool {
         let first = no.iter().min_by_key(|one| self.rank(one)).map(|(place, _)| *place);
         let labelled = first.filter(|place| self.lineages.at(*place).subject.each_label().next().is_some());
         match said {
@@ -53,7 +53,7 @@ impl Tally {
 
     /// The order in which a rejection names limits: first *never fits*, then debt, then the others (buckets, concurrency, totals).
     /// Within each, by the breadth of the scope and limit id.
-    pub(super) fn rank(&self, (place, reason): &(Place, Reason)) -> Rank {
+    pub(super) fn rank(&self, (place, reason): &(LineageIndex, Reason)) -> Rank {
         let row = self.lineages.at(*place);
         let class = match reason {
             Reason::Frozen => 0,
@@ -64,7 +64,12 @@ impl Tally {
         (class, row.balance.as_ref().map(|balance| balance.shape), row.subject.breadth(), row.limit)
     }
 
-    fn wrong_limit(&self, said: &Rejection, no: &[(Place, Reason)], least: &Amounts) -> Option<String> {
+    fn wrong_limit(
+        &self,
+        said: &Rejection,
+        no: &[(LineageIndex, Reason)],
+        least: &Amounts,
+    ) -> Option<String> {
         let first = no.iter().min_by_key(|one| self.rank(one))?;
         let row = self.lineages.at(first.0);
         let expected =
@@ -92,7 +97,7 @@ impl Tally {
         &self,
         reserve: &Reserve,
         said: &Rejection,
-        no: &[(Place, Reason)],
+        no: &[(LineageIndex, Reason)],
         lane: Lane,
     ) -> Option<String> {
         let (subject, least) = (self.subject_of(&reserve.request)?, reserve.request.amounts_least());

@@ -12,7 +12,7 @@ use super::{Hostile, http, new_id};
 const ENDLESS: &str = r#"{"model":"large","max_tokens":500,"stream":true,"metadata":{"stand_in_stall_after":"3"},
     "messages":[{"role":"user","content":"Hello"}]}"#;
 
-/// Reports of one round that are sent to all doors at once.
+/// Reports of one round that are sent to all entry points at once.
 const REPEATED: usize = 6;
 
 impl Hostile<'_> {
@@ -35,7 +35,7 @@ impl Hostile<'_> {
         self.change(id).await && while_it_runs
     }
 
-    /// Tries every change of a reservation at every door. Returns whether a gateway and a node have denied one.
+    /// Tries every change of a reservation at every entry point. Returns whether a gateway and a node have denied one.
     async fn change(&mut self, id: ReservationId) -> bool {
         let Ok(Decided { done: Done::Receipt(receipt), .. }) = self.client.get(id).await else {
             return false;

@@ -3,7 +3,7 @@
 //! The hostile tenant has nothing but its own key. It is active in every second turn, and the quiet one all the time.
 
 mod cheats;
-mod doors;
+mod entry_points;
 mod floods;
 mod http;
 mod judge;
@@ -63,7 +63,7 @@ pub struct Latencies {
     pub grpc_us: Percentiles,
 }
 
-/// The hostile tenant. Its acts are in `cheats.rs`, `floods.rs` and `doors.rs`.
+/// The hostile tenant. Its acts are in `cheats.rs`, `floods.rs` and `entry_points.rs`.
 struct Hostile<'a> {
     stage: &'a Stage,
     quiet: &'a Quiet,

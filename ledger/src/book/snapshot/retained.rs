@@ -17,11 +17,11 @@ pub struct Retained<'a> {
     /// Every reservation that ended and every event from this revision on is here.
     pub complete_from_revision: u64,
     reservations: AllReservations<'a>,
-    found: std::collections::btree_map::IntoValues<Place, What<'a>>,
+    found: std::collections::btree_map::IntoValues<SortKey, What<'a>>,
 }
 
 /// By revision, then ended reservations by id, then events by sequence.
-type Place = (u64, u8, u128);
+type SortKey = (u64, u8, u128);
 
 #[derive(Debug)]
 enum What<'a> {

@@ -6,7 +6,7 @@ use super::labels::{read_labels, read_tenant_labels};
 use super::limits::read_limits;
 use super::model_lists::read_model_lists;
 use super::prices::read_prices;
-use super::reader::{Fields, Place, Problems, shorten};
+use super::reader::{Fields, PlanNode, Problems, shorten};
 use super::records::{Declarations, read_overrides, read_record};
 use super::routes::read_routes;
 use super::scalars::{note_currency, read_duration_ms, read_name, read_percent, read_whole};
@@ -40,7 +40,7 @@ const KEYS: [&str; 15] = [
 ];
 
 /// Reads a plan. The caller may use the result only if there are no problems.
-pub(super) fn read_plan(root: &Place<'_>, problems: &mut Problems, zones: &ZoneData<'_>) -> Plan {
+pub(super) fn read_plan(root: &PlanNode<'_>, problems: &mut Problems, zones: &ZoneData<'_>) -> Plan {
     let fields = root.fields(problems, &KEYS);
     read_schema(&fields, problems, PLAN_SCHEMA, true);
     let currency = fields.get("currency").and_then(|place| read_currency(place, problems));
@@ -146,7 +146,7 @@ pub(super) fn read_schema(fields: &Fields<'_>, problems: &mut Problems, wanted: 
 }
 
 /// A plan can only lower a ceiling: the defaults are the sizes that the book's tables are made for.
-fn read_ceilings(place: &Place<'_>, problems: &mut Problems) -> Ceilings {
+fn read_ceilings(place: &PlanNode<'_>, problems: &mut Problems) -> Ceilings {
     let fields = place.fields(problems, &["tenant_share", "open_reservations", "reservations", "accounts"]);
     let usual = Ceilings::default();
     let share = fields.get("tenant_share").and_then(|place| read_percent(place, problems, 1));
@@ -163,7 +163,7 @@ fn read_ceilings(place: &Place<'_>, problems: &mut Problems) -> Ceilings {
     }
 }
 
-fn read_currency(place: &Place<'_>, problems: &mut Problems) -> Option<String> {
+fn read_currency(place: &PlanNode<'_>, problems: &mut Problems) -> Option<String> {
     let (text, _) = place.scalar(problems, "a currency code such as CNY")?;
     if text.len() == 3 && text.bytes().all(|byte| byte.is_ascii_alphabetic()) {
         note_currency(problems, text);

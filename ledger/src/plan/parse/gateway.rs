@@ -1,7 +1,7 @@
 //! A route's settings for gateways: `degrade` and `on_unavailable`.
 
 use super::matching::check_pattern;
-use super::reader::{Place, Problems, shorten};
+use super::reader::{PlanNode, Problems, shorten};
 use super::scalars::{read_name, read_whole, read_word};
 use crate::ids::ModelName;
 use crate::limits::{REWRITE_FIELDS_MAX, REWRITE_MODELS_MAX};
@@ -12,7 +12,7 @@ const NEVER_LEFT_OUT: [&str; 7] =
     ["model", "messages", "input", "prompt", "stream", "stream_options", "max_tokens"];
 
 /// Reads `{light: rewrite, heavy: rewrite}`. `heavy` inherits what it does not set from `light`.
-pub(super) fn read_degrade(place: &Place<'_>, problems: &mut Problems) -> Degrade {
+pub(super) fn read_degrade(place: &PlanNode<'_>, problems: &mut Problems) -> Degrade {
     let fields = place.fields(problems, &["light", "heavy"]);
     let light = fields.get("light").map(|place| read_rewrite(place, problems, &Rewrite::default()));
     let light = light.unwrap_or_default();
@@ -20,7 +20,7 @@ pub(super) fn read_degrade(place: &Place<'_>, problems: &mut Problems) -> Degrad
     Degrade { heavy: heavy.unwrap_or_else(|| light.clone()), light }
 }
 
-fn read_rewrite(place: &Place<'_>, problems: &mut Problems, base: &Rewrite) -> Rewrite {
+fn read_rewrite(place: &PlanNode<'_>, problems: &mut Problems, base: &Rewrite) -> Rewrite {
     let fields = place.fields(problems, &["model", "max_tokens", "without"]);
     let mut rewrite = base.clone();
     if let Some(place) = fields.get("model") {
@@ -57,7 +57,7 @@ fn read_rewrite(place: &Place<'_>, problems: &mut Problems, base: &Rewrite) -> R
     rewrite
 }
 
-fn read_field(place: &Place<'_>, problems: &mut Problems) -> Option<String> {
+fn read_field(place: &PlanNode<'_>, problems: &mut Problems) -> Option<String> {
     let (text, _) = place.scalar(problems, "a field of the request such as tools")?;
     let shown = shorten(text);
     if NEVER_LEFT_OUT.contains(&text) {
@@ -75,7 +75,7 @@ fn read_field(place: &Place<'_>, problems: &mut Problems) -> Option<String> {
 }
 
 /// Reads `closed`, `shard` or `open`.
-pub(super) fn read_on_unavailable(place: &Place<'_>, problems: &mut Problems) -> Option<OnUnavailable> {
+pub(super) fn read_on_unavailable(place: &PlanNode<'_>, problems: &mut Problems) -> Option<OnUnavailable> {
     let all = [OnUnavailable::Closed, OnUnavailable::Shard, OnUnavailable::Open];
     let word = read_word(place, problems, &all.map(OnUnavailable::as_str))?;
     all.into_iter().find(|choice| choice.as_str() == word)

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::reader::{Fields, Place, Problems, shorten};
+use super::reader::{Fields, PlanNode, Problems, shorten};
 use super::scalars::{read_bool, read_duration_ms, read_whole, read_word};
 use crate::ids::check_text;
 use crate::labels::{KEY, Labels, check_name};
@@ -20,7 +20,7 @@ const SECRET_HEADERS: [&str; 6] =
     ["authorization", "proxy-authorization", "x-api-key", "api-key", "x-goog-api-key", "cookie"];
 
 /// Reads the mapping of labels. A label with an error is still declared, so that its uses are not reported too.
-pub(super) fn read_labels(place: &Place<'_>, problems: &mut Problems) -> Declared {
+pub(super) fn read_labels(place: &PlanNode<'_>, problems: &mut Problems) -> Declared {
     let entries = place.entries(problems, "a mapping from labels to where they come from");
     if entries.len() > LABELS_PER_PLAN_MAX {
         place.complain(
@@ -39,7 +39,7 @@ pub(super) fn read_labels(place: &Place<'_>, problems: &mut Problems) -> Declare
     labels
 }
 
-fn read_label(place: &Place<'_>, problems: &mut Problems) -> Label {
+fn read_label(place: &PlanNode<'_>, problems: &mut Problems) -> Label {
     let fields = place.fields(problems, &["from", "header", "required", "values", "idle", "values_max"]);
     let sources = [LabelSource::Tenant, LabelSource::Credential, LabelSource::Caller];
     let word = fields
@@ -74,7 +74,7 @@ fn refuse_others(fields: &Fields<'_>, problems: &mut Problems, source: LabelSour
     }
 }
 
-fn read_headers(place: &Place<'_>, problems: &mut Problems) -> Vec<String> {
+fn read_headers(place: &PlanNode<'_>, problems: &mut Problems) -> Vec<String> {
     let items = place.items();
     if items.len() > HEADERS_PER_LABEL_MAX {
         place.complain(
@@ -109,7 +109,7 @@ fn read_headers(place: &Place<'_>, problems: &mut Problems) -> Vec<String> {
     headers
 }
 
-fn read_values(place: &Place<'_>, problems: &mut Problems) -> BTreeSet<String> {
+fn read_values(place: &PlanNode<'_>, problems: &mut Problems) -> BTreeSet<String> {
     let items = place.items();
     if items.is_empty() {
         place.complain(problems, "is an empty list, which allows nothing; leave it out to allow every value");
@@ -126,7 +126,11 @@ fn read_values(place: &Place<'_>, problems: &mut Problems) -> BTreeSet<String> {
 }
 
 /// Reads the labels of a tenant.
-pub(super) fn read_tenant_labels(place: &Place<'_>, problems: &mut Problems, declared: &Declared) -> Labels {
+pub(super) fn read_tenant_labels(
+    place: &PlanNode<'_>,
+    problems: &mut Problems,
+    declared: &Declared,
+) -> Labels {
     let mut labels = Labels::NONE;
     for (entry, place) in place.entries(problems, "a mapping from labels to their values") {
         let Some((value, _)) = place.scalar(problems, "the value of the label") else { continue };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::ZoneData;
 use super::labels::Declared;
 use super::matching::read_limit_match;
-use super::reader::{Fields, Place, Problems, shorten};
+use super::reader::{Fields, PlanNode, Problems, shorten};
 use super::rules::read_rule;
 use super::scalars::{read_amount, read_percent, read_word};
 use crate::ids::LimitId;
@@ -20,7 +20,7 @@ const KEYS: [&str; 8] =
 
 /// Reads the mapping of limits. `None`: the limit is declared but has an error, which is reported there.
 pub(super) fn read_limits(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     currency: Option<&str>,
     zones: &ZoneData<'_>,
@@ -48,7 +48,7 @@ pub(super) fn read_limits(
 }
 
 fn read_limit(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     id: LimitId,
     currency: Option<&str>,
@@ -80,7 +80,7 @@ fn read_limit(
 /// `global`, `tenant`, `tenant+user` or a label from the tenant, each with any of `+route`, `+model`, `+region` and further labels;
 /// `user` is short for `tenant+user`. Returns the labels sorted.
 fn read_scope(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     declared: &Declared,
 ) -> Option<(Scope, Vec<String>)> {
@@ -173,7 +173,7 @@ fn read_ladder(fields: &Fields<'_>, problems: &mut Problems, shape: Option<&Shap
 }
 
 /// A list of percentages and the word `forecast`.
-fn read_notify(place: &Place<'_>, problems: &mut Problems, shape: Option<&Shape>) -> Option<Notify> {
+fn read_notify(place: &PlanNode<'_>, problems: &mut Problems, shape: Option<&Shape>) -> Option<Notify> {
     const WANTED: &str = "a percentage such as 50%, or forecast";
     let ends = |shape: &Shape| shape.calendar().is_some_and(|calendar| calendar.period != Period::Lifetime);
     let (mut percents, mut forecast) = (Vec::new(), false);

@@ -1,7 +1,7 @@
 //! The `match` of routes and limits.
 
 use super::labels::Declared;
-use super::reader::{Fields, Place, Problems, shorten};
+use super::reader::{Fields, PlanNode, Problems, shorten};
 use crate::ids::{check_beginning, check_text, is_within_id};
 use crate::labels::KEY;
 use crate::limits::{NAME_BYTES_MAX, PATTERNS_PER_MATCH_MAX};
@@ -9,13 +9,13 @@ use crate::plan::{Audience, Match};
 use crate::rules::{NEIGHBOURS, Need};
 
 /// Reads `{route: …, model: …, region: …}`; each a pattern or a list of them.
-pub(super) fn read_match(place: &Place<'_>, problems: &mut Problems) -> Match {
+pub(super) fn read_match(place: &PlanNode<'_>, problems: &mut Problems) -> Match {
     read_parts(&place.fields(problems, &["route", "model", "region"]), problems)
 }
 
 /// Reads the match of a limit, which may also have `tenant`, `tier` and `labels`.
 pub(super) fn read_limit_match(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     declared: &Declared,
 ) -> (Match, Audience) {
@@ -50,7 +50,7 @@ fn read_parts(fields: &Fields<'_>, problems: &mut Problems) -> Match {
     Match { route: part("route"), model: part("model"), region: part("region") }
 }
 
-pub(super) fn read_patterns(place: &Place<'_>, problems: &mut Problems) -> Vec<String> {
+pub(super) fn read_patterns(place: &PlanNode<'_>, problems: &mut Problems) -> Vec<String> {
     let items = place.items();
     if place.is_list() && items.is_empty() {
         place.complain(
@@ -68,7 +68,7 @@ pub(super) fn read_patterns(place: &Place<'_>, problems: &mut Problems) -> Vec<S
     items.iter().filter_map(|item| read_pattern(item, problems)).collect()
 }
 
-pub(super) fn read_pattern(place: &Place<'_>, problems: &mut Problems) -> Option<String> {
+pub(super) fn read_pattern(place: &PlanNode<'_>, problems: &mut Problems) -> Option<String> {
     let (text, _) = place.scalar(problems, "a pattern such as chat.* or a list of them")?;
     match check_pattern(text, problems) {
         Ok(()) => Some(text.to_owned()),

@@ -22,7 +22,7 @@ mod rules;
 mod scalars;
 mod suggest;
 
-use reader::{Place, Problems, read_tree};
+use reader::{PlanNode, Problems, read_tree};
 pub use suggest::did_you_mean;
 
 /// The schema word of a plan.
@@ -45,7 +45,7 @@ impl Plan {
     pub fn parse_with_zones(document: &str, exists: &dyn Fn(&str) -> bool) -> Result<Plan, Vec<PlanError>> {
         let root = read_tree(document).map_err(|error| vec![error])?;
         let mut problems = Problems::default();
-        let plan = document::read_plan(&Place::root(&root), &mut problems, exists);
+        let plan = document::read_plan(&PlanNode::root(&root), &mut problems, exists);
         if problems.is_empty() { Ok(plan) } else { Err(problems.into_errors()) }
     }
 
@@ -98,7 +98,7 @@ fn read_record(
 ) -> Result<(TenantRecord, Option<Labels>), Vec<PlanError>> {
     let root = read_tree(document).map_err(|error| vec![error])?;
     let mut problems = Problems::default();
-    let fields = Place::root(&root).fields(&mut problems, keys);
+    let fields = PlanNode::root(&root).fields(&mut problems, keys);
     let record = records::read_record_document(&fields, &mut problems, &records::Declarations::of_plan(plan));
     let labels =
         fields.get("labels").map(|place| labels::read_tenant_labels(place, &mut problems, &plan.labels));

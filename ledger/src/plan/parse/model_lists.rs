@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::labels::Declared;
 use super::matching::{read_audience, read_pattern, read_patterns};
-use super::reader::{Place, Problems};
+use super::reader::{PlanNode, Problems};
 use super::records::Declarations;
 use crate::ids::LimitId;
 use crate::limits::{MODEL_LISTS_PER_PLAN_MAX, PRICES_PER_PLAN_MAX};
@@ -12,7 +12,7 @@ use crate::plan::{LabelSource, ModelList, pattern_matches};
 
 /// Reads `{name: {match: …, models: […]}}`.
 pub(super) fn read_model_lists(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     labels: &Declared,
     known: &Declarations<'_>,
@@ -52,7 +52,7 @@ pub(super) fn read_model_lists(
 
 /// A list that binds nobody allows everything, so a mistyped tier is an error.
 fn read_callers(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     labels: &Declared,
     known: &Declarations<'_>,

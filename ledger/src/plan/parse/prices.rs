@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::matching::check_pattern;
-use super::reader::{Fields, Place, Problems, shorten};
+use super::reader::{Fields, PlanNode, Problems, shorten};
 use super::scalars::{parse_digits, read_amount, read_percent_up_to, read_whole, read_word};
 use crate::exact::Exact;
 use crate::limits::{
@@ -45,7 +45,7 @@ const KEYS_WHEN: usize = 11;
 
 /// Reads `{models: {pattern: price}, unknown: refuse or a price}`.
 pub(super) fn read_prices(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     currency: Option<&str>,
 ) -> Option<PriceBook> {
@@ -83,7 +83,7 @@ pub(super) fn read_prices(
 }
 
 /// Reads a price. The caller may use the result only if there are no problems.
-fn read_price(place: &Place<'_>, problems: &mut Problems, currency: Option<&str>) -> Price {
+fn read_price(place: &PlanNode<'_>, problems: &mut Problems, currency: Option<&str>) -> Price {
     let fields = place.fields(problems, &KEYS);
     let has_any = |keys: &[&str]| keys.iter().any(|key| fields.get(key).is_some());
     if has_any(&KEYS[..CLASSES]) || !has_any(&["per_million", "each", "when"]) {
@@ -150,7 +150,7 @@ fn read_quantities(
 }
 
 /// Reads `{speed=fast: 600%, service_tier=priority: {input: …}}`.
-fn read_when(whole: &Place<'_>, problems: &mut Problems, currency: Option<&str>, price: &mut Price) {
+fn read_when(whole: &PlanNode<'_>, problems: &mut Problems, currency: Option<&str>, price: &mut Price) {
     let entries = whole.entries(problems, "a mapping from conditions to percentages or prices");
     if entries.len() > PRICE_CONDITIONS_MAX {
         let count = entries.len();
@@ -243,7 +243,7 @@ fn price_of(named: [Option<u64>; CLASSES], base: &Price) -> Price {
 
 /// Reads `{200000: {input: …}}`: prices of requests with a longer prompt.
 fn read_above(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     currency: Option<&str>,
     base: &Price,

@@ -73,14 +73,14 @@ impl Problems {
 
 /// A node with its path in the document.
 #[derive(Clone)]
-pub(super) struct Place<'a> {
+pub(super) struct PlanNode<'a> {
     pub node: &'a Node,
     pub path: String,
 }
 
-impl<'a> Place<'a> {
+impl<'a> PlanNode<'a> {
     pub fn root(node: &'a Node) -> Self {
-        Place { node, path: String::new() }
+        PlanNode { node, path: String::new() }
     }
 
     pub fn line(&self) -> usize {
@@ -110,9 +110,9 @@ impl<'a> Place<'a> {
         problems.add(self.line(), self.name(), problem);
     }
 
-    fn child(&self, key: &str, node: &'a Node) -> Place<'a> {
+    fn child(&self, key: &str, node: &'a Node) -> PlanNode<'a> {
         let path = if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) };
-        Place { node, path }
+        PlanNode { node, path }
     }
 
     /// A scalar's text and whether it is quoted; a problem for anything else.
@@ -127,10 +127,10 @@ impl<'a> Place<'a> {
     }
 
     /// A list's items; a single value counts as a list of one.
-    pub fn items(&self) -> Vec<Place<'a>> {
+    pub fn items(&self) -> Vec<PlanNode<'a>> {
         match &self.node.value {
             Value::List(items) => {
-                let place = |(at, node)| Place { node, path: format!("{}[{at}]", self.path) };
+                let place = |(at, node)| PlanNode { node, path: format!("{}[{at}]", self.path) };
                 items.iter().enumerate().map(place).collect()
             }
             Value::Scalar { .. } | Value::Map(_) => vec![self.clone()],
@@ -146,7 +146,7 @@ impl<'a> Place<'a> {
     }
 
     /// A mapping with free keys. Each key may appear once.
-    pub fn entries(&self, problems: &mut Problems, wanted: &str) -> Vec<(&'a Entry, Place<'a>)> {
+    pub fn entries(&self, problems: &mut Problems, wanted: &str) -> Vec<(&'a Entry, PlanNode<'a>)> {
         let Value::Map(entries) = &self.node.value else {
             self.complain(problems, format!("must be {wanted}, is {}", self.describe()));
             return Vec::new();
@@ -196,24 +196,24 @@ pub(super) fn shorten(text: &str) -> String {
 
 /// The fields that a mapping has.
 pub(super) struct Fields<'a> {
-    pub whole: Place<'a>,
-    found: BTreeMap<&'static str, Place<'a>>,
+    pub whole: PlanNode<'a>,
+    found: BTreeMap<&'static str, PlanNode<'a>>,
 }
 
 impl<'a> Fields<'a> {
-    pub fn get(&self, key: &str) -> Option<&Place<'a>> {
+    pub fn get(&self, key: &str) -> Option<&PlanNode<'a>> {
         self.found.get(key)
     }
 
     /// A field that exists since a rules version. A document with this field needs that version.
-    pub fn get_since(&self, problems: &mut Problems, key: &str, rules_version: u32) -> Option<&Place<'a>> {
+    pub fn get_since(&self, problems: &mut Problems, key: &str, rules_version: u32) -> Option<&PlanNode<'a>> {
         let place = self.found.get(key)?;
         problems.needs.add(Need { rules_version, what: format!("the plan key {}", place.path).into() });
         Some(place)
     }
 
     /// The field. If it is missing, this is a problem of the mapping.
-    pub fn require(&self, problems: &mut Problems, key: &str) -> Option<&Place<'a>> {
+    pub fn require(&self, problems: &mut Problems, key: &str) -> Option<&PlanNode<'a>> {
         let found = self.found.get(key);
         if found.is_none() && self.whole.is_map() {
             self.whole.complain(problems, format!("{key:?} is missing"));

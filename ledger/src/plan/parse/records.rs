@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::RECORD_SCHEMA;
 use super::document::read_schema;
-use super::reader::{Fields, Place, Problems};
+use super::reader::{Fields, PlanNode, Problems};
 use super::scalars::{Quantity, read_name, read_quantity};
 use crate::ids::{LimitId, TierId};
 use crate::plan::{Level, Limit, Override, Overrides, Plan, PlanError, Shape, TenantRecord};
@@ -31,7 +31,7 @@ impl<'p> Declarations<'p> {
         }
     }
 
-    pub fn check_tier(&self, place: &Place<'_>, problems: &mut Problems, tier: &TierId) {
+    pub fn check_tier(&self, place: &PlanNode<'_>, problems: &mut Problems, tier: &TierId) {
         if !self.tiers.contains(tier.as_str()) {
             let hint = problems.hint(tier.as_str(), self.tiers.iter().map(String::as_str));
             place
@@ -93,7 +93,7 @@ pub(super) fn read_record(
 
 /// Reads amounts by limit id. `of_user`: only limits of the user level are allowed.
 pub(super) fn read_overrides(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     known: &Declarations<'_>,
     of_user: bool,
@@ -124,7 +124,7 @@ pub(super) fn read_overrides(
 
 /// Reads an amount, `unlimited`, or a mapping of `amount` and `burst`.
 fn read_override(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     limit: &Limit,
     currency: Option<&str>,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::gateway::{read_degrade, read_on_unavailable};
 use super::matching::read_match;
-use super::reader::{Fields, Place, Problems, shorten};
+use super::reader::{Fields, PlanNode, Problems, shorten};
 use super::scalars::{read_amounts, read_duration_ms, read_name, read_percent, read_whole};
 use crate::ids::RouteName;
 use crate::limits::{
@@ -37,7 +37,11 @@ const KEYS: [&str; 18] = [
 ];
 
 /// Reads the list of routes. The first route that matches a request admits it.
-pub(super) fn read_routes(place: &Place<'_>, problems: &mut Problems, currency: Option<&str>) -> Vec<Route> {
+pub(super) fn read_routes(
+    place: &PlanNode<'_>,
+    problems: &mut Problems,
+    currency: Option<&str>,
+) -> Vec<Route> {
     if !place.is_list() {
         place.complain(problems, format!("must be a list of routes, is {}", place.describe()));
         return Vec::new();
@@ -80,7 +84,7 @@ fn takes_everything(matches: &Match) -> bool {
     any_route && matches.model.is_empty() && matches.region.is_empty()
 }
 
-fn read_route(place: &Place<'_>, problems: &mut Problems, currency: Option<&str>) -> Option<Route> {
+fn read_route(place: &PlanNode<'_>, problems: &mut Problems, currency: Option<&str>) -> Option<Route> {
     let fields = place.fields(problems, &KEYS);
     let name = fields
         .require(problems, "name")
@@ -168,7 +172,7 @@ fn read_span(
     (usual.unwrap_or(default), longest.unwrap_or(default_max))
 }
 
-fn read_digest(place: &Place<'_>, problems: &mut Problems) -> Option<String> {
+fn read_digest(place: &PlanNode<'_>, problems: &mut Problems) -> Option<String> {
     let (text, _) = place.scalar(problems, "a digest, sha256: and 64 hexadecimal digits")?;
     let hex = text.strip_prefix("sha256:").unwrap_or("");
     if hex.len() == 64 && hex.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte)) {
@@ -182,7 +186,7 @@ fn read_digest(place: &Place<'_>, problems: &mut Problems) -> Option<String> {
     None
 }
 
-fn read_rollout(place: &Place<'_>, problems: &mut Problems) -> Option<Rollout> {
+fn read_rollout(place: &PlanNode<'_>, problems: &mut Problems) -> Option<Rollout> {
     if place.is_map() {
         let fields = place.fields(problems, &["percent", "by"]);
         let percent = fields.require(problems, "percent").and_then(|place| read_percent(place, problems, 0));
@@ -208,7 +212,7 @@ fn read_rollout(place: &Place<'_>, problems: &mut Problems) -> Option<Rollout> {
     }
 }
 
-fn read_rollout_by(place: &Place<'_>, problems: &mut Problems) -> Option<RolloutBy> {
+fn read_rollout_by(place: &PlanNode<'_>, problems: &mut Problems) -> Option<RolloutBy> {
     match place.scalar(problems, "tenant or user")? {
         ("tenant", _) => Some(RolloutBy::Tenant),
         ("user", _) => Some(RolloutBy::User),
@@ -220,7 +224,11 @@ fn read_rollout_by(place: &Place<'_>, problems: &mut Problems) -> Option<Rollout
     }
 }
 
-fn read_emergency(place: &Place<'_>, problems: &mut Problems, currency: Option<&str>) -> Option<Emergency> {
+fn read_emergency(
+    place: &PlanNode<'_>,
+    problems: &mut Problems,
+    currency: Option<&str>,
+) -> Option<Emergency> {
     let fields = place.fields(problems, &["per_gateway_max", "total_max", "per_user_max", "ttl", "share"]);
     let mut amounts =
         |key| fields.require(problems, key).map(|place| read_amounts(place, problems, 1, currency));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::ZoneData;
-use super::reader::{Fields, Place, Problems, shorten};
+use super::reader::{Fields, PlanNode, Problems, shorten};
 use super::scalars::{
     Quantity, parse_duration_ms, read_amount, read_bool, read_duration_ms, read_quantity, read_whole,
     read_word,
@@ -78,7 +78,7 @@ pub(super) fn read_rule(
 
 /// Joins shape and amount to a rule, if they fit together.
 fn finish_rule(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     shape: Shape,
     quantity: Quantity,
@@ -119,7 +119,7 @@ pub(super) fn check_rule_amounts(shape: &Shape, amount: u64, burst: Option<u64>)
 }
 
 fn read_bucket(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     unit: Unit,
     currency: Option<&str>,
@@ -137,7 +137,7 @@ fn read_bucket(
     finish_rule(place, problems, Shape::Bucket { per_ms: per_ms? }, amount?, burst)
 }
 
-fn read_concurrency(place: &Place<'_>, problems: &mut Problems) -> Option<(Shape, Rule)> {
+fn read_concurrency(place: &PlanNode<'_>, problems: &mut Problems) -> Option<(Shape, Rule)> {
     let quantity = if place.is_map() {
         let fields = place.fields(problems, &["limit"]);
         fields.require(problems, "limit").and_then(|place| read_quantity(place, problems, Unit::Slots, None))
@@ -148,7 +148,7 @@ fn read_concurrency(place: &Place<'_>, problems: &mut Problems) -> Option<(Shape
 }
 
 fn read_period(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     unit: Unit,
     currency: Option<&str>,
@@ -183,7 +183,11 @@ fn read_period(
 }
 
 /// Reads `hour`, `day`, `week`, `month`, `year`, `lifetime`, days such as `30d`, or whole seconds such as `90s`.
-fn read_every(place: &Place<'_>, starts_on: Option<&Place<'_>>, problems: &mut Problems) -> Option<Period> {
+fn read_every(
+    place: &PlanNode<'_>,
+    starts_on: Option<&PlanNode<'_>>,
+    problems: &mut Problems,
+) -> Option<Period> {
     let (text, _) = place.scalar(problems, "a period such as month, day, 30d or 60s")?;
     let period = match text {
         "hour" => Period::Hour,
@@ -232,7 +236,7 @@ fn parse_length(text: &str) -> Result<Period, String> {
 
 /// Reads the start of a week, month or year: a word, or its number from 1.
 fn read_start(
-    place: Option<&Place<'_>>,
+    place: Option<&PlanNode<'_>>,
     problems: &mut Problems,
     what: &str,
     words: &[&'static str],
@@ -251,7 +255,7 @@ fn read_start(
 
 /// Reads a time zone. Checks its syntax, and whether it exists if the caller has time zone data.
 fn read_zone(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     period: Option<Period>,
     zones: &ZoneData<'_>,

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use super::reader::{Place, Problems, shorten};
+use super::reader::{PlanNode, Problems, shorten};
 use crate::limits::DURATION_MS_MAX;
 use crate::rules::{Need, PLAIN_CHANGES, PRICE_CLASSES};
 use crate::unit::{Amounts, Unit};
@@ -48,7 +48,7 @@ pub(super) fn parse_digits(text: &str) -> Result<u64, String> {
 }
 
 /// The text of a number. Quotes around it are a problem.
-fn number_text<'a>(place: &Place<'a>, problems: &mut Problems, wanted: &str) -> Option<&'a str> {
+fn number_text<'a>(place: &PlanNode<'a>, problems: &mut Problems, wanted: &str) -> Option<&'a str> {
     let (text, quoted) = place.scalar(problems, wanted)?;
     if quoted {
         place.complain(problems, format!("must be {wanted}, is text in quotes; leave out the quotes"));
@@ -58,12 +58,17 @@ fn number_text<'a>(place: &Place<'a>, problems: &mut Problems, wanted: &str) -> 
 }
 
 /// Returns the value, or adds the problem.
-fn settle<T>(place: &Place<'_>, problems: &mut Problems, read: Result<T, String>) -> Option<T> {
+fn settle<T>(place: &PlanNode<'_>, problems: &mut Problems, read: Result<T, String>) -> Option<T> {
     read.map_err(|problem| place.complain(problems, problem)).ok()
 }
 
 /// Reads a whole number within bounds.
-pub(super) fn read_whole(place: &Place<'_>, problems: &mut Problems, least: u64, most: u64) -> Option<u64> {
+pub(super) fn read_whole(
+    place: &PlanNode<'_>,
+    problems: &mut Problems,
+    least: u64,
+    most: u64,
+) -> Option<u64> {
     let text = number_text(place, problems, "a whole number")?;
     let value = settle(place, problems, parse_digits(text))?;
     settle(place, problems, check_bounds(value, least, most, ""))
@@ -80,7 +85,7 @@ fn check_bounds(value: u64, least: u64, most: u64, unit: &str) -> Result<u64, St
 }
 
 /// Reads `true` or `false`.
-pub(super) fn read_bool(place: &Place<'_>, problems: &mut Problems) -> Option<bool> {
+pub(super) fn read_bool(place: &PlanNode<'_>, problems: &mut Problems) -> Option<bool> {
     match place.scalar(problems, "true or false")? {
         ("true", false) => Some(true),
         ("false", false) => Some(false),
@@ -98,13 +103,13 @@ pub(super) fn read_bool(place: &Place<'_>, problems: &mut Problems) -> Option<bo
 }
 
 /// Reads `80` or `80%`.
-pub(super) fn read_percent(place: &Place<'_>, problems: &mut Problems, least: u64) -> Option<u8> {
+pub(super) fn read_percent(place: &PlanNode<'_>, problems: &mut Problems, least: u64) -> Option<u8> {
     read_percent_up_to(place, problems, least, 100).and_then(|value| u8::try_from(value).ok())
 }
 
 /// As [`read_percent`], with another maximum.
 pub(super) fn read_percent_up_to(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     least: u64,
     most: u32,
@@ -117,7 +122,7 @@ pub(super) fn read_percent_up_to(
 
 /// Reads a duration: whole milliseconds, or a whole number with one of ms, s, m, h, d.
 pub(super) fn read_duration_ms(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     least: u64,
     most: u64,
@@ -195,7 +200,7 @@ pub(super) fn parse_amount(text: &str, unit: Unit, currency: Option<&str>) -> Re
 
 /// Reads an amount of a unit. `micros` may be written as money in the plan's currency.
 pub(super) fn read_amount(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     unit: Unit,
     currency: Option<&str>,
@@ -211,7 +216,7 @@ pub(super) fn read_amount(
 
 /// Reads an amount of a unit, or the word `unlimited`.
 pub(super) fn read_quantity(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     unit: Unit,
     currency: Option<&str>,
@@ -230,7 +235,7 @@ pub(super) fn read_quantity(
 
 /// Reads a mapping from units to amounts of at least `least`.
 pub(super) fn read_amounts(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     least: u64,
     currency: Option<&str>,
@@ -257,7 +262,7 @@ pub(super) fn read_amounts(
 }
 
 /// Reads a name or id with the syntax of [`crate::ids`].
-pub(super) fn read_name<T: FromStr>(place: &Place<'_>, problems: &mut Problems, wanted: &str) -> Option<T>
+pub(super) fn read_name<T: FromStr>(place: &PlanNode<'_>, problems: &mut Problems, wanted: &str) -> Option<T>
 where
     T::Err: std::fmt::Display,
 {
@@ -267,7 +272,7 @@ where
 
 /// Reads one of the given words. The problem with any other text suggests the nearest word.
 pub(super) fn read_word(
-    place: &Place<'_>,
+    place: &PlanNode<'_>,
     problems: &mut Problems,
     words: &[&'static str],
 ) -> Option<&'static str> {

@@ -2,7 +2,7 @@
 //!
 //! [`Guarded`](super::guard::Guarded) asks [`Context::admit`] before it calls a service, and the HTTP port asks
 //! [`Context::admit_http`]. So no service can forget the check. The restriction of a caller to its own tenant is checked for each
-//! command ([`commands`], [`people`]) and each read ([`Reach`]).
+//! command ([`commands`], [`people`]) and each read ([`Permissions`]).
 //!
 //! A call with a token of the identity provider, or with the metadata `holdfast-strict`, is checked also if access is open.
 //!
@@ -49,7 +49,7 @@ use self::expired::Expiries;
 pub(super) use self::lasting::Lasting;
 pub(super) use self::own_keys::foreign_key;
 use self::people::Turns;
-pub(super) use self::reach::Reach;
+pub(super) use self::reach::Permissions;
 use self::reach::Scope;
 pub(crate) use self::shares::Shares;
 use super::{Context, deadline, failures};

@@ -18,7 +18,7 @@ use holdfast_proto::{ErrorReason, Failure};
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::leads::cause_of;
-use super::reach::{Reach, Scope, denied};
+use super::reach::{Permissions, Scope, denied};
 use crate::api::{Context, failures};
 use crate::limits::{PERSON_CHANGE_PAUSE, PERSON_CHANGES_AT_ONCE};
 use crate::propose::ProposeError;
@@ -33,7 +33,7 @@ pub(in crate::api) type Turn<'a> = MutexGuard<'a, HashMap<ActorName, Instant>>;
 /// A member or a lead who asks for a change.
 pub(super) struct Asking<'a> {
     pub(super) person: &'a Person,
-    pub(super) reach: Reach<'a>,
+    pub(super) reach: Permissions<'a>,
     pub(super) book: &'a Book,
     pub(super) settings: &'a Settings,
     pub(super) now_ms: u64,

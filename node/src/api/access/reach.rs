@@ -31,26 +31,26 @@ pub(super) enum Scope {
 
 /// A caller's reach in one state of the book.
 #[derive(Clone, Copy)]
-pub(in crate::api) struct Reach<'a> {
+pub(in crate::api) struct Permissions<'a> {
     scope: &'a Scope,
     book: &'a Book,
     spelling: Spelling,
 }
 
 impl Caller {
-    pub(in crate::api) fn reach<'a>(&'a self, book: &'a Book) -> Reach<'a> {
-        Reach { scope: &self.scope, book, spelling: self.spelling }
+    pub(in crate::api) fn reach<'a>(&'a self, book: &'a Book) -> Permissions<'a> {
+        Permissions { scope: &self.scope, book, spelling: self.spelling }
     }
 }
 
 impl Context {
     /// Reads the book with the reach of the caller that this task serves. If access is open, that is everything.
-    pub(in crate::api) fn within<T>(&self, read: impl FnOnce(Reach<'_>, &Book) -> T) -> T {
+    pub(in crate::api) fn within<T>(&self, read: impl FnOnce(Permissions<'_>, &Book) -> T) -> T {
         let caller = super::caller();
-        self.replica().read(|book| read(Reach::of(caller.as_deref(), book), book))
+        self.replica().read(|book| read(Permissions::of(caller.as_deref(), book), book))
     }
 
-    /// See [`Reach::labels_to_read`].
+    /// See [`Permissions::labels_to_read`].
     pub(in crate::api) fn labels_to_read(
         &self,
         subject: Option<(&TenantId, Option<&UserId>)>,
@@ -66,10 +66,10 @@ pub(super) fn denied(message: impl Into<String>) -> Failure {
     Failure::new(ErrorReason::Denied, message.into())
 }
 
-impl<'a> Reach<'a> {
+impl<'a> Permissions<'a> {
     /// `None`: access is open.
-    pub(in crate::api) fn of(caller: Option<&'a Caller>, book: &'a Book) -> Reach<'a> {
-        caller.map_or(Reach { scope: &Scope::All, book, spelling: Spelling::AsGiven }, |caller| {
+    pub(in crate::api) fn of(caller: Option<&'a Caller>, book: &'a Book) -> Permissions<'a> {
+        caller.map_or(Permissions { scope: &Scope::All, book, spelling: Spelling::AsGiven }, |caller| {
             caller.reach(book)
         })
     }
@@ -132,7 +132,7 @@ impl<'a> Reach<'a> {
         }
     }
 
-    /// Whether the caller sees a freeze on these labels, with its reason. `own`: the result of [`Reach::labels_to_read`].
+    /// Whether the caller sees a freeze on these labels, with its reason. `own`: the result of [`Permissions::labels_to_read`].
     pub(in crate::api) fn sees_freeze(self, tenant: &TenantId, frozen: &Labels, own: &Labels) -> bool {
         let is_own = |(name, value): (&str, &str)| {
             own.get(name) == Some(value)

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tonic::{Request, Status};
 
 use super::gateways::Following;
-use crate::api::access::{self, Caller, Reach};
+use crate::api::access::{self, Caller, Permissions};
 use crate::api::{Context, failures, fields};
 use crate::limits::{EVENT_STREAMS_MAX, EVENTS_PER_MESSAGE_MAX};
 
@@ -147,7 +147,7 @@ impl Watch {
             };
             let piece: Vec<_> = book.events_from(from).take(EVENTS_PER_MESSAGE_MAX).cloned().collect();
             let next = from + piece.len() as u64;
-            let reach = Reach::of(self.caller.as_deref(), book);
+            let reach = Permissions::of(self.caller.as_deref(), book);
             let is_of_group = |event: &Event| {
                 decode_labels("labels", &encode_event(event).labels)
                     .is_ok_and(|labels| reach.leads_group(&labels))

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::usage::{check_limit, lines_wanted, wait_for_turn};
-use crate::api::access::{self, Reach};
+use crate::api::access::{self, Permissions};
 use crate::api::{Context, deadline, failures, fields, pages};
 use crate::limits::{PAGE_BYTES_MAX, TOP_SLOTS_PER_LOOK};
 use crate::raft::ReadError;
@@ -84,17 +84,17 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn look<T>(&self, read: impl FnOnce(Reach<'_>, &Book) -> T) -> Result<T, Failure> {
+    pub(super) fn look<T>(&self, read: impl FnOnce(Permissions<'_>, &Book) -> T) -> Result<T, Failure> {
         if Instant::now() >= self.until {
             return Err(failures::of_read(ReadError::TimedOut));
         }
-        Ok(self.cx.replica().read(|book| read(Reach::of(self.caller.as_deref(), book), book)))
+        Ok(self.cx.replica().read(|book| read(Permissions::of(self.caller.as_deref(), book), book)))
     }
 
     /// Reads one part after the other. `read` gets the place that the part before has returned; `None` is the first and the last.
     pub(super) fn parts<P>(
         &self,
-        mut read: impl FnMut(Reach<'_>, &Book, Option<P>) -> Option<P>,
+        mut read: impl FnMut(Permissions<'_>, &Book, Option<P>) -> Option<P>,
     ) -> Result<(), Failure> {
         let mut place = self.look(|reach, book| read(reach, book, None))?;
         while place.is_some() {

@@ -37,7 +37,7 @@ use crate::{
     State, Unit, Unknown, operation_of, v1,
 };
 
-/// The imitation, for all doors.
+/// The imitation, for all entry points.
 pub(super) struct Legacy {
     policy: Latest,
     of_envoy: Charges,

@@ -103,7 +103,7 @@ async function show() {
       return framed && !linkRefusal ? sessionEnded() : showSignIn(linkRefusal ?? takeFailure());
     }
     // With the person known, each card says by itself what it cannot read, and the cluster's view may say why.
-    if (!framed) return replace(root, h("main", { class: "door" }, stack(h("h1", {}, "Holdfast"), problemBox(error, refresh))));
+    if (!framed) return replace(root, h("main", { class: "centered" }, stack(h("h1", {}, "Holdfast"), problemBox(error, refresh))));
   }
   if (own !== turn) return;
   if (!framed || shownName !== me.name) {

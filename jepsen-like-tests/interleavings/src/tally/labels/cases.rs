@@ -5,7 +5,7 @@ use holdfast_ledger::command::Request;
 use holdfast_ledger::plan::LabelSource;
 
 use crate::subject::{Dimension, Subject};
-use crate::tally::{Leg, Place, Tally};
+use crate::tally::{Leg, LineageIndex, Tally};
 
 macro_rules! label_cases {
     ($($(#[$doc:meta])+ $name:ident,)+) => {
@@ -108,7 +108,7 @@ impl Tally {
         self.refused_run.map(|place| self.lineages.at(place)).map(|row| (row.limit, row.subject))
     }
 
-    pub(in crate::tally) fn count_labelled_refusal(&mut self, no: &[(Place, Reason)]) {
+    pub(in crate::tally) fn count_labelled_refusal(&mut self, no: &[(LineageIndex, Reason)]) {
         let rows = || no.iter().map(|(place, _)| self.lineages.at(*place));
         let is_by = |dimension| u64::from(rows().any(|row| row.subject.get(dimension).is_some()));
         let limits = rows().filter_map(|row| self.plan.as_ref()?.limit(row.limit));
@@ -127,7 +127,7 @@ impl Tally {
         cases.label_matched += u64::from(matched.iter().any(|of| of.source().is_some()));
         cases.tenant_matched += u64::from(matched.contains(&Dimension::Tenant));
         cases.tier_matched += u64::from(matched.contains(&Dimension::Tier));
-        let is_run = |place: &Place| self.lineages.at(*place).subject.get(Dimension::Run).is_some();
+        let is_run = |place: &LineageIndex| self.lineages.at(*place).subject.get(Dimension::Run).is_some();
         self.refused_run = no.iter().map(|(place, _)| *place).find(is_run).or(self.refused_run);
     }
 

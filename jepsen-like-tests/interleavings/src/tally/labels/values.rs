@@ -10,7 +10,7 @@ use crate::found::Kind;
 use crate::subject::{Dimension, Subject};
 use crate::tally::balance::Shape;
 use crate::tally::lineages::Lineage;
-use crate::tally::{Place, Tally};
+use crate::tally::{LineageIndex, Tally};
 
 /// One value of a label, in one tenant and lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +46,7 @@ impl Lineage {
 
 impl Tally {
     /// Notes a booking on a lineage. Its values are live from now on.
-    pub(in crate::tally) fn begin_values(&mut self, place: Place) {
+    pub(in crate::tally) fn begin_values(&mut self, place: LineageIndex) {
         let row = self.lineages.at(place);
         for value in values_of(row.subject, row.lane) {
             self.values.insert(value, self.clock_ms);
@@ -64,7 +64,7 @@ impl Tally {
         }
     }
 
-    fn places_of(&self, value: Value) -> impl Iterator<Item = (Place, &Lineage)> {
+    fn places_of(&self, value: Value) -> impl Iterator<Item = (LineageIndex, &Lineage)> {
         self.lineages.iter().filter(move |(_, row)| row.has(value))
     }
 
@@ -123,7 +123,7 @@ impl Tally {
 
     /// Checks a command that would book on these lineages. `said`: whether the ledger has found too many values, and its
     /// refusal if it gives one.
-    pub(in crate::tally) fn judge_values(&mut self, places: &[Place], said: Option<Option<&Refusal>>) {
+    pub(in crate::tally) fn judge_values(&mut self, places: &[LineageIndex], said: Option<Option<&Refusal>>) {
         let rows = places.iter().map(|place| self.lineages.at(*place));
         let values: Vec<_> = rows.flat_map(|row| values_of(row.subject, row.lane)).collect();
         let over: Vec<_> =

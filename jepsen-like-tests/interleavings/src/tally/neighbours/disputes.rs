@@ -7,7 +7,7 @@ use holdfast_ledger::{Amounts, ReservationId};
 
 use crate::found::Kind;
 use crate::tally::news::News;
-use crate::tally::{Place, Tally};
+use crate::tally::{LineageIndex, Tally};
 
 /// The disputed usage of one reservation or report.
 #[derive(Clone, Debug, Default)]
@@ -24,7 +24,7 @@ impl Tally {
     }
 
     /// What waits for an operator on a lineage.
-    pub(in crate::tally) fn disputed_on(&self, place: Place) -> i128 {
+    pub(in crate::tally) fn disputed_on(&self, place: LineageIndex) -> i128 {
         let legs =
             self.disputes.iter().filter_map(|(id, of)| Some(self.life(*id)?.legs.iter().zip(&of.amounts)));
         legs.flatten().filter(|(leg, _)| leg.place == place).map(|(_, amount)| i128::from(*amount)).sum()

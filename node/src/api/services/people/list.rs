@@ -8,7 +8,7 @@ use prost::Message;
 use tonic::Request;
 
 use super::{PeopleService, entry_of};
-use crate::api::access::Reach;
+use crate::api::access::Permissions;
 use crate::api::access::records::{record_key, record_of};
 use crate::api::fields;
 use crate::api::services::search::Text;
@@ -33,7 +33,7 @@ impl PeopleService {
             self.cx
                 .within(|reach, _| reach.check_subject(tenant, reach.person().map(|person| &person.user)))?;
         }
-        let shown = |reach: Reach<'_>, book: &Book, entry: v1::PersonEntry| {
+        let shown = |reach: Permissions<'_>, book: &Book, entry: v1::PersonEntry| {
             let entry = match &leads_of {
                 Some(tenant) => as_lead_of(book, tenant, entry)?,
                 None => within(reach, entry)?,
@@ -46,7 +46,10 @@ impl PeopleService {
             (is_found && is_member).then_some(entry)
         };
         let look =
-            |reach: Reach<'_>, book: &Book, after: Option<&EntryKey>, found: &mut Vec<v1::PersonEntry>| {
+            |reach: Permissions<'_>,
+             book: &Book,
+             after: Option<&EntryKey>,
+             found: &mut Vec<v1::PersonEntry>| {
                 let after = after?;
                 if !users.is_empty() {
                     let records = users
@@ -73,7 +76,7 @@ impl PeopleService {
 }
 
 /// What the caller may see of a person.
-fn within(reach: Reach<'_>, mut entry: v1::PersonEntry) -> Option<v1::PersonEntry> {
+fn within(reach: Permissions<'_>, mut entry: v1::PersonEntry) -> Option<v1::PersonEntry> {
     if reach.is_all() {
         return Some(entry);
     }

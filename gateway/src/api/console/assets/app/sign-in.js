@@ -95,5 +95,5 @@ export function signInPage(ways, message, done) {
     form({ class: "stack" }, withKey, field("Key", key, hint), submit),
     ways.dev && h("a", { class: "button", href: "./" }, "Go on as the operator dev"),
   );
-  return h("main", { class: "door" }, h("div", { class: "card" }, content));
+  return h("main", { class: "centered" }, h("div", { class: "card" }, content));
 }
