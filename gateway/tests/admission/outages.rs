@@ -219,7 +219,7 @@ async fn what_makes_no_sense_holds_nothing() {
         (&acme, "[]", 400, "JSON object"),
         (&acme, "{}", 400, "model is missing"),
         (&acme, "{\"model\":\"a \"}", 400, "white space"),
-        (&acme, "{\"model\":\"large\",\"max_tokens\":-1}", 400, "max_tokens"),
+        (&acme, "{\"model\":\"large\",\"max_tokens\":\"many\"}", 400, "max_tokens"),
         (&acme, &large, 413, "more than 10000 bytes"),
         (&[("x-tenant", "{a}")], "{\"model\":\"large\"}", 400, "X-Tenant"),
         (&[], "{\"model\":\"large\"}", 403, "use a tenant's credential"),
