@@ -62,8 +62,10 @@ fn the_document_tells_every_key_and_its_default() {
     for row in table.lines().take_while(|line| line.starts_with('|')).skip(1) {
         let key = row.split('`').nth(1).unwrap();
         // These tables take any name as a key.
-        let is_open =
-            matches!(key, "upstream.tenant_keys" | "upstream.tenant_key_files" | "upstream.aliases");
+        let is_open = matches!(
+            key,
+            "fallbacks" | "upstream.tenant_keys" | "upstream.tenant_key_files" | "upstream.aliases"
+        );
         let is_known = is_open || known.iter().any(|known| known == key);
         assert!(is_known, "docs/reference/gateway-configuration.md tells of {key}, which does not exist");
     }

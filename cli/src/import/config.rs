@@ -57,7 +57,11 @@ const UNREAD_SECTIONS: [&str; 7] = [
 ];
 
 /// Keys that are read here, each with its section.
-const READ: [(&str, &str); 21] = [
+const READ: [(&str, &str); 25] = [
+    ("litellm_settings", "default_fallbacks"),
+    ("litellm_settings", "fallbacks"),
+    ("router_settings", "default_fallbacks"),
+    ("router_settings", "fallbacks"),
     ("litellm_settings", "block_requests_for_models_without_pricing"),
     ("litellm_settings", "model_alias_map"),
     ("litellm_settings", "max_budget"),
@@ -81,8 +85,18 @@ const READ: [(&str, &str); 21] = [
     ("router_settings", "provider_budget_config"),
 ];
 
-/// Advice for keys that set limits but have no equivalent in a plan.
-const OTHERS: [(&str, &str); 9] = [
+/// Advice for keys that set limits or choose deployments, and that are not imported.
+const OTHERS: [(&str, &str); 16] = [
+    ("context_window_fallbacks", AFTER_REFUSALS),
+    ("content_policy_fallbacks", AFTER_REFUSALS),
+    (
+        "routing_strategy",
+        "is not imported: upstreams share conversations by their weights, and one with a free slot comes first",
+    ),
+    ("num_retries", RETRIES),
+    ("retry_policy", RETRIES),
+    ("allowed_fails", BREAKER),
+    ("cooldown_time", BREAKER),
     ("user_header_mappings", USER_HEADERS),
     ("user_header_name", USER_HEADERS),
     (
@@ -105,6 +119,12 @@ const OTHERS: [(&str, &str); 9] = [
 
 const USER_HEADERS: &str = "is not imported, so requests count without these users: add a customer's header to the label `end-user`, \
     and name other users with the key of a front end";
+
+const AFTER_REFUSALS: &str =
+    "is not imported: the gateway falls back to another model only if the upstreams fail, not if they refuse";
+const RETRIES: &str =
+    "is not imported: the gateway asks each upstream once; `retry_wait_ms_max` allows one retry";
+const BREAKER: &str = "is not imported: the gateway skips an upstream for 10 s after 5 failures in a row";
 
 const UNREAD: &str = "is not imported, with the costs and restrictions that it has";
 

@@ -100,7 +100,7 @@ pub fn import(
         limits: limits.len(),
         models: facts.models.len(),
         tenants: facts.tenants.len(),
-        upstreams: access::upstreams::write(source, &facts.models, notes),
+        upstreams: access::upstreams::write(source, config, &facts.models, notes),
         spent: spent::all(&facts, &limits, notes),
         rows: facts.rows,
         credentials: facts.credentials,

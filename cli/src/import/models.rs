@@ -6,6 +6,7 @@ use holdfast_ledger::ids::ModelName;
 use holdfast_ledger::plan::pattern_of;
 use holdfast_yaml::{At, Node, Value};
 
+use super::access::routing::Share;
 use super::access::unread;
 use super::access::upstreams::{Address, NO_ALIAS, Target, name_at_provider};
 use super::budget::{self, Budget, Counted, Found, Kind};
@@ -189,7 +190,12 @@ fn read_deployment(
     Deployment {
         prices: prices.into_iter().map(|(pattern, model)| (pattern, model.price)).collect(),
         access_groups: groups.iter().filter_map(Node::text).map(str::to_owned).collect(),
-        target: (!is_blocked).then(|| Target { at: entry.at.clone(), address, names }),
+        target: (!is_blocked).then(|| Target {
+            at: entry.at.clone(),
+            address,
+            names,
+            share: Share::of(params),
+        }),
         at: entry.at.clone(),
         path,
         provider,

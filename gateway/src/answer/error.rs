@@ -51,6 +51,8 @@ pub struct ErrorAnswer {
     reservation: Option<Box<str>>,
     /// Further members of the problem document. They replace those of the same name.
     members: Option<Box<Map<String, Value>>>,
+    /// Whether no upstream has served the request and nothing was charged, so that another model may be asked.
+    pub(crate) is_unserved: bool,
 }
 
 /// The refusal of a limit.
@@ -85,6 +87,7 @@ impl ErrorAnswer {
             refusal: None,
             reservation: None,
             members: None,
+            is_unserved: false,
         }
     }
 

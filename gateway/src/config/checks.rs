@@ -162,6 +162,34 @@ impl GatewayConfig {
         }
     }
 
+    pub(super) fn check_fallbacks(&self, findings: &mut Findings) {
+        let apis_of = |name: &str| {
+            let upstreams = self.used_upstreams().into_iter().map(|(_, upstream)| upstream);
+            let serving = upstreams.filter(|upstream| upstream.models.is_empty() || upstream.names(name));
+            Vec::from_iter(serving.flat_map(|upstream| upstream.dialect.apis()))
+        };
+        let wrong_name = |name: &str| match name.parse::<ModelName>() {
+            Err(error) => Some(format!("{name:?}, a model whose name {error}")),
+            Ok(_) if name.contains('*') => {
+                Some(format!("the pattern {name:?}; write the whole name of a model"))
+            }
+            Ok(_) => apis_of(name)
+                .is_empty()
+                .then(|| format!("{name:?}, which no upstream serves; add it to an upstream's models")),
+        };
+        for (model, fallbacks) in &self.fallbacks {
+            let wrong_fallback = |fallback: &String| {
+                let is_reached = apis_of(fallback).iter().any(|api| apis_of(model).contains(api));
+                wrong_name(fallback)
+                    .or_else(|| (fallback == model).then(|| "the model itself; use retry_wait_ms_max for a retry".to_owned()))
+                    .or_else(|| (!is_reached).then(|| format!("{fallback:?}, whose upstreams have another API; the gateway does not translate")))
+            };
+            if let Some(problem) = wrong_name(model).or_else(|| fallbacks.iter().find_map(wrong_fallback)) {
+                findings.say(&format!("fallbacks.{model}"), format!("names {problem}"));
+            }
+        }
+    }
+
     pub(super) fn check_numbers(&self, findings: &mut Findings) {
         for (key, _) in self.positive().into_iter().filter(|(_, value)| *value == 0) {
             findings.say(key, "is 0; must be at least 1");

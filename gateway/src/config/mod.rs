@@ -90,6 +90,9 @@ pub struct GatewayConfig {
     /// The upstreams that requests are forwarded to, if there are several. The first matching upstream is tried first.
     #[serde(deserialize_with = "upstreams::named")]
     pub upstreams: Vec<Upstream>,
+    /// For a model's name, the models that are asked in order if no upstream serves its request.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub fallbacks: BTreeMap<String, Vec<String>>,
     /// How the gateway reaches the ledger, and how long it waits for it.
     pub ledger: Ledger,
     /// Who may use the gateway's own pages and Envoy's port.
@@ -128,6 +131,7 @@ impl Default for GatewayConfig {
             tls: holdfast_tls::ServerSettings::default(),
             upstream: Upstream::default(),
             upstreams: Vec::new(),
+            fallbacks: BTreeMap::new(),
             ledger: Ledger::default(),
             access: Access::default(),
             oidc: holdfast_oidc::Settings::default(),
@@ -158,6 +162,7 @@ impl Configuration for GatewayConfig {
         let mut sample =
             GatewayConfig { oidc: holdfast_oidc::Settings::sample(), ..GatewayConfig::default() };
         sample.paths.iter_mut().for_each(|rule| rule.methods = vec![Method::Get]);
+        sample.requests.guessed_prices = vec!["claude-*".into()];
         sample.requests.front_keys = vec!["front".into()];
         sample.requests.shared_files = vec!["file-*".into()];
         sample.cors_origins = vec!["https://app.my.internal".into()];
@@ -176,6 +181,7 @@ impl Configuration for GatewayConfig {
         };
         sample.upstreams = vec![upstream.clone()];
         sample.upstream = upstream;
+        sample.fallbacks = BTreeMap::from([("*".into(), vec!["gpt-5.2".into()])]);
         sample
     }
 
@@ -197,6 +203,7 @@ impl Configuration for GatewayConfig {
         self.check_names(findings);
         self.check_envoy(findings);
         self.check_upstreams(findings);
+        self.check_fallbacks(findings);
         self.check_numbers(findings);
         self.check_paths(findings);
         self.oidc.check(findings);

@@ -28,6 +28,8 @@ pub struct Upstream {
     /// Names of one's own, each with the model that this upstream gets instead. It serves them whatever `models` says.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub aliases: BTreeMap<String, String>,
+    /// Its share of the conversations, among the upstreams of a model that have a weight. 0: it takes no part in the sharing.
+    pub weight: u32,
     /// Environment variable with the upstream's API key; empty: none is sent. Callers' own credentials never go upstream.
     pub api_key_env: String,
     /// A file with that key, in place of the variable. The gateway follows its changes.
@@ -109,6 +111,7 @@ impl Default for Upstream {
             dialect: Dialect::default(),
             models: Vec::new(),
             aliases: BTreeMap::new(),
+            weight: 0,
             api_key_env: String::new(),
             api_key_file: PathBuf::new(),
             tenant_keys: BTreeMap::new(),

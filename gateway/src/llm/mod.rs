@@ -23,6 +23,7 @@ mod anthropic;
 mod apis;
 mod batches;
 mod body;
+mod conversation;
 mod cost;
 mod estimate;
 mod events;
@@ -50,6 +51,7 @@ pub(crate) use batches::{
     BATCH_ID_FIELDS, BATCH_TIER, BatchApi, BatchRequests, BatchState, answer_in_result,
 };
 pub use body::{Body, BodyError};
+pub(crate) use conversation::add_opening;
 pub use cost::bill_of_answer;
 pub(crate) use cost::{Asked, Pricing, guesses_in, is_priced_option};
 pub use estimate::{Estimate, bound_of, estimate, estimator_digest, satisfies_estimator};

@@ -57,7 +57,7 @@ pub(super) async fn receive(
         (bytes, None)
     };
     let policy = proxy.admission.awaited_policy().await.map(|policy| policy.with_aliases(proxy.aliases()));
-    Ok(Arrived { head, api, sender, ids, bytes, upload, memory, policy })
+    Ok(Arrived { head, api, sender, ids, bytes, upload, memory: Arc::new(memory), policy })
 }
 
 /// The gateway reads bodies, and cannot read compressed ones.

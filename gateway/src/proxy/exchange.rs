@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::FutureExt;
+use futures_util::future::Either;
 use holdfast_client::admission::parts::journal::JournalError;
 use holdfast_client::admission::parts::{Execution, Grant, Names, NotRun};
 use holdfast_client::{CallError, Reservation, Turn};
@@ -16,6 +17,7 @@ use tracing::Instrument;
 
 use super::answering::Answering;
 use super::job::Job;
+use super::models::Fallback;
 use super::outgoing::Outgoing;
 use super::reading::Read;
 use super::replay::InProgress;
@@ -47,6 +49,8 @@ pub(super) struct Pending {
     answer: oneshot::Receiver<Result<Response, ErrorAnswer>>,
     /// The form of the request, if it asks for a stream.
     stream_of: Option<Form>,
+    /// The fallbacks of its model.
+    fallbacks: Option<Vec<String>>,
 }
 
 impl Pending {
@@ -54,13 +58,28 @@ impl Pending {
     pub(super) fn repeated(response: Response) -> Pending {
         let (caller, answer) = oneshot::channel();
         drop(caller.send(Ok(response)));
-        Pending { answer, stream_of: None }
+        Pending { answer, stream_of: None, fallbacks: None }
+    }
+
+    pub(super) fn answer(self) -> impl Future<Output = Result<Response, ErrorAnswer>> + Unpin {
+        self.answer.map(|answer| answer.unwrap_or_else(|_| Err(failed())))
     }
 
     /// Waits for the beginning of the response. The exchange has counted its own errors.
-    pub(super) async fn response(self, proxy: &Proxy, api: &'static Api) -> Response {
-        let answered = self.answer.map(|answer| answer.unwrap_or_else(|_| Err(failed())));
-        let answer = match self.stream_of {
+    pub(super) async fn response(
+        mut self,
+        proxy: &Proxy,
+        api: &'static Api,
+        fallback: Option<Box<Fallback>>,
+    ) -> Response {
+        let stream_of = self.stream_of;
+        let answered = match fallback.zip(self.fallbacks.take()) {
+            None => Either::Left(self.answer()),
+            Some((fallback, models)) => {
+                Either::Right(fallback.after(self.answer(), models).in_current_span().boxed())
+            }
+        };
+        let answer = match stream_of {
             Some(form) => {
                 Box::pin(streaming::begin_in_time(answered, &proxy.config.requests, (api, form))).await
             }
@@ -78,9 +97,10 @@ impl Exchange {
         let (proxy, Read { request, policy, parsed, .. }) = (Arc::clone(&self.proxy), &self.read);
         let (slots, stream_of) =
             (proxy.shards.running(request, policy), parsed.streams.then_some(parsed.form));
+        let fallbacks = proxy.config.fallbacks.get(self.read.models.said()).cloned();
         let (caller, answer) = oneshot::channel();
         proxy.tasks.spawn(Box::pin(self.run(caller)).map(|()| drop(slots)).in_current_span());
-        Pending { answer, stream_of }
+        Pending { answer, stream_of, fallbacks }
     }
 
     /// Takes the request from its admission to its end.

@@ -53,7 +53,7 @@ pub(super) struct Job {
     pub(super) hides_usage: bool,
     pub(super) answering: Answering,
     /// The memory that the body takes until it is sent.
-    pub(super) memory: Option<Permit>,
+    pub(super) memory: Option<Arc<Permit>>,
     /// The upstreams that can be asked if the first one fails.
     pub(super) candidates: Candidates,
     /// Whether it does no harm if two upstreams run the request.
@@ -117,6 +117,9 @@ impl Job {
         }
         if let (Last::Problem(_, problem), 0 | 200) = (&last, self.tally.facts.status) {
             self.tally.facts.status = problem.status().as_u16();
+        }
+        if let (Last::Problem(_, problem), true) = (&mut last, ending == OperationEnd::unused()) {
+            problem.is_unserved = problem.code().starts_with("upstream_");
         }
         self.answering.cost = self.tally.cost_text(&ending);
         self.answering.is_guess &= self.tally.is_by_guess(&ending);

@@ -38,6 +38,7 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use exchange::{Exchange, Pending};
 use identify::identify;
+use models::Fallback;
 use reading::Arrived;
 use replay::Begun;
 use tracing::{Instrument, Span};
@@ -84,7 +85,8 @@ async fn handle(
     // 1. Identify.
     let sender = identify(proxy, rule, &mut head).await?;
     let arrived = receive(proxy, rule, api, sender, (head, body)).await?;
-    Ok(begin(proxy, rule, arrived).await?.response(proxy, api).await)
+    let fallback = Fallback::keep(proxy, rule, &arrived);
+    Ok(begin(proxy, rule, arrived).await?.response(proxy, api, fallback).await)
 }
 
 /// Admits a request whose body has arrived, and starts it.

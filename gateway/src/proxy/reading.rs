@@ -14,6 +14,7 @@ use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::ids::UserId;
 use holdfast_proto::ledger::plan::Price;
 use tracing::Span;
+use xxhash_rust::xxh3::Xxh3Default;
 
 use super::models::Models;
 use super::request::{Key, ParsedRequest, fingerprint};
@@ -22,10 +23,11 @@ use super::{Proxy, aside, azure, budget_end, failed, media, named};
 use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
 use crate::limits::LARGE_BODY_BYTES;
-use crate::llm::{Api, Form, Multipart};
-use crate::upstream::{Target, Upstream};
+use crate::llm::{Api, Form, Multipart, PathKind, add_opening};
+use crate::upstream::{Target, Upstream, share};
 
 /// Who has sent a request, by its credential.
+#[derive(Clone)]
 pub(super) struct Sender {
     pub(super) tenant: TenantId,
     pub(super) user: Option<UserId>,
@@ -44,7 +46,7 @@ pub(super) struct Arrived {
     pub(super) bytes: Bytes,
     pub(super) upload: Option<Box<Multipart>>,
     /// It stays with the body, which is still read after its caller has hung up.
-    pub(super) memory: Permit,
+    pub(super) memory: Arc<Permit>,
     pub(super) policy: Option<Arc<Policy>>,
 }
 
@@ -65,10 +67,12 @@ pub(super) struct Read {
     pub(super) key: Option<Key>,
     /// The digest by which the gateway recognises a repeated request.
     pub(super) fingerprint: u128,
+    /// The digest of its conversation, if upstreams share conversations.
+    pub(super) conversation: Option<u64>,
     /// The tags of the tenant's ids, if the request is about objects that the provider stores.
     pub(super) ids: Option<TenantIds>,
     /// The memory that the body takes until it is sent.
-    pub(super) memory: Permit,
+    pub(super) memory: Arc<Permit>,
 }
 
 impl Arrived {
@@ -151,9 +155,14 @@ impl Arrived {
         let models = Models::of(&policy, &request, &labels, &parsed);
         let note = |problem: &ErrorAnswer| proxy.notices.refused(&tenant, models.said(), problem);
         models.choose(&mut head.uri, &mut parsed, &mut request, &mut upstreams).inspect_err(note)?;
+        // This comes after the choice, so that the ledger's name for the model does not depend on the conversation.
+        let is_shared = proxy.upstreams.have_weights() && runs_anywhere(rule);
+        let conversation = is_shared.then(|| conversation_of(&request, &labels, &parsed));
+        conversation.inspect(|conversation| share(&mut upstreams, *conversation));
         let is_free = rule.read_as() == Form::Plain && budget_end::costs_nothing(proxy, &head, rule);
         let labels = if is_free { named::without_new_values(labels, policy.plan()) } else { labels };
         Ok(Read {
+            conversation,
             head,
             api,
             price: None,
@@ -169,6 +178,25 @@ impl Arrived {
             memory,
         })
     }
+}
+
+/// Whether any upstream of its model can answer a request to this path. Batches and files belong to one upstream.
+pub(super) fn runs_anywhere(rule: &PathRule) -> bool {
+    rule.read_as() != Form::Plain && rule.kind().and_then(PathKind::objects).is_none()
+}
+
+/// The same number for all requests of an agent's run, or else for all that begin alike.
+fn conversation_of(request: &command::Request, labels: &SentLabels, parsed: &ParsedRequest) -> u64 {
+    let mut digest = Xxh3Default::new();
+    digest.update(request.tenant.as_str().as_bytes());
+    if let Some(run) = labels.named.get("run") {
+        digest.update(run.as_bytes());
+        return digest.digest();
+    }
+    digest.update(request.user.as_ref().map_or("", |user| user.as_str()).as_bytes());
+    let has_prompt =
+        parsed.upload.is_none() && parsed.body.as_ref().is_some_and(|body| add_opening(body, &mut digest));
+    if has_prompt { digest.digest() } else { rand::random() }
 }
 
 /// Whether a JSON object says that it is a form, as with `curl -d`. Providers would refuse it.

@@ -131,7 +131,12 @@ impl Proxy {
     /// A copy with the upstreams of another configuration.
     pub(crate) fn with_upstreams_of(&self, other: &GatewayConfig) -> Result<Proxy, Vec<ConfigProblem>> {
         let (upstream, upstreams) = (other.upstream.clone(), other.upstreams.clone());
-        let config = GatewayConfig { upstream, upstreams, ..(*self.config).clone() };
+        let config = GatewayConfig {
+            upstream,
+            upstreams,
+            fallbacks: other.fallbacks.clone(),
+            ..(*self.config).clone()
+        };
         let problems = config.validate();
         if !problems.is_empty() {
             return Err(problems);

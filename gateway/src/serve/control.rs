@@ -33,10 +33,10 @@ pub struct Reloader {
 impl Reloader {
     /// Whether [`Reloader::reload`] takes this configuration key.
     pub fn takes(key: &str) -> bool {
-        key == "upstreams" || key.starts_with("upstream.")
+        key == "upstreams" || key.starts_with("upstream.") || key.starts_with("fallbacks")
     }
 
-    /// Takes `upstream` and `upstreams` of a configuration, and reads their files again. Requests under way keep what they began
+    /// Takes `upstream`, `upstreams` and `fallbacks` of a configuration, and reads their files again. Requests under way keep what they began
     /// with. Blocks while it reads.
     ///
     /// # Errors

@@ -143,5 +143,8 @@ impl Candidates {
 /// The answer if a request got no slot.
 pub(crate) fn busy(why: &str) -> ErrorAnswer {
     let detail = format!("the upstream is busy: {why}; nothing was charged");
-    ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "upstream_busy", detail).with_retry_after(1_000)
+    let mut busy =
+        ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "upstream_busy", detail).with_retry_after(1_000);
+    busy.is_unserved = true;
+    busy
 }

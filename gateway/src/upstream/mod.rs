@@ -7,6 +7,7 @@ mod keys;
 mod opening;
 mod sdk_paths;
 mod selection;
+mod sharing;
 mod waits;
 
 use std::borrow::Cow;
@@ -39,6 +40,7 @@ use crate::metrics::gen_ai::provider_at;
 
 pub(crate) use failover::{Candidates, FreeSlot, UpstreamSlot, busy};
 pub(crate) use selection::{Home, IdSigner, MODELS_PATH, Target, Upstreams, model_in_path};
+pub(crate) use sharing::share;
 
 /// An upstream that requests can be sent to.
 pub(crate) struct Upstream {

@@ -176,6 +176,10 @@ impl Upstreams {
         self.all.iter().any(|upstream| upstream.config.aliases.contains_key(name))
     }
 
+    pub(crate) fn have_weights(&self) -> bool {
+        self.all.iter().any(|upstream| upstream.config.weight > 0)
+    }
+
     /// Whether any upstream has an alias.
     pub(crate) fn have_aliases(&self) -> bool {
         self.all.iter().any(|upstream| !upstream.config.aliases.is_empty())

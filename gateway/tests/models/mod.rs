@@ -4,6 +4,7 @@ mod agents;
 mod aliases;
 mod allowed;
 mod foreign;
+mod sharing;
 
 use std::sync::{Arc, Mutex};
 

@@ -23,9 +23,6 @@ use crate::settings::Settings;
 /// Longest file, bytes. LiteLLM's price list has 5 MB.
 const FILE_BYTES_MAX: usize = 64 << 20;
 
-/// How many ignored settings a text names.
-const IGNORED_SHOWN_MAX: usize = 5;
-
 /// Amounts that are set at the same time. They share log entries, and leave room for other clients.
 const AMOUNTS_AT_ONCE: usize = 256;
 
@@ -296,10 +293,8 @@ fn show(settings: &Settings, args: &LiteLlm, imported: &Imported, notes: &Notes)
     }
     eprint!("{}", notes.text());
     if !imported.ignored.is_empty() {
-        let some: Vec<&str> = imported.ignored.iter().take(IGNORED_SHOWN_MAX).map(String::as_str).collect();
-        let more = if imported.ignored.len() > IGNORED_SHOWN_MAX { ", …" } else { "" };
-        let some = crate::show::one_line(&some.join(", "));
-        eprintln!("{} settings limit nothing and are left out: {some}{more}", imported.ignored.len());
+        let all = crate::show::one_line(&imported.ignored.join(", "));
+        eprintln!("{} settings limit nothing and are left out: {all}", imported.ignored.len());
     }
     eprint!("{}", about_upstreams(args, &imported.upstreams));
     let further =

@@ -265,3 +265,43 @@ router_settings: { allowed_fails: 3 }
     assert_eq!(spent, [("tenant-money-total", 3_000_000)]);
     assert_has(&imported.document, &["bucket: { amount: 7, per: 1m }", "tenant-money-total: 3 USD"]);
 }
+
+#[test]
+fn weights_and_fallbacks_are_kept_and_what_is_dropped_is_named() {
+    let at = |name: &str, host: &str, more: &str| {
+        format!(
+            "- {{ model_name: {name}, litellm_params: {{ model: hosted_vllm/{name}, api_base: 'http://{host}.internal', {more} }} }}\n"
+        )
+    };
+    let list = [
+        at("main", "c", "order: 2"),
+        at("main", "a", "order: 1, weight: 1"),
+        at("main", "b", "order: 1, weight: 3"),
+        at("spare", "a", ""),
+        at("even", "d", ""),
+        at("even", "e", ""),
+        at("rated", "d", "rpm: 600"),
+        at("rated", "e", "rpm: 60"),
+    ];
+    let settings = "router_settings:\n  fallbacks: [{ main: [spare, gone] }]\n  context_window_fallbacks: [{ main: [even] }]\n  \
+                    routing_strategy: least-busy\n  model_group_alias: { best: main }\nlitellm_settings: { default_fallbacks: [even] }\n";
+    let (imported, _, notes) = run(&format!("model_list:\n{}{settings}", list.concat()), &json!({}));
+    let config: GatewayConfig = toml::from_str(&imported.upstreams.document).unwrap();
+    let shares = |model: &str| {
+        let serving =
+            config.upstreams.iter().filter(|upstream| upstream.models.iter().any(|name| name == model));
+        Vec::from_iter(serving.map(|upstream| format!("{}{}", &upstream.url[7..8], upstream.weight)))
+            .join(" ")
+    };
+    assert_eq!(["main", "even", "rated"].map(shares), ["a1 b3 c0", "d1 e1", "d600 e60"]);
+    assert_eq!(
+        json!(config.fallbacks),
+        json!({"best": ["spare"], "main": ["spare"], "rated": ["even"], "spare": ["even"]})
+    );
+    assert_eq!(config.validate(), []);
+    assert_has(
+        &notes,
+        &["names \"gone\"", "context_window_fallbacks: is not imported", "routing_strategy: is not imported"],
+    );
+    assert!(!notes.contains(".weight") && !notes.contains(".order"), "{notes}");
+}

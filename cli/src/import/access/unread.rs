@@ -115,7 +115,7 @@ pub fn note_parameters(params: &Node, path: &str, notes: &mut Notes) {
         ["api_", "key", "secret", "credential", "provider", "aws_", "azure_", "vertex_", "region"];
     for entry in params.entries().iter().filter(|entry| is_set(&entry.node)) {
         let key = entry.key.as_str();
-        let is_elsewhere = ["model", "models"].contains(&key)
+        let is_elsewhere = ["model", "models", "weight", "order"].contains(&key)
             || of_address.iter().any(|word| key.contains(word))
             || budget::is_about_budgets(key)
             || is_about_access(key);

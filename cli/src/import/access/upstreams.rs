@@ -6,6 +6,7 @@ use holdfast_ledger::ids::ModelName;
 use holdfast_ledger::plan::pattern_of;
 use holdfast_yaml::{At, Node};
 
+use super::routing::{self, Share};
 use crate::import::models::Group;
 use crate::import::names::dashed;
 use crate::import::notes::Notes;
@@ -54,6 +55,8 @@ pub struct Target {
     pub address: Address,
     /// The names or patterns that callers send, each with what the provider gets.
     pub names: Vec<(String, String)>,
+    /// Its share of its model's requests.
+    pub share: Share,
 }
 
 /// The configuration of a gateway.
@@ -114,13 +117,15 @@ struct Upstream<'a> {
     target: &'a Target,
     /// What it takes, each with what it sends.
     names: BTreeMap<String, String>,
+    /// `None`: none of its models has another deployment.
+    weight: Option<u32>,
 }
 
-/// Writes an upstream for each address. A name with several models at one address gets several, which the gateway asks in order.
-pub fn write(source: &str, groups: &[Group], notes: &mut Notes) -> Upstreams {
+/// Writes an upstream for each address. It gets several if a name has several models there, or if its models have different weights.
+pub fn write(source: &str, config: &Node, groups: &[Group], notes: &mut Notes) -> Upstreams {
     let mut upstreams: Vec<Upstream<'_>> = Vec::new();
     for group in groups {
-        for target in &group.targets {
+        for (target, weight) in routing::weighted(&group.targets) {
             let own = target.names.iter().find(|(name, _)| *name == group.name && !name.ends_with('*'));
             let mut names = target.names.clone();
             for alias in &group.aliases {
@@ -132,18 +137,22 @@ pub fn write(source: &str, groups: &[Group], notes: &mut Notes) -> Upstreams {
             for (name, model) in names {
                 let fits = |known: &Upstream<'_>| {
                     known.target.address == target.address
+                        && (weight.is_none() || known.weight.is_none() || known.weight == weight)
                         && known.names.get(&name).is_none_or(|known| *known == model)
                 };
                 let place = upstreams.iter().position(fits).unwrap_or_else(|| {
-                    upstreams.push(Upstream { target, names: BTreeMap::new() });
+                    upstreams.push(Upstream { target, names: BTreeMap::new(), weight });
                     upstreams.len() - 1
                 });
                 upstreams[place].names.insert(name, model);
+                upstreams[place].weight = weight.or(upstreams[place].weight);
             }
         }
     }
-    // The gateway takes the first upstream that fits, and LiteLLM a whole name before a wildcard.
-    upstreams.sort_by_key(|upstream| upstream.names.keys().any(|name| name.ends_with('*')));
+    // The gateway takes the first upstream that fits, and LiteLLM a whole name before a wildcard. Spare deployments come last.
+    upstreams.sort_by_key(|upstream| {
+        (upstream.names.keys().any(|name| name.ends_with('*')), upstream.weight == Some(0))
+    });
     let aliases = upstreams.iter().flat_map(|upstream| &upstream.names).filter(|(name, model)| name != model);
     let mut found = Upstreams {
         aliases: aliases.map(|(name, _)| name).collect::<BTreeSet<_>>().len(),
@@ -156,6 +165,18 @@ pub fn write(source: &str, groups: &[Group], notes: &mut Notes) -> Upstreams {
         found.document += &upstream.write(*count);
         found.without_address += usize::from(upstream.target.address.url.is_none());
     }
+    let takes = |known: &String, name: &str| {
+        known.strip_suffix('*').map_or(known == name, |beginning| name.starts_with(beginning))
+    };
+    let is_served = |name: &str| {
+        upstreams.iter().flat_map(|upstream| upstream.names.keys()).any(|known| takes(known, name))
+    };
+    found.document += &routing::fallbacks(
+        config,
+        groups,
+        |name| name.parse::<ModelName>().is_ok() && is_served(name),
+        notes,
+    );
     if !upstreams.is_empty() {
         let head = format!("# The models of {}, imported by `holdfast import litellm`.\n", one_line(source));
         found.document.insert_str(0, &head);
@@ -181,6 +202,7 @@ impl Upstream<'_> {
                 "url = \"https://{name}.internal\" # CHANGE THIS to an address with the API of OpenAI\n"
             ),
         };
+        text.extend(self.weight.filter(|weight| *weight > 0).map(|weight| format!("weight = {weight}\n")));
         if provider == "anthropic" {
             text += "dialect = \"both\"\n";
         }

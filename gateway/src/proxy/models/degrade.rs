@@ -33,7 +33,7 @@ impl Exchange {
         let found = self.proxy.upstreams.for_model(self.read.api, cheaper, home).and_then(|mut upstreams| {
             self.read.models.keep_allowed(&mut upstreams, std::iter::once(cheaper)).map(|()| upstreams)
         });
-        let Ok(upstreams) = found else {
+        let Ok(mut upstreams) = found else {
             tracing::warn!(
                 model = cheaper,
                 "the plan degrades a request to a model that no upstream takes for it, or that its caller may not use; the request \
@@ -42,6 +42,7 @@ impl Exchange {
             return Ok(());
         };
         body.set("model", &cheaper);
+        self.read.conversation.inspect(|conversation| crate::upstream::share(&mut upstreams, *conversation));
         // Each attempt takes the price of its upstream's model.
         (self.read.upstreams, self.read.models.said) = (upstreams, Some(cheaper.to_owned()));
         Ok(())

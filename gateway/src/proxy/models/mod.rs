@@ -4,6 +4,7 @@
 //! The body keeps the name that the caller has said until it goes to an upstream. Prices are those of the providers' models.
 
 mod degrade;
+mod fallback;
 mod list;
 mod notices;
 mod query;
@@ -25,6 +26,7 @@ use crate::limits::MODELS_PER_REQUEST_MAX;
 use crate::llm::{Body, Form};
 use crate::upstream::{Upstream, model_in_path};
 
+pub(super) use fallback::Fallback;
 pub(super) use notices::Notices;
 
 /// What a request needs to know of its models while it runs.

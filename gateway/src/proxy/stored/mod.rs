@@ -48,6 +48,7 @@ pub(crate) struct StoredIds {
 }
 
 /// The ids of what one tenant has stored.
+#[derive(Clone)]
 pub(super) struct TenantIds {
     tags: Tags,
     pub(super) home: Home,

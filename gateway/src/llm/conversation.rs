@@ -1,0 +1,41 @@
+//! What all requests of one conversation have in common.
+
+use xxhash_rust::xxh3::Xxh3Default;
+
+use super::Body;
+use super::json::{elements, members, named};
+
+/// Adds the prompt to a digest, up to the end of its first user message. A system prompt alone may be that of all callers. Returns
+/// whether the body has a prompt.
+pub(crate) fn add_opening(body: &Body, digest: &mut Xxh3Default) -> bool {
+    for text in ["system", "instructions"].into_iter().filter_map(|field| body.raw(field)) {
+        add_content(text, digest);
+    }
+    let Some(prompt) = ["messages", "input", "prompt"].into_iter().find_map(|field| body.raw(field)) else {
+        return false;
+    };
+    if !prompt.starts_with('[') {
+        add_content(prompt, digest);
+    }
+    for message in elements(prompt) {
+        add_content(named(message, "content").next().unwrap_or(message), digest);
+        if named(message, "role").any(|role| role == "\"user\"") {
+            break;
+        }
+    }
+    true
+}
+
+/// Clients move their marks for the cache from turn to turn, and for that they write a text as a list of one part.
+fn add_content(content: &str, digest: &mut Xxh3Default) {
+    if !content.starts_with('[') {
+        return digest.update(content.as_bytes());
+    }
+    for part in elements(content) {
+        if !part.starts_with('{') {
+            digest.update(part.as_bytes());
+        }
+        let said = members(part).filter(|(name, _)| !["type", "cache_control"].contains(&name.as_str()));
+        said.for_each(|(_, value)| digest.update(value.as_bytes()));
+    }
+}
