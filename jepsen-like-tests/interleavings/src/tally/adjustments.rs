@@ -75,7 +75,7 @@ impl Tally {
     fn book_adjustment(&mut self, place: LineageIndex, adjust: &Adjust) -> bool {
         let before = self.lineages.at(place).standing();
         let is_booked = self.change_balance(place, adjust);
-        self.lineages.at_mut(place).arm_if_better(before);
+        self.lineages.at_mut(place).arm_if_better(before, false);
         is_booked
     }
 

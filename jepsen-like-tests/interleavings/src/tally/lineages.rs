@@ -45,7 +45,7 @@ impl Lineage {
         for balance in self.balance.iter_mut().chain(&mut self.unused) {
             balance.change(rules.map(|(rule, _)| rule), at_ms);
         }
-        self.arm_if_better((before.0, i128::MIN));
+        self.arm_if_better((before.0, i128::MIN), false);
         if let (None, Some((rule, own))) = (&self.balance, rules) {
             self.balance = Some(Balance::open(&own, rule, at_ms));
             self.unused = self.balance.clone().filter(|_| self.scope.iter().any(|of| of.has_values()));
@@ -57,14 +57,14 @@ impl Lineage {
         self.balance.as_ref().map_or((0, 0), |balance| (balance.gives(), balance.used))
     }
 
-    /// Arms its events if it gives more or has used less than before an operator's command.
-    pub(super) fn arm_if_better(&mut self, (gave, used): (i128, i128)) {
-        if let Some(balance) = self
-            .balance
-            .as_ref()
-            .filter(|balance| balance.gives() > gave || (balance.used < used && balance.gives() > 0))
-        {
+    /// Arms its events if it gives more or has used less than before an operator's command. A correction arms no threshold.
+    pub(super) fn arm_if_better(&mut self, (gave, used): (i128, i128), is_reversal: bool) {
+        let Some(balance) = &self.balance else { return };
+        let has_used_less = balance.used < used && balance.gives() > 0;
+        if balance.gives() > gave || (has_used_less && is_reversal) {
             self.announced.arm(balance, self.unit);
+        } else if has_used_less {
+            self.announced.arm_refusal();
         }
     }
 
@@ -130,7 +130,7 @@ impl Lineages {
         let before = row.standing();
         let Some(balance) = &mut row.balance else { return };
         row.touched |= balance.reverse(epoch_start_ms, amount, now_ms);
-        row.arm_if_better(before);
+        row.arm_if_better(before, true);
     }
 
     /// The lineage at a place.

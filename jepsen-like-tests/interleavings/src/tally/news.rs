@@ -73,6 +73,10 @@ impl Announced {
     /// may have a threshold that an earlier change of the rules has reached.
     pub(super) fn arm(&mut self, balance: &Balance, unit: Unit) {
         self.armed = !thresholds_of(balance, unit);
+        self.arm_refusal();
+    }
+
+    pub(super) fn arm_refusal(&mut self) {
         (self.refusing, self.held_since_ms) = (false, None);
     }
 

@@ -76,11 +76,11 @@ async fn events_are_told_in_order_from_any_number_and_as_they_happen() {
     let first = told(&mut following).await;
     assert_eq!((kinds(&first.events), first.next), (vec!["PLAN_PUBLISHED"], 2));
 
-    // The correction leaves the usage at the first threshold, so that one does not come again.
-    use_up(&channel, 900).await;
+    // There is one alert for each threshold, even if usage crosses it several times.
+    use_up(&channel, 800).await;
     let mut operations = Operations::new(channel.clone());
     operations.adjust(adjust(&id(), Kind::Correct(100))).await.unwrap();
-    use_up(&channel, 150).await;
+    use_up(&channel, 250).await;
     let mut later = Vec::new();
     while later.len() < 3 {
         later.extend(told(&mut following).await.events);

@@ -43,8 +43,10 @@ impl Lineage {
             }
             Adjustment::EndBoost { boost } => self.end_boost(boost, header.rules_version)?,
         }
-        if header.rules_version >= SPENT_ALERTS && (self.gives() > gave || self.used() < used) {
-            self.arm(held_before, header.rules_version);
+        match header.rules_version >= SPENT_ALERTS {
+            true if self.gives() > gave => self.arm(held_before, header.rules_version),
+            true if self.used() < used => self.arm_refusal(),
+            _ => {}
         }
         Ok(())
     }

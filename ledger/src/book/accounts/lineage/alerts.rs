@@ -57,6 +57,11 @@ impl Lineage {
         self.held_full_since_ms = 0;
     }
 
+    /// Lets only the event of a refusal come again.
+    pub(crate) fn arm_refusal(&mut self) {
+        (self.crossed, self.held_full_since_ms) = (self.crossed & !bit(REFUSING), 0);
+    }
+
     /// Whether spending and holds together leave little.
     pub(crate) fn is_nearly_full(&self) -> bool {
         ratio(self, 0).is_some_and(|ratio| reaches(REFUSING_PERCENT_MIN, ratio))
