@@ -404,6 +404,32 @@ fn a_variable_that_is_not_used_is_named_and_no_provider_gets_a_key_of_holdfast()
 }
 
 #[test]
+fn a_new_upstream_in_the_file_needs_no_restart_and_an_error_changes_nothing() {
+    let home = Home::new();
+    let (file, mut command) = (home.folder.path().join("up.toml"), home.up("sk"));
+    let upstream = |name: &str| {
+        format!("[[upstreams]]\nname = \"{name}\"\nurl = \"{}\"\nmodels = [\"{name}\"]\n", home.provider.url)
+    };
+    std::fs::write(&file, upstream("first")).unwrap();
+    command.arg("--config").arg(&file);
+    let (_up, key) = (home.start(command), home.key());
+    let status =
+        |model: &str| home.post(CHAT, &key, &chat(model, false, json!({"stand_in_tokens": 5}))).status;
+    let logs = |words: &str| eventually(words, || home.log().contains(words).then_some(()).ok_or(home.log()));
+    assert_eq!([status("first"), status("second")], [200, 404]);
+
+    std::fs::write(&file, format!("region = \"eu\"\n{}{}", upstream("first"), upstream("second"))).unwrap();
+    logs("need a restart");
+    assert!(home.log().contains("keys=\"region\""), "{}", home.log());
+    assert_eq!([status("first"), status("second")], [200, 200]);
+
+    std::fs::write(&file, upstream("third") + "wieght = 1\n").unwrap();
+    logs("nothing has changed");
+    assert!(home.log().contains("wieght"), "{}", home.log());
+    assert_eq!([status("second"), status("third")], [200, 404]);
+}
+
+#[test]
 fn a_kill_during_the_first_start_leaves_something_that_starts() {
     for made in ["lock", "gateway.key", "ids.secret", "node/lock", "node/log", "node/usage-index", "founded"]
     {

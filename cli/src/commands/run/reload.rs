@@ -1,4 +1,4 @@
-//! Reads the configuration of a node or a gateway again at each SIGHUP.
+//! Reads the configuration of a node or a gateway again, usually at each SIGHUP.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -64,46 +64,68 @@ impl Reloads {
         Ok(Reloads { hangup: hangup.map_err(cannot)?, file, flags, runtime })
     }
 
-    /// Reloads on a thread of its own, since files may be slow. `started`: the configuration of the start.
-    pub fn serve<R: Reload>(mut self, started: R::Config, level: LogLevel, mut target: R) {
-        let serving = move || {
-            let mut filter = R::log_level(&started).to_owned();
-            while self.next().is_some() {
-                let reloaded = self.reload(&level, &filter, &mut target);
-                target.report(reloaded.is_ok());
-                match reloaded {
-                    Ok(config) => {
-                        R::log_level(&config).clone_into(&mut filter);
-                        log_success::<R>(&started, &config);
-                    }
-                    // A list of problems has a line for each.
-                    Err(why) => tracing::error!(
-                        why = why.replace("\n  ", " | "),
-                        "the configuration was not reloaded, and nothing has changed"
-                    ),
-                }
-            }
-        };
-        if let Err(error) = std::thread::Builder::new().name("holdfast-reload".into()).spawn(serving) {
-            tracing::error!(%error, "the thread for reloads cannot start, so SIGHUP has no effect");
-        }
+    /// Reloads at each SIGHUP. `started`: the configuration of the start.
+    pub fn serve<R: Reload>(mut self, started: R::Config, level: LogLevel, target: R) {
+        reload_each(started, level, target, move || {
+            self.wait()?;
+            Some(service::configuration_again(self.file.as_deref(), self.flags.clone()))
+        });
     }
 
-    fn next(&mut self) -> Option<()> {
+    fn wait(&mut self) -> Option<()> {
         self.runtime.0.as_ref()?.block_on(self.hangup.recv())
     }
+}
 
-    /// `filter`: the active log level.
-    fn reload<R: Reload>(&self, level: &LogLevel, filter: &str, target: &mut R) -> Result<R::Config, String> {
-        let config = service::configuration_again(self.file.as_deref(), self.flags.clone());
-        let config = config.map_err(|failure| failure.problem)?;
-        level.set(R::log_level(&config))?;
-        if let Err(why) = target.apply(&config) {
-            level.set(filter)?;
-            return Err(why);
+/// Gives `target` each configuration that `next` waits for. It has a thread of its own, since files may be slow.
+pub fn reload_each<R: Reload>(
+    started: R::Config,
+    level: LogLevel,
+    mut target: R,
+    next: impl FnMut() -> Option<Outcome<R::Config>> + Send + 'static,
+) {
+    let serving = move || {
+        let mut filter = R::log_level(&started).to_owned();
+        for config in std::iter::from_fn(next) {
+            let reloaded = reload(config, &level, &filter, &mut target);
+            target.report(reloaded.is_ok());
+            match reloaded {
+                Ok(config) => {
+                    R::log_level(&config).clone_into(&mut filter);
+                    log_success::<R>(&started, &config);
+                }
+                // A list of problems has a line for each.
+                Err(why) => tracing::error!(
+                    why = why.replace("\n  ", " | "),
+                    "the configuration was not reloaded, and nothing has changed"
+                ),
+            }
         }
-        Ok(config)
+    };
+    if let Err(error) = std::thread::Builder::new().name("holdfast-reload".into()).spawn(serving) {
+        tracing::error!(%error, "the thread for reloads cannot start, so changes need a restart");
     }
+}
+
+/// `filter`: the active log level.
+fn reload<R: Reload>(
+    config: Outcome<R::Config>,
+    level: &LogLevel,
+    filter: &str,
+    target: &mut R,
+) -> Result<R::Config, String> {
+    let config = config.map_err(|failure| failure.problem)?;
+    let has_other_level = R::log_level(&config) != filter;
+    if has_other_level {
+        level.set(R::log_level(&config))?;
+    }
+    if let Err(why) = target.apply(&config) {
+        if has_other_level {
+            level.set(filter)?;
+        }
+        return Err(why);
+    }
+    Ok(config)
 }
 
 /// Names the keys that differ from those of the start and were not taken. Their values may be secret.

@@ -3,6 +3,7 @@
 //! The gateway stops first, since it needs the node to settle the requests that it drains.
 
 mod directory;
+mod follow;
 mod providers;
 mod setup;
 
@@ -17,7 +18,9 @@ use serde_json::json;
 use tokio::sync::oneshot;
 use tokio::task::block_in_place;
 
-use self::directory::{Directory, GATEWAY_KEY};
+use self::directory::{Directory, GATEWAY_KEY, IDS_SECRET};
+use self::follow::FollowedFile;
+use super::reload::reload_each;
 use crate::commands::access::console::{LINK_MINUTES, new_link};
 use crate::failure::{Failure, Kind, Outcome};
 use crate::installation::{self, ADMIN_KEY, Installation};
@@ -35,7 +38,7 @@ pub struct Args {
     /// The directory for the ledger, the secrets and the backups [default: ~/.local/share/holdfast]
     #[arg(long, env = installation::VARIABLE, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// A file with the address, TLS, SSO or any other key of a gateway's configuration
+    /// A file with the address, TLS, SSO or any other key of a gateway's configuration. Changes of its upstreams need no restart
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Listen for callers on this address, IP:PORT [default: 127.0.0.1:8080]
@@ -48,22 +51,37 @@ pub struct Args {
 
 /// Runs until it is asked to stop, or the node or the gateway fails.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
+    let file = args.config.clone().map(FollowedFile::new);
     let (mut config, warnings) = setup::chosen(args.config.as_deref(), args.listen)?;
     let directory = Directory::open(args.dir)?;
     directory.secret(GATEWAY_KEY, setup::GATEWAY)?;
     let admin = directory.secret(ADMIN_KEY, "first-admin")?;
     let mut node_config = setup::node(&directory, &admin, &config)?;
-    let _level = service::start_log(&node_config.log_level, node_config.log_format)?;
+    let level = service::start_log(&node_config.log_level, node_config.log_format)?;
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    let chosen = config.clone();
     open_files::GATEWAY.fit(&mut config.requests.connections_max)?;
     open_files::NODE_OF_UP.fit(&mut node_config.queue.connections_max)?;
     let ports = Ports::bind(&node_config).map_err(of_node)?;
     let endpoint = ports.addresses().client.clone();
-    let config = setup::gateway(config, &directory, &endpoint)?;
+    directory.secret(IDS_SECRET, "ids")?;
+    let config = setup::gateway(config, &directory.path, &endpoint)?;
     let public_url = config.oidc.gateway_url.trim_end_matches('/').to_owned();
     let names: Vec<String> = config.upstreams.iter().map(|upstream| upstream.name.clone()).collect();
     let scheme = if config.tls.cert.as_os_str().is_empty() { "http" } else { "https" };
-    let gateway = Gateway::bind(config).await.map_err(of_gateway)?;
+    let mut gateway = Gateway::bind(config).await.map_err(of_gateway)?;
+    if let Some(mut file) = file {
+        let (path, endpoint) = (directory.path.clone(), endpoint.clone());
+        let started = setup::gateway(chosen, &path, &endpoint)?;
+        let next = move || {
+            file.wait_for_change();
+            Some(setup::chosen(Some(&file.path), args.listen).and_then(|(config, warnings)| {
+                warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+                setup::gateway(config, &path, &endpoint)
+            }))
+        };
+        gateway = gateway.with_reloads(move |reloader| reload_each(started, level, reloader, next));
+    }
     let cannot = |error: std::io::Error| {
         Failure::failed(format!("cannot start in {}: {error}", directory.path.display()))
     };

@@ -85,15 +85,14 @@ pub fn chosen(file: Option<&Path>, listen: Option<SocketAddr>) -> Outcome<(Gatew
 }
 
 /// Connects the gateway to the directory and the node.
-pub fn gateway(mut config: GatewayConfig, directory: &Directory, endpoint: &str) -> Outcome<GatewayConfig> {
-    directory.secret(IDS_SECRET, "ids")?;
+pub fn gateway(mut config: GatewayConfig, directory: &Path, endpoint: &str) -> Outcome<GatewayConfig> {
     for upstream in &mut config.upstreams {
         if upstream.ids_secret_env.is_empty() && upstream.ids_secret_file.as_os_str().is_empty() {
-            upstream.ids_secret_file = directory.path.join(IDS_SECRET);
+            upstream.ids_secret_file = directory.join(IDS_SECRET);
         }
     }
-    (config.endpoints, config.data_dir) = (vec![endpoint.to_owned()], directory.path.join("gateway"));
-    config.ledger.token_file = directory.path.join(GATEWAY_KEY);
+    (config.endpoints, config.data_dir) = (vec![endpoint.to_owned()], directory.join("gateway"));
+    config.ledger.token_file = directory.join(GATEWAY_KEY);
     service::checked(config)
 }
 

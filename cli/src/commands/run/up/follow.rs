@@ -1,0 +1,39 @@
+//! Notices changes of the configuration file. `up` takes no SIGHUP for that, since a terminal sends one when it closes.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+const ROUND: Duration = Duration::from_millis(500);
+
+pub struct FollowedFile {
+    pub path: PathBuf,
+    known: Option<Vec<u8>>,
+}
+
+impl FollowedFile {
+    /// Call it before the file is loaded, so that no change is missed.
+    pub fn new(path: PathBuf) -> Self {
+        let mut file = FollowedFile { path, known: None };
+        file.known = file.read();
+        file
+    }
+
+    /// Waits until the file has had a new content for a whole round. An editor may write it in several steps.
+    pub fn wait_for_change(&mut self) {
+        let mut before = None;
+        loop {
+            std::thread::sleep(ROUND);
+            let now = self.read();
+            if now.is_some() && now != self.known && now == before {
+                self.known = now;
+                return;
+            }
+            before = now;
+        }
+    }
+
+    /// A pipe can be read only once, and an empty file would remove all upstreams.
+    fn read(&self) -> Option<Vec<u8>> {
+        self.path.is_file().then(|| std::fs::read(&self.path).ok())?.filter(|content| !content.is_empty())
+    }
+}
