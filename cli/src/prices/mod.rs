@@ -7,7 +7,6 @@ mod field_tests;
 mod lite_llm;
 mod lite_llm_fields;
 mod makers;
-mod merge;
 mod models_dev;
 mod notes;
 mod pictures;
@@ -23,12 +22,12 @@ use serde_json::value::RawValue;
 
 pub use choose::{Choice, bounded, check_pattern, check_provider, choose};
 pub use decimal::Decimal;
+pub use holdfast_gateway::review::edit::write_word;
 pub use lite_llm_fields::is_price;
-pub use merge::merged;
 pub use notes::{Notes, Reason};
 use price::{IMAGE_OUTPUT, IMAGES, INPUT_IMAGES, PIXELS};
 pub use price::{Item, Price};
-pub use write::{Line, block, write_money, write_price, write_word};
+pub use write::{Line, block, merged, write_money, write_price};
 
 /// Prices that say the same as another one, each with that other one. A request must not pay both.
 const SAME_COST: [(Item, Item); 7] = [

@@ -1,11 +1,14 @@
 //! Writes prices in plan syntax.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
-use holdfast_ledger::ids::is_id;
 use holdfast_ledger::limits::SURCHARGE_PERCENT_MAX;
 use holdfast_ledger::plan::{Conditions, pattern_of};
 use holdfast_proto::money::short_decimal;
+
+use holdfast_gateway::review::edit::{with_entries, write_word};
+use holdfast_yaml::{Limits, read_strict};
 
 use super::Model;
 use super::price::{Item, Price, Rates, SERVICE_TIER, Table};
@@ -29,6 +32,20 @@ impl fmt::Display for Line {
 pub fn block<'a>(lines: impl Iterator<Item = &'a Line>) -> String {
     let lines: String = lines.map(|line| format!("    {line}\n")).collect();
     format!("prices:\n  models:\n{lines}")
+}
+
+/// Inserts these prices into a valid plan, each under its key in the price book. If the document has no prices yet, `head` is
+/// written before them. Returns `None` if the layout of the document is not supported. The caller checks the result, too.
+pub fn merged(document: &str, lines: &BTreeMap<String, Line>, head: &str) -> Option<String> {
+    if read_strict(document, Limits::NONE).ok()?.entry("prices").is_some() {
+        let prices = lines.iter().map(|(key, line)| (key.clone(), line.price.clone())).collect();
+        return with_entries(document, &["prices", "models"], &prices);
+    }
+    let newline = if document.contains("\r\n") { "\r\n" } else { "\n" };
+    let end = if document.ends_with('\n') { "" } else { "\n" };
+    let whole =
+        document.to_owned() + &format!("{end}\n{head}{}", block(lines.values())).replace('\n', newline);
+    read_strict(&whole, Limits::NONE).is_ok().then_some(whole)
 }
 
 impl Line {
@@ -109,10 +126,4 @@ pub fn write_money(micros: u64, currency: &str) -> String {
 /// The key of a model: the pattern that fits only its name.
 fn write_key(name: &str) -> String {
     write_word(&pattern_of(name))
-}
-
-/// A name or a pattern, in quotes if YAML needs them.
-pub fn write_word(text: &str) -> String {
-    let is_plain = is_id(text) && text != "null" && !text.ends_with(':');
-    if is_plain { text.to_owned() } else { serde_json::Value::from(text).to_string() }
 }

@@ -165,6 +165,11 @@ impl Client {
         self.unary(Kind::Once, request, methods::PLANS_SET_WEBHOOK).await
     }
 
+    /// Makes an event that only the platform's webhook gets.
+    pub async fn test_webhook(&self) -> Result<v1::TestWebhookResponse, CallError> {
+        self.unary(Kind::Once, v1::TestWebhookRequest {}, methods::PLANS_TEST_WEBHOOK).await
+    }
+
     /// Sets a credential, or gives it another secret. Only the hash of the secret is sent
     /// ([`SecretHash::of`](holdfast_proto::ledger::credential::SecretHash::of)). Repeating the call changes nothing.
     pub async fn set_credential(&self, set: &SetCredential) -> Result<v1::SetCredentialResponse, CallError> {

@@ -9,6 +9,7 @@ use holdfast_client::admission::parts::reports::Reports;
 use holdfast_client::admission::parts::shards::Shards;
 use holdfast_client::admission::parts::traffic::Traffic;
 use holdfast_client::admission::parts::{Accounting, Admission};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -18,6 +19,7 @@ use crate::identity::Credentials;
 use crate::identity::OwnCertificates;
 use crate::limits::{ADMIN_CALLS_MAX, QUOTA_READS_MAX, RECORD_READS_MAX};
 use crate::metrics::Metrics;
+use crate::upstream::Upstreams;
 
 /// The state of the JSON API.
 pub(crate) struct JsonApi {
@@ -33,6 +35,8 @@ pub(crate) struct JsonApi {
     pub(super) reports: Arc<Reports>,
     pub(super) traffic: Arc<Traffic>,
     pub(super) metrics: Arc<Metrics>,
+    /// A reload replaces them.
+    pub(super) upstreams: watch::Receiver<Arc<Upstreams>>,
     /// The gateway waits for these tasks when it stops.
     pub(super) tasks: TaskTracker,
     /// Cancelled when the gateway will stop soon.
@@ -58,7 +62,7 @@ impl JsonApi {
         metrics: Arc<Metrics>,
         admission: Arc<Admission>,
         credentials: Arc<Credentials>,
-        certificates: OwnCertificates,
+        (certificates, upstreams): (OwnCertificates, watch::Receiver<Arc<Upstreams>>),
         leaving: CancellationToken,
     ) -> Self {
         let ceilings = &accounting.metrics.ceilings;
@@ -73,6 +77,7 @@ impl JsonApi {
             reports: Arc::clone(&accounting.reports),
             traffic: Arc::clone(&accounting.traffic),
             metrics,
+            upstreams,
             tasks: accounting.tasks.clone(),
             leaving,
             owners: Owners::new(),

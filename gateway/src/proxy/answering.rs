@@ -1,21 +1,17 @@
 //! Passes answers on to the caller.
 
 use std::borrow::Cow;
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_ENCODING, HeaderMap, HeaderName, HeaderValue};
 use axum::response::Response;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::stream;
 use holdfast_client::admission::parts::Execution;
 use holdfast_client::{ReservationId, TenantId};
-use holdfast_https::{PooledBody, with_causes};
 use holdfast_proto::ledger::ids::ShardId;
 use holdfast_proto::v1::QuotaLine;
-use http_body_util::BodyExt;
-use hyper::body::Body as _;
 use serde::de::IgnoredAny;
 use tokio::sync::mpsc;
 
@@ -25,8 +21,6 @@ use super::replay::Replays;
 use super::request::Key;
 use super::stored::TenantIds;
 use crate::answer::{ErrorAnswer, Standing};
-use crate::config::Upstream;
-use crate::lazy_timeout::lazy_timeout;
 use crate::upstream::headers::for_caller;
 
 /// A part of a body, or an error if the body ends too early.
@@ -228,24 +222,4 @@ fn respond(status: StatusCode, headers: HeaderMap, body: Body) -> Response {
     *response.status_mut() = status;
     *response.headers_mut() = headers;
     response
-}
-
-/// Reads a whole body, within its limits.
-pub(super) async fn collect(mut body: PooledBody, bounds: &Upstream) -> Result<Bytes, String> {
-    let pause = Duration::from_millis(bounds.pause_ms);
-    let mut whole = BytesMut::new();
-    loop {
-        match lazy_timeout(pause, body.frame()).await {
-            Ok(None) => return Ok(whole.freeze()),
-            Ok(Some(Ok(frame))) => whole.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data)),
-            Ok(Some(Err(error))) => return Err(with_causes(&error)),
-            Err(_) => return Err("the answer stalled".to_owned()),
-        }
-        if whole.len() as u64 > bounds.answer_bytes_max {
-            return Err(format!("the answer has more than {} bytes", bounds.answer_bytes_max));
-        }
-        if body.is_end_stream() {
-            return Ok(whole.freeze());
-        }
-    }
 }

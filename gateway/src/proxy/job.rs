@@ -19,7 +19,7 @@ use holdfast_https::{Pieces, PooledBody};
 use tokio::time::timeout;
 
 use super::Proxy;
-use super::answering::{Answering, Last, collect};
+use super::answering::{Answering, Last};
 use super::attempts::{Attempt, Outcome};
 use super::background::{self, RunsAt, SharedWork};
 use super::batches::ObjectEntry;
@@ -35,7 +35,7 @@ use crate::llm::{
     Api, Expected, Fault, Form, ProviderError, ResponseState, Verdict, forbidden, is_error,
     without_account_ids,
 };
-use crate::upstream::{Candidates, NoAnswer, Takes, Upstream, UpstreamSlot};
+use crate::upstream::{Candidates, NoAnswer, Takes, Upstream, UpstreamSlot, collect};
 
 /// A request that runs upstream.
 pub(super) struct Job {

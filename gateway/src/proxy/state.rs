@@ -75,7 +75,7 @@ pub(crate) struct Proxy {
     pub(super) tasks: TaskTracker,
     /// Identifies the tenant that created each object which the upstreams store.
     pub(super) stored_ids: Arc<StoredIds>,
-    pub(super) upstreams: Arc<Upstreams>,
+    pub(crate) upstreams: Arc<Upstreams>,
     aliases: Arc<Aliases>,
     pub(super) background: Arc<Background>,
     pub(super) lists: Arc<Lists>,
@@ -97,7 +97,7 @@ impl Proxy {
         metrics: Arc<Metrics>,
         admission: Arc<Admission>,
         credentials: Arc<Credentials>,
-        upstreams: Upstreams,
+        upstreams: Arc<Upstreams>,
     ) -> Self {
         let ceilings = &accounting.metrics.ceilings;
         Proxy {
@@ -115,7 +115,7 @@ impl Proxy {
             }),
             tasks: accounting.tasks.clone(),
             stored_ids: Arc::new(StoredIds::new(upstreams.signers.clone()).sharing_files_of(&config)),
-            upstreams: Arc::new(upstreams),
+            upstreams,
             aliases: Arc::new(config.aliases()),
             background: Arc::new(Background::new(ceilings)),
             lists: Arc::default(),

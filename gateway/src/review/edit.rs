@@ -1,44 +1,79 @@
-//! Puts prices into the text of a plan. Everything else of the text stays as it is.
+//! Changes one place in the text of a plan. Comments and layout stay as they are.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use holdfast_yaml::{Entry, Limits, Mark, Node, Span, read_strict};
+use holdfast_proto::ledger::ids::is_id;
+use holdfast_yaml::{Entry, Limits, Mark, Node, Span, Value, read_strict};
 
-use super::Line;
-
-/// Inserts these prices into a valid plan, each under its key in the price book. If the document has no prices yet, `head` is
-/// written before them. Returns `None` if the layout of the document is not supported. The caller checks the result, too.
-pub fn merged(document: &str, lines: &BTreeMap<String, Line>, head: &str) -> Option<String> {
-    let newline = if document.contains("\r\n") { "\r\n" } else { "\n" };
+/// Sets entries of the mapping at `path`, and makes the mapping if it is missing. Each value is one line of YAML. Returns `None` if
+/// the layout of the document is not supported.
+pub fn with_entries(document: &str, path: &[&str], values: &BTreeMap<String, String>) -> Option<String> {
     let root = read_strict(document, Limits::NONE).ok()?;
-    let offsets = Offsets::of(document);
-    let Some(prices) = value_of(&root, "prices") else {
-        let end = if document.ends_with('\n') { "" } else { "\n" };
-        let added = format!("{end}\n{head}{}", super::block(lines.values())).replace('\n', newline);
-        return (!offsets.is_in_braces(&root)).then(|| format!("{document}{added}"));
-    };
-    let models = value_of(prices, "models")?;
-    let mut edits = Vec::new();
-    for entry in models.entries() {
-        if let Some(line) = lines.get(&entry.key) {
-            replace_price(&offsets, entry, line, newline, &mut edits)?;
+    let (mut parent, mut mapping, mut missing) = (&root, &root, path);
+    while let [key, rest @ ..] = missing
+        && let Some(inner) = mapping.entry(key).filter(|entry| matches!(entry.node.value, Value::Map(_)))
+    {
+        (parent, mapping, missing) = (mapping, &inner.node, rest);
+    }
+    let nested = missing.iter().rev().fold(values.clone(), |inner, key| {
+        BTreeMap::from([((*key).to_owned(), format!("{{ {} }}", lines(inner.iter()).join(", ")))])
+    });
+    let newline = if document.contains("\r\n") { "\r\n" } else { "\n" };
+    let (offsets, mut edits) = (Offsets::of(document), Vec::new());
+    for entry in mapping.entries() {
+        if let Some(value) = nested.get(&entry.key) {
+            replace_value(&offsets, entry, value, newline, &mut edits)?;
         }
     }
-    let is_new = |key: &str| models.entry(key).is_none();
-    let new: Vec<String> =
-        lines.iter().filter(|(key, _)| is_new(key)).map(|(_, line)| line.to_string()).collect();
+    let new = lines(nested.iter().filter(|(key, _)| mapping.entry(key).is_none()));
     if !new.is_empty() {
-        edits.push(insertion(&offsets, prices, models, &new, newline)?);
+        edits.push(insertion(&offsets, parent, mapping, &new, newline)?);
     }
-    apply(document, edits)
+    let edited = apply(document, edits)?;
+    let after = read_strict(&edited, Limits::NONE).ok()?;
+    let place = path.iter().try_fold(&after, |node, key| Some(&node.entry(key)?.node))?;
+    let is_set = values.keys().all(|key| place.entry(key).is_some());
+    (is_set && is_same_beside(&root, &after, &path[..path.len() - missing.len()], &nested)).then_some(edited)
 }
 
-/// Replaces the price of a model. Comments inside the old price move above the model's line.
-fn replace_price(
+/// A name or a pattern, in quotes if YAML needs them.
+pub fn write_word(text: &str) -> String {
+    let is_plain = is_id(text) && text != "null" && !text.ends_with(':');
+    if is_plain { text.to_owned() } else { serde_json::Value::from(text).to_string() }
+}
+
+/// A value such as `2.50 USD` or `80%`, in quotes if YAML needs them.
+pub(crate) fn write_value(text: &str) -> String {
+    let is_plain = text.starts_with(|first: char| first.is_ascii_digit())
+        && !text.ends_with(' ')
+        && text.chars().all(|one| one.is_ascii_alphanumeric() || " ._%".contains(one));
+    if is_plain { text.to_owned() } else { write_word(text) }
+}
+
+fn lines<'a>(entries: impl Iterator<Item = (&'a String, &'a String)>) -> Vec<String> {
+    entries.map(|(key, value)| format!("{}: {value}", write_word(key))).collect()
+}
+
+/// Whether two trees differ only in the entries `changed` of the mapping at `path`.
+fn is_same_beside(one: &Node, other: &Node, path: &[&str], changed: &BTreeMap<String, String>) -> bool {
+    let is_kept = |entry: &&Entry| !path.is_empty() || !changed.contains_key(&entry.key);
+    let [before, after] = [one, other].map(|node| node.entries().iter().filter(is_kept).collect::<Vec<_>>());
+    let is_same = |one: &Node, other: &Node| is_same_beside(one, other, &[], &BTreeMap::new());
+    (one.scalar(), one.items().len(), before.len()) == (other.scalar(), other.items().len(), after.len())
+        && one.items().iter().zip(other.items()).all(|(one, other)| is_same(one, other))
+        && before.iter().zip(after).all(|(one, other)| match path {
+            _ if one.key != other.key => false,
+            [key, rest @ ..] if *key == one.key => is_same_beside(&one.node, &other.node, rest, changed),
+            _ => is_same(&one.node, &other.node),
+        })
+}
+
+/// Replaces the value of an entry. Comments inside the old value move above the entry's line.
+fn replace_value(
     offsets: &Offsets<'_>,
     entry: &Entry,
-    line: &Line,
+    new: &str,
     newline: &str,
     edits: &mut Vec<(Range<usize>, String)>,
 ) -> Option<()> {
@@ -48,31 +83,30 @@ fn replace_price(
     let old = document.get(colon..value.end)?;
     let start = document[..key.start].rfind('\n').map_or(0, |at| at + 1);
     let indent: String = document[start..].chars().take_while(|c| *c == ' ').collect();
-    // The keys and amounts of a price have no #.
     let comments = old.lines().filter_map(|line| Some(&line[line.find('#')?..]));
     let comments: String =
         comments.map(|comment| format!("{indent}{}{newline}", comment.trim_end())).collect();
     if !comments.is_empty() {
         edits.push((start..start, comments));
     }
-    edits.push((colon..value.end, format!(" {}", line.price)));
+    edits.push((colon..value.end, format!(" {new}")));
     Some(())
 }
 
-/// The place and the text of models that the document does not have yet.
+/// The place and the text of entries that the mapping does not have yet.
 fn insertion(
     offsets: &Offsets<'_>,
-    prices: &Node,
-    models: &Node,
+    parent: &Node,
+    mapping: &Node,
     new: &[String],
     newline: &str,
 ) -> Option<(Range<usize>, String)> {
     let document = offsets.document;
-    if !offsets.is_in_braces(models) {
-        let (first, last) = (models.entries().first()?, models.entries().last()?);
+    if !offsets.is_in_braces(mapping) {
+        let (first, last) = (mapping.entries().first()?, mapping.entries().last()?);
         let indent = first.span.start.column;
         let mut end = line_end(document, offsets.at(last.node.span.end));
-        // Comments with the same indentation belong to the models.
+        // Comments with the same indentation belong to the mapping.
         while let Some(next) =
             document.get(end..).and_then(|rest| rest.trim_start_matches('\r').strip_prefix('\n'))
         {
@@ -85,13 +119,13 @@ fn insertion(
         let text = new.iter().map(|line| format!("{newline}{}{line}", " ".repeat(indent))).collect();
         return Some((end..end, text));
     }
-    let Some(last) = models.entries().last() else {
-        let braces = offsets.range(models.span);
-        if offsets.is_in_braces(prices) {
+    let Some(last) = mapping.entries().last() else {
+        let braces = offsets.range(mapping.span);
+        if offsets.is_in_braces(parent) {
             return Some((braces.start + 1..braces.start + 1, format!(" {} ", new.join(", "))));
         }
-        // Without braces, each model gets its own line.
-        let indent = " ".repeat(prices.span.start.column + 2);
+        // Without braces, each entry gets its own line.
+        let indent = " ".repeat(parent.span.start.column + 2);
         let start = document[..braces.start].trim_end_matches(' ').len();
         return Some((
             start..braces.end,
@@ -113,10 +147,6 @@ fn apply(document: &str, mut edits: Vec<(Range<usize>, String)>) -> Option<Strin
     }
     text.push_str(document.get(done..)?);
     Some(text)
-}
-
-fn value_of<'a>(mapping: &'a Node, key: &str) -> Option<&'a Node> {
-    mapping.entry(key).map(|entry| &entry.node)
 }
 
 /// Finds the places of a tree in its text, in bytes.

@@ -1,10 +1,11 @@
 //! Finds what cannot work in a plan that is valid.
 //!
 //! `Plan::parse` also reads stored logs and snapshots, so it can never become stricter. These checks run only where a document
-//! enters.
+//! enters. [`edit`] changes a document for forms and commands.
 
 mod amounts;
 mod budgets;
+pub mod edit;
 mod labels;
 mod money;
 mod requests;

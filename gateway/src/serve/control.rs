@@ -10,6 +10,7 @@ use super::{ServeError, addresses_of};
 use crate::config::GatewayConfig;
 use crate::metrics::Metrics;
 use crate::proxy::CurrentProxy;
+use crate::upstream::Upstreams;
 
 /// Announces that a gateway will stop soon.
 #[derive(Clone, Debug)]
@@ -27,6 +28,7 @@ impl Readiness {
 pub struct Reloader {
     pub(super) proxy: CurrentProxy,
     pub(super) aliases: watch::Sender<Arc<Aliases>>,
+    pub(super) upstreams: watch::Sender<Arc<Upstreams>>,
     pub(super) metrics: Arc<Metrics>,
 }
 
@@ -44,6 +46,7 @@ impl Reloader {
     pub fn reload(&mut self, config: &GatewayConfig) -> Result<(), ServeError> {
         let next = self.proxy.get().with_upstreams_of(config).map_err(ServeError::Config)?;
         self.aliases.send_replace(Arc::clone(next.aliases()));
+        self.upstreams.send_replace(Arc::clone(&next.upstreams));
         self.proxy.set(next);
         tracing::info!(upstream = addresses_of(config), "the gateway has these upstreams now");
         Ok(())

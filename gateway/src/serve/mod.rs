@@ -146,7 +146,7 @@ impl Gateway {
         let config = Arc::new(config);
         let wrong = |problem| ServeError::Config(vec![problem]);
         let (client, certificates) = connect(&config, &listener).map_err(wrong)?;
-        let upstreams = Upstreams::open(&config).map_err(wrong)?;
+        let upstreams = watch::Sender::new(Arc::new(Upstreams::open(&config).map_err(wrong)?));
         let metrics = Arc::new(Metrics::of(Ceilings::new(config.requests.tenant_share_percent)));
         let version = env!("CARGO_PKG_VERSION");
         let build = Build { name: config.name.clone(), version, rules_supported: config.rules_version };
@@ -169,7 +169,7 @@ impl Gateway {
             metrics.clone(),
             admission.clone(),
             credentials.clone(),
-            certificates.clone(),
+            (certificates.clone(), upstreams.subscribe()),
             leaving.clone(),
         ));
         let proxy = Arc::new(Proxy::new(
@@ -178,7 +178,7 @@ impl Gateway {
             metrics.clone(),
             admission,
             credentials.clone(),
-            upstreams,
+            Arc::clone(&upstreams.borrow()),
         ));
         report_permissions(&config.data_dir);
         let acceptor = |protocol| {
@@ -203,7 +203,7 @@ impl Gateway {
         metrics.lower_case_users.set(config.access.lower_case_users.into());
         log_start(&config, &listener, certificates.callers.is_some());
         metrics.last_reload_successful.set(1);
-        reloads(Reloader { proxy: current.clone(), aliases, metrics: Arc::clone(&metrics) });
+        reloads(Reloader { proxy: current.clone(), aliases, upstreams, metrics: Arc::clone(&metrics) });
         ready();
 
         let closed = CancellationToken::new();

@@ -1,6 +1,7 @@
 //! The servers that requests are forwarded to. [`Upstream`] is one of them: its connections and keys, its slots, and what the
 //! gateway has learned about it. [`Upstreams`] chooses among them.
 
+mod answers;
 mod failover;
 pub(crate) mod headers;
 mod keys;
@@ -38,6 +39,7 @@ use crate::limits::{
 use crate::llm::Api;
 use crate::metrics::gen_ai::provider_at;
 
+pub(crate) use answers::collect;
 pub(crate) use failover::{Candidates, FreeSlot, UpstreamSlot, busy};
 pub(crate) use selection::{Home, IdSigner, MODELS_PATH, Target, Upstreams, model_in_path};
 pub(crate) use sharing::share;

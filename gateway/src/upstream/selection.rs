@@ -67,6 +67,10 @@ pub(crate) struct Target<'a> {
 }
 
 impl Upstreams {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<Upstream>> {
+        self.all.iter()
+    }
+
     /// An upstream by its index. `None` if a reload has removed it.
     pub(crate) fn at(&self, index: usize) -> Option<Arc<Upstream>> {
         self.all.iter().find(|upstream| upstream.index == index).cloned()

@@ -2,6 +2,7 @@
 
 mod changes;
 mod examples;
+mod forms;
 mod lists;
 mod plans;
 mod roles;

@@ -110,6 +110,7 @@ const CASES: &[(&str, &str, &str, &[&str])] = &[
     ("removeWebhook", "DELETE /tenants/$T/webhook", "", OPERATORS),
     ("setPlatformWebhook", "PUT /webhook", r#"{"url": "$ID", "slack": true}"#, &["P"]),
     ("getPlatformWebhook", "GET /webhook", "", &["P"]),
+    ("testPlatformWebhook", "POST /webhook/test", "", &["P"]),
     ("removePlatformWebhook", "DELETE /webhook", "", &["P"]),
     ("createKey", "POST /keys", r#"{"name": "k$N", "tenant": "$T", "user": "$U"}"#, OWN_CHANGE),
     ("createKey", "POST /keys", r#"{"id": "k$N", "role": "observer"}"#, &["P"]),
@@ -152,12 +153,22 @@ const CASES: &[(&str, &str, &str, &[&str])] = &[
     ),
     ("getPlan", "GET /plan", "", &["OP"]),
     ("checkPlan", "POST /plan/check", r#"{"document": "$ID"}"#, &["OP"]),
+    (
+        "editPlan",
+        "POST /plan/edit",
+        r#"{"document": "$ID", "path": [], "set": {"id_window": "1h"}}"#,
+        &["OP"],
+    ),
     ("diffPlan", "POST /plan/diff", r#"{"document": "$ID"}"#, &["OP"]),
     ("applyPlan", "PUT /plan", r#"{"document": "$ID"}"#, &["P"]),
     ("rollBackPlan", "POST /plan/rollback", r#"{"to": 1}"#, &["P"]),
     ("getPlanStatus", "GET /plan/status", "", &["OP"]),
     ("listPlans", "GET /plans", "", &["OP"]),
     ("getPlanVersion", "GET /plans/1", "", &["OP"]),
+    ("listModels", "GET /models", "", &["OP"]),
+    ("listModels", "GET /models?named=new", "", &["OP"]),
+    ("listUpstreams", "GET /upstreams", "", &["OP"]),
+    ("testUpstream", "POST /upstreams/default/test", "", &["P"]),
     ("audit", "POST /audit", "", &["OP"]),
     ("getCluster", "GET /cluster", "", &["OP"]),
     ("listGateways", "GET /gateways", "", &["OP"]),
@@ -165,7 +176,7 @@ const CASES: &[(&str, &str, &str, &[&str])] = &[
 ];
 
 /// Operations that change nothing, though they are no `GET`.
-const QUESTIONS: [&str; 4] = ["explain", "checkPlan", "diffPlan", "audit"];
+const QUESTIONS: [&str; 6] = ["explain", "checkPlan", "editPlan", "diffPlan", "testUpstream", "audit"];
 
 /// Makes what an operation needs for one subject. Returns the text for `$ID`.
 async fn prepare(company: &Company, operation: &str, (tenant, user): (&str, &str), number: u32) -> String {
@@ -202,7 +213,7 @@ async fn prepare(company: &Company, operation: &str, (tenant, user): (&str, &str
             running.report_unknown().await.unwrap();
             return running.detach().id.to_string();
         }
-        "checkPlan" | "diffPlan" | "applyPlan" => {
+        "checkPlan" | "editPlan" | "diffPlan" | "applyPlan" => {
             return usual_plan().replace("20 EUR", "21 EUR").replace('"', "'").replace('\n', "\\n");
         }
         _ => {}

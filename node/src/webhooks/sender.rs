@@ -33,6 +33,7 @@ pub(crate) struct Deliveries {
     /// Book time of the oldest event that waits for a webhook, ms. 0 if none waits.
     pub(crate) waiting_since_ms: AtomicU64,
     problems: Mutex<BTreeMap<TenantId, (u32, String)>>,
+    last_ms: Mutex<BTreeMap<TenantId, u64>>,
 }
 
 impl Deliveries {
@@ -40,6 +41,11 @@ impl Deliveries {
     /// this node does not lead.
     pub(crate) fn problem(&self, tenant: &TenantId) -> Option<(u32, String)> {
         self.problems.lock().get(tenant).cloned()
+    }
+
+    /// The time of the last event that this node has delivered to a tenant's webhook since it leads.
+    pub(crate) fn last_ms(&self, tenant: &TenantId) -> Option<u64> {
+        self.last_ms.lock().get(tenant).copied()
     }
 
     fn tell(&self, problems: BTreeMap<TenantId, (u32, String)>, waiting_since_ms: u64) {
@@ -161,6 +167,7 @@ impl Sender {
         self.under_way = JoinSet::new();
         self.recording = false;
         self.cx.deliveries.tell(BTreeMap::new(), 0);
+        self.cx.deliveries.last_ms.lock().clear();
     }
 
     /// Reads new events from the book.
@@ -242,6 +249,7 @@ impl Sender {
         match ended {
             TaskResult::Delivery(due, Ok(())) => {
                 self.cx.deliveries.delivered.fetch_add(1, Ordering::Relaxed);
+                self.cx.deliveries.last_ms.lock().insert(due.tenant.clone(), due.event.at_ms);
                 if let Some((first, last)) = due.missed {
                     self.cx.deliveries.missed.fetch_add(last - first + 1, Ordering::Relaxed);
                 }

@@ -4441,6 +4441,13 @@ pub struct SetWebhookResponse {
     #[prost(bool, tag = "2")]
     pub changed: bool,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TestWebhookRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TestWebhookResponse {
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListWebhooksRequest {
     /// Only the webhook of this tenant. `{platform}`: the platform's, which no other list has.
@@ -4494,6 +4501,9 @@ pub struct WebhookEntry {
     /// The receiver gets Slack's form of message.
     #[prost(bool, tag = "11")]
     pub slack: bool,
+    /// Time of the last event that the receiver has accepted. Only the leader that has delivered it knows that.
+    #[prost(uint64, optional, tag = "12")]
+    pub last_delivered_ms: ::core::option::Option<u64>,
 }
 /// A credential with the hash of its secret. No call returns this message; see CredentialEntry.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5119,6 +5129,31 @@ pub mod plans_client {
                 .insert(GrpcMethod::new("holdfast.v1.Plans", "ListWebhooks"));
             self.inner.unary(req, path, codec).await
         }
+        /// Makes the event WEBHOOK_TESTED, which only the platform's webhook gets.
+        pub async fn test_webhook(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TestWebhookRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TestWebhookResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Plans/TestWebhook",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Plans", "TestWebhook"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Sets a credential, or replaces its secret. The call has only the secret's hash. It makes no new generation.
         pub async fn set_credential(
             &mut self,
@@ -5385,6 +5420,16 @@ pub mod plans_server {
             request: tonic::Request<super::ListWebhooksRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListWebhooksResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Makes the event WEBHOOK_TESTED, which only the platform's webhook gets.
+        async fn test_webhook(
+            &self,
+            request: tonic::Request<super::TestWebhookRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TestWebhookResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -5986,6 +6031,49 @@ pub mod plans_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListWebhooksSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Plans/TestWebhook" => {
+                    #[allow(non_camel_case_types)]
+                    struct TestWebhookSvc<T: Plans>(pub Arc<T>);
+                    impl<T: Plans> tonic::server::UnaryService<super::TestWebhookRequest>
+                    for TestWebhookSvc<T> {
+                        type Response = super::TestWebhookResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TestWebhookRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Plans>::test_webhook(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TestWebhookSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -19164,6 +19252,8 @@ pub mod methods {
         Method::new("/holdfast.v1.Plans/SetWebhook");
     pub const PLANS_LIST_WEBHOOKS: Method<super::ListWebhooksRequest, super::ListWebhooksResponse> =
         Method::new("/holdfast.v1.Plans/ListWebhooks");
+    pub const PLANS_TEST_WEBHOOK: Method<super::TestWebhookRequest, super::TestWebhookResponse> =
+        Method::new("/holdfast.v1.Plans/TestWebhook");
     pub const PLANS_SET_CREDENTIAL: Method<super::SetCredentialRequest, super::SetCredentialResponse> =
         Method::new("/holdfast.v1.Plans/SetCredential");
     pub const PLANS_SET_KEY: Method<super::SetKeyRequest, super::SetCredentialResponse> =
@@ -19438,6 +19528,8 @@ crate::unary::messages! {
     StatusRequest
     StatusResponse
     StopPersonRequest
+    TestWebhookRequest
+    TestWebhookResponse
     TransferLeaderRequest
     TransferLeaderResponse
     TransferLeadershipRequest

@@ -20,6 +20,8 @@ documents! {
         cursor: u64 = entry.cursor,
         waiting: u64 = entry.waiting,
         waiting_since: Option<Instant> = entry.waiting_since_ms.map(Instant),
+        /// The time of the last event that this leader has delivered
+        last_delivered?: Option<Instant> = entry.last_delivered_ms.map(Instant),
         failures: u64 = entry.failures.into(),
         problem: Option<String> = entry.problem.clone(),
     }

@@ -11,14 +11,17 @@ use serde::Deserialize;
 
 use super::call::Call;
 use super::fields::{self, LabelValues, Name, Quantities, name, optional_name};
+use super::models::price_of;
 use super::problem::{Answer, Problem};
 
 documents! {
-    pub(super) struct Explanation::of(answer: &v1::ExplainResponse, request: &Request, currency: Option<String>) {
+    pub(super) struct Explanation::of(answer: &v1::ExplainResponse, request: &Request, currency: Option<String>, is_unpriced: bool) {
         ..decision: Explained = Explained::of(answer),
         tenant: String = request.tenant.to_string(),
         user: Option<String> = request.user.as_ref().map(UserId::to_string),
         currency: Option<String> = currency,
+        /// A limit counts money, and the model has no price. This gateway forwards no such request
+        unpriced: bool = is_unpriced,
     }
 }
 
@@ -54,9 +57,11 @@ pub(super) async fn post(call: &Call, asked: Question) -> Answer<Explanation> {
     if prompt > request.amounts.get(Unit::Tokens).unwrap_or(0) {
         return Err("prompt_tokens is a part of amounts.tokens, which must be at least as many".into());
     }
+    let is_unpriced = plan.limits_for(&request).any(|limit| limit.unit == Unit::Micros)
+        && request.model.as_ref().is_some_and(|model| price_of(call, &plan, model.as_str()).is_none());
     add_price(&plan, &mut request, prompt);
     let answer = call.client.with_labels(labels).explain(&request.clone().into()).await?;
-    Ok(Explanation::of(&answer, &request, plan.currency.clone()))
+    Ok(Explanation::of(&answer, &request, plan.currency.clone(), is_unpriced))
 }
 
 /// Who makes the request. Adds the labels of its credential to `labels`. People who ask about themselves have those of their token.

@@ -9,7 +9,7 @@ use holdfast_proto::documents;
 use holdfast_proto::json::{Decimal, Freeze, Instant, Labels, UnitName};
 use holdfast_proto::ledger::ids::{TenantId, UserId};
 use holdfast_proto::ledger::plan::Period;
-use holdfast_proto::ledger::plan::{Label, Limit, ModelList, Plan, pattern_matches};
+use holdfast_proto::ledger::plan::{Label, Ladder, Limit, ModelList, Plan, pattern_matches};
 use holdfast_proto::words::Word;
 
 use super::balances::{Balance, lines};
@@ -77,7 +77,7 @@ documents! {
         models: Vec<String> = models(call, plan).into_iter().collect(),
         tiers: Vec<String> = plan.tiers.keys().filter(|_| call.visitor.reads_all()).map(ToString::to_string).collect(),
         labels: Vec<PlanLabel> = plan.labels.iter().map(|(name, label)| PlanLabel::of(name, label)).collect(),
-        limits: Vec<PlanLimit> = plan.limits.iter().filter(|limit| is_shown(call, limit)).map(PlanLimit::of).collect(),
+        limits: Vec<PlanLimit> = plan.limits.iter().filter(|limit| is_shown(call, limit)).map(|limit| PlanLimit::of(call, limit)).collect(),
     }
 
     pub(super) struct PlanLabel::of(name: &str, label: &Label) {
@@ -86,7 +86,7 @@ documents! {
         required: bool = label.required,
     }
 
-    pub(super) struct PlanLimit::of(limit: &Limit) {
+    pub(super) struct PlanLimit::of(call: &Call, limit: &Limit) {
         id: String = limit.id.to_string(),
         scope: String = limit.scope_text(),
         level: &'static str = limit.scope.level.as_str(),
@@ -95,6 +95,16 @@ documents! {
         total: bool = limit.shape.calendar().is_some(),
         /// Whether what is used ever comes back
         resets: bool = limit.shape.calendar().is_none_or(|calendar| calendar.period != Period::Lifetime),
+        /// Only for those who may read the plan
+        ladder?: Option<Thresholds> = limit.ladder.as_ref().filter(|_| call.visitor.reads_all()).map(Thresholds::of),
+    }
+
+    /// In percent
+    pub(super) struct Thresholds::of(ladder: &Ladder) {
+        alert: u64 = ladder.alert_percent.into(),
+        degrade: u64 = ladder.degrade_percent.into(),
+        notify: Vec<u8> = ladder.notify.percents().collect(),
+        forecast: bool = ladder.notify.has_forecast(),
     }
 }
 

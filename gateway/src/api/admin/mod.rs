@@ -19,6 +19,7 @@ mod explain;
 mod fields;
 mod keys;
 mod me;
+mod models;
 mod operations;
 mod people;
 mod plans;

@@ -12,8 +12,8 @@ use super::call::Call;
 use super::problem::{Answer, Problem};
 use super::reply::Reply;
 use super::{
-    balances, changes, cluster, decisions, explain, keys, me, people, plans, standing, tenants, usage,
-    webhooks,
+    balances, changes, cluster, decisions, explain, keys, me, models, people, plans, standing, tenants,
+    usage, webhooks,
 };
 use crate::answer::{self, shown};
 use crate::api::description::{Description, Entry, PROBLEM, Shape, of};
@@ -96,6 +96,7 @@ operations! {
     getPlatformWebhook "GET /api/admin/webhook" = webhooks::of_platform, "The webhook of the whole platform";
     setPlatformWebhook "PUT /api/admin/webhook" (webhooks::NewWebhook) = webhooks::set, "Sets the webhook of the whole platform";
     removePlatformWebhook "DELETE /api/admin/webhook" = webhooks::remove, "Removes the webhook of the whole platform";
+    testPlatformWebhook "POST /api/admin/webhook/test" = webhooks::test, "Makes an event that the platform's webhook gets";
 
     listKeys "GET /api/admin/keys" ? "tenant user search after most" = keys::list, "Keys, without their secrets";
     createKey "POST /api/admin/keys" (keys::NewKey) = keys::create, "Makes a key. Only this answer has its secret";
@@ -129,12 +130,17 @@ operations! {
     getPlan "GET /api/admin/plan" = plans::get, "The active plan";
     applyPlan "PUT /api/admin/plan" (plans::NewPlan) if "match" = plans::apply, "Activates a plan. Needs a condition";
     checkPlan "POST /api/admin/plan/check" (plans::PlanDocument) = plans::check, "The problems and warnings of a document, by line";
+    editPlan "POST /api/admin/plan/edit" (plans::PlanEdit) = plans::edit, "A document with one place changed. Stores nothing";
     diffPlan "POST /api/admin/plan/diff" (plans::Comparison) = plans::diff, "What a document or a generation would change, and for whom";
     rollBackPlan "POST /api/admin/plan/rollback" (plans::Rollback) if "match" = plans::roll_back,
         "Activates an earlier plan again. Needs a condition";
     getPlanStatus "GET /api/admin/plan/status" = plans::status, "The decisions of the shadow lane, and what rollbacks have left open";
     listPlans "GET /api/admin/plans" = plans::list, "The stored plans, newest first";
     getPlanVersion "GET /api/admin/plans/{generation}" = plans::get, "The plan of a generation";
+
+    listModels "GET /api/admin/models" ? "named:models" = models::list, "The prices of the plan, or those that some models get";
+    listUpstreams "GET /api/admin/upstreams" = models::upstreams, "The upstreams of this gateway, without their secrets";
+    testUpstream "POST /api/admin/upstreams/{upstream}/test" = models::test, "Asks an upstream for its models. Changes nothing";
 
     getCluster "GET /api/admin/cluster" = cluster::get, "The members, the leader, and each member's last audit";
     listGateways "GET /api/admin/gateways" ? "after most" = cluster::gateways, "The gateways that have registered for emergency shards";

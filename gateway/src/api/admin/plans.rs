@@ -1,4 +1,6 @@
-//! Plans: read, check, compare, publish and roll back.
+//! Plans: read, edit, check, compare, publish and roll back.
+
+use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
 use holdfast_client::{CallError, v1};
@@ -16,6 +18,7 @@ use super::effect::{Stopped, effect};
 use super::fields::optional_name;
 use super::problem::{Answer, Problem, if_there};
 use super::reply::Tagged;
+use crate::review::edit::{with_entries, write_value};
 use crate::review::{Review, problems};
 
 documents! {
@@ -28,6 +31,10 @@ documents! {
 
     pub(super) struct Plans::of(heads: &[v1::PlanHead]) {
         plans: Vec<PlanHead> = heads.iter().map(PlanHead::of).collect(),
+    }
+
+    pub(super) struct EditedPlan::of(document: String) {
+        document: String = document,
     }
 
     pub(super) struct PlanCheck::of(problems: &[PlanError], warnings: &[PlanError]) {
@@ -75,6 +82,46 @@ pub(super) async fn check(_: &Call, PlanDocument { document }: PlanDocument) -> 
     })
     .await?;
     Ok(PlanCheck::of(&problems, &warnings))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct PlanEdit {
+    document: String,
+    /// The keys that lead to a mapping
+    path: Vec<String>,
+    /// The new values of some of its keys
+    set: BTreeMap<String, Written>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "each value of `set` must be a text or a list of texts")]
+enum Written {
+    Text(String),
+    List(Vec<String>),
+}
+
+/// No plan has a deeper mapping.
+const EDIT_DEPTH_MAX: usize = 8;
+
+pub(super) async fn edit(_: &Call, PlanEdit { document, path, set }: PlanEdit) -> Answer<EditedPlan> {
+    if set.is_empty() || path.len() > EDIT_DEPTH_MAX {
+        return Err(format!("`set` needs an entry, and `path` may have at most {EDIT_DEPTH_MAX} keys").into());
+    }
+    valid(&document).await?;
+    let write = |value: Written| match value {
+        Written::Text(text) => write_value(&text),
+        Written::List(all) => {
+            format!("[{}]", Vec::from_iter(all.iter().map(|one| write_value(one))).join(", "))
+        }
+    };
+    let values = set.into_iter().map(|(key, value)| (key, write(value))).collect();
+    let edited =
+        aside(move || with_entries(&document, &Vec::from_iter(path.iter().map(String::as_str)), &values));
+    let edited =
+        edited.await?.ok_or("this place of the plan cannot be changed here; edit the plan's text")?;
+    valid(&edited).await?;
+    Ok(EditedPlan::of(edited))
 }
 
 /// The review of a large plan takes too long for a thread that forwards requests.

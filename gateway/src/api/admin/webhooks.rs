@@ -46,6 +46,11 @@ pub(super) async fn set(call: &Call, NewWebhook { url, secret, slack }: NewWebho
     change(call, Some(webhook), made).await
 }
 
+pub(super) async fn test(call: &Call) -> Answer<Changed> {
+    of_platform(call).await?;
+    Ok(Changed::of(true, call.client.test_webhook().await?.revision))
+}
+
 pub(super) async fn remove(call: &Call) -> Answer<Changed> {
     change(call, None, None).await
 }

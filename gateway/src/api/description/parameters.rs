@@ -36,12 +36,13 @@ fn meaning(kind: &str) -> (Value, &'static str) {
     let exact = |pattern: &str, max: u64| json!({"type": "string", "minLength": 1, "maxLength": max, "pattern": pattern});
     let flag = json!({"type": "boolean", "default": false});
     match kind {
-        "tenant" | "user" | "route" | "model" | "region" | "gateway" | "id" => (name, ""),
+        "tenant" | "user" | "route" | "model" | "region" | "gateway" | "upstream" | "id" => (name, ""),
         "generation" => (json!({"type": "integer", "minimum": 0, "maximum": u64::MAX}), ""),
         "limit" => (text, "The id of a limit in the plan"),
         "neededLimit" => (name, "The id of a limit in the plan"),
         "label" => (texts, "`NAME=VALUE`, such as `key=ci` or `department=research`"),
         "named" => (texts, "Only these users"),
+        "models" => (texts, "Only these models, also if the plan does not name them"),
         "lane" => (first_of(&["enforced", "shadow"]), ""),
         "rank" => (first_of(&["fullest", "largest"]), "`largest` needs `limit`"),
         "search" => (text, "A part of a name, in any case"),

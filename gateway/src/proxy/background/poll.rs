@@ -15,10 +15,9 @@ use tokio::time::timeout;
 
 use crate::limits::{OLD_WORK_PAUSE_MAX, RESPONSE_GONE_TIMES, RESPONSE_PAUSE_MAX, RESPONSE_TIMEOUT};
 use crate::llm::{Api, BACKGROUND_FORM, BatchState, ResponseState};
-use crate::proxy::answering::collect;
 use crate::proxy::batches::BatchUsage;
 use crate::proxy::tally::UsageTally;
-use crate::upstream::{NoAnswer, Upstream};
+use crate::upstream::{NoAnswer, Upstream, collect};
 
 const TOO_MANY: &str = "too many polls wait for it";
 const TOO_SLOW: &str = "it took too long";

@@ -15,10 +15,9 @@ use crate::answer::ErrorAnswer;
 use crate::limits::STREAMS_WAIT_MAX;
 use crate::llm::{BACKGROUND_FORM, ResponseState, read_answer};
 use crate::proxy::Proxy;
-use crate::proxy::answering::collect;
 use crate::proxy::job::Job;
 use crate::registry::Registry;
-use crate::upstream::Upstream;
+use crate::upstream::{Upstream, collect};
 
 /// A provider ends the streams of a response when it ends the response, so the first wait for them is short.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);

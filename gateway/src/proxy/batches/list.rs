@@ -14,13 +14,14 @@ use super::registered::{ObjectEntry, StoredObject};
 use crate::answer::ErrorAnswer;
 use crate::limits::BATCH_PAGE_MAX;
 use crate::llm::{Body, abridged};
-use crate::proxy::answering::{Last, collect};
+use crate::proxy::answering::Last;
 use crate::proxy::background::{get, poll_slot, refused};
 use crate::proxy::exchange::{Caller, stopping};
 use crate::proxy::failure::bad_upstream;
 use crate::proxy::job::Job;
 use crate::proxy::stored::Owner;
 use crate::registry::Registry;
+use crate::upstream::collect;
 
 impl Job {
     /// Answers a request for a list.

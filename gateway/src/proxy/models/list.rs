@@ -12,11 +12,9 @@ use holdfast_client::admission::parts::policy::Cost;
 use holdfast_client::core::OperationEnd;
 use holdfast_proto::ledger::command::Request;
 use serde_json::Value;
-use tokio::time::timeout;
 
-use crate::limits::{MODEL_LIST_VALUES_MAX, MODELS_TIMEOUT};
-use crate::llm::{Abridged, Api};
-use crate::proxy::answering::{Last, collect};
+use crate::llm::Api;
+use crate::proxy::answering::Last;
 use crate::proxy::exchange::{Caller, stopping};
 use crate::proxy::failure::bad_upstream;
 use crate::proxy::job::Job;
@@ -85,20 +83,15 @@ impl Job {
 
     /// The models that an upstream lists. `None` if the upstream returns no list.
     async fn models_of(&self, upstream: &Upstream) -> Option<Vec<Value>> {
-        let asked = async {
-            let answer = upstream.send(&self.head, Bytes::new().into(), &self.tenant, self.api).await.ok()?;
-            let (head, body) = answer.into_parts();
-            if head.status.is_success() { collect(body, &upstream.config).await.ok() } else { None }
-        };
-        let body = timeout(MODELS_TIMEOUT, asked).await.ok().flatten();
-        let list = body.and_then(|body| models_in(&body));
-        if list.is_none() {
+        let report = |why: &String| {
+            let upstream = upstream.label();
             tracing::warn!(
-                upstream = upstream.label(),
+                upstream,
+                why,
                 "the upstream gave no list of its models; the joined list lacks them"
             );
-        }
-        list
+        };
+        upstream.models(&self.head, &self.tenant, self.api).await.inspect_err(report).ok()
     }
 
     /// What the caller may name at an upstream that lists these models. An alias is described as its model is.
@@ -135,15 +128,6 @@ impl Job {
     }
 }
 
-fn models_in(body: &[u8]) -> Option<Vec<Value>> {
-    let mut list = serde_json::from_slice::<Abridged<MODEL_LIST_VALUES_MAX>>(body).ok()?.value;
-    // Together AI sends the models without an object around them.
-    match list.get_mut("data").map(Value::take).unwrap_or(list) {
-        Value::Array(models) => Some(models),
-        _ => None,
-    }
-}
-
 /// One list in the caller's API. If several upstreams have a model, the first one describes it.
 fn joined(api: &Api, mut models: Vec<Value>) -> Value {
     let mut known = HashSet::new();
@@ -153,7 +137,6 @@ fn joined(api: &Api, mut models: Vec<Value>) -> Value {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use serde_json::json;
 
     use super::*;
@@ -161,16 +144,12 @@ mod tests {
 
     #[test]
     fn lists_are_joined_in_the_callers_api() {
-        let models = |body: &[u8]| models_in(body).unwrap();
-        let mut all = models(br#"{"object":"list","data":[{"id":"a","owned_by":"x"},{"id":"b"}]}"#);
-        all.extend(models(br#"[{"id":"a","owned_by":"y"},{"id":"c"}]"#));
+        let owned = |owner: &str| json!({"id": "a", "owned_by": owner});
+        let all = vec![owned("x"), json!({"id": "b"}), owned("y"), json!({"id": "c"})];
         let data = json!([{"id": "a", "owned_by": "x"}, {"id": "b"}, {"id": "c"}]);
         assert_eq!(joined(Dialect::OpenAi.apis()[0], all.clone()), json!({"object": "list", "data": data}));
         let wanted = json!({"first_id": "a", "last_id": "c", "has_more": false, "data": data});
         assert_eq!(joined(Dialect::Anthropic.apis()[0], all), wanted);
         assert_eq!(joined(Dialect::Anthropic.apis()[0], Vec::new())["first_id"], Value::Null);
-        for other in [&b"<html>"[..], b"{}", br#"{"data":{}}"#, b"7"] {
-            assert_eq!(models_in(other), None);
-        }
     }
 }

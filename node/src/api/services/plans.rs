@@ -144,6 +144,13 @@ impl v1::plans_server::Plans for PlansService {
         self.cx.answer(self.propose_webhook(request).await)
     }
 
+    async fn test_webhook(
+        &self,
+        request: Request<v1::TestWebhookRequest>,
+    ) -> Result<Response<v1::TestWebhookResponse>, Status> {
+        self.cx.answer(self.propose_test_event(request).await)
+    }
+
     async fn list_webhooks(
         &self,
         request: Request<v1::ListWebhooksRequest>,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_ledger::command::SetWebhook;
+use holdfast_ledger::event::Act;
 use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::webhook::WebhookRow;
 use holdfast_ledger::{Book, Command};
@@ -12,7 +13,7 @@ use holdfast_proto::{Failure, v1};
 use tonic::Request;
 
 use super::plans::PlansService;
-use crate::api::{deadline, pages};
+use crate::api::{deadline, failures, pages};
 use crate::webhooks::audience::{gets, owners};
 
 impl PlansService {
@@ -24,6 +25,17 @@ impl PlansService {
         let set = SetWebhook::try_from(request.get_ref())?;
         let (answer, revision) = self.cx.propose_one(Command::SetWebhook(set), at).await?;
         encode_webhook_set(&answer, revision)
+    }
+
+    pub(super) async fn propose_test_event(
+        &self,
+        request: Request<v1::TestWebhookRequest>,
+    ) -> Result<v1::TestWebhookResponse, Failure> {
+        let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
+        let actor = self.cx.actor(None).ok_or_else(|| failures::node_failed("the caller has no name"))?;
+        let act = Act { kind: "WEBHOOK_TESTED".into(), actor, what: "alerts of Holdfast arrive here".into() };
+        let (_, revision) = self.cx.propose_one(Command::RecordAct(Box::new(act)), at).await?;
+        Ok(v1::TestWebhookResponse { revision })
     }
 
     pub(super) async fn read_webhooks(
@@ -48,6 +60,7 @@ impl PlansService {
             (book.revision(), webhooks)
         });
         for (tenant, entry) in &mut webhooks {
+            entry.last_delivered_ms = self.cx.deliveries.last_ms(tenant).filter(|at| *at >= entry.set_at_ms);
             if let Some((failures, problem)) = self.cx.deliveries.problem(tenant) {
                 (entry.failures, entry.problem) = (failures, Some(problem));
             }

@@ -103,9 +103,16 @@ test("the overview has a team without a department, a model without a price, and
   assert.equal((await chat(cluster.gateway, key, 100, { model: "brand-new" })).status, 400);
   await eventually(async () => assert.equal((await chat(cluster.gateway, key, 100, { orders: { stand_in_status: "401" } })).status, 502));
   const olga = await signedIn("olga", "", "Overview");
-  for (const text of ["newcomers has no department", "brand-new lacked a price", /ended with 401\. Check the provider’s key/]) {
+  for (const text of ["newcomers has no department", "brand-new lacks a price", /ended with 401\. Check the provider’s key/]) {
     await olga.awaits("overview", "Overview", text);
   }
   await olga.inspects("what needs a person");
+  await olga.page.setViewportSize({ width: 390, height: 800 });
+  await olga.open("refusals?reason=no+price", "Refusals");
+  await olga.sees("no price · brand-new");
+  assert.ok(await olga.find("group", "Refusals").evaluate((table) => table.scrollWidth <= table.clientWidth), "the table is cut off");
+  await olga.find("button", /^Check now/).click();
+  await olga.sees("It would be refused");
+  assert.equal(await olga.find("combobox", "Model").inputValue(), "brand-new");
   for (const person of [olga, ada, lena]) await person.leaves();
 });

@@ -1,7 +1,7 @@
 // From `holdfast up` to the first request on a budget, with each provider alone. Then a restore.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { copyFileSync, mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
+import { copyFileSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { join } from "node:path";
 import { json } from "node:stream/consumers";
@@ -62,6 +62,13 @@ async function begin(context, keyVariable, urlVariable, path, screen) {
   return { up, admin, provider };
 }
 
+/** A file with the active plan, in which a colleague has changed an amount. */
+async function changedPlan(up) {
+  const file = join(mkdtempSync(join(process.env.WORK, "plan-")), "plan.yaml");
+  writeFileSync(file, (await up.holdfast("plan", "get")).document.replace("limit: 2000 USD", "limit: 3000 USD"));
+  return file;
+}
+
 /** Gives the settings for the SDK. */
 async function createsKey(admin) {
   await admin.press("Create key");
@@ -120,7 +127,7 @@ test("the link works once, and leads to a budget and a key that OpenAI's SDK can
   await admin.page.goto(`${up.gateway}/console/${guessed}`);
   await admin.sees("This price is a guess");
   await admin.find("link", "Overview").click();
-  await admin.sees("had a guessed or partial price");
+  await admin.sees("has a guessed price");
 
   // A browser that is signed in does not need the link.
   await admin.page.goto(up.link);
@@ -145,6 +152,93 @@ test("the link works once, and leads to a budget and a key that OpenAI's SDK can
   assert.ok(up.said().includes("unpriced-mini"), "the log lacks the refused request");
   const secrets = [PROVIDER_KEY, apiKey, ...[up.link, link].map((one) => one.split("link=")[1]), ...cookies.map(({ value }) => value)];
   for (const secret of secrets) assert.ok(!up.said().includes(secret), `the log has ${secret}`);
+});
+
+test("the first week needs no YAML: a team and a key with budgets, a price, and an alert", async (context) => {
+  const wide = { viewport: { width: 1440, height: 900 } };
+  const { up, admin, provider } = await begin(context, "OPENAI_API_KEY", "OPENAI_BASE_URL", "/openai/v1", wide);
+  const messages = [];
+  const slack = createServer(async (request, response) => (messages.push((await json(request)).text), response.end("ok")));
+  await once(slack.listen(0, "127.0.0.1"), "listening");
+  context.after(() => (slack.close(), slack.closeAllConnections()));
+  const menu = admin.find("navigation", "Views");
+  const first = ["Overview", "Teams", "Keys", "Models", "Requests", "Alerts"];
+  assert.deepEqual((await menu.getByRole("link").allInnerTexts()).slice(0, 6), first);
+  const goes = async (view) => (await admin.find("link", view, menu).click(), admin.arrives(view));
+  const fills = async (opener, values, ...buttons) => {
+    await admin.press(opener);
+    const dialog = admin.page.getByRole("dialog");
+    for (const [label, value] of Object.entries(values)) await dialog.getByLabel(label, { exact: true }).fill(value);
+    for (const button of buttons) await admin.press(button, dialog);
+  };
+
+  await goes("Teams");
+  await fills("New team", { Name: "web", "Budget (USD)": "40", Department: "research" }, "Create team");
+  await admin.sees("department: research");
+  await fills("New team", { Name: "web" }, "Create team");
+  await admin.sees("exists already");
+  await admin.press("Cancel");
+  await goes("Keys");
+  await fills("New key", { Name: "ci", Team: "web", User: "ada", "Budget (USD)": "2" }, "Create key");
+  const secret = await admin.find("group", "Secret").getByRole("code").innerText();
+  await admin.press("Done");
+  await admin.sees("of $2");
+  assert.match(JSON.stringify(await up.holdfast("key", "list")), /"forward_only":true/);
+  const asks = () => chat(up.gateway, secret, 20, { model: "unpriced-mini" });
+  assert.ok((await asks()).headers.has("x-holdfast-price"));
+
+  await admin.awaits("overview", "Overview", "unpriced-mini has a guessed price");
+  assert.doesNotMatch(await admin.page.getByRole("main").innerText(), /a day|about \$/);
+  await goes("Models");
+  await admin.press("Test openai");
+  await admin.sees("lists 4 models");
+  await admin.press("Close");
+  provider.key = "another";
+  await admin.press("Test openai");
+  await admin.sees("check its API key");
+  await admin.press("Close");
+  provider.key = PROVIDER_KEY;
+  const price = { Input: "20000", Output: "20000" };
+  await fills("Set price of unpriced-mini", price);
+  await admin.sees("The new price has none of these");
+  await up.holdfast("plan", "apply", await changedPlan(up));
+  await admin.press("Review changes");
+  await admin.sees("Somebody else has changed the plan");
+  await fills("Set price of unpriced-mini", price, "Review changes");
+  await admin.sees("unpriced-mini: { input: 20000 USD, output: 20000 USD }");
+  await admin.press("Apply plan");
+  await admin.sees(/^\$20,000.00$/);
+
+  await goes("Alerts");
+  await fills("Set webhook", { URL: `http://127.0.0.1:${slack.address().port}/hook` }, "Save");
+  await admin.press("Send a test message");
+  await admin.sees("The test message has arrived");
+  assert.match(messages.at(-1), /Webhook tested/);
+  await admin.sees("the event of");
+  await fills("Set alerts of key-month", { "Further alerts (%)": "25" }, "Review changes", "Apply plan");
+  await admin.sees("25%, 80%, 95%");
+  await eventually(async () => assert.equal((await asks()).headers.get("x-holdfast-price"), null));
+  await eventually(() => assert.match(messages.join("\n"), /25.% used.*key-month/));
+  assert.match((await up.holdfast("plan", "get")).document, /# To give one team another amount/);
+
+  await goes("Overview");
+  await admin.sees("Nothing waits for you");
+  await admin.awaits("people", "People", /^ada$/);
+  await goes("Teams");
+  await admin.press("Download report");
+  await admin.find("combobox", "Month").selectOption("month");
+  const [file] = await Promise.all([admin.page.waitForEvent("download"), admin.press("Download as CSV")]);
+  assert.match(readFileSync(await file.path(), "utf8"), /"web","research",/);
+  for (const width of [1440, 390]) {
+    await admin.page.setViewportSize({ width, height: 900 });
+    for (const view of ["Teams", "Keys", "Models", "Alerts", "Plan"]) {
+      await goes(view);
+      await admin.inspects(`week ${view} ${width}`);
+      const isCut = (all) => all.some((one) => one.scrollWidth > one.clientWidth || one.scrollHeight > one.clientHeight + 1);
+      assert.ok(!(await admin.page.locator(".scroll, textarea").evaluateAll(isCut)), `${view} is cut off at ${width} px`);
+    }
+  }
+  await admin.leaves();
 });
 
 test("the prefilled values work with only Anthropic, on a phone", async (context) => {

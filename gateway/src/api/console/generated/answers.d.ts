@@ -166,6 +166,10 @@ export type Disputes = {
   next: string | null;
 };
 
+export type EditedPlan = {
+  document: string;
+};
+
 export type Event = {
   actor?: string;
   adjustment?: string;
@@ -252,6 +256,7 @@ export type Explanation = {
   skipped: Array<SkippedLimit>;
   tenant: string;
   tier: TierName | null;
+  unpriced: boolean;
   user: string | null;
 };
 
@@ -474,6 +479,20 @@ export type Member = {
   voter: boolean;
 };
 
+export type Model = {
+  further: Array<string>;
+  guessed: boolean;
+  key: string;
+  model: string;
+  own: boolean;
+  price: TokenPrices | null;
+};
+
+export type Models = {
+  currency: string | null;
+  models: Array<Model>;
+};
+
 export type NodeAudit = {
   accounts?: Count;
   client: string;
@@ -591,6 +610,7 @@ export type PlanLabel = {
 export type PlanLimit = {
   id: string;
   labels: Array<string>;
+  ladder?: Thresholds;
   level: string;
   resets: boolean;
   scope: string;
@@ -865,7 +885,21 @@ export type Tenants = {
   total: Count;
 };
 
+export type Thresholds = {
+  alert: Count;
+  degrade: Count;
+  forecast: boolean;
+  notify: Array<number>;
+};
+
 export type TierName = "NORMAL" | "DEGRADED_LIGHT" | "DEGRADED_HEAVY";
+
+export type TokenPrices = {
+  cache_write: Decimal;
+  cached: Decimal;
+  input: Decimal;
+  output: Decimal;
+};
 
 export type UnitAmounts = {
   micros?: Count;
@@ -889,6 +923,24 @@ export type Unknown = {
 export type Unknowns = {
   next: string | null;
   unknown: Array<Unknown>;
+};
+
+export type Upstream = {
+  aliases: Array<string>;
+  failing: boolean;
+  models: Array<string>;
+  name: string;
+  url: string;
+};
+
+export type UpstreamTest = {
+  models: Array<string>;
+  problem: string | null;
+};
+
+export type Upstreams = {
+  gateway: string;
+  upstreams: Array<Upstream>;
 };
 
 export type UsageRow = {
@@ -975,6 +1027,7 @@ export type Webhook = {
   cursor: Count;
   failures: Count;
   format: string;
+  last_delivered?: Instant;
   problem: string | null;
   secret_fingerprint: string;
   set_at: Instant;

@@ -2,16 +2,17 @@
 
 import { refresh } from "../app/address.js";
 import { send } from "../app/api.js";
-import { isOperator, labelNames, me, now } from "../app/session.js";
+import { budgetOf, isOperator, labelNames, me, now } from "../app/session.js";
 import { clientSettings } from "../panels/settings.js";
 import { callout } from "../parts/blocks.js";
-import { button, field, input, select } from "../parts/controls.js";
+import { button, field, inline, input, moneyInput, select } from "../parts/controls.js";
 import { ask, openDialog } from "../parts/dialog.js";
 import { h } from "../parts/dom.js";
 import { snippet } from "../parts/snippet.js";
 import { counted } from "../text/amounts.js";
 import { capital, legible } from "../text/names.js";
 import { DAY_MS } from "../text/times.js";
+import { fromTyped, unitName } from "../text/units.js";
 
 /** @import { Key, Who } from "../app/types.js" */
 
@@ -89,14 +90,17 @@ export function createKeyFor({ tenant, user }) {
     description: input(),
   };
   const labels = labelNames("credential").map((label) => ({ label, box: input() }));
-  const end = endField(false);
+  const [end, budget, limit] = [endField(false), moneyInput(), budgetOf("tenant+key")];
+  const statesUsage = input("", { type: "checkbox" });
   const content = [
     field("Name", boxes.name),
-    !tenant && field("Tenant", boxes.tenant, "A name that is new makes a new tenant."),
+    !tenant && field("Team", boxes.tenant, "A name that is new makes a new team."),
     !user && field("User", boxes.user, "Leave it empty for a service. With a user, the key spends that user’s budget."),
+    limit && field(`Budget (${unitName("micros")})`, budget, `Optional. Its amount of the limit ${limit}. The team’s budget counts too.`),
     field("Description", boxes.description),
     labels.map(({ label, box }) => field(capital(label), box)),
     end.element,
+    isOperator() && inline("It may reserve and state usage itself, as Holdfast’s SDKs do", statesUsage),
   ];
   /** @param {[string, HTMLInputElement][]} entries */
   const filledIn = (entries) => Object.fromEntries(entries.map(([name, box]) => [name, box.value.trim()]).filter(([, value]) => value));
@@ -107,7 +111,9 @@ export function createKeyFor({ tenant, user }) {
     return {
       [isOperator() ? "id" : "name"]: name,
       ...holder,
+      forward_only: !statesUsage.checked,
       labels: Object.keys(stated).length > 0 ? stated : undefined,
+      amounts: limit && budget.value.trim() ? { [limit]: fromTyped(budget.value, "micros") } : undefined,
       expires_at: end.read(),
     };
   };

@@ -1,9 +1,11 @@
 // Who has signed in, and what they may do. This only decides what the console offers: the nodes enforce it.
 
-import { call, documentOf, page } from "./api.js";
+import { call, documentOf, get, page } from "./api.js";
 
 /** @import { ListedTenant } from "../../generated/answers.js" */
 /** @import { Me, Who } from "./types.js" */
+
+const [LOOKS_MAX, LOOK_MS] = [20, 150];
 
 /** @type {Me} */
 export let me;
@@ -12,6 +14,9 @@ export let me;
 let tenantsLed;
 let clockAheadMs = 0;
 
+/** When the usage began that the person can see. 0: long ago, or that is not known. */
+export let beganMs = 0;
+
 /** Asks who the person is, and what they have left. */
 export async function readMe() {
   /** @type {Me} */
@@ -19,7 +24,26 @@ export async function readMe() {
   if (answer.name !== me?.name) tenantsLed = undefined;
   me = answer;
   clockAheadMs = Date.parse(me.now) - Date.now();
-  tenantsLed ??= await readTenantsLed();
+  if (!tenantsLed) [tenantsLed, beganMs] = await Promise.all([readTenantsLed(), readBeginning().catch(() => 0)]);
+}
+
+/**
+ * Waits a moment until the gateway's own copy of the plan has a change, since views show parts of that copy.
+ * @param {{ generation: import("./types.js").Amount }} changed
+ */
+export async function followPlan({ generation }) {
+  for (let looks = 0; looks < LOOKS_MAX && Number(me.plan?.generation ?? 0) < Number(generation); looks++) {
+    await new Promise((done) => setTimeout(done, LOOK_MS));
+    await readMe().catch(() => {});
+  }
+}
+
+async function readBeginning() {
+  if (!me.plan) return 0;
+  /** @type {{ rows: { at: string }[], more?: boolean, coverage?: { cause?: string | null } }} */
+  const { rows, more, coverage } = await get("usage/rows", { order: "oldest", most: 1 }, () => {});
+  if (coverage?.cause) return 0;
+  return rows.length > 0 ? Date.parse(rows[0].at) : more ? 0 : now();
 }
 
 async function readTenantsLed() {
@@ -64,3 +88,9 @@ export function mayChange({ tenant, user, labels = {} }) {
 
 /** @param {string} [from] `tenant`, `credential` or `caller`. */
 export const labelNames = (from) => (me.plan?.labels ?? []).filter((label) => !from || label.from === from).map(({ name }) => name);
+
+/**
+ * The id of the plan's budget in money for this scope.
+ * @param {string} scope
+ */
+export const budgetOf = (scope) => me.plan?.limits.find((limit) => limit.scope === scope && limit.unit === "micros" && limit.total)?.id;

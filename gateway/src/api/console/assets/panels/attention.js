@@ -1,25 +1,32 @@
 // What waits for a person.
 
+import { changeGroups } from "../actions/groups.js";
 import { addressOf } from "../app/address.js";
 import { get, page } from "../app/api.js";
 import { may, me, now } from "../app/session.js";
 import { card, empty, items } from "../parts/blocks.js";
+import { rowButton } from "../parts/controls.js";
 import { h } from "../parts/dom.js";
 import { loaded, problemBox } from "../parts/loading.js";
-import { counted } from "../text/amounts.js";
-import { name, whoLink } from "../text/names.js";
+import { count, counted } from "../text/amounts.js";
+import { legible, name, whoLink } from "../text/names.js";
 import { DAY_MS, HOUR_MS } from "../text/times.js";
 import { freezeItem } from "./freezes.js";
+import { lacksPrice, pricesOf, setPriceButton } from "./prices.js";
 
 /** @import { Cluster, ListedTenant, UsageSums, Webhook } from "../../generated/answers.js" */
 
 /** @typedef {Parameters<typeof items>[0]} Items */
 
 const SHOWN_MAX = 4;
+const PRICES_MAX = 100;
+const TENANTS_MAX = 1000;
 
 /** An upstream fails if it answers this part of its requests with an error of its own. */
 const FAILING = 0.1;
 const FAILURES_MAX = 200;
+/** An upstream works again if it has answered so long after its last failure. */
+const RECOVERED_MS = 60_000;
 
 /** @param {string} text */
 const inCluster = (text) => h("a", { href: addressOf("cluster") }, text);
@@ -58,8 +65,9 @@ async function webhooks() {
   /** @type {import("../app/api.js").Page<Webhook>[]} */
   const [platform, tenants] = await Promise.all([page("webhooks", { tenant: "{platform}" }), page("webhooks", { most: 1000 })]);
   const all = [...platform.entries.map((webhook) => ({ ...webhook, tenant: "the platform" })), ...tenants.entries];
-  const failing = all.filter(({ failures }) => failures !== 0).slice(0, SHOWN_MAX);
-  return failing.map(({ tenant, problem }) => ({ tone: "warn", text: ["The webhook of ", name(tenant), " fails"], detail: problem }));
+  /** @type {Items} */
+  const failing = all.flatMap(({ tenant, problem }) => (problem ? { tone: "warn", text: ["The webhook of ", name(tenant), " fails"], detail: problem } : []));
+  return few(failing, "webhook", "alerts");
 }
 
 /**
@@ -86,10 +94,18 @@ async function upstreams() {
     lately("usage/rows", HOUR_MS, { where, most: FAILURES_MAX }),
     lately("usage/report", HOUR_MS, { by: "upstream" }),
   ]);
-  return [...new Set(rows.map((row) => row.upstream))].flatMap((upstream) => {
+  const names = [...new Set(rows.map((row) => row.upstream))];
+  /** @param {string | undefined} upstream */
+  const lastServed = async (upstream) => {
+    const { rows: [last] = [] } = await lately("usage/rows", HOUR_MS, { upstream, status: 200, most: 1 });
+    return /** @type {const} */ ([upstream, last && Date.parse(last.at)]);
+  };
+  const served = new Map(await Promise.all(names.map(lastServed)));
+  return names.flatMap((upstream) => {
     const failed = rows.filter((row) => row.upstream === upstream);
     const answered = Number(lines.find(({ by }) => (by.upstream ?? undefined) === upstream)?.requests ?? 0);
     if (failed.length < Math.min(FAILURES_MAX / 2, FAILING * (answered + failed.length))) return [];
+    if (Date.parse(failed[0].at) < (served.get(upstream) ?? 0) - RECOVERED_MS) return [];
     const status = [...new Set(failed.map((row) => String(row.status)))];
     const text = h("a", { href: addressOf("requests", { upstream, status }) }, "The provider ", upstream && [name(upstream), " "], "fails");
     const many = `${rows.length === FAILURES_MAX ? "At least " : ""}${counted(failed.length, "request")}`;
@@ -98,26 +114,54 @@ async function upstreams() {
   });
 }
 
-/** @returns {Promise<Items>} */
-async function unpriced() {
-  const { lines = [] } = await lately("usage/report", DAY_MS, { kind: "refusals", reason: "no price", by: "model" });
-  const most = lines.toSorted((one, other) => Number(other.refused) - Number(one.refused)).slice(0, SHOWN_MAX);
-  return most.map(({ by, refused }) => ({
-    tone: "warn",
-    text: h("a", { href: addressOf("refusals", { reason: "no price" }) }, name(by.model) ?? "A model", " lacked a price"),
-    detail: `${counted(refused, "request")} refused in the last 24 hours.`,
-  }));
+/**
+ * The first few, and how many more there are.
+ * @param {Items} all
+ * @param {string} noun
+ * @param {string} view Where the others are.
+ * @returns {Items}
+ */
+function few(all, noun, view) {
+  const rest = all.length - SHOWN_MAX;
+  return rest > 0 ? [...all.slice(0, SHOWN_MAX), { text: h("a", { href: addressOf(view) }, counted(rest, `more ${noun}`)) }] : all;
+}
+
+/**
+ * The models of some rows, those with the most requests first. `lacks` says whether the active plan still has no real price.
+ * @param {number} spanMs
+ * @param {import("../app/address.js").Query} rows
+ */
+async function modelsOf(spanMs, rows) {
+  const { lines = [] } = await lately("usage/report", spanMs, { ...rows, by: "model" });
+  const all = lines.map(({ by, requests, refused }) => ({ model: by.model, times: Number(requests) + Number(refused) }));
+  all.sort((one, other) => other.times - one.times);
+  const prices = may("listModels") ? await pricesOf(all.slice(0, PRICES_MAX).flatMap(({ model }) => model ?? [])) : [];
+  return all.map((one) => ({ ...one, lacks: !prices.some((known) => known.model === one.model && !lacksPrice(known)) }));
 }
 
 /** @returns {Promise<Items>} */
-async function guessed() {
-  const { lines = [] } = await lately("usage/report", DAY_MS, { where: "unpriced>=1", by: "model" });
-  const most = lines.toSorted((one, other) => Number(other.requests) - Number(one.requests)).slice(0, SHOWN_MAX);
-  return most.map(({ by, requests }) => ({
+async function unpriced() {
+  /** @type {{ plans: { published_at: string }[] }} */
+  const { plans } = may("listPlans") ? await get("plans") : { plans: [] };
+  const planAgeMs = Math.min(DAY_MS, ...plans.map(({ published_at }) => now() - Date.parse(published_at)));
+  const [refused, guessed, partial] = await Promise.all([
+    modelsOf(DAY_MS, { kind: "refusals", reason: "no price" }),
+    modelsOf(DAY_MS, { where: "unpriced>=1" }),
+    modelsOf(Math.max(1000, planAgeMs), { where: "unpriced>=1" }),
+  ]);
+  /** @type {(what: string, when: string, view: string) => (one: (typeof refused)[number]) => Items[number]} */
+  const item = (what, when, view) => ({ model, times, lacks }) => ({
     tone: "warn",
-    text: h("a", { href: addressOf("requests", { model: by.model ?? undefined }) }, name(by.model) ?? "A model", " had a guessed or partial price"),
-    detail: `${counted(requests, "request")} in the last 24 hours. Run holdfast prices update, or add the price to the plan.`,
-  }));
+    text: h("a", { href: addressOf(view, { model }) }, name(model) ?? "A model", what),
+    detail: `${counted(times, "request")} ${when}`,
+    tools: lacks && setPriceButton(model),
+  });
+  const all = [
+    ...refused.filter(({ lacks }) => lacks).map(item(" lacks a price", "refused in the last 24 hours.", "refusals")),
+    ...guessed.filter(({ lacks }) => lacks).map(item(" has a guessed price", "in the last 24 hours.", "requests")),
+    ...partial.filter(({ lacks }) => !lacks).map(item(" has a partial price", "used something that the plan does not price.", "requests")),
+  ];
+  return few(all, "model", may("listModels") ? "models" : "requests");
 }
 
 /** @returns {Promise<Items>} */
@@ -125,13 +169,18 @@ async function unlabelled() {
   const required = (me.plan?.labels ?? []).filter((label) => label.required && label.from === "tenant");
   if (required.length === 0) return [];
   /** @type {import("../app/api.js").Page<ListedTenant>} */
-  const { entries } = await page("tenants", { most: 1000 });
-  const lacking = entries.flatMap(({ tenant, labels }) => required.filter((one) => !labels[one.name]).map((one) => [tenant, one.name]));
-  return lacking.slice(0, SHOWN_MAX).map(([tenant, label]) => ({
+  const { entries, next } = await page("tenants", { most: TENANTS_MAX });
+  const lacking = entries.flatMap(({ tenant, labels }) =>
+    required.filter((one) => !labels[one.name]).map(({ name: label }) => ({ tenant, labels, label })),
+  );
+  /** @type {Items} */
+  const all = lacking.map(({ tenant, labels, label }) => ({
     tone: "bad",
     text: [whoLink({ tenant }), ` has no ${label}`],
     detail: "Its requests are refused until an operator sets one.",
+    tools: may("setTenantLabels") && rowButton("Set", `the ${label} of ${legible(tenant)}`, () => changeGroups(tenant, labels)),
   }));
+  return [...few(all, "team", "tenants"), ...(next ? [{ text: `Only the labels of the first ${count(TENANTS_MAX)} teams are checked.` }] : [])];
 }
 
 export function attentionCard() {
@@ -141,7 +190,6 @@ export function attentionCard() {
       may("getCluster") ? upstreams() : [],
       unlabelled(),
       unpriced(),
-      guessed(),
       may("listDisputes") ? waiting("disputes", "disputed usage", "Confirm it, or void it.") : [],
       may("getCluster") ? waiting("unknown", "unknown usage", "The budget stays held until somebody says what was used.") : [],
       freezes(),

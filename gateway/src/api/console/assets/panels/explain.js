@@ -8,9 +8,10 @@ import { field, form, input } from "../parts/controls.js";
 import { h, newId } from "../parts/dom.js";
 import { loaded } from "../parts/loading.js";
 import { facts, table } from "../parts/table.js";
-import { capital, sentence, whoLink } from "../text/names.js";
+import { capital, name, sentence, whoLink } from "../text/names.js";
 import { time } from "../text/times.js";
 import { figure, inMoney, leftText } from "../text/units.js";
+import { setPriceButton } from "./prices.js";
 
 /** @import { Explanation } from "../../generated/answers.js" */
 
@@ -57,8 +58,12 @@ function bodyOf(values) {
   };
 }
 
-/** @param {Explanation} explanation */
-function verdict({ admitted, lane, refusal, limits, skipped }) {
+/**
+ * @param {Explanation} explanation
+ * @param {string} model
+ */
+function verdict({ admitted, lane, refusal, limits, skipped, unpriced }, model) {
+  if (unpriced) return callout("bad", h("b", {}, "It would be refused."), row(h("span", {}, name(model), " has no price."), setPriceButton(model)));
   const shadow = lane === "shadow" && h("span", {}, "This is the decision of the shadow lane, which refuses nothing.");
   const isForEver = me.plan?.limits.some(({ id, resets }) => id === refusal?.limit && !resets);
   const until = refusal?.reset_at
@@ -134,7 +139,7 @@ export function explainCard(parameters) {
     h("button", { type: "submit", class: "primary" }, "Check"),
     h("small", {}, "This only asks. It sends no request and books nothing."),
   );
-  const answer = isAsked && loaded(async () => verdict(await send("POST", "explain", bodyOf(values()))));
+  const answer = isAsked && loaded(async () => verdict(await send("POST", "explain", bodyOf(values())), values().model));
   return card(
     "Would this request pass?",
     stack(

@@ -37,17 +37,18 @@ export function keyEnd(key) {
   return key.expires_at ? time(key.expires_at) : soft("never");
 }
 
+/** @param {Key} key */
+export const keyTitle = (key) => [
+  key.tenant ? whoLink({ tenant: key.tenant, labels: { key: key.id } }, shortName(key)) : name(key.id),
+  h("small", {}, joined([key.tenant === null && key.role, name(key.description), ...pairs(key.labels).map(name)])),
+];
+
 /** @param {Key[]} keys */
 export function keyTable(keys) {
-  /** @param {Key} key */
-  const title = (key) => [
-    key.tenant ? whoLink({ tenant: key.tenant, labels: { key: key.id } }, shortName(key)) : name(key.id),
-    h("small", {}, joined([key.tenant === null && key.role, name(key.description), ...pairs(key.labels).map(name)])),
-  ];
   const hasOthers = keys.some(({ user }) => user !== null && user !== me.user);
   const hasTeams = !hasOthers && keys.some(({ tenant, user }) => user !== null && tenant !== me.tenant);
   return table("Keys", keys, [
-    { title: "Key", cell: title },
+    { title: "Key", cell: keyTitle },
     hasTeams && { title: "Team", cell: (key) => name(key.tenant) },
     hasOthers && { title: "User", kind: "minor", cell: (key) => name(key.user) },
     { title: "Made", kind: "minor", cell: (key) => time(key.created_at) },

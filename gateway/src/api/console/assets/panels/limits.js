@@ -1,7 +1,7 @@
 // Limits as bars, each with what is left and until when.
 
 import { adjust, boost, endBoost, raise } from "../actions/amounts.js";
-import { isOperator, mayChange } from "../app/session.js";
+import { beganMs, isOperator, mayChange } from "../app/session.js";
 import { meter } from "../parts/bars.js";
 import { badge, row, soft } from "../parts/blocks.js";
 import { rowButton } from "../parts/controls.js";
@@ -24,12 +24,21 @@ export const isTotal = (line) => line.epoch !== "continuous";
 const isUsedUp = (line) => line.remaining !== null && BigInt(line.remaining) === 0n;
 
 /**
+ * A forecast has the pace of the whole period so far. That is far too low if all usage began in the middle of it.
+ * @param {Line} line
+ */
+export function forecastOf({ forecast, epoch, reset_at }) {
+  const [from, until] = [Date.parse(epoch), Date.parse(reset_at ?? "")];
+  return beganMs > from + (until - from) / 10 ? null : forecast;
+}
+
+/**
  * @param {Line} line
  * @returns {import("../parts/blocks.js").Tone}
  */
 export function toneOf(line) {
   if (line.frozen || isUsedUp(line) || line.tier === "DEGRADED_HEAVY" || line.ratio >= 0.95) return "bad";
-  return line.ratio >= NEAR || line.tier === "DEGRADED_LIGHT" || line.forecast?.runs_out_at ? "warn" : "";
+  return line.ratio >= NEAR || line.tier === "DEGRADED_LIGHT" || forecastOf(line)?.runs_out_at ? "warn" : "";
 }
 
 /** @param {Line} line */
@@ -37,7 +46,7 @@ export function limitMeter(line) {
   /** @param {Amount} amount */
   const part = (amount) => (line.limit === null ? 0 : Math.min(1, Number(amount) / Math.max(1, Number(line.limit))));
   const [used, held] = [isUsedUp(line) ? 1 - part(line.held) : part(line.used), part(line.held)];
-  return meter(toneOf(line), { used, held, expected: part(line.forecast?.at_reset ?? 0) - used - held });
+  return meter(toneOf(line), { used, held, expected: part(forecastOf(line)?.at_reset ?? 0) - used - held });
 }
 
 /**
@@ -52,8 +61,8 @@ export function outlook(line, isShort = false) {
   if (line.frozen) return urgent("frozen");
   if (BigInt(line.debt) > 0n) return urgent(`${withUnit(line.debt, line.unit)} in debt`);
   if (isUsedUp(line)) return urgent(BigInt(line.held) > 0n ? "the rest is held" : "used up");
-  if (line.forecast?.runs_out_at) return urgent(["runs out ", time(line.forecast.runs_out_at)]);
-  const expected = line.forecast?.at_reset;
+  const { runs_out_at: runsOut, at_reset: expected } = forecastOf(line) ?? {};
+  if (runsOut) return urgent(["runs out ", time(runsOut)]);
   if (expected && line.reset_at) return [`about ${shortFigure(expected, line.unit)} by `, time(line.reset_at)];
   return resets || (line.unit === "slots" ? "at the same time" : "refills all the time");
 }

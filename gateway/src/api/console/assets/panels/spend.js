@@ -2,7 +2,7 @@
 
 import { addressOf, change } from "../app/address.js";
 import { download } from "../app/api.js";
-import { me, now } from "../app/session.js";
+import { beganMs, me, now } from "../app/session.js";
 import { ranking } from "../parts/bars.js";
 import { callout, card, empty, tiles } from "../parts/blocks.js";
 import { button, choices, menu } from "../parts/controls.js";
@@ -34,7 +34,7 @@ function spendTiles(lines, range, filters) {
   const [micros, requests, tokens, refused] = /** @type {Measure[]} */ (["micros", "requests", "tokens", "refused"]).map((of) =>
     total(lines, of),
   );
-  const days = BigInt(Math.max(1, Math.ceil((Math.min(now(), range.untilMs) - range.fromMs) / DAY_MS)));
+  const days = BigInt(Math.max(1, Math.ceil((Math.min(now(), range.untilMs) - Math.max(range.fromMs, beganMs)) / DAY_MS)));
   /** @type {(view: string, text: string) => Node} */
   const link = (view, text) => h("a", { href: addressOf(view, { ...filters, ...rangeParameters(range) }) }, text);
   return tiles([

@@ -44,6 +44,11 @@ export function input(value = "", attributes = {}) {
   return h("input", { value, autocomplete: "off", autocapitalize: "off", spellcheck: "false", ...attributes });
 }
 
+/** A comma means different things in different countries, so it is refused. */
+export function moneyInput(value = "", required = false) {
+  return input(value, { required, inputmode: "decimal", pattern: " *\\d+(\\.\\d{1,6})? *", title: "A plain number, such as 1500 or 2.50" });
+}
+
 /**
  * @param {Options} options
  * @param {string} [chosen]

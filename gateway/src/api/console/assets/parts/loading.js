@@ -80,7 +80,7 @@ export const loaded = (make) => load(stack(h("div", { class: "waiting" })), make
  * @template T
  * @param {string} path
  * @param {import("../app/address.js").Query} query
- * @param {(entries: T[], total?: number) => Child} show All entries so far. It gets none only if the list has none.
+ * @param {(entries: T[], total?: number) => Child | Promise<Child>} show All entries so far. It gets none only if the list has none.
  */
 export function paged(path, query, show) {
   const element = stack(h("div", { class: "waiting" }));
@@ -102,7 +102,7 @@ export function paged(path, query, show) {
     };
     if (!next) return show(all, total);
     if (all.length === 0) return row("Nothing found so far.", button("Search further", more, { class: "more" }));
-    return [show(all, total), row(button("Show more", more, { class: "more" }))];
+    return [await show(all, total), row(button("Show more", more, { class: "more" }))];
   };
   return load(element, () => read([], null));
 }

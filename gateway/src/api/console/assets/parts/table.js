@@ -9,7 +9,8 @@ import { h } from "./dom.js";
  * @typedef {object} Column
  * @property {string} title
  * @property {(row: Row) => Child} cell
- * @property {string} [kind] Classes: `number`, `prose` (wraps), `tools` (its title is not shown), `minor` (not on a phone).
+ * @property {string} [kind] Classes: `number`, `prose` (wraps), `tools` (its title is not shown), `minor` (not on a phone),
+ *   `stacked` (on a phone, its buttons stand below each other).
  * @property {Child} [sum] What stands below the last row.
  */
 

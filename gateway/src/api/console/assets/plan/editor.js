@@ -1,49 +1,50 @@
-// A field for the plan's text, with numbered lines.
+// A field for the plan's text, with numbered lines that wrap.
 
-import { h, replace } from "../parts/dom.js";
+import { h } from "../parts/dom.js";
 
 /**
  * @param {string} text
  * @param {() => void} changed
  */
 export function editor(text, changed) {
-  const area = h("textarea", { "aria-label": "Plan", spellcheck: "false", autocapitalize: "off", wrap: "off" }, text);
-  const gutter = h("div", { class: "gutter", "aria-hidden": "true" });
-  /** @type {number[]} */
-  let marked = [];
+  const area = h("textarea", { "aria-label": "Plan", spellcheck: "false", autocapitalize: "off" }, text);
+  // An unseen copy of each line lies behind the field. It wraps as the line does, and has its number.
+  const copy = h("div", { class: "lines", "aria-hidden": "true" });
+  /** @type {string[]} */
+  let shown = [];
 
-  // A plan may have many thousand lines, so the numbers between two marks are one element.
-  const number = () => {
-    const last = area.value.split("\n").length;
-    /** @type {(from: number, until: number) => Node | false} */
-    const run = (from, until) => from < until && h("span", {}, Array.from({ length: until - from }, (_, at) => from + at).join("\n"));
-    const marks = marked.filter((line) => line <= last);
-    const parts = marks.map((line, at) => [run((marks[at - 1] ?? 0) + 1, line), h("mark", {}, String(line))]);
-    replace(gutter, parts, run((marks.at(-1) ?? 0) + 1, last + 1));
-    gutter.scrollTop = area.scrollTop;
+  // A plan may have many thousand lines, so only the changed ones are made anew.
+  const follow = () => {
+    const lines = area.value.split("\n");
+    const common = Math.min(lines.length, shown.length);
+    let [before, after] = [0, 0];
+    while (before < common && lines[before] === shown[before]) before++;
+    while (before + after < common && lines.at(-1 - after) === shown.at(-1 - after)) after++;
+    for (let at = shown.length - after - 1; at >= before; at--) copy.children[at].remove();
+    const next = copy.children.item(before);
+    for (const line of lines.slice(before, lines.length - after)) copy.insertBefore(h("div", {}, line || " "), next);
+    shown = lines;
   };
-  area.addEventListener("scroll", () => (gutter.scrollTop = area.scrollTop));
   area.addEventListener("input", () => {
-    number();
+    follow();
     changed();
   });
-  number();
+  follow();
 
   return {
-    element: h("div", { class: "editor" }, gutter, area),
+    element: h("div", { class: "editor" }, h("div", {}, copy, area)),
     text: () => area.value,
     /** @param {number[]} lines */
     mark(lines) {
-      marked = [...new Set(lines)].sort((one, other) => one - other);
-      number();
+      for (const line of copy.querySelectorAll(".marked")) line.className = "";
+      for (const line of lines) copy.children.item(line - 1)?.classList.add("marked");
     },
     /** @param {number} line */
     goTo(line) {
-      const lines = area.value.split("\n");
-      const start = lines.slice(0, line - 1).reduce((length, before) => length + before.length + 1, 0);
-      area.focus();
+      const start = shown.slice(0, line - 1).reduce((length, before) => length + before.length + 1, 0);
+      area.focus({ preventScroll: true });
       area.setSelectionRange(start, start);
-      area.scrollTo(0, (line - 1) * parseFloat(getComputedStyle(area).lineHeight) - area.clientHeight / 2);
+      copy.children.item(line - 1)?.scrollIntoView({ block: "center" });
     },
   };
 }

@@ -2,7 +2,7 @@
 
 import { refresh } from "../app/address.js";
 import { Problem, get, send } from "../app/api.js";
-import { may } from "../app/session.js";
+import { followPlan, may } from "../app/session.js";
 import { items, notify } from "../parts/blocks.js";
 import { button, inline, input } from "../parts/controls.js";
 import { ask, openDialog } from "../parts/dialog.js";
@@ -43,14 +43,17 @@ async function newWarnings(base, text) {
   return added.map(({ path, problem }) => ({ tone: "warn", text: [h("code", {}, path), " ", problem] }));
 }
 
-/** @param {import("./draft.js").Draft} draft */
-export async function review({ text, base, etag }) {
+/**
+ * @param {import("./draft.js").Draft} draft
+ * @param {boolean} [isOfForm] The edit is not the editor's draft.
+ */
+export async function review({ text, base, etag }, isOfForm = false) {
   try {
     /** @type {[Plan | undefined, PlanDiff | undefined]} */
     const [inForce, difference] =
       etag === null ? [undefined, undefined] : await Promise.all([get("plan"), send("POST", "plan/diff", { document: text })]);
     if (inForce && inForce.etag !== etag) {
-      notify("Somebody else has changed the plan meanwhile. Your edit is kept.");
+      notify(`Somebody else has changed the plan meanwhile. ${isOfForm ? "Nothing was applied, so try again." : "Your edit is kept."}`);
       return refresh();
     }
     const warnings = await newWarnings(base, text);
@@ -61,8 +64,8 @@ export async function review({ text, base, etag }) {
     /** @type {Record<string, string>} */
     const condition = etag === null ? { "If-None-Match": "*" } : { "If-Match": etag };
     const apply = async () => {
-      await send("PUT", "plan", { document: text, force: force.checked }, condition);
-      keepDraft(null);
+      await followPlan(await send("PUT", "plan", { document: text, force: force.checked }, condition));
+      if (!isOfForm) keepDraft(null);
       return "The plan is active.";
     };
     const consent = isGrave && inline("Remove them all the same", force);

@@ -32,6 +32,9 @@ export function time(instant, format) {
   return h("time", { datetime: instant, title: FORMATS.whole.format(at) }, text);
 }
 
+/** @param {string} day Of UTC, such as `2026-11-03`. */
+export const dayText = (day) => new Intl.DateTimeFormat(LOCALE, { ...DAY, timeZone: "UTC" }).format(Date.parse(day));
+
 /**
  * Such as `in 5 days` or `2 hours ago`.
  * @param {string} instant

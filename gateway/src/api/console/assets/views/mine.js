@@ -8,7 +8,7 @@ import { filtersFor, labelColumns } from "../panels/filters.js";
 import { firstSteps } from "../panels/first-steps.js";
 import { freezeNotes } from "../panels/freezes.js";
 import { keyTable } from "../panels/keys.js";
-import { limitBars, toneOf } from "../panels/limits.js";
+import { forecastOf, limitBars, toneOf } from "../panels/limits.js";
 import { rangeOf, rangePicker } from "../panels/range.js";
 import { clientSettings } from "../panels/settings.js";
 import { spendPanel } from "../panels/spend.js";
@@ -43,9 +43,9 @@ function tightest() {
 /** @param {Line | undefined} line */
 function whatIsLeft(line) {
   if (!line || line.remaining === null) return null;
-  const runsOut = line.forecast?.runs_out_at;
+  const runsOut = forecastOf(line)?.runs_out_at;
   const until = line.reset_at ? ["left until ", time(line.reset_at), `, ${distance(line.reset_at)}`] : "left, and it never resets";
-  const pace = runsOut ? ["At this pace, it runs out ", time(runsOut), "."] : line.forecast && "At this pace, it lasts.";
+  const pace = runsOut ? ["At this pace, it runs out ", time(runsOut), "."] : forecastOf(line) && "At this pace, it lasts.";
   const shared = me.user !== null && !line.subject.user && !line.subject.labels && ["Everybody in ", name(me.tenant), " shares this. "];
   return h(
     "div",

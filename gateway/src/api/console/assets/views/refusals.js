@@ -5,13 +5,14 @@ import { get } from "../app/api.js";
 import { labelNames, may, me } from "../app/session.js";
 import { askAbout, explainCard } from "../panels/explain.js";
 import { chips, filterButton, filtersFor, filtersOf, fitsRefusals, selection } from "../panels/filters.js";
+import { setPriceButton } from "../panels/prices.js";
 import { columnsOf, coveredSince, rangeOf, rangePicker, rangeText } from "../panels/range.js";
 import { readStanding } from "../panels/standing.js";
 import { SERIES_MAX, plotOf, report, total } from "../panels/sums.js";
 import { ranking } from "../parts/bars.js";
 import { card, empty, heading } from "../parts/blocks.js";
 import { button, rowButton } from "../parts/controls.js";
-import { h } from "../parts/dom.js";
+import { h, joined } from "../parts/dom.js";
 import { loaded } from "../parts/loading.js";
 import { columnPlot } from "../parts/plot.js";
 import { table } from "../parts/table.js";
@@ -63,9 +64,12 @@ async function checkNow(by) {
 function whoTable(lines) {
   const rows = lines.toSorted((one, other) => Number(other.refused) - Number(one.refused));
   /** @param {Sums} line */
-  const check = ({ by, rest }) => !rest && by.tenant && rowButton("Check now", `for ${whoText(by)}`, () => checkNow(by));
+  const check = ({ by, rest }) => [
+    by.reason?.replace("_", " ") === "no price" && setPriceButton(by.model),
+    may("explain") && !rest && by.tenant && rowButton("Check now", `for ${whoText(by)}`, () => checkNow(by)),
+  ];
   /** @param {Sums} line */
-  const why = ({ by }) => [name(by.reason), h("small", { class: "minor" }, adviceFor(by))];
+  const why = ({ by }) => [joined([name(by.reason), name(by.model)]), h("small", { class: "phone" }, name(by.limit)), h("small", { class: "minor" }, adviceFor(by))];
   const shown = table("Refusals", rows.slice(0, ROWS_MAX), [
     {
       title: "Who",
@@ -74,10 +78,10 @@ function whoTable(lines) {
           ? "all others"
           : [whoInTenant({ tenant: by.tenant, user: by.user }), by.key && h("small", {}, "key ", name(by.key))],
     },
-    { title: "Limit", cell: ({ by }) => name(by.limit) },
-    { title: "Why", cell: why },
+    { title: "Limit", kind: "minor", cell: ({ by }) => name(by.limit) },
+    { title: "Why", kind: "prose", cell: why },
     { title: "Requests", kind: "number", cell: ({ refused }) => count(refused) },
-    may("explain") && { title: "Actions", kind: "tools minor", cell: check },
+    { title: "Actions", kind: "tools stacked", cell: check },
   ]);
   return [shown, rows.length > ROWS_MAX && h("small", {}, `The ${ROWS_MAX} with the most refusals. Add a filter to see others.`)];
 }
@@ -97,7 +101,7 @@ export function refusals(parameters) {
       );
     const [overTime, byWho] = await Promise.all([
       report(range, filters, [step, "limit"], SERIES_MAX),
-      report(range, filters, ["tenant", "user", "key", "limit", "reason"], ROWS_MAX),
+      report(range, filters, ["tenant", "user", "key", "limit", "reason", "model"], ROWS_MAX),
     ]);
     const none = `No request was refused ${coveredSince() ?? "on these days"}`;
     if (byWho.length === 0) return h("div", { class: "card" }, empty(none, "A refusal appears here after about ten seconds."));

@@ -108,7 +108,7 @@ function show(rows) {
       { title: "Booked", figure: time(rows[0].at, "minute"), note: [whole.status !== undefined && "Status ", outcome(whole)] },
     ]),
     columns(
-      card("How the price comes about", whole.arithmetic ? stack(isGuess && guessedPrice(), priceTable(whole.arithmetic, currency), rounding) : noPrice),
+      card("How the price comes about", whole.arithmetic ? stack(isGuess && guessedPrice(whole.model), priceTable(whole.arithmetic, currency), rounding) : noPrice),
       card("Details", details(whole), reverse),
     ),
     legs.length > 0 && card("Booked on these limits", booked),

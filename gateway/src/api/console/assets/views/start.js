@@ -7,7 +7,7 @@ import { secretOnce } from "../actions/keys.js";
 import { addressOf } from "../app/address.js";
 import { Problem, absent, get, send } from "../app/api.js";
 import { chat, findModels, withUsualApi } from "../app/models.js";
-import { me } from "../app/session.js";
+import { budgetOf, me } from "../app/session.js";
 import { guessedPrice } from "../panels/prices.js";
 import { callout, card, empty, heading, row, soft, stack } from "../parts/blocks.js";
 import { field, form, input } from "../parts/controls.js";
@@ -38,7 +38,7 @@ const needed = (value) => input(value, { required: true });
  */
 function adviceFor({ status, code, message }) {
   if (code === "exists") return "A key with this name exists already, so choose another name.";
-  if (code === "unknown_price") return ["This model has no price, so choose another or add its price to the ", link("plan", "#/plan"), "."];
+  if (code === "unknown_price") return ["This model has no price, so choose another or ", link("set its price", "#/models"), "."];
   if (code === "upstream_failed" && /refuses the key|answered 40[12]/.test(message)) {
     return "The provider refuses its API key or account, so check the key that you gave Holdfast, and restart Holdfast with a valid one.";
   }
@@ -75,7 +75,7 @@ function stepForm(fields, confirm, act) {
 async function budgetStep(done) {
   const team = needed(FIRST_TEAM);
   const teamField = field("Team", team, "Holdfast calls a team a tenant.");
-  const limit = me.plan?.limits.find(({ scope, unit, total }) => scope === "tenant" && unit === "micros" && total)?.id;
+  const limit = budgetOf("tenant");
   if (!limit) {
     const none = say("", "To give each team a budget, add a limit in money with the scope tenant to the ", link("plan", "#/plan"), ".");
     return [none, stepForm(teamField, "Go on without a budget", async () => done(none, team.value.trim()))];
@@ -128,7 +128,7 @@ function requestStep(secret, models) {
         ["Response", text || soft("The model wrote no text.")],
         ["Cost", cost ? h("b", {}, cost) : soft("The gateway reported no cost.")],
       ]),
-      isGuess && guessedPrice(),
+      isGuess && guessedPrice(chosen),
     ];
   });
 }

@@ -1,0 +1,57 @@
+// Makes a team, and the report of all teams.
+
+import { Problem, download, page, send } from "../app/api.js";
+import { budgetOf, labelNames, me } from "../app/session.js";
+import { rangeOf, rangeQuery } from "../panels/range.js";
+import { field, input, moneyInput, select } from "../parts/controls.js";
+import { ask } from "../parts/dialog.js";
+import { h } from "../parts/dom.js";
+import { capital, legible } from "../text/names.js";
+import { fromTyped, unitName } from "../text/units.js";
+import { withWarning } from "./amounts.js";
+
+export function createTeam() {
+  const [name, budget, limit] = [input("", { required: true, placeholder: "web" }), moneyInput(), budgetOf("tenant")];
+  const ofTenants = me.plan?.labels.filter(({ from }) => from === "tenant") ?? [];
+  const labels = ofTenants.map(({ name: label, required }) => ({ label, box: input("", { required }) }));
+  let made = "";
+  const act = async () => {
+    const tenant = name.value.trim();
+    const path = `tenants/${encodeURIComponent(tenant)}`;
+    // After a wrong label, the team of this form exists already.
+    if (tenant !== made) {
+      /** @type {import("../app/api.js").Page<{ tenant: string }>} */
+      const { entries } = await page("tenants", { search: tenant, most: 1000 });
+      if (entries.some((one) => one.tenant === tenant)) throw new Problem(409, { detail: "a team with this name exists already" });
+    }
+    // The team must not exist for a moment with the plan's budget, which may be larger.
+    const amount = fromTyped(budget.value, "micros");
+    await send("PUT", path, { limits: limit && amount ? { [limit]: { amount } } : {} });
+    made = tenant;
+    const stated = labels.map(({ label, box }) => [label, box.value.trim()]).filter(([, value]) => value);
+    if (stated.length > 0) await send("PATCH", `${path}/labels`, Object.fromEntries(stated));
+    // Only this call warns of a budget above one that contains it.
+    return withWarning(`The team ${legible(tenant)} is made.`, amount ? await send("PUT", "amounts", { subject: { limit, tenant }, amount }) : {});
+  };
+  const content = [
+    field("Name", name, "Commands and the API call a team a tenant."),
+    limit && field(`Budget (${unitName("micros")})`, budget, `Its amount of the limit ${limit}. If it is empty, the plan decides.`),
+    labels.map(({ label, box }) => field(capital(label), box)),
+  ];
+  ask({ title: "New team", content, confirm: "Create team", act });
+}
+
+export function downloadReport() {
+  const month = select([
+    ["last-month", "Last month"],
+    ["month", "This month so far"],
+  ]);
+  const act = async () => {
+    const days = rangeQuery(rangeOf(new URLSearchParams({ range: month.value })));
+    const by = ["tenant", ...labelNames("tenant").map((label) => `label:${label}`)].join(",");
+    await download(`teams-${days.from.slice(0, 7)}.csv`, "usage/report", { ...days, by, format: "csv" });
+    return "The file is saved.";
+  };
+  const about = h("p", { class: "soft" }, "Each team has a line with its requests, tokens and cost. Months are those of UTC.");
+  ask({ title: "Report by team", content: [about, field("Month", month)], confirm: "Download as CSV", act });
+}

@@ -1,0 +1,83 @@
+// All keys that the person may see, with their budgets and their last use.
+
+import { createKeyFor } from "../actions/keys.js";
+import { remember } from "../app/address.js";
+import { absent, get } from "../app/api.js";
+import { budgetOf, isOperator, now } from "../app/session.js";
+import { keyEnd, keyTitle, keyTools } from "../panels/keys.js";
+import { limitCell } from "../panels/limits.js";
+import { empty, heading, soft, stack } from "../parts/blocks.js";
+import { button } from "../parts/controls.js";
+import { h, joined } from "../parts/dom.js";
+import { paged, searched } from "../parts/loading.js";
+import { table } from "../parts/table.js";
+import { name, whoLink } from "../text/names.js";
+import { DAY_MS, dayText } from "../text/times.js";
+import { exact } from "../text/units.js";
+
+/** @import { Key, Line, Quota, Sums } from "../app/types.js" */
+
+const PAGE = 25;
+const CALLS_AT_ONCE = 5;
+const LATELY_DAYS = 30;
+
+/**
+ * The last day on which each of these keys was used lately. `undefined`: the usage record does not say.
+ * @param {Key[]} keys
+ */
+async function lastDays(keys) {
+  const from = new Date(now() - LATELY_DAYS * DAY_MS).toISOString().slice(0, 10);
+  /** @type {{ lines: Sums[] } | undefined} */
+  const sums = await get("usage/report", { from, key: keys.map(({ id }) => id), by: "day,key" }, () => {}).catch(() => undefined);
+  const lines = sums?.lines.toSorted((one, other) => String(one.by.day).localeCompare(String(other.by.day)));
+  return lines && new Map(lines.map(({ by }) => [by.key, by.day]));
+}
+
+/** @param {Key} key */
+async function budgetLine({ id, tenant }) {
+  const limit = budgetOf("tenant+key");
+  /** @type {Quota | undefined} */
+  const quota = limit && tenant ? await get("quota", { tenant, label: `key=${id}` }).catch(absent) : undefined;
+  return quota?.limits.find((line) => line.id === limit);
+}
+
+/** @param {string} search */
+function find(search) {
+  /** @type {Map<string, { line?: Line, used: import("../parts/dom.js").Child }>} */
+  const known = new Map();
+  /** @param {Key[]} keys */
+  const show = async (keys) => {
+    const fresh = keys.filter(({ id }) => !known.has(id));
+    const days = fresh.length > 0 ? await lastDays(fresh) : undefined;
+    for (let at = 0; at < fresh.length; at += CALLS_AT_ONCE) {
+      const read = fresh.slice(at, at + CALLS_AT_ONCE).map(async (key) => {
+        const day = days?.get(key.id);
+        known.set(key.id, { line: await budgetLine(key), used: day ? dayText(day) : days && key.tenant && `not in ${LATELY_DAYS} days` });
+      });
+      await Promise.all(read);
+    }
+    /** @param {Key} key */
+    const budget = ({ id }) => {
+      const line = known.get(id)?.line;
+      return line && (line.limit === null ? [exact(line.used, line.unit), soft(", no budget")] : limitCell(line));
+    };
+    return table("Keys", keys, [
+      { title: "Key", kind: "prose", cell: keyTitle },
+      { title: "Team", kind: "minor", cell: ({ tenant, user }) => joined([tenant && whoLink({ tenant }), user && soft(name(user))]) },
+      budgetOf("tenant+key") !== undefined && { title: "Budget", cell: budget },
+      { title: "Last use", kind: "minor", cell: ({ id }) => known.get(id)?.used },
+      { title: "Ends", kind: "minor", cell: keyEnd },
+      { title: "Actions", kind: "tools stacked", cell: keyTools },
+    ]);
+  };
+  const none = search ? empty("No key has this name", "Try a shorter part of the name.") : empty("No keys yet", "Each program needs a key.");
+  return paged("keys", { search: search || null, most: PAGE }, (/** @type {Key[]} */ keys) => (keys.length > 0 ? show(keys) : none));
+}
+
+/** @param {URLSearchParams} parameters */
+export function keys(parameters) {
+  const { box, results } = searched("Search keys", parameters.get("search") ?? "", find);
+  box.addEventListener("input", () => remember({ search: box.value || null }));
+  const create = isOperator() && button("New key", () => createKeyFor({}), { class: "primary" });
+  return [heading("Keys", "Open one to change its budget, or to see its requests.", box, create), h("div", { class: "card" }, stack(results))];
+}

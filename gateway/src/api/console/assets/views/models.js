@@ -1,0 +1,123 @@
+// The upstreams with their health, and the models with their prices and their spend.
+
+import { addressOf, remember } from "../app/address.js";
+import { get, send } from "../app/api.js";
+import { may, me } from "../app/session.js";
+import { lacksPrice, maySetPrice, priceAnyModel, pricesOf, setPrice } from "../panels/prices.js";
+import { rangeOf, rangeParameters, rangePicker, rangeText } from "../panels/range.js";
+import { grouped, report, total } from "../panels/sums.js";
+import { badge, callout, card, empty, heading, row, soft, stack } from "../parts/blocks.js";
+import { button, rowButton } from "../parts/controls.js";
+import { openDialog } from "../parts/dialog.js";
+import { h, joined } from "../parts/dom.js";
+import { loaded, searched } from "../parts/loading.js";
+import { snippet } from "../parts/snippet.js";
+import { table } from "../parts/table.js";
+import { count, counted, price } from "../text/amounts.js";
+import { legible, name, sentence } from "../text/names.js";
+import { exact } from "../text/units.js";
+
+/** @import { Model, Models, UpstreamTest, Upstreams } from "../../generated/answers.js" */
+/** @import { Child } from "../parts/dom.js" */
+/** @import { Range } from "../panels/range.js" */
+
+const ROWS_MAX = 50;
+const USED_MAX = 100;
+const LISTED_MAX = 12;
+
+const UPSTREAM = `[[upstreams]]
+name = "own"
+url = "BASE_URL_OF_THE_SERVER"
+models = ["llama-*"]
+api_key_file = "/etc/holdfast/own.key"`;
+
+/** @type {(title: string, content: Child) => unknown} */
+const tell = (title, content) => openDialog(title, (close) => [content, h("div", { class: "row end" }, button("Close", close))], true);
+
+function explainUpstreams() {
+  const about = "Upstreams are in the gateway’s configuration file, so that their keys never pass through a browser. Add this to it:";
+  const next = "holdfast up --config FILE takes the change by itself, and holdfast gateway after a SIGHUP.";
+  const all = "The file must list all upstreams, also those that came from environment variables so far.";
+  tell("Add an upstream", [h("p", {}, about), snippet("Configuration", UPSTREAM), h("p", {}, `${next} ${all}`)]);
+}
+
+/** @param {string} upstream */
+function testUpstream(upstream) {
+  const result = loaded(async () => {
+    /** @type {UpstreamTest} */
+    const { models, problem } = await send("POST", `upstreams/${encodeURIComponent(upstream)}/test`);
+    if (problem) return callout("bad", sentence(problem));
+    const some = joined([...models.slice(0, LISTED_MAX).map(name), models.length > LISTED_MAX && "…"], ", ");
+    return callout("good", h("b", {}, `It answers, and lists ${counted(models.length, "model")}.`), h("span", {}, some));
+  });
+  tell(`Test of ${legible(upstream)}`, result);
+}
+
+async function upstreamTable() {
+  /** @type {Upstreams} */
+  const { gateway, upstreams } = await get("upstreams");
+  const rows = table("Upstreams", upstreams, [
+    { title: "Upstream", kind: "prose", cell: (one) => [h("b", {}, name(one.name)), h("small", {}, name(one.url))] },
+    { title: "Models", kind: "prose minor", cell: (one) => joined([...(one.models.length > 0 ? one.models : ["*"]), ...one.aliases].map(name), ", ") },
+    { title: "Health", cell: ({ failing }) => (failing ? badge("keeps failing", "bad") : badge("no known fault")) },
+    may("testUpstream") && { title: "Actions", kind: "tools", cell: (one) => rowButton("Test", legible(one.name), () => testUpstream(one.name)) },
+  ]);
+  return [rows, h("small", {}, "As the gateway ", name(gateway), " sees them. A test asks for the list of models, and costs nothing.")];
+}
+
+/**
+ * The models that were asked for, the dearest first, and then the others of the plan.
+ * @param {Range} range
+ */
+async function readModels(range) {
+  const sums = report(range, {}, ["model"], USED_MAX).catch((error) => (error?.code === "not_covered" ? [] : Promise.reject(error)));
+  /** @type {[Models, import("../app/types.js").Sums[]]} */
+  const [{ models }, lines] = await Promise.all([get("models"), sums]);
+  const used = new Map(grouped(lines, "model", "micros").flatMap(({ value, lines: own }) => (value ? [[value, own]] : [])));
+  const known = new Map(models.map((model) => [model.model, model]));
+  for (const model of await pricesOf([...used.keys()].filter((one) => !known.has(one)))) known.set(model.model, model);
+  const names = new Set([...used.keys(), ...known.keys()]);
+  return [...names].map((one) => ({ .../** @type {Model} */ (known.get(one)), lines: used.get(one) }));
+}
+
+/**
+ * @param {Awaited<ReturnType<typeof readModels>>} found
+ * @param {Range} range
+ */
+function modelTable(found, range) {
+  if (found.length === 0) return empty("No such model", "A model appears here with its price, or with its first request.");
+  /** @type {(title: string, id: "input" | "output") => import("../parts/table.js").Column<(typeof found)[number]>} */
+  const prices = (title, id) => ({ title, kind: "number minor", cell: (one) => one.price && price(one.price[id], me.currency) });
+  /** @param {(typeof found)[number]} one */
+  const title = (one) => {
+    const link = one.lines && h("a", { href: addressOf("requests", { model: one.model, ...rangeParameters(range) }) }, name(one.model));
+    const both = one.price && `${price(one.price.input, me.currency)} in, ${price(one.price.output, me.currency)} out`;
+    const mark = lacksPrice(one) && badge(one.price ? "guessed price" : "no price", "warn");
+    return [row(link ?? name(one.model), mark), h("small", { class: "phone" }, both)];
+  };
+  const rows = table("Models", found.slice(0, ROWS_MAX), [
+    { title: "Model", kind: "prose", cell: title },
+    prices("Input", "input"),
+    prices("Output", "output"),
+    { title: "Requests", kind: "number minor", cell: ({ lines }) => lines && count(total(lines, "requests")) },
+    me.currency !== null && { title: "Spend", kind: "number", cell: ({ lines }) => (lines ? exact(total(lines, "micros"), "micros") : soft("–")) },
+    maySetPrice() && { title: "Actions", kind: "tools", cell: (one) => rowButton("Set price", `of ${legible(one.model)}`, () => setPrice(one)) },
+  ]);
+  const more = found.length > ROWS_MAX && ` These are ${ROWS_MAX} of ${count(found.length)} models. Search for the others.`;
+  return [rows, h("small", { role: "status" }, `Prices are for a million tokens. Spend is shown for the ${USED_MAX} most used models.`, more)];
+}
+
+/** @param {URLSearchParams} parameters */
+export function models(parameters) {
+  const range = rangeOf(parameters);
+  const all = me.plan ? readModels(range) : Promise.resolve([]);
+  /** @param {string} text */
+  const find = async (text) => modelTable((await all).filter(({ model }) => model.toLowerCase().includes(text.toLowerCase())), range);
+  const { box, results } = searched("Search models", parameters.get("search") ?? "", (text) => loaded(() => find(text)));
+  box.addEventListener("input", () => remember({ search: box.value || null }));
+  return [
+    heading("Models", rangeText(range), rangePicker(range)),
+    card("Upstreams", loaded(upstreamTable), may("applyPlan") && button("Add an upstream", explainUpstreams)),
+    card("Prices and spend", stack(results), box, maySetPrice() && button("Price a model", priceAnyModel)),
+  ];
+}
