@@ -60,9 +60,10 @@ fn a_key_a_run_and_a_department_reach_their_limits_and_the_suggested_commands_wo
     let mut demo = Demo::start(&[]);
     demo.line(&["The console: http://127.0.0.1:", "/console/ (with demo data)"]);
     demo.line(&["mobile-ci", "refused after 5 requests: the key mobile-ci has reached its limit key-month"]);
+    // Twenty whole responses, and a shorter one for the rest of the cap.
     demo.line(&[
         "grace-agent",
-        "refused after 20 requests: the run fix-bug-42 has reached its limit run-cap",
+        "refused after 21 requests: the run fix-bug-42 has reached its limit run-cap",
     ]);
     for key in ["crm-bot", "newsletter"] {
         // The department begins within its budget, also after the demo's month.

@@ -35,8 +35,9 @@ KINDS = (
     "always_searches",
     "two_entries",
 )
-# Dollars for a search with a model for which the list has no fee.
+# Dollars for a search with a text model for which the list has no fee.
 USUAL_SEARCH_FEES = {"openai": 0.01, "anthropic": 0.01, "gemini": 0.014}
+TEXT_MODES = ("chat", "completion", "responses", "realtime")
 
 
 @dataclass
@@ -106,7 +107,8 @@ def reasons_of(case: Case, ours: int) -> list[str] | None:
         dollars *= entry.get("provider_specific_entry", {}).get(options.get(option), 1)
     fee = entry.get("search_context_cost_per_query", {}).get("search_context_size_medium")
     is_usual_fee = fee is None
-    fee = USUAL_SEARCH_FEES[case.provider] if fee is None else fee
+    if fee is None:
+        fee = USUAL_SEARCH_FEES.get(case.provider, 0) if entry.get("mode") in TEXT_MODES else 0
     always_searches = "-search-" in case.model and entry.get("mode") == "chat"
     dollars += fee * (1 if always_searches else case.count("searches"))
     # A derived price is rounded up to a millionth for a million tokens.

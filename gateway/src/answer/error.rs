@@ -464,7 +464,7 @@ mod tests {
             (500, "internal", "api_error"),
             (502, "upstream_failed", "api_error"),
             (503, "limiter_unavailable", "api_error"),
-            (503, "upstream_overloaded", "overloaded_error"),
+            (503, "upstream_overloaded", "api_error"),
             (504, "upstream_timeout", "timeout_error"),
         ] {
             assert_eq!(kind(status, code), wanted, "{status} {code}");

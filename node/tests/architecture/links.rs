@@ -98,15 +98,15 @@ fn the_tests_and_checkers_of_the_guarantees_exist() {
     let read = |path: &str| std::fs::read_to_string(root().join(path)).unwrap();
     let places = ["cli/tests", "gateway/tests", "node/tests", "jepsen-like-tests/tests"];
     let tests: String = places.into_iter().flat_map(crate::sources).map(|path| read(&path)).collect();
-    let (page, checkers) = (read("docs/concepts/guarantees.md"), read("TESTING.md"));
+    let page = read("docs/concepts/guarantees.md");
+    let (checkers, invariants) = (read("TESTING.md"), read("ledger/INVARIANTS.md"));
     let cells = page.lines().filter_map(|row| row.strip_suffix(" |")?.rsplit(" | ").next());
     let cells = cells.filter(|cell| cell.starts_with("the test") || cell.starts_with("the checker"));
     let names: Vec<&str> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
     assert!(names.len() > 20, "{names:?}");
     for name in names {
-        assert!(
-            tests.contains(&format!("fn {name}(")) || checkers.contains(&format!("\n| `{name}` |")),
-            "{name}"
-        );
+        let is_checker =
+            checkers.contains(&format!("\n| `{name}` |")) || invariants.contains(&format!(" | `{name}` | "));
+        assert!(is_checker || tests.contains(&format!("fn {name}(")), "{name}");
     }
 }

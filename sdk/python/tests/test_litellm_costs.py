@@ -176,9 +176,7 @@ def rows(cluster: Cluster, team: str, count: int) -> list[int]:
 
 
 @pytest.mark.parametrize("team", CALLS)
-def test_litellms_cost_is_booked(
-    proxy: str, cluster: Cluster, provider: Provider, team: str
-) -> None:
+def test_litellms_cost_is_booked(proxy: str, cluster: Cluster, provider: Provider, team: str) -> None:
     path, request, micros = CALLS[team]
     answer = ask(proxy, team, path, **request)
     assert answer.is_success, answer.text
@@ -218,9 +216,7 @@ def test_litellms_cost_of_a_batch_is_booked_once(proxy: str, cluster: Cluster, s
         assert rows(cluster, "batch", 3) == [0, 75_000, micros]
 
 
-def test_litellms_cost_of_a_background_response_corrects_its_estimate(
-    proxy: str, cluster: Cluster
-) -> None:
+def test_litellms_cost_of_a_background_response_corrects_its_estimate(proxy: str, cluster: Cluster) -> None:
     made = ask(proxy, "later", "/v1/responses", json={"model": "mini", "input": "Hello", "background": True})
     assert rows(cluster, "later", 1) != [0]
     for _ in range(2):

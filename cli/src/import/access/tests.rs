@@ -246,6 +246,7 @@ router_settings: { allowed_fails: 3 }
         "general_settings.pass_through_endpoints: is not imported",
         "cost_margin_config: is not imported, so budgets last longer",
         "blocked_user_list: is not imported",
+        "router_settings.allowed_fails: is not imported",
         "default_internal_user_params.models: is not imported",
         "teams.litellm_model_table: are not imported",
         "keys.aliases: are not imported",
