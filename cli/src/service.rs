@@ -5,10 +5,11 @@ use std::io::Read;
 use std::path::Path;
 
 use holdfast_config::{ConfigProblem, Configuration, Layer, LogFormat, Source};
+use holdfast_gateway::GatewayConfig;
 use serde_json::json;
 
 use crate::failure::{Failure, Kind, Outcome};
-use crate::logs::LogLevel;
+use crate::logs::{Export, LogLevel};
 use crate::settings::Settings;
 
 /// Longest configuration file, bytes. Without a limit, a device such as `/dev/zero` would be read forever.
@@ -23,13 +24,17 @@ pub const UNOPTIMISED: Option<&str> = if cfg!(all(debug_assertions, panic = "unw
     None
 };
 
-/// Starts the log of a server.
-pub fn start_log(filter: &str, format: LogFormat) -> Outcome<LogLevel> {
-    let level = crate::logs::log_to_stderr(filter, format)?;
+/// Starts the log of a server. The export of a gateway's traces lasts until it is dropped.
+pub fn start_log(
+    filter: &str,
+    format: LogFormat,
+    gateway: Option<&GatewayConfig>,
+) -> Outcome<(LogLevel, Option<Export>)> {
+    let started = crate::logs::log_to_stderr(filter, format, gateway)?;
     if let Some(notice) = UNOPTIMISED {
         tracing::warn!("{notice}");
     }
-    Ok(level)
+    Ok(started)
 }
 
 /// Reads `--set KEY=VALUE`.

@@ -19,6 +19,7 @@
 //! | `answer`, `registry` | errors and quota headers; stored work that all gateways know |
 //! | `config`, `metrics`, `review` | what operators set, what they see, and what cannot work in their plans |
 //! | [`llm`] | the providers' APIs, without I/O |
+//! | `spans` | the stages of a request, for the access log and for traces |
 //! | `lazy_timeout`, `trace_id` | small tools |
 //! | [`limits`] | fixed maxima and timeouts |
 //!
@@ -47,6 +48,8 @@ mod registry;
 #[doc(hidden)]
 pub mod review;
 mod serve;
+#[doc(hidden)]
+pub mod spans;
 mod trace_id;
 mod upstream;
 

@@ -8,9 +8,18 @@ pub(crate) fn trace_id(headers: &HeaderMap) -> Option<&str> {
     is_trace_id(id).then_some(id)
 }
 
+/// The id of the caller's span in the same header.
+pub(crate) fn parent_id(headers: &HeaderMap) -> Option<&str> {
+    headers.get("traceparent")?.to_str().ok()?.split('-').nth(2).filter(|id| is_id(id, 16))
+}
+
 pub(crate) fn is_trace_id(id: &str) -> bool {
+    is_id(id, 32)
+}
+
+fn is_id(id: &str, digits: usize) -> bool {
     let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-    id.len() == 32 && id.bytes().all(is_digit) && id.bytes().any(|byte| byte != b'0')
+    id.len() == digits && id.bytes().all(is_digit) && id.bytes().any(|byte| byte != b'0')
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ const FLOORS: Floors = Floors {
     modules: &[
         &["limits", "unix_ms"],
         &["lazy_timeout", "trace_id"],
+        &["spans"],
         &["llm"],
         &["config", "metrics", "review"],
         &["answer", "registry"],

@@ -11,6 +11,8 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, FormattedFields};
 use tracing_subscriber::registry::LookupSpan;
 
+use super::shown::Shown;
+
 /// Formats events. The fields of their spans, such as the `trace_id` of a request, are part of them.
 pub(super) struct Lines;
 
@@ -18,14 +20,16 @@ pub(super) struct Lines;
 impl<'w> FormatFields<'w> for Lines {
     fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, recorded: R) -> fmt::Result {
         let mut fields = Fields::default();
-        recorded.record(&mut fields);
+        recorded.record(&mut Shown(&mut fields));
         write!(writer, "{}", Value::from(fields.0))
     }
 
     fn add_fields(&self, kept: &'w mut FormattedFields<Self>, more: &Record<'_>) -> fmt::Result {
-        let mut fields = Fields::of_span(kept);
-        more.record(&mut fields);
-        kept.fields = Value::from(fields.0).to_string();
+        let mut added = Fields::default();
+        more.record(&mut Shown(&mut added));
+        if !added.0.is_empty() {
+            kept.fields = Value::from_iter(Fields::of_span(kept).0.into_iter().chain(added.0)).to_string();
+        }
         Ok(())
     }
 }
@@ -60,10 +64,15 @@ pub(super) fn line(level: &str, target: &str, mut fields: Map<String, Value>) ->
     fields.into()
 }
 
+/// The fields of an event or a span.
 #[derive(Default)]
-struct Fields(Map<String, Value>);
+pub(super) struct Fields(Map<String, Value>);
 
 impl Fields {
+    pub(super) fn get(&self, name: &str) -> Option<&Value> {
+        self.0.get(name)
+    }
+
     fn of_span(kept: &FormattedFields<Lines>) -> Fields {
         Fields(serde_json::from_str(&kept.fields).unwrap_or_default())
     }

@@ -1,17 +1,23 @@
 //! The log of a node or a gateway, on standard error.
 
+mod access;
 mod json;
+mod shown;
 mod throttle;
+mod traces;
 
 use std::sync::OnceLock;
 
 use holdfast_config::{Configuration, Layer, LogFormat, Table, env_name};
+use holdfast_gateway::GatewayConfig;
 use serde_json::{Map, Value};
+use tracing::Metadata;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 
 use self::throttle::{Quiet, with_quiet_raft};
+pub use self::traces::Export;
 use crate::failure::{Failure, Outcome};
 
 /// The format of this process's log, as soon as it is known.
@@ -19,7 +25,11 @@ static FORMAT: OnceLock<LogFormat> = OnceLock::new();
 
 /// Changes what a running process logs.
 #[derive(Clone)]
-pub struct LogLevel(reload::Handle<EnvFilter, Registry>);
+pub struct LogLevel {
+    handle: reload::Handle<EnvFilter, Registry>,
+    /// Directives that do not depend on `log_level`.
+    fixed: String,
+}
 
 impl LogLevel {
     /// Activates another filter.
@@ -27,12 +37,22 @@ impl LogLevel {
     /// # Errors
     /// What is wrong with it. The old one stays.
     pub fn set(&self, filter: &str) -> Result<(), String> {
-        self.0.reload(parse(filter)?).map_err(|error| format!("cannot change the log level: {error}"))
+        self.handle
+            .reload(parse(filter, &self.fixed)?)
+            .map_err(|error| format!("cannot change the log level: {error}"))
     }
 }
 
-fn parse(filter: &str) -> Result<EnvFilter, String> {
-    EnvFilter::try_new(with_quiet_raft(&with_admission(filter)))
+/// The targets of the spans of a gateway's requests.
+const SPANS: [&str; 2] = [holdfast_gateway::spans::TARGET, holdfast_client::admission::parts::spans::TARGET];
+
+fn is_of_request(span: &Metadata<'_>) -> bool {
+    SPANS.contains(&span.target())
+}
+
+fn parse(filter: &str, fixed: &str) -> Result<EnvFilter, String> {
+    let filter = if filter.trim().is_empty() { "error" } else { filter };
+    EnvFilter::try_new(with_quiet_raft(&with_admission(filter)) + fixed)
         .map_err(|e| format!("log_level: {filter:?} is not a filter: {e}"))
 }
 
@@ -46,13 +66,27 @@ fn with_admission(filter: &str) -> String {
     moved.fold(filter.to_owned(), |all, one| all + &one)
 }
 
-/// Writes log lines that match `filter` to standard error, but not the same ones again and again.
-pub fn log_to_stderr(filter: &str, format: LogFormat) -> Outcome<LogLevel> {
-    let (level, handle) = reload::Layer::new(parse(filter).map_err(Failure::failed)?);
+/// Writes log lines that match `filter` to standard error, but not the same ones again and again. With a `gateway`, starts its
+/// access log and the export of its traces, if they are wanted. The export ends when it is dropped.
+pub fn log_to_stderr(
+    filter: &str,
+    format: LogFormat,
+    gateway: Option<&GatewayConfig>,
+) -> Outcome<(LogLevel, Option<Export>)> {
+    let access = gateway.filter(|gateway| gateway.access_log).map(|_| access::AccessLog);
+    let (export, why_not) = match gateway.map(|gateway| Export::from_environment(&gateway.name)) {
+        Some(Err(why)) => (None, Some(why)),
+        export => (export.and_then(Result::ok).flatten(), None),
+    };
+    let spans = if access.is_some() || export.is_some() { "info" } else { "off" };
+    let mut fixed: String = SPANS.map(|target| format!(",{target}={spans}")).concat();
+    fixed.extend(access.as_ref().map(|_| format!(",{}=info", access::TARGET)));
+    let (level, handle) = reload::Layer::new(parse(filter, &fixed).map_err(Failure::failed)?);
     let lines = fmt::layer().with_writer(std::io::stderr).with_ansi(false);
     let subscriber = tracing_subscriber::registry().with(level).with(Quiet::default());
+    let subscriber = subscriber.with(access).with(export.as_ref().map(Export::layer));
     let started = match format {
-        LogFormat::Text => subscriber.with(lines).try_init(),
+        LogFormat::Text => subscriber.with(lines.fmt_fields(shown::Text)).try_init(),
         LogFormat::Json => {
             subscriber.with(lines.fmt_fields(json::Lines).event_format(json::Lines)).try_init()
         }
@@ -65,7 +99,9 @@ pub fn log_to_stderr(filter: &str, format: LogFormat) -> Outcome<LogLevel> {
             std::process::abort();
         }));
     }
-    Ok(LogLevel(handle))
+    export.iter().for_each(Export::announce);
+    why_not.inspect(|why| tracing::warn!("the gateway exports no traces: {why}"));
+    Ok((LogLevel { handle, fixed }, export))
 }
 
 /// Notes the format that a configuration asks for. So its other mistakes are reported in this format too.

@@ -314,6 +314,10 @@ impl ErrorAnswer {
 
     /// The headers and the body of the answer.
     pub(crate) fn told(&self, style: Style) -> (HeaderMap, String) {
+        crate::spans::note(|span| {
+            span.record("holdfast.outcome", self.code);
+            span.record("holdfast.limit", self.refused_by().map(|no| no.limit.as_str()));
+        });
         let (body, content_type) = match style {
             Style::Api(api) => ((api.error_body)(self.object(api)), "application/json"),
             Style::Problem => (Value::Object(self.problem()), "application/problem+json"),
@@ -330,7 +334,7 @@ impl ErrorAnswer {
         }
         self.wait_headers(&mut headers);
         if let Some(id) = self.reservation.as_ref().and_then(|id| HeaderValue::from_str(id).ok()) {
-            headers.insert("x-holdfast-reservation", id);
+            headers.insert(super::RESERVATION, id);
         }
         if let Some(refusal) = &self.refusal {
             refusal.standing.write_as(style, &mut headers);

@@ -8,6 +8,8 @@ mod problem;
 mod quota;
 mod style;
 
+use axum::http::HeaderName;
+
 pub(crate) use agents::Agent;
 pub use error::ErrorAnswer;
 pub(crate) use error::FROZEN;
@@ -37,3 +39,9 @@ mod tests {
         assert_eq!(shown(&"/é".repeat(1_000)).chars().count(), SHOWN_CHARS_MAX + 1);
     }
 }
+
+/// The header with the id of a request's reservation.
+pub(crate) const RESERVATION: HeaderName = HeaderName::from_static("x-holdfast-reservation");
+
+/// The header with the id that every response has.
+pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-holdfast-request-id");

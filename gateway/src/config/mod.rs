@@ -50,6 +50,8 @@ pub struct GatewayConfig {
     pub log_level: String,
     /// The form of the log's lines.
     pub log_format: holdfast_config::LogFormat,
+    /// Whether the log has a line for each request.
+    pub access_log: bool,
     /// The longest `Retry-After` that callers are told, ms; 0: no limit.
     pub retry_after_max_ms: u64,
     /// Origins whose web pages may call the gateway, such as `https://app.my.internal`; `*`: all.
@@ -118,6 +120,7 @@ impl Default for GatewayConfig {
             data_dir: "holdfast-gateway".into(),
             log_level: "info".into(),
             log_format: holdfast_config::LogFormat::Text,
+            access_log: false,
             retry_after_max_ms: 0,
             cors_origins: Vec::new(),
             built_in_paths: true,

@@ -21,6 +21,7 @@ use holdfast_tls::Caller;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Request, Response, Status};
+use tracing::Instrument;
 
 use super::EnvoyState;
 use super::access;
@@ -411,6 +412,9 @@ fn passes(policy: &Policy, request: &command::Request) -> bool {
     is_open || policy.lane(request) == Some(Lane::Shadow)
 }
 
+/// The path of Envoy's calls.
+const PATH: &str = "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit";
+
 #[tonic::async_trait]
 impl RateLimitService for Decisions {
     async fn should_rate_limit(
@@ -424,13 +428,15 @@ impl RateLimitService for Decisions {
             return Err(refused);
         }
         let trace_id = trace_id(request.metadata().as_ref()).unwrap_or_default().to_owned();
+        let span = crate::spans::request("POST", PATH, request.metadata().as_ref());
         let request = request.get_ref();
-        let (outcome, answer) = match self.decide(request, trace_id, until).await {
+        let (outcome, answer) = match self.decide(request, trace_id, until).instrument(span.clone()).await {
             Ok(answer) if answer.overall_code() == Code::Ok => ("ok", Ok(answer)),
             Ok(answer) => ("over_limit", Ok(answer)),
             Err(Undecided::Invalid(wrong)) => ("invalid", Ok(self.answer_invalid(request, &wrong))),
             Err(Undecided::Unavailable(why)) => ("unavailable", self.answer_unavailable(request, why)),
         };
+        span.in_scope(|| crate::spans::note_outcome(outcome));
         self.state.metrics.decisions.get_or_create(&Outcome { outcome }).inc();
         answer.map(Response::new)
     }

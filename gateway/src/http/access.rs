@@ -59,6 +59,9 @@ pub(super) async fn check(State(guard): State<Guard>, request: Request, next: Ne
         Some(secret) => guard.credentials.visitor_with(&secret).await,
         None => guard.credentials.visitor(&head.headers, head.extensions.get()).await,
     };
+    if let Ok(visitor) = &visitor {
+        crate::spans::note_caller(visitor.tenant(), visitor.user());
+    }
     match visitor {
         Ok(visitor) if rule.admits(visitor.rights()) => {
             if let Err(problem) = seat(&mut head.extensions, visitor.tenant()) {

@@ -16,12 +16,14 @@ use hyper_util::server::graceful::GracefulShutdown;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+use tracing::{Instrument, Span};
 
-use super::Paths;
 use super::connection::{AnswerBody, Phases, Stream};
+use super::{Paths, request_id};
 use crate::config::Requests;
 use crate::identity::Seated;
 use crate::limits::{HANDSHAKES_MAX, SEAT_PAUSE};
+use crate::spans;
 
 /// The HTTP port.
 pub(crate) struct Listener {
@@ -81,15 +83,21 @@ impl Listener {
             }
             request.extensions_mut().insert(Arc::clone(&seated));
             let (answering, seated) = (phases.answering(), Arc::clone(&seated));
+            let span = match request.uri().path() {
+                "/livez" | "/readyz" | "/metrics" => Span::none(),
+                path => spans::request(request.method().as_str(), path, request.headers()),
+            };
             let answer = paths.answer(request.map(Body::new));
             let leaving = Arc::clone(&leaving);
             async move {
                 let mut answer = answer.await;
+                request_id::add(&mut answer);
                 if seated.is_refused() || leaving.is_cancelled() {
                     answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }
                 Ok::<_, Infallible>(answer.map(|body| AnswerBody { body, _answering: answering }))
             }
+            .instrument(span)
         });
         let most = usize::try_from(self.bounds.header_bytes_max).unwrap_or(usize::MAX);
         let connection = hyper::server::conn::http1::Builder::new()

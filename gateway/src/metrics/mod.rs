@@ -18,6 +18,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use self::gen_ai::GenAi;
 use self::unpriced::Unpriced;
+use crate::spans;
 
 /// The metrics of one gateway.
 pub(crate) struct Metrics {
@@ -160,13 +161,17 @@ impl Metrics {
         r.register("build_info", build, self.build_info.clone());
         let resident = "Bytes of the process that are in memory";
         r.register_with_unit("memory_resident", resident, Unit::Bytes, self.resident_bytes.clone());
+        let dropped =
+            "Spans that were not exported, since the queue was full or the collector has not taken them";
+        r.register("spans_dropped", dropped, spans::DROPPED.clone());
         let open_files = ConstGauge::new(i64::try_from(holdfast_open_files::limit()).unwrap_or(i64::MAX));
         r.register("open_files_max", "The limit on open files of the process", open_files);
         self.admission.register(r);
     }
 
-    /// Counts a request by its outcome.
+    /// Counts a request by its outcome, which its span gets too.
     pub(crate) fn count(&self, outcome: &'static str) {
+        spans::note_outcome(outcome);
         self.requests.get_or_create(&Outcome { outcome }).inc();
     }
 

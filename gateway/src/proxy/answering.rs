@@ -20,7 +20,7 @@ use super::prices::SET_PRICE;
 use super::replay::Replays;
 use super::request::Key;
 use super::stored::TenantIds;
-use crate::answer::{ErrorAnswer, Standing};
+use crate::answer::{ErrorAnswer, RESERVATION, Standing};
 use crate::upstream::headers::for_caller;
 
 /// A part of a body, or an error if the body ends too early.
@@ -169,8 +169,9 @@ impl Answering {
 
     fn headers(&self, upstream: &HeaderMap) -> HeaderMap {
         let mut headers = for_caller(upstream);
-        if let Some(value) = self.reservation.and_then(|id| HeaderValue::from_str(&id.to_string()).ok()) {
-            headers.insert(const { HeaderName::from_static("x-holdfast-reservation") }, value);
+        match self.reservation.and_then(|id| HeaderValue::from_str(&id.to_string()).ok()) {
+            Some(value) => drop(headers.insert(RESERVATION, value)),
+            None => drop(headers.remove(RESERVATION)),
         }
         match self.cost.as_deref().and_then(|cost| HeaderValue::from_str(cost).ok()) {
             Some(value) => drop(headers.insert(COST, value)),

@@ -4,15 +4,18 @@
 //! operation, and is charged once: for the attempt that was answered, or else for what was held, if an attempt may still run.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{Amounts, Unit};
+use tracing::Span;
 
 use super::answering::Last;
 use super::exchange::Caller;
 use super::job::Job;
 use super::outgoing::{Added, Outgoing};
+use super::tally::UsageTally;
+use crate::spans;
 use crate::upstream::{Takes, Upstream, UpstreamSlot};
 
 /// The end of an attempt at one upstream.
@@ -74,7 +77,12 @@ impl Job {
         let mut passing = None;
         loop {
             let UpstreamSlot { upstream, slot } = current;
+            let span = spans::attempt(&upstream.config.name);
+            let span = (!span.is_disabled()).then(|| (span, Instant::now()));
             let Attempt { outcome, ending, mut last, retry_after } = self.attempt(&upstream, caller).await;
+            if let Some((span, began)) = span {
+                self.describe(&span, began, outcome, &last);
+            }
             slot.finish(ending.actual.get(Unit::Tokens).unwrap_or(self.parsed.estimate.total()).max(1));
             if let Some(name) = upstream.label() {
                 self.proxy.metrics.count_attempt(name, outcome.label());
@@ -159,6 +167,31 @@ impl Job {
         }
     }
 
+    /// Fills the span of the attempt that has just ended.
+    fn describe(&self, span: &Span, began: Instant, outcome: Outcome, last: &Last) {
+        let UsageTally { form, provider, facts, used, first_token, .. } = &self.tally;
+        let said = |text| Some(text).filter(|text: &&str| !text.is_empty());
+        span.record("holdfast.outcome", outcome.label());
+        span.record("holdfast.provider_id", said(&facts.provider_id));
+        span.record("http.response.status_code", (facts.status != 0).then_some(i64::from(facts.status)));
+        if let Some(error) = last.error() {
+            span.record("error.type", &*error).record("otel.status_code", "error");
+        }
+        if let Some(operation) = form.spec().operation {
+            span.record("otel.name", format!("{operation} {}", self.model()).trim_end());
+            span.record("gen_ai.operation.name", operation);
+        }
+        span.record("gen_ai.provider.name", said(provider));
+        span.record("gen_ai.request.model", said(self.model()));
+        span.record("gen_ai.response.model", said(&facts.model));
+        let first_token = first_token.map(|at| at.saturating_duration_since(began).as_secs_f64());
+        span.record("gen_ai.response.time_to_first_chunk", first_token);
+        if let Some((tokens, _)) = used {
+            span.record("gen_ai.usage.input_tokens", i64::try_from(tokens.prompt()).ok());
+            span.record("gen_ai.usage.output_tokens", i64::try_from(tokens.completion()).ok());
+        }
+    }
+
     /// Whether the completions were clearly longer than their limit. What a stream has not reported is only an estimate.
     fn has_overrun(&self, bound: u64) -> bool {
         let most = bound.saturating_mul(self.parsed.estimate.choices);
@@ -178,7 +211,7 @@ impl Job {
         if self.candidates.is_empty() || (may_run && !self.may_run_twice) {
             return None;
         }
-        let proxy = Arc::clone(&self.proxy);
+        let (proxy, _span) = (Arc::clone(&self.proxy), spans::wait());
         let next = async {
             if let Some(wait) = wait {
                 Box::pin(tokio::time::sleep(wait)).await;

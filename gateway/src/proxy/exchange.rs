@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use futures_util::future::Either;
 use holdfast_client::admission::parts::journal::JournalError;
 use holdfast_client::admission::parts::{Execution, Grant, Names, NotRun};
-use holdfast_client::{CallError, Reservation, Turn};
+use holdfast_client::{CallError, Reservation, ReservationId, Turn};
 use holdfast_proto::ledger::plan::{OnUnavailable, Route};
 use tokio::sync::oneshot;
 use tracing::Instrument;
@@ -27,6 +27,7 @@ use super::{Proxy, failed, streaming};
 use crate::answer::{ErrorAnswer, Standing, Style};
 use crate::limits::RENEW_PAUSE_MIN;
 use crate::llm::{Api, Form, bound_completion};
+use crate::spans;
 use crate::trace_id::trace_id;
 use crate::upstream::{Candidates, FreeSlot, UpstreamSlot, busy};
 
@@ -51,6 +52,7 @@ pub(super) struct Pending {
     stream_of: Option<Form>,
     /// The fallbacks of its model.
     fallbacks: Option<Vec<String>>,
+    reservation: Option<ReservationId>,
 }
 
 impl Pending {
@@ -58,7 +60,7 @@ impl Pending {
     pub(super) fn repeated(response: Response) -> Pending {
         let (caller, answer) = oneshot::channel();
         drop(caller.send(Ok(response)));
-        Pending { answer, stream_of: None, fallbacks: None }
+        Pending { answer, stream_of: None, fallbacks: None, reservation: None }
     }
 
     pub(super) fn answer(self) -> impl Future<Output = Result<Response, ErrorAnswer>> + Unpin {
@@ -72,7 +74,7 @@ impl Pending {
         api: &'static Api,
         fallback: Option<Box<Fallback>>,
     ) -> Response {
-        let stream_of = self.stream_of;
+        let (stream_of, reservation) = (self.stream_of, self.reservation);
         let answered = match fallback.zip(self.fallbacks.take()) {
             None => Either::Left(self.answer()),
             Some((fallback, models)) => {
@@ -81,7 +83,8 @@ impl Pending {
         };
         let answer = match stream_of {
             Some(form) => {
-                Box::pin(streaming::begin_in_time(answered, &proxy.config.requests, (api, form))).await
+                Box::pin(streaming::begin_in_time(answered, &proxy.config.requests, (api, form), reservation))
+                    .await
             }
             None => answered.await,
         };
@@ -98,9 +101,11 @@ impl Exchange {
         let (slots, stream_of) =
             (proxy.shards.running(request, policy), parsed.streams.then_some(parsed.form));
         let fallbacks = proxy.config.fallbacks.get(self.read.models.said()).cloned();
+        let reservation = self.admitted.id();
+        spans::note(|span| _ = span.record("holdfast.reservation", reservation.map(tracing::field::display)));
         let (caller, answer) = oneshot::channel();
         proxy.tasks.spawn(Box::pin(self.run(caller)).map(|()| drop(slots)).in_current_span());
-        Pending { answer, stream_of, fallbacks }
+        Pending { answer, stream_of, fallbacks, reservation }
     }
 
     /// Takes the request from its admission to its end.
@@ -211,7 +216,7 @@ impl Exchange {
         route: Option<&Route>,
         caller: &mut Caller,
     ) -> Option<Result<UpstreamSlot, ErrorAnswer>> {
-        let Exchange { proxy, admitted, .. } = self;
+        let (Exchange { proxy, admitted, .. }, _span) = (self, spans::wait());
         tokio::select! {
             biased;
             slot = candidates.next() => Some(slot),

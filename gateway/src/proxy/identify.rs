@@ -30,6 +30,7 @@ pub(super) async fn identify(
         let detail = "the credential is not a tenant's; use a tenant's credential (in dev mode: X-Tenant)";
         return Err(ErrorAnswer::new(StatusCode::FORBIDDEN, "no_tenant", detail));
     };
+    crate::spans::note_caller(Some(tenant), user.as_ref());
     seat(&mut head.extensions, Some(tenant))?;
     if *is_frozen && !budget_end::is_cancel(proxy, head) {
         return Err(ErrorAnswer::new(StatusCode::FORBIDDEN, "person_frozen", PERSON_FROZEN));

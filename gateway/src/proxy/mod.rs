@@ -41,12 +41,11 @@ use identify::identify;
 use models::Fallback;
 use reading::Arrived;
 use replay::Begun;
-use tracing::{Instrument, Span};
 
 use crate::answer::{Agent, ErrorAnswer, Style};
 use crate::config::PathRule;
 use crate::llm::Api;
-use crate::trace_id::trace_id;
+use crate::spans;
 
 pub(crate) use azure::make_usual;
 pub(crate) use background::{adopt, resume};
@@ -56,12 +55,9 @@ pub(crate) use state::{CurrentProxy, Proxy};
 
 /// Answers a request to a forwarded path.
 pub(crate) async fn forward(proxy: Arc<Proxy>, rule: &PathRule, request: Request) -> Response {
-    // All log lines about the request get its trace id. The span has the error level, so it is active at every log level.
-    let span = trace_id(request.headers())
-        .map_or_else(Span::none, |trace_id| tracing::error_span!("request", %trace_id));
     let api = rule.api().unwrap_or_else(|| Api::of_headers(request.headers()));
     let agent = request.headers().get(USER_AGENT).cloned();
-    match Box::pin(handle(&proxy, rule, api, request)).instrument(span).await {
+    match Box::pin(handle(&proxy, rule, api, request)).await {
         Ok(response) => streaming::with_comments(response, &proxy.config.requests),
         Err(problem) => {
             proxy.metrics.count(problem.code());
@@ -82,9 +78,11 @@ async fn handle(
 ) -> Result<Response, ErrorAnswer> {
     let (mut head, body) = request.into_parts();
     path::check_plain(head.uri.path())?;
+    let receiving = spans::receive();
     // 1. Identify.
     let sender = identify(proxy, rule, &mut head).await?;
     let arrived = receive(proxy, rule, api, sender, (head, body)).await?;
+    drop(receiving);
     let fallback = Fallback::keep(proxy, rule, &arrived);
     Ok(begin(proxy, rule, arrived).await?.response(proxy, api, fallback).await)
 }

@@ -123,6 +123,10 @@ impl Arrived {
         let mut parsed =
             media::read(rule, &head.headers, (bytes, body, upload), proxy.config.requests.completion_tokens)?;
         parsed.owner = owner;
+        crate::spans::note(|span| {
+            span.record("holdfast.user", user.as_ref().map(UserId::as_str));
+            span.record("holdfast.model", parsed.model.as_ref().map(|model| model.as_str()));
+        });
         proxy.stored_ids.claim(
             &mut ids,
             (&tenant, api),

@@ -269,6 +269,10 @@ impl UsageTally {
             }
             None => (TokenClasses::default(), 0),
         };
+        crate::spans::note(|span| {
+            span.record("holdfast.cost", self.price.as_ref().map(|_| micros as f64 / 1e6));
+            span.record("holdfast.currency", self.price.as_ref().and(self.prices.currency()));
+        });
         let model = self.model.as_ref().map(|model| model.as_str());
         proxy.traffic.answered(&self.tenant, model, tokens, micros);
     }

@@ -4,5 +4,6 @@ mod access;
 mod callers;
 mod clocks;
 mod connections;
+mod ids;
 mod paths;
 mod tls;

@@ -10,7 +10,7 @@ use holdfast_proto::ledger::command::Request;
 use tokio::time::timeout;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::{Admission, Grant, Refusal};
+use super::{Admission, Grant, Refusal, spans};
 use crate::admission::parts::ledger_breaker::NotAsked;
 use crate::admission::parts::limits::{JOURNAL_SHARE_OF_DEADLINE, REFUSED_CALLERS, TWO_STEPS_AFTER_REFUSAL};
 use crate::admission::parts::operations::Announced;
@@ -73,11 +73,16 @@ impl Admission {
         labels: &SentLabels,
         deadline: Duration,
     ) -> Result<Grant, Refusal> {
-        let began = Instant::now();
-        if let Some(decided) = self.try_at_once(request, labels, began, deadline).await {
-            return decided;
-        }
-        Box::pin(self.ask(request, labels, None, deadline.saturating_sub(began.elapsed()))).await
+        let (began, span) = (Instant::now(), spans::reserve(request));
+        let decided = match self.try_at_once(request, labels, began, deadline).await {
+            Some(decided) => decided,
+            None => {
+                let left = deadline.saturating_sub(began.elapsed());
+                Box::pin(self.reserve_only(request, labels, None, left)).await
+            }
+        };
+        spans::decided(&span, &decided);
+        decided
     }
 
     /// `None`: nothing is held, and the request has to take the two steps.

@@ -8,7 +8,7 @@ use super::journal::JournalError;
 use super::operations::{NotBegun, Running};
 use super::runs::OpenRun;
 use super::shards::{NotStarted, ShardRun};
-use super::{Admission, Grant};
+use super::{Admission, Grant, spans};
 use crate::core::OperationEnd;
 use crate::core::wallet::NamedRun;
 use crate::usage::Details;
@@ -57,6 +57,7 @@ impl Admission {
     ) -> Result<Execution, NotRun> {
         // This gateway does not know the route yet. A minute is shorter than any sensible deadline.
         let usage_deadline_ms = route.map_or(60_000, |route| route.usage_deadline_ms);
+        let _span = grant.at_once.is_none().then(spans::start);
         let begun = if let Some(at_once) = grant.at_once.take() {
             at_once.operation.begin(at_once.answer.state, usage_deadline_ms).await
         } else if let Some(reservation) = grant.reservation.take() {
@@ -124,6 +125,7 @@ impl Execution {
         end: OperationEnd,
         details: Details,
     ) -> Option<Vec<v1::QuotaLine>> {
+        let _span = spans::settle(&end);
         match self {
             Execution::ByLedger(running) => return admission.operations.end(running, end, details).await,
             Execution::ByShard(run) => Box::pin(admission.reports.end_on_shard(*run, end, &details)).await,

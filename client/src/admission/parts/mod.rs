@@ -25,6 +25,7 @@ pub mod reports;
 pub mod runs;
 mod settings;
 pub mod shards;
+pub mod spans;
 pub mod traffic;
 
 use std::sync::{Arc, LazyLock};
@@ -46,7 +47,9 @@ use self::traffic::Traffic;
 use crate::admission::parts::log_throttle::LogThrottle;
 use crate::admission::parts::metrics::AdmissionMetrics;
 use crate::core::Asked;
-use crate::{Amounts, Client, ErrorReason, Failure, FieldError, Request, Reservation, SentLabels, Tier};
+use crate::{
+    Amounts, Client, ErrorReason, Failure, FieldError, Request, Reservation, ReservationId, SentLabels, Tier,
+};
 pub use accounting::Accounting;
 pub use at_once::AtOnce;
 use at_once::RefusedCallers;
@@ -103,6 +106,12 @@ impl Grant {
     /// A request that a report has booked already.
     pub fn booked(policy: Arc<Policy>) -> Self {
         Grant { is_booked: true, ..Grant::uncounted(policy) }
+    }
+
+    /// The id of the reservation, if the ledger has made one.
+    pub fn id(&self) -> Option<ReservationId> {
+        let at_once = || self.at_once.as_ref().map(|at_once| at_once.operation.id());
+        self.reservation.as_ref().map(Reservation::id).or_else(at_once)
     }
 
     /// The service tier of the admission.
@@ -229,6 +238,19 @@ impl Admission {
 
     /// Like [`Admission::admit`], but only the ledger decides, within `deadline`.
     pub async fn ask(
+        &self,
+        request: &command::Request,
+        labels: &SentLabels,
+        key: Option<String>,
+        deadline: Duration,
+    ) -> Result<Grant, Refusal> {
+        let span = spans::reserve(request);
+        let decided = self.reserve_only(request, labels, key, deadline).await;
+        spans::decided(&span, &decided);
+        decided
+    }
+
+    async fn reserve_only(
         &self,
         request: &command::Request,
         labels: &SentLabels,

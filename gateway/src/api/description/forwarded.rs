@@ -133,5 +133,6 @@ fn quota_headers(entry: &mut Entry<'_>) {
         .header("200", "X-Quota-Used", &number, "What the tenant has used of its total, with this request")
         .header("200", "X-Quota-Limit", &number, "The amount of that total")
         .header("200", "X-Quota-Tier", &tiers, "How far service is degraded")
-        .header("200", "X-Holdfast-Reservation", &json!({"type": "string"}), "The id of the request");
+        .header("200", "X-Holdfast-Reservation", &json!({"type": "string"}), "The id of the reservation")
+        .header("200", "X-Holdfast-Request-Id", &json!({"type": "string"}), "The id of the request");
 }

@@ -72,6 +72,8 @@ impl Following {
             downloads: background.downloads_of(&tally.tenant),
             of_batch: tally.batch.is_some().then(|| Box::new(tally.clone())),
         };
+        // The span of the request must end with the request.
+        let span = crate::spans::of_log(Some(tally.facts.trace_id.as_str()).filter(|id| !id.is_empty()));
         let task = async move {
             let (mut following, proxy, _permit) = (self, &listed.proxy, permit);
             let ended = proxy.background.stop.run_until_cancelled(following.run(proxy, &poller, &tell)).await;
@@ -80,7 +82,7 @@ impl Following {
                 running.suspend();
             }
         };
-        background.tasks.spawn(task.in_current_span());
+        background.tasks.spawn(task.instrument(span));
     }
 
     async fn run(&mut self, proxy: &Proxy, poller: &Poller, tell: &watch::Sender<bool>) {

@@ -10,10 +10,11 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
+use holdfast_client::ReservationId;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::answer::ErrorAnswer;
+use crate::answer::{ErrorAnswer, RESERVATION};
 use crate::config::Requests;
 use crate::limits::EVENT_BYTES_MAX;
 use crate::llm::{Api, Form};
@@ -29,6 +30,7 @@ pub(in crate::proxy) async fn begin_in_time(
     mut answered: impl Future<Output = Result<Response, ErrorAnswer>> + Send + Unpin + 'static,
     bounds: &Requests,
     (api, form): (&'static Api, Form),
+    reservation: Option<ReservationId>,
 ) -> Result<Response, ErrorAnswer> {
     if !bounds.stream_comments || bounds.keep_alive_ms == 0 || bounds.stream_head_ms == 0 {
         return answered.await;
@@ -46,7 +48,8 @@ pub(in crate::proxy) async fn begin_in_time(
     };
     let parts = stream::iter([Ok(Bytes::from_static(KEEP_ALIVE))]).chain(rest.flatten_stream());
     let headers = [(CONTENT_TYPE, "text/event-stream; charset=utf-8"), (CACHE_CONTROL, "no-cache")];
-    Ok((headers, [UNBUFFERED], Body::from_stream(parts)).into_response())
+    let id = reservation.map(|id| [(RESERVATION, id.to_string())]);
+    Ok((headers, [UNBUFFERED], id, Body::from_stream(parts)).into_response())
 }
 
 /// A provider's refusal as the only event of a stream.

@@ -77,7 +77,7 @@ pub fn run(settings: &Settings, args: Args) -> Outcome {
     if let Some(version) = args.rules_version {
         config.rules_version = version;
     }
-    let level = service::start_log(&config.log_level, config.log_format)?;
+    let (level, _) = service::start_log(&config.log_level, config.log_format, None)?;
     open_files::NODE.fit(&mut config.queue.connections_max)?;
     let mode = match (args.bootstrap, args.join) {
         (true, _) => StartMode::Bootstrap,

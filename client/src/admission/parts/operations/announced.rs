@@ -45,6 +45,11 @@ impl Operations {
 }
 
 impl Announced {
+    /// The id of its reservation.
+    pub fn id(&self) -> ReservationId {
+        self.kept.id
+    }
+
     /// The id of its reservation, and its own name.
     pub fn ids(&self) -> (ReservationId, OperationId) {
         (self.kept.id, self.name.clone())

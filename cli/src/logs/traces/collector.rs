@@ -1,0 +1,54 @@
+//! Sends the library's requests with our own HTTP client, which knows the environment's proxy and certificate authorities.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use holdfast_https::{Pool, SendError, Trust};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::{Request, Response, Uri};
+use opentelemetry_http::{HttpClient, HttpError};
+use tokio::runtime::Handle;
+
+use super::variables::Wanted;
+
+/// The longest answer of a collector, bytes. It has at most a count and a message.
+const ANSWER_BYTES_MAX: usize = 1 << 16;
+
+pub(super) struct Collector {
+    pool: Arc<Pool>,
+    timeout: Duration,
+    /// The library exports on a thread that has no runtime.
+    runtime: Handle,
+}
+
+impl Collector {
+    pub(super) fn new(wanted: &Wanted) -> Result<Collector, String> {
+        let trust = wanted.authorities.as_deref().map(Trust::with_file).transpose();
+        let trust = trust.map_err(|why| format!("OTEL_EXPORTER_OTLP_CERTIFICATE: {why}"))?;
+        let pool = Pool::trusting(wanted.endpoint.clone(), wanted.timeout, trust.unwrap_or_default());
+        Ok(Collector { pool: Arc::new(pool), timeout: wanted.timeout, runtime: Handle::current() })
+    }
+}
+
+impl fmt::Debug for Collector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Collector")
+    }
+}
+
+#[tonic::async_trait]
+impl HttpClient for Collector {
+    async fn send_bytes(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+        *request.uri_mut() = request.uri().path_and_query().cloned().map(Uri::from).unwrap_or_default();
+        let (pool, timeout) = (Arc::clone(&self.pool), self.timeout);
+        let exchange = async move {
+            let sent = pool.send(request.map(Full::new)).await;
+            let (head, body) =
+                sent.map_err(|(SendError::NotSent(why) | SendError::Lost(why))| why)?.into_parts();
+            Ok(Response::from_parts(head, Limited::new(body, ANSWER_BYTES_MAX).collect().await?.to_bytes()))
+        };
+        self.runtime.spawn(async move { tokio::time::timeout(timeout, exchange).await? }).await?
+    }
+}

@@ -1,0 +1,121 @@
+//! Exports the spans of a gateway's requests to an OpenTelemetry collector, as protobuf over HTTP.
+
+mod collector;
+mod queue;
+mod variables;
+
+use std::time::Duration;
+
+use opentelemetry::KeyValue;
+use opentelemetry::trace::{
+    SpanContext, SpanId, TraceContextExt, TraceFlags, TraceId, TraceState, TracerProvider,
+};
+use opentelemetry_otlp::{SpanExporter, WithExportConfig, WithHttpConfig};
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::resource::EnvResourceDetector;
+use opentelemetry_sdk::trace::{Sampler, SdkTracer, SdkTracerProvider};
+use tracing::Subscriber;
+use tracing::span::{Attributes, Id, Record};
+use tracing_opentelemetry::OpenTelemetryLayer;
+use tracing_subscriber::Layer;
+use tracing_subscriber::layer::Context;
+use tracing_subscriber::registry::LookupSpan;
+
+use self::collector::Collector;
+use self::variables::Wanted;
+use super::is_of_request;
+use super::json::Fields;
+
+/// How long a gateway that stops waits for the collector to take the last spans.
+const LAST_EXPORT_MAX: Duration = Duration::from_secs(2);
+
+/// A running export.
+pub struct Export {
+    provider: SdkTracerProvider,
+    wanted: Wanted,
+}
+
+impl Export {
+    /// `None` if the variables do not ask for an export. Needs a runtime with several threads.
+    pub(super) fn from_environment(gateway: &str) -> Result<Option<Export>, String> {
+        let Some(wanted) = Wanted::read(|name| std::env::var(name).ok())? else { return Ok(None) };
+        let exporter = SpanExporter::builder().with_http().with_endpoint(wanted.endpoint.to_string());
+        let exporter = exporter.with_http_client(Collector::new(&wanted)?).build();
+        let resource = Resource::builder_empty()
+            .with_service_name("holdfast-gateway")
+            .with_attribute(KeyValue::new("service.version", env!("CARGO_PKG_VERSION")))
+            .with_attribute(KeyValue::new("service.instance.id", gateway.to_owned()))
+            .with_detector(Box::new(EnvResourceDetector::new()))
+            .with_attributes(wanted.service.clone().map(|name| KeyValue::new("service.name", name)));
+        let provider = SdkTracerProvider::builder()
+            .with_resource(resource.build())
+            // `Sampled` has decided already.
+            .with_sampler(Sampler::AlwaysOn)
+            .with_span_processor(queue::before(
+                exporter.map_err(|error| error.to_string())?,
+                wanted.queue_max,
+            ));
+        Ok(Some(Export { provider: provider.build(), wanted }))
+    }
+
+    pub(super) fn announce(&self) {
+        let (collector, share) = (self.wanted.endpoint.host(), self.wanted.share);
+        tracing::info!(collector, share, "the gateway exports traces");
+    }
+
+    pub(super) fn layer<S: Subscriber + for<'a> LookupSpan<'a>>(&self) -> Sampled<S> {
+        let spans = tracing_opentelemetry::layer().with_tracer(self.provider.tracer("holdfast"));
+        let spans = spans.with_location(false).with_threads(false).with_target(false);
+        let spans = spans.with_tracked_inactivity(false).with_context_activation(false);
+        Sampled { spans, share: self.wanted.share }
+    }
+}
+
+impl Drop for Export {
+    fn drop(&mut self) {
+        drop(tokio::task::block_in_place(|| self.provider.shutdown_with_timeout(LAST_EXPORT_MAX)));
+    }
+}
+
+/// Gives OpenTelemetry the spans of a share of the requests, and no log lines, which may quote a provider.
+///
+/// The choice is random. A caller chooses its flag and its trace id, so neither may decide.
+pub(super) struct Sampled<S> {
+    spans: OpenTelemetryLayer<S, SdkTracer>,
+    share: f64,
+}
+
+/// Marks the span of a request that is exported.
+struct Chosen;
+
+impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Sampled<S> {
+    fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, cx: Context<'_, S>) {
+        let Some(span) = cx.span(id).filter(|span| is_of_request(span.metadata())) else { return };
+        if span.name() == "request" && rand::random_bool(self.share) {
+            span.extensions_mut().insert(Chosen);
+            // The span has no parent in this process, so OpenTelemetry takes the attached context.
+            let _attached = of_caller(attributes).map(opentelemetry::Context::attach);
+            self.spans.on_new_span(attributes, id, cx.clone());
+        } else if span.parent().is_some_and(|request| request.extensions().get::<Chosen>().is_some()) {
+            self.spans.on_new_span(attributes, id, cx.clone());
+        }
+    }
+
+    fn on_record(&self, id: &Id, values: &Record<'_>, cx: Context<'_, S>) {
+        self.spans.on_record(id, values, cx);
+    }
+
+    fn on_close(&self, id: Id, cx: Context<'_, S>) {
+        self.spans.on_close(id, cx);
+    }
+}
+
+/// The caller's span, if the request has a valid `traceparent`.
+fn of_caller(request: &Attributes<'_>) -> Option<opentelemetry::Context> {
+    let mut fields = Fields::default();
+    request.record(&mut fields);
+    let trace = TraceId::from_hex(fields.get("trace_id")?.as_str()?).ok()?;
+    let span = SpanId::from_hex(fields.get("holdfast.parent_id")?.as_str()?).ok()?;
+    let caller = SpanContext::new(trace, span, TraceFlags::SAMPLED, true, TraceState::NONE);
+    Some(opentelemetry::Context::new().with_remote_span_context(caller))
+}

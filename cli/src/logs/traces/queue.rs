@@ -1,0 +1,89 @@
+//! Counts the spans that are dropped. The library's queue is bounded, but does not say what it drops. So [`Entrance`] applies the
+//! same bound before it, and [`Exit`] sees what the collector takes.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use holdfast_gateway::spans::DROPPED;
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::error::{OTelSdkError, OTelSdkResult};
+use opentelemetry_sdk::trace::{
+    BatchConfigBuilder, BatchSpanProcessor, Span, SpanData, SpanExporter, SpanProcessor,
+};
+
+/// A queue for `most` spans.
+pub(super) fn before(exporter: opentelemetry_otlp::SpanExporter, most: usize) -> impl SpanProcessor {
+    let waiting = Arc::new(AtomicUsize::new(0));
+    let exit = Exit { exporter, waiting: Arc::clone(&waiting), is_failing: AtomicBool::new(false) };
+    let queue =
+        BatchSpanProcessor::new(exit, BatchConfigBuilder::default().with_max_queue_size(most).build());
+    Entrance { queue, waiting, most }
+}
+
+#[derive(Debug)]
+struct Entrance {
+    queue: BatchSpanProcessor,
+    waiting: Arc<AtomicUsize>,
+    most: usize,
+}
+
+impl SpanProcessor for Entrance {
+    fn on_start(&self, _: &mut Span, _: &opentelemetry::Context) {}
+
+    fn on_end(&self, mut span: SpanData) {
+        if self.waiting.fetch_update(Relaxed, Relaxed, |now| (now < self.most).then_some(now + 1)).is_err() {
+            DROPPED.inc();
+            return;
+        }
+        // A field may be recorded again, as after a fallback. The last value counts, and the sort keeps it first.
+        span.attributes.reverse();
+        span.attributes.sort_by(|one, other| one.key.cmp(&other.key));
+        span.attributes.dedup_by(|one, other| one.key == other.key);
+        // They are the ids of the span's parent.
+        span.attributes.retain(|field| !matches!(field.key.as_str(), "trace_id" | "holdfast.parent_id"));
+        self.queue.on_end(span);
+    }
+
+    fn force_flush(&self) -> OTelSdkResult {
+        self.queue.force_flush()
+    }
+
+    fn shutdown_with_timeout(&self, timeout: Duration) -> OTelSdkResult {
+        self.queue.shutdown_with_timeout(timeout)
+    }
+
+    fn set_resource(&mut self, resource: &Resource) {
+        self.queue.set_resource(resource);
+    }
+}
+
+#[derive(Debug)]
+struct Exit {
+    exporter: opentelemetry_otlp::SpanExporter,
+    waiting: Arc<AtomicUsize>,
+    is_failing: AtomicBool,
+}
+
+impl SpanExporter for Exit {
+    async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
+        let spans = batch.len();
+        self.waiting.fetch_sub(spans, Relaxed);
+        let exported = self.exporter.export(batch).await;
+        DROPPED.inc_by(if exported.is_ok() { 0 } else { spans as u64 });
+        match (&exported, self.is_failing.swap(exported.is_err(), Relaxed)) {
+            (Err(OTelSdkError::InternalFailure(why)), false) => tracing::warn!(
+                why,
+                "the collector takes no spans, so they are dropped; check OTEL_EXPORTER_OTLP_ENDPOINT (OTLP over HTTP, \
+                 usually port 4318) and OTEL_EXPORTER_OTLP_HEADERS"
+            ),
+            (Ok(()), true) => tracing::info!("the collector takes spans again"),
+            _ => {}
+        }
+        exported
+    }
+
+    fn set_resource(&mut self, resource: &Resource) {
+        self.exporter.set_resource(resource);
+    }
+}

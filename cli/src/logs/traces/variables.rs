@@ -1,0 +1,152 @@
+//! Reads the `OTEL_*` variables. The library reads those for headers, batches and the resource itself.
+//!
+//! No error shows a value, since an endpoint may have a secret.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use hyper::Uri;
+
+/// The export that the variables ask for.
+#[derive(Debug, PartialEq)]
+pub(super) struct Wanted {
+    pub(super) endpoint: Uri,
+    /// The share of the requests that is exported, from 0 to 1.
+    pub(super) share: f64,
+    pub(super) timeout: Duration,
+    /// A file with the authorities of the collector's certificate.
+    pub(super) authorities: Option<PathBuf>,
+    pub(super) queue_max: usize,
+    pub(super) service: Option<String>,
+}
+
+impl Wanted {
+    /// `None` if the variables ask for no export.
+    pub(super) fn read(variable: impl Fn(&str) -> Option<String>) -> Result<Option<Wanted>, String> {
+        let text =
+            |name: &str| variable(name).map(|text| text.trim().to_owned()).filter(|text| !text.is_empty());
+        let word = |name: &str| text(name).map(|text| text.to_lowercase());
+        // The variable for traces comes before the one for all signals.
+        let name_of = |end: &str| {
+            let own = format!("OTEL_EXPORTER_OTLP_TRACES_{end}");
+            if text(&own).is_some() { own } else { format!("OTEL_EXPORTER_OTLP_{end}") }
+        };
+        let number = |name: &str, usual: u32, most: u32| match text(name).map(|text| text.parse()) {
+            None => Ok(usual),
+            Some(Ok(number)) if (1..=most).contains(&number) => Ok(number),
+            Some(_) => Err(format!("{name} must be a whole number from 1 to {most}")),
+        };
+        let of_endpoint = name_of("ENDPOINT");
+        let is_wanted = match word("OTEL_TRACES_EXPORTER") {
+            Some(exporters) => exporters.split(',').any(|one| one.trim() == "otlp"),
+            None => text(&of_endpoint).is_some(),
+        };
+        if !is_wanted || word("OTEL_SDK_DISABLED").as_deref() == Some("true") {
+            return Ok(None);
+        }
+        for (name, only) in [(name_of("PROTOCOL"), "http/protobuf"), (name_of("COMPRESSION"), "none")] {
+            if word(&name).is_some_and(|asked| asked != only) {
+                return Err(format!("set {name} to {only}, since the gateway supports nothing else"));
+            }
+        }
+        let mut endpoint = text(&of_endpoint).unwrap_or_else(|| "http://localhost:4318".to_owned());
+        if !of_endpoint.contains("TRACES") {
+            endpoint = format!("{}/v1/traces", endpoint.trim_end_matches('/'));
+        }
+        let endpoint = endpoint.parse().ok().filter(is_plain_url).ok_or_else(|| {
+            format!("{of_endpoint} must be a URL such as http://collector:4318, without a user or a password")
+        })?;
+        let sampler = word("OTEL_TRACES_SAMPLER").unwrap_or_default();
+        let share = match sampler.trim_start_matches("parentbased_") {
+            "" | "always_on" => 1.0,
+            "always_off" => 0.0,
+            "traceidratio" => text("OTEL_TRACES_SAMPLER_ARG")
+                .map_or(Some(1.0), |share| share.parse().ok().filter(|share| (0.0..=1.0).contains(share)))
+                .ok_or("OTEL_TRACES_SAMPLER_ARG must be a number from 0 to 1, such as 0.25")?,
+            _ => return Err("OTEL_TRACES_SAMPLER must be always_on, always_off or traceidratio".to_owned()),
+        };
+        Ok(Some(Wanted {
+            endpoint,
+            share,
+            timeout: Duration::from_millis(number(&name_of("TIMEOUT"), 10_000, 600_000)?.into()),
+            authorities: text(&name_of("CERTIFICATE")).map(PathBuf::from),
+            queue_max: number("OTEL_BSP_MAX_QUEUE_SIZE", 8_192, 1_000_000)? as usize,
+            service: text("OTEL_SERVICE_NAME"),
+        }))
+    }
+}
+
+fn is_plain_url(url: &Uri) -> bool {
+    matches!(url.scheme_str(), Some("http" | "https"))
+        && url.authority().is_some_and(|server| !server.as_str().contains('@'))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn read(variables: &str) -> Result<Option<Wanted>, String> {
+        let variables = variables.replace("OTLP_", "EXPORTER_OTLP_");
+        Wanted::read(|name| {
+            let start = format!("{}=", name.strip_prefix("OTEL_")?);
+            variables.split(';').find_map(|one| one.strip_prefix(&start)).map(str::to_owned)
+        })
+    }
+
+    #[test]
+    fn the_variables_mean_what_they_mean_elsewhere() {
+        for (variables, endpoint, share) in [
+            ("OTLP_ENDPOINT=http://c:4318", "http://c:4318/v1/traces", 1.0),
+            ("OTLP_ENDPOINT= https://c/otlp/\r;OTLP_TRACES_ENDPOINT=", "https://c/otlp/v1/traces", 1.0),
+            ("OTLP_ENDPOINT=http://a;OTLP_TRACES_ENDPOINT=http://b/in", "http://b/in", 1.0),
+            (
+                "TRACES_EXPORTER=console, OTLP;TRACES_SAMPLER=always_off",
+                "http://localhost:4318/v1/traces",
+                0.0,
+            ),
+            (
+                "OTLP_ENDPOINT=http://c;TRACES_SAMPLER=parentbased_traceidratio;TRACES_SAMPLER_ARG=0.25",
+                "http://c/v1/traces",
+                0.25,
+            ),
+            (
+                "OTLP_ENDPOINT=http://c;OTLP_PROTOCOL=grpc;OTLP_TRACES_PROTOCOL=http/protobuf",
+                "http://c/v1/traces",
+                1.0,
+            ),
+        ] {
+            let wanted = read(variables).unwrap().unwrap();
+            assert_eq!(
+                (wanted.endpoint.to_string().as_str(), wanted.share),
+                (endpoint, share),
+                "{variables}"
+            );
+        }
+        for off in [
+            "",
+            "SERVICE_NAME=a",
+            "OTLP_ENDPOINT=http://c;SDK_DISABLED=True",
+            "OTLP_ENDPOINT=c;TRACES_EXPORTER=none",
+        ] {
+            assert_eq!(read(off), Ok(None), "{off}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_variable_is_named_without_its_value() {
+        for (wrong, name) in [
+            ("OTLP_TRACES_ENDPOINT=secret:4318", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"),
+            ("OTLP_TRACES_ENDPOINT=https://me:secret@c", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"),
+            ("OTLP_PROTOCOL=grpc", "OTEL_EXPORTER_OTLP_PROTOCOL"),
+            ("OTLP_COMPRESSION=gzip", "OTEL_EXPORTER_OTLP_COMPRESSION"),
+            ("OTLP_TIMEOUT=10s", "OTEL_EXPORTER_OTLP_TIMEOUT"),
+            ("TRACES_SAMPLER=xray", "OTEL_TRACES_SAMPLER"),
+            ("TRACES_SAMPLER=traceidratio;TRACES_SAMPLER_ARG=NaN", "OTEL_TRACES_SAMPLER_ARG"),
+            ("BSP_MAX_QUEUE_SIZE=0", "OTEL_BSP_MAX_QUEUE_SIZE"),
+        ] {
+            let why = read(&format!("OTLP_ENDPOINT=http://c;{wrong}")).unwrap_err();
+            assert!(why.contains(name) && !why.contains("secret"), "{why}");
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! The `tracing` spans of a request. The program makes its access log and its exported traces from them.
+//!
+//! Only the request's span is entered. A stage lasts until its span is dropped. Fields have the names of OpenTelemetry's
+//! conventions, and numbers are `i64`, since it has no other integers. No field may have a prompt, a query or a secret.
+
+use std::sync::LazyLock;
+
+use axum::http::HeaderMap;
+use holdfast_proto::ledger::ids::{TenantId, UserId};
+use prometheus_client::metrics::counter::Counter;
+use tracing::field::Empty;
+use tracing::{Span, info_span};
+
+use crate::trace_id::{parent_id, trace_id};
+
+/// The target of these spans.
+pub const TARGET: &str = "holdfast::spans";
+
+/// Spans that the export has dropped. A process has one subscriber, so all its gateways share this counter.
+pub static DROPPED: LazyLock<Counter> = LazyLock::new(Counter::default);
+
+/// The most bytes of a caller's text in a field.
+const TEXT_BYTES_MAX: usize = 256;
+
+pub(crate) fn bounded(text: &str) -> &str {
+    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
+}
+
+/// The span of a whole request.
+pub(crate) fn request(method: &str, path: &str, headers: &HeaderMap) -> Span {
+    let trace_id = trace_id(headers);
+    let span = info_span!(
+        target: TARGET,
+        "request",
+        trace_id = trace_id.map(tracing::field::display),
+        holdfast.parent_id = parent_id(headers),
+        otel.kind = "server",
+        http.request.method = bounded(method),
+        url.path = bounded(path),
+        otel.status_code = Empty,
+        http.response.status_code = Empty,
+        holdfast.request_id = Empty,
+        holdfast.tenant = Empty,
+        holdfast.user = Empty,
+        holdfast.model = Empty,
+        holdfast.reservation = Empty,
+        holdfast.outcome = Empty,
+        holdfast.limit = Empty,
+        holdfast.cost = Empty,
+        holdfast.currency = Empty,
+    );
+    if span.is_disabled() { of_log(trace_id) } else { span }
+}
+
+/// A span that only gives log lines a trace id. It has the error level, so it is active at every log level.
+pub(crate) fn of_log(trace_id: Option<&str>) -> Span {
+    trace_id.map_or_else(Span::none, |trace_id| tracing::error_span!(parent: None, "request", %trace_id))
+}
+
+/// Adds fields to the span of the request that this task serves, if anybody wants that span.
+pub(crate) fn note(record: impl FnOnce(&Span)) {
+    if tracing::span_enabled!(target: TARGET, tracing::Level::INFO) {
+        record(&Span::current());
+    }
+}
+
+pub(crate) fn note_caller(tenant: Option<&TenantId>, user: Option<&UserId>) {
+    note(|span| {
+        span.record("holdfast.tenant", tenant.map(TenantId::as_str));
+        span.record("holdfast.user", user.map(UserId::as_str));
+    });
+}
+
+pub(crate) fn note_outcome(outcome: &str) {
+    note(|span| _ = span.record("holdfast.outcome", outcome));
+}
+
+/// The check of the credential, and the arrival of the body.
+pub(crate) fn receive() -> Span {
+    info_span!(target: TARGET, "receive")
+}
+
+/// The wait for a slot at an upstream, or for a retry.
+pub(crate) fn wait() -> Span {
+    info_span!(target: TARGET, "wait")
+}
+
+/// One attempt at one upstream.
+pub(crate) fn attempt(upstream: &str) -> Span {
+    info_span!(
+        target: TARGET,
+        "attempt",
+        otel.kind = "client",
+        holdfast.upstream = upstream,
+        otel.name = Empty,
+        otel.status_code = Empty,
+        "error.type" = Empty,
+        http.response.status_code = Empty,
+        gen_ai.operation.name = Empty,
+        gen_ai.provider.name = Empty,
+        gen_ai.request.model = Empty,
+        gen_ai.response.model = Empty,
+        gen_ai.response.time_to_first_chunk = Empty,
+        gen_ai.usage.input_tokens = Empty,
+        gen_ai.usage.output_tokens = Empty,
+        holdfast.provider_id = Empty,
+        holdfast.outcome = Empty,
+    )
+}

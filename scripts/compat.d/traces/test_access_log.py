@@ -1,0 +1,88 @@
+"""The access log of a real gateway."""
+
+import json
+import socket
+from concurrent.futures import ThreadPoolExecutor
+
+import tenants
+from conftest import PROMPT
+
+AS_JSON = 'access_log = true\nlog_format = "json"\nlog_level = "error"\n'
+
+
+def lines(gateway, count):
+    def read():
+        whole = gateway.log.read_text().rpartition("\n")[0].splitlines()
+        found = [line for line in map(json.loads, whole) if line["target"] == "holdfast::access"]
+        return len(found) >= count and found
+
+    found = tenants.until(f"the log has {count} lines", read)
+    assert len(found) == count, found
+    return {line.get("id"): line for line in found}
+
+
+def has(line, **wanted):
+    assert {name: line.get(name) for name in wanted} == wanted
+
+
+def test_each_request_has_one_line(start, poor):
+    gateway, key = start(AS_JSON), tenants.Tenant("logged").key
+    served = gateway.chat({"Authorization": f"Bearer {key}"})
+    streamed = gateway.chat({"X-User": "kim"}, {"stand_in_delay_ms": 300}, stream=True)
+    refused, unknown = gateway.chat(poor), gateway.chat({"Authorization": "Bearer hf_wrong"})
+    quota, absent = gateway.ask("/api/quota/traced"), gateway.ask("/nowhere?key=hidden")
+    by_id = lines(gateway, 6)
+
+    has(by_id[served.id], status=200, outcome="done", tenant="logged", model="large", attempts=1, limit=None)
+    has(by_id[served.id], reservation=served.id, input_tokens=100, output_tokens=20, cost=0.001, currency="USD")
+    assert served.headers["X-Holdfast-Cost"] == "0.001000 USD"
+    times = by_id[streamed.id]
+    assert times["user"] == "kim"
+    assert 300 <= times["first_token_ms"] <= times["upstream_ms"]
+    assert sum(times[f"{stage}_ms"] for stage in ["receive", "reserve", "upstream", "settle"]) <= times["total_ms"] + 0.3
+    has(by_id[refused.id], status=429, outcome="insufficient_quota", tenant="poor", limit="money", cost=None, upstream=None)
+    has(by_id[unknown.id], status=401, outcome="invalid_api_key", tenant=None)
+    has(by_id[quota.id], status=200, method="GET", tenant="traced")
+    has(by_id[absent.id], status=404, path="/nowhere")
+    assert not [text for text in [PROMPT, key, "hf_wrong", "hidden"] if text in gateway.log.read_text()]
+
+
+def test_a_line_shows_the_wait_for_a_slot_and_a_caller_who_has_left(start):
+    gateway = start(f'{AS_JSON}[[upstreams]]\nname = "narrow"\nurl = "{tenants.UPSTREAM}"\nslots = 1')
+    body = json.dumps({"model": "large", "messages": [], "max_tokens": 9, "metadata": {"stand_in_delay_ms": 20_000}})
+    host, port = gateway.address.split(":")
+    with ThreadPoolExecutor() as pool:
+        with socket.create_connection((host, int(port))) as leaving:
+            head = f"POST /v1/chat/completions HTTP/1.1\r\nHost: a\r\nX-Tenant: leaving\r\nContent-Length: {len(body)}"
+            leaving.sendall(f"{head}\r\nContent-Type: application/json\r\n\r\n{body}".encode())
+            tenants.until("it runs", lambda: gateway.metric("running") == 1)
+            waiting = pool.submit(gateway.chat, {"X-Tenant": "waiting"})
+            tenants.until("the other is admitted", lambda: gateway.metric("admission_seconds_count") == 2)
+        by_id = lines(gateway, 2)
+        line = by_id.pop(waiting.result().id)
+    assert line["wait_ms"] > 0 and line["start_ms"] > 0 and line["upstream"] == "narrow"
+    ((reservation, left),) = by_id.items()
+    has(left, status=None, outcome="hung_up", tenant="leaving", reservation=reservation)
+    assert left["cost"] > 0
+
+
+def test_a_callers_text_stays_text(start):
+    gateway = start("access_log = true")
+    replies = [
+        gateway.chat(user='eve" status=500 x="\u202e'),
+        gateway.chat(model="a\n\x1b[2J"),
+        gateway.ask("/" + "a" * 5_000),
+        gateway.chat({"traceparent": f"00-{'1' * 32}-{'2' * 16}-01"}, orders={"stand_in_status": 500}),
+    ]
+    gateway.stop()
+    log = gateway.log.read_text()
+    assert [log.count(f'holdfast::access: request id="{reply.id}"') for reply in replies] == [1] * 4
+    assert "\x1b" not in log and "\u202e" not in log and 'eve" status' not in log and "a" * 300 not in log
+    assert f"WARN request{{trace_id={'1' * 32} holdfast.reservation={replies[3].id}}}: " in log
+
+
+def test_it_is_off_by_default(start):
+    gateway = start('log_level = "debug"')
+    reply = gateway.chat()
+    gateway.stop()
+    assert reply.status == 200 and "holdfast::access" not in gateway.log.read_text()

@@ -1,0 +1,105 @@
+"""Exported traces, decoded by OpenTelemetry's own package."""
+
+import socket
+
+import tenants
+from conftest import PROMPT
+from opentelemetry.proto.trace.v1.trace_pb2 import Span, Status
+
+TRACE, PARENT = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
+
+
+def to(collector, **more):
+    return {"OTEL_EXPORTER_OTLP_ENDPOINT": collector.url, "OTEL_BSP_SCHEDULE_DELAY": "20", **more}
+
+
+def traceparent(flag, trace=TRACE):
+    return {"traceparent": f"00-{trace}-{PARENT}-{flag}"}
+
+
+def has(span, wanted):
+    assert {name: span.fields.get(name) for name in wanted} == wanted
+
+
+def test_a_trace_continues_the_callers_and_has_each_stage(start, collector, poor):
+    gateway = start(**to(collector, OTEL_EXPORTER_OTLP_HEADERS="Authorization=Bearer%20hidden", OTEL_SERVICE_NAME="llm"))
+    reply = gateway.chat(traceparent("00") | {"X-User": "kim"}, {"stand_in_delay_ms": 200}, stream=True)
+    request, stages = collector.trace(reply)
+    assert [stage.name for stage in stages if stage.name != "start"] == ["receive", "reserve", "chat large", "settle"]
+    assert {span.raw.trace_id.hex() for span in [request, *stages]} == {TRACE}
+    assert (request.raw.parent_span_id.hex(), request.raw.kind) == (PARENT, Span.SPAN_KIND_SERVER)
+    has(request, {"holdfast.reservation": reply.id, "holdfast.cost": 0.001, "holdfast.currency": "USD"})
+    has(request, {"holdfast.tenant": "traced", "holdfast.user": "kim", "http.response.status_code": 200})
+    attempt, settle = stages[-2:]
+    has(attempt, {"gen_ai.operation.name": "chat", "gen_ai.provider.name": "openai", "gen_ai.request.model": "large"})
+    has(attempt, {"gen_ai.usage.input_tokens": 100, "gen_ai.usage.output_tokens": 20, "gen_ai.response.model": "large"})
+    assert 0.2 <= attempt.fields["gen_ai.response.time_to_first_chunk"] <= attempt.seconds <= request.seconds
+    has(settle, {"holdfast.tokens": 120, "holdfast.micros": 1_000, "holdfast.estimated": False})
+
+    request, stages = collector.trace(gateway.chat(poor | {"traceparent": "00-wrong"}))
+    has(request, {"holdfast.limit": "money", "http.response.status_code": 429})
+    assert (request.raw.parent_span_id, stages[-1].fields["holdfast.outcome"]) == (b"", "refused")
+    assert (collector.headers["Authorization"], collector.resource["service.name"]) == ("Bearer hidden", "llm")
+    assert PROMPT.encode() not in collector.raw and "hidden" not in gateway.log.read_text()
+
+
+def test_each_attempt_and_a_fallback_have_their_spans(start, collector):
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        away = f'[[upstreams]]\nname = "away"\nmodels = ["large"]\nurl = "http://127.0.0.1:{closed.getsockname()[1]}"'
+        there = f'[[upstreams]]\nname = "there"\nmodels = ["small"]\nurl = "{tenants.UPSTREAM}"'
+        gateway = start(f'log_level = "debug"\nfallbacks.large = ["small"]\n{away}\n{there}', **to(collector))
+        reply = gateway.chat()
+    request, stages = collector.trace(reply)
+    failed, *_, answered = (stage for stage in stages if stage.raw.kind == Span.SPAN_KIND_CLIENT)
+    has(failed, {"holdfast.upstream": "away", "holdfast.outcome": "unreachable", "gen_ai.usage.input_tokens": None})
+    assert (failed.raw.status.code, answered.raw.status.code) == (Status.STATUS_CODE_ERROR, Status.STATUS_CODE_UNSET)
+    has(request, {"holdfast.reservation": reply.id, "holdfast.model": "small", "holdfast.outcome": "done"})
+    # Neither log lines nor the spans of libraries are exported.
+    assert len(collector.spans) == len(stages) + 1 and not any(span.raw.events for span in collector.spans)
+
+
+def test_the_trace_of_a_background_response_ends_with_its_request(start, collector):
+    gateway = start(**to(collector))
+    body = {"model": "large", "input": "Hello", "background": True, "max_output_tokens": 2_000}
+    reply = gateway.ask("/v1/responses", body | {"metadata": {"stand_in_tokens": 2_000, "stand_in_tokens_per_s": 1}})
+    assert collector.trace(reply)[0].fields["holdfast.outcome"] == "done"
+    assert gateway.metric("background_responses") == 1
+
+
+def test_no_caller_decides_the_sampling(start, collector):
+    gateway = start(**to(collector, OTEL_TRACES_SAMPLER="parentbased_traceidratio", OTEL_TRACES_SAMPLER_ARG="0.5"))
+    # By their ids, a ratio would take all requests of the first trace, and none of the second.
+    callers = {"0" * 31 + "1": "01", "f" * 32: "00"}
+    for trace, flag in [*callers.items()] * 40:
+        gateway.ask("/nowhere", headers=traceparent(flag, trace))
+    gateway.stop()
+    traces = [span.raw.trace_id.hex() for span in collector.spans]
+    assert all(0 < traces.count(trace) < 40 for trace in callers), traces
+
+
+def test_a_stuck_collector_delays_no_request_and_every_lost_span_is_counted(start, collector):
+    gateway = start(**to(collector, OTEL_BSP_MAX_QUEUE_SIZE="4", OTEL_EXPORTER_OTLP_TIMEOUT="600000"))
+    collector.is_awake.clear()
+    assert {gateway.ask("/nowhere").status for _ in range(30)} == {404}
+    assert gateway.metric("spans_dropped_total") >= 30 - 4 - 4 - 1
+    collector.is_awake.set()
+    tenants.until("all are counted", lambda: len(collector.spans) + gateway.metric("spans_dropped_total") == 30)
+
+    collector.status = 401
+    for count in 31, 32:
+        gateway.ask("/nowhere")
+        tenants.until("it is counted", lambda n=count: len(collector.spans) + gateway.metric("spans_dropped_total") == n)
+    assert gateway.log.read_text().count("the collector takes no spans") == 1
+    # It stops too.
+    collector.is_awake.clear()
+    assert gateway.chat().status == 200
+
+
+def test_variables_for_another_program_do_not_stop_the_gateway(start, collector):
+    gateway = start(**to(collector, OTEL_EXPORTER_OTLP_PROTOCOL="grpc"))
+    assert gateway.chat().status == 200
+    assert "exports no traces: set OTEL_EXPORTER_OTLP_PROTOCOL to http/protobuf" in gateway.log.read_text()
+    gateway = start(**to(collector, OTEL_EXPORTER_OTLP_COMPRESSION="none", OTEL_RESOURCE_ATTRIBUTES="service.name=a,b=c"))
+    collector.trace(gateway.chat())
+    assert (collector.resource["service.name"], collector.resource["b"]) == ("a", "c")
