@@ -22,8 +22,15 @@ pub static DROPPED: LazyLock<Counter> = LazyLock::new(Counter::default);
 /// The most bytes of a caller's text in a field.
 const TEXT_BYTES_MAX: usize = 256;
 
-pub(crate) fn bounded(text: &str) -> &str {
-    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
+/// How our API keys, those of providers, and tokens begin. A caller may put one into its base URL by mistake.
+const SECRET_STARTS: [&str; 3] = ["hf_", "sk-", "eyJ"];
+
+/// The beginning of a caller's text, up to what looks like a secret.
+fn shown(text: &str) -> &str {
+    let text = &text[..text.floor_char_boundary(TEXT_BYTES_MAX)];
+    let begins_word = |at: &usize| !text[..*at].ends_with(char::is_alphanumeric);
+    let secrets = SECRET_STARTS.iter().flat_map(|start| text.match_indices(*start)).map(|(at, _)| at);
+    &text[..secrets.filter(begins_word).min().unwrap_or(text.len())]
 }
 
 /// The span of a whole request.
@@ -35,13 +42,14 @@ pub(crate) fn request(method: &str, path: &str, headers: &HeaderMap) -> Span {
         trace_id = trace_id.map(tracing::field::display),
         holdfast.parent_id = parent_id(headers),
         otel.kind = "server",
-        http.request.method = bounded(method),
-        url.path = bounded(path),
+        http.request.method = shown(method),
+        url.path = shown(path),
         otel.status_code = Empty,
         http.response.status_code = Empty,
         holdfast.request_id = Empty,
         holdfast.tenant = Empty,
         holdfast.user = Empty,
+        holdfast.key = Empty,
         holdfast.model = Empty,
         holdfast.reservation = Empty,
         holdfast.outcome = Empty,

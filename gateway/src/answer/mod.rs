@@ -18,6 +18,12 @@ pub(crate) use problem::{Facts, Problem};
 pub(crate) use quota::{Standing, wait_ms};
 pub(crate) use style::Style;
 
+/// The header with the id of a request's reservation.
+pub(crate) const RESERVATION: HeaderName = HeaderName::from_static("x-holdfast-reservation");
+
+/// The header with the id that every response has.
+pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-holdfast-request-id");
+
 /// The maximum number of characters of a caller's text that a message shows.
 const SHOWN_CHARS_MAX: usize = 200;
 
@@ -39,9 +45,3 @@ mod tests {
         assert_eq!(shown(&"/é".repeat(1_000)).chars().count(), SHOWN_CHARS_MAX + 1);
     }
 }
-
-/// The header with the id of a request's reservation.
-pub(crate) const RESERVATION: HeaderName = HeaderName::from_static("x-holdfast-reservation");
-
-/// The header with the id that every response has.
-pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-holdfast-request-id");

@@ -124,6 +124,10 @@ impl Progress {
         self.last == Some(Step::End) || self.error.is_some()
     }
 
+    pub(crate) fn has_error(&self) -> bool {
+        self.error.is_some()
+    }
+
     /// Whether the end may be in an event that the gateway could not read.
     pub(crate) fn ends_unread(&self) -> bool {
         self.last == Some(Step::Unread)

@@ -66,6 +66,11 @@ impl Last {
         match self {
             Last::Nobody => "hung_up",
             Last::Problem(_, problem) => problem.code(),
+            Last::Stream { is_whole: false, parts, .. } | Last::Cut { parts, has_content: true, .. }
+                if parts.is_closed() =>
+            {
+                "hung_up"
+            }
             Last::Stream { is_whole: false, .. } => "broken_off",
             Last::Cut { code, .. } => code,
             Last::Whole { .. } | Last::Stream { .. } => "done",

@@ -174,7 +174,7 @@ impl Job {
         span.record("holdfast.outcome", outcome.label());
         span.record("holdfast.provider_id", said(&facts.provider_id));
         span.record("http.response.status_code", (facts.status != 0).then_some(i64::from(facts.status)));
-        if let Some(error) = last.error() {
+        if let Some(error) = last.error().filter(|_| last.outcome() != "hung_up") {
             span.record("error.type", &*error).record("otel.status_code", "error");
         }
         if let Some(operation) = form.spec().operation {

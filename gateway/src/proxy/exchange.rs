@@ -58,6 +58,7 @@ pub(super) struct Pending {
 impl Pending {
     /// The answer that an earlier request with the same key has got.
     pub(super) fn repeated(response: Response) -> Pending {
+        spans::note_outcome("repeated");
         let (caller, answer) = oneshot::channel();
         drop(caller.send(Ok(response)));
         Pending { answer, stream_of: None, fallbacks: None, reservation: None }

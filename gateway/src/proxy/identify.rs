@@ -31,6 +31,7 @@ pub(super) async fn identify(
         return Err(ErrorAnswer::new(StatusCode::FORBIDDEN, "no_tenant", detail));
     };
     crate::spans::note_caller(Some(tenant), user.as_ref());
+    crate::spans::note(|span| _ = span.record("holdfast.key", labels.get(KEY)));
     seat(&mut head.extensions, Some(tenant))?;
     if *is_frozen && !budget_end::is_cancel(proxy, head) {
         return Err(ErrorAnswer::new(StatusCode::FORBIDDEN, "person_frozen", PERSON_FROZEN));

@@ -2,6 +2,7 @@
 
 import json
 import socket
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import tenants
@@ -30,10 +31,10 @@ def test_each_request_has_one_line(start, poor):
     served = gateway.chat({"Authorization": f"Bearer {key}"})
     streamed = gateway.chat({"X-User": "kim"}, {"stand_in_delay_ms": 300}, stream=True)
     refused, unknown = gateway.chat(poor), gateway.chat({"Authorization": "Bearer hf_wrong"})
-    quota, absent = gateway.ask("/api/quota/traced"), gateway.ask("/nowhere?key=hidden")
+    quota, absent = gateway.ask("/api/quota/traced"), gateway.ask(f"/risk-team/{key}?key=hidden")
     by_id = lines(gateway, 6)
 
-    has(by_id[served.id], status=200, outcome="done", tenant="logged", model="large", attempts=1, limit=None)
+    has(by_id[served.id], status=200, outcome="done", tenant="logged", key="logged", model="large", attempts=1, limit=None)
     has(by_id[served.id], reservation=served.id, input_tokens=100, output_tokens=20, cost=0.001, currency="USD")
     assert served.headers["X-Holdfast-Cost"] == "0.001000 USD"
     times = by_id[streamed.id]
@@ -43,7 +44,7 @@ def test_each_request_has_one_line(start, poor):
     has(by_id[refused.id], status=429, outcome="insufficient_quota", tenant="poor", limit="money", cost=None, upstream=None)
     has(by_id[unknown.id], status=401, outcome="invalid_api_key", tenant=None)
     has(by_id[quota.id], status=200, method="GET", tenant="traced")
-    has(by_id[absent.id], status=404, path="/nowhere")
+    has(by_id[absent.id], status=404, path="/risk-team/")
     assert not [text for text in [PROMPT, key, "hf_wrong", "hidden"] if text in gateway.log.read_text()]
 
 
@@ -62,8 +63,24 @@ def test_a_line_shows_the_wait_for_a_slot_and_a_caller_who_has_left(start):
         line = by_id.pop(waiting.result().id)
     assert line["wait_ms"] > 0 and line["start_ms"] > 0 and line["upstream"] == "narrow"
     ((reservation, left),) = by_id.items()
-    has(left, status=None, outcome="hung_up", tenant="leaving", reservation=reservation)
+    has(left, status=None, outcome="hung_up", tenant="leaving", reservation=reservation, estimated=True)
     assert left["cost"] > 0
+
+
+def test_the_outcome_says_who_has_ended_a_stream(start):
+    gateway = start(AS_JSON)
+    cut, failed = (gateway.chat(orders={f"stand_in_{order}_after": 5}, stream=True) for order in ["cut", "error"])
+    orders = {"stand_in_tokens": 500, "stand_in_tokens_per_s": 50}
+    body = json.dumps({"model": "large", "messages": [], "max_tokens": 500, "stream": True, "metadata": orders})
+    url = f"http://{gateway.address}/v1/chat/completions"
+    with urllib.request.urlopen(urllib.request.Request(url, body.encode(), {"X-Tenant": "traced"})) as left:
+        left.readline()
+    first = gateway.chat({"Idempotency-Key": "once"})
+    lines(gateway, 4)
+    assert gateway.chat({"Idempotency-Key": "once"}).id == first.id
+    outcomes = {key: line["outcome"] for key, line in lines(gateway, 5).items()}
+    left_id = left.headers["X-Holdfast-Request-Id"]
+    assert outcomes == {cut.id: "broken_off", failed.id: "broken_off", left_id: "hung_up", first.id: "repeated"}
 
 
 def test_a_callers_text_stays_text(start):

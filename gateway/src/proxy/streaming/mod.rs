@@ -246,6 +246,10 @@ impl Job {
             && (end == End::Stopping || expected != Expected::Anything);
         match has_caller && !is_whole && takes_event {
             true => self.cut(parts, &rest, &last_event),
+            // The caller has got the provider's own error event.
+            false if is_whole && seen.progress.has_error() => {
+                Last::Cut { parts, rest, code: "broken_off", has_content: true }
+            }
             false => Last::Stream { parts, rest, is_whole },
         }
     }

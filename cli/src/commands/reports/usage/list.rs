@@ -156,7 +156,10 @@ async fn show_request(
             one_line(&name(id)),
             lacks.map(|why| format!("; {why}")).unwrap_or_default()
         ))
-        .advise("A request gets its row when it ends; `holdfast get ID` shows one that is still open."));
+        .advise(
+            "A request gets its row when it ends; `holdfast get ID` shows one that is still open. \
+            A refused request is only in the gateway's access log.",
+        ));
     }
     if is_cut {
         warnings.push("more rows may have this id: raise --most, or name the --tenant".to_owned());
