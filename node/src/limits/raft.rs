@@ -66,7 +66,7 @@ pub const HEALTH_CLOCK_MS: u64 = 10_000;
 pub const HEALTH_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How long the news of a commit waits for entries to travel with. Followers apply the last entry of a burst this much later.
-pub const COMMIT_NEWS_WAIT: Duration = Duration::from_millis(1);
+pub const COMMIT_NEWS_WAIT: Duration = Duration::from_millis(50);
 
 /// How long a small entry waits for the entry before it, while more commands may arrive. Each entry costs the members as much CPU time
 /// as some dozen commands.

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use holdfast_ledger::{Answer, Command};
+use holdfast_ledger::{Answer, Book, Command};
 use openraft_rt::{AsyncRuntime, Instant};
 
 use crate::calendar::extend_before_ms;
@@ -58,7 +58,7 @@ impl<R: AsyncRuntime> Timers<R> {
             return TIMER_POLL;
         }
         let now_ms = self.leadership.now_ms();
-        match self.leadership.replica().next_timer_ms() {
+        match self.leadership.replica().read(Book::next_tick_ms) {
             Some(due_ms) => {
                 Duration::from_millis(due_ms.saturating_sub(now_ms)).clamp(TIMER_PAUSE_MIN, TIMER_POLL)
             }
@@ -68,7 +68,7 @@ impl<R: AsyncRuntime> Timers<R> {
 
     fn is_due(&mut self) -> bool {
         let now_ms = self.leadership.now_ms();
-        self.leadership.replica().next_timer_ms().is_some_and(|due_ms| due_ms <= now_ms)
+        self.leadership.replica().read(Book::next_tick_ms).is_some_and(|due_ms| due_ms <= now_ms)
             || self.bounds_are_due(now_ms)
     }
 

@@ -18,6 +18,12 @@ use crate::record::ReservationEnd;
 use crate::rules::{PACED_ENTRIES, SHORT_ENTRIES};
 use crate::unit::Amounts;
 
+/// How long the forgetting of a reservation waits for an entry that comes anyway, ms.
+const FORGETTING_WAIT_MS: u64 = 1_000;
+
+/// The most reservations that wait for this. It bounds the search for a timer that cannot wait.
+const FORGETTINGS_WAITING_MAX: usize = 256;
+
 impl Book {
     /// Serves due reservation timers in the order of (due time, reservation id), then unknown usage, shards, and lineages that are due for a
     /// touch. Then forgets tombstones, adjustments, events, statements, traffic, old generations and lineages.
@@ -238,11 +244,28 @@ impl Book {
         }
     }
 
-    /// When timer work is due next, ms. The leader then proposes a tick, unless an entry comes earlier.
+    /// When timer work is due next, ms.
     pub fn next_timer_ms(&self) -> Option<u64> {
+        self.earliest_timer_ms(self.derived.reservation_timers.next_ms())
+    }
+
+    /// When the leader has to propose a tick, unless an entry comes earlier, ms. Nobody waits for an ended reservation to be
+    /// forgotten, so that work waits a while for another entry. The result never changes what an entry does.
+    pub fn next_tick_ms(&self) -> Option<u64> {
+        let timers = &self.derived.reservation_timers;
+        self.earliest_timer_ms(timers.next_ms().map(|first_ms| {
+            let latest_ms = first_ms.saturating_add(FORGETTING_WAIT_MS);
+            let is_urgent = |(seen, (_, slot)): &(usize, (u64, u32))| {
+                *seen == FORGETTINGS_WAITING_MAX || self.reservations.get(*slot).ended.is_none()
+            };
+            timers.due_by(latest_ms).enumerate().find(is_urgent).map_or(latest_ms, |(_, (due_ms, _))| due_ms)
+        }))
+    }
+
+    fn earliest_timer_ms(&self, of_reservations: Option<u64>) -> Option<u64> {
         let derived = &self.derived;
         let next = [
-            derived.reservation_timers.next_ms(),
+            of_reservations,
             derived.tombstone_timers.next_ms(),
             derived.lineage_timers.next_ms(),
             derived.adjustments_due.first().map(|(due_ms, _)| *due_ms),

@@ -200,3 +200,21 @@ fn endings_that_are_left_out_change_only_the_effects() {
     assert_eq!(crowd.book.digest(), twin.book.digest());
     assert_eq!([crowd, twin].map(|mut member| member.book.drain_effects().len()), [0, 2]);
 }
+
+#[test]
+fn only_forgetting_waits_for_another_entry() {
+    for (users, wait_ms) in [(3, 1_000), (300, 0)] {
+        let mut crowd = Crowd::new(users);
+        let forget_ms = crowd.book.next_timer_ms().unwrap();
+        assert_eq!(crowd.book.next_tick_ms(), Some(forget_ms + wait_ms), "{users} reservations");
+
+        // A hold that ends while the forgetting waits.
+        crowd.now_ms = forget_ms - 500;
+        let (_, mut reserve) = crowd.request(1, 1);
+        if let Command::Reserve(reserve) = &mut reserve {
+            reserve.request.hold_ttl_ms = Some(1_200);
+        }
+        crowd.done(&[reserve]);
+        assert_eq!(crowd.book.next_tick_ms(), Some(forget_ms + wait_ms.min(700)));
+    }
+}
