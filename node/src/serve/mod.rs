@@ -189,8 +189,9 @@ impl Running {
             stop: stopped,
         });
         on.spawn(keep_schedule(Arc::clone(&cx), config.backup.clone()).boxed());
-        let indexing =
-            IndexThread::start(Arc::clone(node.record()), index).map_err(|error| Fatal::thread(&error));
+        let own = node.clone();
+        let indexing = IndexThread::start(Arc::clone(node.record()), index, move || own.seems_to_lead())
+            .map_err(|error| Fatal::thread(&error));
         let started = indexing.and_then(|indexing| {
             Ok((indexing, Clients::start(on, cx, stop, client, http, &config.webhooks)?))
         });

@@ -55,6 +55,7 @@ pub struct Scan {
 impl<'a> Reader<'a> {
     /// Without an index, it gives the same answers more slowly.
     pub fn new(record: &'a UsageRecord, index: Option<&'a UsageIndex>) -> Reader<'a> {
+        index.inspect(|index| index.note_asked());
         Reader { kept: record.kept(), record, index, accepted: Vec::new(), block: Block::default() }
     }
 

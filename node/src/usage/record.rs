@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
 
 use holdfast_ledger::Book;
@@ -52,7 +53,8 @@ struct Waiting {
 impl Waiting {
     /// Ends the open block. The next row has the number `next`.
     fn seal(&mut self, next: u64) {
-        let block = std::mem::replace(&mut self.open, Block::at(next));
+        let following = self.open.with_same_room(next);
+        let block = std::mem::replace(&mut self.open, following);
         if !block.numbers().is_empty() {
             self.sealed.push_back(Arc::new(block));
         }
@@ -72,6 +74,8 @@ pub struct UsageRecord {
     waiting: Mutex<Waiting>,
     appender: Mutex<Appender>,
     is_writing: AtomicBool,
+    /// Wakes the thread that writes full blocks. The thread ends with the record.
+    writer: OnceLock<Sender<Arc<UsageRecord>>>,
     /// The first error of a write. Nothing is written after it.
     failed: OnceLock<(io::ErrorKind, String)>,
     /// Rows that were copied from other members.
@@ -103,6 +107,7 @@ impl UsageRecord {
             bounds,
             waiting: Mutex::new(Waiting { missing: Some(0), ..Waiting::default() }),
             is_writing: AtomicBool::new(false),
+            writer: OnceLock::new(),
             failed: OnceLock::new(),
             copied: AtomicU64::new(0),
             span_ms: AtomicU64::new(0),
@@ -211,6 +216,22 @@ impl UsageRecord {
     /// Whether blocks wait and nobody writes them. The caller must then call [`UsageRecord::write`].
     pub(crate) fn needs_writer(&self) -> bool {
         !self.waiting.lock().sealed.is_empty() && !self.is_writing.swap(true, Ordering::AcqRel)
+    }
+
+    /// Lets the record's own thread write the blocks that are full.
+    pub(crate) fn wake_writer(self: &Arc<Self>) -> io::Result<()> {
+        if !self.needs_writer() {
+            return Ok(());
+        }
+        if self.writer.get().is_none() {
+            let (sender, woken) = channel::<Arc<UsageRecord>>();
+            // The record remembers an error, and its keeper stops the node.
+            let write = move || woken.into_iter().for_each(|record| drop(record.write()));
+            std::thread::Builder::new().name("usage-write".into()).spawn(write)?;
+            self.writer.get_or_init(|| sender);
+        }
+        drop(self.writer.get().map(|writer| writer.send(Arc::clone(self))));
+        Ok(())
     }
 
     /// Whether apply has to wait for [`UsageRecord::write`].

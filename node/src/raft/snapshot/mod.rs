@@ -46,17 +46,11 @@ impl Offload {
         }
     }
 
-    /// Begins work that nobody waits for.
-    pub(super) fn start<R: AsyncRuntime>(&self, work: impl FnOnce() + Send + 'static) {
-        match self {
-            Offload::Threads => drop(R::spawn_blocking(work)),
-            Offload::Inline => work(),
-        }
-    }
-
     /// Drops a large value. Nobody waits for that.
     pub(super) fn discard<R: AsyncRuntime>(&self, value: impl Send + 'static) {
-        self.start::<R>(move || drop(value));
+        if *self == Offload::Threads {
+            drop(R::spawn_blocking(move || drop(value)));
+        }
     }
 }
 

@@ -75,17 +75,15 @@ impl<R: AsyncRuntime> StateMachine<R> {
     /// Lets another thread write the full blocks of the usage record, and waits if too many are left.
     async fn write_rows(&self) -> io::Result<()> {
         let Some(record) = self.replica.record() else { return Ok(()) };
-        let writer = || {
-            let record = record.clone();
-            move || record.write()
-        };
         if record.is_behind() {
-            return self.offload.run::<R, _>(writer()).await;
+            let record = record.clone();
+            return self.offload.run::<R, _>(move || record.write()).await;
         }
-        if record.needs_writer() {
-            let write = writer();
+        match self.offload {
+            Offload::Threads => record.wake_writer()?,
             // The record remembers an error, and its keeper stops the node.
-            self.offload.start::<R>(move || drop(write()));
+            Offload::Inline if record.needs_writer() => drop(record.write()),
+            Offload::Inline => {}
         }
         Ok(())
     }

@@ -1,8 +1,10 @@
 //! A block: consecutive rows, which are compressed and checked together.
 
+use std::cell::Cell;
 use std::io;
 
 use bytes::Bytes;
+use zstd::bulk::Compressor;
 
 use super::Numbers;
 use crate::storage::codec::Cursor;
@@ -66,6 +68,14 @@ impl Block {
         Block { first, ..Block::default() }
     }
 
+    /// As [`Block::at`], with room for a little more than this block has.
+    pub(crate) fn with_same_room(&self, first: u64) -> Block {
+        let room = |used: usize| used + used / 16;
+        let (rows, ends) =
+            (Vec::with_capacity(room(self.rows.len())), Vec::with_capacity(room(self.ends.len())));
+        Block { rows, ends, ..Block::at(first) }
+    }
+
     /// The numbers of its rows.
     pub fn numbers(&self) -> Numbers {
         self.first..self.first + self.ends.len() as u64
@@ -116,7 +126,7 @@ impl Block {
         if let Some(stored) = &self.stored {
             return Ok(stored.clone());
         }
-        let body = zstd::bulk::compress(&self.rows, LEVEL)?;
+        let body = compress(&self.rows)?;
         let mut out = Vec::with_capacity(HEAD_BYTES + body.len());
         out.extend_from_slice(&MAGIC);
         [self.first, self.at_ms].iter().for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
@@ -151,4 +161,13 @@ impl Block {
         let block = Block { first: head.numbers.start, at_ms: head.at_ms, rows, ends, stored: Some(stored) };
         (is_whole && block.numbers() == head.numbers).then_some(block)
     }
+}
+
+/// Each thread keeps its context, since a new one takes fresh memory.
+fn compress(rows: &[u8]) -> io::Result<Vec<u8>> {
+    thread_local!(static KEPT: Cell<Option<Compressor<'static>>> = const { Cell::new(None) });
+    let mut compressor = KEPT.take().map_or_else(|| Compressor::new(LEVEL), Ok)?;
+    let body = compressor.compress(rows)?;
+    KEPT.set(Some(compressor));
+    Ok(body)
 }

@@ -29,6 +29,7 @@ pub struct UsageIndex {
     paths: Paths,
     db: RwLock<Option<sled::Db>>,
     has_failed: AtomicBool,
+    is_asked: AtomicBool,
 }
 
 fn key(tree: Tree, numbers: &Numbers) -> Vec<u8> {
@@ -51,7 +52,22 @@ fn damaged() -> HistoryError {
 impl UsageIndex {
     /// The index in `dir`. It is empty until [`UsageIndex::open`].
     pub fn new(dir: &Path) -> UsageIndex {
-        UsageIndex { paths: Paths::new(dir), db: RwLock::new(None), has_failed: AtomicBool::new(false) }
+        UsageIndex {
+            paths: Paths::new(dir),
+            db: RwLock::new(None),
+            has_failed: AtomicBool::new(false),
+            is_asked: AtomicBool::new(false),
+        }
+    }
+
+    /// Notes that somebody reads the record on this node.
+    pub(crate) fn note_asked(&self) {
+        self.is_asked.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether somebody has read the record since the last call.
+    pub(crate) fn take_asked(&self) -> bool {
+        self.is_asked.swap(false, Ordering::Relaxed)
     }
 
     /// Opens the index unless it is open, and begins a new one after a fault. Returns whether it was opened now.
