@@ -208,8 +208,8 @@ fn only_forgetting_waits_for_another_entry() {
         let forget_ms = crowd.book.next_timer_ms().unwrap();
         assert_eq!(crowd.book.next_tick_ms(), Some(forget_ms + wait_ms), "{users} reservations");
 
-        // A hold that ends while the forgetting waits.
-        crowd.now_ms = forget_ms - 500;
+        // A hold whose grace ends while the forgetting waits.
+        crowd.now_ms = forget_ms - 500 - crate::limits::EXPIRING_GRACE_MS;
         let (_, mut reserve) = crowd.request(1, 1);
         if let Command::Reserve(reserve) = &mut reserve {
             reserve.request.hold_ttl_ms = Some(1_200);
