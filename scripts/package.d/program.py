@@ -16,7 +16,7 @@ def ask(*command, **options):
     return subprocess.run(command, check=True, stdout=subprocess.PIPE, env=clean, **options).stdout.decode()
 
 
-def build(target):
+def build(target, more_flags=()):
     """Builds the program with line numbers for backtraces, in a folder of its own: other builds stay as they are."""
     target.mkdir(parents=True, exist_ok=True)
     links = []
@@ -29,7 +29,7 @@ def build(target):
         # So a backtrace can name another function with the same code.
         links.append("-Wl,--icf=all")
     home = os.environ.get("CARGO_HOME", os.path.expanduser("~/.cargo"))
-    flags = [f"--remap-path-prefix={home}=/cargo", f"--remap-path-prefix={pathlib.Path.cwd()}=/holdfast"]
+    flags = [f"--remap-path-prefix={home}=/cargo", f"--remap-path-prefix={pathlib.Path.cwd()}=/holdfast", *more_flags]
     # Cargo prefers this variable to RUSTFLAGS, and paths in it may have spaces.
     own = {"CARGO_PROFILE_DIST_DEBUG": "line-tables-only", "CARGO_ENCODED_RUSTFLAGS": "\x1f".join(flags)}
     # Cargo would hash the path of .cargo/compile into the program, which would then differ between two clones.
