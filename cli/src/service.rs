@@ -9,7 +9,7 @@ use holdfast_gateway::GatewayConfig;
 use serde_json::json;
 
 use crate::failure::{Failure, Kind, Outcome};
-use crate::logs::{Export, LogLevel};
+use crate::logs::{LogLevel, Pending};
 use crate::settings::Settings;
 
 /// Longest configuration file, bytes. Without a limit, a device such as `/dev/zero` would be read forever.
@@ -24,12 +24,12 @@ pub const UNOPTIMISED: Option<&str> = if cfg!(all(debug_assertions, panic = "unw
     None
 };
 
-/// Starts the log of a server. The export of a gateway's traces lasts until it is dropped.
+/// Starts the log of a server. The export of a gateway's traces lasts until [`Pending`] is dropped.
 pub fn start_log(
     filter: &str,
     format: LogFormat,
     gateway: Option<&GatewayConfig>,
-) -> Outcome<(LogLevel, Option<Export>)> {
+) -> Outcome<(LogLevel, Pending)> {
     let started = crate::logs::log_to_stderr(filter, format, gateway)?;
     if let Some(notice) = UNOPTIMISED {
         tracing::warn!("{notice}");

@@ -19,6 +19,9 @@ pub const TARGET: &str = "holdfast::spans";
 /// Spans that the export has dropped. A process has one subscriber, so all its gateways share this counter.
 pub static DROPPED: LazyLock<Counter> = LazyLock::new(Counter::default);
 
+/// Log lines that were dropped, counted like [`DROPPED`].
+pub static LINES_DROPPED: LazyLock<Counter> = LazyLock::new(Counter::default);
+
 /// The most bytes of a caller's text in a field.
 const TEXT_BYTES_MAX: usize = 256;
 

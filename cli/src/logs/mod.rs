@@ -1,6 +1,7 @@
 //! The log of a node or a gateway, on standard error.
 
 mod access;
+mod backlog;
 mod json;
 mod shown;
 mod throttle;
@@ -12,12 +13,14 @@ use holdfast_config::{Configuration, Layer, LogFormat, Table, env_name};
 use holdfast_gateway::GatewayConfig;
 use serde_json::{Map, Value};
 use tracing::Metadata;
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 
+use self::backlog::Backlog;
 use self::throttle::{Quiet, with_quiet_raft};
-pub use self::traces::Export;
+use self::traces::Export;
 use crate::failure::{Failure, Outcome};
 
 /// The format of this process's log, as soon as it is known.
@@ -40,6 +43,20 @@ impl LogLevel {
         self.handle
             .reload(parse(filter, &self.fixed)?)
             .map_err(|error| format!("cannot change the log level: {error}"))
+    }
+}
+
+/// Sends the spans and the log lines that still wait when it is dropped.
+pub struct Pending {
+    export: Option<Export>,
+    backlog: Option<Backlog>,
+}
+
+impl Drop for Pending {
+    fn drop(&mut self) {
+        // The end of the export may log.
+        drop(self.export.take());
+        self.backlog.iter().for_each(Backlog::finish);
     }
 }
 
@@ -67,12 +84,12 @@ fn with_admission(filter: &str) -> String {
 }
 
 /// Writes log lines that match `filter` to standard error, but not the same ones again and again. With a `gateway`, starts its
-/// access log and the export of its traces, if they are wanted. The export ends when it is dropped.
+/// access log and the export of its traces, if they are wanted.
 pub fn log_to_stderr(
     filter: &str,
     format: LogFormat,
     gateway: Option<&GatewayConfig>,
-) -> Outcome<(LogLevel, Option<Export>)> {
+) -> Outcome<(LogLevel, Pending)> {
     let access = gateway.filter(|gateway| gateway.access_log).map(|_| access::AccessLog);
     let (export, why_not) = match gateway.map(|gateway| Export::from_environment(&gateway.name)) {
         Some(Err(why)) => (None, Some(why)),
@@ -82,7 +99,10 @@ pub fn log_to_stderr(
     let mut fixed: String = SPANS.map(|target| format!(",{target}={spans}")).concat();
     fixed.extend(access.as_ref().map(|_| format!(",{}=info", access::TARGET)));
     let (level, handle) = reload::Layer::new(parse(filter, &fixed).map_err(Failure::failed)?);
-    let lines = fmt::layer().with_writer(std::io::stderr).with_ansi(false);
+    let backlog = access.as_ref().map(|_| Backlog::start()).transpose();
+    let backlog = backlog.map_err(|e| Failure::failed(format!("cannot log: {e}")))?;
+    let writer = backlog.clone().map_or_else(|| BoxMakeWriter::new(std::io::stderr), BoxMakeWriter::new);
+    let lines = fmt::layer().with_writer(writer).with_ansi(false);
     let subscriber = tracing_subscriber::registry().with(level).with(Quiet::default());
     let subscriber = subscriber.with(access).with(export.as_ref().map(Export::layer));
     let started = match format {
@@ -101,7 +121,7 @@ pub fn log_to_stderr(
     }
     export.iter().for_each(Export::announce);
     why_not.inspect(|why| tracing::warn!("the gateway exports no traces: {why}"));
-    Ok((LogLevel { handle, fixed }, export))
+    Ok((LogLevel { handle, fixed }, Pending { export, backlog }))
 }
 
 /// Notes the format that a configuration asks for. So its other mistakes are reported in this format too.

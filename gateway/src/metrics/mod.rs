@@ -164,6 +164,8 @@ impl Metrics {
         let dropped =
             "Spans that were not exported, since the queue was full or the collector has not taken them";
         r.register("spans_dropped", dropped, spans::DROPPED.clone());
+        let dropped = "Log lines that were not written, since the log is read too slowly";
+        r.register("log_lines_dropped", dropped, spans::LINES_DROPPED.clone());
         let open_files = ConstGauge::new(i64::try_from(holdfast_open_files::limit()).unwrap_or(i64::MAX));
         r.register("open_files_max", "The limit on open files of the process", open_files);
         self.admission.register(r);

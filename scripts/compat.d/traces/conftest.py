@@ -60,7 +60,7 @@ class Receiver(BaseHTTPRequestHandler):
 
 
 class Gateway:
-    def __init__(self, folder, settings, variables):
+    def __init__(self, folder, settings, stderr, variables):
         with socket.create_server(("127.0.0.1", 0)) as free:
             self.address = f"127.0.0.1:{free.getsockname()[1]}"
         if "[[upstreams]]" not in settings:
@@ -70,7 +70,7 @@ class Gateway:
         self.log = folder / "log"
         command = [tenants.HOLDFAST, "gateway", "--config", folder / "gateway.toml", "--listen", self.address]
         with self.log.open("w") as log:
-            self.process = subprocess.Popen(command, stderr=log, env=os.environ | variables)
+            self.process = subprocess.Popen(command, stderr=stderr or log, env=os.environ | variables)
         tenants.until("the gateway is ready", self.is_ready)
 
     def is_ready(self):
@@ -120,8 +120,8 @@ def collector():
 def start(tmp_path_factory):
     started = []
 
-    def start(settings="", **variables):
-        started.append(Gateway(tmp_path_factory.mktemp("traced"), settings, variables))
+    def start(settings="", stderr=None, **variables):
+        started.append(Gateway(tmp_path_factory.mktemp("traced"), settings, stderr, variables))
         return started[-1]
 
     yield start

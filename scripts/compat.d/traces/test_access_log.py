@@ -1,7 +1,9 @@
 """The access log of a real gateway."""
 
+import http.client
 import json
 import socket
+import subprocess
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
@@ -96,6 +98,28 @@ def test_a_callers_text_stays_text(start):
     assert [log.count(f'holdfast::access: request id="{reply.id}"') for reply in replies] == [1] * 4
     assert "\x1b" not in log and "\u202e" not in log and 'eve" status' not in log and "a" * 300 not in log
     assert f"WARN request{{trace_id={'1' * 32} holdfast.reservation={replies[3].id}}}: " in log
+
+
+def test_a_flood_and_a_log_that_nobody_reads_stop_no_request(start):
+    gateway, sent = start('access_log = true\nlog_format = "json"', stderr=subprocess.PIPE), 0
+    flood = http.client.HTTPConnection(gateway.address, timeout=10)
+    while not gateway.metric("log_lines_dropped_total"):
+        assert sent < 20_000
+        for _ in range(500):
+            flood.request("M" * 250, "/" + "a" * 250)
+            flood.getresponse().read()
+        sent += 500
+    assert gateway.chat().status == 200
+    assert gateway.chat(orders={"stand_in_status": 500}).status == 502
+    tenants.until("both chats have ended", lambda: gateway.metric("running") == 0)
+    dropped = gateway.metric("log_lines_dropped_total")
+
+    # The lines that wait are written before the gateway ends, and the warning is among them.
+    gateway.process.terminate()
+    logged = [json.loads(line) for line in gateway.process.communicate(timeout=tenants.PATIENCE_S)[1].splitlines()]
+    assert sent <= dropped + sum(line["target"] == "holdfast::access" for line in logged) <= sent + 2
+    last = max(at for at, line in enumerate(logged) if line.get("status", 0) >= 400 and line.get("method") == "M" * 250)
+    assert "WARN" in [line["level"] for line in logged[last:]]
 
 
 def test_it_is_off_by_default(start):

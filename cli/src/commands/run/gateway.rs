@@ -69,7 +69,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     )?;
     let Some(mut config) = config else { return Ok(()) };
     config.demo_data = args.demo_data;
-    let (level, _export) = service::start_log(&config.log_level, config.log_format, Some(&config))?;
+    let (level, _pending) = service::start_log(&config.log_level, config.log_format, Some(&config))?;
     let mut stop = GatewayStop::listen(args.stop_with_stdin)?;
     let failed = |error: ServeError| Failure::failed(format!("the gateway: {error}"));
     let manager = ServiceManager::from_environment();

@@ -57,7 +57,8 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     directory.secret(GATEWAY_KEY, setup::GATEWAY)?;
     let admin = directory.secret(ADMIN_KEY, "first-admin")?;
     let mut node_config = setup::node(&directory, &admin, &config)?;
-    let (level, _export) = service::start_log(&node_config.log_level, node_config.log_format, Some(&config))?;
+    let (level, _pending) =
+        service::start_log(&node_config.log_level, node_config.log_format, Some(&config))?;
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let chosen = config.clone();
     open_files::GATEWAY.fit(&mut config.requests.connections_max)?;
