@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use holdfast_client::admission::parts::policy::{Aliases, undated};
 use holdfast_proto::ledger::plan::{
     Bill, BillItem, Metered, Price, PriceBook, TOKENS_PER_PRICE, TokenClasses, UnknownPrice, pattern_matches,
     pattern_of,
@@ -59,23 +60,14 @@ pub fn bill_of_answer(
     answer: &[u8],
 ) -> Option<Bill> {
     let (answer, names) = read_named_answer(form, answer);
-    let priced = |model: String| book.price(&model).cloned().map(|price| (model, price));
+    let price_of = |model: &str| Aliases::default().price(book, model);
+    let priced = |model: String| price_of(&model).cloned().map(|price| (model, price));
     let others: Vec<_> = request.other_models().into_iter().filter_map(priced).collect();
     let assumed = Asked::of(request).assumed;
-    let (price, guesses) = (book.price(model)?, guesses_in(book, &[]));
+    let (price, guesses) = (price_of(model)?, guesses_in(book, &[]));
     let pricing =
         Pricing { book: Some(book), model, price, others: &others, assumed: &assumed, guesses: &guesses };
     Some(pricing.bill(answer.usage?.classes, &names, false))
-}
-
-/// A model's name without the date or the number of its version.
-fn undated(model: &str) -> &str {
-    let is_number = |part: &str| part.len() >= 2 && part.bytes().all(|byte| byte.is_ascii_digit());
-    let mut stem = model;
-    while let Some((before, _)) = stem.rsplit_once(['-', '@']).filter(|(_, last)| is_number(last)) {
-        stem = before;
-    }
-    stem
 }
 
 /// Whether a name in a request is the model of an answer, with a reseller's prefix or a variant such as `:free`.

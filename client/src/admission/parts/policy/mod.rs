@@ -20,7 +20,7 @@ use quick_cache::sync::Cache;
 use tokio::sync::watch;
 
 pub use self::follow::{CredentialCache, follow};
-pub use self::models::{Aliases, Allowed, Ambiguous};
+pub use self::models::{Aliases, Allowed, Ambiguous, undated};
 use self::records::TenantRecords;
 
 /// What the gateway needs of the plan. The ledger makes the decisions; the gateway carries them out. Copies are cheap, since they

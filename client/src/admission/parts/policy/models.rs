@@ -48,16 +48,16 @@ impl Aliases {
     }
 
     /// The price of a provider's model: its own, else the dearest of its aliases, else that of all other models.
-    pub(super) fn price<'a>(&self, book: &'a PriceBook, model: &str) -> Option<&'a Arc<Price>> {
+    pub fn price<'a>(&self, book: &'a PriceBook, model: &str) -> Option<&'a Arc<Price>> {
         let of_aliases = || {
             let priced = self.aliases_of(model).filter(|alias| has_own_price(book, alias));
             priced.filter_map(|alias| book.price(alias)).max_by_key(|price| dearness(price))
         };
         if self.of_model.contains_key(model) && !has_own_price(book, model) {
-            return of_aliases().or_else(|| book.price(model));
+            return of_aliases().or_else(|| listed_or_guessed(book, model));
         }
         let hidden = self.hides(model).then(of_aliases).flatten();
-        book.price(model).into_iter().chain(hidden).max_by_key(|price| dearness(price))
+        listed_or_guessed(book, model).into_iter().chain(hidden).max_by_key(|price| dearness(price))
     }
 }
 
@@ -76,6 +76,28 @@ impl Policy {
     pub fn served(&self) -> &BTreeSet<String> {
         &self.aliases.served
     }
+}
+
+/// A provider may accept another spelling of a model, such as `openai/O1-pro:nitro`. So the guess for an unknown name is at least the
+/// price of the plain name. A plan that makes unknown models free has not guessed.
+fn listed_or_guessed<'a>(book: &'a PriceBook, model: &str) -> Option<&'a Arc<Price>> {
+    let price = book.price(model)?;
+    if dearness(price) == 0 || has_own_price(book, model) {
+        return Some(price);
+    }
+    let plain = model.rsplit('/').next()?.split(':').next()?.to_ascii_lowercase();
+    let names = [plain.as_str(), undated(plain.trim_end_matches("-latest"))];
+    names.into_iter().filter_map(|name| book.price(name)).chain([price]).max_by_key(|price| dearness(price))
+}
+
+/// A model's name without the date or the number of its version.
+pub fn undated(model: &str) -> &str {
+    let is_number = |part: &str| part.len() >= 2 && part.bytes().all(|byte| byte.is_ascii_digit());
+    let mut stem = model;
+    while let Some((before, _)) = stem.rsplit_once(['-', '@']).filter(|(_, last)| is_number(last)) {
+        stem = before;
+    }
+    stem
 }
 
 fn has_own_price(book: &PriceBook, name: &str) -> bool {
