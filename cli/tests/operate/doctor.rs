@@ -333,4 +333,7 @@ fn doctor_lists_what_names_with_capitals_have_from_before_the_setting() {
         node.ask(&line.split(' ').collect::<Vec<_>>()).document();
     }
     until(|| node.ask(&["doctor"]), &[], |report| !report.to_string().contains("with capitals have"));
+    let silent = HeldPort::refusing().unwrap();
+    let url = format!("http://{}", silent.address());
+    until(|| node.ask(&["doctor", "--gateway", &url]), &[("names unchecked gateway at", "")], |_| true);
 }

@@ -176,7 +176,7 @@ async fn get(settings: &Settings, client: &Client, tenant: &TenantId) -> Outcome
 }
 
 async fn list(settings: &Settings, client: &Client) -> Outcome {
-    let titles = ["tenant", "url", "delivered", "waiting", "since", "failures", "problem"];
+    let titles = ["tenant", "url", "delivered up to", "waiting", "since", "failures", "problem"];
     let mut list = Listing::new(settings.output, "webhooks", titles);
     let mut after = String::new();
     loop {

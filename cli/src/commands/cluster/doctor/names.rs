@@ -105,6 +105,8 @@ async fn read(client: &Client) -> Result<Capitals, CallError> {
 pub fn check(seen: &Seen, found: &mut Findings) {
     let all = seen.nodes.iter().chain(&seen.gateways);
     if all.clone().any(|source| is_on(source) == Some(true)) {
+        // A gateway that cannot be read may lack the setting.
+        found.pages(&seen.gateways);
         for source in all.filter(|source| is_on(source) == Some(false)) {
             found.add_of(
                 &source.who,

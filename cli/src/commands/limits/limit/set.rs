@@ -29,7 +29,9 @@ pub async fn set(settings: &Settings, subject: LineageId, typed: &str, burst: Op
     let plan = if_allowed(&client).await?;
     if plan.is_none() && typed.iter().chain(&burst).any(Amount::is_money) {
         let failure = Failure::usage("your credential may not read the plan, which has the currency");
-        return Err(failure.advise("Write the amount in millionths of the currency, or use the console."));
+        return Err(failure.advise(
+            "Use an operator's key. A lead can use the console, or write the amount in millionths.",
+        ));
     }
     let number = |typed: &Option<Amount>| {
         typed.as_ref().map(|typed| money::of_limit(typed, &subject.limit, plan.as_ref())).transpose()
