@@ -38,6 +38,8 @@ def build(target, more_flags=()):
     environment = {name: value for name, value in os.environ.items() if name != "CARGO_BUILD_TARGET"} | own
     command = ["cargo", "rustc", "--locked", "--profile", "dist", "--package", "holdfast-cli", "--bin", "holdfast"]
     arguments = [word for link in links for word in ("-C", f"link-arg={link}")]
+    # Link-time optimisation copies only short functions into other crates. LLVM's limit of 100 instructions makes the program too large.
+    arguments += ["-C", "llvm-args=-import-instr-limit=20"]
     subprocess.run([*command, "--target-dir", target, "--", *arguments], check=True, env=environment)
     return target / "dist/holdfast"
 
