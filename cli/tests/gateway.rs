@@ -68,6 +68,12 @@ fn dev_has_a_gateway_that_degrades_before_it_refuses() {
     assert!(measured["ops_per_s"].as_f64().unwrap() > 0.0, "{measured}");
     assert_eq!((&measured["mix"], &measured["gateways"]), (&"http-stream".into(), &1.into()));
 
+    let messages = measure(&["bench", "--http", gateway, "--messages", "--clients", "2"]);
+    assert!(
+        messages["mix"] == "http-messages" && messages["ops_per_s"].as_f64().unwrap() > 0.0,
+        "{messages}"
+    );
+
     let bench_api = ["bench", "--json-api", gateway, "--route", "chat.generate", "--clients", "2"];
     let measured_api = measure(&bench_api);
     assert!(measured_api["pairs_per_s"].as_f64().unwrap() > 0.0, "{measured_api}");

@@ -43,6 +43,8 @@ pub enum Asks {
     Chats,
     /// Chat completions as server-sent events.
     Streams,
+    /// Messages of Anthropic's API.
+    Messages,
     /// Reservations over the JSON API.
     Reservations,
 }
@@ -53,6 +55,7 @@ impl Target {
         match self.asks {
             Asks::Chats => "http",
             Asks::Streams => "http-stream",
+            Asks::Messages => "http-messages",
             Asks::Reservations => "json-api",
         }
     }
@@ -115,7 +118,11 @@ async fn drive(load: Load, target: Target, mut gateway: Connection, tally: Arc<M
 /// Asks for one completion. Returns the size of the answer.
 async fn ask(load: &Load, target: &Target, gateway: &mut Connection) -> Result<u64, &'static str> {
     let (name, value) = target.caller(load)?;
-    let request = Request::post("/v1/chat/completions").header(CONTENT_TYPE, "application/json");
+    let request = match target.asks {
+        Asks::Messages => Request::post("/v1/messages").header("anthropic-version", "2023-06-01"),
+        _ => Request::post("/v1/chat/completions"),
+    };
+    let request = request.header(CONTENT_TYPE, "application/json");
     let request =
         request.header(name, value).body(Full::new(target.chat.clone())).map_err(|_| "malformed")?;
     send(gateway, request).await

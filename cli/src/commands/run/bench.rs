@@ -58,6 +58,9 @@ pub struct Args {
     /// With --http: ask for streamed answers
     #[arg(long, requires = "http")]
     stream: bool,
+    /// With --http: send the short question to Anthropic's /v1/messages
+    #[arg(long, requires = "http", conflicts_with_all = ["stream", "prompt_bytes"])]
+    messages: bool,
     /// With --http: bytes of each request, which then looks like a coding agent's, with tools and their results [default: one
     /// short question]
     #[arg(long, value_name = "N", requires = "http", value_parser = clap::value_parser!(u32).range(200..=64 << 20))]
@@ -119,6 +122,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let asks = match (&args.json_api, args.stream) {
         (Some(_), _) => Asks::Reservations,
         (None, true) => Asks::Streams,
+        (None, false) if args.messages => Asks::Messages,
         (None, false) => Asks::Chats,
     };
     let chat =
