@@ -49,6 +49,8 @@ async fn all_descriptors_are_one_reservation() {
     for left in (0..5).rev() {
         assert_eq!(told(&ask("ada").await)[1], (Code::Ok, "user", left));
     }
+    // The gateway settles after it has answered. While a request is still held, a refusal advises only a short wait.
+    assert_eq!(world.used("acme", "tenant").await, 5);
     let refused = ask("ada").await;
     assert_eq!(refused.overall_code(), Code::OverLimit);
     assert_eq!(told(&refused), [(Code::Ok, "tenant", 95), (Code::OverLimit, "user", 0)]);
