@@ -33,7 +33,8 @@ fn dev_has_a_gateway_that_degrades_before_it_refuses() {
     assert_eq!(set.status, 200, "{}", set.body);
     let cheaper = chat(&dev, "acme");
     assert_eq!((cheaper.status, cheaper.header("x-quota-tier")), (200, "DEGRADED_HEAVY"), "{}", cheaper.body);
-    let seen = send(upstream["addr"].as_str().unwrap(), "GET", "/stand-in/requests", &[], "").document();
+    let at_upstream = || send(upstream["addr"].as_str().unwrap(), "GET", "/stand-in/requests", &[], "");
+    let seen = at_upstream().document();
     let models: Vec<&Value> =
         seen["requests"].as_array().unwrap().iter().map(|seen| &seen["model"]).collect();
     assert_eq!(models, ["large", "small"]);
@@ -73,6 +74,7 @@ fn dev_has_a_gateway_that_degrades_before_it_refuses() {
         messages["mix"] == "http-messages" && messages["ops_per_s"].as_f64().unwrap() > 0.0,
         "{messages}"
     );
+    assert!(at_upstream().document()["by_path"]["/v1/messages"].as_u64() > Some(0));
 
     let bench_api = ["bench", "--json-api", gateway, "--route", "chat.generate", "--clients", "2"];
     let measured_api = measure(&bench_api);
