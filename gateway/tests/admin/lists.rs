@@ -167,7 +167,7 @@ async fn exports_that_nobody_reads_block_no_tenant_and_are_cut_off() {
     for _ in 0..32 {
         unread.push(export(company.gateway.address).await);
     }
-    assert!(unread[0].1 && !unread[31].1);
+    assert_eq!((unread[0].1, unread[31].1), (true, false));
     let member = company.member("acme", "7");
     for (secret, route) in
         [(&*member, "GET /usage/report"), (&*member, "GET /usage/export"), (OPERATOR, "GET /usage/rows")]

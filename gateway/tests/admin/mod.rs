@@ -75,6 +75,8 @@ impl Company {
             .gateway("a", |config| {
                 (config.dev_identity, config.oidc) = (false, provider.settings());
                 config.ledger.token_env = "PATH".into();
+                // An export that nobody reads must outlast its test, also on a busy machine.
+                config.requests.unread_ms = 600_000;
             })
             .await;
         Company { world, gateway, provider, ledger }

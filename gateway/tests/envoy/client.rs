@@ -11,6 +11,9 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::health_client::HealthClient;
 
 use crate::client::read;
 use crate::cluster::eventually;
@@ -52,6 +55,15 @@ impl EnvoyClient {
         })
         .await;
         asked
+    }
+
+    /// Waits until the gateway is healthy. This needs no answer of the ledger within Envoy's deadline.
+    pub async fn until_healthy(&self) {
+        eventually("the gateway is healthy", async || {
+            let health = HealthClient::new(self.channel.clone()).check(HealthCheckRequest::default()).await;
+            (health.ok()?.into_inner().status() == ServingStatus::Serving).then_some(())
+        })
+        .await;
     }
 
     /// Starts a gateway with a long deadline for a loaded machine, unless `adjust` changes it.

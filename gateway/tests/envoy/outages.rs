@@ -74,10 +74,8 @@ async fn a_closed_route_refuses_without_the_ledger() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_admission_that_comes_too_late_is_given_back() {
     let world = World::new(&plan(LONG_HOLD, LIMITS)).await;
-    let hurried = EnvoyClient::new(&world, |config| {
-        config.envoy.deadline_ms = 5;
-    })
-    .await;
+    let hurried = EnvoyClient::start(&world, |config| config.envoy.deadline_ms = 5).await;
+    hurried.until_healthy().await;
     let mut admitted = 0;
     // A few concurrent requests are usually answered in time, many are not.
     for at_once in 1..=20 {

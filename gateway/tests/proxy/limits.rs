@@ -145,6 +145,8 @@ async fn one_alert_however_many_cross() {
         answers.iter().filter(|answer| answer.status == 200).count()
     };
     assert_eq!(fill().await, 1000);
+    // A gateway waits only briefly for a settlement before it answers.
+    assert_eq!(world.used("acme", "total").await, 1000);
     let set = json!({"tenantId": "acme", "limitId": "total", "used": 790});
     assert_eq!(gateways[0].post("/admin/quota/set", &[], &set).await.status, 200);
     assert_eq!(fill().await, 210);
