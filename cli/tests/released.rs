@@ -10,6 +10,8 @@ mod paths_of_0_3_0;
 mod paths_of_0_4_0;
 #[path = "released/0.5.0/paths.rs"]
 mod paths_of_0_5_0;
+#[path = "released/0.6.0/paths.rs"]
+mod paths_of_0_6_0;
 mod surface;
 
 use std::path::{Path, PathBuf};

@@ -11,7 +11,7 @@ use crate::common::node::eventually;
 use crate::common::{Answer, Dev};
 
 /// The releases that have such data, each with its rules version.
-pub const RELEASES: [(&str, u32); 3] = [("0.3.0", 10), ("0.4.0", 11), ("0.5.0", 12)];
+pub const RELEASES: [(&str, u32); 4] = [("0.3.0", 10), ("0.4.0", 11), ("0.5.0", 12), ("0.6.0", 13)];
 
 /// Where the recorded webhook sends its events.
 const WEBHOOK: &str = "127.0.0.1:24599";

@@ -42,6 +42,14 @@ impl Home {
         self.folder.path().join(".local/share/holdfast").join(name)
     }
 
+    /// Puts the directory that a release has made in place. Returns what that release has said about it.
+    fn unpack(&self, release: &str) -> Value {
+        let recorded = crate::released::unpacked(release, "company.tar.gz");
+        std::fs::create_dir_all(self.folder.path().join(".local/share")).unwrap();
+        std::fs::rename(recorded.path().join("up"), self.path("")).unwrap();
+        crate::released::expected(recorded.path(), "up")
+    }
+
     /// The program without any variable of the tests' environment, which may name real providers.
     fn command(&self, words: &[&str]) -> Command {
         let mut command = program();
@@ -525,11 +533,14 @@ fn a_lost_ledger_is_not_founded_again_but_restored_with_its_rows() {
 
 #[test]
 fn the_directory_of_a_release_keeps_its_keys_rows_and_budgets() {
-    use crate::released::{expected, still_says, unpacked};
-    let (home, recorded) = (Home::new(), unpacked("0.5.0", "company.tar.gz"));
-    std::fs::create_dir_all(home.folder.path().join(".local/share")).unwrap();
-    std::fs::rename(recorded.path().join("up"), home.path("")).unwrap();
-    let (_up, said) = (home.start(home.up("sk")), expected(recorded.path(), "up"));
+    ["0.5.0", "0.6.0"].into_iter().for_each(keeps_keys_rows_and_budgets);
+}
+
+fn keeps_keys_rows_and_budgets(release: &str) {
+    use crate::released::still_says;
+    let home = Home::new();
+    let said = home.unpack(release);
+    let _up = home.start(home.up("sk"));
     let reply = home.post(CHAT, said["secret"].as_str().unwrap(), &chat("gpt-5.4-mini", false, json!({})));
     assert_eq!(reply.status, 200, "{}", reply.body);
     let (rows, earlier) = (home.rows(), said["rows"].as_array().unwrap());

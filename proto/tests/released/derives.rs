@@ -1,4 +1,4 @@
-//! The messages that releases 0.2.0 to 0.5.0 had with `Eq` and `Hash`, or with `Copy`. If one loses a trait, this does not build.
+//! The messages that releases 0.2.0 to 0.6.0 had with `Eq` and `Hash`, or with `Copy`. If one loses a trait, this does not build.
 //!
 //! Never remove a name. A message with `Copy` can gain only numbers and flags; no message can gain a map.
 
@@ -109,4 +109,14 @@ each! { is_hashable:
 // Since 0.5.0.
 each! { is_copy:
     SignOutResponse,
+}
+
+// Since 0.6.0.
+each! { is_hashable:
+    TestWebhookRequest, TestWebhookResponse,
+}
+
+// Since 0.6.0.
+each! { is_copy:
+    TestWebhookRequest, TestWebhookResponse,
 }

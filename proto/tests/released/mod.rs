@@ -1,4 +1,4 @@
-//! What programs that were written for releases 0.2.0 to 0.5.0 need of the generated code.
+//! What programs that were written for releases 0.2.0 to 0.6.0 need of the generated code.
 
 mod derives;
 
