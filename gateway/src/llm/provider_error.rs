@@ -55,6 +55,9 @@ const TOO_LARGE: [&str; 4] = [
     "request too large for",
 ];
 
+/// LiteLLM says this with status 408 when it stops waiting for a provider, which works on. Other proxies answer 504.
+const LITELLM_TIMEOUT: &str = "litellm.timeout";
+
 /// The words before a wait in a message.
 const BEFORE_WAIT: [&str; 3] = ["try again in ", "retry in ", "retry after "];
 
@@ -146,6 +149,9 @@ impl ProviderError {
     pub(crate) fn fault(&self, status: Option<StatusCode>) -> Fault {
         match status.map_or(Fault::Unknown, Fault::of_status) {
             Fault::Forbidden if self.is_block() => Fault::Request,
+            _ if status == Some(StatusCode::REQUEST_TIMEOUT) && self.message.contains(LITELLM_TIMEOUT) => {
+                Fault::Lost
+            }
             Fault::RateLimit | Fault::Server
                 if TOO_LARGE.iter().any(|words| self.message.contains(words)) =>
             {

@@ -60,6 +60,18 @@ async fn the_caller_learns_whether_and_when_to_try_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_timeout_of_litellm_costs_what_a_timeout_of_another_proxy_costs() {
+    let world = world().await;
+    let mut results = Vec::new();
+    for reply in [whole(504, ""), error(408, "408", "litellm.Timeout: APITimeoutError - Request timed out.")]
+    {
+        let trial = Trial::alone(&world, &[reply], |_| {}).await;
+        results.push((told(&trial.ask(RESPONSES).await), trial.used().await));
+    }
+    assert!(results[0].1 > 0 && results[1] == results[0], "{results:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rate_limit_is_no_overload_for_clients_of_anthropic() {
     let world = world().await;
     let trial = Trial::alone(&world, &[whole(429, "{}")], |_| {}).await;

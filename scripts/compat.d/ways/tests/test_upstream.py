@@ -6,6 +6,7 @@ import pytest
 from conftest import Tenant, http
 from processes import file, start_gateway
 from provider import TOKENS
+from tenants import until
 from ways import Gateway, recipe, replaced, start_litellm
 
 pytestmark = pytest.mark.slow
@@ -52,3 +53,11 @@ def test_a_caller_gets_only_the_model_that_it_pays_for(tenant):
     ]:
         assert tenant.send(model="small", max_tokens=999, **orders).result().status_code == 400
     assert tenant.models == ["llama-8b"] * 4
+
+
+def test_a_caller_cannot_set_a_timeout(tenant, behind):
+    with behind.provider.busy():
+        orders = [{"timeout": 0.001}, {"request_timeout": 0.001}, {"headers": {"x-litellm-timeout": "0.001"}}]
+        answers = [tenant.send(**order) for order in orders]
+        until("the provider works on a request", lambda: tenant.models)
+    assert [answer.result().status_code for answer in answers] == [200] * 3
