@@ -177,6 +177,7 @@ impl Configuration for GatewayConfig {
             tenant_keys: BTreeMap::from([("*".into(), "ACME_OPENAI_KEY".into())]),
             tenant_key_files: BTreeMap::from([("*".into(), "acme.key".into())]),
             failover_errors: vec!["context_length_exceeded".into()],
+            other_models: Some(true),
             stream_options: Some(true),
             completion_bound: Some(CompletionBound::MaxTokens),
             url_of_sdk: Some(Sdk::OpenAi),
@@ -219,6 +220,7 @@ impl Configuration for GatewayConfig {
             .chain(self.notes_on_network())
             .chain(self.note_on_missing_api())
             .chain(self.notes_on_charges())
+            .chain(self.list_hidden_upstreams().iter().map(ToString::to_string))
             .collect()
     }
 }

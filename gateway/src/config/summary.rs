@@ -23,6 +23,9 @@ impl GatewayConfig {
             if models.is_empty() {
                 models.push_str("all models");
             }
+            if upstream.other_models == Some(true) {
+                models.push_str(" except those that other upstreams name");
+            }
             models.extend(upstream.aliases.iter().map(|(alias, model)| format!(", {alias} as {model}")));
             format!("{} ({models}) at {address}", upstream.name)
         };

@@ -25,6 +25,9 @@ pub struct Upstream {
     pub dialect: Dialect,
     /// Patterns of the models that this upstream serves, written as in a plan; empty: all.
     pub models: Vec<String>,
+    /// Whether it leaves the models that other upstreams name to them, also if they fail. `None` is `false`, with a warning if this
+    /// upstream hides another one.
+    pub other_models: Option<bool>,
     /// Names of one's own, each with the model that this upstream gets instead. It serves them whatever `models` says.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub aliases: BTreeMap<String, String>,
@@ -110,6 +113,7 @@ impl Default for Upstream {
             url: "http://127.0.0.1:9000".into(),
             dialect: Dialect::default(),
             models: Vec::new(),
+            other_models: None,
             aliases: BTreeMap::new(),
             weight: 0,
             api_key_env: String::new(),
@@ -175,6 +179,28 @@ impl Upstream {
         self.aliases.contains_key(name) || self.models.iter().any(|pattern| pattern_matches(pattern, name))
     }
 
+    /// Whether it leaves a model to another upstream. Of two that both have `other_models`, the longer pattern gets the model.
+    pub(crate) fn yields_to(&self, other: &Upstream, model: &str) -> bool {
+        let longest_pattern = |upstream: &Upstream| {
+            upstream.named_patterns().filter(|pattern| pattern_matches(pattern, model)).map(str::len).max()
+        };
+        match (self.other_models, other.other_models) {
+            (None | Some(false), _) => false,
+            _ if other.aliases.contains_key(model) => true,
+            (_, Some(true)) => longest_pattern(other) > longest_pattern(self),
+            _ => longest_pattern(other).is_some(),
+        }
+    }
+
+    /// Its patterns, except the one for all models.
+    fn named_patterns(&self) -> impl Iterator<Item = &str> {
+        self.models.iter().map(String::as_str).filter(|pattern| *pattern != "*")
+    }
+
+    fn takes_all_models(&self) -> bool {
+        self.models.is_empty() || self.models.iter().any(|pattern| pattern == "*")
+    }
+
     /// The model that it gets for a name.
     pub(crate) fn model_for<'a>(&'a self, name: &'a str) -> &'a str {
         self.aliases.get(name).map_or(name, String::as_str)
@@ -227,7 +253,42 @@ impl Upstream {
     }
 }
 
+/// An upstream that names models, behind one that takes all models and so gets its requests.
+pub(crate) struct HiddenUpstream<'a> {
+    pub(crate) name: &'a str,
+    /// The name of the upstream that takes all models.
+    pub(crate) behind: &'a str,
+}
+
+impl std::fmt::Display for HiddenUpstream<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let HiddenUpstream { name, behind } = self;
+        write!(
+            f,
+            "the upstream {behind:?} takes all models and comes before {name:?}, so it gets the prompts for the models of {name:?}; set \
+             other_models = true on {behind:?}, or false if {name:?} is only a spare"
+        )
+    }
+}
+
 impl GatewayConfig {
+    /// The upstreams that are hidden by one whose `other_models` is not set.
+    pub(crate) fn list_hidden_upstreams(&self) -> Vec<HiddenUpstream<'_>> {
+        let mut hidden = Vec::new();
+        for (at, later) in
+            self.upstreams.iter().enumerate().filter(|(_, later)| later.named_patterns().next().is_some())
+        {
+            let hides = |earlier: &&Upstream| {
+                earlier.other_models.is_none()
+                    && earlier.takes_all_models()
+                    && later.dialect.apis().iter().any(|api| earlier.speaks(api))
+            };
+            let hiding = self.upstreams[..at].iter().filter(hides);
+            hidden.extend(hiding.map(|earlier| HiddenUpstream { name: &later.name, behind: &earlier.name }));
+        }
+        hidden
+    }
+
     /// The upstreams that are in use, each with its key: those of `upstreams`, or the one of `upstream`.
     pub(crate) fn used_upstreams(&self) -> Vec<(String, &Upstream)> {
         if self.upstreams.is_empty() {

@@ -50,6 +50,8 @@ pub(crate) struct Metrics {
     pub(crate) access_open: Gauge,
     pub(crate) lower_case_users: Gauge,
     pub(crate) last_reload_successful: Gauge,
+    /// 1 for each upstream that another one hides.
+    pub(crate) hidden_upstreams: Family<UpstreamPair, Gauge>,
     /// Which gateway and which program this is.
     pub(crate) build_info: Family<Build, Gauge>,
     /// Bytes of the process that are in memory. Set when the page is read.
@@ -73,6 +75,13 @@ pub(crate) struct Attempt {
     pub(crate) upstream: String,
     /// `answered`, `given_up`, or how it failed.
     pub(crate) outcome: &'static str,
+}
+
+/// An upstream, and the one that gets its requests.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub(crate) struct UpstreamPair {
+    pub(crate) upstream: String,
+    pub(crate) behind: String,
 }
 
 /// A certificate, as a label.
@@ -119,6 +128,7 @@ impl Metrics {
             access_open: Gauge::default(),
             lower_case_users: Gauge::default(),
             last_reload_successful: Gauge::default(),
+            hidden_upstreams: Family::default(),
             build_info: Family::default(),
             resident_bytes: Gauge::default(),
             unpriced: Unpriced::default(),
@@ -156,6 +166,8 @@ impl Metrics {
         r.register("lower_case_users", "1 if access.lower_case_users is on", self.lower_case_users.clone());
         let reload = "0 if the last reload of the configuration has failed";
         r.register("config_last_reload_successful", reload, self.last_reload_successful.clone());
+        let hidden = "1 if an upstream names models, but comes behind one that takes all models";
+        r.register("upstream_hidden", hidden, self.hidden_upstreams.clone());
         let build =
             "The gateway's name, the program's version, and the newest rules version that it supports";
         r.register("build_info", build, self.build_info.clone());

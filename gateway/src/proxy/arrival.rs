@@ -56,7 +56,11 @@ pub(super) async fn receive(
     } else {
         (bytes, None)
     };
-    let policy = proxy.admission.awaited_policy().await.map(|policy| policy.with_aliases(proxy.aliases()));
+    let policy = proxy
+        .admission
+        .awaited_policy()
+        .await
+        .map(|policy| policy.with_model_settings(proxy.model_settings()));
     Ok(Arrived { head, api, sender, ids, bytes, upload, memory: Arc::new(memory), policy })
 }
 

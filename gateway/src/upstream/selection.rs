@@ -121,10 +121,16 @@ impl Upstreams {
         }
         // An unparsed body may have anything in its `model` field. So the field is used only if an upstream serves that model.
         let named = serde_json::from_slice::<Named>(body).ok();
-        if let Some(Ok(taking)) = named.map(|named| self.for_model(api, &named.model, home)) {
+        if let Some(Ok(taking)) = named.as_ref().map(|named| self.for_model(api, &named.model, home)) {
             return Ok(taking);
         }
-        Ok(self.speaking(api, home).take(1).cloned().collect())
+        let may_take = |upstream: &&Arc<Upstream>| {
+            named.as_ref().is_none_or(|named| !self.is_left_to_others(upstream, &named.model))
+        };
+        match (self.speaking(api, home).find(may_take), &named) {
+            (None, Some(named)) => self.for_model(api, &named.model, home),
+            (first, _) => Ok(first.into_iter().cloned().collect()),
+        }
     }
 
     /// The upstreams that serve a model.
@@ -171,8 +177,18 @@ impl Upstreams {
 
     /// Whether an upstream answers to a name. One that takes all models does not take the aliases of others.
     pub(crate) fn serves(&self, upstream: &Upstream, name: &str) -> bool {
+        let is_alias_of_others = || upstream.config.models.is_empty() && self.is_alias(name);
         upstream.config.aliases.contains_key(name)
-            || (upstream.takes_model(name) && !(upstream.config.models.is_empty() && self.is_alias(name)))
+            || (upstream.takes_model(name)
+                && !is_alias_of_others()
+                && !self.is_left_to_others(upstream, name))
+    }
+
+    /// Whether an upstream must not get a model because of `other_models`. The API does not matter: a prompt for one's own model is
+    /// better refused than sent to an outside provider.
+    fn is_left_to_others(&self, upstream: &Upstream, model: &str) -> bool {
+        let mut others = self.all.iter().filter(|other| other.index != upstream.index);
+        others.any(|other| upstream.config.yields_to(&other.config, model))
     }
 
     /// Whether a name is an alias at any upstream.
@@ -279,6 +295,44 @@ mod tests {
         assert_eq!(plain(OpenAi, "/v1/models", None), "openai local spare");
         assert_eq!(plain(OpenAi, "/v1/models/gpt%2D4o", None), "openai spare");
         assert!(plain(OpenAi, "/v1/models/other", None).contains("model_not_found"));
+    }
+
+    #[test]
+    fn an_upstream_for_other_models_never_gets_a_model_that_another_one_names() {
+        use Dialect::{Anthropic, Both, OpenAi};
+        let mut config = config(&[
+            ("router", Both, &["*"]),
+            ("openai", OpenAi, &["gpt-*"]),
+            ("own", OpenAi, &["llama-*", "gpt-oss"]),
+            ("spare", OpenAi, &["*"]),
+        ]);
+        let hidden = |config: &GatewayConfig| {
+            Vec::from_iter(
+                config
+                    .list_hidden_upstreams()
+                    .iter()
+                    .map(|hidden| format!("{} {}", hidden.behind, hidden.name)),
+            )
+        };
+        assert_eq!(hidden(&config), ["router openai", "router own"]);
+        config.upstreams[0].other_models = Some(false);
+        assert!(hidden(&config).is_empty());
+        for at in [0, 1, 3] {
+            config.upstreams[at].other_models = Some(true);
+        }
+        for (form, dialect, model, wanted) in [
+            (Form::Chat, OpenAi, "llama-3", "own"),
+            (Form::Chat, OpenAi, "gpt-oss", "own"),
+            (Form::Chat, OpenAi, "gpt-4o", "openai"),
+            (Form::Chat, OpenAi, "mistral", "router spare"),
+            (Form::Plain, OpenAi, "llama-3", "own"),
+            (Form::Messages, Anthropic, "claude", "router"),
+        ] {
+            assert_eq!(chosen(&config, form, dialect, "/v1/x", Some(model)), wanted, "{model}");
+        }
+        for form in [Form::Messages, Form::Plain] {
+            assert!(chosen(&config, form, Anthropic, "/v1/x", Some("llama-3")).contains("model_not_found"));
+        }
     }
 
     #[test]
