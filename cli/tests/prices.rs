@@ -77,6 +77,45 @@ fn prices_go_into_a_plan_file_and_the_rest_stays() {
 }
 
 #[test]
+fn a_date_gets_an_entry_only_for_a_price_of_its_own() {
+    let price = |input: f64, output: f64| {
+        serde_json::json!({
+            "litellm_provider": "maker", "input_cost_per_token": input, "output_cost_per_token": output, "output_cost_per_reasoning_token": output,
+        })
+    };
+    let models = serde_json::json!({
+        "big": price(1e-6, 2e-6), "big-2026-01-31": price(1e-6, 2e-6), "big-2025-05-13": price(3e-6, 4e-6),
+        "tiny": price(1e-6, 2e-6), "tiny-2026-01-31": price(1e-6, 2e-6),
+        "alone-0613": price(1e-6, 2e-6),
+        // This date keeps the price that release 0.6.0 had for both names, so its entry would look like a twin.
+        "tts-1": {"litellm_provider": "maker", "mode": "audio_speech", "input_cost_per_character": 1e-5},
+        "tts-1-1106": {"litellm_provider": "maker", "mode": "audio_speech", "input_cost_per_character": 1.5e-5},
+    });
+    let folder = tempfile::tempdir().unwrap();
+    let [list, file] = ["list.json", "plan.yaml"].map(|name| folder.path().join(name));
+    std::fs::write(&list, models.to_string()).unwrap();
+    let head = "schema: admissionBudget.v1\ncurrency: USD\nroutes: [{ name: all }]\nlimits: {}\n";
+    let old = ["big-2026-01-31", "\"tiny-*\"", "tiny-2026-01-31", "tts-1-1106"]
+        .map(|key| format!("{key}: {{ input: 9, output: 9 }}"));
+    for prices in [
+        format!("prices:\n  models: # ours\n    {}", old.join("\n    ")),
+        format!("prices:\r\n  models: # ours\r\n    {}\r\n", old.join("\r\n    ")),
+        format!("prices: {{ models: {{ {} }} }} # ours\n", old.join(", ")),
+    ] {
+        std::fs::write(&file, format!("{head}{prices}")).unwrap();
+        let result = import(&list, &["--into", file.to_str().unwrap(), "--json"]).document();
+        assert_eq!(result["removed"], serde_json::json!(["big-2026-01-31", "tts-1-1106"]), "{prices}");
+        let text = std::fs::read_to_string(&file).unwrap();
+        assert!(text.contains("# ours") && !text.contains("reasoning"), "{text}");
+        let book = holdfast_ledger::Plan::parse(&text).unwrap().prices.unwrap();
+        let keys = Vec::from_iter(book.models.keys().map(String::as_str)).join(" ");
+        // Without its entry, the date of tiny would get the price of the pattern.
+        assert_eq!(keys, "alone-0613 big big-2025-05-13 tiny tiny-* tiny-2026-01-31 tts-1 tts-1-1106*");
+        assert_eq!(import(&list, &["--into", file.to_str().unwrap(), "--json"]).document()["changed"], 0);
+    }
+}
+
+#[test]
 fn what_cannot_be_imported_changes_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let [list, other, file, wrong] =

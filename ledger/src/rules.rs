@@ -27,6 +27,7 @@
 //! |   | reversals; an operator's report neither freezes nor is disputed; the used part of an ended boost becomes a grant |
 //! | 12 | the registry |
 //! | 13 | thresholds of tokens and money count what is spent; a larger allowance arms them; the event of a budget that refuses |
+//! | 14 | gateways count a dated name or a spelling of a model under the name that the plan lists |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -43,7 +44,7 @@ use crate::webhook::Webhook;
 pub const RULES_VERSION_FIRST: u32 = 1;
 
 /// The newest version that this ledger knows.
-pub const RULES_VERSION_MAX: u32 = SPENT_ALERTS;
+pub const RULES_VERSION_MAX: u32 = LISTED_NAMES;
 
 /// The version that brought the plan key `statements_kept`.
 pub const STATEMENTS_KEPT: u32 = 2;
@@ -98,6 +99,9 @@ pub const PLAIN_CHANGES: u32 = 12;
 /// The version since which thresholds of tokens and money count what is spent, a larger allowance arms them again, and a budget that
 /// refuses requests has an event.
 pub const SPENT_ALERTS: u32 = 13;
+
+/// The version since which gateways count a dated name or a spelling of a model under the name that the plan lists.
+pub const LISTED_NAMES: u32 = 14;
 
 /// What every use of the usage record needs.
 pub static RECORD_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("the usage record") };

@@ -3,7 +3,7 @@
 use holdfast_ledger::answer::Reason;
 use holdfast_ledger::command::Request;
 use holdfast_ledger::plan::{
-    Level, Limit, Override, Period, Plan, Rule, TenantRecord, TokenClasses, at_this_pace_ms,
+    Level, Limit, Override, Period, Plan, Price, Rule, TenantRecord, TokenClasses, at_this_pace_ms,
 };
 use holdfast_ledger::rules::TRAFFIC_REPORTS;
 use holdfast_ledger::unit::{Amounts, Unit};
@@ -135,12 +135,18 @@ pub fn used_up_at_ms(line: &v1::QuotaLine, now_ms: u64) -> Option<u64> {
     at_this_pace_ms(line.used.saturating_add(line.held), remaining, start_ms..reset_ms, now_ms)
 }
 
-/// Adds the price of a request's tokens as a gateway does. `prompt` of them are input, the others output. False: the request names
-/// money itself, no limit counts money, or there is no price.
+/// Adds the cost of a request's tokens. `prompt` of them are input, the others output. False: the request names money itself, no
+/// limit counts money, or there is no price. Unlike a gateway, it knows no aliases, dates or spellings of a model.
 pub fn add_price(plan: &Plan, request: &mut Request, prompt: u64) -> bool {
-    let counts_money = plan.limits_for(request).any(|limit| limit.unit == Unit::Micros);
     let model = request.model.as_ref().map_or("", |model| model.as_str());
     let price = plan.prices.as_ref().and_then(|prices| prices.price(model));
+    add_cost(plan, request, price.map(|price| &**price), prompt)
+}
+
+/// As [`add_price`], with a price that the caller has found.
+#[doc(hidden)]
+pub fn add_cost(plan: &Plan, request: &mut Request, price: Option<&Price>, prompt: u64) -> bool {
+    let counts_money = plan.limits_for(request).any(|limit| limit.unit == Unit::Micros);
     let price = price.filter(|_| counts_money && request.amounts.get(Unit::Micros).is_none());
     let (Some(tokens), Some(price)) = (request.amounts.get(Unit::Tokens), price) else { return false };
     let cost = |tokens: u64| {

@@ -141,6 +141,16 @@ impl Table {
         self.rates.get(&item).copied().or_else(|| self.cost(item.parent()?))
     }
 
+    /// This table without the classes that only repeat their parent. They then follow an edit of the parent.
+    pub fn without_default_classes(&self) -> Table {
+        let is_default = |item: Item, amount: u64| {
+            item.is_class() && item.parent().and_then(|parent| self.cost(parent)) == Some(amount)
+        };
+        let mut shorter = self.clone();
+        shorter.rates.retain(|item, amount| !is_default(*item, *amount));
+        shorter
+    }
+
     /// The same for a long prompt. `None` also if the plan would compute the price.
     fn cost_above(&self, tokens: u64, item: Item) -> Option<u64> {
         let own = self.above.get(&tokens)?.get(&item).copied();

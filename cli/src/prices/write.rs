@@ -53,6 +53,11 @@ impl Line {
     pub fn of(model: &Model, currency: &str) -> Line {
         Line { key: write_key(&model.name), price: write_price(&model.price, currency) }
     }
+
+    /// The same price under another key of the price book.
+    pub fn with_key(&self, key: &str) -> Line {
+        Line { key: write_word(key), price: self.price.clone() }
+    }
 }
 
 /// A price, in braces.
@@ -72,7 +77,7 @@ pub fn write_price(price: &Price, currency: &str) -> String {
     for (conditions, table) in &price.tables {
         when.push(format!("{}: {}", write_conditions(conditions), in_braces(&write_table(table, currency))));
     }
-    let mut parts = write_table(&price.base, currency);
+    let mut parts = write_table(&price.base.without_default_classes(), currency);
     parts.extend(
         [("discount", discounts), ("surcharge", surcharges), ("when", when)].iter().filter_map(under),
     );

@@ -2,6 +2,7 @@
 
 mod first_plan;
 mod money;
+mod prices;
 mod strain;
 
 use std::io::{BufRead, BufReader};
@@ -435,6 +436,38 @@ fn a_new_upstream_in_the_file_needs_no_restart_and_an_error_changes_nothing() {
     logs("nothing has changed");
     assert!(home.log().contains("wieght"), "{}", home.log());
     assert_eq!([status("second"), status("third")], [200, 404]);
+}
+
+#[test]
+fn prompts_for_a_model_of_ones_own_stay_in_the_house() {
+    let home = Home::new();
+    let own = Provider::start();
+    let file = home.folder.path().join("up.toml");
+    let write = |setting: &str| {
+        let outside =
+            format!("[[upstreams]]\nname = \"outside\"\nurl = \"{}\"\n{setting}\n", home.provider.url);
+        let inside =
+            format!("[[upstreams]]\nname = \"own\"\nurl = \"{}\"\nmodels = [\"llama-*\"]\n", own.url);
+        std::fs::write(&file, outside + &inside).unwrap();
+    };
+    write("");
+    let mut command = home.up("sk");
+    command.arg("--config").arg(&file);
+    let _up = home.start(command);
+    let key = home.key();
+    let warnings = || home.log().matches("other_models = true").count();
+    let is_noted = || home.ask(&["doctor"]).stdout.contains("takes all models and comes first");
+    assert_eq!((warnings(), is_noted()), (1, true), "{}", home.log());
+    write("slots = 9");
+    eventually("the reload warns too", || (warnings() == 2).then_some(()).ok_or(home.log()));
+
+    write("other_models = true");
+    eventually("nothing is hidden", || (!is_noted()).then_some(()).ok_or(home.log()));
+    let ask = |model: &str, orders: Value| home.post(CHAT, &key, &chat(model, false, orders)).status;
+    assert_eq!(ask("llama-3", json!({"stand_in_tokens": 5})), 200);
+    assert_eq!(ask("llama-3", json!({"stand_in_status": 503})), 502);
+    assert_eq!((home.provider.seen.count(), own.seen.count()), (0, 2));
+    assert_eq!((ask("gpt-5", json!({"stand_in_tokens": 5})), home.provider.seen.count()), (200, 1));
 }
 
 #[test]

@@ -54,11 +54,10 @@ pub(crate) fn check_model(
     let Some(said) = request.model.clone() else { return Ok(()) };
     let (said, allowed) = (said.as_str(), policy.allowed(request, labels));
     let models = policy.models_behind(said);
-    let counted = policy.counted_name(request, &models, &[]).transpose();
-    request.model = counted.as_ref().map_or_else(|ambiguous| Some(ambiguous.best.clone()), Clone::clone);
+    let renamed = policy.rename_model(request);
     // Any of the models may answer.
     if let Some(list) = models.iter().find_map(|model| allowed.refusing(said, model)) {
         return Err(ErrorAnswer::model_not_allowed(said, list));
     }
-    counted.map(drop).map_err(|ambiguous| ErrorAnswer::ambiguous_model(&ambiguous))
+    renamed.map_err(|ambiguous| ErrorAnswer::ambiguous_model(&ambiguous))
 }

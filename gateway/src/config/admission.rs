@@ -1,6 +1,6 @@
 //! What admission needs of the configuration.
 
-use holdfast_client::admission::parts::policy::Aliases;
+use holdfast_client::admission::parts::policy::ModelSettings;
 use holdfast_client::admission::parts::{AdmissionSettings, BreakerSettings};
 
 use super::{GatewayConfig, Ledger};
@@ -23,19 +23,21 @@ impl GatewayConfig {
         }
     }
 
-    /// The aliases of all upstreams.
-    pub(crate) fn aliases(&self) -> Aliases {
-        let (mut all, upstreams) = (Aliases::default(), self.used_upstreams());
+    /// The aliases of all upstreams, and the guessed prices.
+    pub(crate) fn model_settings(&self) -> ModelSettings {
+        let mut all = ModelSettings::default();
+        let upstreams = self.used_upstreams();
         for (alias, model) in upstreams.iter().flat_map(|(_, upstream)| &upstream.aliases) {
             // What is an alias at one upstream may be a model at another.
             let serving = upstreams.iter().filter(|(_, upstream)| upstream.names(alias));
-            all.add(
+            all.add_alias(
                 alias,
                 model,
                 serving.map(|(_, upstream)| upstream.model_for(alias).to_owned()).collect(),
             );
         }
         upstreams.iter().flat_map(|(_, upstream)| &upstream.models).for_each(|pattern| all.serve(pattern));
+        self.requests.guessed_prices.iter().for_each(|key| all.mark_as_guessed(key));
         all
     }
 }

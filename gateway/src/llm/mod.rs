@@ -53,7 +53,7 @@ pub(crate) use batches::{
 pub use body::{Body, BodyError};
 pub(crate) use conversation::add_opening;
 pub use cost::bill_of_answer;
-pub(crate) use cost::{Asked, Pricing, guesses_in, is_priced_option};
+pub(crate) use cost::{Asked, ModelResolver, Pricing, is_priced_option};
 pub use estimate::{Estimate, bound_of, estimate, estimator_digest, satisfies_estimator};
 pub use events::{Events, data_of};
 pub(crate) use json::{Abridged, abridged, elements};

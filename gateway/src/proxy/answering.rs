@@ -16,7 +16,6 @@ use serde::de::IgnoredAny;
 use tokio::sync::mpsc;
 
 use super::exchange::Caller;
-use super::prices::SET_PRICE;
 use super::replay::Replays;
 use super::request::Key;
 use super::stored::TenantIds;
@@ -42,8 +41,8 @@ pub(super) struct Answering {
     ids: Option<TenantIds>,
     /// Known when the request has ended.
     pub(super) cost: Option<String>,
-    /// Whether the price of the model is a guess.
-    pub(super) is_guess: bool,
+    /// Set if the price is a guess: what the caller can do about that.
+    pub(super) advice_on_guess: Option<&'static str>,
 }
 
 /// What the caller still has to get when the exchange is over.
@@ -149,7 +148,7 @@ impl Answering {
             Execution::ByLedger(running) => (Some(running.id()), None),
             Execution::ByShard(run) => (None, Some(run.shard())),
         };
-        Answering { standing, reservation, shard, key, ids, cost: None, is_guess: false }
+        Answering { standing, reservation, shard, key, ids, cost: None, advice_on_guess: None }
     }
 
     /// Records which upstream answers, by its index.
@@ -182,7 +181,7 @@ impl Answering {
             Some(value) => drop(headers.insert(COST, value)),
             None => drop(headers.remove(COST)),
         }
-        if let Some(Ok(value)) = self.is_guess.then(|| format!("guessed; {SET_PRICE}").parse()) {
+        if let Some(Ok(value)) = self.advice_on_guess.map(|advice| format!("guessed; {advice}").parse()) {
             headers.insert("x-holdfast-price", value);
         }
         match self.shard.and_then(|id| HeaderValue::from_str(&id.to_string()).ok()) {

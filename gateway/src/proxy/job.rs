@@ -122,7 +122,7 @@ impl Job {
             problem.is_unserved = problem.code().starts_with("upstream_");
         }
         self.answering.cost = self.tally.cost_text(&ending);
-        self.answering.is_guess &= self.tally.is_by_guess(&ending);
+        self.answering.advice_on_guess.take_if(|_| !self.tally.is_by_guess(&ending));
         let details = self.tally.end(&proxy, &ending, last.error());
         // Settles before the last part goes to the caller, so that a quota call right after the answer includes this request.
         let quota = counted.end(&proxy.admission, ending, details).await;
@@ -208,7 +208,8 @@ impl Job {
             return Box::pin(self.failure_of_status(answer, upstream)).await.tell(caller);
         }
         self.answering.answered_by(upstream.index);
-        self.answering.is_guess = self.tally.prices.is_guess(self.tally.price.as_deref());
+        self.answering.advice_on_guess =
+            self.tally.prices.advise_on_guess(self.tally.model.as_ref(), self.tally.price.as_deref());
         if !status.is_success() {
             return self.whole(answer, caller, upstream, body).await;
         }

@@ -3,19 +3,22 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use holdfast_client::admission::parts::policy::{Cost, Policy};
+use holdfast_client::admission::parts::policy::{Cost, Policy, PriceSource, ResolvedModel};
 use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::plan::{Metered, Price, TOKEN_PARTS};
 
 use super::request::ParsedRequest;
 use crate::answer::{ErrorAnswer, shown};
 use crate::config::Requests;
 use crate::limits::MODELS_PER_REQUEST_MAX;
-use crate::llm::{Form, Pricing, guesses_in, is_priced_option};
+use crate::llm::{Form, ModelResolver, Pricing, is_priced_option};
 
 /// What a caller can do about a price that is missing or guessed.
-pub(super) const SET_PRICE: &str =
-    "ask an operator to run `holdfast prices update`, or to add the price to the plan";
+const SET_PRICE: &str = "ask an operator to run `holdfast prices update`, or to add the price to the plan";
+
+/// The same for a guess by another spelling, which no price list of the makers has.
+const SET_PRICE_OF_SPELLING: &str = "if this name costs more or less than the model's usual name, ask an operator to add its price to the plan";
 
 /// What prices a request, besides the price of its own model.
 #[derive(Clone, Debug, Default)]
@@ -26,24 +29,30 @@ pub(super) struct Prices {
     pub(super) others: Vec<(String, Arc<Price>)>,
     /// The options and fees that count if the answer does not say otherwise.
     pub(super) assumed: Metered,
-    /// The prices of the plan that are guesses.
-    pub(super) guesses: Vec<Arc<Price>>,
+}
+
+impl ModelResolver for Prices {
+    fn resolve(&self, model: &str) -> Arc<ResolvedModel> {
+        self.policy.as_ref().map(|policy| policy.resolve(model)).unwrap_or_default()
+    }
 }
 
 impl Prices {
     pub(super) fn pricing<'a>(&'a self, model: &'a str, price: &'a Price) -> Pricing<'a> {
-        let book = self.policy.as_ref().and_then(|policy| policy.plan().prices.as_ref());
-        Pricing { book, model, price, others: &self.others, assumed: &self.assumed, guesses: &self.guesses }
+        Pricing { plan: self, model, price, others: &self.others, assumed: &self.assumed }
     }
 
-    pub(super) fn follow(&mut self, policy: Arc<Policy>, settings: &Requests) {
-        let book = policy.plan().prices.as_ref();
-        self.guesses = book.map(|book| guesses_in(book, &settings.guessed_prices)).unwrap_or_default();
-        self.policy = Some(policy);
-    }
-
-    pub(super) fn is_guess(&self, price: Option<&Price>) -> bool {
-        price.is_some_and(|price| self.pricing("", price).is_guess(price))
+    /// What a caller can do about the guessed price of a request's model. `None` if its price is no guess.
+    pub(super) fn advise_on_guess(
+        &self,
+        model: Option<&ModelName>,
+        price: Option<&Price>,
+    ) -> Option<&'static str> {
+        let model = model.map_or("", ModelName::as_str);
+        self.pricing(model, price?).is_guess().then(|| match &*self.resolve(model) {
+            ResolvedModel { source: PriceSource::Spelling, listed: Some(_), .. } => SET_PRICE_OF_SPELLING,
+            _ => SET_PRICE,
+        })
     }
 
     pub(super) fn currency(&self) -> Option<&str> {
@@ -71,7 +80,7 @@ pub(super) fn find(
             format!("the request names more than {MODELS_PER_REQUEST_MAX} further models; name fewer");
         return Err(ErrorAnswer::invalid(&detail));
     }
-    parsed.prices.follow(Arc::clone(policy), settings);
+    parsed.prices.policy = Some(Arc::clone(policy));
     for model in &parsed.other_models {
         match policy.price(model) {
             Some(other) => parsed.prices.others.push((model.clone(), other)),

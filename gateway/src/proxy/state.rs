@@ -6,7 +6,7 @@ use axum::http::HeaderName;
 use holdfast_ceiling::Ceiling;
 use holdfast_client::Scheduler;
 use holdfast_client::admission::parts::operations::Operations;
-use holdfast_client::admission::parts::policy::Aliases;
+use holdfast_client::admission::parts::policy::ModelSettings;
 use holdfast_client::admission::parts::reports::Reports;
 use holdfast_client::admission::parts::shards::Shards;
 use holdfast_client::admission::parts::traffic::Traffic;
@@ -76,7 +76,7 @@ pub(crate) struct Proxy {
     /// Identifies the tenant that created each object which the upstreams store.
     pub(super) stored_ids: Arc<StoredIds>,
     pub(crate) upstreams: Arc<Upstreams>,
-    aliases: Arc<Aliases>,
+    model_settings: Arc<ModelSettings>,
     pub(super) background: Arc<Background>,
     pub(super) lists: Arc<Lists>,
     /// Memory for request bodies that are not forwarded yet.
@@ -116,7 +116,7 @@ impl Proxy {
             tasks: accounting.tasks.clone(),
             stored_ids: Arc::new(StoredIds::new(upstreams.signers.clone()).sharing_files_of(&config)),
             upstreams,
-            aliases: Arc::new(config.aliases()),
+            model_settings: Arc::new(config.model_settings()),
             background: Arc::new(Background::new(ceilings)),
             lists: Arc::default(),
             body_memory: ceilings.add("body_bytes", config.requests.bodies_bytes_max),
@@ -145,15 +145,15 @@ impl Proxy {
         Ok(Proxy {
             stored_ids: Arc::new(StoredIds::new(upstreams.signers.clone()).sharing_files_of(&config)),
             upstreams: Arc::new(upstreams),
-            aliases: Arc::new(config.aliases()),
+            model_settings: Arc::new(config.model_settings()),
             config: Arc::new(config),
             ..self.clone()
         })
     }
 
-    /// The aliases of its upstreams.
-    pub(crate) fn aliases(&self) -> &Arc<Aliases> {
-        &self.aliases
+    /// What its configuration says about models.
+    pub(crate) fn model_settings(&self) -> &Arc<ModelSettings> {
+        &self.model_settings
     }
 
     /// Cuts the streams that still run. They are settled.

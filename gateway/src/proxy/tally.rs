@@ -152,7 +152,7 @@ impl UsageTally {
 
     /// Notes a usage that is no chat's, and returns it with its cost. All its options count.
     pub(super) fn spent_as(&mut self, used: Metered) -> Amounts {
-        let bill = self.bill(|pricing| pricing.marked(pricing.price, &used));
+        let bill = self.bill(|pricing| pricing.bill_own(&used));
         self.book(used.tokens.total(), used.tokens, bill)
     }
 
@@ -274,7 +274,9 @@ impl UsageTally {
             span.record("holdfast.currency", self.price.as_ref().and(self.prices.currency()));
         });
         let model = self.model.as_ref().map(|model| model.as_str());
-        proxy.traffic.answered(&self.tenant, model, tokens, micros);
+        let listed =
+            self.prices.policy.as_ref().zip(model).and_then(|(policy, model)| policy.listed_name(model));
+        proxy.traffic.answered(&self.tenant, listed.as_deref().or(model), tokens, micros);
     }
 
     fn measure(&self, proxy: &Proxy, error: Option<Cow<'static, str>>) {

@@ -1,6 +1,6 @@
 //! Changes one place in the text of a plan. Comments and layout stay as they are.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use holdfast_proto::ledger::ids::is_id;
@@ -35,6 +35,35 @@ pub fn with_entries(document: &str, path: &[&str], values: &BTreeMap<String, Str
     let place = path.iter().try_fold(&after, |node, key| Some(&node.entry(key)?.node))?;
     let is_set = values.keys().all(|key| place.entry(key).is_some());
     (is_set && is_same_beside(&root, &after, &path[..path.len() - missing.len()], &nested)).then_some(edited)
+}
+
+/// Removes entries of the mapping at `path`, which must keep at least one. Returns `None` if the layout of the document is not
+/// supported.
+#[doc(hidden)]
+pub fn without_entries(document: &str, path: &[&str], keys: &BTreeSet<String>) -> Option<String> {
+    let root = read_strict(document, Limits::NONE).ok()?;
+    let mapping = path.iter().try_fold(&root, |node, key| Some(&node.entry(key)?.node))?;
+    let entries = mapping.entries();
+    let offsets = Offsets::of(document);
+    let last_kept = entries.iter().rposition(|entry| !keys.contains(&entry.key))?;
+    let place_of = |at: usize| {
+        let start = offsets.at(entries[at].span.start);
+        let end = offsets.at(entries[at].node.span.end);
+        match offsets.is_in_braces(mapping) {
+            // Each entry takes one comma with it.
+            true if at < last_kept => start..offsets.at(entries[at + 1].span.start),
+            true => offsets.at(entries[at - 1].node.span.end)..end,
+            false => {
+                let line_start = document[..start].rfind('\n').map_or(0, |at| at + 1);
+                line_start..document[end..].find('\n').map_or(document.len(), |at| end + at + 1)
+            }
+        }
+    };
+    let removed = (0..entries.len()).filter(|at| keys.contains(&entries[*at].key));
+    let edited = apply(document, removed.map(|at| (place_of(at), String::new())).collect())?;
+    let after = read_strict(&edited, Limits::NONE).ok()?;
+    let changed = keys.iter().map(|key| (key.clone(), String::new())).collect();
+    is_same_beside(&root, &after, path, &changed).then_some(edited)
 }
 
 /// A name or a pattern, in quotes if YAML needs them.

@@ -8,6 +8,7 @@ mod budgets;
 pub mod edit;
 mod labels;
 mod money;
+mod price_edits;
 mod requests;
 mod shards;
 mod shared;

@@ -10,6 +10,7 @@ use holdfast_yaml::Node;
 
 use super::Review;
 use super::requests::{name_of, prefix_of};
+use crate::llm::ModelResolver;
 
 /// The keys of a limit that are amounts of its unit.
 const AMOUNTS: [&str; 5] = ["limit", "amount", "burst", "carry_over", "overdraft_max"];
@@ -81,7 +82,7 @@ impl Review {
         let mut told = BTreeSet::new();
         for (tier, rewrite) in [("light", &degrade.light), ("heavy", &degrade.heavy)] {
             for model in rewrite.models.iter().map(|(_, model)| model.as_str()) {
-                if book.price(model).is_none() && told.insert(model) {
+                if book.resolve(model).price.is_none() && told.insert(model) {
                     let problem = format!(
                         "{model:?} has no price, so {} counts a degraded request at the price of the model that it asked for",
                         first.id
@@ -97,7 +98,7 @@ impl Review {
 /// Whether any model that the example stands for has a price.
 fn has_a_price(book: &PriceBook, model: &str) -> bool {
     let has_narrower = |prefix: &str| book.models.keys().any(|pattern| name_of(pattern).starts_with(prefix));
-    book.price(model).is_some() || prefix_of(model).is_some_and(has_narrower)
+    book.resolve(model).price.is_some() || prefix_of(model).is_some_and(has_narrower)
 }
 
 /// Collects the values that are not mappings, each with its key path from the root.

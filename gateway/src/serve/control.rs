@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use holdfast_client::admission::parts::policy::Aliases;
+use holdfast_client::admission::parts::policy::ModelSettings;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{ServeError, addresses_of};
 use crate::config::GatewayConfig;
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, UpstreamPair};
 use crate::proxy::CurrentProxy;
 use crate::upstream::Upstreams;
 
@@ -27,7 +27,7 @@ impl Readiness {
 /// Gives a running gateway other upstreams.
 pub struct Reloader {
     pub(super) proxy: CurrentProxy,
-    pub(super) aliases: watch::Sender<Arc<Aliases>>,
+    pub(super) model_settings: watch::Sender<Arc<ModelSettings>>,
     pub(super) upstreams: watch::Sender<Arc<Upstreams>>,
     pub(super) metrics: Arc<Metrics>,
 }
@@ -45,15 +45,26 @@ impl Reloader {
     /// An upstream is wrong. Nothing has changed then.
     pub fn reload(&mut self, config: &GatewayConfig) -> Result<(), ServeError> {
         let next = self.proxy.get().with_upstreams_of(config).map_err(ServeError::Config)?;
-        self.aliases.send_replace(Arc::clone(next.aliases()));
+        self.model_settings.send_replace(Arc::clone(next.model_settings()));
         self.upstreams.send_replace(Arc::clone(&next.upstreams));
         self.proxy.set(next);
         tracing::info!(upstream = addresses_of(config), "the gateway has these upstreams now");
+        warn_of_hidden_upstreams(config, &self.metrics);
         Ok(())
     }
 
     /// Sets the metric that says whether the last reload has succeeded.
     pub fn report(&self, has_succeeded: bool) {
         self.metrics.last_reload_successful.set(has_succeeded.into());
+    }
+}
+
+/// Logs the upstreams that another one hides, and shows them in the metrics, where `holdfast doctor` finds them.
+pub(super) fn warn_of_hidden_upstreams(config: &GatewayConfig, metrics: &Metrics) {
+    metrics.hidden_upstreams.clear();
+    for hidden in config.list_hidden_upstreams() {
+        tracing::warn!("{hidden}");
+        let pair = UpstreamPair { upstream: hidden.name.to_owned(), behind: hidden.behind.to_owned() };
+        metrics.hidden_upstreams.get_or_create(&pair).set(1);
     }
 }

@@ -187,10 +187,10 @@ impl Gateway {
         };
         let (http, grpc) = (acceptor(Protocol::Http1)?, acceptor(Protocol::Http2)?);
 
-        let aliases = watch::Sender::new(Arc::clone(proxy.aliases()));
+        let model_settings = watch::Sender::new(Arc::clone(proxy.model_settings()));
         // Before the reconciler starts, which would settle these operations as estimates.
         proxy::resume(&proxy);
-        accounting.start(aliases.subscribe(), credentials.clone());
+        accounting.start(model_settings.subscribe(), credentials.clone());
         if let Some(tokens) = tokens {
             accounting.spawn_until_stop(tokens.follow_keys().map(drop).boxed());
         }
@@ -202,8 +202,14 @@ impl Gateway {
         metrics.access_open.set((config.access.mode == AccessMode::Open).into());
         metrics.lower_case_users.set(config.access.lower_case_users.into());
         log_start(&config, &listener, certificates.callers.is_some());
+        control::warn_of_hidden_upstreams(&config, &metrics);
         metrics.last_reload_successful.set(1);
-        reloads(Reloader { proxy: current.clone(), aliases, upstreams, metrics: Arc::clone(&metrics) });
+        reloads(Reloader {
+            proxy: current.clone(),
+            model_settings,
+            upstreams,
+            metrics: Arc::clone(&metrics),
+        });
         ready();
 
         let closed = CancellationToken::new();

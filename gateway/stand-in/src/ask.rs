@@ -23,6 +23,8 @@ pub struct Ask {
     pub fields: Map<String, Value>,
     /// The requested model.
     pub model: String,
+    /// The name of the model in the answer.
+    pub answered_model: String,
     /// The limit on the answer's tokens, if there is one.
     pub max_tokens: Option<u64>,
     /// Whether the client wants a stream.
@@ -80,6 +82,7 @@ impl Ask {
         let beside = ["instructions", "system"].into_iter().filter_map(|name| fields.get(name));
         let counted = tokens_of(asked) + beside.map(tokens_of).sum::<u64>();
         Ok(Ask {
+            answered_model: crate::snapshots::name_in_answer(&model),
             model,
             max_tokens,
             stream: fields.get("stream") == Some(&Value::Bool(true))

@@ -39,7 +39,7 @@ fn whole(ask: &Ask) -> Result<String, ProviderError> {
         id: &id(ask),
         object: "chat.completion",
         created: CREATED,
-        model: &ask.model,
+        model: &ask.answered_model,
         choices: &(0..ask.choices).map(choice).collect::<Vec<_>>(),
         usage: Some(&usage).filter(|usage| !usage.is_null()),
         service_tier: ask.orders.service_tier.as_deref(),
@@ -115,7 +115,7 @@ impl ChatEvents {
             id: &self.id,
             object: "chat.completion.chunk",
             created: CREATED,
-            model: &self.ask.model,
+            model: &self.ask.answered_model,
             choices,
             usage: self.ask.include_usage.then_some(usage),
             service_tier: self.ask.orders.service_tier.as_deref(),
@@ -129,7 +129,7 @@ impl ChatEvents {
             "id": self.id,
             "object": "chat.completion.chunk",
             "created": CREATED,
-            "model": self.ask.model,
+            "model": self.ask.answered_model,
             "choices": [{"index": index, "delta": delta, "logprobs": null, "finish_reason": null}],
         }))
     }

@@ -23,7 +23,7 @@ fn document(ask: &Ask, choices: Vec<Value>) -> Value {
         "id": format!("cmpl-{:016x}", ask.mark),
         "object": "text_completion",
         "created": CREATED,
-        "model": ask.model,
+        "model": ask.answered_model,
         "choices": choices,
     })
 }

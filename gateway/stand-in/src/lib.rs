@@ -5,6 +5,7 @@
 //! `/v1/messages/count_tokens` in Anthropic's, for any model. The same request always gets exactly the same answer. The answer
 //! names the requested model and then counts its own tokens, up to the request's `max_tokens` (or `max_completion_tokens`,
 //! `max_output_tokens`), or up to 20. Claude Code and Codex always allow a very long answer, so theirs ends after 20 tokens.
+//! For well-known models, the field `model` of the answer has a dated name, as at OpenAI and Anthropic.
 //!
 //! `GET` and `DELETE /v1/responses/{id}` and `POST /v1/responses/{id}/cancel` answer with the id, if it is one of the stand-in. A
 //! response with `background: true` is `queued` first, then `in_progress` as long as its last token takes at the ordered pace. It goes
@@ -70,6 +71,7 @@ mod orders;
 mod responses;
 mod routes;
 mod seen;
+mod snapshots;
 mod strict;
 
 use std::future::Future;

@@ -55,7 +55,7 @@ fn message(ask: &Ask, content: &[Value], stop_reason: Option<&str>, output_token
         "id": format!("msg_{:016x}", ask.mark),
         "type": "message",
         "role": "assistant",
-        "model": ask.model,
+        "model": ask.answered_model,
         "content": content,
         "stop_reason": stop_reason,
         "stop_sequence": null,

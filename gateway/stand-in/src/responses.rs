@@ -48,7 +48,7 @@ fn response(ask: &Ask, status: &str, incomplete: &Value, output: &[Value]) -> Va
         "incomplete_details": incomplete,
         "instructions": sent("instructions", Value::Null),
         "max_output_tokens": ask.max_tokens,
-        "model": ask.model,
+        "model": ask.answered_model,
         "output": output,
         "parallel_tool_calls": true,
         "previous_response_id": sent("previous_response_id", Value::Null),

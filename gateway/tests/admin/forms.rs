@@ -35,6 +35,30 @@ async fn an_edit_changes_one_place_and_stores_nothing() {
     assert_eq!(company.next_event().await, next);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_edit_changes_the_classes_that_repeated_it_and_names_the_dates_that_it_leaves_behind() {
+    let company = Company::new().await;
+    let plan = |input: u32, output: u32| {
+        let classes = format!(
+            "output: {output} EUR, reasoning: {output} EUR, cache_write_hour: {input} EUR, cached: 1 EUR"
+        );
+        let dated = "large-2026-01-31: { input: 2 EUR, output: 10 EUR, cached: 1 EUR }";
+        usual_plan()
+            .replace("input: 2 EUR, output: 10 EUR }", &format!("input: {input} EUR, {classes} }}, {dated}"))
+    };
+    company.ledger.publish_plan(&plan(2, 10), None, false, "test").await.unwrap();
+    let twin = &company.get("/models?named=large-2026-01-31").await["models"][0];
+    assert_eq!(json!([twin["key"], twin["own"]]), json!(["large", true]));
+
+    let set = json!({"input": "3 EUR", "output": "20 EUR"});
+    let edit = json!({"document": plan(2, 10), "path": ["prices", "models", "large"], "set": set});
+    let edited = company.ask(200, OPERATOR, "POST /plan/edit", edit).await;
+    assert_eq!(edited["document"], plan(3, 20));
+    let diff = company.ask(200, OPERATOR, "POST /plan/diff", edited).await;
+    assert_eq!(each(&diff["warnings"], "/path"), ["prices.models.large"]);
+    assert!(diff["warnings"][0]["problem"].as_str().unwrap().contains("\"large-2026-01-31\""), "{diff}");
+}
+
 #[test]
 fn any_model_gets_its_price_in_any_layout() {
     let mut random = rand::rngs::StdRng::seed_from_u64(1);

@@ -5,6 +5,7 @@ mod aliases;
 mod allowed;
 mod foreign;
 mod sharing;
+mod spellings;
 
 use std::sync::{Arc, Mutex};
 

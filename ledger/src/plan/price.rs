@@ -173,6 +173,14 @@ impl Price {
         self.quantities.get(INPUT_MAX).map(|entry| entry.per_million)
     }
 
+    /// The prices of the quantities that are no class of tokens, by name.
+    pub fn rates(&self) -> impl Iterator<Item = (&str, Rate)> {
+        self.quantities
+            .iter()
+            .filter(|(name, _)| *name != INPUT_MAX)
+            .map(|(name, rate)| (name.as_str(), *rate))
+    }
+
     /// The prices of tokens in the order of [`CLASSES`].
     pub fn classes(&self) -> [u64; 8] {
         let Price {

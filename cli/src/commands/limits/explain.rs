@@ -1,11 +1,13 @@
 //! `holdfast explain`: what the ledger would do with a request, and why.
 
+use std::sync::Arc;
+
+use holdfast_client::admission::parts::policy::Policy;
 use holdfast_client::{Client, SentLabels, Unit, v1};
 use holdfast_ledger::command::Request;
 use holdfast_ledger::credential::Holder;
 use holdfast_ledger::ids::{CredentialId, ModelName, RegionName, RouteName, TenantId, UserId};
 use holdfast_ledger::plan::Plan;
-use holdfast_proto::figures::add_price;
 use holdfast_proto::json;
 use holdfast_proto::words::Word;
 
@@ -74,7 +76,9 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let (amounts, minimum) = (read(&args.amounts)?, read(&args.minimum)?);
     let Args { route, model, region, prompt_tokens, .. } = args;
     let mut request = Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms: None };
-    let priced = add_money(&plan, &mut request, prompt_tokens)?;
+    // Members of the first release do not tell their rules version.
+    let policy = Policy::for_plan(Arc::new(plan.clone()), client.rules_in_force().await.unwrap_or(0));
+    let priced = add_money(&policy, &mut request, prompt_tokens)?;
     let answer = client.with_labels(sent).explain(&request.clone().into()).await;
     let answer = answer.map_err(|error| calls::failure("explain", error))?;
     warnings.extend(unasked(&answer, &request));
@@ -128,14 +132,14 @@ async fn caller(
 }
 
 /// Adds the price of the tokens as a gateway does, unless the request names money itself. Returns how it was found, for people.
-fn add_money(plan: &Plan, request: &mut Request, prompt: u64) -> Outcome<String> {
+fn add_money(policy: &Policy, request: &mut Request, prompt: u64) -> Outcome<String> {
     let tokens = request.amounts.get(Unit::Tokens);
     if prompt > tokens.unwrap_or_default() {
         return Err(Failure::usage(
             "--prompt-tokens is a part of the tokens; add --amount tokens=N with at least as many",
         ));
     }
-    if !add_price(plan, request, prompt) {
+    if !policy.complete_request(request, prompt) {
         return Ok(String::new());
     }
     Ok(match prompt {

@@ -1,5 +1,6 @@
 //! `holdfast route`: freezes and unfreezes a route for a tenant, a user or a label.
 
+use holdfast_client::admission::parts::policy::list_freeze_scopes;
 use holdfast_client::{CallError, Client, Labels};
 use holdfast_ledger::command::{Freeze, Unfreeze};
 use holdfast_ledger::ids::{ModelName, RegionName, RouteName, TenantId, UserId};
@@ -33,7 +34,7 @@ pub struct Subject {
     /// The user [default: the whole tenant]. A freeze of a user is lifted only with this flag
     #[arg(long)]
     user: Option<UserId>,
-    /// Only this model [default: all models]
+    /// Only this model. A dated name or another spelling also stands for the name that the plan lists [default: all models]
     #[arg(long)]
     model: Option<ModelName>,
     /// Only this region [default: all regions]
@@ -53,26 +54,40 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     let Subject { route, tenant, user, model, region, labels, reason } = subject;
     let (scope, labels) = (FreezeScope { tenant, user, route, model, region }, labels.read()?);
     let (client, actor) = (calls::client(settings)?.with_labels(labels.clone()), named_actor()?);
-    let (what, answer, is, was) = match is_freeze {
-        true => {
-            let answer = client.freeze(&Freeze { scope: scope.clone(), actor, reason }).await;
-            ("route freeze", answer.map(|done| (done.changed, done.revision)), "frozen", "frozen already")
-        }
-        false => {
-            let answer = client.unfreeze(&Unfreeze { scope: scope.clone(), actor, reason }).await;
-            let was = "not frozen under exactly these names; `holdfast quota TENANT --user USER` shows the freezes with their labels";
-            ("route unfreeze", answer.map(|done| (done.changed, done.revision)), "no longer frozen", was)
-        }
+    let (what, is, was) = match is_freeze {
+        true => ("route freeze", "frozen", "frozen already"),
+        false => (
+            "route unfreeze",
+            "no longer frozen",
+            "not frozen under exactly these names; `holdfast quota TENANT --user USER` shows the freezes with their labels",
+        ),
     };
-    let (changed, revision) = match answer {
-        Ok(answer) => answer,
-        Err(error) => return Err(refused(&client, what, &scope, error).await),
-    };
-    let subject = subject_text(&scope, &labels);
-    settings.output.show(&json::Changed::of(changed, revision), || match changed {
-        true => format!("{subject} is {is}\n"),
-        false => format!("nothing changed: {subject} was {was}\n"),
-    })
+    let plan = if scope.model.is_some() { calls::if_allowed(&client).await? } else { None };
+    let mut result = json::Changed::of(false, 0);
+    let mut text = String::new();
+    for scope in list_freeze_scopes(plan.as_ref(), &scope) {
+        let freeze = Freeze { scope, actor: actor.clone(), reason: reason.clone() };
+        let (changed, revision) = match send(&client, is_freeze, &freeze).await {
+            Ok(answer) => answer,
+            Err(error) => return Err(refused(&client, what, &freeze.scope, error).await),
+        };
+        result = json::Changed::of(result.changed || changed, revision);
+        let subject = subject_text(&freeze.scope, &labels);
+        text += &match changed {
+            true => format!("{subject} is {is}\n"),
+            false => format!("nothing changed: {subject} was {was}\n"),
+        };
+    }
+    settings.output.show(&result, || text)
+}
+
+/// Sets or lifts a freeze. Returns whether that has changed anything, and the revision.
+async fn send(client: &Client, is_freeze: bool, freeze: &Freeze) -> Result<(bool, u64), CallError> {
+    if is_freeze {
+        return client.freeze(freeze).await.map(|done| (done.changed, done.revision));
+    }
+    let Freeze { scope, actor, reason } = freeze.clone();
+    client.unfreeze(&Unfreeze { scope, actor, reason }).await.map(|done| (done.changed, done.revision))
 }
 
 async fn refused(client: &Client, what: &str, scope: &FreezeScope, error: CallError) -> Failure {

@@ -18,9 +18,9 @@ fn every_model_works_and_a_guessed_price_says_so() {
         ("/v1/messages", "claude-opus-5-6", "0.400200", true),
         (CHAT, "new-model", "1.500750", true),
         // Another spelling of a model that costs more than the guess, and of one that costs less.
-        (CHAT, "openai/GPT-5.4-pro:nitro", "3.001800", false),
+        (CHAT, "openai/GPT-5.4-pro:nitro", "3.001800", true),
         (CHAT, "gpt-5.4-pro-2099-01-01", "3.001800", false),
-        (CHAT, "openai/gpt-4o", "1.500750", true),
+        (CHAT, "openai/gpt-4o", "0.250100", true),
     ] {
         let reply = home.post(path, &key, &sized(model));
         assert!(
@@ -29,7 +29,8 @@ fn every_model_works_and_a_guessed_price_says_so() {
             reply.header("x-holdfast-cost"),
             reply.body
         );
-        assert_eq!(reply.header("x-holdfast-price").contains("holdfast prices update"), is_guess, "{model}");
+        let advice = if model.contains('/') { "the model's usual name" } else { "holdfast prices update" };
+        assert_eq!(reply.header("x-holdfast-price").contains(advice), is_guess, "{model}");
         let row = home.ask(&["usage", "list", reply.header("x-holdfast-reservation")]).stdout;
         assert_eq!(row.contains("price=guessed"), is_guess, "{row}");
     }

@@ -15,7 +15,7 @@ use super::ledger_breaker::LedgerBreaker;
 use super::members::Members;
 use super::metrics::AdmissionMetrics;
 use super::operations::Operations;
-use super::policy::{self, Aliases, CredentialCache, Latest, Policy};
+use super::policy::{self, CredentialCache, Latest, ModelSettings, Policy};
 use super::reports::Reports;
 use super::runs::Runs;
 use super::shards::{ShardJournal, Shards};
@@ -129,12 +129,24 @@ impl Accounting {
     }
 
     /// Begins the work in the background: follows the plan, keeps shards, and books what the journal has.
-    pub fn start(&self, aliases: watch::Receiver<Arc<Aliases>>, credentials: Arc<dyn CredentialCache>) {
+    pub fn start(
+        &self,
+        model_settings: watch::Receiver<Arc<ModelSettings>>,
+        credentials: Arc<dyn CredentialCache>,
+    ) {
         let (client, stop) = (|| self.client.clone(), || self.stop.clone());
         let (metrics, latest) = (Arc::clone(&self.metrics), self.latest.clone());
         self.spawn(
-            policy::follow(client(), self.rules_version, aliases, credentials, metrics, latest, stop())
-                .boxed(),
+            policy::follow(
+                client(),
+                self.rules_version,
+                model_settings,
+                credentials,
+                metrics,
+                latest,
+                stop(),
+            )
+            .boxed(),
         );
         self.spawn_until_stop(self.members.clone().keep().boxed());
         self.spawn(Arc::clone(&self.breaker).watch(stop()).boxed());

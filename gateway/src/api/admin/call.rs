@@ -12,6 +12,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use holdfast_ceiling::Permit;
+use holdfast_client::admission::parts::policy::Policy;
 use holdfast_client::{Client, ErrorReason, Labels, v1};
 use holdfast_proto::access::Role;
 use holdfast_proto::convert::labels::encode_labels;
@@ -190,6 +191,14 @@ impl Call {
     pub(super) async fn needed_plan(&self) -> Result<Arc<Plan>, Problem> {
         let none = || Problem::new(StatusCode::CONFLICT, "refused", "no plan is published yet");
         Ok(self.plan().await?.ok_or_else(none)?.1)
+    }
+
+    /// How this gateway treats requests under a plan. Its own copy of the plan may be a moment behind.
+    pub(super) fn policy_for(&self, plan: &Arc<Plan>) -> Arc<Policy> {
+        match self.api.admission.policy() {
+            Some(policy) => policy.with_plan(plan),
+            None => Arc::new(Policy::for_plan(Arc::clone(plan), 0)),
+        }
     }
 
     pub(super) async fn currency(&self) -> Result<Option<String>, Problem> {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use holdfast_client::admission::parts::policy::list_freeze_scopes;
 use holdfast_client::v1;
 use holdfast_proto::convert::operators::checked_reason;
 use holdfast_proto::documents;
@@ -154,14 +155,29 @@ fn read_freeze(call: &Call, asked: NewFreeze) -> Result<(Freeze, holdfast_client
     Ok((Freeze::try_from(&wire)?, call.client.with_labels(fields::labels(&labels)?)))
 }
 
+/// The same freeze for each name of its model.
+async fn for_each_name(call: &Call, freeze: Freeze) -> Result<Vec<Freeze>, Problem> {
+    let plan = if freeze.scope.model.is_some() { call.plan().await? } else { None };
+    let scopes = list_freeze_scopes(plan.as_ref().map(|(_, plan)| &**plan), &freeze.scope);
+    Ok(scopes.into_iter().map(|scope| Freeze { scope, ..freeze.clone() }).collect())
+}
+
 pub(super) async fn freeze(call: &Call, asked: NewFreeze) -> Answer<Changed> {
     let (freeze, client) = read_freeze(call, asked)?;
-    let answer = client.freeze(&freeze).await?;
-    Ok(Changed::of(answer.changed, answer.revision))
+    let mut result = Changed::of(false, 0);
+    for freeze in for_each_name(call, freeze).await? {
+        let answer = client.freeze(&freeze).await?;
+        result = Changed::of(result.changed || answer.changed, answer.revision);
+    }
+    Ok(result)
 }
 
 pub(super) async fn unfreeze(call: &Call, asked: NewFreeze) -> Answer<Changed> {
-    let (Freeze { scope, actor, reason }, client) = read_freeze(call, asked)?;
-    let answer = client.unfreeze(&Unfreeze { scope, actor, reason }).await?;
-    Ok(Changed::of(answer.changed, answer.revision))
+    let (freeze, client) = read_freeze(call, asked)?;
+    let mut result = Changed::of(false, 0);
+    for Freeze { scope, actor, reason } in for_each_name(call, freeze).await? {
+        let answer = client.unfreeze(&Unfreeze { scope, actor, reason }).await?;
+        result = Changed::of(result.changed || answer.changed, answer.revision);
+    }
+    Ok(result)
 }

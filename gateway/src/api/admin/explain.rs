@@ -2,7 +2,6 @@
 
 use holdfast_client::{Amounts, SentLabels, Unit, v1};
 use holdfast_proto::documents;
-use holdfast_proto::figures::add_price;
 use holdfast_proto::json::Explained;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{CredentialId, TenantId, UserId};
@@ -11,7 +10,6 @@ use serde::Deserialize;
 
 use super::call::Call;
 use super::fields::{self, LabelValues, Name, Quantities, name, optional_name};
-use super::models::price_of;
 use super::problem::{Answer, Problem};
 
 documents! {
@@ -57,9 +55,11 @@ pub(super) async fn post(call: &Call, asked: Question) -> Answer<Explanation> {
     if prompt > request.amounts.get(Unit::Tokens).unwrap_or(0) {
         return Err("prompt_tokens is a part of amounts.tokens, which must be at least as many".into());
     }
-    let is_unpriced = plan.limits_for(&request).any(|limit| limit.unit == Unit::Micros)
-        && request.model.as_ref().is_some_and(|model| price_of(call, &plan, model.as_str()).is_none());
-    add_price(&plan, &mut request, prompt);
+    let policy = call.policy_for(&plan);
+    let lacks_price =
+        request.model.as_ref().is_some_and(|said| policy.resolve_held(said.as_str()).1.price.is_none());
+    policy.complete_request(&mut request, prompt);
+    let is_unpriced = lacks_price && plan.limits_for(&request).any(|limit| limit.unit == Unit::Micros);
     let answer = call.client.with_labels(labels).explain(&request.clone().into()).await?;
     Ok(Explanation::of(&answer, &request, plan.currency.clone(), is_unpriced))
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_client::admission::parts::policy::PriceSource;
 use holdfast_client::usage::{ColumnType, Value as Cell};
 use holdfast_client::{SentLabels, v1};
 use holdfast_proto::convert::labels::encode_labels;
@@ -123,8 +124,7 @@ pub(super) async fn get(call: &Call) -> Answer<Me> {
         }
         None => v1::GetQuotaResponse { at_ms: call.client.ledger_ms(), ..Default::default() },
     };
-    let in_force = in_force.as_ref().map(|(generation, plan)| (*generation, plan.as_ref()));
-    let standing = match visitor.tenant().zip(in_force) {
+    let standing = match visitor.tenant().zip(in_force.as_ref()) {
         Some((tenant, (_, plan))) => {
             let teams = visitor.person.iter().flat_map(|person| &person.teams).filter(|team| *team != tenant);
             let tenants: Vec<_> = [tenant].into_iter().chain(teams).cloned().collect();
@@ -132,6 +132,7 @@ pub(super) async fn get(call: &Call) -> Answer<Me> {
         }
         None => None,
     };
+    let in_force = in_force.as_ref().map(|(generation, plan)| (*generation, plan.as_ref()));
     Ok(Me::of(call, &quota, in_force, standing))
 }
 
@@ -187,8 +188,13 @@ pub(super) fn models_for(
         })
     };
     let lists: Vec<_> = plan.allowed_models.values().filter(binds).collect();
-    let served = policy.iter().flat_map(|policy| policy.served());
+    let served = policy.iter().flat_map(|policy| policy.model_settings().served());
     let priced = plan.prices.iter().flat_map(|prices| prices.models.keys());
-    let named = served.chain(priced).filter(|model| !model.contains(['*', '\\']));
+    // A list may allow only a dated name, which has no entry of its own.
+    let is_dated = |model: &&String| {
+        policy.as_ref().is_some_and(|policy| policy.resolve_held(model).1.source == PriceSource::Undated)
+    };
+    let dated = lists.iter().flat_map(|list| &list.models).filter(is_dated);
+    let named = served.chain(priced).chain(dated).filter(|model| !model.contains(['*', '\\']));
     named.filter(|model| lists.iter().all(|list| list.allows(model))).cloned().collect()
 }

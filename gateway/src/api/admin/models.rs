@@ -3,36 +3,40 @@
 use std::sync::Arc;
 
 use axum::http::{Request, Uri};
+use holdfast_client::admission::parts::policy::{Policy, PriceSource, is_free};
 use holdfast_client::usage::{ColumnType, Value as Cell};
 use holdfast_proto::documents;
 use holdfast_proto::json::Decimal;
 use holdfast_proto::ledger::ids::{ModelName, TenantId};
-use holdfast_proto::ledger::plan::{Plan, Price, pattern_of};
+use holdfast_proto::ledger::plan::{Price, pattern_of};
 
 use super::call::Call;
 use super::fields::name;
 use super::problem::{Answer, Problem};
-use crate::llm::guesses_in;
 use crate::upstream::{MODELS_PATH, Upstream};
+
+documents! {
+    pub(super) struct Model {
+        /// A name, or a pattern of the plan
+        model: String,
+        /// The key of the plan under which its price is set. A dated name shares the key of its plain name
+        key: String,
+        /// Whether the plan has that key
+        own: bool,
+        /// The key of the plan that its price comes from. `null`: it has the price of unknown models, or none
+        priced_as: Option<String>,
+        /// `null`: it has no price
+        price: Option<TokenPrices>,
+        guessed: bool,
+        /// What else its price covers
+        further: Vec<&'static str>,
+    }
+}
 
 documents! {
     pub(super) struct Models::of(currency: Option<String>, models: Vec<Model>) {
         currency: Option<String> = currency,
         models: Vec<Model> = models,
-    }
-
-    pub(super) struct Model::of(model: &str, key: &str, price: Option<&Price>, is_own: bool, is_guess: bool) {
-        /// A name, or a pattern of the plan
-        model: String = model.into(),
-        /// The key for a price of its own in the plan
-        key: String = key.into(),
-        /// Whether the plan has that key
-        own: bool = is_own,
-        /// `null`: it has no price
-        price: Option<TokenPrices> = price.map(TokenPrices::of),
-        guessed: bool = is_guess,
-        /// What else its price covers
-        further: Vec<&'static str> = price.map(further).unwrap_or_default(),
     }
 
     /// For a million tokens. The plan may have further prices
@@ -56,6 +60,8 @@ documents! {
         url: String = upstream.config.address(""),
         /// The patterns of the models that it serves. Empty: all
         models: Vec<String> = upstream.config.models.clone(),
+        /// Whether it leaves the models that other upstreams name to them
+        other_models: bool = upstream.config.other_models == Some(true),
         aliases: Vec<String> = upstream.config.aliases.keys().cloned().collect(),
         /// Whether its circuit breaker is open at this gateway
         failing: bool = upstream.is_failing(),
@@ -70,7 +76,7 @@ documents! {
 
 fn further(price: &Price) -> Vec<&'static str> {
     let has_audio = (price.audio_input, price.audio_output) != (price.input, price.output);
-    let has_fees = price.quantities.len() > usize::from(price.input_max().is_some());
+    let has_fees = price.rates().next().is_some();
     let has_options =
         !(price.service_tiers.is_empty() && price.factors.is_empty() && price.tables.is_empty());
     let all = [
@@ -89,34 +95,52 @@ fn name_of(upstream: &Upstream) -> &str {
     upstream.label().unwrap_or("default")
 }
 
-/// The price that callers of this gateway pay for a model or an alias.
-pub(super) fn price_of(call: &Call, plan: &Arc<Plan>, name: &str) -> Option<Arc<Price>> {
-    let upstreams = call.api.upstreams.borrow();
-    let model =
-        upstreams.iter().find_map(|upstream| upstream.config.aliases.get(name)).map_or(name, String::as_str);
-    // The gateway's own copy of the plan may be a moment behind.
-    match call.api.admission.policy().filter(|policy| Arc::ptr_eq(&policy.shared_plan(), plan)) {
-        Some(policy) => policy.price(model),
-        None => plan.prices.as_ref()?.price(model).cloned(),
+/// What callers of this gateway pay for a model or an alias.
+fn describe_name(policy: &Policy, name: &str) -> Model {
+    let (model, resolved) = policy.resolve_held(name);
+    // An edit under this key must change what the name costs. So an alias has none if its model has a price without it.
+    let key = match (resolved.source, &resolved.key) {
+        (PriceSource::Entry | PriceSource::Undated, Some(key)) => key.clone(),
+        (PriceSource::Pattern, _) => pattern_of(model).into_owned(),
+        _ => pattern_of(name).into_owned(),
+    };
+    let price = resolved.price.as_deref();
+    Model {
+        model: name.to_owned(),
+        own: policy.plan().prices.as_ref().is_some_and(|book| book.models.contains_key(&key)),
+        key,
+        price: price.map(TokenPrices::of),
+        guessed: resolved.is_guess,
+        further: price.map(further).unwrap_or_default(),
+        priced_as: resolved.key,
+    }
+}
+
+fn describe_entry(policy: &Policy, key: &str, price: &Price) -> Model {
+    if pattern_of(key) == key {
+        return describe_name(policy, key);
+    }
+    Model {
+        model: key.to_owned(),
+        key: key.to_owned(),
+        own: true,
+        priced_as: Some(key.to_owned()),
+        price: Some(TokenPrices::of(price)),
+        guessed: policy.model_settings().is_guessed(key) && !is_free(price),
+        further: further(price),
     }
 }
 
 pub(super) async fn list(call: &Call) -> Answer<Models> {
     let plan = call.needed_plan().await?;
-    let book = plan.prices.as_ref();
-    let guesses = book.map(|book| guesses_in(book, &call.api.config.requests.guessed_prices));
-    let entry = |model: &str, key: &str, price: Option<&Price>| {
-        let is_it = |guess: &Arc<Price>| price.is_some_and(|price| std::ptr::eq(price, &**guess));
-        let is_own = book.is_some_and(|book| book.models.contains_key(key));
-        Model::of(model, key, price, is_own, guesses.iter().flatten().any(is_it))
-    };
+    let policy = call.policy_for(&plan);
     let named = call.query.iter().map(|(_, model)| name::<ModelName>("named", model));
     let named = named.collect::<Result<Vec<_>, _>>()?;
     let models = if named.is_empty() {
-        book.iter().flat_map(|book| &book.models).map(|(key, price)| entry(key, key, Some(price))).collect()
+        let entries = plan.prices.iter().flat_map(|book| &book.models);
+        entries.map(|(key, price)| describe_entry(&policy, key, price)).collect()
     } else {
-        let named = named.iter().map(ModelName::as_str);
-        named.map(|model| entry(model, &pattern_of(model), price_of(call, &plan, model).as_deref())).collect()
+        named.iter().map(|model| describe_name(&policy, model.as_str())).collect()
     };
     Ok(Models::of(plan.currency.clone(), models))
 }

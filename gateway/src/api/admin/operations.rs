@@ -80,7 +80,7 @@ operations! {
     listFreezes "GET /api/admin/freezes" ? "tenant after most" = balances::freezes,
         "The active freezes. A page ends with the last freeze of a tenant";
     freeze "POST /api/admin/freezes" (changes::NewFreeze) = changes::freeze, "Refuses new requests of a subject on a route";
-    unfreeze "POST /api/admin/freezes/lift" (changes::NewFreeze) = changes::unfreeze, "Lifts the freeze with exactly these names";
+    unfreeze "POST /api/admin/freezes/lift" (changes::NewFreeze) = changes::unfreeze, "Lifts the freeze with these names, and that for the name under which the plan lists its model";
 
     listTenants "GET /api/admin/tenants" ? "search label after most" = tenants::list,
         "The tenants that have a record, labels, a key or an account";

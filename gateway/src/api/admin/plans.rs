@@ -43,10 +43,12 @@ documents! {
         warnings: Findings = Findings::of(warnings),
     }
 
-    pub(super) struct PlanDiff::of(diff: &v1::DiffPlansResponse, effect: Vec<Stopped>) {
+    pub(super) struct PlanDiff::of(diff: &v1::DiffPlansResponse, effect: Vec<Stopped>, warnings: &[PlanError]) {
         ..differences: Differences = Differences::of(diff),
         ..hidden: Hidden = Hidden::of(diff),
         effect: Vec<Stopped> = effect,
+        /// What the change to `document` leaves undone
+        warnings: Findings = Findings::of(warnings),
     }
 }
 
@@ -115,9 +117,12 @@ pub(super) async fn edit(_: &Call, PlanEdit { document, path, set }: PlanEdit) -
             format!("[{}]", Vec::from_iter(all.iter().map(|one| write_value(one))).join(", "))
         }
     };
-    let values = set.into_iter().map(|(key, value)| (key, write(value))).collect();
-    let edited =
-        aside(move || with_entries(&document, &Vec::from_iter(path.iter().map(String::as_str)), &values));
+    let mut values = set.into_iter().map(|(key, value)| (key, write(value))).collect();
+    let edited = aside(move || {
+        let path: Vec<&str> = path.iter().map(String::as_str).collect();
+        Review::of(&document)?.add_following_classes(&path, &mut values);
+        with_entries(&document, &path, &values)
+    });
     let edited =
         edited.await?.ok_or("this place of the plan cannot be changed here; edit the plan's text")?;
     valid(&edited).await?;
@@ -159,7 +164,7 @@ pub(super) struct Comparison {
 
 pub(super) async fn diff(call: &Call, Comparison { document, from, to }: Comparison) -> Answer<PlanDiff> {
     use v1::plan_ref::Plan::{Document, Generation};
-    let (after, target) = match (document, to) {
+    let (after, target) = match (document.clone(), to) {
         (Some(document), None) => (valid(&document).await?, Document(document)),
         (None, Some(to)) => (stored(call, to).await?, Generation(to)),
         _ => return Err("send either `document` or `to`".into()),
@@ -171,6 +176,7 @@ pub(super) async fn diff(call: &Call, Comparison { document, from, to }: Compari
         return Ok(PlanDiff::of(
             &v1::DiffPlansResponse { changes: vec![first], ..Default::default() },
             Vec::new(),
+            &[],
         ));
     }
     let before = stored(call, from).await?;
@@ -182,7 +188,8 @@ pub(super) async fn diff(call: &Call, Comparison { document, from, to }: Compari
             *value = value.as_deref().map(|value| change_text(path, value, Some(plan)));
         }
     }
-    Ok(PlanDiff::of(&diff, effect))
+    let warnings = aside(move || Some(Review::of(&document?)?.list_dates_left_behind(&before))).await?;
+    Ok(PlanDiff::of(&diff, effect, &warnings.unwrap_or_default()))
 }
 
 /// The plan of a generation; 0: the active one.

@@ -1,5 +1,8 @@
 //! "Can I make a request now?" The ledger explains a small chat, once for each key that the subject could use.
 
+use std::sync::Arc;
+
+use holdfast_client::admission::parts::policy::Policy;
 use holdfast_client::{Amounts, CallError, ErrorReason, Failure, Labels, SentLabels, Unit, v1};
 use holdfast_proto::convert::labels::decode_labels;
 use holdfast_proto::documents;
@@ -77,6 +80,7 @@ struct Way {
 struct Asker<'a> {
     call: &'a Call,
     plan: &'a Plan,
+    policy: &'a Policy,
     tenant: &'a TenantId,
 }
 
@@ -90,14 +94,15 @@ pub(super) async fn get(call: &Call) -> Answer<Standing> {
 /// A person may have keys in several `tenants`. For somebody without a key, the first one counts.
 pub(super) async fn of(
     call: &Call,
-    plan: &Plan,
+    plan: &Arc<Plan>,
     tenants: &[TenantId],
     user: Option<UserId>,
     labels: SentLabels,
 ) -> Answer<Standing> {
+    let policy = &*call.policy_for(plan);
     let mut ways = Vec::new();
     for (place, tenant) in tenants.iter().take(TENANTS_MAX).enumerate() {
-        let own = Asker { call, plan, tenant }.ways(user.clone(), labels.clone()).await?;
+        let own = Asker { call, plan, policy, tenant }.ways(user.clone(), labels.clone()).await?;
         ways.extend(own.into_iter().filter(|way| place == 0 || way.key.is_some()));
     }
     // The keys that work count. Or else those that do not, or else the way without a key.
@@ -106,7 +111,7 @@ pub(super) async fn of(
     ways.retain(|way| Some(rank(way)) == best);
     let (mut standing, mut fullest) = (Standing { blocked: true, blocks: Vec::new(), fullest: None }, None);
     for mut way in ways {
-        let asker = Asker { call, plan, tenant: &way.tenant };
+        let asker = Asker { call, plan, policy, tenant: &way.tenant };
         let found = match way.end.take() {
             None => asker.block_of(&way, &mut fullest).await?,
             end => end,
@@ -242,7 +247,7 @@ impl Asker<'_> {
     }
 
     fn cost(&self, model: &str, (input, output): (u64, u64)) -> Option<u64> {
-        let price = self.plan.prices.as_ref()?.price(model)?;
+        let price = self.policy.resolve_held(model).1.price?;
         Some(price.cost(TokenClasses { input, output, ..TokenClasses::default() }, None))
     }
 
@@ -286,7 +291,7 @@ impl Asker<'_> {
         let amounts = Amounts::NONE.with(Unit::Tokens, tokens.0 + tokens.1).with(Unit::Micros, micros);
         let (tenant, user, region) =
             (self.tenant.clone(), way.user.clone(), self.call.api.config.region.parse().ok());
-        let request = Request {
+        let mut request = Request {
             tenant,
             user,
             route,
@@ -296,6 +301,8 @@ impl Asker<'_> {
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
         };
+        // An ambiguous name is a fault of the plan, and says nothing about the subject.
+        let _ = self.policy.rename_model(&mut request);
         let named = self.with_required(&way.labels.named, LabelSource::Caller);
         Ok(self
             .call

@@ -11,7 +11,7 @@ pub(super) use asked::default_picture_model;
 pub(crate) use charges::Charges;
 pub(super) use charges::Iterations;
 pub use pricing::bill_of_answer;
-pub(crate) use pricing::{Pricing, guesses_in, is_priced_option};
+pub(crate) use pricing::{ModelResolver, Pricing, is_priced_option};
 
 const WEB_SEARCHES: &str = "web_search_requests";
 const FILE_SEARCHES: &str = "file_search_requests";

@@ -1,11 +1,13 @@
 //! Finds the price of each model that has worked on a request, and adds up their bills.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use holdfast_client::admission::parts::policy::{Aliases, undated};
+use holdfast_client::admission::parts::policy::{
+    ModelSettings, NameForms, PriceSource, ResolvedModel, dearness, is_free, resolve, strip_date,
+};
 use holdfast_proto::ledger::plan::{
-    Bill, BillItem, Metered, Price, PriceBook, TOKENS_PER_PRICE, TokenClasses, UnknownPrice, pattern_matches,
-    pattern_of,
+    Bill, BillItem, Metered, Price, PriceBook, TOKENS_PER_PRICE, TokenClasses,
 };
 use holdfast_proto::usage::GUESSED_PRICE;
 
@@ -20,11 +22,45 @@ const PRICED_OPTIONS: [&str; 3] = ["service_tier", "speed", "inference_geo"];
 const USUAL_VALUES: [&str; 9] =
     ["", "auto", "default", "standard", "standard_only", "on_demand", "scale", "global", "not_available"];
 
+/// Knows what a plan says about models.
+pub(crate) trait ModelResolver {
+    fn resolve(&self, model: &str) -> Arc<ResolvedModel>;
+}
+
+impl ModelResolver for PriceBook {
+    fn resolve(&self, model: &str) -> Arc<ResolvedModel> {
+        Arc::new(resolve(self, &ModelSettings::default(), model))
+    }
+}
+
+/// The price that a model's work is billed at.
+#[derive(Clone)]
+struct BilledPrice<'a> {
+    price: Cow<'a, Price>,
+    is_guess: bool,
+}
+
+impl BilledPrice<'_> {
+    /// The price that the plan has for a model, even if the plan would refuse a request for it.
+    fn from_plan(resolved: &ResolvedModel) -> Option<BilledPrice<'static>> {
+        let price = resolved.price.as_deref().or(resolved.refused_price.as_deref())?;
+        Some(BilledPrice { price: Cow::Owned(price.clone()), is_guess: resolved.is_guess })
+    }
+
+    /// The bill of a usage, with a mark if the price is a guess.
+    fn bill(&self, used: &Metered) -> Bill {
+        let mut bill = self.price.bill(used);
+        if self.is_guess && !bill.items.is_empty() {
+            bill.items.push(BillItem { name: GUESSED_PRICE.into(), quantity: 1, price: None });
+        }
+        bill
+    }
+}
+
 /// The prices that one request may have.
 #[derive(Clone, Copy)]
 pub(crate) struct Pricing<'a> {
-    /// `None`: the gateway does not know the plan.
-    pub(crate) book: Option<&'a PriceBook>,
+    pub(crate) plan: &'a dyn ModelResolver,
     /// The model of the request, and its price.
     pub(crate) model: &'a str,
     pub(crate) price: &'a Price,
@@ -32,23 +68,11 @@ pub(crate) struct Pricing<'a> {
     pub(crate) others: &'a [(String, Arc<Price>)],
     /// See [`Asked::assumed`].
     pub(crate) assumed: &'a Metered,
-    /// The prices of the book that are guesses.
-    pub(crate) guesses: &'a [Arc<Price>],
 }
 
 /// Whether a price says what this value of an option costs, or need not say it.
 pub(crate) fn is_priced_option(price: &Price, option: &str, value: &str) -> bool {
     !PRICED_OPTIONS.contains(&option) || USUAL_VALUES.contains(&value) || price.knows(option, value)
-}
-
-/// The prices that are guesses: that for unknown models, and those under these keys. Nobody guesses that a model is free.
-pub(crate) fn guesses_in(book: &PriceBook, keys: &[String]) -> Vec<Arc<Price>> {
-    let unknown = match &book.unknown {
-        UnknownPrice::Ceiling(price) => Some(price),
-        UnknownPrice::Refuse => None,
-    };
-    let all = keys.iter().filter_map(|key| book.models.get(key)).chain(unknown);
-    all.filter(|price| price.input > 0 || price.output > 0).cloned().collect()
 }
 
 /// What a gateway books for a whole answer to a request. `None`: the model has no price, or the answer reports no usage.
@@ -60,22 +84,13 @@ pub fn bill_of_answer(
     answer: &[u8],
 ) -> Option<Bill> {
     let (answer, names) = read_named_answer(form, answer);
-    let price_of = |model: &str| Aliases::default().price(book, model);
-    let priced = |model: String| price_of(&model).cloned().map(|price| (model, price));
+    let price_of = |model: &str| book.resolve(model).price.clone();
+    let priced = |model: String| price_of(&model).map(|price| (model, price));
     let others: Vec<_> = request.other_models().into_iter().filter_map(priced).collect();
     let assumed = Asked::of(request).assumed;
-    let (price, guesses) = (price_of(model)?, guesses_in(book, &[]));
-    let pricing =
-        Pricing { book: Some(book), model, price, others: &others, assumed: &assumed, guesses: &guesses };
+    let price = price_of(model)?;
+    let pricing = Pricing { plan: book, model, price: &price, others: &others, assumed: &assumed };
     Some(pricing.bill(answer.usage?.classes, &names, false))
-}
-
-/// Whether a name in a request is the model of an answer, with a reseller's prefix or a variant such as `:free`.
-fn is_form_of(asked: &str, answered: &str) -> bool {
-    let plain = asked.rsplit_once(':').map_or(asked, |(plain, _)| plain);
-    let is_end =
-        |name: &str| name.strip_suffix(answered).is_some_and(|rest| rest.is_empty() || rest.ends_with('/'));
-    is_end(asked) || is_end(plain)
 }
 
 impl<'a> Pricing<'a> {
@@ -96,9 +111,10 @@ impl<'a> Pricing<'a> {
         self.price.names(quantity) || (quantity == IMAGES && self.picture_model().is_some())
     }
 
-    fn picture_model(&self) -> Option<(&'a str, &'a Price)> {
+    fn picture_model(&self) -> Option<(&'a str, BilledPrice<'a>)> {
         let model = self.assumed.options.get(IMAGE_MODEL).map_or(IMAGE_MODEL_DEFAULT, String::as_str);
-        self.named().find(|(name, _)| *name == model).or_else(|| Some((model, self.listed(model)?)))
+        let named = self.named().find(|(name, _)| *name == model).map(|named| self.price_as_held(named));
+        Some((model, named.or_else(|| self.price_of(model))?))
     }
 
     /// The bill of an answer with these tokens in all. `is_cut`: the answer ended before it could say which models have worked.
@@ -110,12 +126,13 @@ impl<'a> Pricing<'a> {
         used.quantities.extend(charges.quantities.clone());
 
         let answering = self.price_of(&names.model).filter(|_| !is_cut || self.others.is_empty());
+        let is_unknown = answering.is_none() && !is_cut && !self.others.is_empty();
         let main = answering.unwrap_or_else(|| self.dearest(&used));
-        let named = charges.numbers.iter().filter(|(path, _)| main.names(path));
+        let named = charges.numbers.iter().filter(|(path, _)| main.price.names(path));
         used.quantities.extend(named.map(|(path, number)| (path.clone(), *number)));
-        let pictures = if main.names(IMAGES) { None } else { self.pictures(charges, &mut used) };
-        let mut bill = self.bill_at(main, &used);
-        if answering.is_none() && !is_cut && !self.others.is_empty() {
+        let pictures = if main.price.names(IMAGES) { None } else { self.pictures(charges, &mut used) };
+        let mut bill = self.bill_at(&main, &used);
+        if is_unknown {
             mark(&mut bill, "model", &names.model);
         }
         for attempt in &charges.attempts {
@@ -123,13 +140,11 @@ impl<'a> Pricing<'a> {
             let part =
                 Metered { tokens: attempt.tokens, options: charges.options.clone(), ..Metered::default() };
             let part = part.with("requests", 0);
-            let known = if model == names.model { Some(main) } else { self.price_of(model) };
-            let ceiling = || Some(&**self.book?.price(model)?);
-            bill.add(
-                self.bill_at(known.or_else(ceiling).unwrap_or_else(|| self.dearest(&part)), &part),
-                model,
-            );
-            if known.is_none() {
+            let known = if model == names.model { Some(main.clone()) } else { self.price_of(model) };
+            let is_known = known.is_some();
+            let price = known.or_else(|| BilledPrice::from_plan(&self.plan.resolve(model)));
+            bill.add(self.bill_at(&price.unwrap_or_else(|| self.dearest(&part)), &part), model);
+            if !is_known {
                 mark(&mut bill, "model", model);
             }
         }
@@ -137,7 +152,7 @@ impl<'a> Pricing<'a> {
             bill.add(pictures, model);
         }
         for (option, value) in self.options_with(&used.options) {
-            if !is_priced_option(main, &option, &value) {
+            if !is_priced_option(&main.price, &option, &value) {
                 mark(&mut bill, &option, &value);
             }
         }
@@ -164,31 +179,35 @@ impl<'a> Pricing<'a> {
         names.charges.pictures.tokens.total()
     }
 
-    /// Whether a price of the book is a guess. A model's own price may have the same figures.
-    pub(crate) fn is_guess(&self, price: &Price) -> bool {
-        self.guesses.iter().any(|guess| std::ptr::eq(&**guess, price))
+    /// Whether the price of the request's own model is a guess.
+    pub(crate) fn is_guess(&self) -> bool {
+        self.price_as_held((self.model, self.price)).is_guess
     }
 
-    /// The bill of a usage at a price, with a mark if the price is a guess.
-    pub(crate) fn marked(&self, price: &Price, used: &Metered) -> Bill {
-        let mut bill = price.bill(used);
-        if self.is_guess(price) && !bill.items.is_empty() {
-            bill.items.push(BillItem { name: GUESSED_PRICE.into(), quantity: 1, price: None });
-        }
-        bill
+    /// The bill of a usage at the price of the request's own model.
+    pub(crate) fn bill_own(&self, used: &Metered) -> Bill {
+        self.price_as_held((self.model, self.price)).bill(used)
+    }
+
+    /// The bill of a second model that an answer names. If the plan does not know it, it is the one that the request names.
+    pub(crate) fn bill_second(&self, model: &str, used: &Metered) -> Option<Bill> {
+        let named = || self.named().nth(1).map(|named| self.price_as_held(named));
+        let of_others = || BilledPrice::from_plan(&self.plan.resolve(model));
+        let known = Some(model).filter(|model| !model.is_empty()).and_then(|model| self.price_of(model));
+        Some(known.or_else(named).or_else(of_others)?.bill(used))
     }
 
     /// A provider may ignore an option. So one that only the request names counts if it raises the cost, and never lowers it.
-    fn bill_at(&self, price: &Price, used: &Metered) -> Bill {
+    fn bill_at(&self, price: &BilledPrice<'_>, used: &Metered) -> Bill {
         let mut used = used.clone();
         used.options.entry("search_context_size".to_owned()).or_insert_with(|| "medium".to_owned());
-        let mut bill = self.marked(price, &used);
+        let mut bill = price.bill(&used);
         for (option, value) in &self.assumed.options {
             // No answer names the size of a search, and every provider that has it follows the request.
             let is_followed = option == "search_context_size";
             if is_followed || !used.options.contains_key(option) {
                 let with = used.clone().with_option(option, value);
-                let other = self.marked(price, &with);
+                let other = price.bill(&with);
                 if is_followed || other.cost() > bill.cost() {
                     (used, bill) = (with, other);
                 }
@@ -212,7 +231,8 @@ impl<'a> Pricing<'a> {
         let has_tokens = charges.pictures.tokens.total() > 0;
         let count = used.quantities.get(IMAGES).copied().or(has_tokens.then_some(1))?;
         used.quantities.insert(IMAGES.to_owned(), count);
-        let (model, price) = self.picture_model()?;
+        let (model, billed) = self.picture_model()?;
+        let price = &billed.price;
         used.quantities.remove(IMAGES);
         let by_tokens =
             (has_tokens || !price.names(IMAGES)) && (price.output > 0 || price.names("image_output"));
@@ -224,7 +244,7 @@ impl<'a> Pricing<'a> {
             pictures.quantities.insert("image_output".to_owned(), pictures.tokens.output);
         }
         let pictures = pictures.with("requests", 0).with(IMAGES, if by_tokens { 0 } else { count });
-        Some((model, self.bill_at(price, &pictures)))
+        Some((model, self.bill_at(&billed, &pictures)))
     }
 
     /// The models of the request with their prices.
@@ -233,38 +253,48 @@ impl<'a> Pricing<'a> {
         std::iter::once((self.model, self.price)).chain(others)
     }
 
-    fn dearest(&self, used: &Metered) -> &'a Price {
-        if self.others.is_empty() {
-            return self.price;
+    /// A model of the request, at the price of its hold.
+    fn price_as_held(&self, (model, price): (&str, &'a Price)) -> BilledPrice<'a> {
+        BilledPrice {
+            price: Cow::Borrowed(price),
+            is_guess: self.plan.resolve(model).is_guess && !is_free(price),
         }
-        self.named().map(|(_, price)| price).max_by_key(|price| price.bill(used).cost()).unwrap_or(self.price)
     }
 
-    /// The price of a model that an answer names. `None`: neither the request nor the plan knows it.
-    fn price_of(&self, answered: &str) -> Option<&'a Price> {
-        if answered.is_empty() {
-            return Some(self.price);
-        }
-        let find = |fits: &dyn Fn(&str) -> bool| {
-            // A request may name both `m:free` and `m`, and the answer does not tell them apart.
-            let fitting = self.named().filter(|(asked, _)| fits(asked)).map(|(_, price)| price);
-            fitting.max_by_key(|price| price.input.saturating_add(price.output))
+    fn dearest(&self, used: &Metered) -> BilledPrice<'a> {
+        let dearest = match self.others {
+            [] => None,
+            _ => self.named().max_by_key(|(_, price)| price.bill(used).cost()),
         };
-        let exact = || Some(&**self.book?.models.get(&*pattern_of(answered))?);
-        find(&|asked| is_form_of(asked, answered))
-            .or_else(exact)
-            .or_else(|| find(&|asked| is_form_of(asked.trim_end_matches("-latest"), undated(answered))))
-            .or_else(|| self.listed(answered))
+        self.price_as_held(dearest.unwrap_or((self.model, self.price)))
     }
 
-    /// The price that the plan has for a model by its name. A server may call its model by the path of a file, so the price for all
-    /// other models is not meant.
-    fn listed(&self, model: &str) -> Option<&'a Price> {
-        let models = &self.book?.models;
-        let exact = [model, undated(model)].into_iter().find_map(|name| models.get(&*pattern_of(name)));
-        let fitting =
-            || models.iter().filter(|(pattern, _)| *pattern != "*" && pattern_matches(pattern, model));
-        exact.or_else(|| Some(fitting().max_by_key(|(pattern, _)| pattern.len())?.1)).map(|price| &**price)
+    /// The price of a model that an answer names. That is the price of the hold, unless the plan knows it as another model, or as a
+    /// date with its own price. `None`: neither the request nor the plan knows it.
+    fn price_of(&self, answered: &str) -> Option<BilledPrice<'a>> {
+        if answered.is_empty() || (answered == self.model && self.others.is_empty()) {
+            return Some(self.price_as_held((self.model, self.price)));
+        }
+        let resolved = self.plan.resolve(answered);
+        let model = resolved.listed.as_deref().or_else(|| strip_date(answered)).unwrap_or(answered);
+        // A server may call its model by the path of a file, so the price for all other models is not meant.
+        let is_known = resolved.source != PriceSource::Default;
+        let family = resolved.key.as_deref().filter(|_| is_known && resolved.listed.is_none());
+        self.find_named(model, |forms| forms.contains(model))
+            .or_else(|| self.find_named(model, |forms| family.is_some_and(|pattern| forms.fits(pattern))))
+            .or_else(|| is_known.then(|| BilledPrice::from_plan(&resolved))?)
+    }
+
+    /// The dearest model of the request whose name `fits`. A request may name both `m:free` and `m`, and the answer `model` does not
+    /// tell them apart. But it would name a date that has its own price.
+    fn find_named(&self, model: &str, fits: impl Fn(&NameForms) -> bool) -> Option<BilledPrice<'a>> {
+        let is_other_date = |asked: &str| {
+            let has_choice = !self.others.is_empty();
+            has_choice && self.plan.resolve(asked).listed.as_deref().and_then(strip_date) == Some(model)
+        };
+        let fitting = self.named().filter(|(asked, _)| fits(&NameForms::new(asked)));
+        let best = fitting.max_by_key(|(asked, price)| (!is_other_date(asked), dearness(price)));
+        best.map(|named| self.price_as_held(named))
     }
 }
 

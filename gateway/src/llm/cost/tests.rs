@@ -31,6 +31,9 @@ prices:
     "small*": { input: 50 USD, output: 50 USD }
     "big:free": { input: 0, output: 0 }
     big: { input: 5 USD, output: 25 USD }
+    big-2024-05-13: { input: 10 USD, output: 50 USD }
+    big-2024-08-06: { input: 5 USD, output: 25 USD }
+    "azure/*": { input: 6 USD, output: 30 USD }
     gpt-image-1: { input: 5 USD, output: 10 USD, per_million: { image_output: 40 USD }, each: { images: 0.04 USD } }
 "#;
 
@@ -71,6 +74,15 @@ fn the_name_in_the_answer_finds_its_price() {
         // Neither a pattern nor the price of unknown models is meant.
         (json!({"model": "small"}), "small-20260131", 1_500),
         (json!({"model": "small"}), "/models/weights.gguf", 1_500),
+        (json!({"model": "small"}), "small-x", 1_500),
+        (json!({"model": "big"}), "small-x", 55_000),
+        (json!({"model": "small"}), "vendor/BIG:nitro", 7_500),
+        // The hold's price stays, unless a date has its own.
+        (json!({"model": "azure/big"}), "big-2024-08-06", 9_000),
+        (json!({"model": "big"}), "azure/big", 7_500),
+        (json!({"model": "big"}), "big-2024-05-13", 15_000),
+        (json!({"model": "big-2024-05-13"}), "big", 15_000),
+        (json!({"model": "big", "models": ["big-2024-05-13"]}), "big-2024-08-06", 7_500),
         (json!({"model": "big:free"}), "big", 0),
         (json!({"model": "big:free", "models": ["big"]}), "big", 7_500),
         (json!({"model": "small", "models": ["big"]}), "small", 1_500),
@@ -78,7 +90,12 @@ fn the_name_in_the_answer_finds_its_price() {
     ] {
         let bill = bill(request.clone(), json!({"model": answered, "usage": usage(json!({}))}));
         assert_eq!(bill.cost(), wanted, "{request} {answered}");
-        assert_eq!(marks(&bill), Vec::from_iter((answered == "another").then_some("model=another")));
+        let wanted_mark = match answered {
+            "another" => Some("model=another"),
+            "vendor/BIG:nitro" => Some("price=guessed"),
+            _ => None,
+        };
+        assert_eq!(marks(&bill), Vec::from_iter(wanted_mark), "{request} {answered}");
     }
 }
 
@@ -206,14 +223,8 @@ fn a_stream_that_breaks_off_pays_its_searches_and_its_dearest_model() {
     }
     let (book, assumed) = (book(), Default::default());
     let others = [("big".to_owned(), book.models["big"].clone())];
-    let mut pricing = Pricing {
-        guesses: &[],
-        book: Some(&book),
-        model: "small",
-        price: &book.models["small"],
-        others: &[],
-        assumed: &assumed,
-    };
+    let mut pricing =
+        Pricing { plan: &book, model: "small", price: &book.models["small"], others: &[], assumed: &assumed };
     let tokens = seen.usage.unwrap().classes;
     assert_eq!(pricing.bill(tokens, &seen.names, true).cost(), 21_500);
     pricing.others = &others;

@@ -146,12 +146,7 @@ impl Following {
     async fn settle(&mut self, proxy: &Proxy, found: Found) {
         let tally = &mut self.tally;
         // After a restart, other models have the prices of the active plan.
-        if let Some(policy) = proxy.admission.policy().filter(|_| tally.prices.policy.is_none()) {
-            // A guess is known by its place in the plan, and not by its figures.
-            let listed = policy.price(tally.model.as_ref().map_or("", |model| model.as_str()));
-            tally.price = listed.filter(|listed| tally.price.as_ref() == Some(listed)).or(tally.price.take());
-            tally.prices.follow(policy, &proxy.config.requests);
-        }
+        tally.prices.policy = tally.prices.policy.take().or_else(|| proxy.admission.policy());
         let (is_read, end) = match found {
             Found::Response(body) => (reports_completion(&body), tally.ending_of(&body)),
             Found::Batch(usage) => (usage.is_read(), usage.ending(tally)),

@@ -11,7 +11,6 @@ use holdfast_proto::ledger::{Amounts, Unit};
 use holdfast_proto::money::short_decimal;
 
 use super::Proxy;
-use super::prices::SET_PRICE;
 use super::request::ParsedRequest;
 use crate::answer::{Agent, ErrorAnswer};
 use crate::config::PathRule;
@@ -56,8 +55,8 @@ pub(super) fn refused(
     let of_money = policy.filter(|_| problem.unit() == Some(Unit::Micros));
     if let Some(help) = of_money.and_then(|policy| money_help(request, remaining, &policy)) {
         problem = problem.with_help(&help);
-        if parsed.prices.is_guess(price) {
-            problem = problem.with_help(&format!("the price of this model is a guess, so {SET_PRICE}"));
+        if let Some(advice) = parsed.prices.advise_on_guess(parsed.model.as_ref(), price) {
+            problem = problem.with_help(&format!("the price of this model is a guess, so {advice}"));
         }
     }
     problem.with_help(&parsed.size_help(remaining, price))

@@ -138,14 +138,16 @@ impl UsageTally {
 
     /// The bill of a medium, with that of the second model which the answer names.
     pub(super) fn bill_of_media(&self, used: &Metered, answer: &MediaAnswer) -> Bill {
-        let mut bill = self.bill(|pricing| pricing.marked(pricing.price, used));
+        let mut bill = self.bill(|pricing| pricing.bill_own(used));
         if let Some((model, written)) = &answer.author {
-            let named = self.prices.others.iter().find(|(name, _)| model.starts_with(name.as_str()));
-            let listed = || self.prices.policy.as_ref()?.price(model);
-            let price = named.or(self.prices.others.first()).map(|(_, price)| price.clone()).or_else(listed);
+            let own = self.price.as_deref().cloned().unwrap_or_default();
+            let priced = self
+                .prices
+                .pricing(self.model.as_ref().map_or("", |own| own.as_str()), &own)
+                .bill_second(model, written);
             let unpriced =
                 || Price::default().bill(&Metered::default().with("svg_tokens", written.tokens.total()));
-            bill.add(price.map_or_else(unpriced, |price| price.bill(written)), model);
+            bill.add(priced.unwrap_or_else(unpriced), model);
         }
         self.as_reported(bill, &answer.names)
     }

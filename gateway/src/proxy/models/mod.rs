@@ -81,6 +81,10 @@ impl Models {
             *address = query::without_models(address, &in_query, self.said())?;
         }
         if self.allowed.is_all() && !self.policy.looks_at_models() {
+            // Freezes, routes and reports still need the counted name.
+            self.policy
+                .rename_model(request)
+                .map_err(|ambiguous| ErrorAnswer::ambiguous_model(&ambiguous))?;
             return Ok(());
         }
         let mut names = match &parsed.body {

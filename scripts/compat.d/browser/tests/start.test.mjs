@@ -208,6 +208,15 @@ test("the first week needs no YAML: a team and a key with budgets, a price, and 
   await admin.sees("unpriced-mini: { input: 20000 USD, output: 20000 USD }");
   await admin.press("Apply plan");
   await admin.sees(/^\$20,000.00$/);
+  await fills("Price a model", { Model: "gpt-4o-2024-08-06" }, "Go on");
+  await admin.sees("has the price of gpt-4o. A change applies to both names.");
+  await admin.find("textbox", "Input").fill("3");
+  await admin.press("Review changes");
+  await admin.sees(/does not apply to responses that name "gpt-4o-2024-05-13"/);
+  await admin.press("Cancel");
+  await admin.press("Add an upstream");
+  await admin.sees(/In the existing upstream "openai":\s+other_models = true/);
+  await admin.press("Close");
 
   await goes("Alerts");
   await fills("Set webhook", { URL: `http://127.0.0.1:${slack.address().port}/hook` }, "Save");

@@ -15,7 +15,7 @@ use crate::output::grouped;
 use crate::show::{about, at_ms, one_line};
 
 /// All checks, in the order of the output.
-pub const ALL: [Check; 13] = [
+pub const ALL: [Check; 14] = [
     ("quorum", quorum),
     ("gateways", gateways),
     ("metrics", metrics),
@@ -28,6 +28,7 @@ pub const ALL: [Check; 13] = [
     ("ceilings", ceilings),
     ("access", access),
     ("names", super::names::check),
+    ("models", super::models::check),
     ("usage", usage),
 ];
 

@@ -4,6 +4,7 @@
 
 mod checks;
 mod findings;
+mod models;
 mod names;
 mod page;
 mod record;
@@ -35,6 +36,7 @@ struct Seen {
     gateways: Vec<Source>,
     lost_shards: Outcome<Vec<String>>,
     capitals: Outcome<names::Capitals>,
+    spelt_subjects: Outcome<models::SpeltSubjects>,
     /// Whether this is `holdfast up`, which is meant to have one node.
     is_one_server: bool,
     /// A sentence about the end of the caller's own certificate.
@@ -52,6 +54,7 @@ pub async fn run(settings: &Settings, mut args: Args) -> Outcome {
     let own_certificate = settings.certificates()?.and_then(|own| own.notice());
     let lost_shards = record::lost_shards(settings).await;
     let capitals = names::capitals(settings, &nodes).await;
+    let spelt_subjects = models::find_spelt_subjects(settings).await;
     let seen = Seen {
         call,
         programs,
@@ -59,6 +62,7 @@ pub async fn run(settings: &Settings, mut args: Args) -> Outcome {
         gateways,
         lost_shards,
         capitals,
+        spelt_subjects,
         is_one_server: settings.own_gateway.is_some(),
         own_certificate,
     };

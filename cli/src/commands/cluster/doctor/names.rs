@@ -73,13 +73,8 @@ async fn read(client: &Client) -> Result<Capitals, CallError> {
         subjects.for_each(|subject| note(&mut found.amounts, subject.tenant(), subject.user()));
         next = Some(page.next).filter(|next| !next.is_empty());
     }
-    next = Some(String::new());
-    while let Some(after) = next {
-        let page = Some(v1::Page { after, ..Default::default() });
-        let page = client.search_freezes(v1::SearchFreezesRequest { page, ..Default::default() }).await?;
-        let scopes = page.freezes.iter().flat_map(|freeze| &freeze.scope);
-        scopes.for_each(|scope| note(&mut found.freezes, &scope.tenant, scope.user()));
-        next = Some(page.next).filter(|next| !next.is_empty());
+    for scope in list_freezes(client).await?.iter().flat_map(|freeze| &freeze.scope) {
+        note(&mut found.freezes, &scope.tenant, scope.user());
     }
     next = Some(String::new());
     while let Some(after) = next {
@@ -100,6 +95,25 @@ async fn read(client: &Client) -> Result<Capitals, CallError> {
             .for_each(|line| note(&mut found.debts, top.tenant(), line.user()));
     }
     Ok(found)
+}
+
+/// All freezes.
+pub async fn list_freezes(client: &Client) -> Result<Vec<v1::FreezeInForce>, CallError> {
+    let mut freezes = Vec::new();
+    let mut next = Some(String::new());
+    while let Some(after) = next {
+        let page = Some(v1::Page { after, ..Default::default() });
+        let page = client.search_freezes(v1::SearchFreezesRequest { page, ..Default::default() }).await?;
+        freezes.extend(page.freezes);
+        next = Some(page.next).filter(|next| !next.is_empty());
+    }
+    Ok(freezes)
+}
+
+/// The first names, and how many more there are.
+pub fn some_of(names: &BTreeSet<String>) -> String {
+    let more = (names.len() > NAMED_MAX).then(|| format!("and {} more", names.len() - NAMED_MAX));
+    names.iter().take(NAMED_MAX).cloned().chain(more).collect::<Vec<_>>().join(", ")
 }
 
 pub fn check(seen: &Seen, found: &mut Findings) {
@@ -126,14 +140,12 @@ pub fn check(seen: &Seen, found: &mut Findings) {
         (Warning, keys, "a key", "It works as a key of the name in lower case."),
         (Warning, debts, "debt", "Nobody repays it."),
     ] {
-        let named = names.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>().join(", ");
-        let more = if names.len() > NAMED_MAX {
-            format!(", and {} more", names.len() - NAMED_MAX)
-        } else {
-            String::new()
-        };
         if !names.is_empty() {
-            found.add(level, format!("Names with capitals have {what}: {named}{more}. {effect}"), ADVICE);
+            found.add(
+                level,
+                format!("Names with capitals have {what}: {}. {effect}", some_of(names)),
+                ADVICE,
+            );
         }
     }
 }

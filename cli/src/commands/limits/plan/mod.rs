@@ -101,7 +101,7 @@ fn check(settings: &Settings, file: &Path) -> Outcome {
     let problems = problems(&document);
     let summary = document! { ok: problems.is_empty(), problems: json::Findings::of(&problems) };
     if problems.is_empty() {
-        let (remarks, lines) = remarks(&document);
+        let (remarks, lines) = remarks(&document, None);
         let text = || {
             format!("{}: the plan has no problems\n{lines}{}", file.display(), notes::about_teams(&document))
         };
@@ -111,11 +111,14 @@ fn check(settings: &Settings, file: &Path) -> Outcome {
     Err(wrong_document(file, &problems))
 }
 
-/// The warnings and notes of a valid plan: as members of a result, and as text.
-fn remarks(document: &str) -> (Map<String, Value>, String) {
+/// The warnings and notes of a valid plan: as members of a result, and as text. `replaced` is the plan that it replaces.
+fn remarks(document: &str, replaced: Option<&Plan>) -> (Map<String, Value>, String) {
     let review = Review::of(document);
-    let (warnings, notes) =
-        (review.as_ref().map(Review::warnings).unwrap_or_default(), notes::notes(document));
+    let mut warnings = review.as_ref().map(Review::warnings).unwrap_or_default();
+    warnings.extend(
+        review.iter().zip(replaced).flat_map(|(review, before)| review.list_dates_left_behind(before)),
+    );
+    let notes = notes::notes(document);
     // Scripts for earlier releases look for money without a currency in the notes.
     let of_money = review.iter().flat_map(Review::without_currency);
     let of_money = of_money.map(|found| format!("line {}: {}: {}", found.line, found.path, found.problem));
@@ -171,13 +174,13 @@ fn read_plan(file: &Path) -> Outcome<String> {
 async fn apply(settings: &Settings, file: &Path, expected_generation: Option<u64>, force: bool) -> Outcome {
     let nothing = "Nothing was published; the active plan has not changed.";
     let document = read_plan(file).map_err(|failure| failure.advise(nothing))?;
-    let (remarks, lines) = remarks(&document);
-    if !settings.output.is_json() {
-        eprint!("{lines}");
-    }
     let client = calls::client(settings)?;
     check_rules_version(&client, file, &document).await?;
     let diff = diff_to(&client, "plan apply", v1::plan_ref::Plan::Document(document.clone())).await?;
+    let (remarks, lines) = remarks(&document, plan_of(&client, None).await.as_ref());
+    if !settings.output.is_json() {
+        eprint!("{lines}");
+    }
     let answer = publish(&client, &document, expected_generation, force).await?;
     let (result, hidden) = with_hidden(&answer, &diff, &Money::of(Plan::parse(&document).ok()));
     let result = document! { ..result, ..remarks, };

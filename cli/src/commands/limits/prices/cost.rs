@@ -3,6 +3,7 @@
 use std::io::BufRead;
 use std::path::PathBuf;
 
+use holdfast_client::admission::parts::policy::{ModelSettings, resolve};
 use holdfast_gateway::llm::{Body, Form, bill_of_answer};
 use holdfast_ledger::Plan;
 use holdfast_ledger::plan::{Bill, BillItem, PriceBook};
@@ -71,7 +72,7 @@ pub fn run(settings: &Settings, args: &Cost) -> Outcome {
 fn bill_of(book: &PriceBook, line: &str) -> Result<Bill, String> {
     let form = r#"write {"model": "NAME", "answer": {"usage": …}}"#;
     let call: Call = serde_json::from_str(line).map_err(|error| format!("{error}; {form}"))?;
-    if book.price(&call.model).is_none() {
+    if resolve(book, &ModelSettings::default(), &call.model).price.is_none() {
         return Err(format!("the plan has no price for the model {:?}", call.model));
     }
     let request = call.request.map_or_else(|| Body::parse(b"{}"), Ok).map_err(|error| error.to_string())?;

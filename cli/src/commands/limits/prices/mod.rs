@@ -1,19 +1,23 @@
 //! `holdfast prices`: imports the prices of models from public price lists.
 
 mod cost;
+mod dated;
 mod update;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use holdfast_gateway::review::edit::without_entries;
 use holdfast_ledger::Plan;
 use holdfast_ledger::limits::{PLAN_BYTES_MAX, PRICES_PER_PLAN_MAX};
 use holdfast_ledger::plan::{PriceBook, pattern_of};
 use serde_json::json;
 
+use self::dated::DatedEntries;
 use super::plan::{problems, read_text, wrong_document};
 use crate::failure::{Failure, Outcome};
+use crate::output::counted;
 use crate::prices::{self, Choice, Decimal, Line, Model, Notes, Reader, Reason};
 use crate::settings::Settings;
 
@@ -83,7 +87,12 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     };
     let target = args.into.as_deref().map(Target::read).transpose()?;
     let list = read_text(&args.file, LIST_BYTES_MAX)?;
-    let chosen = args.selection.choose((&args.file.display().to_string(), &list), target.as_ref(), &[])?;
+    let mut chosen =
+        args.selection.choose((&args.file.display().to_string(), &list), target.as_ref(), &[])?;
+    chosen.trim_dated_entries(
+        target.as_ref().and_then(|target| target.plan.prices.as_ref()),
+        DatedEntries::OwnPrices,
+    );
     if !settings.output.is_json() {
         eprint!("{}", chosen.notes.text());
     }
@@ -95,12 +104,16 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
         return settings.output.show(&document, || block);
     };
     let ((merged, changed), name) = (target.merged(&chosen)?, target.path.display());
-    if changed > 0 {
+    if changed > 0 || !chosen.obsolete.is_empty() {
         write_whole(&target.path, &merged)
             .map_err(|error| Failure::failed(format!("cannot write {name}: {error}")))?;
     }
     document["changed"] = changed.into();
-    settings.output.show(&document, || format!("{name}: {changed} of {all} prices are new or changed\n"))
+    document["removed"] = json!(chosen.obsolete);
+    let removed = chosen.describe_removals();
+    settings
+        .output
+        .show(&document, || format!("{removed}{name}: {changed} of {all} prices are new or changed\n"))
 }
 
 /// The prices that were taken from a list, as text and as the ledger reads them.
@@ -109,6 +122,21 @@ struct Chosen {
     book: PriceBook,
     currency: String,
     notes: Notes,
+    /// The dated entries that the plan has, and no longer needs.
+    obsolete: BTreeSet<String>,
+}
+
+impl Chosen {
+    /// A line about the obsolete entries, if there are some.
+    fn describe_removals(&self) -> String {
+        match self.obsolete.len() {
+            0 => String::new(),
+            count => format!(
+                "- {} without an entry now: each has the price of its plain name\n",
+                counted(count, "dated name")
+            ),
+        }
+    }
 }
 
 impl Selection {
@@ -153,7 +181,7 @@ impl Selection {
             .collect();
         let block = prices::block(lines.values());
         let book = read_back(&block, &currency)?;
-        Ok(Chosen { lines, book, currency, notes })
+        Ok(Chosen { lines, book, currency, notes, obsolete: BTreeSet::new() })
     }
 }
 
@@ -237,20 +265,22 @@ impl Target {
     }
 
     /// The plan's text with these prices, and how many of them are new or changed.
-    fn merged(&self, Chosen { lines, book, currency, .. }: &Chosen) -> Outcome<(String, usize)> {
+    fn merged(&self, Chosen { lines, book, currency, obsolete, .. }: &Chosen) -> Outcome<(String, usize)> {
         let mut lines = lines.clone();
         let mut wanted = self.plan.clone();
         let known = wanted.prices.get_or_insert_default();
         lines.retain(|name, _| known.models.get(name) != book.models.get(name));
-        if lines.is_empty() {
+        if lines.is_empty() && obsolete.is_empty() {
             return Ok((self.document.clone(), 0));
         }
         known.models.extend(book.models.clone());
+        known.models.retain(|key, _| !obsolete.contains(key));
         let head = match wanted.currency.replace(currency.to_owned()) {
             Some(_) => String::new(),
             None => format!("currency: {currency}\n"),
         };
         let merged = prices::merged(&self.document, &lines, &head);
+        let merged = merged.and_then(|merged| without_entries(&merged, &["prices", "models"], obsolete));
         check_size(merged.as_ref().map_or(0, String::len))?;
         let merged = merged.filter(|merged| Plan::parse(merged).is_ok_and(|plan| plan == wanted));
         let merged = merged.ok_or_else(|| {

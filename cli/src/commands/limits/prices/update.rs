@@ -3,12 +3,13 @@
 use std::path::Path;
 use std::time::Duration;
 
+use holdfast_ledger::rules::LISTED_NAMES;
 use holdfast_proto::v1::plan_ref::Plan as Ref;
 use holdfast_proto::{json, v1};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::Request;
 
-use super::{LIST_BYTES_MAX, Selection, Target};
+use super::{DatedEntries, LIST_BYTES_MAX, Selection, Target};
 use crate::calls;
 use crate::commands::limits::plan::{publish, read_text};
 use crate::failure::{Failure, Outcome};
@@ -58,7 +59,10 @@ pub async fn run(settings: &Settings, args: Update) -> Outcome {
     } else {
         read_text(Path::new(&args.from), LIST_BYTES_MAX)?
     };
-    let chosen = args.selection.choose((&args.from, &list), Some(&target), &PROVIDERS)?;
+    let mut chosen = args.selection.choose((&args.from, &list), Some(&target), &PROVIDERS)?;
+    let has_old_gateways = !client.rules_in_force().await.is_ok_and(|active| active >= LISTED_NAMES);
+    let dated = if has_old_gateways { DatedEntries::All } else { DatedEntries::OwnPrices };
+    chosen.trim_dated_entries(target.plan.prices.as_ref(), dated);
     if args.dry_run && !settings.output.is_json() {
         eprint!("{}", chosen.notes.text());
     }
@@ -69,23 +73,24 @@ pub async fn run(settings: &Settings, args: Update) -> Outcome {
     let [from, to] =
         [Ref::Generation(0), Ref::Document(merged.clone())].map(|plan| v1::PlanRef { plan: Some(plan) });
     let mut diff = client.diff_plans(from, to).await.map_err(failed)?;
-    let applied = changed > 0 && !args.dry_run;
+    let is_current = changed == 0 && chosen.obsolete.is_empty();
+    let applied = !is_current && !args.dry_run;
     let generation =
         if applied { publish(&client, &merged, Some(before), false).await?.generation } else { before };
     let notes = chosen.notes.document();
-    let document =
-        document! { ..json::Differences::of(&diff), changed, added: &added, applied, generation, notes };
+    let document = document! { ..json::Differences::of(&diff), changed, added: &added, removed: &chosen.obsolete, applied, generation, notes };
     settings.output.show(&document, || {
-        // Hundreds of new models would hide the few prices that have changed.
-        diff.changes.retain(|change| !added.iter().any(|name| change.path.strip_prefix("prices.models.") == Some(name)));
+        // Hundreds of new or removed entries would hide the few prices that have changed.
+        let is_summed_up = |name: &str| added.contains(&name) || chosen.obsolete.contains(name);
+        diff.changes.retain(|change| !change.path.strip_prefix("prices.models.").is_some_and(is_summed_up));
         let money = Money::of(Some(target.plan.clone()));
         let new = if added.is_empty() { String::new() } else { format!("+ {}: {}\n", counted(added.len(), "new model"), Vec::from_iter(added.chunks(4).map(|some| some.join(", "))).join(",\n  ")) };
-        let end = match (changed, applied) {
-            (0, _) => "The prices are up to date.".to_owned(),
+        let end = match (is_current, applied) {
+            (true, _) => "The prices are up to date.".to_owned(),
             (_, false) => "Nothing was changed, because of --dry-run.".to_owned(),
             _ => format!("These prices are active: generation {generation}. `holdfast plan rollback` undoes the change."),
         };
-        format!("{new}{}{end}\n", changes_text(&diff.changes, &money, &money))
+        format!("{new}{}{}{end}\n", chosen.describe_removals(), changes_text(&diff.changes, &money, &money))
     })
 }
 

@@ -16,16 +16,14 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use holdfast_proto::ledger::plan::Plan;
 use holdfast_proto::people::PERSON_EVENT;
-use quick_cache::sync::Cache;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::records::TenantRecords;
-use super::{Aliases, Policy, Unreadable};
+use super::{ModelSettings, Policy, Unreadable};
 use crate::admission::parts::limits::{
-    EVENTS_PAUSE, POLICY_CHECK, POLICY_RETRY_MAX, PRICES_CACHED_MAX, TENANTS_CHANGED_MAX,
-    TENANTS_READ_AT_ONCE,
+    EVENTS_PAUSE, POLICY_CHECK, POLICY_RETRY_MAX, TENANTS_CHANGED_MAX, TENANTS_READ_AT_ONCE,
 };
 use crate::admission::parts::metrics::AdmissionMetrics;
 use crate::{CallError, Client, ErrorReason, v1};
@@ -114,7 +112,7 @@ pub trait CredentialCache: Send + Sync {
 pub async fn follow(
     client: Client,
     supports: u32,
-    aliases: watch::Receiver<Arc<Aliases>>,
+    model_settings: watch::Receiver<Arc<ModelSettings>>,
     credentials: Arc<dyn CredentialCache>,
     metrics: Arc<AdmissionMetrics>,
     latest: watch::Sender<Option<Arc<Policy>>>,
@@ -123,20 +121,22 @@ pub async fn follow(
     let changes = watch::Sender::new(Changes::default());
     tokio::select! {
         () = stop.cancelled() => {}
-        () = renew(&client, supports, &aliases, &metrics, &latest, &changes) => {}
+        () = renew(&client, supports, &model_settings, &metrics, &latest, &changes) => {}
         () = listen(&client, &*credentials, &changes) => {}
-        never = follow_aliases(aliases.clone(), &latest) => match never {},
+        never = follow_model_settings(model_settings.clone(), &latest) => match never {},
     }
 }
 
-/// Puts the aliases of each reload into the policy, also while the ledger does not answer.
-async fn follow_aliases(
-    mut aliases: watch::Receiver<Arc<Aliases>>,
+/// Puts the settings of each reload into the policy, also while the ledger does not answer.
+async fn follow_model_settings(
+    mut model_settings: watch::Receiver<Arc<ModelSettings>>,
     latest: &watch::Sender<Option<Arc<Policy>>>,
 ) -> Infallible {
-    while aliases.changed().await.is_ok() {
-        let aliases = Arc::clone(&aliases.borrow());
-        latest.send_modify(|policy| *policy = policy.take().map(|policy| policy.with_aliases(&aliases)));
+    while model_settings.changed().await.is_ok() {
+        let model_settings = Arc::clone(&model_settings.borrow());
+        latest.send_modify(|policy| {
+            *policy = policy.take().map(|policy| policy.with_model_settings(&model_settings))
+        });
     }
     std::future::pending().await
 }
@@ -145,7 +145,7 @@ async fn follow_aliases(
 async fn renew(
     client: &Client,
     supports: u32,
-    aliases: &watch::Receiver<Arc<Aliases>>,
+    model_settings: &watch::Receiver<Arc<ModelSettings>>,
     metrics: &AdmissionMetrics,
     latest: &watch::Sender<Option<Arc<Policy>>>,
     changes: &watch::Sender<Changes>,
@@ -165,7 +165,7 @@ async fn renew(
             let before = latest.borrow().clone();
             match read(client, supports, before.as_deref(), &due).await {
                 Ok((policy, generation)) => {
-                    let policy = Arc::new(policy).with_aliases(&aliases.borrow());
+                    let policy = Arc::new(policy).with_model_settings(&model_settings.borrow());
                     publish(policy, before.as_deref(), metrics, latest);
                     generations.note_read(&due, generation);
                     due = Changes::default();
@@ -276,12 +276,9 @@ async fn read_plan(
     let rules_version = rules_version(client).await?;
     let of = |generation: u64, plan: Plan, unreadable: Option<Unreadable>, records: TenantRecords| Policy {
         generation,
-        plan: Arc::new(plan),
-        prices: Arc::new(Cache::new(PRICES_CACHED_MAX)),
-        aliases: Arc::default(),
         unreadable,
         records,
-        rules_version,
+        ..Policy::for_plan(Arc::new(plan), rules_version)
     };
     let generation = published.head.as_ref().map_or(0, |head| head.generation);
     let problem = match parse(&published.document, supports) {

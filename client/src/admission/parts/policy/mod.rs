@@ -1,7 +1,10 @@
 //! The active plan and the records of tenants. A background task keeps them up to date; requests never wait for it.
 
+mod counted_name;
 mod follow;
+mod model_settings;
 mod models;
+mod prices;
 mod records;
 
 use std::sync::Arc;
@@ -19,9 +22,15 @@ use holdfast_proto::v1::QuotaLine;
 use quick_cache::sync::Cache;
 use tokio::sync::watch;
 
+pub use self::counted_name::{Ambiguous, list_freeze_scopes};
 pub use self::follow::{CredentialCache, follow};
-pub use self::models::{Aliases, Allowed, Ambiguous, undated};
+pub use self::model_settings::ModelSettings;
+pub use self::models::Allowed;
+pub use self::prices::{
+    NameForms, PriceSource, ResolvedModel, dearness, find_plain_entry, is_free, resolve, strip_date,
+};
 use self::records::TenantRecords;
+use crate::admission::parts::limits::PRICES_CACHED_MAX;
 
 /// What the gateway needs of the plan. The ledger makes the decisions; the gateway carries them out. Copies are cheap, since they
 /// share what has not changed.
@@ -30,9 +39,9 @@ pub struct Policy {
     /// The generation of the plan.
     generation: u64,
     plan: Arc<Plan>,
-    /// Prices by model, since the price book may have thousands of patterns to compare.
-    prices: Arc<Cache<String, Option<Arc<Price>>>>,
-    aliases: Arc<Aliases>,
+    /// By name, since the price book may have thousands of entries to compare. They depend on `plan` and `model_settings`.
+    resolved_models: Arc<Cache<String, Arc<ResolvedModel>>>,
+    model_settings: Arc<ModelSettings>,
     /// Set if `plan` is an earlier one, because the active plan cannot be read.
     unreadable: Option<Unreadable>,
     records: TenantRecords,
@@ -58,20 +67,43 @@ pub enum Cost {
     Unknown,
 }
 
+fn empty_cache() -> Arc<Cache<String, Arc<ResolvedModel>>> {
+    Arc::new(Cache::new(PRICES_CACHED_MAX))
+}
+
 impl Policy {
-    #[cfg(test)]
-    #[allow(clippy::unwrap_used)]
-    pub fn of(plan: &str, has_record: bool) -> Policy {
-        let (plan, prices) = (Arc::new(Plan::parse(plan).unwrap()), Arc::new(Cache::new(1)));
+    /// The policy of a plan alone, for programs that follow no ledger. It has no aliases, and no records that commands have set.
+    pub fn for_plan(plan: Arc<Plan>, rules_version: u32) -> Policy {
         Policy {
             generation: 1,
             plan,
-            prices,
-            aliases: Arc::default(),
+            resolved_models: empty_cache(),
+            model_settings: Arc::default(),
             unreadable: None,
             records: TenantRecords::default(),
-            rules_version: if has_record { RECORD_NEED.rules_version } else { 0 },
+            rules_version,
         }
+    }
+
+    /// This policy with a plan that may be newer.
+    pub fn with_plan(self: Arc<Self>, plan: &Arc<Plan>) -> Arc<Policy> {
+        if Arc::ptr_eq(&self.plan, plan) {
+            return self;
+        }
+        Arc::new(Policy {
+            plan: Arc::clone(plan),
+            resolved_models: empty_cache(),
+            ..Arc::unwrap_or_clone(self)
+        })
+    }
+
+    #[cfg(test)]
+    #[allow(clippy::unwrap_used)]
+    pub fn of(plan: &str, has_record: bool) -> Policy {
+        Policy::for_plan(
+            Arc::new(Plan::parse(plan).unwrap()),
+            if has_record { RECORD_NEED.rules_version } else { 0 },
+        )
     }
 
     /// The generation of the plan.
@@ -172,17 +204,6 @@ impl Policy {
                 self.price(model).map_or(Cost::Unknown, Cost::Known)
             }
         }
-    }
-
-    /// The price of a model's tokens, if the price book has the model.
-    pub fn price(&self, model: &str) -> Option<Arc<Price>> {
-        let book = self.plan.prices.as_ref()?;
-        if let Some(known) = self.prices.get(model) {
-            return known;
-        }
-        let price = self.aliases.price(book, model).cloned();
-        self.prices.insert(model.to_owned(), price.clone());
-        price
     }
 
     /// The plan that this gateway follows.

@@ -1,129 +1,19 @@
-//! What the plan says about a model that may have several names: its price, the name under which the ledger counts it, and who
-//! may use it.
+//! What the plan says about a model that may have several names: its price, and who may use it.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use holdfast_proto::figures::add_cost;
 use holdfast_proto::ledger::SentLabels;
 use holdfast_proto::ledger::command::Request;
-use holdfast_proto::ledger::ids::{LimitId, ModelName};
-use holdfast_proto::ledger::plan::{Limit, ModelList, Plan, Price, PriceBook, pattern_matches, pattern_of};
-use quick_cache::sync::Cache;
+use holdfast_proto::ledger::plan::{ModelList, Plan, Price};
 
-use super::Policy;
-use crate::admission::parts::limits::PRICES_CACHED_MAX;
-
-/// The aliases of all upstreams, in the order of the configuration.
-#[derive(Debug, Default)]
-pub struct Aliases {
-    /// For each alias, the models that answer to it.
-    models: BTreeMap<String, Vec<String>>,
-    /// For each model, its aliases.
-    of_model: BTreeMap<String, Vec<String>>,
-    /// All aliases, and all patterns in the upstreams' `models`.
-    served: BTreeSet<String>,
-}
-
-impl Aliases {
-    /// Adds an alias that one upstream has for `model`. `behind`: the models that answer to it at all upstreams.
-    pub fn add(&mut self, alias: &str, model: &str, behind: Vec<String>) {
-        self.of_model.entry(model.to_owned()).or_default().push(alias.to_owned());
-        self.models.insert(alias.to_owned(), behind);
-        self.served.insert(alias.to_owned());
-    }
-
-    /// Adds a pattern of models that an upstream serves.
-    pub fn serve(&mut self, pattern: &str) {
-        self.served.insert(pattern.to_owned());
-    }
-
-    fn aliases_of(&self, model: &str) -> impl Iterator<Item = &str> {
-        self.of_model.get(model).into_iter().flatten().map(String::as_str)
-    }
-
-    /// Whether callers that say this name get only other models. The plan may then mean the alias by it.
-    fn hides(&self, model: &str) -> bool {
-        self.models.get(model).is_some_and(|behind| behind.iter().all(|other| other != model))
-    }
-
-    /// The price of a provider's model: its own, else the dearest of its aliases, else that of all other models.
-    pub fn price<'a>(&self, book: &'a PriceBook, model: &str) -> Option<&'a Arc<Price>> {
-        let of_aliases = || {
-            let priced = self.aliases_of(model).filter(|alias| has_own_price(book, alias));
-            priced.filter_map(|alias| book.price(alias)).max_by_key(|price| dearness(price))
-        };
-        if self.of_model.contains_key(model) && !has_own_price(book, model) {
-            return of_aliases().or_else(|| listed_or_guessed(book, model));
-        }
-        let hidden = self.hides(model).then(of_aliases).flatten();
-        listed_or_guessed(book, model).into_iter().chain(hidden).max_by_key(|price| dearness(price))
-    }
-}
-
-impl Policy {
-    /// This policy with these aliases.
-    pub fn with_aliases(self: Arc<Self>, aliases: &Arc<Aliases>) -> Arc<Policy> {
-        if Arc::ptr_eq(&self.aliases, aliases) {
-            return self;
-        }
-        // Prices depend on aliases.
-        let prices = Arc::new(Cache::new(PRICES_CACHED_MAX));
-        Arc::new(Policy { aliases: Arc::clone(aliases), prices, ..Arc::unwrap_or_clone(self) })
-    }
-
-    /// The aliases and the patterns of models that the upstreams name.
-    pub fn served(&self) -> &BTreeSet<String> {
-        &self.aliases.served
-    }
-}
-
-/// A provider may accept another spelling of a model, such as `openai/O1-pro:nitro`. So the guess for an unknown name is at least the
-/// price of the plain name. A plan that makes unknown models free has not guessed.
-fn listed_or_guessed<'a>(book: &'a PriceBook, model: &str) -> Option<&'a Arc<Price>> {
-    let price = book.price(model)?;
-    if dearness(price) == 0 || has_own_price(book, model) {
-        return Some(price);
-    }
-    let plain = model.rsplit('/').next()?.split(':').next()?.to_ascii_lowercase();
-    let names = [plain.as_str(), undated(plain.trim_end_matches("-latest"))];
-    names.into_iter().filter_map(|name| book.price(name)).chain([price]).max_by_key(|price| dearness(price))
-}
-
-/// A model's name without the date or the number of its version.
-pub fn undated(model: &str) -> &str {
-    let is_number = |part: &str| part.len() >= 2 && part.bytes().all(|byte| byte.is_ascii_digit());
-    let mut stem = model;
-    while let Some((before, _)) = stem.rsplit_once(['-', '@']).filter(|(_, last)| is_number(last)) {
-        stem = before;
-    }
-    stem
-}
-
-fn has_own_price(book: &PriceBook, name: &str) -> bool {
-    book.models.contains_key(&*pattern_of(name))
-        || book.models.keys().any(|pattern| pattern != "*" && pattern_matches(pattern, name))
-}
-
-fn dearness(price: &Price) -> u64 {
-    price.input.saturating_add(price.output)
-}
-
-/// No name of a request's models fits all limits on them. The ledger knows one model of a request, so one limit would not count it.
-#[derive(Debug)]
-pub struct Ambiguous {
-    /// The name that fits the most limits.
-    pub best: ModelName,
-    /// Another name, and a limit that only this one fits.
-    pub other: ModelName,
-    pub limit: LimitId,
-}
+use super::{ModelSettings, Policy, ResolvedModel, empty_cache, resolve};
 
 /// The lists of allowed models that bind a caller.
 #[derive(Debug)]
 pub struct Allowed {
     plan: Arc<Plan>,
-    aliases: Arc<Aliases>,
+    model_settings: Arc<ModelSettings>,
     names: Vec<String>,
 }
 
@@ -137,7 +27,8 @@ impl Allowed {
     pub fn refusing(&self, said: &str, model: &str) -> Option<(&str, &ModelList)> {
         let mut lists =
             self.names.iter().filter_map(|name| Some((name.as_str(), self.plan.allowed_models.get(name)?)));
-        lists.find(|(_, list)| !list.allows(said) && (!list.allows(model) || self.aliases.hides(model)))
+        lists
+            .find(|(_, list)| !list.allows(said) && (!list.allows(model) || self.model_settings.hides(model)))
     }
 }
 
@@ -152,86 +43,73 @@ impl Policy {
         let lists = self.plan.allowed_models.iter().filter(|(_, list)| binds(list));
         Allowed {
             plan: Arc::clone(&self.plan),
-            aliases: Arc::clone(&self.aliases),
+            model_settings: Arc::clone(&self.model_settings),
             names: lists.map(|(name, _)| name.clone()).collect(),
         }
     }
 
     /// Whether there is an alias, or a limit that tells models apart.
     pub fn looks_at_models(&self) -> bool {
-        !self.aliases.models.is_empty()
+        self.model_settings.has_aliases()
             || self.plan.limits.iter().any(|limit| limit.scope.model || !limit.matches.model.is_empty())
     }
 
     /// The providers' models that may answer to a name.
     pub fn models_behind<'a>(&'a self, name: &'a str) -> Vec<&'a str> {
-        match self.aliases.models.get(name) {
-            Some(models) => models.iter().map(String::as_str).collect(),
-            None => vec![name],
-        }
+        self.model_settings.models_behind(name)
     }
 
     /// A provider's model and its aliases.
     pub fn names_of<'a>(&'a self, model: &'a str) -> impl Iterator<Item = &'a str> {
-        std::iter::once(model).chain(self.aliases.aliases_of(model))
+        std::iter::once(model).chain(self.model_settings.aliases_of(model))
     }
 
-    /// The name under which the ledger counts a request. It does not depend on which name the caller has said.
-    ///
-    /// `own`: the providers' models behind the request's model, the preferred one first. `further`: those that the body names besides.
-    /// `None` if none of them has a valid name.
-    pub fn counted_name(
-        &self,
-        request: &Request,
-        own: &[&str],
-        further: &[&str],
-    ) -> Option<Result<ModelName, Ambiguous>> {
-        if let ([model], []) = (own, further)
-            && !self.aliases.of_model.contains_key(*model)
-        {
-            return model.parse().ok().map(Ok);
+    /// What the plan says about a provider's model.
+    pub fn resolve(&self, model: &str) -> Arc<ResolvedModel> {
+        if let Some(known) = self.resolved_models.get(model) {
+            return known;
         }
-        let book = self.plan.prices.as_ref();
-        let dearness_of = |model: &str| self.price(model).map_or(0, |price| dearness(&price));
-        let mut candidates = Vec::new();
-        for (at, model) in own.iter().chain(further).enumerate() {
-            for name in self.names_of(model).filter_map(|name| name.parse::<ModelName>().ok()) {
-                let named = Request { model: Some(name.clone()), ..request.clone() };
-                let limits: Vec<&Limit> =
-                    self.plan.limits_for(&named).filter(|limit| self.may_bind(limit, request)).collect();
-                let route = self.plan.routes.iter().position(|route| route.matches.matches(&named));
-                // Otherwise any cheap model in front of a dear one would open a new balance for it.
-                let has_balances = limits.iter().any(|limit| limit.scope.model);
-                let is_further = at >= own.len();
-                let is_dearer =
-                    is_further && has_balances && own.iter().all(|own| dearness_of(own) < dearness_of(model));
-                let dearer = if is_dearer { dearness_of(model) } else { 0 };
-                let is_priced = book.is_some_and(|book| has_own_price(book, name.as_str()));
-                let rank = (limits.len(), route.map(Reverse), dearer, Reverse(at), is_priced);
-                let limits: BTreeSet<LimitId> = limits.into_iter().map(|limit| limit.id.clone()).collect();
-                candidates.push((rank, name, limits));
-            }
-        }
-        // Of equal ones, the first.
-        let (_, best, counting) = candidates.iter().min_by_key(|(rank, ..)| Reverse(*rank))?;
-        let missed =
-            candidates.iter().find_map(|(_, name, limits)| Some((name, limits.difference(counting).next()?)));
-        Some(match missed {
-            None => Ok(best.clone()),
-            Some((other, limit)) => {
-                Err(Ambiguous { best: best.clone(), other: other.clone(), limit: limit.clone() })
-            }
-        })
+        let resolved = Arc::new(self.resolve_anew(model));
+        self.resolved_models.insert(model.to_owned(), Arc::clone(&resolved));
+        resolved
     }
 
-    /// False if a limit is for other tenants or tiers. Only the ledger knows all labels.
-    fn may_bind(&self, limit: &Limit, request: &Request) -> bool {
-        let fits = |patterns: &[String], name: Option<&str>| {
-            patterns.is_empty()
-                || name.is_some_and(|name| patterns.iter().any(|pattern| pattern_matches(pattern, name)))
-        };
-        let tier = self.plan.tier_of(self.record(&request.tenant));
-        fits(&limit.audience.tenant, Some(request.tenant.as_str()))
-            && fits(&limit.audience.tier, tier.map(|tier| tier.as_str()))
+    fn resolve_anew(&self, model: &str) -> ResolvedModel {
+        self.plan.prices.as_ref().map(|book| resolve(book, &self.model_settings, model)).unwrap_or_default()
+    }
+
+    /// The price of a provider's model, if the plan has one.
+    pub fn price(&self, model: &str) -> Option<Arc<Price>> {
+        self.resolve(model).price.clone()
+    }
+
+    /// The model that decides the hold for a name that a caller says: one without a price, or else the dearest. This is for lists and
+    /// explanations, which must not push the models of requests out of the cache.
+    pub fn resolve_held<'a>(&'a self, said: &'a str) -> (&'a str, ResolvedModel) {
+        let behind = self.models_behind(said).into_iter().map(|model| (model, self.resolve_anew(model)));
+        behind.max_by_key(|(_, resolved)| (resolved.price.is_none(), resolved.dearness())).unwrap_or_default()
+    }
+
+    /// Makes a request what a gateway would send: with its counted name, and with the cost of its tokens. `prompt` of them are input.
+    /// False if no cost was added: the request names money itself, no limit counts money, or there is no price.
+    pub fn complete_request(&self, request: &mut Request, prompt: u64) -> bool {
+        let (_, resolved) = self.resolve_held(request.model.as_ref().map_or("", |model| model.as_str()));
+        // An ambiguous request has its best name then, which is still worth an explanation.
+        let _ = self.rename_model(request);
+        add_cost(&self.plan, request, resolved.price.as_deref(), prompt)
+    }
+
+    /// This policy with these settings.
+    pub fn with_model_settings(self: Arc<Self>, settings: &Arc<ModelSettings>) -> Arc<Policy> {
+        if Arc::ptr_eq(&self.model_settings, settings) {
+            return self;
+        }
+        let model_settings = Arc::clone(settings);
+        Arc::new(Policy { model_settings, resolved_models: empty_cache(), ..Arc::unwrap_or_clone(self) })
+    }
+
+    /// What the gateway's configuration says about models.
+    pub fn model_settings(&self) -> &ModelSettings {
+        &self.model_settings
     }
 }

@@ -486,6 +486,7 @@ export type Model = {
   model: string;
   own: boolean;
   price: TokenPrices | null;
+  priced_as: string | null;
 };
 
 export type Models = {
@@ -591,6 +592,7 @@ export type PlanDiff = {
   hidden_more: Count;
   late_periods?: Array<LatePeriod>;
   same: boolean;
+  warnings: Findings;
 };
 
 export type PlanHead = {
@@ -930,6 +932,7 @@ export type Upstream = {
   failing: boolean;
   models: Array<string>;
   name: string;
+  other_models: boolean;
   url: string;
 };
 

@@ -22,6 +22,8 @@ const SHOWN_MAX = 4;
 const PRICES_MAX = 100;
 const TENANTS_MAX = 1000;
 
+const PARTIAL = "used something that the plan does not price, or a spelling of the model whose price is a guess.";
+
 /** An upstream fails if it answers this part of its requests with an error of its own. */
 const FAILING = 0.1;
 const FAILURES_MAX = 200;
@@ -159,7 +161,7 @@ async function unpriced() {
   const all = [
     ...refused.filter(({ lacks }) => lacks).map(item(" lacks a price", "refused in the last 24 hours.", "refusals")),
     ...guessed.filter(({ lacks }) => lacks).map(item(" has a guessed price", "in the last 24 hours.", "requests")),
-    ...partial.filter(({ lacks }) => !lacks).map(item(" has a partial price", "used something that the plan does not price.", "requests")),
+    ...partial.filter(({ lacks }) => !lacks).map(item(" has a partial price", PARTIAL, "requests")),
   ];
   return few(all, "model", may("listModels") ? "models" : "requests");
 }

@@ -39,8 +39,19 @@ export async function pricesOf(names) {
 /** @param {Model} model */
 export const lacksPrice = ({ price, guessed }) => price === null || guessed;
 
+/**
+ * What the form changes for a model that has the price of another name.
+ * @param {string} model
+ * @param {string} origin
+ * @param {boolean} isShared
+ */
+function originText(model, origin, isShared) {
+  if (isShared) return `${legible(model)} has the price of ${legible(origin)}. A change applies to both names.`;
+  return `So far it has the price of ${legible(origin)}. This form gives it a price of its own.`;
+}
+
 /** @param {Model} model */
-export function setPrice({ model, key, own, price, guessed, further }) {
+export function setPrice({ model, key, own, priced_as, price, guessed, further }) {
   const known = guessed && !own ? null : price;
   const boxes = CLASSES.map(([id, title], at) => ({ id, title, box: moneyInput(known?.[id].replace(/\.?0+$/, ""), at < 2 || known !== null) }));
   const read = () => {
@@ -54,7 +65,8 @@ export function setPrice({ model, key, own, price, guessed, further }) {
     : "The new price has none of these, so requests that need one may be refused. Add them in the plan’s text, or run holdfast prices update.";
   const warning = further.length > 0 && callout("warn", h("span", {}, `Today it also has prices for: ${further.join("; ")}. ${others}`));
   const fields = boxes.map(({ title, box }) => field(title, box));
-  planForm(`Price of ${legible(model)}`, [h("p", { class: "soft" }, about), h("div", { class: "fields" }, fields), warning], read);
+  const origin = priced_as && priced_as !== model && h("p", {}, originText(model, priced_as, own));
+  planForm(`Price of ${legible(model)}`, [origin, h("p", { class: "soft" }, about), h("div", { class: "fields" }, fields), warning], read);
 }
 
 export function priceAnyModel() {
@@ -76,6 +88,6 @@ export function setPriceButton(model) {
 /** @param {string | null | undefined} model */
 export function guessedPrice(model) {
   const advice = setPriceButton(model);
-  const text = ["This price is a guess, since the plan had none for this model.", !advice && " Ask an operator to set the real price."];
+  const text = ["This price is a guess, since the plan had none for this name of the model.", !advice && " Ask an operator to set the real price."];
   return callout("warn", h("p", {}, text), advice && row(advice));
 }

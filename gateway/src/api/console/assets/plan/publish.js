@@ -34,13 +34,14 @@ function ifOvertaken(error) {
  * The warnings that an edit adds. Somebody has accepted the others before.
  * @param {string} base
  * @param {string} text
+ * @param {PlanDiff | undefined} difference
  * @returns {Promise<Parameters<typeof items>[0]>}
  */
-async function newWarnings(base, text) {
+async function newWarnings(base, text, difference) {
   /** @type {PlanCheck[]} */
   const [before, after] = await Promise.all([base, text].map((document) => send("POST", "plan/check", { document })));
   const added = after.warnings.filter((one) => !before.warnings.some(({ path, problem }) => path === one.path && problem === one.problem));
-  return added.map(({ path, problem }) => ({ tone: "warn", text: [h("code", {}, path), " ", problem] }));
+  return [...added, ...(difference?.warnings ?? [])].map(({ path, problem }) => ({ tone: "warn", text: [h("code", {}, path), " ", problem] }));
 }
 
 /**
@@ -56,7 +57,7 @@ export async function review({ text, base, etag }, isOfForm = false) {
       notify(`Somebody else has changed the plan meanwhile. ${isOfForm ? "Nothing was applied, so try again." : "Your edit is kept."}`);
       return refresh();
     }
-    const warnings = await newWarnings(base, text);
+    const warnings = await newWarnings(base, text, difference);
     const content = [warnings.length > 0 && items(warnings), difference && effects(difference), textDifference(base, text)];
     if (!may("applyPlan")) return tell("Changes to the plan", [content, h("p", { class: "soft" }, "Only an operator can apply them.")]);
     const force = input("", { type: "checkbox", required: true });

@@ -31,14 +31,24 @@ url = "BASE_URL_OF_THE_SERVER"
 models = ["llama-*"]
 api_key_file = "/etc/holdfast/own.key"`;
 
+const CATCH_ALL = "other_models = true";
+
 /** @type {(title: string, content: Child) => unknown} */
 const tell = (title, content) => openDialog(title, (close) => [content, h("div", { class: "row end" }, button("Close", close))], true);
 
 function explainUpstreams() {
   const about = "Upstreams are in the gateway’s configuration file, so that their keys never pass through a browser. Add this to it:";
+  const others = "Also add this line to each upstream that takes all models. Otherwise it gets the prompts for the new models too.";
   const next = "holdfast up --config FILE takes the change by itself, and holdfast gateway after a SIGHUP.";
   const all = "The file must list all upstreams, also those that came from environment variables so far.";
-  tell("Add an upstream", [h("p", {}, about), snippet("Configuration", UPSTREAM), h("p", {}, `${next} ${all}`)]);
+  const whole = loaded(async () => {
+    /** @type {Upstreams} */
+    const { upstreams } = await get("upstreams");
+    const wide = upstreams.filter((one) => !one.other_models && (one.models.length === 0 || one.models.includes("*")));
+    const lines = wide.map((one) => `# In the existing upstream ${JSON.stringify(one.name)}:\n${CATCH_ALL}`);
+    return wide.length > 0 && [h("p", {}, others), snippet("Other upstreams", lines.join("\n"))];
+  });
+  tell("Add an upstream", [h("p", {}, about), snippet("Configuration", UPSTREAM), whole, h("p", {}, `${next} ${all}`)]);
 }
 
 /** @param {string} upstream */
@@ -53,12 +63,18 @@ function testUpstream(upstream) {
   tell(`Test of ${legible(upstream)}`, result);
 }
 
+/** @param {Upstreams["upstreams"][number]} upstream */
+function servedModels({ models: patterns, aliases, other_models }) {
+  const names = joined([...(patterns.length > 0 ? patterns : ["*"]), ...aliases].map(name), ", ");
+  return [names, other_models && h("small", {}, "except the models that other upstreams name")];
+}
+
 async function upstreamTable() {
   /** @type {Upstreams} */
   const { gateway, upstreams } = await get("upstreams");
   const rows = table("Upstreams", upstreams, [
     { title: "Upstream", kind: "prose", cell: (one) => [h("b", {}, name(one.name)), h("small", {}, name(one.url))] },
-    { title: "Models", kind: "prose minor", cell: (one) => joined([...(one.models.length > 0 ? one.models : ["*"]), ...one.aliases].map(name), ", ") },
+    { title: "Models", kind: "prose minor", cell: (one) => servedModels(one) },
     { title: "Health", cell: ({ failing }) => (failing ? badge("keeps failing", "bad") : badge("no known fault")) },
     may("testUpstream") && { title: "Actions", kind: "tools", cell: (one) => rowButton("Test", legible(one.name), () => testUpstream(one.name)) },
   ]);
@@ -74,7 +90,8 @@ async function readModels(range) {
   /** @type {[Models, import("../app/types.js").Sums[]]} */
   const [{ models }, lines] = await Promise.all([get("models"), sums]);
   const used = new Map(grouped(lines, "model", "micros").flatMap(({ value, lines: own }) => (value ? [[value, own]] : [])));
-  const known = new Map(models.map((model) => [model.model, model]));
+  // An entry that only repeats another one is shown if it was used.
+  const known = new Map(models.filter(({ model, key }) => model === key).map((model) => [model.model, model]));
   for (const model of await pricesOf([...used.keys()].filter((one) => !known.has(one)))) known.set(model.model, model);
   const names = new Set([...used.keys(), ...known.keys()]);
   return [...names].map((one) => ({ .../** @type {Model} */ (known.get(one)), lines: used.get(one) }));

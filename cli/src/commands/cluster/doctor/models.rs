@@ -1,0 +1,122 @@
+//! Checks the names of models: freezes and amounts that gateways never meet, and upstreams that get no requests.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::{Amounts, CallError, Client, v1};
+use holdfast_ledger::command::Request;
+use holdfast_ledger::plan::Plan;
+use holdfast_ledger::rules::RULES_VERSION_MAX;
+
+use super::Seen;
+use super::findings::Findings;
+use super::findings::Level::{Unchecked, Warning};
+use super::names::{list_freezes, some_of};
+use crate::calls;
+use crate::commands::labels::if_there;
+use crate::failure::Outcome;
+use crate::settings::Settings;
+
+const OF_SPELLINGS: &str =
+    "Repeat each for the listed name. See docs/guides/prices.md#one-name-in-limits-and-reports.";
+
+const OF_UPSTREAMS: &str =
+    "Set other_models on the first upstream. See docs/guides/upstreams.md#keep-a-model-in-the-house.";
+
+/// What names a model only by a spelling, while gateways count its requests under the listed name. Each is a text for people.
+#[derive(Default)]
+pub struct SpeltSubjects {
+    freezes: BTreeSet<String>,
+    amounts: BTreeSet<String>,
+}
+
+/// Needs no quorum.
+pub async fn find_spelt_subjects(settings: &Settings) -> Outcome<SpeltSubjects> {
+    read(&calls::client(settings)?.with_stale_reads()).await.map_err(|error| calls::failure("doctor", error))
+}
+
+async fn read(client: &Client) -> Result<SpeltSubjects, CallError> {
+    let plan = if_there(client.plan(None).await)?.and_then(|answer| Plan::parse(&answer.document).ok());
+    let Some(plan) = plan.filter(|plan| plan.prices.is_some()) else { return Ok(SpeltSubjects::default()) };
+    // With the newest rules, so that an operator can act before `upgrade finish`.
+    let policy = Policy::for_plan(Arc::new(plan), RULES_VERSION_MAX);
+    let mut amounts = Vec::new();
+    for limit in policy.plan().limits.iter().filter(|limit| limit.scope.model) {
+        let filter = v1::LimitSubject { limit: limit.id.to_string(), ..Default::default() };
+        let mut next = Some(String::new());
+        while let Some(after) = next {
+            let page = client.amounts_page(&filter, &after).await?;
+            amounts.extend(page.amounts.into_iter().filter_map(|entry| entry.subject));
+            next = Some(page.next).filter(|next| !next.is_empty());
+        }
+    }
+    let as_subject = |freeze: v1::FreezeInForce| {
+        let v1::FreezeScope { tenant, user, route, model, region, labels } = freeze.scope?;
+        Some(v1::LimitSubject {
+            limit: String::new(),
+            tenant: Some(tenant),
+            user,
+            route: Some(route),
+            model,
+            region,
+            labels,
+        })
+    };
+    let freezes: Vec<_> = list_freezes(client).await?.into_iter().filter_map(as_subject).collect();
+    Ok(SpeltSubjects { freezes: list_spelt(&policy, &freezes), amounts: list_spelt(&policy, &amounts) })
+}
+
+/// The subjects whose model is counted under another name, unless the same subject is there with that name too.
+fn list_spelt(policy: &Policy, subjects: &[v1::LimitSubject]) -> BTreeSet<String> {
+    let describe = |subject: &v1::LimitSubject| {
+        let counted = find_counted_name(policy, subject)?;
+        let is_covered =
+            subjects.contains(&v1::LimitSubject { model: Some(counted.clone()), ..subject.clone() });
+        let whose = subject.tenant.as_ref().unwrap_or(&subject.limit);
+        (!is_covered).then(|| format!("{:?} of {whose:?} (listed as {counted:?})", subject.model()))
+    };
+    subjects.iter().filter_map(describe).collect()
+}
+
+/// `None` if gateways count the subject's model under its own name.
+fn find_counted_name(policy: &Policy, subject: &v1::LimitSubject) -> Option<String> {
+    let mut request = Request {
+        tenant: subject.tenant.as_deref().unwrap_or("any").parse().ok()?,
+        user: subject.user().parse().ok(),
+        route: subject.route.as_deref().unwrap_or("chat.generate").parse().ok()?,
+        model: Some(subject.model().parse().ok()?),
+        region: subject.region().parse().ok(),
+        amounts: Amounts::NONE,
+        minimum: Amounts::NONE,
+        hold_ttl_ms: None,
+    };
+    policy.rename_model(&mut request).ok()?;
+    request.model.map(|name| name.to_string()).filter(|name| name != subject.model())
+}
+
+pub fn check(seen: &Seen, found: &mut Findings) {
+    for source in &seen.gateways {
+        for series in source.page().iter().flat_map(|page| page.all("holdfast_gateway_upstream_hidden")) {
+            let text = format!(
+                "The upstream {:?} takes all models and comes first, so it gets the requests for the models of {:?}.",
+                series.label("behind"),
+                series.label("upstream")
+            );
+            found.add_of(&source.who, Warning, text, OF_UPSTREAMS);
+        }
+    }
+    let SpeltSubjects { freezes, amounts } = match &seen.spelt_subjects {
+        Ok(subjects) => subjects,
+        Err(failure) => return found.add(Unchecked, &failure.problem, "See the check `quorum`."),
+    };
+    for (subjects, what) in [(freezes, "freezes"), (amounts, "amounts")] {
+        if !subjects.is_empty() {
+            let text = format!(
+                "These {what} name only a spelling of a model, so they do not apply at gateways from rules version 14 on: {}.",
+                some_of(subjects)
+            );
+            found.add(Warning, text, OF_SPELLINGS);
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! The dated entries of a price list. Most of them only repeat their plain entry, and an edit of that entry would leave them behind.
+
+use std::collections::BTreeSet;
+
+use holdfast_client::admission::parts::policy::{ModelSettings, find_plain_entry, resolve, strip_date};
+use holdfast_ledger::plan::{Price, PriceBook};
+
+use super::Chosen;
+
+/// Whether a plan still needs an entry for each dated name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum DatedEntries {
+    /// Only for a date with its own price.
+    OwnPrices,
+    /// Gateways before release 0.7.0 do not find a plain entry by a dated name.
+    All,
+}
+
+impl Chosen {
+    /// Leaves out the dated entries that a plan with the prices `active` does not need, and notes them as `obsolete`.
+    pub(super) fn trim_dated_entries(&mut self, active: Option<&PriceBook>, wanted: DatedEntries) {
+        let mut merged = active.cloned().unwrap_or_default();
+        merged.models.extend(self.book.models.clone());
+        let mut obsolete = BTreeSet::new();
+        for (dated, price) in self.book.models.clone() {
+            let Some((plain, plain_price)) =
+                strip_date(&dated).and_then(|plain| self.book.models.get_key_value(plain))
+            else {
+                continue;
+            };
+            let repeats_plain = has_same_rates(&price, plain_price);
+            let pattern = format!("{dated}*");
+            // A real price that would look like a twin goes under a pattern, which is never a twin.
+            let needs_pattern = merged.models.contains_key(&pattern)
+                || (!repeats_plain && find_plain_entry(&merged, &dated).is_some());
+            let successor = if needs_pattern { pattern.clone() } else { plain.clone() };
+            if needs_pattern {
+                self.lines.insert(pattern.clone(), self.lines[&dated].with_key(&pattern));
+                self.book.models.insert(pattern.clone(), price.clone());
+                merged.models.insert(pattern, price.clone());
+            }
+            if wanted == DatedEntries::OwnPrices && (needs_pattern || repeats_plain) {
+                merged.models.remove(&dated);
+                // A pattern of the operator might take the name.
+                if resolve(&merged, &ModelSettings::default(), &dated).key == Some(successor) {
+                    obsolete.insert(dated);
+                } else {
+                    merged.models.insert(dated, price);
+                }
+            }
+        }
+        self.lines.retain(|key, _| !obsolete.contains(key));
+        self.book.models.retain(|key, _| !obsolete.contains(key));
+        obsolete.retain(|key| active.is_some_and(|book| book.models.contains_key(key)));
+        self.obsolete = obsolete;
+    }
+}
+
+/// Whether a request without options costs the same. Lists often forget a discount in one of two entries.
+fn has_same_rates(one: &Price, other: &Price) -> bool {
+    one.classes() == other.classes() && one.above == other.above && one.rates().eq(other.rates())
+}

@@ -1,0 +1,165 @@
+//! The name under which the ledger counts a request whose model has several names: aliases, dates and spellings.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::ids::{LimitId, ModelName};
+use holdfast_proto::ledger::plan::{Limit, Plan, PriceBook, pattern_matches, pattern_of};
+use holdfast_proto::ledger::record::FreezeScope;
+use holdfast_proto::ledger::rules::LISTED_NAMES;
+
+use super::{ModelSettings, Policy, PriceSource, resolve};
+
+/// No name of a request's models fits all limits on them. The ledger knows one model of a request, so one limit would not count it.
+#[derive(Debug)]
+pub struct Ambiguous {
+    /// The name that fits the most limits.
+    pub best: ModelName,
+    /// Another name, and a limit that only this one fits.
+    pub other: ModelName,
+    pub limit: LimitId,
+}
+
+/// A name that a request could be counted under, and what would then apply to the request.
+struct NameChoice {
+    name: ModelName,
+    limits: BTreeSet<LimitId>,
+    /// The place of its route in the plan.
+    route: Option<usize>,
+    /// Whether one of the limits has a balance for each model.
+    has_balances: bool,
+}
+
+impl Policy {
+    /// The name under which the plan lists a provider's model, if that is another name and the ledger counts under it.
+    ///
+    /// This begins with a rules version. Gateways of two releases would otherwise make different digests of one request.
+    pub fn listed_name(&self, model: &str) -> Option<String> {
+        if self.rules_version < LISTED_NAMES {
+            return None;
+        }
+        self.resolve(model).listed.as_ref().filter(|listed| *listed != model).cloned()
+    }
+
+    /// Gives a request the name under which it is counted. Its model is the name that a caller has said, which may be an alias.
+    ///
+    /// # Errors
+    /// No name fits all limits. The request then has the best one.
+    pub fn rename_model(&self, request: &mut Request) -> Result<(), Ambiguous> {
+        let Some(said) = request.model.clone() else { return Ok(()) };
+        let counted = self.counted_name(request, &self.models_behind(said.as_str()), &[]).transpose();
+        request.model = counted.as_ref().map_or_else(|ambiguous| Some(ambiguous.best.clone()), Clone::clone);
+        counted.map(drop)
+    }
+
+    /// The name under which the ledger counts a request. It does not depend on which name the caller has said.
+    ///
+    /// `own`: the providers' models behind the request's model, the preferred one first. `further`: those that the body names besides.
+    /// `None` if none of them has a valid name.
+    pub fn counted_name(
+        &self,
+        request: &Request,
+        own: &[&str],
+        further: &[&str],
+    ) -> Option<Result<ModelName, Ambiguous>> {
+        if let ([model], []) = (own, further)
+            && self.model_settings.aliases_of(model).next().is_none()
+            && self.listed_name(model).is_none()
+        {
+            return model.parse().ok().map(Ok);
+        }
+        let book = self.plan.prices.as_ref();
+        let dearness_of = |model: &str| self.resolve(model).dearness();
+        let mut ranked = Vec::new();
+        for (at, model) in own.iter().chain(further).enumerate() {
+            for choice in self.list_choices(request, model) {
+                // Otherwise any cheap model in front of a dear one would open a new balance for it.
+                let is_further = at >= own.len();
+                let is_dearer = is_further
+                    && choice.has_balances
+                    && own.iter().all(|own| dearness_of(own) < dearness_of(model));
+                let dearer = if is_dearer { dearness_of(model) } else { 0 };
+                let is_priced = book.is_some_and(|book| has_own_price(book, choice.name.as_str()));
+                ranked.push((
+                    (choice.limits.len(), choice.route.map(Reverse), dearer, Reverse(at), is_priced),
+                    choice,
+                ));
+            }
+        }
+        // Of equal ones, the first.
+        let (_, best) = ranked.iter().min_by_key(|(rank, _)| Reverse(*rank))?;
+        let missed =
+            ranked.iter().find_map(|(_, other)| Some((other, other.limits.difference(&best.limits).next()?)));
+        Some(match missed {
+            None => Ok(best.name.clone()),
+            Some((other, limit)) => {
+                Err(Ambiguous { best: best.name.clone(), other: other.name.clone(), limit: limit.clone() })
+            }
+        })
+    }
+
+    /// The names of a provider's model. Its listed name replaces a spelling, unless a limit or a route fits only the spelling.
+    fn list_choices(&self, request: &Request, model: &str) -> Vec<NameChoice> {
+        let describe = |name: &str| self.describe_choice(request, name);
+        let as_spelt: Vec<NameChoice> = self.names_of(model).filter_map(describe).collect();
+        let Some(listed) = self.listed_name(model) else { return as_spelt };
+        let mut names: Vec<&str> = self.names_of(&listed).collect();
+        // A model that has the price of an alias is reported under that alias.
+        let place = if self.resolve(model).source == PriceSource::Alias { 0 } else { names.len() };
+        names.splice(place..place, self.model_settings.aliases_of(model));
+        let as_listed: Vec<NameChoice> = names.into_iter().filter_map(describe).collect();
+
+        let fits_all_limits = |choice: &NameChoice| {
+            as_spelt.iter().chain(&as_listed).all(|other| other.limits.is_subset(&choice.limits))
+        };
+        let own_route =
+            as_spelt.iter().find(|choice| choice.name.as_str() == model).and_then(|choice| choice.route);
+        let fits_route = own_route.is_none_or(|at| self.plan.routes[at].matches.takes_model(&listed));
+        if fits_route && as_listed.iter().any(fits_all_limits) { as_listed } else { as_spelt }
+    }
+
+    /// `None` if the name is not valid.
+    fn describe_choice(&self, request: &Request, name: &str) -> Option<NameChoice> {
+        let name: ModelName = name.parse().ok()?;
+        let named = Request { model: Some(name.clone()), ..request.clone() };
+        let limits: Vec<&Limit> =
+            self.plan.limits_for(&named).filter(|limit| self.may_bind(limit, request)).collect();
+        Some(NameChoice {
+            name,
+            route: self.plan.routes.iter().position(|route| route.matches.matches(&named)),
+            has_balances: limits.iter().any(|limit| limit.scope.model),
+            limits: limits.into_iter().map(|limit| limit.id.clone()).collect(),
+        })
+    }
+
+    /// False if a limit is for other tenants or tiers. Only the ledger knows all labels.
+    fn may_bind(&self, limit: &Limit, request: &Request) -> bool {
+        let fits = |patterns: &[String], name: Option<&str>| {
+            patterns.is_empty()
+                || name.is_some_and(|name| patterns.iter().any(|pattern| pattern_matches(pattern, name)))
+        };
+        let tier = self.plan.tier_of(self.record(&request.tenant));
+        fits(&limit.audience.tenant, Some(request.tenant.as_str()))
+            && fits(&limit.audience.tier, tier.map(|tier| tier.as_str()))
+    }
+}
+
+/// Whether a key of the book, other than `*`, fits exactly this name.
+fn has_own_price(book: &PriceBook, name: &str) -> bool {
+    book.models.contains_key(&*pattern_of(name))
+        || book.models.keys().any(|pattern| pattern != "*" && pattern_matches(pattern, name))
+}
+
+/// The scopes that a freeze or an unfreeze acts on: its own, and the same for the listed name of its model. Gateways count a spelling
+/// under the listed name, but a program that calls the ledger itself sends the spelling.
+pub fn list_freeze_scopes(plan: Option<&Plan>, scope: &FreezeScope) -> Vec<FreezeScope> {
+    let book = plan.and_then(|plan| plan.prices.as_ref());
+    let listed = book
+        .zip(scope.model.as_ref())
+        .and_then(|(book, model)| resolve(book, &ModelSettings::default(), model.as_str()).listed);
+    let model =
+        listed.and_then(|listed| listed.parse().ok()).filter(|listed| scope.model.as_ref() != Some(listed));
+    let of_listed = model.map(|model| FreezeScope { model: Some(model), ..scope.clone() });
+    std::iter::once(scope.clone()).chain(of_listed).collect()
+}

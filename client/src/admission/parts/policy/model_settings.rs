@@ -1,0 +1,66 @@
+//! What a gateway's configuration says about models: their aliases, and which prices of the plan are guesses.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The aliases of all upstreams, in the order of the configuration, and the guessed prices.
+#[derive(Debug, Default)]
+pub struct ModelSettings {
+    /// For each alias, the models that answer to it.
+    models: BTreeMap<String, Vec<String>>,
+    /// For each model, its aliases.
+    of_model: BTreeMap<String, Vec<String>>,
+    /// All aliases, and all patterns in the upstreams' `models`.
+    served: BTreeSet<String>,
+    /// The keys of the plan's `prices.models` that are guesses.
+    guessed: BTreeSet<String>,
+}
+
+impl ModelSettings {
+    /// Adds an alias that one upstream has for `model`. `behind`: the models that answer to it at all upstreams.
+    pub fn add_alias(&mut self, alias: &str, model: &str, behind: Vec<String>) {
+        self.of_model.entry(model.to_owned()).or_default().push(alias.to_owned());
+        self.models.insert(alias.to_owned(), behind);
+        self.served.insert(alias.to_owned());
+    }
+
+    /// Adds a pattern of models that an upstream serves.
+    pub fn serve(&mut self, pattern: &str) {
+        self.served.insert(pattern.to_owned());
+    }
+
+    /// Notes that the price under this key of the plan is a guess.
+    pub fn mark_as_guessed(&mut self, key: &str) {
+        self.guessed.insert(key.to_owned());
+    }
+
+    /// Whether the price under this key of the plan is a guess.
+    pub fn is_guessed(&self, key: &str) -> bool {
+        self.guessed.contains(key)
+    }
+
+    /// The aliases and the patterns of models that the upstreams name.
+    pub fn served(&self) -> &BTreeSet<String> {
+        &self.served
+    }
+
+    pub(super) fn has_aliases(&self) -> bool {
+        !self.models.is_empty()
+    }
+
+    pub(super) fn aliases_of(&self, model: &str) -> impl Iterator<Item = &str> {
+        self.of_model.get(model).into_iter().flatten().map(String::as_str)
+    }
+
+    /// The providers' models that may answer to a name.
+    pub(super) fn models_behind<'a>(&'a self, name: &'a str) -> Vec<&'a str> {
+        match self.models.get(name) {
+            Some(models) => models.iter().map(String::as_str).collect(),
+            None => vec![name],
+        }
+    }
+
+    /// Whether callers that say this name get only other models. The plan may then mean the alias by it.
+    pub(super) fn hides(&self, model: &str) -> bool {
+        self.models.get(model).is_some_and(|behind| behind.iter().all(|other| other != model))
+    }
+}

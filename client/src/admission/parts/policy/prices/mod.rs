@@ -1,0 +1,183 @@
+//! Finds the price of a model, however its name is spelt. Holds, bills, lists, the console and the commands all use [`resolve`].
+//! docs/guides/prices.md has the rule for users.
+
+mod forms;
+#[cfg(test)]
+mod tests;
+mod twins;
+
+use std::sync::Arc;
+
+use holdfast_proto::ledger::plan::{Price, PriceBook, UnknownPrice, pattern_matches, pattern_of};
+
+pub use self::forms::{NameForms, strip_date};
+pub use self::twins::find_plain_entry;
+use super::ModelSettings;
+
+/// The pattern for all other models.
+const ANY_MODEL: &str = "*";
+
+/// What a price book says about a name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ResolvedModel {
+    /// The name under which the plan lists the model. `None` if no entry has a form of the name.
+    pub listed: Option<String>,
+    /// `None`: the model has no price, so a limit on money refuses it.
+    pub price: Option<Arc<Price>>,
+    /// The guess that `unknown: refuse` has turned down. It still prices a response that names this model.
+    pub refused_price: Option<Arc<Price>>,
+    /// The key of the price in `prices.models`. `None` for the price of unknown models.
+    pub key: Option<String>,
+    pub source: PriceSource,
+    /// Whether the provider may well charge another price.
+    pub is_guess: bool,
+}
+
+/// Where the price of a name comes from, in the order of precedence.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PriceSource {
+    /// The name's own entry. For a twin, that of its plain name.
+    Entry,
+    /// A pattern that fits the name.
+    Pattern,
+    /// An alias of the model.
+    Alias,
+    /// The entry of the name without its date.
+    Undated,
+    /// The entry or the pattern of another spelling.
+    Spelling,
+    /// The price of all other models, if the book has one.
+    #[default]
+    Default,
+}
+
+impl ResolvedModel {
+    /// The sum of the prices of input and output, by which models are compared. 0 without a price.
+    pub fn dearness(&self) -> u64 {
+        self.price.as_deref().map_or(0, dearness)
+    }
+
+    fn with_key(book: &PriceBook, key: &str, source: PriceSource) -> ResolvedModel {
+        let price = book.models.get(key).cloned();
+        ResolvedModel { price, key: Some(key.to_owned()), source, ..ResolvedModel::default() }
+    }
+}
+
+/// Finds the price of a provider's model.
+pub fn resolve(book: &PriceBook, settings: &ModelSettings, name: &str) -> ResolvedModel {
+    let own = look_up(book, settings, name);
+    let aliases = settings.aliases_of(name).map(|alias| look_up(book, settings, alias));
+    let priced =
+        aliases.filter(|alias| !matches!(alias.source, PriceSource::Spelling | PriceSource::Default));
+    let takes_precedence = |alias: &ResolvedModel| match own.source {
+        // If the name is also an alias of other models, its entry may be meant for these.
+        PriceSource::Entry | PriceSource::Pattern => {
+            settings.hides(name) && alias.dearness() >= own.dearness()
+        }
+        _ => true,
+    };
+    let mut resolved = match priced.max_by_key(ResolvedModel::dearness).filter(takes_precedence) {
+        Some(alias) => ResolvedModel { listed: own.listed, source: PriceSource::Alias, ..alias },
+        None => own,
+    };
+    let is_guess = resolved.source == PriceSource::Spelling
+        || resolved.key.as_ref().is_none_or(|key| settings.is_guessed(key));
+    // Nobody guesses that a model is free.
+    resolved.is_guess = is_guess && resolved.price.as_deref().is_some_and(|price| !is_free(price));
+    if resolved.source == PriceSource::Spelling && book.price(name).is_none() {
+        resolved.refused_price = resolved.price.take();
+    }
+    resolved
+}
+
+/// The price of a name by the book alone, without aliases.
+fn look_up(book: &PriceBook, settings: &ModelSettings, name: &str) -> ResolvedModel {
+    let own_key = pattern_of(name);
+    if book.models.contains_key(&*own_key) {
+        let plain = find_plain_entry(book, name);
+        let listed = Some(plain.unwrap_or(name).to_owned());
+        let key = plain.unwrap_or(&own_key);
+        return ResolvedModel { listed, ..ResolvedModel::with_key(book, key, PriceSource::Entry) };
+    }
+    let forms = NameForms::new(name);
+    let entry = find_entry(book, name, &forms);
+    let listed = entry.map(|entry| find_plain_entry(book, entry).unwrap_or(entry));
+    if let Some(pattern) = find_pattern(book, settings, name, &forms, entry) {
+        let source =
+            if pattern_matches(pattern, name) { PriceSource::Pattern } else { PriceSource::Spelling };
+        // The pattern `NAME*` gives one date of a model its own price, so that date is a listed model.
+        let dated = pattern.strip_suffix('*').filter(|stem| listed.is_some() && strip_date(stem) == listed);
+        let listed = dated.or(listed).map(str::to_owned);
+        return ResolvedModel { listed, ..ResolvedModel::with_key(book, pattern, source) };
+    }
+    let Some(listed) = listed else { return price_of_others(book) };
+    let is_undated = entry.is_some_and(|entry| differs_only_in_date(name, entry));
+    let source = if is_undated { PriceSource::Undated } else { PriceSource::Spelling };
+    ResolvedModel { listed: Some(listed.to_owned()), ..ResolvedModel::with_key(book, listed, source) }
+}
+
+/// The longest entry that is a form of the name. Only a date may lead to a free entry: `llama3` on one's own server is free, but
+/// `together/llama3` is not.
+fn find_entry<'a>(book: &'a PriceBook, name: &str, forms: &NameForms) -> Option<&'a str> {
+    let price_of = |key: &str| &book.models[find_plain_entry(book, key).unwrap_or(key)];
+    let entries = book.models.keys().map(String::as_str);
+    entries
+        .filter(|key| forms.contains(key) && !key.contains(['*', '\\']))
+        .filter(|key| !is_free(price_of(key)) || differs_only_in_date(name, key))
+        .max_by_key(|key| (key.len(), name.contains(key), dearness(price_of(key))))
+}
+
+/// The longest pattern that fits the name, or else a form of it. `entry` is the entry of the model, if it has one.
+fn find_pattern<'a>(
+    book: &'a PriceBook,
+    settings: &ModelSettings,
+    name: &str,
+    forms: &NameForms,
+    entry: Option<&str>,
+) -> Option<&'a str> {
+    let entry_forms = entry.map(NameForms::new);
+    // A pattern that also fits the entry is meant for the other models of a family. So is a guess.
+    let loses_to_entry = |pattern: &str| {
+        entry_forms.as_ref().is_some_and(|forms| forms.fits(pattern) || settings.is_guessed(pattern))
+    };
+    let patterns = book.models.iter().filter(|(key, _)| is_pattern(key) && *key != ANY_MODEL);
+    patterns
+        .filter(|(pattern, price)| pattern_matches(pattern, name) || (!is_free(price) && forms.fits(pattern)))
+        .map(|(pattern, _)| pattern.as_str())
+        .filter(|pattern| !loses_to_entry(pattern))
+        .max_by_key(|pattern| (pattern_matches(pattern, name), pattern.len()))
+}
+
+fn price_of_others(book: &PriceBook) -> ResolvedModel {
+    match &book.unknown {
+        _ if book.models.contains_key(ANY_MODEL) => {
+            ResolvedModel::with_key(book, ANY_MODEL, PriceSource::Default)
+        }
+        UnknownPrice::Ceiling(price) => {
+            ResolvedModel { price: Some(Arc::clone(price)), ..ResolvedModel::default() }
+        }
+        UnknownPrice::Refuse => ResolvedModel::default(),
+    }
+}
+
+/// Whether a name is the entry with a date. Vertex AI writes the date of a dated entry after `@`.
+fn differs_only_in_date(name: &str, entry: &str) -> bool {
+    strip_date(name).is_some_and(|plain| plain == entry || strip_date(entry) == Some(plain))
+}
+
+/// Whether a key of the book ends in a wildcard. `\*` is a `*` of the name itself.
+fn is_pattern(key: &str) -> bool {
+    key.strip_suffix('*')
+        .is_some_and(|stem| stem.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 0)
+}
+
+/// Whether a request without options costs nothing but the fees of its tools.
+pub fn is_free(price: &Price) -> bool {
+    price.classes() == [0; 8]
+        && price.rates().all(|(name, rate)| rate.per_million == 0 || name.ends_with("_requests"))
+}
+
+/// The sum of the prices of input and output, by which models are compared.
+pub fn dearness(price: &Price) -> u64 {
+    price.input.saturating_add(price.output)
+}

@@ -1,0 +1,179 @@
+#![allow(clippy::unwrap_used)]
+
+use holdfast_proto::ledger::plan::Plan;
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+
+use super::PriceSource::{Alias, Default as Others, Entry, Pattern, Spelling, Undated};
+use super::*;
+
+const SHIPPED: &str = include_str!("pairs-0.6.0.yaml");
+
+/// A book in which each key has this price for input and output. 0 for `unknown` refuses.
+fn book(unknown: u64, models: &[(&str, u64)]) -> PriceBook {
+    let price = |amount| Arc::new(Price { input: amount, output: amount, ..Price::default() });
+    PriceBook {
+        models: models.iter().map(|(key, amount)| ((*key).to_owned(), price(*amount))).collect(),
+        unknown: if unknown == 0 { UnknownPrice::Refuse } else { UnknownPrice::Ceiling(price(unknown)) },
+    }
+}
+
+fn sample() -> PriceBook {
+    book(
+        99,
+        &[
+            ("gpt-4o", 2),
+            ("gpt-4o-2024-05-13", 5),
+            ("gpt-4o-2024-08-06", 2),
+            ("gpt-4o-2024-11-20*", 3),
+            ("gpt-4o-mini", 1),
+            ("o1-pro", 150),
+            ("azure/*", 7),
+            ("claude-haiku-4-5", 10),
+            ("claude-opus-4", 15),
+            ("claude-haiku-*", 4),
+            ("deepseek", 6),
+            ("llama3.1", 8),
+            ("own", 0),
+            ("local-*", 0),
+            ("smart", 20),
+            ("ft:gpt-4o", 9),
+        ],
+    )
+}
+
+fn input(book: &PriceBook, name: &str) -> Option<u64> {
+    resolve(book, &ModelSettings::default(), name).price.map(|price| price.input)
+}
+
+#[test]
+fn the_first_source_that_fits_gives_the_price() {
+    let mut settings = ModelSettings::default();
+    for model in ["my-deployment", "google/llama3.1", "azure/mine", "o1-pro"] {
+        settings.add_alias("smart", model, vec![model.to_owned()]);
+    }
+    settings.mark_as_guessed("claude-haiku-*");
+    for (name, listed, price, source, is_guess) in [
+        ("gpt-4o-2024-05-13", "gpt-4o-2024-05-13", 5, Entry, false),
+        ("gpt-4o-2024-08-06", "gpt-4o", 2, Entry, false),
+        ("gpt-4o-2024-11-20", "gpt-4o-2024-11-20", 3, Pattern, false),
+        ("azure/gpt-4o", "gpt-4o", 7, Pattern, false),
+        ("claude-haiku-9", "", 4, Pattern, true),
+        ("azure/mine", "", 7, Pattern, false),
+        ("o1-pro", "o1-pro", 150, Entry, false),
+        ("my-deployment", "", 20, Alias, false),
+        ("google/llama3.1", "llama3.1", 20, Alias, false),
+        ("gpt-4o-2031-01-01", "gpt-4o", 2, Undated, false),
+        ("gpt-4o@2024-05-13", "gpt-4o-2024-05-13", 5, Undated, false),
+        ("claude-haiku-4-5@20251001", "claude-haiku-4-5", 10, Undated, false),
+        ("own-0613", "own", 0, Undated, false),
+        ("openai/gpt-4o-2024-05-13:nitro", "gpt-4o-2024-05-13", 5, Spelling, true),
+        ("openai/gpt-4o-2024-11-20", "gpt-4o-2024-11-20", 3, Spelling, true),
+        ("AZURE/gpt-4o", "gpt-4o", 7, Spelling, true),
+        ("anthropic/Claude-Haiku-4.5", "claude-haiku-4-5", 10, Spelling, true),
+        ("us.anthropic.claude-haiku-4-5-20251001-v2:0", "claude-haiku-4-5", 10, Spelling, true),
+        (
+            "arn:aws:bedrock:us-east-1:1:profile/eu.anthropic.claude-opus-4-v1:0",
+            "claude-opus-4",
+            15,
+            Spelling,
+            true,
+        ),
+        ("claude-opus-4@default", "claude-opus-4", 15, Spelling, true),
+        ("anthropic/claude-haiku-9", "", 4, Spelling, true),
+        ("claude-haiku-x/o1-pro", "o1-pro", 150, Spelling, true),
+        ("llama3.1:latest", "llama3.1", 8, Spelling, true),
+        ("ft:gpt-4o:acme::9b3x", "ft:gpt-4o", 9, Spelling, true),
+    ] {
+        let resolved = resolve(&sample(), &settings, name);
+        let found = (resolved.listed.as_deref().unwrap_or(""), resolved.price.unwrap().input);
+        assert_eq!(
+            (found, resolved.source, resolved.is_guess),
+            ((listed, price), source, is_guess),
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn the_name_of_another_model_is_no_spelling() {
+    for name in [
+        "claude-opus-4-10",
+        "deepseek-v3",
+        "deepseek-8192",
+        "llama3.1:70b",
+        "llama3.1:405b-instruct-q4_K_M",
+        "gpt-4o-minis",
+        // These would be free.
+        "together/own",
+        "own:nitro",
+        "OWN",
+        "together/local-1",
+        // A server may run the expensive model of these.
+        "o1-pro,openai/gpt-4o-mini",
+        "gpt-4o-mini:x,o1-pro",
+        "o1-pro@preset/gpt-4o-mini",
+        "gpt-4o-mini:x/o1-pro",
+        "",
+    ] {
+        let resolved = resolve(&sample(), &ModelSettings::default(), name);
+        assert_eq!((resolved.listed, resolved.source, resolved.is_guess), (None, Others, true), "{name}");
+    }
+}
+
+#[test]
+fn a_plan_that_refuses_unknown_models_takes_only_dates() {
+    let refusing = book(0, &[("big", 5), ("family-1", 2), ("family-*", 9)]);
+    assert_eq!((input(&refusing, "big-2026-01-31"), input(&refusing, "vendor/big")), (Some(5), None));
+    // The pattern admits this name.
+    assert_eq!(input(&refusing, "family-1:nitro"), Some(2));
+    assert_eq!(input(&book(0, &[("big", 5), ("*", 0)]), "vendor/big"), Some(5));
+}
+
+#[test]
+fn an_edit_of_either_entry_of_a_shipped_pair_applies() {
+    let shipped = Plan::parse(SHIPPED).unwrap().prices.unwrap();
+    let pairs: Vec<_> = shipped.models.keys().filter_map(|key| Some((key, strip_date(key)?))).collect();
+    assert_eq!(pairs.len(), 57);
+    let edited = Arc::new(Price { input: 123, ..Price::default() });
+    for (dated, plain) in pairs {
+        let after_edit_of = |key: &str| {
+            let mut book = shipped.clone();
+            book.models.insert(key.to_owned(), Arc::clone(&edited));
+            [plain, dated].map(|name| input(&book, name) == Some(123))
+        };
+        assert_eq!((after_edit_of(plain), after_edit_of(dated)), ([true, true], [false, true]), "{dated}");
+    }
+}
+
+#[test]
+fn prefixes_and_endings_never_change_a_price() {
+    let prefixes = ["", "openai/", "openrouter/google/", "us.anthropic.", "@cf/meta/", "models/"];
+    let dates = ["", "-2027-03-05", "-20271001", "@20271001", "-0613", "-2711", "-09-2027", "-05-20", "-001"];
+    let endings = ["", "-latest", "-v1", "-v1:0", "-v2:0", ":nitro", ":online:floor", "@default"];
+    let models =
+        [("gpt-4o", 2), ("gpt-4o-mini", 1), ("o1-pro", 150), ("claude-haiku-4-5", 10), ("llama3.1", 8)];
+    let book = sample();
+    for seed in 0..2_000 {
+        let mut random = ChaCha8Rng::seed_from_u64(seed);
+        let (model, price) = models[random.random_range(0..models.len())];
+        let mut pick = |parts: &[&'static str]| parts[random.random_range(0..parts.len())];
+        let name = [pick(&prefixes), model, pick(&dates), pick(&endings)].concat();
+        let name = if random.random_bool(0.2) { name.to_uppercase() } else { name };
+        assert_eq!(input(&book, &name), Some(price), "seed {seed}: {name}");
+    }
+}
+
+#[test]
+fn any_text_has_a_price_and_only_a_free_name_is_free() {
+    let parts =
+        ["own", "local-", "gpt-4o", "/", ".", ":", "@", "-", "-v", "1", "0613", "é", "*", "\\", "arn:", "b"];
+    let book = sample();
+    for seed in 0..5_000 {
+        let mut random = ChaCha8Rng::seed_from_u64(seed);
+        let name: String =
+            (0..random.random_range(0..7)).map(|_| parts[random.random_range(0..parts.len())]).collect();
+        let is_listed_as_free = name.starts_with("local-") || strip_date(&name).unwrap_or(&name) == "own";
+        assert!(input(&book, &name).unwrap() > 0 || is_listed_as_free, "seed {seed}: {name}");
+    }
+}

@@ -1,0 +1,69 @@
+//! What an edit of one price means for its other classes of tokens, and for the dated entries of its model.
+
+use std::collections::BTreeMap;
+
+use holdfast_client::admission::parts::policy::{find_plain_entry, strip_date};
+use holdfast_proto::ledger::plan::{CLASSES, Plan, PlanError, Price};
+
+use super::{Review, line, some_of};
+
+/// Each class of tokens with the class whose price it has by default. A parent comes before its children.
+const PARENTS: [(&str, &str); 6] = [
+    ("cached", "input"),
+    ("cache_write", "input"),
+    ("cache_write_hour", "cache_write"),
+    ("audio_input", "input"),
+    ("reasoning", "output"),
+    ("audio_output", "output"),
+];
+
+fn price_of_class(price: &Price, class: &str) -> Option<u64> {
+    CLASSES.iter().position(|known| *known == class).map(|at| price.classes()[at])
+}
+
+impl Review {
+    /// Extends an edit of the mapping at `path`, if that is a model's price. A class that only repeats an edited class gets the same
+    /// new value. Otherwise a new price of output would not apply to reasoning, which is most of a model's output.
+    pub(crate) fn add_following_classes(&self, path: &[&str], values: &mut BTreeMap<String, String>) {
+        let ["prices", "models", key] = path else { return };
+        let price = self.plan.prices.as_ref().and_then(|book| book.models.get(*key));
+        let written = path.iter().try_fold(&self.root, |node, key| Some(&node.entry(key)?.node));
+        let Some((price, written)) = price.zip(written) else { return };
+        let mut changed = values.clone();
+        for (class, parent) in PARENTS {
+            let follows =
+                !values.contains_key(class) && price_of_class(price, class) == price_of_class(price, parent);
+            let Some(value) = changed.get(parent).filter(|_| follows).cloned() else { continue };
+            // A class that the plan does not name follows by itself.
+            if written.entry(class).is_some() {
+                values.insert(class.to_owned(), value.clone());
+            }
+            changed.insert(class.to_owned(), value);
+        }
+    }
+
+    /// A warning for each price that differs from the plan `before`, while dated entries of its model keep their own price.
+    pub fn list_dates_left_behind(&self, before: &Plan) -> Vec<PlanError> {
+        let Some((old, new)) = before.prices.as_ref().zip(self.plan.prices.as_ref()) else {
+            return Vec::new();
+        };
+        let is_edited = |key: &str| old.models.get(key) != new.models.get(key);
+        let mut left_behind: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for key in new.models.keys().filter(|key| !is_edited(key) && find_plain_entry(new, key).is_none()) {
+            let plain = strip_date(key.strip_suffix('*').unwrap_or(key));
+            if let Some(plain) = plain.filter(|plain| new.models.contains_key(*plain) && is_edited(plain)) {
+                left_behind.entry(plain).or_default().push(key);
+            }
+        }
+        let warn = |(plain, dated): (&str, Vec<&str>)| {
+            let keys = ["prices", "models", plain];
+            let problem = format!(
+                "the new price does not apply to responses that name {}; change or remove each of these entries too, unless its own \
+                 price is right",
+                some_of(&dated)
+            );
+            PlanError { line: line(&self.root, &keys), path: keys.join("."), problem }
+        };
+        left_behind.into_iter().map(warn).collect()
+    }
+}

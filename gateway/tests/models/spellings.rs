@@ -1,0 +1,92 @@
+//! Dated names and other spellings of a model, beside limits, routes, aliases and lists of allowed models.
+
+use holdfast_proto::ledger::rules::LISTED_NAMES;
+use serde_json::json;
+
+use super::{Provider, answered, ask, gateway, refusal};
+use crate::api::reservations::{new_id, reserve};
+use crate::cluster::{Cluster, eventually};
+use crate::world::{World, plan};
+
+const PRICES: &str = "prices:
+  unknown: { input: 0, output: 0 }
+  models:
+    big: { input: 3 EUR, output: 3 EUR }
+    tiny: { input: 1 EUR, output: 1 EUR }
+";
+const MONEY: &str = "  money: { scope: tenant, unit: micros, period: { limit: 100 EUR, every: day } }\n";
+const EACH: &str = "  each: { scope: tenant+model, unit: requests, period: { limit: 4, every: day } }\n";
+
+fn once(id: &str, model: &str) -> String {
+    format!(
+        "  {id}: {{ scope: tenant, unit: requests, match: {{ model: \"{model}\" }}, period: {{ limit: 1, every: day }} }}\n"
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_spellings_share_a_balance_at_every_entry_point_and_none_is_free() {
+    let world = World::new(&(plan("", &format!("{MONEY}{EACH}")) + PRICES)).await;
+    let provider = Provider::answering(json!({})).await;
+    let first = gateway(&world, "a", vec![provider.named("a", &[("smart", "vendor/big")])]).await;
+    let second = gateway(&world, "b", vec![provider.named("a", &[])]).await;
+    for (gateway, model) in
+        [(&first, "smart"), (&second, "big-2026-01-31"), (&first, "BIG:nitro"), (&second, "big")]
+    {
+        answered(&ask(gateway, "acme", model).await);
+    }
+    assert_eq!(provider.last().body["model"], "big");
+    assert_eq!(world.used("acme", "money").await, 4 * 3 * 1_100);
+
+    refusal(&ask(&second, "acme", "us.vendor.big-v1:0").await, 429, "insufficient_quota");
+    let behind_another = second.chat("acme", json!({"model": "tiny", "models": ["other/big"]})).await;
+    refusal(&behind_another, 429, "insufficient_quota");
+    let own = json!({"route": "chat", "model": "other/big", "amounts": {"requests": 1}});
+    assert_eq!(reserve(&second, "acme", new_id(&world), own).await.status, 429);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_limit_or_a_route_that_fits_only_a_spelling_keeps_it() {
+    let limits = [once("of-big", "big"), once("of-azure", "azure/*"), once("of-alias", "smart")].concat();
+    let route = "  - { name: pinned, match: { model: big-2026-01-31 } }\n  - name: all\n";
+    let world = World::new(&(plan("", &limits).replace("  - name: all\n", route) + PRICES)).await;
+    let provider = Provider::answering(json!({})).await;
+    let gateway = gateway(&world, "a", vec![provider.named("a", &[("smart", "own/big")])]).await;
+    for (model, wanted) in [
+        ("big", [200, 429]),
+        ("azure/big", [200, 429]),
+        ("smart", [200, 429]),
+        ("big-2026-01-31", [200, 200]),
+        ("big-2026-02-01", [429, 429]),
+    ] {
+        let first = ask(&gateway, "acme", model).await.status;
+        assert_eq!([first, ask(&gateway, "acme", model).await.status], wanted, "{model}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_of_allowed_models_does_not_allow_other_spellings() {
+    let lists = "allowed_models:\n  only-big: { match: { tenant: acme }, models: [big] }\n";
+    let world = World::new(&(plan("", MONEY) + PRICES + lists)).await;
+    let provider = Provider::answering(json!({})).await;
+    let gateway = gateway(&world, "a", vec![provider.named("a", &[])]).await;
+    answered(&ask(&gateway, "acme", "big").await);
+    refusal(&ask(&gateway, "acme", "outside/big").await, 403, "model_not_allowed");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_spelling_has_its_price_at_once_and_its_listed_name_after_the_upgrade() {
+    let cluster = Cluster::found(1, |node| node.rules_version = LISTED_NAMES - 1);
+    let mut world =
+        World::with(cluster, &(plan("", &format!("{MONEY}{}", once("of-big", "big"))) + PRICES)).await;
+    let provider = Provider::answering(json!({})).await;
+    let gateway = gateway(&world, "a", vec![provider.named("a", &[])]).await;
+    for model in ["big", "vendor/big"] {
+        answered(&ask(&gateway, "acme", model).await);
+    }
+    assert_eq!(world.used("acme", "money").await, 2 * 3 * 1_100);
+    world.upgrade().await;
+    eventually("the spelling is counted under the listed name", async || {
+        (ask(&gateway, "acme", "vendor/big").await.status == 429).then_some(())
+    })
+    .await;
+}
