@@ -83,8 +83,12 @@ fn a_date_gets_an_entry_only_for_a_price_of_its_own() {
             "litellm_provider": "maker", "input_cost_per_token": input, "output_cost_per_token": output, "output_cost_per_reasoning_token": output,
         })
     };
+    let mut with_batch = price(1e-6, 2e-6);
+    with_batch["input_cost_per_token_batches"] = 5e-7.into();
+    with_batch["output_cost_per_token_batches"] = 1e-6.into();
     let models = serde_json::json!({
         "big": price(1e-6, 2e-6), "big-2026-01-31": price(1e-6, 2e-6), "big-2025-05-13": price(3e-6, 4e-6),
+        "turbo": price(1e-6, 2e-6), "turbo-0409": with_batch,
         "tiny": price(1e-6, 2e-6), "tiny-2026-01-31": price(1e-6, 2e-6),
         "alone-0613": price(1e-6, 2e-6),
         // This date keeps the price that release 0.6.0 had for both names, so its entry would look like a twin.
@@ -110,7 +114,8 @@ fn a_date_gets_an_entry_only_for_a_price_of_its_own() {
         let book = holdfast_ledger::Plan::parse(&text).unwrap().prices.unwrap();
         let keys = Vec::from_iter(book.models.keys().map(String::as_str)).join(" ");
         // Without its entry, the date of tiny would get the price of the pattern.
-        assert_eq!(keys, "alone-0613 big big-2025-05-13 tiny tiny-* tiny-2026-01-31 tts-1 tts-1-1106*");
+        assert_eq!(keys, "alone-0613 big big-2025-05-13 tiny tiny-* tiny-2026-01-31 tts-1 tts-1-1106* turbo");
+        assert!(text.contains("batch: 50%"), "only the date of turbo had this discount: {text}");
         assert_eq!(import(&list, &["--into", file.to_str().unwrap(), "--json"]).document()["changed"], 0);
     }
 }

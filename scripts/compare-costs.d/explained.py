@@ -2,6 +2,7 @@
 
 A difference counts as explained only if its reason applies, and if Holdfast's cost is what the manual's rules make of the list."""
 
+import re
 from dataclasses import dataclass, replace
 
 from grid import PROMPT, Case, Entry, thresholds
@@ -34,9 +35,11 @@ KINDS = (
     "search_without_price",
     "always_searches",
     "two_entries",
+    "dated_entry",
 )
 # Dollars for a search with a text model for which the list has no fee.
 USUAL_SEARCH_FEES = {"openai": 0.01, "anthropic": 0.01, "gemini": 0.014}
+DATE = re.compile(r"-(\d{4}-\d\d-\d\d|\d\d-\d{4}|\d\d-\d\d|\d{8}|\d{3,4})$")
 TEXT_MODES = ("chat", "completion", "responses", "realtime")
 
 
@@ -89,7 +92,12 @@ def explain(case: Case, ours: int | None, entries: dict[str, Entry]) -> str | No
     if reasons := reasons_of(case, ours):
         return reasons[0]
     follows_one = any(reasons_of(replace(case, entry=one), ours) is not None for one in (entry, *twins))
-    return "two_entries" if twins and follows_one else None
+    if twins and follows_one:
+        return "two_entries"
+    # A dated name and its plain name share one entry.
+    plain = DATE.sub("", case.key)
+    relatives = [other for key, other in entries.items() if key != case.key and key.startswith(plain) and DATE.sub("", key) == plain]
+    return "dated_entry" if any(reasons_of(replace(case, entry=one), ours) is not None for one in relatives) else None
 
 
 def reasons_of(case: Case, ours: int) -> list[str] | None:

@@ -51,7 +51,7 @@ prices:
     surcharge: { priority: 100% }
     when: { service_tier=fast: 200% }
   models:
-    # From the price list of LiteLLM 1.115.1 (https://github.com/BerriAI/litellm, MIT licence), read on 2026-12-29.
+    # From the price list of LiteLLM 1.115.1 (https://github.com/BerriAI/litellm, MIT licence), read on 2026-12-30.
     chat-latest: { input: 5 USD, output: 30 USD, cached: 0.50 USD, each: { web_search_requests: 0.01 USD }, input_max: 272000 }
     chatgpt-image-latest: { input: 5 USD, output: 10 USD, cached: 1.25 USD, per_million: { cached_image: 2 USD, image_input: 8 USD, image_output: 32 USD }, when: { service_tier=batch: { input: 2.50 USD, output: 5 USD, cached: 0.63 USD, per_million: { cached_image: 1 USD, image_input: 4 USD, image_output: 16 USD } } } }
     claude-fable-5: { input: 10 USD, output: 50 USD, cached: 1 USD, cache_write: 12.50 USD, cache_write_hour: 20 USD, each: { web_search_requests: 0.01 USD }, discount: { batch: 50% }, when: { inference_geo=us: 110% }, input_max: 1000000 }
@@ -156,12 +156,12 @@ prices:
     gemma-4-26b-a4b-it: { input: 0, output: 0, each: { web_search_requests: 0.014 USD }, input_max: 262144 }
     gemma-4-31b-it: { input: 0, output: 0, each: { web_search_requests: 0.014 USD }, input_max: 262144 }
     genie-4: { input: 1.50 USD, output: 9 USD, per_million: { image_input: 1.50 USD, video_output: 17.50 USD }, each: { web_search_requests: 0.014 USD }, input_max: 1048576 }
-    gpt-3.5-turbo: { input: 0.50 USD, output: 1.50 USD, each: { web_search_requests: 0.01 USD }, input_max: 16385 }
+    gpt-3.5-turbo: { input: 0.50 USD, output: 1.50 USD, each: { web_search_requests: 0.01 USD }, discount: { batch: 50% }, input_max: 16385 }
     gpt-3.5-turbo-1106: { input: 1 USD, output: 2 USD, each: { web_search_requests: 0.01 USD }, when: { service_tier=batch: 100% }, input_max: 16385 }
     gpt-3.5-turbo-16k: { input: 3 USD, output: 4 USD, each: { web_search_requests: 0.01 USD }, input_max: 16385 }
-    gpt-4: { input: 30 USD, output: 60 USD, each: { web_search_requests: 0.01 USD }, input_max: 8192 }
+    gpt-4: { input: 30 USD, output: 60 USD, each: { web_search_requests: 0.01 USD }, discount: { batch: 50% }, input_max: 8192 }
     gpt-4-1106-preview: { input: 10 USD, output: 30 USD, each: { web_search_requests: 0.01 USD }, input_max: 128000 }
-    gpt-4-turbo: { input: 10 USD, output: 30 USD, each: { web_search_requests: 0.01 USD }, input_max: 128000 }
+    gpt-4-turbo: { input: 10 USD, output: 30 USD, each: { web_search_requests: 0.01 USD }, discount: { batch: 50% }, input_max: 128000 }
     gpt-4.1: { input: 2 USD, output: 8 USD, cached: 0.50 USD, each: { web_search_requests: 0.025 USD }, discount: { batch: 50% }, surcharge: { priority: 75% }, when: { service_tier=fast: 175% }, input_max: 1047576 }
     gpt-4.1-mini: { input: 0.40 USD, output: 1.60 USD, cached: 0.10 USD, each: { web_search_requests: 0.025 USD }, discount: { batch: 50% }, surcharge: { priority: 75% }, when: { service_tier=fast: 175% }, input_max: 1047576 }
     gpt-4.1-nano: { input: 0.10 USD, output: 0.40 USD, cached: 0.025 USD, each: { web_search_requests: 0.01 USD }, discount: { batch: 50% }, surcharge: { priority: 100% }, when: { service_tier=fast: 200% }, input_max: 1047576 }

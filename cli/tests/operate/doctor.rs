@@ -142,7 +142,7 @@ fn doctor_passes_a_closed_cluster_with_tls_and_then_finds_what_goes_wrong() {
     let well = until(
         || observer(doctor),
         &[("quorum warning", "cannot lose")],
-        |report| checks(report, "ok").len() == 12,
+        |report| checks(report, "ok").len() == 13,
     );
     assert_eq!((&well["ok"], &well["of"]), (&json!(true), &json!(["node 1", "gateway gw-1"])));
 
@@ -275,7 +275,7 @@ fn without_a_quorum_doctor_calls_nothing_fine_that_it_could_not_check() {
         |report| {
             checks(report, "problem") == ["backups"]
                 && checks(report, "warning") == ["access"]
-                && checks(report, "ok").len() == 11
+                && checks(report, "ok").len() == 12
         },
     );
     assert_eq!(dev.ask(&["status"]).document()["warnings"], json!([]));
@@ -287,7 +287,7 @@ fn without_a_quorum_doctor_calls_nothing_fine_that_it_could_not_check() {
         ("disks unchecked node 1,node 3", ""),
     ];
     // One member has the whole book, so it can speak of the usage.
-    until(|| dev.ask(&["doctor"]), &wanted, |report| checks(report, "ok") == ["names", "usage"]);
+    until(|| dev.ask(&["doctor"]), &wanted, |report| checks(report, "ok") == ["names", "models", "usage"]);
     let text = run(folder.path(), &format!("--endpoints {} doctor", dev.node(1, "client")));
     assert!(text.stdout.contains("\ndisks         UNCHECKED  node 1, node 3: "), "{}", text.stdout);
     assert!(text.code == 1 && text.stderr.contains("problems with quorum"), "{}", text.stderr);

@@ -439,7 +439,7 @@ fn a_new_upstream_in_the_file_needs_no_restart_and_an_error_changes_nothing() {
 }
 
 #[test]
-fn prompts_for_a_model_of_ones_own_stay_in_the_house() {
+fn prompts_for_a_model_of_ones_own_reach_no_outside_provider() {
     let home = Home::new();
     let own = Provider::start();
     let file = home.folder.path().join("up.toml");

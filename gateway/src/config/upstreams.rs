@@ -180,16 +180,26 @@ impl Upstream {
     }
 
     /// Whether it leaves a model to another upstream. Of two that both have `other_models`, the longer pattern gets the model.
+    ///
+    /// Case and `:latest` do not matter here, so that a small difference in a name sends no prompt to an outside provider.
     pub(crate) fn yields_to(&self, other: &Upstream, model: &str) -> bool {
-        let longest_pattern = |upstream: &Upstream| {
-            upstream.named_patterns().filter(|pattern| pattern_matches(pattern, model)).map(str::len).max()
-        };
-        match (self.other_models, other.other_models) {
-            (None | Some(false), _) => false,
-            _ if other.aliases.contains_key(model) => true,
-            (_, Some(true)) => longest_pattern(other) > longest_pattern(self),
-            _ => longest_pattern(other).is_some(),
+        if self.other_models != Some(true) {
+            return false;
         }
+        let simplify = |name: &str| name.strip_suffix(":latest").unwrap_or(name).to_ascii_lowercase();
+        let model = simplify(model);
+        let longest_pattern = |upstream: &Upstream| {
+            let fitting =
+                upstream.named_patterns().filter(|pattern| pattern_matches(&simplify(pattern), &model));
+            fitting.map(str::len).max()
+        };
+        if other.aliases.keys().any(|alias| simplify(alias) == model) {
+            return true;
+        }
+        if other.other_models == Some(true) {
+            return longest_pattern(other) > longest_pattern(self);
+        }
+        longest_pattern(other).is_some() || other.aliases.values().any(|real| simplify(real) == model)
     }
 
     /// Its patterns, except the one for all models.

@@ -330,6 +330,13 @@ mod tests {
         ] {
             assert_eq!(chosen(&config, form, dialect, "/v1/x", Some(model)), wanted, "{model}");
         }
+        config.upstreams[2].aliases.insert("house".into(), "secret-7b".into());
+        for near in ["Llama-3", "gpt-oss:latest", "House", "secret-7b"] {
+            assert!(
+                chosen(&config, Form::Chat, OpenAi, "/v1/x", Some(near)).contains("model_not_found"),
+                "{near}"
+            );
+        }
         for form in [Form::Messages, Form::Plain] {
             assert!(chosen(&config, form, Anthropic, "/v1/x", Some("llama-3")).contains("model_not_found"));
         }

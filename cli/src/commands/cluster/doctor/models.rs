@@ -22,7 +22,7 @@ const OF_SPELLINGS: &str =
     "Repeat each for the listed name. See docs/guides/prices.md#one-name-in-limits-and-reports.";
 
 const OF_UPSTREAMS: &str =
-    "Set other_models on the first upstream. See docs/guides/upstreams.md#keep-a-model-in-the-house.";
+    "Set other_models on the first upstream. See docs/guides/upstreams.md#keep-prompts-on-your-own-server.";
 
 /// What names a model only by a spelling, while gateways count its requests under the listed name. Each is a text for people.
 #[derive(Default)]

@@ -8,6 +8,7 @@ use holdfast_gateway::llm::{Body, Form, bill_of_answer};
 use holdfast_ledger::Plan;
 use holdfast_ledger::plan::{Bill, BillItem, PriceBook};
 use holdfast_proto::money::decimal;
+use holdfast_proto::usage::GUESSED_PRICE;
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -58,9 +59,10 @@ pub fn run(settings: &Settings, args: &Cost) -> Outcome {
             bill.factors.iter().map(|(name, percent)| json!({"name": name, "percent": percent})).collect();
         let document = json!({"micros": micros, "unpriced": unpriced, "items": items, "factors": factors});
         let text = || {
-            let rest =
-                if unpriced.is_empty() { String::new() } else { format!("; no price for {unpriced:?}") };
-            format!("{} {currency}{rest}\n", decimal(micros.into()))
+            let missing: Vec<_> = unpriced.iter().filter(|name| **name != GUESSED_PRICE).collect();
+            let guess = if missing.len() < unpriced.len() { ", at a guessed price" } else { "" };
+            let rest = if missing.is_empty() { String::new() } else { format!("; no price for {missing:?}") };
+            format!("{} {currency}{guess}{rest}\n", decimal(micros.into()))
         };
         if !settings.output.show_one(&document, text)? {
             break;

@@ -19,6 +19,7 @@ pub(super) enum DatedEntries {
 impl Chosen {
     /// Leaves out the dated entries that a plan with the prices `active` does not need, and notes them as `obsolete`.
     pub(super) fn trim_dated_entries(&mut self, active: Option<&PriceBook>, wanted: DatedEntries) {
+        self.complete_plain_entries();
         let mut merged = active.cloned().unwrap_or_default();
         merged.models.extend(self.book.models.clone());
         let mut obsolete = BTreeSet::new();
@@ -53,6 +54,24 @@ impl Chosen {
         self.book.models.retain(|key, _| !obsolete.contains(key));
         obsolete.retain(|key| active.is_some_and(|book| book.models.contains_key(key)));
         self.obsolete = obsolete;
+    }
+
+    /// If only the dated entry of a model has its discounts, gives them to the plain entry.
+    fn complete_plain_entries(&mut self) {
+        let has_options = |price: &Price| {
+            !(price.factors.is_empty() && price.tables.is_empty() && price.service_tiers.is_empty())
+        };
+        for (dated, price) in self.book.models.clone() {
+            if let Some(plain) = strip_date(&dated)
+                && let Some(plain_price) = self.book.models.get_mut(plain)
+                && has_same_rates(&price, plain_price)
+                && has_options(&price)
+                && !has_options(plain_price)
+            {
+                *plain_price = price;
+                self.lines.insert(plain.to_owned(), self.lines[&dated].with_key(plain));
+            }
+        }
     }
 }
 

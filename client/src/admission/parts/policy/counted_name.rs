@@ -151,15 +151,23 @@ fn has_own_price(book: &PriceBook, name: &str) -> bool {
         || book.models.keys().any(|pattern| pattern != "*" && pattern_matches(pattern, name))
 }
 
-/// The scopes that a freeze or an unfreeze acts on: its own, and the same for the listed name of its model. Gateways count a spelling
-/// under the listed name, but a program that calls the ledger itself sends the spelling.
+/// The scopes that a freeze or an unfreeze acts on: its own, and the same for the other names under which its model is counted.
+/// Gateways count a spelling under the listed name, unless a limit or a route names the spelling. A program that calls the ledger itself
+/// sends the spelling.
 pub fn list_freeze_scopes(plan: Option<&Plan>, scope: &FreezeScope) -> Vec<FreezeScope> {
-    let book = plan.and_then(|plan| plan.prices.as_ref());
-    let listed = book
-        .zip(scope.model.as_ref())
-        .and_then(|(book, model)| resolve(book, &ModelSettings::default(), model.as_str()).listed);
-    let model =
-        listed.and_then(|listed| listed.parse().ok()).filter(|listed| scope.model.as_ref() != Some(listed));
-    let of_listed = model.map(|model| FreezeScope { model: Some(model), ..scope.clone() });
-    std::iter::once(scope.clone()).chain(of_listed).collect()
+    let names = plan.zip(scope.model.as_ref()).map(|(plan, model)| list_counted_names(plan, model.as_str()));
+    let models = names.unwrap_or_default().into_iter().filter_map(|name| name.parse().ok());
+    let others = models.filter(|model| scope.model.as_ref() != Some(model));
+    let of_others = others.map(|model| FreezeScope { model: Some(model), ..scope.clone() });
+    std::iter::once(scope.clone()).chain(of_others).collect()
+}
+
+/// The listed name of a model, and those of its spellings that limits and routes name.
+fn list_counted_names(plan: &Plan, model: &str) -> BTreeSet<String> {
+    let listed_name = |name: &str| resolve(plan.prices.as_ref()?, &ModelSettings::default(), name).listed;
+    let Some(listed) = listed_name(model) else { return BTreeSet::new() };
+    let of_limits = plan.limits.iter().flat_map(|limit| &limit.matches.model);
+    let named = of_limits.chain(plan.routes.iter().flat_map(|route| &route.matches.model));
+    let spellings = named.filter(|name| !name.contains('*') && listed_name(name).as_ref() == Some(&listed));
+    spellings.cloned().chain([listed.clone()]).collect()
 }

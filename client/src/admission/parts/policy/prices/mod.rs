@@ -80,8 +80,14 @@ pub fn resolve(book: &PriceBook, settings: &ModelSettings, name: &str) -> Resolv
         Some(alias) => ResolvedModel { listed: own.listed, source: PriceSource::Alias, ..alias },
         None => own,
     };
-    let is_guess = resolved.source == PriceSource::Spelling
-        || resolved.key.as_ref().is_none_or(|key| settings.is_guessed(key));
+    let is_unlisted = resolved.key.as_ref().is_none_or(|key| settings.is_guessed(key));
+    if is_unlisted
+        && resolved.dearness() > 0
+        && let Some(base) = find_base_entry(book, name).filter(|base| base.dearness() > resolved.dearness())
+    {
+        resolved = ResolvedModel { listed: resolved.listed, ..base };
+    }
+    let is_guess = is_unlisted || resolved.source == PriceSource::Spelling;
     // Nobody guesses that a model is free.
     resolved.is_guess = is_guess && resolved.price.as_deref().is_some_and(|price| !is_free(price));
     if resolved.source == PriceSource::Spelling && book.price(name).is_none() {
@@ -125,6 +131,19 @@ fn find_entry<'a>(book: &'a PriceBook, name: &str, forms: &NameForms) -> Option<
         .filter(|key| forms.contains(key) && !key.contains(['*', '\\']))
         .filter(|key| !is_free(price_of(key)) || differs_only_in_date(name, key))
         .max_by_key(|key| (key.len(), name.contains(key), dearness(price_of(key))))
+}
+
+/// The longest entry that the name continues with an unknown ending, such as `[1m]` or `-thinking`. A guess is never cheaper than this
+/// entry. A number at the end is a new version, which has its own price.
+fn find_base_entry(book: &PriceBook, name: &str) -> Option<ResolvedModel> {
+    let is_ending = |rest: &str| match rest.as_bytes() {
+        [b'-' | b'.', next, ..] => !next.is_ascii_digit(),
+        [first, ..] => !first.is_ascii_alphanumeric(),
+        [] => false,
+    };
+    let bases = book.models.keys().filter(|key| name.strip_prefix(key.as_str()).is_some_and(is_ending));
+    let base = bases.max_by_key(|key| key.len())?;
+    Some(ResolvedModel::with_key(book, find_plain_entry(book, base).unwrap_or(base), PriceSource::Spelling))
 }
 
 /// The longest pattern that fits the name, or else a form of it. `entry` is the entry of the model, if it has one.

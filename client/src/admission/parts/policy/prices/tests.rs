@@ -59,6 +59,10 @@ fn the_first_source_that_fits_gives_the_price() {
         ("gpt-4o-2024-11-20", "gpt-4o-2024-11-20", 3, Pattern, false),
         ("azure/gpt-4o", "gpt-4o", 7, Pattern, false),
         ("claude-haiku-9", "", 4, Pattern, true),
+        ("claude-haiku-4-5[1m]", "", 10, Spelling, true),
+        ("claude-haiku-4-5-thinking", "", 10, Spelling, true),
+        ("claude-haiku-4-5-1", "", 4, Pattern, true),
+        ("o1-pro@preset/x", "", 150, Spelling, true),
         ("azure/mine", "", 7, Pattern, false),
         ("o1-pro", "o1-pro", 150, Entry, false),
         ("my-deployment", "", 20, Alias, false),
@@ -176,4 +180,25 @@ fn any_text_has_a_price_and_only_a_free_name_is_free() {
         let is_listed_as_free = name.starts_with("local-") || strip_date(&name).unwrap_or(&name) == "own";
         assert!(input(&book, &name).unwrap() > 0 || is_listed_as_free, "seed {seed}: {name}");
     }
+}
+
+#[test]
+fn a_freeze_also_covers_a_spelling_that_has_its_own_limit() {
+    let plan = Plan::parse(
+        "schema: admissionBudget.v1\ncurrency: USD\n\
+         prices: { models: { big: { input: 1 USD, output: 1 USD }, small: { input: 1 USD, output: 1 USD } } }\n\
+         limits: { dated: { scope: tenant, unit: requests, match: { model: [big-20250929, small-20250929] }, \
+         period: { limit: 1, every: lifetime } } }\n",
+    )
+    .unwrap();
+    let scope = holdfast_proto::ledger::record::FreezeScope {
+        tenant: "web".parse().unwrap(),
+        user: None,
+        route: "all".parse().unwrap(),
+        model: Some("vendor/big".parse().unwrap()),
+        region: None,
+    };
+    let scopes = super::super::list_freeze_scopes(Some(&plan), &scope);
+    let models = Vec::from_iter(scopes.iter().map(|scope| scope.model.as_ref().unwrap().as_str()));
+    assert_eq!(models, ["vendor/big", "big", "big-20250929"]);
 }
