@@ -97,6 +97,10 @@ impl Transport for GrpcTransport {
             Err(problem) => Arc::new(NoPeer(problem)),
         }
     }
+
+    fn prepare(&self, address: &str) {
+        holdfast_tls::names::remember(address);
+    }
 }
 
 fn client(channel: Channel) -> RaftClient<Channel> {

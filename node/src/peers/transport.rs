@@ -86,6 +86,9 @@ pub trait Peer: Send + Sync + 'static {
 pub trait Transport: Send + Sync + 'static {
     /// The peer at `address`. Connects when it is first called, and again after a failure.
     fn peer(&self, node: NodeId, address: &str, lane: Lane) -> Arc<dyn Peer>;
+
+    /// Prepares for calls to a member's address, which may come much later. The node calls this regularly, and it must not wait.
+    fn prepare(&self, _address: &str) {}
 }
 
 impl fmt::Debug for dyn Transport {

@@ -38,6 +38,11 @@ impl<R: AsyncRuntime> Presence<R> {
             let Some(membership) = self.shared.membership().filter(|m| m.log_id().is_some()) else {
                 continue;
             };
+            // Followers hardly call each other, but must be able to when the leader fails.
+            for (_, member) in membership.nodes() {
+                self.transport.prepare(&member.peer_address);
+                self.transport.prepare(&member.client_address);
+            }
             let me = self.shared.me();
             let known = membership.get_node(&me).map(Addresses::from);
             let own = Addresses::from(&self.me);

@@ -11,7 +11,7 @@ use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -22,6 +22,7 @@ use crate::certificates::{Certificates, TlsError, provider};
 use crate::connection::Connection;
 use crate::error::{is_without_tls, readable_for_caller};
 use crate::limits::GREETING_WAIT;
+use crate::names;
 use crate::settings::Mode;
 use crate::verify::{OwnCertificate, Server, ServerVerifier};
 
@@ -64,8 +65,7 @@ impl Connector {
     /// No server answers, or the server has the wrong identity.
     pub async fn connect(&self, host: &str, port: u16) -> io::Result<Connection> {
         let host = host.trim_start_matches('[').trim_end_matches(']');
-        let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, format!("{host:?} is not a host")))?;
+        let name = server_name(host)?;
         let (stream, address) = open(host, port).await?;
         match self.tls.connect(name, stream).await {
             Ok(stream) => Connection::tls(stream, address, &self.certificates),
@@ -76,13 +76,33 @@ impl Connector {
             Err(error) => Err(readable_for_caller(error)),
         }
     }
+
+    /// Connects to the HTTP/2 server at the other end of a tunnel. This never falls back to plain text, since whoever carries the
+    /// tunnel could ask for that.
+    pub(crate) async fn connect_through(&self, host: &str, tunnel: DuplexStream) -> io::Result<Connection> {
+        let stream = self.tls.connect(server_name(host)?, tunnel).await.map_err(readable_for_caller)?;
+        await_greeting(Connection::tunnelled(stream.into(), &self.certificates)?).await
+    }
+}
+
+fn server_name(host: &str) -> io::Result<ServerName<'static>> {
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    ServerName::try_from(host.to_owned())
+        .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, format!("{host:?} is not a host")))
+}
+
+/// In TLS 1.3 a server refuses a certificate after the caller's handshake has ended. An HTTP/2 server that accepts it sends its
+/// settings at once. So a refusal is an error of connecting, and no call is lost on such a connection.
+async fn await_greeting(mut connection: Connection) -> io::Result<Connection> {
+    timeout(GREETING_WAIT, connection.first_bytes()).await.unwrap_or(Ok(()))?;
+    Ok(connection)
 }
 
 /// Whether the gRPC port at `address` tells callers without TLS that it needs TLS. An HTTP/2 library loses these words if they arrive
 /// before its first call.
 pub async fn needs_tls(address: &str) -> bool {
     let asking = async {
-        let mut stream = TcpStream::connect(address).await?;
+        let mut stream = TcpStream::connect(&*names::resolve_address(address).await?).await?;
         stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await?;
         let mut answer = [0; 64];
         let length = stream.read(&mut answer).await?;
@@ -92,7 +112,7 @@ pub async fn needs_tls(address: &str) -> bool {
 }
 
 async fn open(host: &str, port: u16) -> io::Result<(TcpStream, SocketAddr)> {
-    let stream = TcpStream::connect((host, port)).await?;
+    let stream = TcpStream::connect(&*names::resolve(host, port).await?).await?;
     stream.set_nodelay(true)?;
     let address = stream.peer_addr()?;
     Ok((stream, address))
@@ -116,11 +136,7 @@ impl Service<Uri> for Connector {
                     format!("{address} has no host and port"),
                 ));
             };
-            let mut connection = connector.connect(host, port).await?;
-            // In TLS 1.3 a server refuses a certificate after the caller's handshake has ended. An HTTP/2 server that accepts it
-            // sends its settings at once. So a refusal is an error of connecting, and no call is lost on such a connection.
-            timeout(GREETING_WAIT, connection.first_bytes()).await.unwrap_or(Ok(()))?;
-            Ok(TokioIo::new(connection))
+            await_greeting(connector.connect(host, port).await?).await.map(TokioIo::new)
         })
     }
 }

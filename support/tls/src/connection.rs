@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 use tonic::transport::server::Connected;
@@ -13,6 +13,7 @@ use tonic::transport::server::Connected;
 use crate::certificate::holder;
 use crate::certificates::Certificates;
 use crate::error::readable;
+use crate::names;
 use crate::peer::Peer;
 
 /// A connection whose handshake is over. It ends if the certificate of the other end is revoked: then no byte is read or written any
@@ -27,19 +28,30 @@ pub struct Connection {
 #[derive(Debug)]
 enum Io {
     Plain(TcpStream),
-    Tls(Box<Secured>),
+    Tls(Box<Secured<TcpStream>>),
+    Tunnelled(Box<Secured<DuplexStream>>),
 }
 
 #[derive(Debug)]
-struct Secured {
-    stream: TlsStream<TcpStream>,
+struct Secured<S> {
+    stream: TlsStream<S>,
     certificates: Certificates,
     /// The version of the revocation list by which the other end was last checked.
     checked: u64,
     is_revoked: bool,
 }
 
-impl Secured {
+impl<S> Secured<S> {
+    /// Also returns the holder of the other end's certificate.
+    fn new(stream: TlsStream<S>, certificates: &Certificates) -> io::Result<(Box<Self>, Option<Peer>)> {
+        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        let peer = certificate.map_or(Ok(None), holder).map_err(io::Error::other)?;
+        // The revocation list may have changed since the handshake. So the first read or write checks it, whatever its version
+        // is.
+        let secured = Secured { stream, certificates: certificates.clone(), checked: 0, is_revoked: false };
+        Ok((Box::new(secured), peer))
+    }
+
     /// Fails if the certificate of the other end is revoked.
     fn check(&mut self) -> io::Result<()> {
         let revocations = self.certificates.revocations();
@@ -71,7 +83,7 @@ impl Connection {
     /// # Errors
     /// Nobody answers.
     pub async fn without_tls(address: &str) -> io::Result<Self> {
-        let stream = TcpStream::connect(address).await?;
+        let stream = TcpStream::connect(&*names::resolve_address(address).await?).await?;
         stream.set_nodelay(true)?;
         let address = stream.peer_addr()?;
         Ok(Connection::plain(stream, address))
@@ -86,20 +98,26 @@ impl Connection {
         address: SocketAddr,
         certificates: &Certificates,
     ) -> io::Result<Self> {
-        let stream = stream.into();
-        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        let peer = certificate.map_or(Ok(None), holder).map_err(io::Error::other)?;
-        // The revocation list may have changed since the handshake. So the first read or write checks it, whatever its version
-        // is.
-        let secured = Secured { stream, certificates: certificates.clone(), checked: 0, is_revoked: false };
-        Ok(Connection { io: Io::Tls(Box::new(secured)), peer, address })
+        let (secured, peer) = Secured::new(stream.into(), certificates)?;
+        Ok(Connection { io: Io::Tls(secured), peer, address })
+    }
+
+    /// A connection inside a tunnel. It has no address.
+    pub(crate) fn tunnelled(
+        stream: TlsStream<DuplexStream>,
+        certificates: &Certificates,
+    ) -> io::Result<Self> {
+        let (secured, peer) = Secured::new(stream, certificates)?;
+        Ok(Connection { io: Io::Tunnelled(secured), peer, address: SocketAddr::from(([0, 0, 0, 0], 0)) })
     }
 
     /// Fails if the certificate of the other end is revoked.
     fn check(&mut self) -> io::Result<()> {
-        let Io::Tls(secured) = &mut self.io else { return Ok(()) };
-        let was_revoked = secured.is_revoked;
-        let checked = secured.check();
+        let (was_revoked, checked) = match &mut self.io {
+            Io::Plain(_) => return Ok(()),
+            Io::Tls(secured) => (secured.is_revoked, secured.check()),
+            Io::Tunnelled(secured) => (secured.is_revoked, secured.check()),
+        };
         if checked.is_err() && !was_revoked {
             let holder = self.peer.as_ref().map(Peer::to_string);
             tracing::warn!(address = %self.address, holder, "ended a connection: the certificate of the other end is revoked");
@@ -112,6 +130,7 @@ impl Connection {
         match &mut self.io {
             Io::Plain(_) => Ok(()),
             Io::Tls(secured) => secured.stream.fill_buf().await.map(drop).map_err(readable),
+            Io::Tunnelled(secured) => secured.stream.fill_buf().await.map(drop).map_err(readable),
         }
     }
 
@@ -129,7 +148,7 @@ impl Connection {
     pub fn as_plain(&self) -> Option<&TcpStream> {
         match &self.io {
             Io::Plain(stream) => Some(stream),
-            Io::Tls(_) => None,
+            Io::Tls(_) | Io::Tunnelled(_) => None,
         }
     }
 }
@@ -148,6 +167,7 @@ macro_rules! io {
         match &mut $self.get_mut().io {
             Io::Plain(stream) => Pin::new(stream).$method($($argument),*),
             Io::Tls(secured) => Pin::new(&mut secured.stream).$method($($argument),*),
+            Io::Tunnelled(secured) => Pin::new(&mut secured.stream).$method($($argument),*),
         }
     };
 }
@@ -182,6 +202,7 @@ impl AsyncWrite for Connection {
         match &self.io {
             Io::Plain(stream) => stream.is_write_vectored(),
             Io::Tls(secured) => secured.stream.is_write_vectored(),
+            Io::Tunnelled(secured) => secured.stream.is_write_vectored(),
         }
     }
 

@@ -3,13 +3,22 @@
 //! These functions are not generic and return boxed futures, so that gRPC's connections are compiled once, with this crate, and not
 //! again with every crate that calls or serves.
 
+use std::io;
+use std::task::{Context, Poll};
+
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use hyper::Uri;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
 use tonic::transport::server::Router;
 use tonic::transport::{Channel, Endpoint, Error};
+use tower::Service;
 
 use crate::accept::Incoming;
 use crate::connect::Connector;
+use crate::names::Resolver;
 
 /// Connects to `endpoint`. Without a connector, the connection has no TLS.
 ///
@@ -21,7 +30,7 @@ pub fn connect(
 ) -> BoxFuture<'static, Result<Channel, Error>> {
     async move {
         match connector {
-            None => endpoint.connect().await,
+            None => endpoint.connect_with_connector(plain_connector()).await,
             Some(connector) => endpoint.connect_with_connector(connector).await,
         }
     }
@@ -31,8 +40,63 @@ pub fn connect(
 /// As [`connect`], but connects when the channel is first used, and again after a failure.
 pub fn connect_lazy(endpoint: &Endpoint, connector: Option<Connector>) -> Channel {
     match connector {
-        None => endpoint.connect_lazy(),
+        None => endpoint.connect_with_connector_lazy(plain_connector()),
         Some(connector) => endpoint.connect_with_connector_lazy(connector),
+    }
+}
+
+fn plain_connector() -> HttpConnector<Resolver> {
+    let mut connector = HttpConnector::new_with_resolver(Resolver);
+    connector.enforce_http(false);
+    connector.set_nodelay(true);
+    connector
+}
+
+/// As [`connect`], but `tunnel` carries the bytes to the endpoint. The channel cannot connect again after the tunnel has ended.
+///
+/// # Errors
+/// The tunnel has ended, or the server has the wrong identity.
+pub fn connect_through(
+    endpoint: Endpoint,
+    connector: Option<Connector>,
+    tunnel: DuplexStream,
+) -> BoxFuture<'static, Result<Channel, Error>> {
+    async move { endpoint.connect_with_connector(TunnelConnector { connector, tunnel: Some(tunnel) }).await }
+        .boxed()
+}
+
+/// A connection with or without TLS.
+trait Bytes: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Bytes for T {}
+
+/// Makes one connection, inside its tunnel.
+struct TunnelConnector {
+    connector: Option<Connector>,
+    tunnel: Option<DuplexStream>,
+}
+
+impl Service<Uri> for TunnelConnector {
+    type Response = TokioIo<Box<dyn Bytes>>;
+    type Error = io::Error;
+    type Future = BoxFuture<'static, io::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, address: Uri) -> Self::Future {
+        let tunnel = self.tunnel.take();
+        let connector = self.connector.clone();
+        Box::pin(async move {
+            let tunnel = tunnel.ok_or_else(|| io::Error::other("the tunnel has ended"))?;
+            let host = address.host().unwrap_or_default();
+            let connection: Box<dyn Bytes> = match connector {
+                None => Box::new(tunnel),
+                Some(connector) => Box::new(connector.connect_through(host, tunnel).await?),
+            };
+            Ok(TokioIo::new(connection))
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 //! - [`Certificates`] are the files of a program. They are read again when they change.
 //! - [`Acceptor`] and [`Incoming`] finish the handshakes of a port. [`Connector`] connects to one.
 //! - [`grpc`] has the channels and servers that use them.
+//! - [`names`] remembers the addresses of members.
 //! - [`foreign`] connects to servers that are no part of a cluster, such as a database.
 //! - A certificate names its holder: a [`Peer`]. The name counts, not the address.
 //! - `authority` makes and revokes certificates, for clusters whose operators have no authority of their own.
@@ -24,6 +25,7 @@ mod error;
 pub mod foreign;
 pub mod grpc;
 pub mod limits;
+pub mod names;
 mod peer;
 mod permissions;
 mod plain;

@@ -27,3 +27,12 @@ pub const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// How long a caller waits for the first bytes of an HTTP/2 server, which may be a refusal. Some proxies send nothing before the caller
 /// does, so it then goes on.
 pub const GREETING_WAIT: Duration = Duration::from_millis(500);
+
+/// How often the name of each member is looked up, so that its address is known when the name server fails.
+pub(crate) const LOOKUP_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How long a new connection waits for the name server if an earlier answer is remembered.
+pub(crate) const LOOKUP_WAIT: Duration = Duration::from_millis(100);
+
+/// A name is forgotten if nobody has asked for it in this time.
+pub(crate) const NAME_KEPT: Duration = Duration::from_secs(3_600);
