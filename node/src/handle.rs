@@ -301,6 +301,11 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         self.inner.shared.disk.hang()
     }
 
+    /// Why this leader commits nothing, if that is so.
+    pub(crate) fn stall(&self) -> Option<String> {
+        self.inner.shared.stall.lock().as_ref().map(ToString::to_string)
+    }
+
     /// Whether the node has failed because its disk has no room.
     pub fn is_disk_full(&self) -> bool {
         self.inner.shared.disk_usage.is_full()

@@ -13,6 +13,7 @@ use crate::propose::{Batcher, Proposer};
 use crate::raft::failover::Failover;
 use crate::raft::reads::Reads;
 use crate::raft::start::{NodeParts, RaftStartMode, StartError, Started, start_raft};
+use crate::raft::useless_leader::LeaderWatch;
 use crate::storage::DiskWatch;
 use crate::tasks::disk_space::watch_disk_space;
 use crate::tasks::health::watch_health;
@@ -57,6 +58,7 @@ pub async fn start<R: AsyncRuntime>(mut parts: NodeParts) -> Result<NodeHandle<R
         R::spawn(shared.until_stop(keeper.run())),
         R::spawn(shared.until_stop(batcher.run())),
         R::spawn(shared.until_stop(timers.run())),
+        R::spawn(shared.until_stop(LeaderWatch::new(leadership.clone()).run())),
         R::spawn(core.watch(leader_tx).boxed()),
         R::spawn(shared.until_stop(core.take_snapshots(settings.clone()))),
         R::spawn(shared.until_stop(watch_health(

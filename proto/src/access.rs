@@ -273,6 +273,7 @@ const RPCS: &[(&str, &[(&str, Rule)])] = &[
             ("Replace", only(&[Admin])),
         ],
     ),
+    ("holdfast.v1.Tunnel", &[("Open", only(&[Gateway, Observer]))]),
     ("holdfast.v1.Clocks", &[("Accept", only(&[Admin]))]),
     (
         "holdfast.v1.Upgrades",

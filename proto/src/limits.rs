@@ -29,3 +29,6 @@ const _: () = assert!(BATCH_COMMANDS_MAX * 1_800 < MESSAGE_BYTES_MAX);
 const _: () = assert!(holdfast_ledger::limits::PLAN_BYTES_MAX < MESSAGE_BYTES_MAX / 2);
 // An hour of traffic fits in a message: each of its rows has two names of 256 bytes, and numbers.
 const _: () = assert!(2 * (holdfast_ledger::limits::TRAFFIC_ROWS_MAX + 5) * 600 < MESSAGE_BYTES_MAX);
+
+/// Most bytes in one message of a tunnel.
+pub const TUNNEL_DATA_BYTES_MAX: usize = 32 << 10;

@@ -53,6 +53,7 @@ pub(crate) use connections::{Connection, ConnectionBounds, ConnectionPermit, Con
 pub(crate) use services::gateways::Gateways;
 pub(crate) use services::health::HealthTeller;
 pub(crate) use services::record::Readers;
+pub(crate) use services::tunnel::Tunnels;
 
 /// The handle by which the services call the node. The node runs on its own runtime.
 pub(crate) type Node = crate::on_tokio::TokioNode;
@@ -81,6 +82,7 @@ pub(crate) struct Context {
     pub(crate) shares: Shares,
     /// Gateways that follow events.
     pub(crate) gateways: Arc<Gateways>,
+    pub(crate) tunnels: Tunnels,
     /// Counts and problems of deliveries to webhooks.
     pub(crate) deliveries: Arc<Deliveries>,
     pub(crate) signer: Signer,
@@ -292,6 +294,8 @@ pub(crate) fn routes(cx: &Arc<Context>) -> Result<(Routes, HealthTeller), tonic_
         cx: Arc::clone(cx)
     }));
     serve!(v1::members_server::MembersServer::new(services::members::MembersService { cx: Arc::clone(cx) }));
+    let tunnel = v1::tunnel_server::TunnelServer::new(services::tunnel::TunnelService { cx: Arc::clone(cx) });
+    serve_bounded!(tunnel.max_decoding_message_size(services::tunnel::REQUEST_BYTES_MAX));
     serve!(v1::clocks_server::ClocksServer::new(services::clocks::ClocksService { cx: Arc::clone(cx) }));
     serve!(v1::upgrades_server::UpgradesServer::new(services::upgrades::UpgradesService {
         cx: Arc::clone(cx)

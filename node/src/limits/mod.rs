@@ -415,3 +415,12 @@ pub const USAGE_STATEMENTS_MAX: usize = 1 << 15;
 pub const USAGE_DIGESTS_MAX: u64 = 1_024;
 /// Most problems that a check lists.
 pub const USAGE_PROBLEMS_MAX: usize = 100;
+
+/// Most tunnels that a node carries. Each needs two sockets and some hundred kilobytes.
+pub(crate) const TUNNELS_MAX: usize = 256;
+
+/// Messages of a tunnel that may wait for its client.
+pub(crate) const TUNNEL_MESSAGES_MAX: usize = 4;
+
+/// How long a node may take to open a tunnel. The client then still has time for another member.
+pub(crate) const TUNNEL_OPEN_TIMEOUT: Duration = Duration::from_millis(700);

@@ -37,10 +37,14 @@ pub const CLOCK_SAMPLE_HEARTBEATS: u32 = 4;
 /// other members start an election. Within the second one a new leader is known, if there is a quorum.
 pub const LEADER_SILENCE_ELECTIONS: u32 = 2;
 
+/// A leader cannot commit if a waiting entry has made no progress for this many longest election timeouts. By then, the leader has
+/// also tried a new stream to each member.
+pub(crate) const STALL_ELECTIONS: u32 = 3;
+
 /// After a silence of this many heartbeats, a follower checks whether the leader's process still runs.
 pub const FAILOVER_HEARTBEATS: u32 = 2;
 
-/// Shortest time between two attempts to hand leadership over because of the clock.
+/// Shortest time between two attempts to hand leadership over because of the clock or a missing quorum.
 pub const HAND_OVER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Attempts in one term to hand leadership over because of the clock. If all fail, the leader goes on by the ledger's own time.

@@ -87,6 +87,10 @@ pub struct Sample {
     pub disk_is_low: bool,
     /// Whether an operation of the disk does not return.
     pub disk_hangs: bool,
+    /// Tunnels to the leader that the node carries.
+    pub tunnels_open: u64,
+    /// Tunnels since the node has started.
+    pub tunnels: u64,
     /// Whether every connection needs TLS.
     pub requires_tls: bool,
     /// How long the node's certificates are still valid, in seconds, by name. Negative: the certificate has expired.
@@ -209,6 +213,7 @@ impl Page<'_> {
         let low = "Whether the disk may become full before the node can free log";
         self.gauge("disk_low", low, s.disk_is_low.into())?;
         self.gauge("disk_hangs", "Whether an operation of the disk does not return", s.disk_hangs.into())?;
+        self.gauge("tunnels_open", "Tunnels to the leader that the node carries", s.tunnels_open)?;
         self.gauge("tls_required", "Whether every connection needs TLS", s.requires_tls.into())?;
         self.certificates(&s.certificates_left_s)?;
         self.gauge("certificates_revoked", "Certificates on the revocation list", s.certificates_revoked)?;
@@ -276,6 +281,7 @@ impl Page<'_> {
             "Upper bound of the events removed before their delivery to a webhook",
             s.webhooks_missed,
         )?;
+        self.counter("tunnels", "Tunnels to the leader that the node has opened for clients", s.tunnels)?;
         self.counter("applied_commands", "Commands applied, replayed ones included", c.commands_applied)?;
         self.counter("applied_entries", "Log entries applied", c.entries_applied)?;
         self.counter("applied_bytes", "Payload bytes applied", c.bytes_applied)?;

@@ -4,8 +4,6 @@
 //! the disk. A hand-over writes nothing here. Afterwards Raft's core blocks while it stores the new term, and still says that it leads.
 //! So the node remembers that it has given way, and turns callers away without asking Raft.
 
-use std::sync::atomic::Ordering;
-
 use openraft_rt::AsyncRuntime;
 
 use super::leadership::Leadership;
@@ -17,19 +15,16 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// add to the wait.
     pub(crate) async fn check_disk(&self) {
         let shared = &self.shared;
-        let Some(hang) = shared.disk.hang() else {
-            return shared.gave_way_in.store(0, Ordering::Relaxed);
-        };
+        let Some(hang) = shared.disk.hang() else { return };
         let voters = shared.voters();
         let is_better = |id: &&u64| {
             **id != shared.me()
                 && self.can_lead(**id)
                 && shared.disk_wait_of(**id) < hang.length / DISK_FASTER_MIN
         };
-        let leads = self.may_lead() && shared.gave_way_in.load(Ordering::Relaxed) != self.term();
+        let leads = self.may_lead() && !shared.has_given_way_in(self.term());
         if leads && voters.iter().filter(is_better).count() > voters.len() / 2 {
-            shared.gave_way_in.store(self.term(), Ordering::Relaxed);
-            self.hand_over_for("its disk hangs").await;
+            self.give_way("its disk hangs").await;
         }
     }
 

@@ -231,7 +231,9 @@ impl<R: AsyncRuntime> PeerServer<R> {
             membership.iter().flat_map(|m| m.nodes().map(|(id, member)| wire::encode_member(*id, member)));
         let leader = self.raft().ok().and_then(|raft| {
             use openraft_rt::watch::WatchReceiver;
-            raft.server_metrics().borrow_watched().current_leader
+            let metrics = raft.metrics();
+            let seen = metrics.borrow_watched();
+            seen.current_leader.filter(|_| !self.shared.has_given_way_in(seen.current_term))
         });
         Ok(v1::IdentifyResponse {
             identity: Some(self.shared.sender()),

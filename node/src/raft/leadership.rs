@@ -4,7 +4,6 @@
 
 use std::cmp::Reverse;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::ServerState;
@@ -41,12 +40,15 @@ pub struct MemberRules {
     pub supports: Option<u32>,
 }
 
-/// Attempts to hand leadership over because of this node's clock.
+/// Attempts to hand leadership over that are repeated while their reason lasts.
 struct HandOvers<I> {
     /// The term of the attempts.
     term: u64,
+    /// The number of those because of this node's clock.
     count: u32,
     last: Option<I>,
+    /// The last term in which an attempt without a quorum was logged.
+    logged_in: u64,
 }
 
 pub(crate) struct Leadership<R: AsyncRuntime> {
@@ -67,7 +69,7 @@ impl<R: AsyncRuntime> Clone for Leadership<R> {
 
 impl<R: AsyncRuntime> Leadership<R> {
     pub(crate) fn new(shared: Arc<Shared<R>>, raft: RaftNode<R>) -> Self {
-        let hand_overs = Arc::new(Mutex::new(HandOvers { term: 0, count: 0, last: None }));
+        let hand_overs = Arc::new(Mutex::new(HandOvers { term: 0, count: 0, last: None, logged_in: 0 }));
         Leadership { shared, raft, hand_overs }
     }
 
@@ -198,38 +200,61 @@ impl<R: AsyncRuntime> Leadership<R> {
     }
 
     /// Hands leadership over because of a fault of the clock, at most once per [`HAND_OVER_INTERVAL`]. `watch_health` logs the
-    /// fault.
+    /// fault. Missing clocks alone are no reason: a new or a busy leader does not know the members' clocks for a moment.
     pub(crate) async fn hand_over_because(&self, fault: ClockFault) {
-        let term = self.term();
+        if matches!(fault, ClockFault::NoQuorum { .. })
+            || !self.count_hand_over(matches!(fault, ClockFault::Off { .. }))
         {
-            let mut tried = self.hand_overs();
-            let now = R::Instant::now();
-            if tried.last.is_some_and(|at| now.saturating_duration_since(at) < HAND_OVER_INTERVAL) {
-                return;
-            }
-            let before = if tried.term == term { tried.count } else { 0 };
-            // Without a quorum, the clock is not the problem.
-            let count = before.saturating_add(matches!(fault, ClockFault::Off { .. }).into());
-            *tried = HandOvers { term, count, last: Some(now) };
+            return;
         }
-        let to = match fault {
-            // Too few members answer. One of them may still hear this leader, and can lead the others. But a member with an older copy
-            // of its disk gets its vote back from this leader only.
-            ClockFault::NoQuorum { .. } if !self.shared.rollback.knows_old_copies() => self.best_voter(),
-            _ => self.successor(),
-        };
-        if let Some(to) = to {
+        if let Some(to) = self.successor() {
             tracing::debug!(to, "handing leadership over: {fault}");
             self.transfer_to(to).await;
         }
     }
 
+    /// Hands leadership over because too few members answer, at most once per [`HAND_OVER_INTERVAL`].
+    pub(super) async fn hand_over_without_quorum(&self) {
+        if !self.count_hand_over(false) {
+            return;
+        }
+        // A member may still hear this leader, and can lead the others. But a member with an older copy of its disk gets its vote back
+        // from this leader only.
+        let to = if self.shared.rollback.knows_old_copies() { self.successor() } else { self.best_voter() };
+        let Some(to) = to else { return };
+        let term = self.term();
+        let is_first = std::mem::replace(&mut self.hand_overs().logged_in, term) != term;
+        if is_first {
+            self.hand_over_to(to, "no quorum answers it").await;
+        } else {
+            self.transfer_to(to).await;
+        }
+    }
+
+    /// Notes an attempt to hand over. False if the last one was too recent.
+    fn count_hand_over(&self, is_for_wrong_clock: bool) -> bool {
+        let term = self.term();
+        let mut tried = self.hand_overs();
+        let now = R::Instant::now();
+        if tried.last.is_some_and(|at| now.saturating_duration_since(at) < HAND_OVER_INTERVAL) {
+            return false;
+        }
+        let before = if tried.term == term { tried.count } else { 0 };
+        let count = before.saturating_add(is_for_wrong_clock.into());
+        *tried = HandOvers { term, count, last: Some(now), ..*tried };
+        true
+    }
+
     /// Hands leadership over to a member that answers, if there is one. `why` is for the log.
     pub(crate) async fn hand_over_for(&self, why: &str) {
         if let Some(to) = self.successor() {
-            tracing::warn!(node = self.shared.me(), to, "this leader hands leadership over, because {why}");
-            self.transfer_to(to).await;
+            self.hand_over_to(to, why).await;
         }
+    }
+
+    pub(super) async fn hand_over_to(&self, to: NodeId, why: &str) {
+        tracing::warn!(node = self.shared.me(), to, "this leader hands leadership over, because {why}");
+        self.transfer_to(to).await;
     }
 
     /// Whether the other voters that could lead are a quorum without this node.
@@ -319,7 +344,7 @@ pub(super) fn known_leader<R: AsyncRuntime>(
     };
     let leader = leader.ok_or(NoLeader::Unknown)?;
     let is_me = leader == shared.me();
-    if is_me && shared.gave_way_in.load(Ordering::Relaxed) == term.max(1) {
+    if is_me && shared.has_given_way_in(term) {
         return Err(NoLeader::Unknown);
     }
     // A single voter is a quorum by itself and gets no answers.

@@ -24,6 +24,7 @@ pub(crate) mod start;
 pub mod status;
 mod storage;
 pub(crate) mod types;
+pub(crate) mod useless_leader;
 pub(crate) mod watch;
 pub(crate) mod wire;
 pub(crate) mod writes;

@@ -259,7 +259,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Link<R> {
     ) -> Result<SnapshotResponse<TypeConfig<R>>, StreamingError<TypeConfig<R>>> {
         self.follow();
         let last_index = snapshot.meta.last_log_id.map_or(0, |id| id.index);
-        let _log_is_kept = self.shared.log_needs.sending(last_index);
+        let _log_is_kept = self.shared.log_needs.sending(self.to.node_id, last_index);
         let sending = self.send_snapshot(vote, &snapshot.meta, snapshot.snapshot);
         match R::select2(cancel, sending).await {
             Select2::First(closed) => Err(StreamingError::Closed(closed)),

@@ -19,6 +19,7 @@ use super::storage::log_store::position;
 use super::storage::purge::LogNeeds;
 use super::storage::state_machine::StateMachine;
 use super::types::{GROUP, Member, NodeId, RaftStoredMembership, TypeConfig};
+use super::useless_leader::Stall;
 use super::wire;
 use crate::clock::StampClock;
 use crate::guards::disk_copies::Runs;
@@ -48,6 +49,10 @@ pub(crate) struct Timeouts {
     pub(crate) heartbeat: Duration,
     /// Silence after which a leader no longer counts as known.
     pub(crate) leader_silence: Duration,
+    /// Time without any progress of a waiting entry after which a leader cannot commit.
+    pub(super) stall: Duration,
+    /// A disk is quick if its operations take less than this.
+    pub(super) quick_disk: Duration,
     /// The leader ends an append stream if an answer is overdue for twice this time.
     pub(super) append_idle: Duration,
     /// Silence after which either end stops a snapshot transfer.
@@ -79,8 +84,10 @@ pub(crate) struct Shared<R: AsyncRuntime> {
     pub(super) log_needs: LogNeeds<R>,
     pub(crate) disk_usage: LastDiskUsage,
     pub(crate) disk: Arc<DiskWatch>,
-    /// The term in which this node has handed leadership over, as long as its disk hangs. Otherwise 0.
+    /// The last term in which this node has given way as the leader. 0: none.
     pub(super) gave_way_in: AtomicU64,
+    /// Set while this node leads and cannot commit.
+    pub(crate) stall: Mutex<Option<Stall>>,
     /// Set when Raft has been built.
     pub(super) raft: OnceLock<RaftNode<R>>,
     metrics: Arc<RaftCounters>,
@@ -132,6 +139,7 @@ impl<R: AsyncRuntime> Shared<R> {
             disk_usage: LastDiskUsage::default(),
             disk,
             gave_way_in: AtomicU64::new(0),
+            stall: Mutex::default(),
             raft: OnceLock::new(),
             metrics,
             reports: Mutex::default(),
@@ -179,6 +187,10 @@ impl<R: AsyncRuntime> Shared<R> {
 
     pub(crate) fn me(&self) -> NodeId {
         self.identity.node_id
+    }
+
+    pub(super) fn has_given_way_in(&self, term: u64) -> bool {
+        self.gave_way_in.load(Ordering::Relaxed) == term.max(1)
     }
 
     /// Stops this node because of a fatal error. Keeps the first reason. Returns whether `why` is the first.

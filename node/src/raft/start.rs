@@ -20,7 +20,7 @@ use super::storage::sync::{SyncDrive, Syncing};
 use super::types::{GROUP, Member, NodeId, RaftStoredMembership};
 use crate::clock::{Clock, ClockBounds, StampClock};
 use crate::failpoints::{self, Point};
-use crate::limits::raft::{CLOCK_SAMPLE_HEARTBEATS, LEADER_SILENCE_ELECTIONS};
+use crate::limits::raft::{CLOCK_SAMPLE_HEARTBEATS, LEADER_SILENCE_ELECTIONS, STALL_ELECTIONS};
 use crate::metrics::counters::{RaftCounters, micros};
 use crate::peers::transport::Transport;
 use crate::replica::{EffectSink, Replica};
@@ -180,6 +180,8 @@ pub(crate) async fn start_raft<R: AsyncRuntime>(
     let timeouts = Timeouts {
         heartbeat: settings.heartbeat,
         leader_silence: settings.election_max * LEADER_SILENCE_ELECTIONS,
+        stall: settings.election_max * STALL_ELECTIONS,
+        quick_disk: settings.election_min / 2,
         append_idle: settings.election_max.max(Duration::from_millis(500)),
         snapshot_idle: settings.snapshot_idle,
     };

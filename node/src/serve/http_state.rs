@@ -52,10 +52,11 @@ impl StatusSource for NodeStatusSource {
         {
             return Err(why);
         }
-        self.cx.node.known_leader().map(drop).map_err(|_| {
+        if self.cx.node.known_leader().is_err() {
             let attendance = self.cx.node.attendance().to_string();
-            [vec![attendance], self.cx.transport.refusals()].concat().join(". ")
-        })
+            return Err([vec![attendance], self.cx.transport.refusals()].concat().join(". "));
+        }
+        self.cx.node.stall().map_or(Ok(()), Err)
     }
 
     fn warning(&self) -> Option<String> {
@@ -126,6 +127,8 @@ impl StatusSource for NodeStatusSource {
             disk_free_bytes: usage.map(|usage| usage.space.free_bytes),
             disk_is_low: usage.is_some_and(|usage| usage.is_low()),
             disk_hangs: self.cx.node.disk_hang().is_some(),
+            tunnels_open: self.cx.tunnels.count_open(),
+            tunnels: self.cx.tunnels.count_all(),
             requires_tls: crate::config::tls::open(certificates).is_none(),
             certificates_left_s: certificates.map(Certificates::left_s).unwrap_or_default(),
             certificates_revoked: certificates.map_or(0, Certificates::revoked),

@@ -179,6 +179,7 @@ impl Running {
             events,
             shares: Shares::new(&config.queue),
             gateways: Arc::default(),
+            tunnels: crate::api::Tunnels::default(),
             deliveries: Arc::default(),
             signer: Signer::new(shard_key_path(config)),
             backups: Backups::new(node.inner.shared.disk.around(data.disk()), config.storage.free_bytes_min),

@@ -9,7 +9,6 @@ use openraft_rt::{AsyncRuntime, Instant};
 use crate::calendar::extend_before_ms;
 use crate::limits::raft::{TICK_DEADLINE, TICKS_IN_A_ROW_MAX, TIMER_PAUSE_MIN, TIMER_POLL};
 use crate::propose::Proposer;
-use crate::raft::NoLeader;
 use crate::raft::leadership::Leadership;
 
 /// The timer task of one node. It proposes only while this node probably leads.
@@ -34,23 +33,13 @@ impl<R: AsyncRuntime> Timers<R> {
                 continue;
             }
             if let Err(fault) = self.leadership.stamp() {
-                // A new leader does not know the members' clocks yet, so missing clocks alone are no reason.
-                if !matches!(fault, crate::clock::ClockFault::NoQuorum { .. }) || self.is_stuck() {
-                    self.leadership.hand_over_because(fault).await;
-                }
+                self.leadership.hand_over_because(fault).await;
                 continue;
             }
             if self.is_due() {
                 self.tick().await;
             }
         }
-    }
-
-    /// Whether commands wait although no quorum has answered for a long time. The batcher then waits for its entries under way and
-    /// cannot hand over. The followers may still get heartbeats, so they start no election.
-    fn is_stuck(&self) -> bool {
-        self.proposer.queued() > 0
-            && matches!(self.leadership.known_leader(), Err(NoLeader::NoQuorum { silent_ms: Some(_) }))
     }
 
     fn pause(&self) -> Duration {

@@ -13,6 +13,7 @@ use futures_util::{StreamExt, stream};
 use holdfast_proto::v1;
 use openraft_rt::{AsyncRuntime, BoxStream, Instant};
 use parking_lot::Mutex;
+use prost::Message;
 
 use super::machine::Hosted;
 use crate::failpoints::host::Host;
@@ -36,6 +37,12 @@ pub enum Delivery {
 pub trait Links: Send + Sync + 'static {
     /// Decides about a message from one node to another.
     fn deliver(&self, from: NodeId, to: NodeId, lane: Lane) -> Delivery;
+
+    /// Whether a link carries a stream's message of this size. Otherwise the stream hangs, like a connection that sends a lost packet
+    /// again and again.
+    fn carries(&self, _from: NodeId, _to: NodeId, _bytes: usize) -> bool {
+        true
+    }
 }
 
 /// Links that deliver everything at once.
@@ -273,6 +280,20 @@ impl<R: AsyncRuntime> Way<R> {
         Hosted::on(self.network.host(self.from), items).boxed()
     }
 
+    /// Lets a stream to the peer hang at the first message that is too large for the link.
+    fn hang_at_large<T: Send + 'static>(
+        &self,
+        items: BoxStream<'static, T>,
+        bytes_of: fn(&T) -> usize,
+    ) -> BoxStream<'static, T> {
+        let way = self.clone();
+        let pass = move |item: T| {
+            let is_carried = way.network.links.carries(way.from, way.to, bytes_of(&item));
+            async move { if is_carried { item } else { std::future::pending().await } }
+        };
+        items.then(pass).boxed()
+    }
+
     /// Delivers a stream's messages in one direction, in order. Ends at the first lost message and sets `broken`.
     fn carry<T: Send + 'static>(
         &self,
@@ -315,7 +336,8 @@ impl<R: AsyncRuntime> Peer for Way<R> {
         Box::pin(async move {
             let Server { life, host, peer } = way.server()?;
             let broken = Arc::new(AtomicBool::new(false));
-            let requests = way.carry(way.made_by_caller(requests), true, life, broken.clone());
+            let requests = way.hang_at_large(way.made_by_caller(requests), Message::encoded_len);
+            let requests = way.carry(requests, true, life, broken.clone());
             let opening = Hosted::on(host.clone(), async move { peer.stream_append(requests).await });
             let responses = Hosted::on(host, opening.await?).boxed();
             let responses = way.carry(responses, false, life, broken.clone());
@@ -348,7 +370,10 @@ impl<R: AsyncRuntime> Peer for Way<R> {
         Box::pin(async move {
             let Server { life, host, peer } = way.server()?;
             let broken = Arc::new(AtomicBool::new(false));
-            let parts = way.carry(way.made_by_caller(parts), true, life, broken.clone());
+            let parts = way.hang_at_large(way.made_by_caller(parts), |part| {
+                part.as_ref().map_or(0, Message::encoded_len)
+            });
+            let parts = way.carry(parts, true, life, broken.clone());
             let end = {
                 let broken = broken.clone();
                 stream::once(async move { broken.load(Ordering::Relaxed) })

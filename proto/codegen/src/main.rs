@@ -23,7 +23,7 @@ const PACKAGES: [(&str, Generate); 3] = [
 ];
 
 /// All files of package `holdfast.v1`. A file that is missing here is not compiled.
-const HOLDFAST: [&str; 19] = [
+const HOLDFAST: [&str; 20] = [
     "common",
     "ledger",
     "fast",
@@ -40,6 +40,7 @@ const HOLDFAST: [&str; 19] = [
     "record",
     "search",
     "people",
+    "tunnel",
     "raft",
     "storage",
     "snapshot",

@@ -141,6 +141,8 @@ impl MembersService {
     fn notes(&self) -> Vec<String> {
         let mut notes = self.cx.certificates.as_ref().map(Certificates::notices).unwrap_or_default();
         notes.extend(self.cx.node.disk_hang().map(|hang| hang.to_string()));
+        // Without a quorum, the status says so already.
+        notes.extend(self.cx.node.stall().filter(|_| self.cx.node.leader().is_some()));
         notes.extend(self.cx.node.copied_disks());
         notes.extend(self.cx.transport.refusals());
         if let rows @ 1.. = self.cx.rows_missing() {

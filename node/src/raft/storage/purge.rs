@@ -14,6 +14,7 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::limits::raft::{SNAPSHOT_POLL, TRANSFER_REMEMBERED};
 use crate::raft::settings::RaftSettings;
 use crate::raft::shared::{RaftNode, Shared};
+use crate::raft::types::NodeId;
 use crate::storage::log::Log;
 
 /// The snapshot transfers of this leader, and the index up to which it no longer keeps the log for slow members.
@@ -25,6 +26,7 @@ pub(crate) struct LogNeeds<R: AsyncRuntime> {
 }
 
 struct Transfer<I> {
+    to: NodeId,
     /// The last entry in the snapshot.
     index: u64,
     ended: Option<I>,
@@ -43,11 +45,15 @@ impl<R: AsyncRuntime> LogNeeds<R> {
 
     /// Keeps the log after `index` until the returned value was dropped, and a little longer: the member then asks for the next
     /// entries, and Raft keeps those that it sends.
-    pub(crate) fn sending(&self, index: u64) -> Sending<'_, R> {
+    pub(crate) fn sending(&self, to: NodeId, index: u64) -> Sending<'_, R> {
         let mut transfers = self.transfers();
         let number = transfers.last_key_value().map_or(0, |(last, _)| last + 1);
-        transfers.insert(number, Transfer { index, ended: None });
+        transfers.insert(number, Transfer { to, index, ended: None });
         Sending { needs: self, number }
+    }
+
+    pub(crate) fn is_sending_to(&self, member: NodeId) -> bool {
+        self.transfers().values().any(|transfer| transfer.to == member && transfer.ended.is_none())
     }
 
     /// The last entry that no transfer needs. `None` if there is no transfer.
@@ -123,7 +129,7 @@ mod tests {
     fn a_transfer_that_ends_late_does_not_end_the_one_that_replaced_it() {
         SimRuntime::with_seed(1).block_on(async {
             let needs = LogNeeds::<SimRuntime>::default();
-            let (old, new) = (needs.sending(50), needs.sending(70));
+            let (old, new) = (needs.sending(2, 50), needs.sending(2, 70));
             assert_eq!(needs.unneeded(), Some(50));
             drop(old);
             SimRuntime::sleep(TRANSFER_REMEMBERED).await;

@@ -47,6 +47,9 @@ const BACKUP_GRACE_S: f64 = 600.0;
 /// Every sentence of a member about its certificates names this page. Earlier releases have it in another folder.
 const TLS_PAGE: &str = "/tls.md";
 
+/// The page that a leader names when it cannot commit.
+const STALL_PAGE: &str = "runbook.md#nothing-is-committed";
+
 fn seconds(seconds: f64) -> String {
     about((seconds.abs() * 1_000.0) as u64)
 }
@@ -67,6 +70,23 @@ fn quorum(seen: &Seen, found: &mut Findings) {
     let call = &seen.call;
     if let Some(note) = status::leader_note(call) {
         found.add(Problem, note, "See docs/operate/alerts.md#holdfastnoquorum.");
+    }
+    for note in status::said_by_members(call, |status| &status.notes) {
+        if note.contains(STALL_PAGE) {
+            found.add(Problem, note, "Check the network between the members, and their disks.");
+        }
+    }
+    for (who, page) in found.pages(&seen.nodes) {
+        // Earlier releases have no tunnels.
+        if let Some(tunnels) = page.value("holdfast_tunnels_open").filter(|tunnels| *tunnels > 0.0) {
+            let text = format!("Clients that do not reach the leader have tunnels through it: {tunnels}.");
+            found.add_of(
+                who,
+                Warning,
+                text,
+                "See docs/operate/runbook.md#a-client-does-not-reach-the-leader.",
+            );
+        }
     }
     let last = call.present().map(|(_, present)| present.status.last_index).max();
     for asked in &call.members {
@@ -184,7 +204,7 @@ fn disks(seen: &Seen, found: &mut Findings) {
         found.add(Problem, format!("Node {}: {}.", member.id, present.status.lacks_why), advice);
     }
     for note in status::said_by_members(&seen.call, |status| &status.notes) {
-        if !note.contains(TLS_PAGE) && !note.contains(super::record::MISSING_PAGE) {
+        if ![TLS_PAGE, STALL_PAGE, super::record::MISSING_PAGE].iter().any(|page| note.contains(page)) {
             found.add(Problem, note, "See docs/operate/runbook.md#what-status-says.");
         }
     }
