@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -154,6 +155,11 @@ impl Client {
     /// Whether every known member has refused a connection, and none has answered since.
     pub fn all_members_refuse(&self) -> bool {
         self.core().router.all_refuse()
+    }
+
+    /// How many tunnels the client has opened. It opens one through a follower if it cannot reach the leader.
+    pub fn tunnels_opened(&self) -> u64 {
+        self.core().router.connecting().tunnels.load(Ordering::Relaxed)
     }
 
     /// Returns a handle that asks for the digest of the book with every answer.

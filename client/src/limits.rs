@@ -146,3 +146,22 @@ pub const USAGE_SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// How long [`Client::ask_ledger_ms`](crate::Client::ask_ledger_ms) waits. Any member can answer, also without a leader.
 pub const CLOCK_QUESTION_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// After a member has decided nothing for this long, the client asks the other members who leads, ms. A commit takes much less.
+pub(crate) const SILENCE_MS: u64 = 250;
+
+/// How often the client then asks each member, ms: as often as a leader sends heartbeats.
+pub(crate) const QUESTION_INTERVAL_MS: u64 = 100;
+
+/// The same while the silent member itself answers these questions, ms. It is probably only slow.
+pub(crate) const QUESTION_INTERVAL_SLOW_MS: u64 = 500;
+
+/// How often a waiting call looks at the answers, ms.
+pub(crate) const LOOK_INTERVAL_MS: u64 = 25;
+
+/// How long direct connections to the leader must have failed before the client opens a tunnel, ms. A leader that has ended is replaced
+/// sooner.
+pub(crate) const TUNNEL_AFTER_MS: u64 = 1_000;
+
+/// How often a client with a tunnel tries a direct connection.
+pub(crate) const DIRECT_TRY_INTERVAL: Duration = Duration::from_secs(5);

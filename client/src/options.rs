@@ -210,6 +210,7 @@ impl ClientBuilder {
                 members_interval: self.members_interval,
                 refusals: std::sync::Arc::default(),
                 tls_refusals: Default::default(),
+                tunnels: std::sync::Arc::default(),
             },
             self.options,
         ))

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use holdfast_proto::{ErrorReason, Failure, v1};
+use tokio::sync::watch;
 use tonic::Streaming;
 
 use crate::client::Client;
@@ -17,6 +18,7 @@ pub struct Events {
     request: v1::WatchEventsRequest,
     stream: Option<Streaming<v1::WatchEventsResponse>>,
     backoff: Backoff,
+    tunnel_ends: watch::Receiver<()>,
 }
 
 impl Client {
@@ -44,7 +46,8 @@ impl Client {
     }
 
     fn follow_events(&self, request: v1::WatchEventsRequest) -> Events {
-        Events { client: self.clone(), request, stream: None, backoff: Backoff::default() }
+        let tunnel_ends = self.core().router.watch_tunnel_ends();
+        Events { client: self.clone(), request, stream: None, backoff: Backoff::default(), tunnel_ends }
     }
 }
 
@@ -74,11 +77,20 @@ impl Events {
             let stream = match &mut self.stream {
                 Some(stream) => stream,
                 None => {
+                    self.tunnel_ends.mark_unchanged();
                     let stream = self.client.watch_events(self.request.clone()).await?;
                     self.stream.insert(stream)
                 }
             };
-            match stream.message().await {
+            let message = tokio::select! {
+                biased;
+                Ok(()) = self.tunnel_ends.changed(), if self.request.follow => {
+                    self.stream = None;
+                    continue;
+                }
+                message = stream.message() => message,
+            };
+            match message {
                 Ok(Some(answer)) => {
                     self.backoff = Backoff::default();
                     self.request.from = answer.next;

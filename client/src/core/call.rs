@@ -147,6 +147,9 @@ impl Call {
         match reply {
             Reply::Done => self.on_done(),
             Reply::NotSent(failure) => self.try_again(now_ms, failure, random),
+            Reply::Lost(why) if self.kind == Kind::Read => {
+                self.try_again(now_ms, Failure::new(ErrorReason::Unreachable, why), random)
+            }
             Reply::Lost(why) => self.on_lost(now_ms, why, random),
             Reply::Failed(failure) if !failure.reason.has_no_side_effects() => {
                 self.on_lost(now_ms, failure.to_string(), random)

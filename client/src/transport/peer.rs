@@ -24,15 +24,15 @@ struct RunningLink {
 }
 
 impl Peer {
-    pub(crate) fn new(dial: Arc<Dial>) -> Arc<Self> {
-        Arc::new(Peer { dial, link: Mutex::new(None) })
+    pub(crate) fn new(dial: Dial) -> Arc<Self> {
+        Arc::new(Peer { dial: Arc::new(dial), link: Mutex::new(None) })
     }
 
     pub(crate) fn address(&self) -> &str {
         self.dial.address()
     }
 
-    pub(crate) fn dial(&self) -> &Dial {
+    pub(crate) fn dial(&self) -> &Arc<Dial> {
         &self.dial
     }
 

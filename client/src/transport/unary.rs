@@ -1,6 +1,7 @@
 //! Calls that do not go through the batched stream: reads and operators' commands.
 
 use std::any::Any;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,15 +12,16 @@ use holdfast_proto::ledger::rules::RULES_VERSION_FIRST;
 use holdfast_proto::unary::{Method, UnaryMessage, call_bytes};
 use holdfast_proto::{ErrorReason, Failure};
 use holdfast_tls::NO_TLS;
+use tokio::time::Instant;
 use tonic::client::Grpc;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use crate::client::{Client, as_ms};
-use crate::core::{Call, Kind, Reply, Step, Verdict};
+use crate::core::{Call, Finding, Kind, Reply, Step, Verdict};
 use crate::error::{CallError, failed};
 use crate::transport::dial::{AUTHORIZATION, Dial};
-use crate::transport::link::status_text;
+use crate::transport::link::{next_look, status_text};
 use crate::transport::peer::closed;
 
 /// An answer, of the type that the caller expects.
@@ -141,37 +143,17 @@ impl Client {
             let left = Duration::from_millis(deadline_ms.saturating_sub(core.now_ms()));
             // A call that is never repeated needs no time for another attempt. Giving up early would only lose its answer.
             let timeout = if kind == Kind::Once { left } else { left.min(self.options.attempt_timeout) };
-            let answering = async {
-                let channel = asked.peer.dial().channel().await.map_err(Reply::NotSent)?;
-                let mut request = core.router.connecting().request(());
-                if let Some(token) = &self.token {
-                    request.metadata_mut().insert(AUTHORIZATION, token.clone());
-                }
-                if self.is_strict {
-                    request.metadata_mut().insert(STRICT_METADATA, 1.into());
-                }
-                request.set_timeout(timeout);
-                let status = match attempt(channel, request).await {
-                    Ok(answer) => return Ok(answer),
-                    Err(status) => status,
-                };
-                Err(read(status, kind, asked.peer.dial()).await)
-            };
-            let reply = match tokio::time::timeout(timeout, answering).await {
-                Ok(Ok(answered)) => {
+            let reply = match self.make_attempt(asked.peer.dial(), kind, attempt, timeout).await {
+                Ok(answered) => {
                     answer = Some(answered);
                     Reply::Done
                 }
-                Ok(Err(reply)) => reply,
-                Err(_) => Reply::Lost(format!("{} did not answer in time", asked.peer.address())),
+                Err(reply) => reply,
             };
             if let Reply::Failed(failure) = &reply
                 && matches!(failure.reason, ErrorReason::NoLeader | ErrorReason::NoQuorum)
             {
                 no_leader = Some(failure.clone());
-            }
-            if matches!(reply, Reply::Lost(_)) {
-                asked.peer.dial().forget_channel();
             }
             // Followers answer reads too, so an answer to a read does not show who leads.
             let tells_nothing = kind == Kind::Read && reply == Reply::Done;
@@ -182,6 +164,60 @@ impl Client {
             let is_last = self.options.once || core.is_futile(&self.options, self.pinned(), &reply);
             let now_ms = if is_last { u64::MAX } else { core.now_ms() };
             step = call.on_reply(now_ms, reply, rand::random());
+        }
+    }
+
+    /// Makes one attempt at one member. It ends early if that member is silent and another one leads.
+    async fn make_attempt(
+        &self,
+        dial: &Dial,
+        kind: Kind,
+        attempt: &Attempt<'_>,
+        timeout: Duration,
+    ) -> Result<Answer, Reply> {
+        let began = Instant::now();
+        let is_sent = AtomicBool::new(false);
+        let answering = async {
+            let channel = dial.channel().await.map_err(Reply::NotSent)?;
+            let mut request = dial.request(());
+            if let Some(token) = &self.token {
+                request.metadata_mut().insert(AUTHORIZATION, token.clone());
+            }
+            if self.is_strict {
+                request.metadata_mut().insert(STRICT_METADATA, 1.into());
+            }
+            request.set_timeout(timeout);
+            is_sent.store(true, Ordering::Relaxed);
+            match attempt(channel, request).await {
+                Ok(answer) => Ok(answer),
+                Err(status) => Err(read(status, kind, dial).await),
+            }
+        };
+        let give_up = |why: String| match is_sent.load(Ordering::Relaxed) {
+            true => Reply::Lost(why),
+            false => Reply::NotSent(Failure::new(ErrorReason::Unreachable, why)),
+        };
+        // A call that is never repeated would lose its answer.
+        let may_leave = kind != Kind::Once && self.pinned().is_none();
+        let result = tokio::select! {
+            biased;
+            result = answering => result,
+            () = tokio::time::sleep(timeout) => Err(give_up(dial.describe_silence())),
+            leader = await_replacement(dial, began), if may_leave => Err(give_up(dial.describe_replacement(&leader))),
+        };
+        if matches!(result, Err(Reply::Lost(_))) {
+            dial.forget_channel();
+        }
+        result
+    }
+}
+
+/// Returns the address of the member that leads instead of a silent one.
+async fn await_replacement(silent: &Dial, since: Instant) -> String {
+    loop {
+        tokio::time::sleep_until(next_look(since)).await;
+        if let Finding::ReplacedBy(leader) = silent.look_around(since) {
+            return leader;
         }
     }
 }

@@ -63,6 +63,10 @@ fn clock_note(api: &JsonApi) -> String {
 /// The page for Prometheus.
 pub(super) async fn metrics(State(api): State<Arc<JsonApi>>) -> Response {
     api.metrics.clock_ahead_seconds.set(api.client.clock_ahead_ms().unwrap_or(0) as f64 / 1_000.0);
+    api.metrics
+        .ledger_tunnels
+        .inner()
+        .store(api.client.tunnels_opened(), std::sync::atomic::Ordering::Relaxed);
     for (shown_to, certificates) in
         [("callers", &api.certificates.callers), ("ledger", &api.certificates.ledger)]
     {

@@ -36,6 +36,7 @@ pub(crate) struct Metrics {
     pub(crate) first_byte_seconds: Histogram,
     /// How far this machine's clock is ahead of the ledger's. Set when the page is read.
     pub(crate) clock_ahead_seconds: Gauge<f64, AtomicU64>,
+    pub(crate) ledger_tunnels: Counter,
     /// How long certificates are still valid. Set when the page is read.
     pub(crate) certificates: Family<ByCertificate, Gauge>,
     /// Certificates on the longest revocation list. Set when the page is read.
@@ -120,6 +121,7 @@ impl Metrics {
             // 1 ms to 4 min, doubling.
             first_byte_seconds: Histogram::new(exponential_buckets(0.001, 2.0, 19)),
             clock_ahead_seconds: Gauge::default(),
+            ledger_tunnels: Counter::default(),
             certificates: Family::default(),
             certificates_revoked: Gauge::default(),
             revocation_list_outdated: Gauge::default(),
@@ -150,6 +152,8 @@ impl Metrics {
         r.register_with_unit("first_byte", first_byte, Unit::Seconds, self.first_byte_seconds.clone());
         let clock = "How far this machine's clock is ahead of the ledger's; negative if it is behind";
         r.register_with_unit("clock_ahead", clock, Unit::Seconds, self.clock_ahead_seconds.clone());
+        let tunnels = "Tunnels through a follower that were opened because the leader was out of reach";
+        r.register("ledger_tunnels", tunnels, self.ledger_tunnels.clone());
         let certificates = "How long the certificate is still valid";
         r.register_with_unit("certificate_expires", certificates, Unit::Seconds, self.certificates.clone());
         let revoked = "Certificates on the revocation list";

@@ -1,8 +1,10 @@
 //! Connections to one member.
 
 mod refusals;
+mod tunnel;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use holdfast_proto::fast::BytesCodec;
@@ -12,6 +14,7 @@ use holdfast_proto::v1::members_client::MembersClient;
 use holdfast_proto::{ErrorReason, Failure, v1};
 use holdfast_tls::{Connector, NO_TLS, Refused, grpc, needs_tls};
 use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::client::Grpc;
@@ -20,6 +23,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
+use crate::core::Finding;
 use crate::limits::{HEADER_BYTES_MAX, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT};
 use crate::transport::link::{OpenError, Stream, Wire, status_text};
 use refusals::{Refusals, TlsRefusals};
@@ -48,11 +52,13 @@ pub(crate) struct Connecting {
     pub(crate) members_interval: Duration,
     pub(crate) refusals: Arc<Refusals>,
     pub(crate) tls_refusals: Arc<TlsRefusals>,
+    /// How many tunnels the client has opened.
+    pub(crate) tunnels: Arc<AtomicU64>,
 }
 
 impl Connecting {
     /// Builds a request with the client's credential and the rules version that the program supports.
-    pub(crate) fn request<T>(&self, message: T) -> Request<T> {
+    fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         if let Some(token) = &self.token {
             request.metadata_mut().insert(AUTHORIZATION, token.clone());
@@ -68,17 +74,38 @@ impl Connecting {
     }
 }
 
-/// Called whenever a member lists the cluster.
-pub(crate) type OnMembers = Box<dyn Fn(v1::ListMembersResponse) + Send + Sync>;
+/// What a connection tells about its member, and learns about the other members.
+pub(crate) trait Directory: Send + Sync {
+    /// The member has listed the cluster.
+    fn note_list(&self, from: &Dial, list: &v1::ListMembersResponse);
+    /// Continues with the members of a list.
+    fn learn(&self, list: v1::ListMembersResponse);
+    /// The member was out of reach from `began` until now.
+    fn note_failure(&self, of: &Dial, began: Instant);
+    /// Asks the members about one that has decided nothing since `since`, and returns what is known so far.
+    fn look_around(&self, silent: &Dial, since: Instant) -> Finding;
+    /// The members that could carry a tunnel to a leader, each with the leader's node id.
+    fn list_carriers(&self, leader: &str) -> Vec<(Arc<Dial>, u64)>;
+}
 
-/// The connection to one member. Locks are held for a few instructions and never across an await.
+/// The connection to one member. Locks are held for a few instructions and never across an await, except that of `tunnel`.
 pub(crate) struct Dial {
     address: String,
     connecting: Connecting,
-    on_members: OnMembers,
-    channel: Mutex<Option<Channel>>,
-    /// When the latest connection was opened.
+    directory: Weak<dyn Directory>,
+    connection: Mutex<Option<Connection>>,
+    /// How often the connection was dropped.
+    drops: AtomicU64,
+    /// When the latest direct connection was opened.
     opened: Mutex<Option<Instant>>,
+    /// Set if the connection goes through a tunnel. One caller at a time opens it. It has the failure if no tunnel could be opened.
+    tunnel: Option<tokio::sync::Mutex<Option<Failure>>>,
+}
+
+struct Connection {
+    channel: Channel,
+    /// The task that copies the bytes of its tunnel.
+    carrying: Option<JoinHandle<()>>,
 }
 
 impl std::fmt::Debug for Dial {
@@ -97,14 +124,21 @@ fn unreachable(why: String) -> Failure {
 }
 
 impl Dial {
-    pub(crate) fn new(address: String, connecting: Connecting, on_members: OnMembers) -> Arc<Self> {
-        Arc::new(Dial {
+    pub(crate) fn new(address: String, connecting: Connecting, directory: Weak<dyn Directory>) -> Self {
+        Dial {
             address,
             connecting,
-            on_members,
-            channel: Mutex::new(None),
+            directory,
+            connection: Mutex::new(None),
+            drops: AtomicU64::new(0),
             opened: Mutex::new(None),
-        })
+            tunnel: None,
+        }
+    }
+
+    /// Builds a request for this member.
+    pub(crate) fn request<T>(&self, message: T) -> Request<T> {
+        self.connecting.request(message)
     }
 
     pub(crate) fn address(&self) -> &str {
@@ -117,17 +151,40 @@ impl Dial {
 
     /// Returns the open connection, or opens one.
     pub(crate) async fn channel(&self) -> Result<Channel, Failure> {
-        if let Some(channel) = lock(&self.channel).as_ref() {
-            return Ok(channel.clone());
+        if let Some(channel) = self.open_channel() {
+            return Ok(channel);
         }
+        let began = Instant::now();
+        let channel = match &self.tunnel {
+            None => self.connect_directly().await,
+            Some(turn) => Box::pin(self.connect_through_tunnel(turn)).await,
+        };
+        if channel.as_ref().is_err_and(|failure| self.is_tunnel() || !failure.is_of_tls()) {
+            self.note_failure(began);
+        }
+        channel
+    }
+
+    fn open_channel(&self) -> Option<Channel> {
+        let connection = lock(&self.connection);
+        let open =
+            connection.as_ref().filter(|open| !open.carrying.as_ref().is_some_and(JoinHandle::is_finished));
+        open.map(|open| open.channel.clone())
+    }
+
+    fn endpoint(&self) -> Result<Endpoint, Failure> {
         let endpoint = Endpoint::from_shared(format!("http://{}", self.address))
-            .map_err(|error| unreachable(format!("{:?} is not an address: {error}", self.address)))?
+            .map_err(|error| unreachable(format!("{:?} is not an address: {error}", self.address)))?;
+        Ok(endpoint
             .connect_timeout(self.connecting.timeout)
-            .tcp_nodelay(true)
             .http2_max_header_list_size(HEADER_BYTES_MAX)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-            .keep_alive_while_idle(true);
+            .keep_alive_while_idle(true))
+    }
+
+    async fn connect_directly(&self) -> Result<Channel, Failure> {
+        let endpoint = self.endpoint()?;
         let began = Instant::now();
         let channel = grpc::connect(endpoint, self.connecting.tls.clone()).await;
         match &channel {
@@ -142,13 +199,38 @@ impl Dial {
             }
             Err(_) => {}
         }
-        let channel = channel.map_err(|error| match Refused::within(&error) {
+        let channel = channel.map_err(|error| self.read_connect_error(&error))?;
+        // If two callers connect at the same time, the first connection is kept.
+        Ok(lock(&self.connection).get_or_insert(Connection { channel, carrying: None }).channel.clone())
+    }
+
+    fn read_connect_error(&self, error: &tonic::transport::Error) -> Failure {
+        match Refused::within(error) {
             Some(refused) if refused.by_other_end => self.refusal(ErrorReason::Unauthenticated, refused),
             Some(refused) => self.refusal(ErrorReason::WrongIdentity, refused),
-            None => unreachable(self.cannot_connect(&error)),
-        })?;
-        // If two callers connect at the same time, the first connection is kept.
-        Ok(lock(&self.channel).get_or_insert(channel).clone())
+            None => unreachable(self.cannot_connect(error)),
+        }
+    }
+
+    fn note_failure(&self, began: Instant) {
+        if let Some(directory) = self.directory.upgrade() {
+            directory.note_failure(self, began);
+        }
+    }
+
+    /// What the members say about this one, which has decided nothing since `since`. Call it again and again while that lasts.
+    pub(crate) fn look_around(&self, since: Instant) -> Finding {
+        self.directory.upgrade().map_or(Finding::Silent, |directory| directory.look_around(self, since))
+    }
+
+    /// Why a call gives up on this member, which `leader` has replaced.
+    pub(crate) fn describe_replacement(&self, leader: &str) -> String {
+        format!("{} did not answer, and {leader} leads now", self.address)
+    }
+
+    /// Why a call gives up on this member, which is silent.
+    pub(crate) fn describe_silence(&self) -> String {
+        format!("{} did not answer in time", self.address)
     }
 
     /// Notes that TLS with the member has failed.
@@ -185,15 +267,22 @@ impl Dial {
 
     /// Drops the connection. The next call opens a new one.
     pub(crate) fn forget_channel(&self) {
-        lock(&self.channel).take();
+        lock(&self.connection).take();
+        self.drops.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// A number that stays the same until the connection is dropped.
+    pub(crate) fn connection_number(&self) -> u64 {
+        self.drops.load(Ordering::Relaxed)
     }
 
     /// Opens the batched stream. Asks for the list of members first. So a client that was given only one member learns the others
     /// before that member fails.
     pub(crate) async fn open_stream(&self, messages: usize) -> Result<Stream, OpenError> {
+        let began = Instant::now();
         let opening = async {
             let channel = self.channel().await.map_err(OpenError::Unreachable)?;
-            self.ask_members(channel.clone()).await;
+            self.learn_members(channel.clone()).await;
             let first = if self.connecting.only_batch { Wire::Batch } else { Wire::Fast };
             let mut opened = self.open(first, channel.clone(), messages).await;
             let lacks_it = |status: &Status| status.code() == Code::Unimplemented;
@@ -211,7 +300,10 @@ impl Dial {
             let why = status_text(&status);
             Err(OpenError::Unreachable(self.lacks_tls(&why).await.unwrap_or_else(|| unreachable(why))))
         };
-        let late = || OpenError::Unreachable(unreachable(format!("{} did not answer in time", self.address)));
+        let late = || {
+            self.note_failure(began);
+            OpenError::Unreachable(unreachable(self.describe_silence()))
+        };
         tokio::time::timeout(self.connecting.timeout, opening).await.unwrap_or_else(|_| Err(late()))
     }
 
@@ -229,19 +321,45 @@ impl Dial {
 
     /// Asks for the list of members again, if there is a connection.
     pub(crate) async fn ask_members_again(&self) {
-        let open = lock(&self.channel).clone();
-        if let Some(channel) = open {
+        if let Some(channel) = self.open_channel() {
             // A timeout is ignored here. Normal calls detect a member that does not answer.
-            tokio::time::timeout(self.connecting.timeout, self.ask_members(channel)).await.ok();
+            tokio::time::timeout(self.connecting.timeout, self.learn_members(channel)).await.ok();
         }
     }
 
-    async fn ask_members(&self, channel: Channel) {
-        let mut members = MembersClient::new(channel);
-        match members.list(self.connecting.request(v1::ListMembersRequest {})).await {
-            Ok(list) => (self.on_members)(list.into_inner()),
+    /// Asks the member who leads, or finds that it is out of reach. The directory gets the result.
+    pub(crate) async fn ask_for_leader(&self) {
+        let began = Instant::now();
+        let asking = async {
+            let Ok(channel) = self.channel().await else { return };
+            self.list_members(channel).await;
+        };
+        if tokio::time::timeout(self.connecting.timeout, asking).await.is_err() {
+            self.forget_channel();
+            self.note_failure(began);
+        }
+    }
+
+    async fn learn_members(&self, channel: Channel) {
+        if let Some((list, directory)) = self.list_members(channel).await.zip(self.directory.upgrade()) {
+            directory.learn(list);
+        }
+    }
+
+    async fn list_members(&self, channel: Channel) -> Option<v1::ListMembersResponse> {
+        let began = Instant::now();
+        match MembersClient::new(channel).list(self.request(v1::ListMembersRequest {})).await {
+            Ok(list) => {
+                self.directory.upgrade()?.note_list(self, list.get_ref());
+                Some(list.into_inner())
+            }
             Err(status) => {
                 tracing::debug!(member = %self.address, status = %status_text(&status), "the member did not list the cluster");
+                // A member that gives a reason is within reach.
+                if Failure::from_status(&status).is_none() {
+                    self.note_failure(began);
+                }
+                None
             }
         }
     }

@@ -5,6 +5,7 @@
 //! watches all deadlines.
 
 mod in_flight;
+mod silence;
 mod window;
 mod wire;
 
@@ -31,6 +32,8 @@ use crate::command::Command;
 use crate::limits::{IN_FLIGHT_COMMANDS_MAX, MESSAGE_GATHER, STREAM_MESSAGES_MAX};
 use crate::transport::dial::Dial;
 use in_flight::InFlight;
+use silence::Silence;
+pub(crate) use silence::next_look;
 use window::Window;
 use wire::NextMessage;
 pub(crate) use wire::{Wire, unreadable};
@@ -52,7 +55,7 @@ pub(crate) struct Submission {
 
 /// How long an attempt may take.
 ///
-/// If the member decides other commands of the stream, it is alive and will come to this one, so the attempt may take until the
+/// If the member decides other commands of the stream, or says that it leads, it is alive and will come to this one, so the attempt may take until the
 /// call's deadline. Trying elsewhere would only give a busy member the same command twice.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Time {
@@ -96,9 +99,8 @@ pub(crate) struct Link {
     waiting: VecDeque<Submission>,
     in_flight: InFlight,
     window: Window,
-    /// When the member last decided something.
-    heard: Instant,
-    /// Fires at the earliest timeout of all commands, or earlier.
+    silence: Silence,
+    /// Fires at the earliest timeout of all commands and at the next look at the silence, or earlier.
     timer: Pin<Box<Sleep>>,
     timer_is_set: bool,
     /// Kept between rounds to avoid allocations.
@@ -122,7 +124,7 @@ impl Link {
             waiting: VecDeque::new(),
             in_flight: InFlight::default(),
             window,
-            heard: Instant::now(),
+            silence: Silence::new(),
             timer: Box::pin(sleep_until(Instant::now())),
             timer_is_set: false,
             fresh: Vec::new(),
@@ -136,6 +138,7 @@ impl Link {
         let opening = dial.open_stream(STREAM_MESSAGES_MAX);
         match self.wait_for(opening).await {
             Ok(stream) => {
+                self.silence.note_open(&dial);
                 let why = self.serve(stream).await;
                 tracing::debug!(member = %self.dial.address(), %why, "the batched stream ended");
                 self.dial.forget_channel();
@@ -165,7 +168,9 @@ impl Link {
                 taken = self.queue.recv_many(&mut self.fresh, room), if self.queue_is_open && room > 0 => {
                     self.take_fresh(taken);
                 }
-                () = &mut self.timer, if self.timer_is_set => self.expire(),
+                () = &mut self.timer, if self.timer_is_set => {
+                    self.on_timer().map_err(|why| OpenError::Unreachable(Failure::new(ErrorReason::Unreachable, why)))?;
+                }
             }
         }
     }
@@ -213,7 +218,11 @@ impl Link {
                     }
                     Err(_) => return "the connection was closed".to_owned(),
                 },
-                () = &mut self.timer, if self.timer_is_set => self.expire(),
+                () = &mut self.timer, if self.timer_is_set => {
+                    if let Err(why) = self.on_timer() {
+                        return why;
+                    }
+                }
             }
         }
     }
@@ -228,7 +237,8 @@ impl Link {
         }
         let mut earliest: Option<Instant> = None;
         for submission in self.fresh.drain(..) {
-            let up = submission.time.is_up_at(self.heard);
+            let up = submission.time.is_up_at(self.silence.heard());
+            let up = self.silence.note_command(submission.time.timeout).map_or(up, |look| look.min(up));
             earliest = Some(earliest.map_or(up, |earliest| earliest.min(up)));
             self.waiting.push_back(submission);
         }
@@ -288,28 +298,44 @@ impl Link {
         self.window.on_answer();
         let mut endings = Vec::new();
         let read = wire.read(message, |correlation, ending| endings.push((correlation, ending)));
-        if endings.iter().any(|(_, ending)| is_decision(ending)) {
-            self.heard = Instant::now();
-        }
+        let has_decision = endings.iter().any(|(_, ending)| is_decision(ending));
         endings.iter().for_each(|(correlation, _)| self.in_flight.prefetch(*correlation));
         for (correlation, ending) in endings {
             if !self.in_flight.end(correlation, ending) {
                 tracing::trace!(correlation, "an answer arrived after its caller had given up");
             }
         }
+        self.silence.note_message(has_decision, self.has_commands());
         read
     }
 
-    fn expire(&mut self) {
+    fn has_commands(&self) -> bool {
+        self.waiting.len() + self.in_flight.len() > 0
+    }
+
+    /// An error is the reason why the stream ends, with all its commands.
+    fn on_timer(&mut self) -> Result<(), String> {
+        let has_commands = self.has_commands();
+        let look = self.silence.look(&self.dial, has_commands)?;
+        let timeout = self.expire();
+        self.set_timer(look.into_iter().chain(timeout).min());
+        Ok(())
+    }
+
+    /// Ends the commands that have timed out. Returns when the next one may time out.
+    fn expire(&mut self) -> Option<Instant> {
         let now = Instant::now();
-        let mut next = self
-            .in_flight
-            .expire(now, self.heard, || Ending::Lost("the member did not answer in time".to_owned()));
-        // The window must not wait for answers that were given up.
-        self.window.on_answer();
+        let heard = self.silence.heard();
+        let unanswered = self.in_flight.len();
+        let mut next = self.in_flight.expire(now, heard, || Ending::Lost(self.dial.describe_silence()));
+        if self.in_flight.len() < unanswered {
+            self.silence.note_missing_answer();
+            // The window must not wait for answers that were given up.
+            self.window.on_answer();
+        }
         for _ in 0..self.waiting.len() {
             let Some(submission) = self.waiting.pop_front() else { break };
-            let up = submission.time.is_up_at(self.heard);
+            let up = submission.time.is_up_at(heard);
             if up <= now {
                 let _ = submission.reply.send(Ending::NotSent(too_late()));
             } else {
@@ -317,7 +343,7 @@ impl Link {
                 self.waiting.push_back(submission);
             }
         }
-        self.set_timer(next);
+        next
     }
 
     fn set_timer(&mut self, at: Option<Instant>) {

@@ -1,12 +1,17 @@
 //! The members that a client knows, and the choice of the one to ask.
 
+mod directory;
+
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use holdfast_proto::v1;
+use holdfast_tls::names;
+use tokio::sync::watch;
+use tokio::time::Instant;
 
-use crate::core::{Advice, Routes};
+use crate::core::{Advice, Lookout, Routes};
 use crate::transport::dial::{Connecting, Dial};
 use crate::transport::peer::Peer;
 
@@ -17,6 +22,10 @@ pub(crate) struct Router {
     state: Mutex<RouterState>,
     /// This router, for the peers that report lists of members.
     own: Weak<Router>,
+    /// The times of the lookout count from here.
+    started: Instant,
+    /// Changes when a tunnel is no longer used for new calls.
+    tunnel_ends: watch::Sender<()>,
 }
 
 /// The member to ask in a call.
@@ -30,7 +39,11 @@ pub(crate) struct Picked {
 #[derive(Debug)]
 struct RouterState {
     routes: Routes,
+    lookout: Lookout,
+    /// The direct connections.
     peers: HashMap<String, Arc<Peer>>,
+    /// The member that the lookout has chosen a tunnel for.
+    tunnel: Option<Arc<Peer>>,
     /// The peer of the present choice. Saves a lookup in the usual case.
     chosen: Option<Arc<Peer>>,
     is_closed: bool,
@@ -43,6 +56,7 @@ pub(crate) async fn follow_members(router: Weak<Router>, interval: Duration) {
         tokio::time::sleep(interval).await;
         let Some(router) = router.upgrade() else { return };
         let Some(picked) = router.pick() else { return };
+        router.remember_names();
         picked.peer.dial().ask_members_again().await;
     }
 }
@@ -50,8 +64,28 @@ pub(crate) async fn follow_members(router: Weak<Router>, interval: Duration) {
 impl Router {
     pub(crate) fn new(configured: Vec<String>, connecting: Connecting) -> Arc<Self> {
         let routes = Routes::new(configured, rand::random());
-        let state = Mutex::new(RouterState { routes, peers: HashMap::new(), chosen: None, is_closed: false });
-        Arc::new_cyclic(|own| Router { connecting, state, own: own.clone() })
+        let state = Mutex::new(RouterState {
+            routes,
+            lookout: Lookout::default(),
+            peers: HashMap::new(),
+            tunnel: None,
+            chosen: None,
+            is_closed: false,
+        });
+        let router = Arc::new_cyclic(|own| Router {
+            connecting,
+            state,
+            own: own.clone(),
+            started: Instant::now(),
+            tunnel_ends: watch::Sender::default(),
+        });
+        router.remember_names();
+        router
+    }
+
+    /// The client needs the addresses of the other members when its own member fails, and the name server may fail first.
+    fn remember_names(&self) {
+        self.members().iter().for_each(|member| names::remember(member));
     }
 
     fn lock(&self) -> MutexGuard<'_, RouterState> {
@@ -73,7 +107,7 @@ impl Router {
             return Some(Picked { peer: Arc::clone(chosen), leads });
         }
         let address = state.routes.pick().to_owned();
-        let peer = self.peer_in(&mut state, &address);
+        let peer = self.choose_way(&mut state, &address);
         state.chosen = Some(Arc::clone(&peer));
         Some(Picked { peer, leads })
     }
@@ -87,16 +121,13 @@ impl Router {
         if let Some(peer) = state.peers.get(address) {
             return Arc::clone(peer);
         }
-        let own = self.own.clone();
-        let on_members = Box::new(move |list| {
-            if let Some(router) = own.upgrade() {
-                router.learn(list);
-            }
-        });
-        let dial = Dial::new(address.to_owned(), self.connecting.clone(), on_members);
-        let peer = Peer::new(dial);
+        let peer = Peer::new(self.make_dial(address));
         state.peers.insert(address.to_owned(), Arc::clone(&peer));
         peer
+    }
+
+    fn make_dial(&self, address: &str) -> Dial {
+        Dial::new(address.to_owned(), self.connecting.clone(), self.own.clone())
     }
 
     /// Records what a call learned about the member that it asked.
@@ -112,7 +143,10 @@ impl Router {
                 }
                 state.routes.keep(asked.address());
             }
-            Advice::Leader(leader) => state.routes.follow(asked.address(), &leader.address),
+            Advice::Leader(leader) => {
+                state.routes.follow(asked.address(), &leader.address);
+                state.lookout.note_leader(asked.address(), Some(leader), self.ms_at(Instant::now()));
+            }
             Advice::Leave => state.routes.leave(asked.address()),
         }
         state.chosen = None;
@@ -132,6 +166,8 @@ impl Router {
             state.routes.follow(&asked, &leader.address);
         }
         state.chosen = None;
+        drop(state);
+        self.remember_names();
     }
 
     /// Every member that is known.
@@ -154,7 +190,9 @@ impl Router {
             let mut state = self.lock();
             state.is_closed = true;
             state.chosen = None;
-            state.peers.drain().map(|(_, peer)| peer).collect()
+            let tunnel = state.tunnel.take();
+            // The tunnel is closed before the connection that carries it.
+            tunnel.into_iter().chain(state.peers.drain().map(|(_, peer)| peer)).collect()
         };
         for peer in peers {
             peer.close().await;

@@ -1,0 +1,126 @@
+//! A connection to the leader that a follower carries.
+//!
+//! TLS and HTTP/2 run inside the tunnel, so the leader checks this client as on a direct connection. If the tunnel does not open, no
+//! call was sent. If it breaks, it is a broken connection. The follower's status is never the answer to a call.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use holdfast_proto::limits::TUNNEL_DATA_BYTES_MAX;
+use holdfast_proto::v1::tunnel_client::TunnelClient;
+use holdfast_proto::{Failure, v1};
+use holdfast_tls::grpc;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+use tokio::sync::{Mutex, mpsc};
+use tokio::task::JoinHandle;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Streaming;
+use tonic::transport::Channel;
+
+use super::{Connection, Dial, lock, unreachable};
+use crate::limits::STREAM_MESSAGES_MAX;
+use crate::transport::link::status_text;
+
+/// An open tunnel.
+struct Tunnel {
+    pipe: DuplexStream,
+    /// Copies the bytes between the pipe and the carrier. It ends with the tunnel.
+    carrying: JoinHandle<()>,
+}
+
+impl Dial {
+    /// The same member, reached through tunnels.
+    pub(crate) fn through_tunnels(mut self) -> Dial {
+        // The leader sees the follower's address, so it would look for the gateway's port on the wrong machine.
+        self.connecting.gateway_port = None;
+        Dial { tunnel: Some(Mutex::default()), ..self }
+    }
+
+    pub(crate) fn is_tunnel(&self) -> bool {
+        self.tunnel.is_some()
+    }
+
+    /// After one failure, all callers get that failure. The router then replaces this value.
+    pub(super) async fn connect_through_tunnel(
+        &self,
+        turn: &Mutex<Option<Failure>>,
+    ) -> Result<Channel, Failure> {
+        let mut failure = turn.lock().await;
+        if let Some(failure) = &*failure {
+            return Err(failure.clone());
+        }
+        if let Some(channel) = self.open_channel() {
+            return Ok(channel);
+        }
+        let late =
+            || unreachable(format!("cannot connect to {}: no tunnel has opened in time", self.address));
+        let connected = tokio::time::timeout(self.connecting.timeout, self.try_carriers()).await;
+        connected.unwrap_or_else(|_| Err(late())).inspect_err(|why| *failure = Some(why.clone()))
+    }
+
+    async fn try_carriers(&self) -> Result<Channel, Failure> {
+        let carriers = self.directory.upgrade().map(|directory| directory.list_carriers(&self.address));
+        let mut problems = String::new();
+        for (carrier, node_id) in carriers.unwrap_or_default() {
+            match carrier.open_tunnel(node_id).await {
+                Ok(tunnel) => return self.connect_inside(tunnel, carrier.address()).await,
+                Err(why) => problems += &format!("; {}: {why}", carrier.address()),
+            }
+        }
+        Err(unreachable(format!(
+            "cannot connect to {}, directly or through a tunnel{problems}",
+            self.address
+        )))
+    }
+
+    async fn connect_inside(&self, tunnel: Tunnel, carrier: &str) -> Result<Channel, Failure> {
+        let connected =
+            grpc::connect_through(self.endpoint()?, self.connecting.tls.clone(), tunnel.pipe).await;
+        let channel = connected.map_err(|error| self.read_connect_error(&error))?;
+        *lock(&self.connection) =
+            Some(Connection { channel: channel.clone(), carrying: Some(tunnel.carrying) });
+        self.connecting.tunnels.fetch_add(1, Ordering::Relaxed);
+        tracing::warn!(leader = %self.address, carrier, "the leader cannot be reached directly, so calls go through another member");
+        Ok(channel)
+    }
+
+    /// Asks this member for a tunnel to its leader.
+    async fn open_tunnel(&self, node_id: u64) -> Result<Tunnel, String> {
+        let channel = self.channel().await.map_err(|failure| failure.message)?;
+        let (requests, stream) = mpsc::channel(STREAM_MESSAGES_MAX);
+        requests
+            .try_send(v1::TunnelRequest { node_id, data: Bytes::new() })
+            .map_err(|error| error.to_string())?;
+        let opened = TunnelClient::new(channel).open(self.request(ReceiverStream::new(stream))).await;
+        let responses = opened.map_err(|status| status_text(&status))?.into_inner();
+        let (pipe, far_end) = tokio::io::duplex(2 * TUNNEL_DATA_BYTES_MAX);
+        Ok(Tunnel { pipe, carrying: tokio::spawn(copy_both_ways(far_end, requests, responses)) })
+    }
+}
+
+/// Ends when the connection inside the tunnel is closed, or when the tunnel breaks.
+async fn copy_both_ways(
+    pipe: DuplexStream,
+    requests: mpsc::Sender<v1::TunnelRequest>,
+    mut responses: Streaming<v1::TunnelResponse>,
+) {
+    let (mut from_client, mut to_client) = tokio::io::split(pipe);
+    let upwards = async {
+        let mut buffer = vec![0; TUNNEL_DATA_BYTES_MAX];
+        while let Ok(length @ 1..) = from_client.read(&mut buffer).await {
+            let data = Bytes::copy_from_slice(&buffer[..length]);
+            if requests.send(v1::TunnelRequest { node_id: 0, data }).await.is_err() {
+                return;
+            }
+        }
+    };
+    let downwards = async {
+        while let Ok(Some(response)) = responses.message().await
+            && to_client.write_all(&response.data).await.is_ok()
+        {}
+    };
+    tokio::select! {
+        () = upwards => {}
+        () = downwards => {}
+    }
+}

@@ -1,0 +1,89 @@
+//! Decides when a stream's member has been silent for too long.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::core::{Finding, Lookout};
+use crate::transport::dial::Dial;
+
+/// The time in which a member owes an answer and decides nothing. It outlasts single commands, whose deadlines may be shorter.
+#[derive(Debug)]
+pub(super) struct Silence {
+    since: Option<Instant>,
+    /// When the member last decided something, or said that it leads.
+    heard: Instant,
+    /// The attempt timeout of the latest command.
+    timeout: Duration,
+    /// Whether a command has timed out since the member's last message.
+    is_answer_missing: bool,
+    /// The number of the stream's connection. `None` before the stream is open.
+    connection: Option<u64>,
+}
+
+/// When a call that has waited since `since` looks around next.
+pub(crate) fn next_look(since: Instant) -> Instant {
+    let waited_ms = u64::try_from(since.elapsed().as_millis()).unwrap_or(0);
+    since + Duration::from_millis(Lookout::next_look_ms(0, waited_ms))
+}
+
+impl Silence {
+    pub(super) fn new() -> Self {
+        let timeout = Duration::ZERO;
+        Silence { since: None, heard: Instant::now(), timeout, is_answer_missing: false, connection: None }
+    }
+
+    pub(super) fn heard(&self) -> Instant {
+        self.heard
+    }
+
+    pub(super) fn note_open(&mut self, dial: &Dial) {
+        self.connection = Some(dial.connection_number());
+    }
+
+    /// Notes a new command. Returns when to look first, if a silence may begin with it.
+    pub(super) fn note_command(&mut self, timeout: Duration) -> Option<Instant> {
+        self.timeout = timeout;
+        self.since.is_none().then(|| next_look(*self.since.insert(Instant::now())))
+    }
+
+    /// Notes a message of the member. `commands_wait`: it has not answered all commands.
+    pub(super) fn note_message(&mut self, has_decision: bool, commands_wait: bool) {
+        self.is_answer_missing = false;
+        if has_decision {
+            self.heard = Instant::now();
+        }
+        self.since = self.since.filter(|_| commands_wait).map(|since| since.max(self.heard));
+    }
+
+    pub(super) fn note_missing_answer(&mut self) {
+        self.is_answer_missing = true;
+    }
+
+    /// Returns when to look again, if at all.
+    ///
+    /// # Errors
+    /// The stream must end, for this reason.
+    pub(super) fn look(&mut self, dial: &Dial, commands_wait: bool) -> Result<Option<Instant>, String> {
+        self.since = self.since.filter(|_| commands_wait || self.is_answer_missing);
+        let Some(since) = self.since else { return Ok(None) };
+        let now = Instant::now();
+        match dial.look_around(since) {
+            Finding::ReplacedBy(leader) => return Err(dial.describe_replacement(&leader)),
+            // An answer on a new connection says nothing about this stream.
+            Finding::Leads { ago_ms }
+                if commands_wait && self.connection == Some(dial.connection_number()) =>
+            {
+                self.heard = now
+                    .checked_sub(Duration::from_millis(ago_ms))
+                    .map_or(self.heard, |at| at.max(self.heard));
+            }
+            _ => {}
+        }
+        let end = since.max(self.heard) + self.timeout;
+        if now >= end {
+            return Err(dial.describe_silence());
+        }
+        Ok(Some(next_look(since).min(end)))
+    }
+}

@@ -1,0 +1,145 @@
+//! Drives the [`Lookout`](crate::core::Lookout): asks its questions, and begins and ends its tunnel.
+
+use std::sync::{Arc, Weak};
+
+use holdfast_proto::v1;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::{Router, RouterState};
+use crate::core::Finding;
+use crate::limits::DIRECT_TRY_INTERVAL;
+use crate::transport::dial::{Dial, Directory};
+use crate::transport::peer::Peer;
+
+impl RouterState {
+    fn tunnel_to(&self, address: &str) -> Option<Arc<Peer>> {
+        self.tunnel.clone().filter(|tunnel| tunnel.address() == address)
+    }
+
+    fn is_tunnel(&self, dial: &Dial) -> bool {
+        self.tunnel.as_ref().is_some_and(|tunnel| std::ptr::eq(tunnel.dial().as_ref(), dial))
+    }
+}
+
+impl Router {
+    pub(super) fn ms_at(&self, at: Instant) -> u64 {
+        u64::try_from(at.saturating_duration_since(self.started).as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// Changes when streams should be opened again, so that they do not keep a tunnel open.
+    pub(crate) fn watch_tunnel_ends(&self) -> watch::Receiver<()> {
+        self.tunnel_ends.subscribe()
+    }
+
+    /// The peer for new calls to a member: the direct one, or one with a tunnel.
+    pub(super) fn choose_way(&self, state: &mut RouterState, address: &str) -> Arc<Peer> {
+        if !state.lookout.choose_tunnel(address) {
+            return self.peer_in(state, address);
+        }
+        self.drop_unused_tunnel(state);
+        let tunnel = state.tunnel.get_or_insert_with(|| {
+            let tunnel = Peer::new(self.make_dial(address).through_tunnels());
+            tokio::spawn(try_direct_way(self.own.clone(), Arc::downgrade(tunnel.dial())));
+            tunnel
+        });
+        Arc::clone(tunnel)
+    }
+
+    /// Its running calls keep the tunnel open until they end.
+    fn drop_unused_tunnel(&self, state: &mut RouterState) {
+        let wanted = state.lookout.tunnel_to();
+        if let Some(tunnel) = state.tunnel.take_if(|tunnel| Some(tunnel.address()) != wanted) {
+            tracing::debug!(leader = tunnel.address(), "new calls do not use the tunnel any more");
+            state.chosen = None;
+            self.tunnel_ends.send_replace(());
+        }
+    }
+
+    /// The direct connection to the member behind a tunnel. `None` if the tunnel is not needed any more.
+    fn find_direct_way(&self, tunnel: &Dial) -> Option<Arc<Peer>> {
+        let mut state = self.lock();
+        if state.is_tunnel(tunnel) && state.routes.has_leader() && state.routes.pick() != tunnel.address() {
+            state.lookout.end_tunnel();
+            self.drop_unused_tunnel(&mut state);
+        }
+        state.is_tunnel(tunnel).then(|| self.peer_in(&mut state, tunnel.address()))
+    }
+}
+
+/// Runs as long as new calls use the tunnel. An answer on the direct way ends that.
+async fn try_direct_way(router: Weak<Router>, tunnel: Weak<Dial>) {
+    let find = || router.upgrade()?.find_direct_way(tunnel.upgrade()?.as_ref());
+    while let Some(direct) = find() {
+        direct.dial().ask_for_leader().await;
+        drop(direct);
+        tokio::time::sleep(DIRECT_TRY_INTERVAL).await;
+    }
+}
+
+impl Directory for Router {
+    fn note_list(&self, from: &Dial, list: &v1::ListMembersResponse) {
+        let mut state = self.lock();
+        if !from.is_tunnel() && state.tunnel_to(from.address()).is_some() {
+            tracing::info!(leader = from.address(), "the leader can be reached directly again");
+        }
+        state.lookout.note_list(from.address(), list, !from.is_tunnel(), self.ms_at(Instant::now()));
+        self.drop_unused_tunnel(&mut state);
+    }
+
+    fn learn(&self, list: v1::ListMembersResponse) {
+        Router::learn(self, list);
+    }
+
+    fn note_failure(&self, of: &Dial, began: Instant) {
+        let mut state = self.lock();
+        if !of.is_tunnel() {
+            state.lookout.note_failure(of.address(), self.ms_at(began), self.ms_at(Instant::now()));
+            state.chosen = None;
+        } else if state.is_tunnel(of) {
+            state.lookout.end_tunnel();
+            self.drop_unused_tunnel(&mut state);
+        }
+    }
+
+    fn look_around(&self, silent: &Dial, since: Instant) -> Finding {
+        let since_ms = self.ms_at(since);
+        let now_ms = self.ms_at(Instant::now());
+        let mut state = self.lock();
+        if state.is_closed {
+            return Finding::Silent;
+        }
+        let members = state.routes.members().to_vec();
+        for member in state.lookout.begin_questions(&members, silent.address(), since_ms, now_ms) {
+            let asked = state.tunnel_to(&member).unwrap_or_else(|| self.peer_in(&mut state, &member));
+            let router = self.own.clone();
+            tokio::spawn(async move {
+                asked.dial().ask_for_leader().await;
+                if let Some(router) = router.upgrade() {
+                    router.lock().lookout.end_question(&member);
+                }
+            });
+        }
+        match state.lookout.judge(silent.address(), since_ms, now_ms) {
+            Finding::ReplacedBy(leader) => {
+                state.routes.follow(silent.address(), &leader);
+                state.chosen = None;
+                Finding::ReplacedBy(leader)
+            }
+            // The answer has come on another way than the one that is silent.
+            Finding::Leads { .. } if silent.is_tunnel() != state.tunnel_to(silent.address()).is_some() => {
+                Finding::Silent
+            }
+            finding => finding,
+        }
+    }
+
+    fn list_carriers(&self, leader: &str) -> Vec<(Arc<Dial>, u64)> {
+        let mut state = self.lock();
+        let carriers = state.lookout.list_carriers(leader);
+        let with_dial = |(member, node_id): (String, u64)| {
+            (Arc::clone(self.peer_in(&mut state, &member).dial()), node_id)
+        };
+        carriers.into_iter().map(with_dial).collect()
+    }
+}
