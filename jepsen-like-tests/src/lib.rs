@@ -23,6 +23,7 @@ pub mod evidence;
 mod fixture;
 pub mod history;
 pub mod network;
+mod probe;
 pub mod record;
 pub mod recovery;
 pub mod report;

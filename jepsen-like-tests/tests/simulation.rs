@@ -7,8 +7,8 @@ use holdfast_node::storage::Disk;
 use holdfast_node::testing::sim_disk::Loss;
 use jepsen_like_tests::check::Finding;
 use jepsen_like_tests::sim::{
-    Damage, Fault, Mutant, Scenario, Sim, SimOptions, SimRun, TRAPS, WorldOptions, faults_under_load,
-    one_fault_of_each_kind, one_fault_under_load, serves_again, simulate,
+    Damage, Fault, LastingFault, Mutant, Scenario, Sim, SimOptions, SimRun, TRAPS, WorldOptions,
+    faults_under_load, one_fault_of_each_kind, one_fault_under_load, serves_again, simulate,
 };
 use jepsen_like_tests::summary::Verdict;
 use openraft_rt::AsyncRuntime;
@@ -35,6 +35,18 @@ fn the_same_seed_gives_the_same_trace() {
 fn clusters_keep_their_word_under_faults() {
     for seed in holdfast_seeds::below(3) {
         assert_passes(&simulate(&short(seed + 1)));
+    }
+}
+
+#[test]
+fn a_healthy_majority_serves_while_a_fault_lasts() {
+    for (seed, fault) in (1..).zip(LastingFault::ALL) {
+        assert_passes(&simulate(&SimOptions {
+            seconds: 1,
+            clients: 1,
+            lasting: Some(fault),
+            ..SimOptions::of(seed)
+        }));
     }
 }
 

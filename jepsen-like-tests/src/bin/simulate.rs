@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use clap::{Parser, ValueEnum};
 use holdfast_node::failpoints;
-use jepsen_like_tests::sim::{Mutant, SimOptions, SimRun, TRAPS, simulate};
+use jepsen_like_tests::sim::{LastingFault, Mutant, SimOptions, SimRun, TRAPS, simulate};
 use jepsen_like_tests::summary::Verdict;
 use serde::Serialize;
 
@@ -31,6 +31,9 @@ struct Args {
     /// Number of nodes. By default the seed decides: 3 or 5
     #[arg(long, value_parser = clap::value_parser!(u64).range(3..=9))]
     nodes: Option<u64>,
+    /// After the random faults, begin a fault that lasts, and check that the cluster serves without healing
+    #[arg(long)]
+    lasting: bool,
     /// Add this bug on purpose; the command succeeds if the checks find it
     #[arg(long)]
     mutant: Option<MutantName>,
@@ -125,7 +128,8 @@ fn run_seeds(args: &Args) -> Report {
     for seed in args.seed..args.seed + args.seeds {
         let began = Instant::now();
         let (seconds, clients, nodes) = (args.seconds, args.clients, args.nodes);
-        let options = SimOptions { seconds, clients, nodes, ..SimOptions::of(seed) };
+        let lasting = args.lasting.then(|| LastingFault::ALL[seed as usize % LastingFault::ALL.len()]);
+        let options = SimOptions { seconds, clients, nodes, lasting, ..SimOptions::of(seed) };
         // A panic in a run, for example by an assertion of the ledger, must name its seed.
         let again = reproduce(args, seed);
         std::panic::set_hook(Box::new(move |panic| eprintln!("{panic}\nreproduce: {again}")));
@@ -156,8 +160,11 @@ fn run_seeds(args: &Args) -> Report {
 /// The command that runs only this seed.
 fn reproduce(args: &Args, seed: u64) -> String {
     let nodes = args.nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default();
+    let lasting = if args.lasting { " --lasting" } else { "" };
     let Args { seconds, clients, .. } = args;
-    format!("simulate --seed {seed} --seeds 1 --seconds {seconds} --clients {clients}{nodes} --verbose")
+    format!(
+        "simulate --seed {seed} --seeds 1 --seconds {seconds} --clients {clients}{nodes}{lasting} --verbose"
+    )
 }
 
 fn show(args: &Args, run: &SimRun, began: Instant) {

@@ -93,7 +93,8 @@ async fn pass_on(
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
         }
-        if !open(&mut rules, way).await || count == 0 || to.write_all(&bytes[..count]).await.is_err() {
+        let passes = rules.wait_for(|rules| rules.lets_pass(way) && rules.has_room(way, count)).await.is_ok();
+        if !passes || count == 0 || to.write_all(&bytes[..count]).await.is_err() {
             return;
         }
     }

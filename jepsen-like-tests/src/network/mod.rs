@@ -24,6 +24,9 @@ pub type Party = u64;
 /// Everybody whose process was not named with [`Network::set_process`].
 pub const OUTSIDE: Party = 0;
 
+/// The largest packet on a path with a wrong MTU.
+pub(crate) const PACKET_BYTES_MAX: usize = 1_400;
+
 /// How long data is under way between two named processes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Weather {
@@ -41,6 +44,8 @@ struct Rules {
     /// Nothing passes on any link.
     is_cut: bool,
     cuts: BTreeSet<Way>,
+    /// The ways on which large packets are lost.
+    narrow: BTreeSet<Way>,
     weather: Weather,
     /// Each reset closes the connections that are open at that time.
     resets: u64,
@@ -49,6 +54,10 @@ struct Rules {
 impl Rules {
     fn lets_pass(&self, way: Way) -> bool {
         !self.is_cut && !self.cuts.contains(&way)
+    }
+
+    fn has_room(&self, way: Way, bytes: usize) -> bool {
+        bytes <= PACKET_BYTES_MAX || !self.narrow.contains(&way)
     }
 
     fn delay(&self, (from, to): Way) -> Duration {
@@ -89,6 +98,11 @@ impl Network {
     /// Cuts one direction between two parties. Connections stay open, and data waits.
     pub fn cut(&self, from: Party, to: Party) {
         self.0.rules.send_modify(|rules| _ = rules.cuts.insert((from, to)));
+    }
+
+    /// Loses packets over 1,400 bytes in one direction. A connection hangs at the first one, and others go on.
+    pub fn lose_large_packets(&self, from: Party, to: Party) {
+        self.0.rules.send_modify(|rules| _ = rules.narrow.insert((from, to)));
     }
 
     /// Ends a cut of this direction.

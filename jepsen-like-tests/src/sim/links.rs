@@ -10,6 +10,8 @@ use parking_lot::{Mutex, MutexGuard};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
+use crate::network::PACKET_BYTES_MAX;
+
 /// The quality of the network.
 #[derive(Clone, Debug)]
 pub struct Weather {
@@ -28,6 +30,10 @@ struct LinksState {
     rng: ChaCha8Rng,
     weather: Weather,
     cut: BTreeSet<(u64, u64)>,
+    /// Nodes that nobody hears, and that hear nobody.
+    isolated: BTreeSet<u64>,
+    /// Nodes whose large messages are lost.
+    narrow: BTreeSet<u64>,
 }
 
 /// Links between the nodes, and from the clients to them.
@@ -38,7 +44,14 @@ pub struct SimLinks {
 impl SimLinks {
     /// A network without problems, with `rng` as its source of random numbers.
     pub fn new(rng: ChaCha8Rng) -> Self {
-        SimLinks { state: Mutex::new(LinksState { rng, weather: FAIR, cut: BTreeSet::new() }) }
+        let state = LinksState {
+            rng,
+            weather: FAIR,
+            cut: BTreeSet::new(),
+            isolated: BTreeSet::new(),
+            narrow: BTreeSet::new(),
+        };
+        SimLinks { state: Mutex::new(state) }
     }
 
     /// Changes the quality of the network.
@@ -51,10 +64,22 @@ impl SimLinks {
         self.lock().cut.insert((from, to));
     }
 
+    /// Cuts all links of a node, also those to clients.
+    pub(super) fn isolate(&self, node: u64) {
+        self.lock().isolated.insert(node);
+    }
+
+    /// Loses the messages that a node sends on streams if they have more than [`PACKET_BYTES_MAX`].
+    pub(super) fn lose_large_messages(&self, from: u64) {
+        self.lock().narrow.insert(from);
+    }
+
     /// Restores all links.
     pub fn mend(&self) {
         let mut state = self.lock();
         state.cut.clear();
+        state.isolated.clear();
+        state.narrow.clear();
         state.weather = FAIR;
     }
 
@@ -62,7 +87,9 @@ impl SimLinks {
     pub fn draw(&self, from: u64, to: u64) -> Delivery {
         let mut guard = self.lock();
         let state = &mut *guard;
-        if state.cut.contains(&(from, to)) || state.rng.random_range(0..100) < state.weather.loss_percent {
+        let is_cut =
+            state.cut.contains(&(from, to)) || state.isolated.contains(&from) || state.isolated.contains(&to);
+        if is_cut || state.rng.random_range(0..100) < state.weather.loss_percent {
             return Delivery::Lost;
         }
         let mut delay = || Duration::from_micros(state.rng.random_range(state.weather.delay_us.clone()));
@@ -82,5 +109,9 @@ impl SimLinks {
 impl Links for SimLinks {
     fn deliver(&self, from: u64, to: u64, _lane: Lane) -> Delivery {
         self.draw(from, to)
+    }
+
+    fn carries(&self, from: u64, _to: u64, bytes: usize) -> bool {
+        bytes <= PACKET_BYTES_MAX || !self.lock().narrow.contains(&from)
     }
 }

@@ -6,12 +6,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use holdfast_interleavings::seed;
+use holdfast_node::raft::RaftSettings;
 use holdfast_node::testing::sim_disk::Loss;
 use openraft_rt::AsyncRuntime;
 use rand::RngExt;
 
 use super::client::SimClient;
 use super::faults::FaultLog;
+use super::lasting::{LastingFault, serves_despite};
 use super::liveness::serves_again;
 use super::nemesis::{Strength, attack};
 use super::world::{Mutant, World, WorldOptions};
@@ -39,12 +41,22 @@ pub struct SimOptions {
     pub mutant: Option<Mutant>,
     /// Whether the trace hash includes the runtime's schedule. This makes the run about 50 % slower.
     pub trace_schedule: bool,
+    /// A fault that begins after the random ones, and is not healed. The nodes then have the default timers.
+    pub lasting: Option<LastingFault>,
 }
 
 impl SimOptions {
     /// The default options with this seed.
     pub fn of(seed: u64) -> SimOptions {
-        SimOptions { seed, seconds: 20, clients: 4, nodes: None, mutant: None, trace_schedule: false }
+        SimOptions {
+            seed,
+            seconds: 20,
+            clients: 4,
+            nodes: None,
+            mutant: None,
+            trace_schedule: false,
+            lasting: None,
+        }
     }
 }
 
@@ -68,6 +80,9 @@ const CALL_TIMEOUT_MS: u64 = 5_000;
 
 /// Longest time for each of these: the cluster becomes ready, the clients finish their calls, the nodes reach the same state.
 const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long the nodes may still act on a fault that has ended, such as a wrong clock.
+const RECOVERY: Duration = Duration::from_secs(5);
 
 /// The client number of the operator, who publishes the plan and looks at everything in the end.
 const OPERATOR: u32 = u32::MAX;
@@ -107,7 +122,12 @@ async fn run(options: SimOptions) -> (Evidence, FaultLog) {
     let mut rng = seed::stream(seed, "run", 0);
     // Five nodes cost nearly twice as much as three.
     let nodes = options.nodes.unwrap_or(if rng.random_range(0..4) == 0 { 5 } else { 3 });
-    let world = World::new(seed, WorldOptions { nodes, mutant: options.mutant, ..WorldOptions::default() });
+    let mut machines = WorldOptions { nodes, mutant: options.mutant, ..WorldOptions::default() };
+    if options.lasting.is_some() {
+        let RaftSettings { heartbeat, election_min, election_max, .. } = RaftSettings::default();
+        machines.settings = RaftSettings { heartbeat, election_min, election_max, ..machines.settings };
+    }
+    let world = World::new(seed, machines);
     for node in world.nodes() {
         world.ensure_up(node).await;
     }
@@ -158,6 +178,11 @@ async fn run(options: SimOptions) -> (Evidence, FaultLog) {
     for node in dead {
         world.ensure_up(node).await;
     }
+    if let Some(fault) = options.lasting
+        && let Err(problem) = outlast(fault, &world, &recorder, &document(shape), seed).await
+    {
+        world.mishap(problem);
+    }
     winding_down.store(true, Ordering::Relaxed);
     for (client, task) in clients.into_iter().enumerate() {
         if Sim::timeout(TIMEOUT, task).await.is_err() {
@@ -167,6 +192,24 @@ async fn run(options: SimOptions) -> (Evidence, FaultLog) {
     over.store(true, Ordering::Relaxed);
     read_everything(&world, &mut operator, &recorder).await;
     (collect(&world, &recorder).await, faults)
+}
+
+/// Waits until the cluster is healthy, checks it under a lasting fault, and then heals it.
+async fn outlast(
+    fault: LastingFault,
+    world: &World,
+    recorder: &Recorder,
+    plan: &str,
+    seed: u64,
+) -> Result<(), String> {
+    serves_again(world, recorder, PROBE, seed.wrapping_add(1)).await?;
+    Sim::sleep(RECOVERY).await;
+    let checked = serves_despite(fault, world, recorder, PROBE, plan, seed).await;
+    world.heal();
+    for node in world.nodes() {
+        world.ensure_up(node).await;
+    }
+    checked
 }
 
 /// Takes `count` nodes out, beginning at a place on the ring of nodes.

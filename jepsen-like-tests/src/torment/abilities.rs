@@ -63,17 +63,23 @@ impl Abilities {
             }
             ClockJump if self.clocks == Clocks::Fixed => Some("needs libfaketime"),
             ClockDrift if !matches!(self.clocks, Clocks::Library(_)) => Some("needs libfaketime"),
+            _ if kind.checks_liveness() && self.is_mixed => {
+                Some("an earlier release does not serve under it")
+            }
+            _ if kind.checks_liveness() && !can_tell_processes_apart() => Some(NEEDS_LINUX),
             HungDisk if self.is_mixed => Some("an earlier release does not notice it"),
             LostDisk if !self.can_replace_members => Some("the program cannot replace members"),
             LeaderAlone | Partition | OneWay | Ring | GatewaysCutOff | KillGateway
                 if !can_tell_processes_apart() =>
             {
-                Some("needs Linux, to know which process has made a connection")
+                Some(NEEDS_LINUX)
             }
             _ => None,
         }
     }
 }
+
+const NEEDS_LINUX: &str = "needs Linux, to know which process has made a connection";
 
 /// Whether the program knows a command or flag.
 fn knows(program: &Path, words: &[&str]) -> bool {

@@ -134,6 +134,24 @@ impl Cluster {
         self.write_configs()
     }
 
+    /// Adds tables to the configuration of one node. Call it before the first start.
+    pub fn configure(&mut self, node: u64, tables: String) -> Result<(), ClusterError> {
+        if let Some(seat) = self.seats.get_mut(&node) {
+            seat.tables = tables;
+        }
+        self.write_configs()
+    }
+
+    /// Lets the nodes tell others the name `node-ID.test` instead of an IP address. Call it before the first start.
+    pub fn tell_names(&mut self) -> Result<(), ClusterError> {
+        for (id, seat) in &mut self.seats {
+            for port in [&mut seat.client, &mut seat.peer] {
+                port.told = port.told.replace("127.0.0.1", &format!("node-{id}.test"));
+            }
+        }
+        self.write_configs()
+    }
+
     fn write_configs(&self) -> Result<(), ClusterError> {
         let founders: String = self.seats.values().map(NodeSetup::member).collect();
         for seat in self.seats.values() {
@@ -171,13 +189,18 @@ impl Cluster {
     }
 
     /// The addresses that the nodes tell clients.
-    pub(super) fn told_endpoints(&self) -> Vec<String> {
+    pub fn told_endpoints(&self) -> Vec<String> {
         self.seats.values().map(|seat| seat.client.told.clone()).collect()
     }
 
     /// A node's client address.
     pub fn endpoint(&self, node: u64) -> &str {
         &self.seats[&node].client.listen
+    }
+
+    /// A node's address for HTTP.
+    pub fn http_address(&self, node: u64) -> &str {
+        &self.seats[&node].http
     }
 
     /// Starts a node. The first start founds the cluster, or joins it.
@@ -267,6 +290,19 @@ impl Cluster {
         let mut pause = tokio::process::Command::new("sh");
         pause.args(["-c", script, "sh", &id, &seconds]).stdin(Stdio::null()).stderr(Stdio::null());
         pause.status().await.map(drop).map_err(io_error(format!("pause node {node}")))
+    }
+
+    /// As [`Cluster::pause`], but returns when the node stands still. It goes on when the returned process is dropped.
+    pub(super) async fn hold_still(&self, node: u64) -> Result<Option<tokio::process::Child>, ClusterError> {
+        let Some(id) = self.process_id(node) else { return Ok(None) };
+        let script = "kill -STOP \"$1\"; echo; cat; kill -CONT \"$1\"";
+        let mut pause = tokio::process::Command::new("sh");
+        pause.args(["-c", script, "sh", &id.to_string()]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut holder = pause.spawn().map_err(io_error(format!("pause node {node}")))?;
+        if let Some(said) = &mut holder.stdout {
+            tokio::io::AsyncReadExt::read_u8(said).await.map_err(io_error(format!("pause node {node}")))?;
+        }
+        Ok(Some(holder))
     }
 
     fn process_id(&self, node: u64) -> Option<u32> {

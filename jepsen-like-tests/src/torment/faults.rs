@@ -86,6 +86,11 @@ kinds! {
     Ring "ring" Network "Each node reaches only its neighbours."
     SlowNetwork "slow_network" Network "Everything that nodes and gateways send arrives late."
     Resets "resets" Network "All connections break, again and again."
+    SilentLeader "silent_leader" Network "All packets of the leader are lost, and the others must serve."
+    PausedLeader "paused_leader" Processes "The leader stands still, and the others must serve."
+    CutsOutsideAMajority "minority_cuts" Network "Any connections are cut, except within one majority, which must serve."
+    LeaderOutOfReach "leader_out_of_reach" Network "A client reaches only one follower, and must be served."
+    LargePacketsLost "large_packets_lost" Network "The leader's packets over 1,400 bytes are lost, and the others must serve."
     ClockJump "clock_jump" Clocks "The clock of a node jumps, and later back."
     ClockDrift "clock_drift" Clocks "The clock of a node runs too fast or too slow."
     PowerCut "power_cut" Disks "All nodes lose power, and with it everything that was not synced to disk."
@@ -115,9 +120,21 @@ impl FaultKind {
     }
 
     /// Whether the fault takes synced data from a node. The cluster survives this on a minority of the nodes, so no other
-    /// fault may happen before the node has caught up.
+    /// fault may happen before the node has caught up. The same holds for a check of liveness.
     pub(super) fn is_alone(self) -> bool {
         matches!(self, FaultKind::DamagedFile | FaultKind::OldCopy | FaultKind::LostDisk)
+            || self.checks_liveness()
+    }
+
+    /// Whether the cluster must serve while the fault lasts.
+    pub(super) fn checks_liveness(self) -> bool {
+        use FaultKind::{
+            CutsOutsideAMajority, LargePacketsLost, LeaderOutOfReach, PausedLeader, SilentLeader,
+        };
+        matches!(
+            self,
+            SilentLeader | PausedLeader | CutsOutsideAMajority | LeaderOutOfReach | LargePacketsLost
+        )
     }
 }
 

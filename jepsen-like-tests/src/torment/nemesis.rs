@@ -107,6 +107,11 @@ impl Nemesis<'_> {
             | FaultKind::RollingRestart
             | FaultKind::Transfer
             | FaultKind::CrashAtPoint => self.disturb_process(kind).await,
+            FaultKind::SilentLeader
+            | FaultKind::PausedLeader
+            | FaultKind::CutsOutsideAMajority
+            | FaultKind::LeaderOutOfReach
+            | FaultKind::LargePacketsLost => self.check_liveness(kind).await,
             FaultKind::Resets => Ok(self.reset_connections().await),
             FaultKind::ClockJump => self.jump_clock().await,
             FaultKind::ClockDrift => self.drift_clock().await,

@@ -26,6 +26,8 @@ pub(super) struct NodeSetup {
     /// Whether it joins a running cluster. The others found one.
     pub(super) joins: bool,
     pub(super) process: Option<Child>,
+    /// Further tables of its configuration.
+    pub(super) tables: String,
     /// Number of starts.
     pub(super) starts: u64,
     links: Vec<Link>,
@@ -56,6 +58,7 @@ impl NodeSetup {
                 http,
                 joins,
                 process: None,
+                tables: String::new(),
                 starts: 0,
                 links,
                 _held: held,
@@ -114,7 +117,7 @@ impl NodeSetup {
 
     /// Writes the configuration. `founders` is the list of founding members, and `more` has further tables.
     pub(super) fn write_config(&self, founders: &str, more: &str) -> io::Result<()> {
-        let NodeSetup { id, client, peer, http, .. } = self;
+        let NodeSetup { id, client, peer, http, tables, .. } = self;
         let port = |name: &str, port: &Port| {
             format!("\n[{name}]\nlisten = \"{}\"\nadvertise = \"{}\"\n", port.listen, port.told)
         };
@@ -123,7 +126,7 @@ impl NodeSetup {
             "cluster_id = \"torment\"\nnode_id = {id}\ndata_dir = {data:?}\nlog_level = \"info\"\n\
              {client}{peer}\n[http]\nlisten = \"{http}\"\n\
              \n[storage]\nsegment_bytes = 4194304\n\
-             \n[snapshot]\ncommands = 20000\nentries_kept = 200\n{more}{members}",
+             \n[snapshot]\ncommands = 20000\nentries_kept = 200\n{more}{tables}{members}",
             data = self.data(),
             client = port("client", client),
             peer = port("peer", peer),

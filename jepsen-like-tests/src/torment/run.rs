@@ -40,6 +40,9 @@ pub enum RunError {
     /// The cluster failed.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
+    /// The cluster did not serve under a lasting fault.
+    #[error("{0}: {1}")]
+    NotLive(&'static str, String),
     /// A gateway failed.
     #[error("gateways: {0}")]
     Gateway(#[from] CutOffError),

@@ -71,7 +71,7 @@ mod tests {
     fn every_kind_comes_soon_and_a_quarter_of_the_periods_is_quiet() {
         let mixes = mixes(1, FaultKind::ALL);
         assert!(!mixes[0].is_empty());
-        let first: Vec<_> = mixes.iter().take(40).flatten().collect();
+        let first: Vec<_> = mixes.iter().take(50).flatten().collect();
         assert!(FaultKind::ALL.iter().all(|kind| first.contains(&kind)), "{first:?}");
         let quiet = mixes.iter().filter(|mix| mix.is_empty()).count();
         assert!((30..70).contains(&quiet), "{quiet}");

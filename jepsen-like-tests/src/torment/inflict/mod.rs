@@ -3,5 +3,6 @@
 mod clocks;
 mod disks;
 mod gateways;
+mod lasting;
 mod network;
 mod processes;

@@ -1,5 +1,7 @@
 //! Tests with real processes: short runs of `torment` and `cut_off`, and shutdown by SIGTERM.
 
+mod lasting;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};

@@ -1,5 +1,7 @@
 //! A client of the simulated cluster: the client crate's logic over a lossy network.
 
+mod lookout;
+
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,13 +13,13 @@ use holdfast_ledger::ids::ActorName;
 use holdfast_ledger::{Plan, ReservationId};
 use holdfast_node::propose::Decision;
 use holdfast_node::testing::cluster::{SimNode, client_address_of};
-use holdfast_node::testing::network::Delivery;
 use holdfast_proto::{ErrorReason, Failure};
-use openraft_rt::{AsyncRuntime, Instant};
+use openraft_rt::{AsyncRuntime, Instant, Select2};
 use openraft_rt_sim::SimInstant;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
+use self::lookout::{Path, SimLookout};
 use super::Sim;
 use super::convert::{failure_of, failure_of_read};
 use super::world::World;
@@ -46,8 +48,8 @@ fn node_at(address: &str) -> Option<u64> {
 /// A client of the simulated cluster.
 pub struct SimClient {
     world: World,
-    client: u64,
     routes: Routes,
+    lookout: SimLookout,
     rng: ChaCha8Rng,
     timeout_ms: u64,
 }
@@ -62,7 +64,8 @@ impl SimClient {
     pub fn new(world: World, client: u32, mut rng: ChaCha8Rng, timeout_ms: u64) -> Self {
         let members = world.nodes().into_iter().map(client_address_of).collect();
         let routes = Routes::new(members, rng.random());
-        SimClient { world, client: CLIENTS_FROM + u64::from(client), routes, rng, timeout_ms }
+        let lookout = SimLookout::new(world.clone(), CLIENTS_FROM + u64::from(client));
+        SimClient { world, routes, lookout, rng, timeout_ms }
     }
 
     /// A client that starts at one member, and follows its hints to the leader.
@@ -92,20 +95,34 @@ impl SimClient {
         }
     }
 
-    /// One attempt at one member.
-    async fn attempt(&mut self, request: Request, asked: &str) -> (Reply, Option<Payload>) {
-        let Some(node) = node_at(asked) else {
-            return (Reply::NotSent(Failure::not_leader(None)), None);
+    /// One attempt at one member. It ends early if that member is silent and another one leads.
+    async fn attempt(&mut self, request: Request, kind: Kind, asked: &str) -> (Reply, Option<Payload>) {
+        let Some(path) = self.lookout.find_path(asked) else {
+            return (Reply::NotSent(Failure::new(ErrorReason::Unreachable, "no connection")), None);
         };
+        let sending = self.send(request, path);
+        if kind == Kind::Once {
+            return sending.await;
+        }
+        let leader =
+            match Sim::select2(sending, self.lookout.await_replacement(self.routes.members(), asked)).await {
+                Select2::First(ended) => return ended,
+                Select2::Second(leader) => leader,
+            };
+        self.routes.follow(asked, &leader);
+        (Reply::Lost(format!("{leader} leads now")), None)
+    }
+
+    async fn send(&self, request: Request, path: Path) -> (Reply, Option<Payload>) {
+        let node = path.node;
         let deadline = SimInstant::now() + ATTEMPT;
         let Some((life, handle)) = self.world.handle(node) else {
             // The node is down, so the connection is refused.
             Sim::sleep(Duration::from_millis(1)).await;
             return (Reply::NotSent(Failure::new(ErrorReason::NoLeader, "connection refused")), None);
         };
-        let there = self.world.links().draw(self.client, node);
-        let back = self.world.links().draw(node, self.client);
-        let (Delivery::After(there) | Delivery::Twice(there, _)) = there else {
+        let (there, back) = path.draw(&self.world);
+        let Some(there) = there else {
             Sim::sleep(ATTEMPT).await;
             return (Reply::Lost("no answer in time".into()), None);
         };
@@ -123,7 +140,7 @@ impl SimClient {
             // A dead node sends no answer.
             (world.life(node) == Some(life)).then_some(result)
         }));
-        let (Delivery::After(back) | Delivery::Twice(back, _)) = back else {
+        let Some(back) = back else {
             Sim::sleep(ATTEMPT).await;
             return (Reply::Lost("no answer in time".into()), None);
         };
@@ -163,7 +180,10 @@ impl SimClient {
         }
         match core::advice(reply) {
             Advice::Keep => self.routes.keep(asked),
-            Advice::Leader(leader) => self.routes.follow(asked, &leader.address),
+            Advice::Leader(leader) => {
+                self.routes.follow(asked, &leader.address);
+                self.lookout.note_leader(asked, leader);
+            }
             Advice::Leave => self.routes.leave(asked),
         }
     }
@@ -233,7 +253,7 @@ impl TestClient for SimClient {
             };
             let asked = self.routes.pick().to_owned();
             let (reply, answer) = match request {
-                Ok(request) => self.attempt(request, &asked).await,
+                Ok(request) => self.attempt(request, kind, &asked).await,
                 Err(failure) => (Reply::Failed(failure), None),
             };
             self.learn(&asked, &reply);

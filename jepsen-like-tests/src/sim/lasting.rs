@@ -1,0 +1,114 @@
+//! Faults that last, under which the [`Probe`] must be served.
+
+use holdfast_interleavings::seed;
+use holdfast_node::testing::sim_disk::Loss;
+use rand::RngExt;
+use rand::seq::SliceRandom;
+use rand_chacha::ChaCha8Rng;
+
+use super::client::{CLIENTS_FROM, SimClient};
+use super::world::World;
+use crate::drive::Recorder;
+use crate::probe::Probe;
+
+/// Longest duration of a call with its retries. It is longer than two attempts.
+const CALL_TIMEOUT_MS: u64 = 2_000;
+
+/// A fault that leaves a majority healthy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LastingFault {
+    /// All packets from and to the leader are lost.
+    SilentLeader,
+    /// The leader's machine does nothing.
+    PausedLeader,
+    /// Any directions between the nodes are cut, except within one majority.
+    CutsOutsideAMajority,
+    /// The client reaches only one follower.
+    LeaderOutOfReach,
+    /// The leader's large messages are lost, and a large plan is published.
+    LargeMessagesLost,
+}
+
+impl LastingFault {
+    /// All of them.
+    pub const ALL: [LastingFault; 5] = [
+        LastingFault::SilentLeader,
+        LastingFault::PausedLeader,
+        LastingFault::CutsOutsideAMajority,
+        LastingFault::LeaderOutOfReach,
+        LastingFault::LargeMessagesLost,
+    ];
+}
+
+/// Begins a fault in a healthy cluster, and checks that the cluster serves. The fault lasts until the caller heals the world and starts
+/// its nodes. `plan` is the active plan. Nobody else may use the number `client`.
+///
+/// # Errors
+/// The cluster does not serve. The text says what went wrong.
+pub(super) async fn serves_despite(
+    fault: LastingFault,
+    world: &World,
+    recorder: &Recorder,
+    client: u32,
+    plan: &str,
+    seed: u64,
+) -> Result<(), String> {
+    let test_client =
+        SimClient::new(world.clone(), client, seed::stream(seed, "lasting", 0), CALL_TIMEOUT_MS);
+    let mut probe =
+        Probe { client: test_client, number: client, recorder, rng: seed::stream(seed, "lasting", 1) };
+    // The client then uses the leader.
+    probe.await_service(world.now_us()).await?;
+    let began_us = world.now_us();
+    let majority =
+        begin(fault, world, CLIENTS_FROM + u64::from(client), seed::stream(seed, "lasting", 2)).await?;
+    if fault == LastingFault::LargeMessagesLost {
+        probe.publish_large(plan).await;
+    }
+    let read_term =
+        async || majority.iter().filter_map(|node| Some(world.handle(*node)?.1.status().term)).max();
+    let checked = probe.check(began_us, read_term).await;
+    checked.map_err(|problem| format!("{fault:?} beside the healthy nodes {majority:?}: {problem}"))
+}
+
+/// Returns the nodes that stay healthy. Some of the others crash. `client` is the probe's id on the network.
+async fn begin(
+    fault: LastingFault,
+    world: &World,
+    client: u64,
+    mut rng: ChaCha8Rng,
+) -> Result<Vec<u64>, String> {
+    let leader = world.leader().ok_or("no node leads before the lasting fault")?;
+    let mut nodes = world.nodes();
+    nodes.shuffle(&mut rng);
+    match fault {
+        LastingFault::CutsOutsideAMajority => {}
+        LastingFault::LeaderOutOfReach => nodes.sort_by_key(|node| *node != leader),
+        _ => nodes.sort_by_key(|node| *node == leader),
+    }
+    let (majority, others) = nodes.split_at(nodes.len() - world.spare());
+    for node in others.iter().filter(|node| **node != leader) {
+        if rng.random_bool(0.3) {
+            world.crash(*node, Loss::Suffix).await;
+        }
+    }
+    match fault {
+        LastingFault::SilentLeader => world.links().isolate(leader),
+        LastingFault::PausedLeader => world.machine(leader).pause(),
+        LastingFault::CutsOutsideAMajority => {
+            for (from, to) in nodes.iter().flat_map(|from| nodes.iter().map(move |to| (from, to))) {
+                if (others.contains(from) || others.contains(to)) && rng.random_bool(0.5) {
+                    world.links().cut(*from, *to);
+                }
+            }
+        }
+        LastingFault::LeaderOutOfReach => {
+            for node in nodes.iter().filter(|node| majority.last() != Some(node)) {
+                world.links().cut(client, *node);
+            }
+        }
+        LastingFault::LargeMessagesLost => world.links().lose_large_messages(leader),
+    }
+    Ok(majority.to_vec())
+}

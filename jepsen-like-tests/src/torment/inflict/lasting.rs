@@ -1,0 +1,100 @@
+//! Faults that last, under which the [`Probe`] must be served.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use holdfast_client::Client;
+use holdfast_interleavings::seed;
+use rand::RngExt;
+use rand::seq::SliceRandom;
+
+use crate::network::OUTSIDE;
+use crate::probe::Probe;
+use crate::torment::client::ClusterClient;
+use crate::torment::cluster::ClusterError;
+use crate::torment::faults::FaultKind;
+use crate::torment::nemesis::{Nemesis, name};
+use crate::torment::run::RunError;
+
+/// The client number of the probe.
+const PROBE: u32 = 3_000_001;
+
+/// Longest duration of a call with its retries.
+const CALL_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// How long the nodes may still act on a fault of the period before, such as a wrong clock.
+const RECOVERY: Duration = Duration::from_secs(3);
+
+impl Nemesis<'_> {
+    /// Begins a fault in a healthy cluster, and checks that the cluster serves. Healing ends the fault.
+    pub(in crate::torment) async fn check_liveness(&mut self, kind: FaultKind) -> Result<String, RunError> {
+        tokio::time::sleep(RECOVERY).await;
+        // Unlike the other clients, it has no way around the proxies.
+        let builder = Client::builder(self.cluster.told_endpoints()).deadline(CALL_TIMEOUT);
+        let client = builder.connect_lazy().map_err(ClusterError::from)?;
+        let mut probe = Probe {
+            client: ClusterClient { client, began: self.began, actor: "probe".into(), think: Duration::ZERO },
+            number: PROBE,
+            recorder: self.recorder,
+            rng: seed::stream(self.rng.random(), "probe", 0),
+        };
+        let fail = |problem: String| RunError::NotLive(kind.word(), problem);
+        probe.await_service(self.now_us()).await.map_err(fail)?;
+        let plan = self.client.plan(None).await.map_err(ClusterError::from)?.document;
+        let leader = self.leader().await?;
+
+        let began_us = self.now_us();
+        let majority = self.begin_lasting(kind, leader);
+        let _holder =
+            if kind == FaultKind::PausedLeader { self.cluster.hold_still(leader).await? } else { None };
+        if kind == FaultKind::LargePacketsLost {
+            probe.publish_large(&plan).await;
+        }
+        let checked = probe.check(began_us, async || self.read_term(&majority).await).await;
+        let whom = format!("{} led, and {} stayed healthy", name(&[leader]), name(&majority));
+        checked.map_err(|problem| fail(format!("{whom}: {problem}")))?;
+        Ok(whom)
+    }
+
+    /// Disturbs the network. Returns the nodes that stay healthy.
+    fn begin_lasting(&mut self, kind: FaultKind, leader: u64) -> Vec<u64> {
+        let mut nodes = self.cluster.ids();
+        nodes.shuffle(&mut self.rng);
+        match kind {
+            FaultKind::CutsOutsideAMajority => {}
+            FaultKind::LeaderOutOfReach => nodes.sort_by_key(|node| *node != leader),
+            _ => nodes.sort_by_key(|node| *node == leader),
+        }
+        let (majority, others) = nodes.split_at(nodes.len() / 2 + 1);
+        let followers = nodes.iter().copied().filter(|node| *node != leader);
+        match kind {
+            FaultKind::PausedLeader => {}
+            FaultKind::LargePacketsLost => {
+                followers.for_each(|to| self.network.lose_large_packets(leader, to))
+            }
+            FaultKind::LeaderOutOfReach => {
+                let out_of_reach = nodes.iter().filter(|node| majority.last() != Some(node));
+                out_of_reach.for_each(|node| self.network.cut(OUTSIDE, *node));
+            }
+            FaultKind::CutsOutsideAMajority => {
+                for (from, to) in nodes.iter().flat_map(|from| nodes.iter().map(move |to| (from, to))) {
+                    if (others.contains(from) || others.contains(to)) && self.rng.random_bool(0.5) {
+                        self.network.cut(*from, *to);
+                    }
+                }
+            }
+            _ => {
+                for other in followers.chain([OUTSIDE]) {
+                    self.network.cut(leader, other);
+                    self.network.cut(other, leader);
+                }
+            }
+        }
+        majority.to_vec()
+    }
+
+    async fn read_term(&self, nodes: &[u64]) -> Option<u64> {
+        let ask = async |node: &u64| self.client.at(self.cluster.endpoint(*node)).members().await;
+        join_all(nodes.iter().map(ask)).await.into_iter().flatten().map(|list| list.term).max()
+    }
+}
