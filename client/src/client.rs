@@ -507,7 +507,7 @@ impl Core {
     }
 
     /// If no member could serve a call and TLS with one of them has failed, names that as the cause. The last attempt alone may
-    /// have met a member that is down, or a follower of the member that refuses.
+    /// have met a member that is down, or a follower of the member that refuses. The same holds for a refused tunnel.
     pub(crate) fn with_cause(&self, error: CallError, pinned: Option<&Arc<Peer>>) -> CallError {
         use holdfast_proto::ErrorReason::{DroppedLate, NoLeader, NoQuorum, NotLeader, Unreachable};
         let CallError::Unavailable(last) = &error else { return error };
@@ -516,7 +516,9 @@ impl Core {
         }
         let members = pinned.map_or_else(|| self.router.members(), |peer| vec![peer.address().to_owned()]);
         let Some(mut refusal) = self.router.connecting().tls_refusals.of(&members).pop() else {
-            return error;
+            let has_leader = pinned.is_none() && !matches!(last.reason, NoLeader | NoQuorum);
+            let refusal = self.router.connecting().recent_tunnel_refusal().filter(|_| has_leader);
+            return refusal.map_or(error, CallError::Unavailable);
         };
         refusal.message = format!("{}; the last attempt: {}", refusal.message, last.message);
         CallError::Unavailable(refusal)

@@ -165,3 +165,6 @@ pub(crate) const TUNNEL_AFTER_MS: u64 = 1_000;
 
 /// How often a client with a tunnel tries a direct connection.
 pub(crate) const DIRECT_TRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long a refused tunnel explains failed calls. In this time, a call that goes on asks for a tunnel again.
+pub(crate) const TUNNEL_REFUSAL_KEPT: Duration = Duration::from_secs(5);

@@ -211,6 +211,7 @@ impl ClientBuilder {
                 refusals: std::sync::Arc::default(),
                 tls_refusals: Default::default(),
                 tunnels: std::sync::Arc::default(),
+                tunnel_refusal: std::sync::Arc::default(),
             },
             self.options,
         ))

@@ -10,6 +10,7 @@ mod following_events;
 mod layer;
 mod reserving;
 mod scheduling;
+mod silent_leader;
 mod streams;
 mod support;
 mod surface;

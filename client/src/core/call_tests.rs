@@ -192,7 +192,7 @@ fn out_of_time_is_unavailable_only_if_every_attempt_was_certainly_not_done() {
     let (verdict, _) = until_the_end(Kind::Reserve, &lost());
     assert!(matches!(verdict, Verdict::Unknown(_)));
     let (verdict, _) = until_the_end(Kind::Read, &lost());
-    assert!(matches!(verdict, Verdict::Unavailable(failure) if failure.reason.has_no_side_effects()));
+    assert!(matches!(verdict, Verdict::Unavailable(failure) if failure.reason == ErrorReason::Unreachable));
 }
 
 #[test]

@@ -124,6 +124,13 @@ impl Fake {
         *self.member.list.lock().unwrap() = v1::ListMembersResponse { members, ..Default::default() };
     }
 
+    /// Sets the leader and the term in its list.
+    pub fn names(&self, leader: &Fake, term: u64) {
+        let mut list = self.member.list.lock().unwrap();
+        list.leader = Some(v1::Leader { node_id: 1, address: leader.address.clone() });
+        list.term = term;
+    }
+
     /// Whether new streams find a member of an earlier release.
     pub fn is_old(&self, is_old: bool) {
         self.member.is_old.store(is_old, Ordering::SeqCst);

@@ -182,7 +182,16 @@ async fn with_tls_the_leader_checks_the_caller_in_a_tunnel_and_the_carrier_may_d
     let mut site = Site::start(true, false).await;
     let (gateway, observer) = (site.client(Role::Gateway, "edge"), site.client(Role::Observer, "eve"));
     let (leader, followers) = site.roles(&gateway).await;
+    let tenant = site.client(Role::Caller, "spread-1");
+    reserve(&tenant).await.unwrap();
     site.network.cut(OUTSIDE, leader);
+    // The first attempt is lost on the connection that was open.
+    until("a tenant learns why it gets no tunnel", async || {
+        let error = reserve(&tenant.with_deadline(Duration::from_secs(3))).await.unwrap_err();
+        matches!(error, CallError::Unavailable(no) if no.message.contains("through a tunnel") && no.message.contains("role"))
+    })
+    .await;
+    assert_eq!(tenant.tunnels_opened(), 0);
     reserve(&gateway).await.unwrap();
     let is_denied =
         |error: &CallError| matches!(error, CallError::Rejected(no) if no.reason == ErrorReason::Denied);

@@ -54,6 +54,8 @@ pub(crate) struct Connecting {
     pub(crate) tls_refusals: Arc<TlsRefusals>,
     /// How many tunnels the client has opened.
     pub(crate) tunnels: Arc<AtomicU64>,
+    /// When and why the client was last refused a tunnel.
+    pub(crate) tunnel_refusal: Arc<Mutex<Option<(Instant, Failure)>>>,
 }
 
 impl Connecting {

@@ -13,12 +13,13 @@ use holdfast_tls::grpc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::{Mutex, mpsc};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
 use tonic::transport::Channel;
+use tonic::{Code, Status, Streaming};
 
-use super::{Connection, Dial, lock, unreachable};
-use crate::limits::STREAM_MESSAGES_MAX;
+use super::{Connecting, Connection, Dial, lock, unreachable};
+use crate::limits::{STREAM_MESSAGES_MAX, TUNNEL_REFUSAL_KEPT};
 use crate::transport::link::status_text;
 
 /// An open tunnel.
@@ -26,6 +27,14 @@ struct Tunnel {
     pipe: DuplexStream,
     /// Copies the bytes between the pipe and the carrier. It ends with the tunnel.
     carrying: JoinHandle<()>,
+}
+
+impl Connecting {
+    /// Why the client has no way to the leader, if members have refused it a tunnel lately.
+    pub(crate) fn recent_tunnel_refusal(&self) -> Option<Failure> {
+        let refusal = lock(&self.tunnel_refusal).clone();
+        refusal.filter(|(at, _)| at.elapsed() < TUNNEL_REFUSAL_KEPT).map(|(_, failure)| failure)
+    }
 }
 
 impl Dial {
@@ -61,22 +70,32 @@ impl Dial {
     async fn try_carriers(&self) -> Result<Channel, Failure> {
         let carriers = self.directory.upgrade().map(|directory| directory.list_carriers(&self.address));
         let mut problems = String::new();
+        let mut is_refused = false;
         for (carrier, node_id) in carriers.unwrap_or_default() {
             match carrier.open_tunnel(node_id).await {
                 Ok(tunnel) => return self.connect_inside(tunnel, carrier.address()).await,
-                Err(why) => problems += &format!("; {}: {why}", carrier.address()),
+                Err(status) => {
+                    is_refused |= matches!(status.code(), Code::PermissionDenied | Code::Unimplemented);
+                    problems += &format!("; {}: {}", carrier.address(), status_text(&status));
+                }
             }
         }
-        Err(unreachable(format!(
+        let failure = unreachable(format!(
             "cannot connect to {}, directly or through a tunnel{problems}",
             self.address
-        )))
+        ));
+        if is_refused {
+            *lock(&self.connecting.tunnel_refusal) = Some((Instant::now(), failure.clone()));
+        }
+        Err(failure)
     }
 
     async fn connect_inside(&self, tunnel: Tunnel, carrier: &str) -> Result<Channel, Failure> {
         let connected =
             grpc::connect_through(self.endpoint()?, self.connecting.tls.clone(), tunnel.pipe).await;
         let channel = connected.map_err(|error| self.read_connect_error(&error))?;
+        // The machine of a frozen leader still accepts connections.
+        self.list_members(channel.clone()).await;
         *lock(&self.connection) =
             Some(Connection { channel: channel.clone(), carrying: Some(tunnel.carrying) });
         self.connecting.tunnels.fetch_add(1, Ordering::Relaxed);
@@ -85,14 +104,14 @@ impl Dial {
     }
 
     /// Asks this member for a tunnel to its leader.
-    async fn open_tunnel(&self, node_id: u64) -> Result<Tunnel, String> {
-        let channel = self.channel().await.map_err(|failure| failure.message)?;
+    async fn open_tunnel(&self, node_id: u64) -> Result<Tunnel, Status> {
+        let channel = self.channel().await.map_err(|failure| Status::unavailable(failure.message))?;
         let (requests, stream) = mpsc::channel(STREAM_MESSAGES_MAX);
         requests
             .try_send(v1::TunnelRequest { node_id, data: Bytes::new() })
-            .map_err(|error| error.to_string())?;
+            .map_err(|error| Status::internal(error.to_string()))?;
         let opened = TunnelClient::new(channel).open(self.request(ReceiverStream::new(stream))).await;
-        let responses = opened.map_err(|status| status_text(&status))?.into_inner();
+        let responses = opened?.into_inner();
         let (pipe, far_end) = tokio::io::duplex(2 * TUNNEL_DATA_BYTES_MAX);
         Ok(Tunnel { pipe, carrying: tokio::spawn(copy_both_ways(far_end, requests, responses)) })
     }

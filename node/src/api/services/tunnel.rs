@@ -86,7 +86,7 @@ impl TunnelService {
         leader.write_all(&first.data).await.map_err(|error| unreachable(first.node_id, &error))?;
         self.cx.tunnels.opened.fetch_add(1, Ordering::Relaxed);
         tracing::info!(
-            ?caller,
+            caller = caller.map(tracing::field::display),
             leader = first.node_id,
             "a client does not reach the leader, so this node carries its connection"
         );

@@ -79,7 +79,8 @@ fn quorum(seen: &Seen, found: &mut Findings) {
     for (who, page) in found.pages(&seen.nodes) {
         // Earlier releases have no tunnels.
         if let Some(tunnels) = page.value("holdfast_tunnels_open").filter(|tunnels| *tunnels > 0.0) {
-            let text = format!("Clients that do not reach the leader have tunnels through it: {tunnels}.");
+            let text =
+                format!("It carries tunnels for clients that do not reach the leader ({tunnels} open).");
             found.add_of(
                 who,
                 Warning,
@@ -95,6 +96,11 @@ fn quorum(seen: &Seen, found: &mut Findings) {
             Err(failure) if asked.refuses() => {
                 let advice = failure.advice.as_deref().unwrap_or("See docs/operate/access.md.");
                 found.add(Unchecked, &failure.problem, advice);
+            }
+            Err(failure) if call.present().any(|(_, present)| present.leader == Some(asked.member.id)) => {
+                let advice = "Other members hear it as their leader, so check the network between this machine and it \
+                              (docs/operate/runbook.md#a-client-does-not-reach-the-leader).";
+                found.add(Problem, &failure.problem, advice);
             }
             Err(failure) => {
                 let advice = match call.leader() {

@@ -163,7 +163,7 @@ impl<'a> Reader<'a> {
         let v1::GatewayRules { name, address, .. } = gateway;
         let who = if name.is_empty() { format!("gateway at {address}") } else { format!("gateway {name}") };
         let Ok(url) = Url::parse(&gateway.url) else {
-            let why = "Its port is not known, since it or the member that it follows runs an earlier release, or it is a program with a `Limiter`.";
+            let why = "Its port is not known. It uses a tunnel, it is a program with a `Limiter`, or it or the member that it follows runs an earlier release.";
             return Source { who, read: Err(Unread::new(why, NAME_IT)) };
         };
         // Whoever may follow events can pass for a gateway. So only one that proves it by its certificate gets the credential.
