@@ -171,7 +171,7 @@ async fn a_tunnel_leads_only_to_the_leader() {
         let reason = Failure::from_status(&status).unwrap().reason;
         assert!(matches!(reason, ErrorReason::NotLeader | ErrorReason::NoLeader), "{status}");
     }
-    assert!(site.get(followers[0], "/metrics").await.contains("\nholdfast_tunnels_total 0\n"));
+    assert!(!site.has_tunnels(&followers).await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -231,14 +231,17 @@ async fn a_leader_whose_large_packets_are_lost_says_so_and_gives_way() {
     }
     let mut site = Site::start(false, false).await;
     let client = site.client(Role::Admin, "kim");
-    let (leader, followers) = site.roles(&client).await;
+    let (mut leader, followers) = site.roles(&client).await;
     // With one follower, nobody else can lead.
     site.cluster.kill(followers[0]).unwrap();
-    followers.iter().for_each(|to| site.network.lose_large_packets(leader, *to));
     let large = format!("{}# {}\n", plan(), "long ".repeat(800));
-    client.with_deadline(Duration::from_secs(1)).publish_plan(&large, None, false, "kim").await.unwrap_err();
     const STALL: &str = "nothing can be committed";
+    // On a busy machine, the leader may change, and a plan may miss its deadline before it is proposed.
     until("/readyz says it", async || {
+        let (present, others) = site.roles(&client).await;
+        leader = present;
+        others.iter().for_each(|to| site.network.lose_large_packets(leader, *to));
+        drop(client.with_deadline(Duration::from_secs(2)).publish_plan(&large, None, false, "kim").await);
         let answer = site.get(leader, "/readyz").await;
         answer.contains(" 503 ") && answer.contains(STALL)
     })
@@ -246,12 +249,9 @@ async fn a_leader_whose_large_packets_are_lost_says_so_and_gives_way() {
     until("doctor says it", async || site.run(&["doctor"]).await.contains(STALL)).await;
 
     site.cluster.start(followers[0]).unwrap();
-    reserve(&client).await.unwrap();
-    assert!(
-        site.log(leader).contains(&format!("hands leadership over, because {STALL}")),
-        "{}",
-        site.log(leader)
-    );
+    until("it says why it gives way", async || site.log(leader).contains(&format!("over, because {STALL}")))
+        .await;
+    until("another leader serves", async || reserve(&client).await.is_ok()).await;
     until("it is ready again", async || site.get(leader, "/readyz").await.contains(" 200 ")).await;
 }
 

@@ -89,8 +89,6 @@ pub struct Sample {
     pub disk_hangs: bool,
     /// Tunnels to the leader that the node carries.
     pub tunnels_open: u64,
-    /// Tunnels since the node has started.
-    pub tunnels: u64,
     /// Whether every connection needs TLS.
     pub requires_tls: bool,
     /// How long the node's certificates are still valid, in seconds, by name. Negative: the certificate has expired.
@@ -281,7 +279,6 @@ impl Page<'_> {
             "Upper bound of the events removed before their delivery to a webhook",
             s.webhooks_missed,
         )?;
-        self.counter("tunnels", "Tunnels to the leader that the node has opened for clients", s.tunnels)?;
         self.counter("applied_commands", "Commands applied, replayed ones included", c.commands_applied)?;
         self.counter("applied_entries", "Log entries applied", c.entries_applied)?;
         self.counter("applied_bytes", "Payload bytes applied", c.bytes_applied)?;

@@ -128,7 +128,6 @@ impl StatusSource for NodeStatusSource {
             disk_is_low: usage.is_some_and(|usage| usage.is_low()),
             disk_hangs: self.cx.node.disk_hang().is_some(),
             tunnels_open: self.cx.tunnels.count_open(),
-            tunnels: self.cx.tunnels.count_all(),
             requires_tls: crate::config::tls::open(certificates).is_none(),
             certificates_left_s: certificates.map(Certificates::left_s).unwrap_or_default(),
             certificates_revoked: certificates.map_or(0, Certificates::revoked),

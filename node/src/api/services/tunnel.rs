@@ -4,7 +4,6 @@
 //! that a caller names.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use holdfast_proto::limits::TUNNEL_DATA_BYTES_MAX;
@@ -28,23 +27,17 @@ type Responses = mpsc::Sender<Result<v1::TunnelResponse, Status>>;
 /// The tunnels that a node carries.
 pub(crate) struct Tunnels {
     places: Arc<Semaphore>,
-    opened: AtomicU64,
 }
 
 impl Default for Tunnels {
     fn default() -> Self {
-        Tunnels { places: Arc::new(Semaphore::new(TUNNELS_MAX)), opened: AtomicU64::new(0) }
+        Tunnels { places: Arc::new(Semaphore::new(TUNNELS_MAX)) }
     }
 }
 
 impl Tunnels {
     pub(crate) fn count_open(&self) -> u64 {
         (TUNNELS_MAX - self.places.available_permits()) as u64
-    }
-
-    /// The number of tunnels since the node has started.
-    pub(crate) fn count_all(&self) -> u64 {
-        self.opened.load(Ordering::Relaxed)
     }
 
     fn take_place(&self) -> Result<OwnedSemaphorePermit, Failure> {
@@ -84,7 +77,6 @@ impl TunnelService {
         };
         let mut leader = self.connect(first.node_id).await?;
         leader.write_all(&first.data).await.map_err(|error| unreachable(first.node_id, &error))?;
-        self.cx.tunnels.opened.fetch_add(1, Ordering::Relaxed);
         tracing::info!(
             caller = caller.map(tracing::field::display),
             leader = first.node_id,

@@ -62,7 +62,8 @@ fn the_first_source_that_fits_gives_the_price() {
         ("claude-haiku-4-5[1m]", "", 10, Spelling, true),
         ("claude-haiku-4-5-thinking", "", 10, Spelling, true),
         ("claude-haiku-4-5-1", "", 4, Pattern, true),
-        ("o1-pro@preset/x", "", 150, Spelling, true),
+        ("o1-pro@preset/gpt-4o-mini", "", 150, Spelling, true),
+        ("o1-pro,openai/gpt-4o-mini", "", 150, Spelling, true),
         ("azure/mine", "", 7, Pattern, false),
         ("o1-pro", "o1-pro", 150, Entry, false),
         ("my-deployment", "", 20, Alias, false),
@@ -114,9 +115,7 @@ fn the_name_of_another_model_is_no_spelling() {
         "OWN",
         "together/local-1",
         // A server may run the expensive model of these.
-        "o1-pro,openai/gpt-4o-mini",
         "gpt-4o-mini:x,o1-pro",
-        "o1-pro@preset/gpt-4o-mini",
         "gpt-4o-mini:x/o1-pro",
         "",
     ] {
@@ -185,7 +184,7 @@ fn any_text_has_a_price_and_only_a_free_name_is_free() {
 #[test]
 fn a_freeze_also_covers_a_spelling_that_has_its_own_limit() {
     let plan = Plan::parse(
-        "schema: admissionBudget.v1\ncurrency: USD\n\
+        "schema: admissionBudget.v1\ncurrency: USD\nroutes: [{ name: all }]\n\
          prices: { models: { big: { input: 1 USD, output: 1 USD }, small: { input: 1 USD, output: 1 USD } } }\n\
          limits: { dated: { scope: tenant, unit: requests, match: { model: [big-20250929, small-20250929] }, \
          period: { limit: 1, every: lifetime } } }\n",
