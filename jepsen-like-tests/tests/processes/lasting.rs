@@ -236,16 +236,20 @@ async fn a_leader_whose_large_packets_are_lost_says_so_and_gives_way() {
     site.cluster.kill(followers[0]).unwrap();
     let large = format!("{}# {}\n", plan(), "long ".repeat(800));
     const STALL: &str = "nothing can be committed";
+    let mut unanswered = 0;
     // On a busy machine, the leader may change, and a plan may miss its deadline before it is proposed.
     until("/readyz says it", async || {
         let (present, others) = site.roles(&client).await;
         leader = present;
         others.iter().for_each(|to| site.network.lose_large_packets(leader, *to));
-        drop(client.with_deadline(Duration::from_secs(2)).publish_plan(&large, None, false, "kim").await);
+        let published =
+            client.with_deadline(Duration::from_secs(2)).publish_plan(&large, None, false, "kim").await;
+        unanswered += usize::from(matches!(published, Err(CallError::Unknown(_))));
         let answer = site.get(leader, "/readyz").await;
         answer.contains(" 503 ") && answer.contains(STALL)
     })
     .await;
+    assert!(unanswered < 8, "each new entry has counted as progress, until the leader took no more");
     until("doctor says it", async || site.run(&["doctor"]).await.contains(STALL)).await;
 
     site.cluster.start(followers[0]).unwrap();

@@ -44,7 +44,7 @@ struct Progress {
     term: u64,
     /// The index of the first entry that is not committed.
     waiting: u64,
-    /// For each voter, the index of the first entry that it lacks.
+    /// For each voter, the index of the first entry that it lacks. Entries behind the waiting one are no progress, so they do not count.
     next: BTreeMap<NodeId, u64>,
 }
 
@@ -124,7 +124,8 @@ impl<R: AsyncRuntime> LeaderWatch<R> {
         if seen.last_log_index? < waiting {
             return None;
         }
-        let next_of = |id: NodeId| (id, matched.get(&id).copied().flatten().map_or(0, |at| at.index + 1));
+        let next_of =
+            |id: NodeId| (id, matched.get(&id).copied().flatten().map_or(0, |at| at.index.min(waiting) + 1));
         let next = seen.membership_config.voter_ids().map(next_of).collect();
         Some(Progress { term: seen.current_term, waiting, next })
     }
