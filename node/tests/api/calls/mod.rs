@@ -11,5 +11,6 @@ mod members;
 mod record;
 mod registry;
 mod reservations;
+mod tunnels;
 mod usage;
 mod webhooks;
