@@ -23,7 +23,7 @@ fn assert_passes(run: &SimRun) {
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    let options = SimOptions { trace_schedule: true, seconds: 3, ..short(42) };
+    let options = SimOptions { seconds: 3, ..short(42) };
     let (first, second) = (simulate(&options), simulate(&options));
     assert_eq!(first.evidence.operations, second.evidence.operations);
     assert_eq!(first.trace, second.trace);
@@ -53,16 +53,6 @@ fn a_healthy_majority_serves_while_a_fault_lasts() {
 #[test]
 fn clients_go_on_after_all_founding_members_were_replaced() {
     assert_eq!(faults_under_load(1, [1, 2, 3].map(|node| Fault::LostDisk { node }).to_vec()), vec![]);
-}
-
-#[test]
-fn disputed_usage_counts_in_the_totals() {
-    let run = simulate(&SimOptions::of(109));
-    assert!(
-        run.evidence.usage.iter().any(|usage| usage.disputed > 0),
-        "this seed no longer has disputed usage"
-    );
-    assert_passes(&run);
 }
 
 #[test]

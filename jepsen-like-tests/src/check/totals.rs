@@ -142,6 +142,14 @@ mod tests {
     }
 
     #[test]
+    fn disputed_usage_counts_like_used_usage() {
+        let operations = [settled(1, 30), settled(2, 12)];
+        let with_disputed = |used| [FinalUsage { disputed: 12, ..read(used, 0).remove(0) }];
+        assert_eq!(check(&operations, &with_disputed(30)), vec![]);
+        assert_eq!(check(&operations, &with_disputed(42)).len(), 1);
+    }
+
+    #[test]
     fn an_amount_counted_twice_or_lost_is_found() {
         let operations = [settled(1, 30), settled(2, 12)];
         assert_eq!(check(&operations, &read(72, 0)).len(), 1);

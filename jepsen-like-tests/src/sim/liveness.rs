@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use holdfast_interleavings::seed;
 use holdfast_ledger::ReservationId;
+use holdfast_sim_runtime::SimInstant;
 use openraft_rt::{AsyncRuntime, Instant};
-use openraft_rt_sim::SimInstant;
 use rand::RngExt;
 
 use super::Sim;

@@ -8,8 +8,8 @@ use holdfast_node::raft::{MembershipError, RaftStartMode};
 use holdfast_node::testing::cluster::SimNode;
 use holdfast_node::testing::network::address_of;
 use holdfast_node::testing::sim_disk::Loss;
+use holdfast_sim_runtime::SimInstant;
 use openraft_rt::{AsyncRuntime, Instant};
-use openraft_rt_sim::SimInstant;
 
 use super::Sim;
 use super::world::World;

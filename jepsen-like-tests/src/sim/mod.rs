@@ -40,4 +40,4 @@ pub use scenario::{Scenario, TIMEOUT, faults_under_load, one_fault_of_each_kind,
 pub use world::{Mutant, World, WorldOptions};
 
 /// The runtime of the simulation. The nodes run on the machines of a [`World`], which are on it too.
-pub type Sim = openraft_rt_sim::SimRuntime;
+pub type Sim = holdfast_sim_runtime::SimRuntime;

@@ -39,8 +39,6 @@ pub struct SimOptions {
     pub nodes: Option<u64>,
     /// A deliberate bug.
     pub mutant: Option<Mutant>,
-    /// Whether the trace hash includes the runtime's schedule. This makes the run about 50 % slower.
-    pub trace_schedule: bool,
     /// A fault that begins after the random ones, and is not healed. The nodes then have the default timers.
     pub lasting: Option<LastingFault>,
 }
@@ -48,15 +46,7 @@ pub struct SimOptions {
 impl SimOptions {
     /// The default options with this seed.
     pub fn of(seed: u64) -> SimOptions {
-        SimOptions {
-            seed,
-            seconds: 20,
-            clients: 4,
-            nodes: None,
-            mutant: None,
-            trace_schedule: false,
-            lasting: None,
-        }
+        SimOptions { seed, seconds: 20, clients: 4, nodes: None, mutant: None, lasting: None }
     }
 }
 
@@ -93,10 +83,8 @@ const PROBE: u32 = u32::MAX - 1;
 /// Runs a simulation. The same options give the same result.
 pub fn simulate(options: &SimOptions) -> SimRun {
     let mut runtime = Sim::with_seed(options.seed);
-    runtime.record_trace(options.trace_schedule);
     let (evidence, faults) = runtime.block_on(run(options.clone()));
-    let schedule = runtime.take_trace();
-    let trace = trace::hash(&schedule, &evidence.operations, &evidence.applied);
+    let trace = trace::hash(runtime.hash_schedule(), &evidence.operations, &evidence.applied);
     let mut findings = check::judge(&evidence);
     if evidence.operations.iter().all(|operation| operation.outcome != Outcome::Ok) {
         findings.push(Finding {

@@ -5,8 +5,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use crate::applied::NodeApplied;
 use crate::history::Operation;
 
-/// The hash of a run. `schedule` is the runtime's trace; empty if it was not recorded.
-pub(super) fn hash(schedule: &[String], operations: &[Operation], applied: &[NodeApplied]) -> u64 {
+/// The hash of a run. `schedule` is the hash of the runtime's schedule.
+pub(super) fn hash(schedule: u64, operations: &[Operation], applied: &[NodeApplied]) -> u64 {
     // SipHash with fixed keys, so the hash is the same in every process.
     let mut hasher = DefaultHasher::new();
     schedule.hash(&mut hasher);

@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used)]
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use openraft_rt_sim::SimRuntime;
+use holdfast_sim_runtime::SimRuntime;
 
 use super::*;
 

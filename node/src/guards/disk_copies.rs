@@ -253,7 +253,7 @@ fn refusal(member: NodeId) -> String {
 
 #[cfg(test)]
 mod tests {
-    use openraft_rt_sim::{SimInstant, SimRuntime};
+    use holdfast_sim_runtime::{SimInstant, SimRuntime};
 
     use super::*;
 

@@ -29,9 +29,9 @@ pub(super) fn merged<R: AsyncRuntime>(
 
 #[cfg(test)]
 mod tests {
+    use holdfast_sim_runtime::SimRuntime;
     use openraft::entry::RaftEntry;
     use openraft::testing::log_id;
-    use openraft_rt_sim::SimRuntime;
 
     use super::*;
     use crate::raft::types::RaftVote;

@@ -375,7 +375,7 @@ mod tests {
             entries,
             ..Default::default()
         };
-        let decode = decode_append::<openraft_rt_sim::SimRuntime>;
+        let decode = decode_append::<holdfast_sim_runtime::SimRuntime>;
         assert_eq!(decode(append(vec![entry(5), entry(6)])).unwrap().entries.len(), 2);
         for hole in [vec![entry(6)], vec![entry(5), entry(7)], vec![entry(4)]] {
             assert!(decode(append(hole)).unwrap_err().to_string().contains("without a gap"));

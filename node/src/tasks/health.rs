@@ -173,7 +173,7 @@ impl<I: Instant> Clocks<I> {
 
 #[cfg(test)]
 mod tests {
-    use openraft_rt_sim::SimRuntime;
+    use holdfast_sim_runtime::SimRuntime;
 
     use super::*;
 

@@ -13,6 +13,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("support/http-client", &["open-files"]),
     ("support/ports", &[]),
     ("support/seeds", &[]),
+    ("support/sim-runtime", &[]),
     ("support/tls", &["open-files"]),
     ("support/yaml", &[]),
     ("ledger", &["yaml"]),
@@ -49,7 +50,18 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("jepsen-like-tests/porcupine", &[]),
     (
         "jepsen-like-tests",
-        &["client", "interleavings", "ledger", "node", "oidc", "porcupine", "ports", "proto", "stand-in"],
+        &[
+            "client",
+            "interleavings",
+            "ledger",
+            "node",
+            "oidc",
+            "porcupine",
+            "ports",
+            "proto",
+            "sim-runtime",
+            "stand-in",
+        ],
     ),
 ];
 

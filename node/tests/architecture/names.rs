@@ -27,7 +27,7 @@ const RULES: &[Rule] = &[
         allowed: &["node/src/raft/"],
         breaks: |line| ["openraft::", "use openraft;", "use openraft as"].iter().any(|name| has(line, name)),
         bad: &["use openraft::Raft;", "fn f(e: &openraft::errors::Fatal) {}", "pub use openraft as raft;"],
-        good: &["use openraft_rt::AsyncRuntime;", "openraft_rt_sim::SimRuntime", "// openraft::Raft"],
+        good: &["use openraft_rt::AsyncRuntime;", "openraft_rt_tokio::TokioRuntime", "// openraft::Raft"],
     },
     Rule {
         sentence: "only node/src/storage/ touches a file",

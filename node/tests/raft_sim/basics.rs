@@ -8,8 +8,8 @@ use holdfast_ledger::{Command, ReservationId};
 use holdfast_node::propose::ProposeError;
 use holdfast_node::raft::{RaftStartMode, ReadError, StartError};
 use holdfast_node::testing::cluster::BEGIN_MS;
+use holdfast_sim_runtime::SimRuntime;
 use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use crate::epochs::{publish, reserve};
 use crate::harness::{SOON, converged, founded, mark, put, put_acked, run, settled, soon, three};

@@ -7,8 +7,8 @@ use holdfast_node::propose::{ProposeError, UnknownWhy};
 use holdfast_node::raft::RaftStartMode;
 use holdfast_node::testing::cluster::BEGIN_MS;
 use holdfast_node::testing::sim_disk::Loss;
+use holdfast_sim_runtime::SimRuntime;
 use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use crate::epochs::{publish, reserve};
 use crate::harness::{SOON, Sim, converged, founded, put, put_acked, run, settled, soon};

@@ -8,9 +8,9 @@ use holdfast_ledger::{Amounts, Answer, Command, Plan, QuotaLine, Receipt, Reserv
 use holdfast_node::raft::RaftStartMode;
 use holdfast_node::testing::cluster::BEGIN_MS;
 use holdfast_node::testing::sim_disk::Loss;
+use holdfast_sim_runtime::SimRuntime;
 use jiff::Timestamp;
 use openraft_rt::{AsyncRuntime, Instant};
-use openraft_rt_sim::SimRuntime;
 
 use crate::harness::{Now, SOON, Sim, converged, founded, run, settled, soon};
 

@@ -2,8 +2,8 @@
 
 use holdfast_node::raft::{RaftSettings, RaftStartMode};
 use holdfast_node::testing::sim_disk::Loss;
+use holdfast_sim_runtime::SimRuntime;
 use openraft_rt::{AsyncRuntime, Instant};
-use openraft_rt_sim::SimRuntime;
 
 use crate::harness::{Now, SOON, converged, founded, mark, of, put_acked, run, settled, soon};
 

@@ -12,8 +12,8 @@ use holdfast_node::raft::RaftSettings;
 use holdfast_node::replica::AppliedCommands;
 use holdfast_node::testing::cluster::Cluster;
 use holdfast_node::testing::network::{Delivery, Links};
+use holdfast_sim_runtime::SimRuntime;
 use openraft_rt::{AsyncRuntime, Instant};
-use openraft_rt_sim::SimRuntime;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use holdfast_node::failpoints::{self, Action, Point};
 use holdfast_node::raft::{RaftSettings, RaftStartMode};
 use holdfast_node::testing::sim_disk::Loss;
+use holdfast_sim_runtime::SimRuntime;
 use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use crate::harness::{SOON, Sim, converged, founded, put, put_acked, run, settled, soon, three};
 use crate::snapshots::snapshot_all;

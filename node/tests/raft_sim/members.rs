@@ -8,8 +8,8 @@ use holdfast_node::raft::{MemberChange, MembershipError, NewMember, RaftStartMod
 use holdfast_node::testing::SimDisk;
 use holdfast_node::testing::cluster::{BEGIN_MS, SimNode};
 use holdfast_node::testing::sim_disk::Loss;
+use holdfast_sim_runtime::SimRuntime;
 use openraft_rt::{AsyncRuntime, Instant};
-use openraft_rt_sim::SimRuntime;
 
 use crate::epochs::{ask, publish, reserve};
 use crate::harness::{Now, SOON, Sim, converged, founded, put_acked, run, settled, soon, three};

@@ -8,8 +8,8 @@ use holdfast_ledger::command::Start;
 use holdfast_ledger::{Command, ReservationId, Unit};
 use holdfast_node::propose::ProposeError;
 use holdfast_node::testing::cluster::BEGIN_MS;
+use holdfast_sim_runtime::SimRuntime;
 use openraft_rt::{AsyncRuntime, Instant};
-use openraft_rt_sim::SimRuntime;
 
 use crate::epochs::{publish, reserve};
 use crate::harness::{Now, SOON, Sim, converged, founded, put_acked, run, settled, soon};

@@ -9,8 +9,8 @@ use holdfast_node::storage::{Disk, DiskId, Identity};
 use holdfast_node::testing::SimDisk;
 use holdfast_node::testing::cluster::CLUSTER_ID;
 use holdfast_node::testing::sim_disk::Loss;
+use holdfast_sim_runtime::SimRuntime;
 use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use crate::harness::{Sim, converged, founded, of, put_acked, run, settled};
 

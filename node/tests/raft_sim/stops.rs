@@ -5,8 +5,8 @@ use std::time::Duration;
 use holdfast_node::propose::ProposeError;
 use holdfast_node::raft::RaftSettings;
 use holdfast_node::testing::sim_disk::Loss;
+use holdfast_sim_runtime::SimRuntime;
 use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use crate::harness::{Now, converged, founded, put, put_acked, run};
 

@@ -14,8 +14,8 @@ use holdfast_ledger::{Plan, ReservationId};
 use holdfast_node::propose::Decision;
 use holdfast_node::testing::cluster::{SimNode, client_address_of};
 use holdfast_proto::{ErrorReason, Failure};
+use holdfast_sim_runtime::SimInstant;
 use openraft_rt::{AsyncRuntime, Instant, Select2};
-use openraft_rt_sim::SimInstant;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 

@@ -325,7 +325,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use holdfast_ledger::Book;
-    use openraft_rt_sim::SimRuntime;
+    use holdfast_sim_runtime::SimRuntime;
 
     use super::super::types::{Member, RaftMembership};
     use super::*;

@@ -216,7 +216,7 @@ mod tests {
 
     use std::sync::Arc;
 
-    use openraft_rt_sim::SimRuntime;
+    use holdfast_sim_runtime::SimRuntime;
 
     use super::*;
     use crate::storage::log::{LogConfig, SyncWorker};

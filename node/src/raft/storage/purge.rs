@@ -121,7 +121,7 @@ fn last_to_purge(covered: u64, kept: u64, unneeded: Option<u64>, too_old: Option
 
 #[cfg(test)]
 mod tests {
-    use openraft_rt_sim::SimRuntime;
+    use holdfast_sim_runtime::SimRuntime;
 
     use super::*;
 

@@ -6,8 +6,8 @@ use holdfast_node::raft::RaftStartMode;
 use holdfast_node::testing::cluster::client_address_of;
 use holdfast_node::testing::network::address_of;
 use holdfast_node::testing::sim_disk::Loss;
+use holdfast_sim_runtime::SimRuntime;
 use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use crate::harness::{SOON, Sim, converged, founded, put_acked, run};
 

@@ -5,8 +5,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use holdfast_node::propose::ProposeError;
 use holdfast_node::raft::{NoLeader, RaftStartMode};
 use holdfast_node::testing::sim_disk::Loss;
+use holdfast_sim_runtime::SimRuntime;
 use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use crate::harness::{SOON, Sim, converged, founded, of, put, put_acked, run, settled};
 use crate::restarts::quick_leader_restart;

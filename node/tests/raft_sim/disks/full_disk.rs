@@ -6,8 +6,8 @@ use std::time::Duration;
 use holdfast_node::raft::RaftStartMode;
 use holdfast_node::storage::Disk;
 use holdfast_node::testing::sim_disk::Loss;
+use holdfast_sim_runtime::SimRuntime;
 use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use crate::harness::{SOON, Sim, converged, founded, of, put, put_acked, run, settled, three};
 use crate::snapshots::snapshot_all;

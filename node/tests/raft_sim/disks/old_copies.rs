@@ -9,8 +9,8 @@ use holdfast_node::raft::{RaftSettings, RaftStartMode};
 use holdfast_node::testing::SimDisk;
 use holdfast_node::testing::network::{Delivery, Links};
 use holdfast_node::testing::sim_disk::Loss;
+use holdfast_sim_runtime::SimRuntime;
 use openraft_rt::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use crate::harness::{SOON, Sim, converged, founded, put, put_acked, run, settled};
 
