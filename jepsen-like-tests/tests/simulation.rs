@@ -145,7 +145,7 @@ fn a_log_that_acknowledges_before_the_sync_is_caught() {
 }
 
 #[test]
-fn a_leader_that_resumes_its_term_is_caught() {
+fn a_restarted_leader_that_asks_for_votes_at_once_is_caught() {
     assert_is_found(Mutant::LeaderRestore);
 }
 

@@ -49,7 +49,7 @@ struct Args {
 enum MutantName {
     /// The log acknowledges writes before they are synced
     AckBeforeSync,
-    /// A restarted leader resumes its term
+    /// A restarted leader asks for votes at once
     LeaderRestore,
     /// The leader answers linearizable reads by its lease
     LeaseRead,

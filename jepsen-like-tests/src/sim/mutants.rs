@@ -1,6 +1,6 @@
 //! The deliberate bugs, each with the scenario that must find it. Random faults find them too rarely.
 
-use super::scenario::{acknowledged_and_lost, acknowledged_but_replaced, read_at_a_former_leader};
+use super::scenario::{acknowledged_and_lost, elected_with_an_old_disk, read_at_a_former_leader};
 use super::world::Mutant;
 use crate::check::{Finding, Severity};
 
@@ -26,9 +26,9 @@ pub static TRAPS: [Trap; 3] = [
     },
     Trap {
         mutant: Mutant::LeaderRestore,
-        what: "a leader comes back after losing power",
+        what: "a leader comes back with an older copy of its disk",
         seeds_max: 1,
-        run: acknowledged_but_replaced,
+        run: elected_with_an_old_disk,
     },
     Trap {
         mutant: Mutant::LeaseRead,

@@ -11,7 +11,7 @@ use super::world::World;
 
 /// How long the others go on before the node returns. The product promises to notice older data only if the others know what the
 /// node had acknowledged. A heartbeat tells them, and they store it once a second.
-const KNOWN_TO_OTHERS: Duration = Duration::from_secs(2);
+pub(super) const KNOWN_TO_OTHERS: Duration = Duration::from_secs(2);
 
 /// How long a node may take to hear what it lacks.
 const NOTICED_WITHIN: Duration = Duration::from_secs(5);

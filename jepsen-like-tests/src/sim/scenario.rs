@@ -16,6 +16,7 @@ use super::faults::{Fault, Kind};
 use super::inflict::inflict;
 use super::liveness::serves_again;
 use super::nemesis::draw;
+use super::old_copy::KNOWN_TO_OTHERS;
 use super::world::{Mutant, World, WorldOptions};
 use crate::check::{self, Finding};
 use crate::drive::{Recorder, TestClient, call_once};
@@ -172,31 +173,34 @@ pub fn faults_under_load(seed: u64, faults: Vec<Fault>) -> Vec<Finding> {
     })
 }
 
-/// A leader with a slow disk acknowledges commands that the two others have synced. It loses power before its own sync and
-/// restarts at once. If it resumed its old term, it would write new commands at the indexes of acknowledged ones.
-pub fn acknowledged_but_replaced(seed: u64, mutant: Option<Mutant>) -> Vec<Finding> {
+/// The leader and one follower acknowledge commands, and all machines lose power. The leader comes back with an older copy of its
+/// disk, beside the follower that lacks these commands too. If it asked for votes at once, it would win and replace them.
+pub fn elected_with_an_old_disk(seed: u64, mutant: Option<Mutant>) -> Vec<Finding> {
     Sim::with_seed(seed).block_on(async move {
-        let settings = RaftSettings::for_tests();
-        let options = WorldOptions { mutant, settings, ..WorldOptions::default() };
+        let options = WorldOptions { mutant, settings: RaftSettings::for_tests(), ..WorldOptions::default() };
         let mut scenario = Scenario::begin(seed, options, &Scenario::usual_plan()).await;
+        let world = scenario.world.clone();
         let mix = crate::workload::Mix { tenants: vec!["hot".into()], users: 1, hot_percent: 100 };
         let mut session = Session::new(seed::stream(seed, "session", 0), mix);
-        let Some(leader) = scenario.world.leader() else { return scenario.judge().await };
+        Sim::sleep(Duration::from_secs(1)).await;
+        let Some((leader, lagging)) = world.leader_and_another(1) else { return scenario.judge().await };
+        let Ok(copy) = world.disk(leader).copy() else { return scenario.judge().await };
 
-        scenario.world.set_sync(leader, Duration::from_secs(30));
+        let usual_sync = world.set_sync(lagging, Duration::from_secs(30));
         for _ in 0..5 {
             let (id, call) = scenario.new_reservation(&mut session);
             scenario.call(&id, call).await;
         }
-        scenario.world.crash(leader, Loss::All).await;
-        scenario.world.set_sync(leader, Duration::from_millis(1));
-        scenario.world.ensure_up(leader).await;
-        // Calls before the other nodes notice the restart.
-        for _ in 0..5 {
-            let (id, call) = scenario.new_reservation(&mut session);
-            scenario.call(&id, call).await;
+        Sim::sleep(KNOWN_TO_OTHERS).await;
+        for node in world.nodes() {
+            world.crash(node, Loss::All).await;
         }
-        Sim::sleep(Duration::from_secs(2)).await;
+        world.set_sync(lagging, usual_sync);
+        world.cluster().replace_disk(leader, copy);
+        world.ensure_up(lagging).await;
+        world.ensure_up(leader).await;
+        let (id, call) = scenario.new_reservation(&mut session);
+        scenario.call(&id, call).await;
         scenario.judge().await
     })
 }

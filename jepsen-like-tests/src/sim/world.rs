@@ -31,7 +31,7 @@ use crate::evidence::{LeaderSeen, NodeAudit};
 pub enum Mutant {
     /// The log reports writes as durable before they are synced.
     AckBeforeSync,
-    /// A restarted leader resumes its term.
+    /// A restarted leader asks for votes at once.
     LeaderRestore,
     /// The leader answers linearizable reads by its lease.
     LeaseRead,

@@ -6,7 +6,8 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use holdfast_proto::v1;
 use openraft::errors::Fatal;
-use openraft::raft::{StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendError, AppendResult};
+use openraft_rt::watch::WatchReceiver;
 use openraft_rt::{AsyncRuntime, Instant};
 
 use super::shared::{OpenStream, RaftNode, Shared};
@@ -55,8 +56,8 @@ impl<R: AsyncRuntime> PeerServer<R> {
 
     /// Notes the sender of an append request as the leader, unless Raft knows a newer term, and the entries that this node has
     /// from it. Returns whether the sender leads.
-    fn note_leader(&self, from: &Identity, outcome: &StreamAppendResult<TypeConfig<R>>) -> bool {
-        let leads = !matches!(outcome, Err(StreamAppendError::HigherVote(_)));
+    fn note_leader(&self, from: &Identity, outcome: &AppendResult<TypeConfig<R>>) -> bool {
+        let leads = !matches!(outcome, Err(AppendError::HigherVote(_)));
         if leads {
             self.shared.heard.note_leader(from.node_id);
         }
@@ -100,6 +101,10 @@ impl<R: AsyncRuntime> PeerServer<R> {
             self.shared.clock.adopt((request.ledger_ms, request.missed_ms));
             self.shared.rollback.followed(term);
             self.shared.settle_elections();
+        }
+        // Raft answers a heartbeat without the disk. But a leader must not count on a member that can store nothing.
+        if let Some(hang) = self.shared.disk.hang() {
+            return Err(PeerError::Unreachable(hang.to_string()));
         }
         let (ledger_ms, missed_ms) = self.shared.clock.ledger_ms();
         let (last_row, rows_missing) = self.record.completeness();
@@ -152,8 +157,9 @@ impl<R: AsyncRuntime> PeerServer<R> {
         self.shared.hear(from.node_id, &request.acknowledged);
         let may_vote = self.shared.rollback.may_vote();
         hit(Point::VoteAsked)?;
-        let request = wire::decode_vote_request(request)?;
         let raft = self.raft()?;
+        let own_vote = raft.server_metrics().borrow_watched().vote;
+        let request = wire::decode_vote_request(request, own_vote)?;
         // A pre-vote changes nothing.
         let response = if pre || !may_vote { raft.pre_vote(request).await } else { raft.vote(request).await };
         let mut response = response.map_err(|e| PeerError::Stopped(e.to_string()))?;
@@ -230,7 +236,6 @@ impl<R: AsyncRuntime> PeerServer<R> {
         let members =
             membership.iter().flat_map(|m| m.nodes().map(|(id, member)| wire::encode_member(*id, member)));
         let leader = self.raft().ok().and_then(|raft| {
-            use openraft_rt::watch::WatchReceiver;
             let metrics = raft.metrics();
             let seen = metrics.borrow_watched();
             seen.current_leader.filter(|_| !self.shared.has_given_way_in(seen.current_term))

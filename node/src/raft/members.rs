@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::errors::{ChangeMembershipError, ClientWriteError, InitializeError, RaftError};
-use openraft::{ChangeMembers, Precondition};
+use openraft::{ChangeMembers, EntryPayload, Precondition};
 use openraft_rt::AsyncRuntime;
 use openraft_rt::watch::WatchReceiver;
 
 use super::leadership::{LeaderAt, Leadership};
 use super::shared::Shared;
-use super::types::{Member, NodeId, RaftLogId};
+use super::types::{Member, NodeId, RaftLogId, RaftMembership, TypeConfig};
 use super::writes::UnknownWhy;
 use crate::storage::identity::Identity;
 
@@ -100,19 +100,14 @@ impl<R: AsyncRuntime> Leadership<R> {
         change: Change,
         deadline: R::Instant,
     ) -> Result<bool, ChangeError> {
-        let change = match change {
-            Change::Finish => ChangeMembers::AddVoterIds(BTreeSet::new()),
-            Change::AddLearner(id, member) => ChangeMembers::AddNodes([(id, member)].into()),
-            Change::AddVoter(id) => ChangeMembers::AddVoterIds([id].into()),
-            Change::SetMember(id, member) => ChangeMembers::SetNodes([(id, member)].into()),
-            Change::RemoveVoter(id) => ChangeMembers::RemoveVoters([id].into()),
-            Change::RemoveLearner(id) => ChangeMembers::RemoveNodes([id].into()),
+        let Some(present) = self.shared.membership().filter(|present| *present.log_id() == seen.0) else {
+            return Ok(false);
         };
-        let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: seen.0 };
-        let changing = self.raft().change_membership_if(change, false, [unchanged]);
+        let joint = plan_joint_step(present.membership(), &change).map_err(ChangeError::Refused)?;
+        let changing = self.write_steps(seen, joint, change);
         let unknown = |why| Err(ChangeError::Unknown(why));
         match R::timeout_at(deadline, changing).await {
-            Ok(Ok(_)) => Ok(true),
+            Ok(Ok(())) => Ok(true),
             Ok(Err(RaftError::APIError(error))) => match error {
                 // The first half of a change may be in the log already.
                 ClientWriteError::ForwardToLeader(_) if self.membership_view().version == seen => {
@@ -122,7 +117,9 @@ impl<R: AsyncRuntime> Leadership<R> {
                     unknown(UnknownWhy::LeadershipLost)
                 }
                 ClientWriteError::PreconditionFailed(_)
-                | ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => Ok(false),
+                | ClientWriteError::ChangeMembershipError(
+                    ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
+                ) => Ok(false),
                 ClientWriteError::ChangeMembershipError(error) => {
                     Err(ChangeError::Refused(error.to_string()))
                 }
@@ -131,4 +128,47 @@ impl<R: AsyncRuntime> Leadership<R> {
             Err(_) => unknown(UnknownWhy::TimedOut),
         }
     }
+
+    /// Commits the joint membership, if there is one, and then the result of the change.
+    async fn write_steps(
+        &self,
+        seen: MembershipVersion,
+        joint: Option<RaftMembership>,
+        change: Change,
+    ) -> Result<(), RaftError<TypeConfig<R>, ClientWriteError<TypeConfig<R>>>> {
+        let still =
+            |id: Option<RaftLogId>| [Precondition::LastMembershipLogId { last_membership_log_id: id }];
+        let version = match joint {
+            Some(joint) => {
+                Some(self.raft().append_membership(joint, EntryPayload::Blank, still(seen.0)).await?.log_id)
+            }
+            None => seen.0,
+        };
+        let change: ChangeMembers<NodeId, Member> = match change {
+            Change::Finish => ChangeMembers::AddVoterIds(BTreeSet::new()),
+            Change::AddLearner(id, member) => ChangeMembers::AddNodes([(id, member)].into()),
+            Change::AddVoter(id) => ChangeMembers::AddVoterIds([id].into()),
+            Change::SetMember(id, member) => ChangeMembers::SetNodes([(id, member)].into()),
+            Change::RemoveVoter(id) => ChangeMembers::RemoveVoters([id].into()),
+            Change::RemoveLearner(id) => ChangeMembers::RemoveNodes([id].into()),
+        };
+        self.raft().change_membership_if(change, false, still(version)).await.map(drop)
+    }
+}
+
+/// The membership with both the old and the new voters. `None` if the voters do not change.
+///
+/// openraft would add or remove one voter in a single step. With the joint step, a quorum of the old voters always has the change, and
+/// leaders of all releases take the same steps.
+fn plan_joint_step(present: &RaftMembership, change: &Change) -> Result<Option<RaftMembership>, String> {
+    let old = present.get_joint_config().last().cloned().unwrap_or_default();
+    let mut new = old.clone();
+    let has_changed = match change {
+        Change::AddVoter(id) => new.insert(*id),
+        Change::RemoveVoter(id) => new.remove(id),
+        _ => false,
+    };
+    let nodes: BTreeMap<NodeId, Member> = present.nodes().map(|(id, member)| (*id, member.clone())).collect();
+    let joint = has_changed.then(|| RaftMembership::new(vec![old, new], nodes));
+    joint.transpose().map_err(|error| error.to_string())
 }

@@ -10,8 +10,8 @@ use holdfast_proto::v1;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::{RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft_rt::{AsyncRuntime, BoxFuture, BoxStream, Instant, Select2};
@@ -19,14 +19,14 @@ use openraft_rt::{AsyncRuntime, BoxFuture, BoxStream, Instant, Select2};
 use super::shared::Shared;
 use super::snapshot::{Offload, OpenSnapshot};
 use super::storage::log_store::position;
-use super::types::{Member, NodeId, RaftSnapshotMeta, RaftVote, TypeConfig};
+use super::types::{Member, NodeId, RaftMembership, RaftSnapshotMeta, RaftVote, TypeConfig};
 use super::{commits, wire};
 use crate::failpoints::Point;
 use crate::limits::raft::{PEER_CALL_TIMEOUT, SNAPSHOT_INSTALL_MAX};
 use crate::peers::transport::{Lane, Peer, PeerError, Transport, hit};
 use crate::storage::identity::Identity;
 
-type Snapshot = openraft::Snapshot<super::types::CommittedLeader, NodeId, Member, OpenSnapshot>;
+type Snapshot = openraft::Snapshot<super::types::CommittedLeader, RaftMembership, OpenSnapshot>;
 
 /// Creates links for openraft.
 pub(super) struct Network<R: AsyncRuntime> {
@@ -124,7 +124,7 @@ impl<R: AsyncRuntime> Link<R> {
         &self,
         request: AppendEntriesRequest<TypeConfig<R>>,
         within: Duration,
-    ) -> Result<StreamAppendResult<TypeConfig<R>>, PeerError> {
+    ) -> Result<AppendResult<TypeConfig<R>>, PeerError> {
         hit(Point::HeartbeatSend)?;
         let sent = R::Instant::now();
         let (ledger_ms, missed_ms) = self.shared.clock.ledger_ms();
@@ -156,7 +156,7 @@ impl<R: AsyncRuntime> Link<R> {
 
     /// Notes what the peer has acknowledged, before Raft counts it. The peer answers after a sync. Answers to snapshots do not
     /// count: the peer also accepts one that it does not need, before it has synced its log up to there.
-    fn note_acknowledged(&self, outcome: &StreamAppendResult<TypeConfig<R>>) {
+    fn note_acknowledged(&self, outcome: &AppendResult<TypeConfig<R>>) {
         if let Ok(Some(last)) = outcome {
             self.shared.rollback.acknowledged(self.to.node_id, position(last));
         }
@@ -186,7 +186,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Link<R> {
         &mut self,
         _request: AppendEntriesRequest<TypeConfig<R>>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>> {
+    ) -> Result<AppendResult<TypeConfig<R>>, RPCError<TypeConfig<R>>> {
         // Only openraft's default `stream_append` calls this function, and this file replaces it.
         let error = PeerError::Malformed("append requests outside a stream are not supported".into());
         Err(self.rpc_error(RPCTypes::AppendEntries, error))
@@ -199,7 +199,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Link<R> {
     ) -> BoxFuture<
         's,
         Result<
-            BoxStream<'s, Result<StreamAppendResult<TypeConfig<R>>, RPCError<TypeConfig<R>>>>,
+            BoxStream<'s, Result<AppendResult<TypeConfig<R>>, RPCError<TypeConfig<R>>>>,
             RPCError<TypeConfig<R>>,
         >,
     >
@@ -361,7 +361,7 @@ fn answers<'s, R: AsyncRuntime>(
     link: &'s Link<R>,
     responses: BoxStream<'static, Result<v1::AppendEntriesResponse, PeerError>>,
     unanswered: Arc<AtomicU64>,
-) -> impl Stream<Item = Result<StreamAppendResult<TypeConfig<R>>, RPCError<TypeConfig<R>>>> + Send + 's {
+) -> impl Stream<Item = Result<AppendResult<TypeConfig<R>>, RPCError<TypeConfig<R>>>> + Send + 's {
     stream::unfold(Some(Answers { link, responses, unanswered }), |state| async move {
         let mut state = state?;
         let answer = state.next().await?;
@@ -377,7 +377,7 @@ fn answers<'s, R: AsyncRuntime>(
 }
 
 impl<R: AsyncRuntime> Answers<'_, R> {
-    async fn next(&mut self) -> Option<Result<StreamAppendResult<TypeConfig<R>>, PeerError>> {
+    async fn next(&mut self) -> Option<Result<AppendResult<TypeConfig<R>>, PeerError>> {
         let mut owed_before = false;
         loop {
             match R::timeout(self.link.shared.timeouts.append_idle, self.responses.next()).await {

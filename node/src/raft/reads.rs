@@ -1,6 +1,6 @@
 //! Linearizable reads by ReadIndex. All waiting readers share one quorum round.
 //!
-//! Reads never use a lease: a voter that restarts quickly forgets the lease, and answers could be stale.
+//! Reads never use a lease: followers give it up early (`failover.rs`), and answers could be stale.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

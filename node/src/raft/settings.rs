@@ -45,12 +45,12 @@ pub struct RaftSettings {
     /// release.
     #[doc(hidden)]
     pub rules_version: u32,
-    /// Restores leadership after a restart without an election. Unsafe: a leader that lost unsynced entries would reuse
-    /// an index that others have committed. Only the test that shows this problem sets it.
+    /// Lets a restarted leader ask for votes at once. Unsafe: it does not wait to hear whether its disk is an older copy. Only the
+    /// test that shows this problem sets it.
     #[doc(hidden)]
     pub unsafe_leader_restore: bool,
-    /// Answers linearizable reads by the leader's lease. Unsafe: voters that restart forget the lease and may elect
-    /// another leader before it ends. Only the test that shows this problem sets it.
+    /// Answers linearizable reads by the leader's lease. Unsafe: followers give up the lease of a leader that has gone, and may elect
+    /// another leader before the lease ends. Only the test that shows this problem sets it.
     #[doc(hidden)]
     pub unsafe_lease_reads: bool,
 }
@@ -110,8 +110,7 @@ impl RaftSettings {
             // openraft never purges by itself. `purge.rs` does, because it knows for whom the log is still needed.
             max_in_snapshot_log_to_keep: u64::MAX,
             state_machine_channel_size: Some(STATE_MACHINE_QUEUE_MAX),
-            // A leader that restarts must be elected again, because its log may have lost entries that others have
-            // committed.
+            // A leader that restarts would vote for itself at once, even while `guards/rollback.rs` has turned elections off.
             enable_leader_restore: Some(self.unsafe_leader_restore),
             // A member whose disk was put back to an older copy gets its log again from where it ends. Without this setting,
             // the leader would send it the same entries for ever. `guards/rollback.rs` keeps such a member from voting.

@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 
 use bytes::Bytes;
 use openraft::impls::{InlineBatch, LogId, OneshotResponder, Vote, leader_id_std};
-use openraft::{EntryPayload, RaftTypeConfig};
+use openraft::{ChangeMembers, EntryPayload, RaftTypeConfig};
 use openraft_rt::AsyncRuntime;
 
 pub use crate::peers::member::{Member, NodeId};
@@ -27,7 +27,9 @@ impl<R: AsyncRuntime> RaftTypeConfig for TypeConfig<R> {
     // used to reject an old leader.
     type LeaderId = leader_id_std::LeaderId<u64, NodeId>;
     type Vote = Vote<Self::LeaderId>;
-    type Payload = EntryPayload<Payload, NodeId, Member>;
+    type Membership = RaftMembership;
+    type MembershipEdit = ChangeMembers<NodeId, Member>;
+    type Payload = EntryPayload<Payload, RaftMembership>;
     type Entry = openraft::impls::Entry<CommittedLeader, Self::Payload>;
     type AsyncRuntime = R;
     type Responder<T>
@@ -48,13 +50,13 @@ pub type RaftLogId = LogId<CommittedLeader>;
 /// A vote.
 pub type RaftVote = Vote<leader_id_std::LeaderId<u64, NodeId>>;
 /// A log entry.
-pub type RaftEntry = openraft::impls::Entry<CommittedLeader, EntryPayload<Payload, NodeId, Member>>;
+pub type RaftEntry = openraft::impls::Entry<CommittedLeader, EntryPayload<Payload, RaftMembership>>;
 /// The members of the cluster.
 pub type RaftMembership = openraft::Membership<NodeId, Member>;
 /// A membership with the id of its log entry.
-pub type RaftStoredMembership = openraft::StoredMembership<CommittedLeader, NodeId, Member>;
+pub type RaftStoredMembership = openraft::StoredMembership<CommittedLeader, RaftMembership>;
 /// A snapshot's position and membership.
-pub type RaftSnapshotMeta = openraft::SnapshotMeta<CommittedLeader, NodeId, Member>;
+pub type RaftSnapshotMeta = openraft::SnapshotMeta<CommittedLeader, RaftMembership>;
 
 /// The log id of `index` in `term`.
 pub fn log_id(term: u64, index: u64) -> RaftLogId {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_proto::v1;
 use openraft::EntryPayload;
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendError, TransferLeaderRequest, VoteRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, VoteRequest,
     VoteResponse,
 };
 use openraft::vote::RaftLeaderId;
@@ -166,7 +166,7 @@ pub(super) fn decode_append<R: AsyncRuntime>(
     })
 }
 
-pub(super) type AppendOutcome<R> = Result<Option<RaftLogId>, StreamAppendError<TypeConfig<R>>>;
+type AppendOutcome<R> = AppendResult<TypeConfig<R>>;
 
 pub(super) fn encode_append_outcome<R: AsyncRuntime>(
     envelope: v1::Envelope,
@@ -175,10 +175,10 @@ pub(super) fn encode_append_outcome<R: AsyncRuntime>(
     use v1::append_entries_response::Outcome;
     let outcome = match outcome {
         Ok(last) => Outcome::Appended(v1::Appended { last: last.as_ref().map(encode_log_id) }),
-        Err(StreamAppendError::Conflict(at)) => {
+        Err(AppendError::Conflict { log_id: at, .. }) => {
             Outcome::Conflicting(v1::Conflicting { prev_log_id: Some(encode_log_id(&at)) })
         }
-        Err(StreamAppendError::HigherVote(vote)) => Outcome::HigherVote(encode_vote(&vote)),
+        Err(AppendError::HigherVote(vote)) => Outcome::HigherVote(encode_vote(&vote)),
     };
     v1::AppendEntriesResponse { envelope: Some(envelope), outcome: Some(outcome) }
 }
@@ -190,10 +190,11 @@ pub(super) fn decode_append_outcome<R: AsyncRuntime>(
     Ok(match required("outcome", wire.outcome)? {
         Outcome::Appended(v1::Appended { last }) => Ok(last.map(decode_log_id)),
         Outcome::PartlyAppended(v1::PartlyAppended { matching }) => Ok(matching.map(decode_log_id)),
-        Outcome::Conflicting(v1::Conflicting { prev_log_id }) => {
-            Err(StreamAppendError::Conflict(decode_log_id(required("prev_log_id", prev_log_id)?)))
-        }
-        Outcome::HigherVote(vote) => Err(StreamAppendError::HigherVote(decode_vote(Some(vote))?)),
+        Outcome::Conflicting(v1::Conflicting { prev_log_id }) => Err(AppendError::Conflict {
+            log_id: decode_log_id(required("prev_log_id", prev_log_id)?),
+            hint: None,
+        }),
+        Outcome::HigherVote(vote) => Err(AppendError::HigherVote(decode_vote(Some(vote))?)),
     })
 }
 
@@ -205,16 +206,22 @@ pub(super) fn encode_vote_request<R: AsyncRuntime>(
         envelope: Some(envelope),
         vote: Some(encode_vote(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(encode_log_id),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
         acknowledged: Vec::new(),
     }
 }
 
+/// The message does not say which leader has handed over. It is the leader of the term before the candidate's. A voter needs that
+/// only if it follows this leader, and then it is `own_vote`.
 pub(super) fn decode_vote_request<R: AsyncRuntime>(
     wire: v1::VoteRequest,
+    own_vote: RaftVote,
 ) -> Result<VoteRequest<TypeConfig<R>>, PeerError> {
-    let mut request = VoteRequest::new(decode_vote(wire.vote)?, wire.last_log_id.map(decode_log_id));
-    request.leadership_transfer = wire.leadership_transfer;
+    let vote = decode_vote(wire.vote)?;
+    let follows_last_leader =
+        own_vote.committed && vote.leader_id.term().checked_sub(1) == Some(own_vote.leader_id.term());
+    let mut request = VoteRequest::new(vote, wire.last_log_id.map(decode_log_id));
+    request.leadership_transfer_from = (wire.leadership_transfer && follows_last_leader).then_some(own_vote);
     Ok(request)
 }
 
@@ -353,6 +360,21 @@ mod tests {
         for member in [Member::default(), learner, new] {
             assert_eq!(decode_member(encode_member(4, &member)), Ok((4, member)));
         }
+    }
+
+    #[test]
+    fn a_hand_over_ends_only_the_lease_of_the_leader_before() {
+        let decode = |leadership_transfer, own_vote| {
+            let vote = Some(v1::BallotVote { term: 8, node_id: 2, committed: false });
+            let wire = v1::VoteRequest { vote, leadership_transfer, ..Default::default() };
+            let request = decode_vote_request::<holdfast_sim_runtime::SimRuntime>(wire, own_vote).unwrap();
+            request.leadership_transfer_from
+        };
+        let leader = RaftVote::new_committed(7, 1);
+        assert_eq!(decode(true, leader), Some(leader));
+        assert_eq!(decode(false, leader), None);
+        assert_eq!(decode(true, RaftVote::new_committed(6, 1)), None);
+        assert_eq!(decode(true, RaftVote::new_committed(8, 3)), None);
     }
 
     #[test]

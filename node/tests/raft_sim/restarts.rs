@@ -52,9 +52,8 @@ fn a_follower_that_was_away_catches_up() {
 /// The leader's disk is slow, so the others commit entries that the leader has not synced. The leader crashes, loses these
 /// entries, and restarts before an election begins. If it restored its old term, it would use an index of the lost entries
 /// for another command.
-pub async fn quick_leader_restart(seed: u64, unsafe_restore: bool) -> Result<(), String> {
+async fn quick_leader_restart(seed: u64) -> Result<(), String> {
     let (mut sim, wires) = crate::harness::three(seed);
-    sim.settings_mut().unsafe_leader_restore = unsafe_restore;
     sim.found().await.unwrap();
     let leader = settled(&sim).await;
     for n in 1..=5 {
@@ -82,7 +81,7 @@ pub async fn quick_leader_restart(seed: u64, unsafe_restore: bool) -> Result<(),
 #[test]
 fn a_leader_that_lost_an_unsynced_tail_reuses_no_index() {
     for seed in holdfast_seeds::below(10) {
-        run(seed, quick_leader_restart(seed, false)).unwrap();
+        run(seed, quick_leader_restart(seed)).unwrap();
     }
 }
 

@@ -28,6 +28,14 @@ impl openraft_rt::Instant for SimInstant {
     fn now() -> SimInstant {
         Executor::current().clock.lock().now()
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<SimInstant> {
+        self.0.checked_add(duration).map(SimInstant)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<SimInstant> {
+        self.0.checked_sub(duration).map(SimInstant)
+    }
 }
 
 impl Add<Duration> for SimInstant {

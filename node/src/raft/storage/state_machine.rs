@@ -21,14 +21,14 @@ use crate::metrics::counters::RaftCounters;
 use crate::raft::snapshot::loading::load_snapshot;
 use crate::raft::snapshot::{Offload, OpenSnapshot, SnapshotFiles, build_snapshot};
 use crate::raft::types::{
-    ApplyResult, CommittedLeader, Member, NodeId, Payload, RaftLogId, RaftSnapshotMeta, RaftStoredMembership,
+    ApplyResult, CommittedLeader, Payload, RaftLogId, RaftMembership, RaftSnapshotMeta, RaftStoredMembership,
     TypeConfig,
 };
 use crate::replica::{AppliedCommands, Replica};
 use crate::storage::disk::is_full;
 use crate::usage::UsageRecord;
 
-type Snapshot = openraft::Snapshot<CommittedLeader, NodeId, Member, OpenSnapshot>;
+type Snapshot = openraft::Snapshot<CommittedLeader, RaftMembership, OpenSnapshot>;
 
 /// The state machine that openraft calls.
 pub struct StateMachine<R> {

@@ -1,7 +1,5 @@
 //! Failing disks and lost quorums, and a check that the tests find a known bug.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
 use holdfast_node::propose::ProposeError;
 use holdfast_node::raft::{NoLeader, RaftStartMode};
 use holdfast_node::testing::sim_disk::Loss;
@@ -9,7 +7,6 @@ use holdfast_sim_runtime::SimRuntime;
 use openraft_rt::AsyncRuntime;
 
 use crate::harness::{SOON, Sim, converged, founded, of, put, put_acked, run, settled};
-use crate::restarts::quick_leader_restart;
 
 #[test]
 fn a_sync_error_fails_the_node_by_name_and_the_others_go_on() {
@@ -71,16 +68,6 @@ fn a_node_that_is_its_own_quorum_knows_that_it_leads() {
         SimRuntime::sleep(SOON).await;
         assert!(sim.node(1).unwrap().known_leader().is_ok_and(|leader| leader.node_id == 1));
     });
-}
-
-#[test]
-fn restoring_leadership_without_an_election_is_caught() {
-    let found = (0..20).filter(|seed| {
-        let scenario = || run(*seed, quick_leader_restart(*seed, true));
-        // The books may differ so much that something panics. That also counts as found.
-        !matches!(catch_unwind(AssertUnwindSafe(scenario)), Ok(Ok(())))
-    });
-    assert!(found.count() > 0, "the scenario does not see the bug that it is there for");
 }
 
 #[test]
