@@ -1,5 +1,7 @@
 //! Faults that last, under which the [`Probe`] must be served.
 
+use std::time::Duration;
+
 use holdfast_interleavings::seed;
 use holdfast_node::testing::sim_disk::Loss;
 use rand::RngExt;
@@ -28,17 +30,29 @@ pub enum LastingFault {
     LeaderOutOfReach,
     /// The leader's large messages are lost, and a large plan is published.
     LargeMessagesLost,
+    /// Every sync on every node takes this long.
+    SlowSyncs(Duration),
 }
 
 impl LastingFault {
     /// All of them.
-    pub const ALL: [LastingFault; 5] = [
+    pub const ALL: [LastingFault; 7] = [
         LastingFault::SilentLeader,
         LastingFault::PausedLeader,
         LastingFault::CutsOutsideAMajority,
         LastingFault::LeaderOutOfReach,
         LastingFault::LargeMessagesLost,
+        LastingFault::SlowSyncs(Duration::from_millis(500)),
+        LastingFault::SlowSyncs(Duration::from_secs(2)),
     ];
+
+    /// Longest duration of a call with its retries, ms. A command may wait for the sync that runs, and then for its own.
+    fn call_timeout_ms(self) -> u64 {
+        match self {
+            LastingFault::SlowSyncs(sync) => CALL_TIMEOUT_MS + 2 * sync.as_millis() as u64,
+            _ => CALL_TIMEOUT_MS,
+        }
+    }
 }
 
 /// Begins a fault in a healthy cluster, and checks that the cluster serves. The fault lasts until the caller heals the world and starts
@@ -55,7 +69,7 @@ pub(super) async fn serves_despite(
     seed: u64,
 ) -> Result<(), String> {
     let test_client =
-        SimClient::new(world.clone(), client, seed::stream(seed, "lasting", 0), CALL_TIMEOUT_MS);
+        SimClient::new(world.clone(), client, seed::stream(seed, "lasting", 0), fault.call_timeout_ms());
     let mut probe =
         Probe { client: test_client, number: client, recorder, rng: seed::stream(seed, "lasting", 1) };
     // The client then uses the leader.
@@ -84,7 +98,9 @@ async fn begin(
     nodes.shuffle(&mut rng);
     match fault {
         LastingFault::CutsOutsideAMajority => {}
-        LastingFault::LeaderOutOfReach => nodes.sort_by_key(|node| *node != leader),
+        LastingFault::LeaderOutOfReach | LastingFault::SlowSyncs(_) => {
+            nodes.sort_by_key(|node| *node != leader)
+        }
         _ => nodes.sort_by_key(|node| *node == leader),
     }
     let (majority, others) = nodes.split_at(nodes.len() - world.spare());
@@ -109,6 +125,11 @@ async fn begin(
             }
         }
         LastingFault::LargeMessagesLost => world.links().lose_large_messages(leader),
+        LastingFault::SlowSyncs(sync) => {
+            for node in &nodes {
+                world.set_sync(*node, sync);
+            }
+        }
     }
     Ok(majority.to_vec())
 }

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use holdfast_interleavings::seed;
-use holdfast_node::raft::RaftSettings;
 use holdfast_node::testing::sim_disk::Loss;
 use openraft_rt::AsyncRuntime;
 use rand::RngExt;
@@ -112,8 +111,7 @@ async fn run(options: SimOptions) -> (Evidence, FaultLog) {
     let nodes = options.nodes.unwrap_or(if rng.random_range(0..4) == 0 { 5 } else { 3 });
     let mut machines = WorldOptions { nodes, mutant: options.mutant, ..WorldOptions::default() };
     if options.lasting.is_some() {
-        let RaftSettings { heartbeat, election_min, election_max, .. } = RaftSettings::default();
-        machines.settings = RaftSettings { heartbeat, election_min, election_max, ..machines.settings };
+        machines.settings = machines.settings.with_default_timers();
     }
     let world = World::new(seed, machines);
     for node in world.nodes() {
@@ -195,6 +193,9 @@ async fn outlast(
     let checked = serves_despite(fault, world, recorder, PROBE, plan, seed).await;
     world.heal();
     for node in world.nodes() {
+        if matches!(fault, LastingFault::SlowSyncs(_)) {
+            world.set_sync(node, Duration::from_millis(1));
+        }
         world.ensure_up(node).await;
     }
     checked

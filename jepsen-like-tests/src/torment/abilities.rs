@@ -55,10 +55,10 @@ impl Abilities {
     pub(super) fn lacks(&self, kind: FaultKind) -> Option<&'static str> {
         use FaultKind::{
             ClockDrift, ClockJump, CrashAtPoint, FullDisk, GatewaysCutOff, HungDisk, KillGateway,
-            LeaderAlone, LostDisk, OneWay, Partition, PowerCut, Ring, WriteError,
+            LeaderAlone, LostDisk, OneWay, Partition, PowerCut, Ring, SlowSyncs, WriteError,
         };
         match kind {
-            CrashAtPoint | PowerCut | WriteError | FullDisk | HungDisk if !self.takes_orders => {
+            CrashAtPoint | PowerCut | WriteError | FullDisk | HungDisk | SlowSyncs if !self.takes_orders => {
                 Some("needs a holdfast program with debug assertions: use the profile `simulate`")
             }
             ClockJump if self.clocks == Clocks::Fixed => Some("needs libfaketime"),

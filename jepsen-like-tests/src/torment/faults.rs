@@ -97,6 +97,7 @@ kinds! {
     WriteError "write_error" Disks "The disk of a node fails."
     FullDisk "full_disk" Disks "The disk of a node is full."
     HungDisk "hung_disk" Disks "The writes and syncs of a leader or a follower do not return."
+    SlowSyncs "slow_syncs" Disks "Every sync on every node takes 0.5 or 2 s, and the cluster must serve."
     DamagedFile "damaged_file" Disks "While a node is down, a bit of its data is flipped or a file is cut off."
     OldCopy "old_copy" Disks "The disk of a node is put back to an older copy."
     LostDisk "lost_disk" Disks "A node loses its disk, and a new node replaces it."
@@ -129,11 +130,16 @@ impl FaultKind {
     /// Whether the cluster must serve while the fault lasts.
     pub(super) fn checks_liveness(self) -> bool {
         use FaultKind::{
-            CutsOutsideAMajority, LargePacketsLost, LeaderOutOfReach, PausedLeader, SilentLeader,
+            CutsOutsideAMajority, LargePacketsLost, LeaderOutOfReach, PausedLeader, SilentLeader, SlowSyncs,
         };
         matches!(
             self,
-            SilentLeader | PausedLeader | CutsOutsideAMajority | LeaderOutOfReach | LargePacketsLost
+            SilentLeader
+                | PausedLeader
+                | CutsOutsideAMajority
+                | LeaderOutOfReach
+                | LargePacketsLost
+                | SlowSyncs
         )
     }
 }

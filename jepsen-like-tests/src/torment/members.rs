@@ -71,7 +71,7 @@ impl Cluster {
     }
 
     /// Gives the disk of a node an order (`node/src/testing/faulty_disk.rs`), or withdraws it.
-    pub(super) fn order_disk(&self, node: u64, order: Option<&str>) -> Result<(), ClusterError> {
+    pub fn order_disk(&self, node: u64, order: Option<&str>) -> Result<(), ClusterError> {
         let orders = self.seats[&node].disk_orders();
         let written = match order {
             Some(order) => fs::write(&orders, order),

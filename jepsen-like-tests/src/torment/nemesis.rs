@@ -111,6 +111,7 @@ impl Nemesis<'_> {
             | FaultKind::PausedLeader
             | FaultKind::CutsOutsideAMajority
             | FaultKind::LeaderOutOfReach
+            | FaultKind::SlowSyncs
             | FaultKind::LargePacketsLost => self.check_liveness(kind).await,
             FaultKind::Resets => Ok(self.reset_connections().await),
             FaultKind::ClockJump => self.jump_clock().await,

@@ -259,6 +259,21 @@ async fn a_leader_whose_large_packets_are_lost_says_so_and_gives_way() {
     until("it is ready again", async || site.get(leader, "/readyz").await.contains(" 200 ")).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_calls_succeed_under_one_leader_while_every_sync_takes_half_a_second() {
+    let site = Site::start(false, false).await;
+    let client = site.client(Role::Gateway, "edge").with_patience(TIMEOUT);
+    site.cluster.ids().into_iter().for_each(|node| site.cluster.order_disk(node, Some("slow 500")).unwrap());
+    reserve(&client).await.unwrap();
+    let term = client.members().await.unwrap().term;
+    let call = async |n: u32| {
+        tokio::time::sleep(Duration::from_millis(50) * n).await;
+        reserve(&client).await
+    };
+    join_all((0..100).map(call)).await.into_iter().for_each(Result::unwrap);
+    assert_eq!(client.members().await.unwrap().term, term);
+}
+
 /// In the namespaces of [`OWN_NAMES`], this variable has the path of the file of hosts.
 const HOSTS: &str = "TEST_HOSTS_FILE";
 

@@ -36,8 +36,16 @@ impl<R: AsyncRuntime> Leadership<R> {
 }
 
 impl<R: AsyncRuntime> Shared<R> {
-    /// How long a member's disk takes, by its last answer to a heartbeat.
+    /// How long a member's disk takes. For another member, by its last answer to a heartbeat.
     pub(super) fn disk_wait_of(&self, id: u64) -> std::time::Duration {
+        if id == self.me() {
+            return self.disk.wait();
+        }
         self.reports().get(&id).map(|report| report.disk_wait).unwrap_or_default()
+    }
+
+    /// Whether a member can store a vote well within an election timeout.
+    pub(super) fn has_quick_disk(&self, id: u64) -> bool {
+        self.disk_wait_of(id) < self.timeouts.quick_disk
     }
 }

@@ -207,7 +207,8 @@ impl<R: AsyncRuntime> Leadership<R> {
         {
             return;
         }
-        if let Some(to) = self.successor() {
+        // With a slow disk the election may fail, and this node cannot take the hand-over back.
+        if let Some(to) = self.successor().filter(|to| self.shared.has_quick_disk(*to)) {
             tracing::debug!(to, "handing leadership over: {fault}");
             self.transfer_to(to).await;
         }
@@ -307,8 +308,8 @@ impl<R: AsyncRuntime> Leadership<R> {
         self.best_voter().filter(|id| self.can_lead(*id))
     }
 
-    /// Prefers a voter that can lead, then one whose clock is within the limit, then the longest log, then the clock nearest to the
-    /// members' time.
+    /// Prefers a voter that can lead, then one with a quick disk, then one whose clock is within the limit, then the longest log, then
+    /// the clock nearest to the members' time.
     fn best_voter(&self) -> Option<NodeId> {
         // Copies the values. A second borrow of the metrics while Raft's core waits to write them would block both.
         let matched = self.raft.metrics().borrow_watched().replication.clone()?;
@@ -324,7 +325,15 @@ impl<R: AsyncRuntime> Leadership<R> {
             let off =
                 samples.get(id).map_or(i64::MAX, |s| s.offset_ms.saturating_add(own_off_ms).saturating_abs());
             // A good clock matters more than a few log entries, because the target first catches up.
-            (self.can_lead(*id), !self.shared.clock.is_beyond(off), index, Reverse(off), Reverse(*id))
+            let has_good_clock = !self.shared.clock.is_beyond(off);
+            (
+                self.can_lead(*id),
+                self.shared.has_quick_disk(*id),
+                has_good_clock,
+                index,
+                Reverse(off),
+                Reverse(*id),
+            )
         })
     }
 }

@@ -378,9 +378,12 @@ fn answers<'s, R: AsyncRuntime>(
 
 impl<R: AsyncRuntime> Answers<'_, R> {
     async fn next(&mut self) -> Option<Result<AppendResult<TypeConfig<R>>, PeerError>> {
-        let mut owed_before = false;
+        // How long an answer has been owed, counted from the first check that has found so.
+        let mut overdue: Option<Duration> = None;
         loop {
-            match R::timeout(self.link.shared.timeouts.append_idle, self.responses.next()).await {
+            let shared = &self.link.shared;
+            let idle = shared.timeouts.append_idle;
+            match R::timeout(idle, self.responses.next()).await {
                 Ok(None) => return None,
                 Ok(Some(Err(error))) => return Some(Err(error)),
                 Ok(Some(Ok(response))) => {
@@ -398,11 +401,13 @@ impl<R: AsyncRuntime> Answers<'_, R> {
                     return Some(outcome.inspect(|outcome| self.link.note_acknowledged(outcome)));
                 }
                 Err(_) => {
-                    let owed = self.unanswered.load(Ordering::Relaxed) > 0;
-                    if owed && owed_before {
-                        return Some(Err(PeerError::TimedOut(self.link.shared.timeouts.append_idle * 2)));
+                    let is_owed = self.unanswered.load(Ordering::Relaxed) > 0;
+                    overdue = is_owed.then(|| overdue.map_or(Duration::ZERO, |overdue| overdue + idle));
+                    // An entry waits for the sync that runs, and then for its own.
+                    let syncs = (shared.disk_wait_of(self.link.to.node_id) * 2).min(shared.disk.limit);
+                    if let Some(overdue) = overdue.filter(|overdue| *overdue > syncs) {
+                        return Some(Err(PeerError::TimedOut(overdue + idle)));
                     }
-                    owed_before = owed;
                 }
             }
         }

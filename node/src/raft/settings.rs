@@ -92,6 +92,14 @@ impl RaftSettings {
         }
     }
 
+    /// These settings with the heartbeat and the election timeouts of production.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_default_timers(self) -> Self {
+        let RaftSettings { heartbeat, election_min, election_max, .. } = RaftSettings::default();
+        RaftSettings { heartbeat, election_min, election_max, ..self }
+    }
+
     pub(super) fn read_policy(&self) -> ReadPolicy {
         if self.unsafe_lease_reads { ReadPolicy::LeaseRead } else { ReadPolicy::ReadIndex }
     }

@@ -53,7 +53,7 @@ pub(crate) struct Timeouts {
     pub(super) stall: Duration,
     /// A disk is quick if its operations take less than this.
     pub(super) quick_disk: Duration,
-    /// The leader ends an append stream if an answer is overdue for twice this time.
+    /// The leader ends an append stream if an answer is overdue for twice this time, or longer if the member's disk is slow.
     pub(super) append_idle: Duration,
     /// Silence after which either end stops a snapshot transfer.
     pub(super) snapshot_idle: Duration,

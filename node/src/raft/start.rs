@@ -165,7 +165,7 @@ pub(crate) async fn start_raft<R: AsyncRuntime>(
         result
     }));
     let (log, worker) = Log::open(timed, LogConfig { group: GROUP, ..log_config })?;
-    let syncing = Syncing::<R>::start(&log, worker, &sync)?;
+    let syncing = Syncing::<R>::start(&log, worker, &sync, &watch)?;
     failpoints::hit(Point::StartLog)?;
     let files = Arc::new(SnapshotFiles::open(SnapshotStore::open(disk.clone())?)?);
     failpoints::hit(Point::StartSnapshots)?;

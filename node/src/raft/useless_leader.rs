@@ -143,7 +143,7 @@ impl<R: AsyncRuntime> LeaderWatch<R> {
         let is_able = |id: &&NodeId| {
             **id != shared.me()
                 && self.leadership.can_lead(**id)
-                && shared.disk_wait_of(**id) < shared.timeouts.quick_disk
+                && shared.has_quick_disk(**id)
                 && !shared.log_needs.is_sending_to(**id)
         };
         let voters = shared.voters();

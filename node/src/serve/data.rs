@@ -3,7 +3,6 @@
 use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use holdfast_tls::report_permissions;
 
@@ -49,7 +48,7 @@ impl DataDirectory {
     }
 
     pub(super) fn disk(&self) -> Arc<dyn Disk> {
-        faulty_disk::for_process(self.disk.clone(), || std::thread::sleep(Duration::from_millis(50)))
+        faulty_disk::for_process(self.disk.clone(), std::thread::sleep)
     }
 
     /// The error for a running node whose disk has no room.

@@ -74,20 +74,38 @@ impl DiskWatch {
         running.max((now < state.slowest.1).then_some(state.slowest.0)).unwrap_or_default()
     }
 
-    fn time<T>(&self, name: &'static str, path: impl Into<Arc<str>>, work: impl FnOnce() -> T) -> T {
-        let (began, mut state) = ((self.now)(), self.state.lock());
+    /// Counts an operation as running until the result is dropped.
+    pub(crate) fn begin(&self, name: &'static str, path: impl Into<Arc<str>>) -> RunningOperation<'_> {
+        let began = (self.now)();
+        let mut state = self.state.lock();
         state.count += 1;
         let number = state.count;
         state.running.insert(number, Operation { name, path: path.into(), began });
-        drop(state);
-        let result = work();
-        let (now, mut state) = ((self.now)(), self.state.lock());
-        state.running.remove(&number);
-        let took = now.saturating_sub(began);
+        RunningOperation { watch: self, number, began }
+    }
+
+    fn time<T>(&self, name: &'static str, path: impl Into<Arc<str>>, work: impl FnOnce() -> T) -> T {
+        let _running = self.begin(name, path);
+        work()
+    }
+}
+
+/// An operation that a [`DiskWatch`] times.
+pub(crate) struct RunningOperation<'a> {
+    watch: &'a DiskWatch,
+    number: u64,
+    began: Duration,
+}
+
+impl Drop for RunningOperation<'_> {
+    fn drop(&mut self) {
+        let now = (self.watch.now)();
+        let took = now.saturating_sub(self.began);
+        let mut state = self.watch.state.lock();
+        state.running.remove(&self.number);
         if took >= state.slowest.0 || now >= state.slowest.1 {
-            state.slowest = (took, now + self.limit);
+            state.slowest = (took, now + self.watch.limit);
         }
-        result
     }
 }
 

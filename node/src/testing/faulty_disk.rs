@@ -7,6 +7,7 @@
 //! | `lose` | writes stay in the process until they are synced, so that killing the process is a power loss |
 //! | `full` | the disk has no room |
 //! | `fail` | writes and syncs fail |
+//! | `slow MS` | each sync of a file takes so many milliseconds longer |
 //! | `hang`, `hang PREFIX` | writes and syncs wait until the order ends: of all files, or of those whose path begins like this |
 //!
 //! Only the contents of files are lost, not their names. Release builds ignore the variable.
@@ -14,6 +15,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
@@ -22,8 +24,11 @@ use crate::storage::disk::{Disk, DiskFile, DiskSpace};
 /// The environment variable with the path of the file with the orders.
 pub const VARIABLE: &str = "HOLDFAST_TEST_DISK";
 
-/// The disk itself, or a [`TestDisk`] if the environment asks for one. `pause` blocks the thread for a moment.
-pub(crate) fn for_process(disk: Arc<dyn Disk>, pause: fn()) -> Arc<dyn Disk> {
+/// How often a hanging operation reads the orders.
+const HANG_POLL: Duration = Duration::from_millis(50);
+
+/// The disk itself, or a [`TestDisk`] if the environment asks for one. `pause` blocks the thread.
+pub(crate) fn for_process(disk: Arc<dyn Disk>, pause: fn(Duration)) -> Arc<dyn Disk> {
     let orders = if cfg!(debug_assertions) { std::env::var_os(VARIABLE) } else { None };
     let Some(orders) = orders.map(PathBuf::from) else { return disk };
     tracing::warn!("this process takes orders for its disk from {}", orders.display());
@@ -33,7 +38,7 @@ pub(crate) fn for_process(disk: Arc<dyn Disk>, pause: fn()) -> Arc<dyn Disk> {
 struct Orders {
     file: PathBuf,
     /// Only the disk of a real process has it, and can hang. The simulator's one thread must never block.
-    pause: Option<fn()>,
+    pause: Option<fn(Duration)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,6 +48,7 @@ enum Order {
     Full,
     Fail,
     Hang,
+    Slow(Duration),
 }
 
 /// A disk that follows the orders in a file. All calls that it does not refuse go to another disk.
@@ -75,7 +81,11 @@ fn order(orders: &Orders, path: &str) -> Order {
         Ok(words) if words.strip_prefix("hang").is_some_and(|prefix| path.starts_with(prefix.trim())) => {
             Order::Hang
         }
-        _ => Order::Obey,
+        Ok(words) => match words.strip_prefix("slow ").and_then(|ms| ms.parse().ok()) {
+            Some(ms) => Order::Slow(Duration::from_millis(ms)),
+            None => Order::Obey,
+        },
+        Err(_) => Order::Obey,
     }
 }
 
@@ -83,7 +93,7 @@ fn order(orders: &Orders, path: &str) -> Order {
 fn obeyed(orders: &Orders, path: &str) -> io::Result<Order> {
     let mut current = order(orders, path);
     while let (Order::Hang, Some(pause)) = (current, orders.pause) {
-        pause();
+        pause(HANG_POLL);
         current = order(orders, path);
     }
     match current {
@@ -192,7 +202,9 @@ impl DiskFile for TestFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        obeyed(&self.orders, &self.path)?;
+        if let (Order::Slow(delay), Some(pause)) = (obeyed(&self.orders, &self.path)?, self.orders.pause) {
+            pause(delay);
+        }
         self.write_held(&mut self.held())?;
         self.file.sync()
     }

@@ -1,6 +1,6 @@
 //! Functions that the scenarios share.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -32,8 +32,8 @@ pub fn run<T>(seed: u64, scenario: impl Future<Output = T>) -> T {
 pub struct Wires {
     random: Mutex<SmallRng>,
     cut: Mutex<BTreeSet<(u64, u64)>>,
-    /// Nodes whose disks never finish a sync.
-    stalled: Mutex<BTreeSet<u64>>,
+    /// The time of a sync on the nodes whose disks are slow.
+    slow_syncs: Mutex<BTreeMap<u64, Duration>>,
 }
 
 impl Wires {
@@ -41,7 +41,7 @@ impl Wires {
         Arc::new(Wires {
             random: Mutex::new(SmallRng::seed_from_u64(seed)),
             cut: Mutex::default(),
-            stalled: Mutex::default(),
+            slow_syncs: Mutex::default(),
         })
     }
 
@@ -65,12 +65,16 @@ impl Wires {
 
     /// Stops the syncs of a node's disk: later writes do not become durable.
     pub fn stall_syncs(&self, node: u64) {
-        self.stalled.lock().unwrap().insert(node);
+        self.slow_syncs(node, Duration::from_secs(3_600));
+    }
+
+    pub fn slow_syncs(&self, node: u64, takes: Duration) {
+        self.slow_syncs.lock().unwrap().insert(node, takes);
     }
 
     /// Lets the disk sync again.
     pub fn release_syncs(&self, node: u64) {
-        self.stalled.lock().unwrap().remove(&node);
+        self.slow_syncs.lock().unwrap().remove(&node);
     }
 
     pub fn heal(&self) {
@@ -98,8 +102,8 @@ pub fn of(ids: &[u64], seed: u64) -> (Sim, Arc<Wires>) {
     let random = Mutex::new(SmallRng::seed_from_u64(seed ^ 0x5eed));
     let disks = wires.clone();
     let latency = Arc::new(move |node| {
-        if disks.stalled.lock().unwrap().contains(&node) {
-            return Duration::from_secs(3_600);
+        if let Some(takes) = disks.slow_syncs.lock().unwrap().get(&node) {
+            return *takes;
         }
         Duration::from_micros(random.lock().unwrap().random_range(300..3_000))
     });
@@ -109,6 +113,19 @@ pub fn of(ids: &[u64], seed: u64) -> (Sim, Arc<Wires>) {
 /// A founded cluster of three whose members follow one leader.
 pub async fn founded(seed: u64) -> (Sim, Arc<Wires>, u64) {
     let (mut sim, wires) = three(seed);
+    sim.found().await.unwrap();
+    let leader = settled(&sim).await;
+    (sim, wires, leader)
+}
+
+pub fn use_default_timers(sim: &mut Sim) {
+    *sim.settings_mut() = RaftSettings::for_tests().with_default_timers();
+}
+
+/// A founded cluster with the timers of production, whose members follow one leader.
+pub async fn founded_with_default_timers(ids: &[u64], seed: u64) -> (Sim, Arc<Wires>, u64) {
+    let (mut sim, wires) = of(ids, seed);
+    use_default_timers(&mut sim);
     sim.found().await.unwrap();
     let leader = settled(&sim).await;
     (sim, wires, leader)

@@ -79,9 +79,16 @@ impl SimLookout {
         Some(Path { carrier: Some(carrier?), ..direct })
     }
 
-    /// Returns the address of the member that leads instead of one that is silent from now on.
-    pub(super) async fn await_replacement(&self, members: &[String], silent: &str) -> String {
+    /// Returns the address of the member that leads instead of one that is silent from now on. `None`: the silent member has not said
+    /// for the time `patience` that it leads.
+    pub(super) async fn watch_silence(
+        &self,
+        members: &[String],
+        silent: &str,
+        patience: Duration,
+    ) -> Option<String> {
         let since_ms = self.now_ms();
+        let mut heard_ms = since_ms;
         loop {
             Sim::sleep(Duration::from_millis(Lookout::next_look_ms(since_ms, self.now_ms()) - self.now_ms()))
                 .await;
@@ -89,8 +96,13 @@ impl SimLookout {
             for member in lookout.begin_questions(members, silent, since_ms, self.now_ms()) {
                 drop(Sim::spawn(self.clone().ask(member)));
             }
-            if let Finding::ReplacedBy(leader) = lookout.judge(silent, since_ms, self.now_ms()) {
-                return leader;
+            match lookout.judge(silent, since_ms, self.now_ms()) {
+                Finding::ReplacedBy(leader) => return Some(leader),
+                Finding::Leads { ago_ms } => heard_ms = self.now_ms() - ago_ms,
+                _ => {}
+            }
+            if Duration::from_millis(self.now_ms() - heard_ms) >= patience {
+                return None;
             }
         }
     }

@@ -27,7 +27,7 @@ use crate::convert::command_of;
 use crate::drive::{CallEnd, TestClient};
 use crate::history::{Answered, Call, ReceiptFacts};
 
-/// Longest wait for the answer to an attempt.
+/// Longest wait for a sign of life during an attempt.
 const ATTEMPT: Duration = Duration::from_millis(800);
 
 /// The answer to a call.
@@ -95,27 +95,39 @@ impl SimClient {
         }
     }
 
-    /// One attempt at one member. It ends early if that member is silent and another one leads.
-    async fn attempt(&mut self, request: Request, kind: Kind, asked: &str) -> (Reply, Option<Payload>) {
+    /// One attempt at one member. It ends early if that member is silent and another one leads. A command on the stream waits until
+    /// `call_deadline` for a member that says that it leads.
+    async fn attempt(
+        &mut self,
+        request: Request,
+        kind: Kind,
+        asked: &str,
+        call_deadline: SimInstant,
+    ) -> (Reply, Option<Payload>) {
         let Some(path) = self.lookout.find_path(asked) else {
             return (Reply::NotSent(Failure::new(ErrorReason::Unreachable, "no connection")), None);
         };
-        let sending = self.send(request, path);
+        let usual_end = SimInstant::now() + ATTEMPT;
+        let deadline = match kind {
+            Kind::Once | Kind::Read => usual_end,
+            _ => usual_end.max(call_deadline),
+        };
+        let sending = self.send(request, path, deadline);
         if kind == Kind::Once {
             return sending.await;
         }
-        let leader =
-            match Sim::select2(sending, self.lookout.await_replacement(self.routes.members(), asked)).await {
-                Select2::First(ended) => return ended,
-                Select2::Second(leader) => leader,
-            };
-        self.routes.follow(asked, &leader);
-        (Reply::Lost(format!("{leader} leads now")), None)
+        match Sim::select2(sending, self.lookout.watch_silence(self.routes.members(), asked, ATTEMPT)).await {
+            Select2::First(ended) => ended,
+            Select2::Second(None) => (Reply::Lost("no answer in time".into()), None),
+            Select2::Second(Some(leader)) => {
+                self.routes.follow(asked, &leader);
+                (Reply::Lost(format!("{leader} leads now")), None)
+            }
+        }
     }
 
-    async fn send(&self, request: Request, path: Path) -> (Reply, Option<Payload>) {
+    async fn send(&self, request: Request, path: Path, deadline: SimInstant) -> (Reply, Option<Payload>) {
         let node = path.node;
-        let deadline = SimInstant::now() + ATTEMPT;
         let Some((life, handle)) = self.world.handle(node) else {
             // The node is down, so the connection is refused.
             Sim::sleep(Duration::from_millis(1)).await;
@@ -238,6 +250,7 @@ impl TestClient for SimClient {
             _ => Kind::Repeatable,
         };
         let mut state = core::Call::new(kind, self.now_ms() + self.timeout_ms);
+        let deadline = SimInstant::now() + Duration::from_millis(self.timeout_ms);
         let mut step = state.resume(self.now_ms());
         let mut payload = None;
         loop {
@@ -253,7 +266,7 @@ impl TestClient for SimClient {
             };
             let asked = self.routes.pick().to_owned();
             let (reply, answer) = match request {
-                Ok(request) => self.attempt(request, kind, &asked).await,
+                Ok(request) => self.attempt(request, kind, &asked, deadline).await,
                 Err(failure) => (Reply::Failed(failure), None),
             };
             self.learn(&asked, &reply);

@@ -22,6 +22,9 @@ const PROBE: u32 = 3_000_001;
 /// Longest duration of a call with its retries.
 const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// The times of a sync under [`FaultKind::SlowSyncs`].
+const SLOW_SYNCS: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(2)];
+
 /// How long the nodes may still act on a fault of the period before, such as a wrong clock.
 const RECOVERY: Duration = Duration::from_secs(3);
 
@@ -29,8 +32,12 @@ impl Nemesis<'_> {
     /// Begins a fault in a healthy cluster, and checks that the cluster serves. Healing ends the fault.
     pub(in crate::torment) async fn check_liveness(&mut self, kind: FaultKind) -> Result<String, RunError> {
         tokio::time::sleep(RECOVERY).await;
+        let sync = match kind {
+            FaultKind::SlowSyncs => SLOW_SYNCS[self.rng.random_range(0..SLOW_SYNCS.len())],
+            _ => Duration::ZERO,
+        };
         // Unlike the other clients, it has no way around the proxies.
-        let builder = Client::builder(self.cluster.told_endpoints()).deadline(CALL_TIMEOUT);
+        let builder = Client::builder(self.cluster.told_endpoints()).deadline(CALL_TIMEOUT + 2 * sync);
         let client = builder.connect_lazy().map_err(ClusterError::from)?;
         let mut probe = Probe {
             client: ClusterClient { client, began: self.began, actor: "probe".into(), think: Duration::ZERO },
@@ -47,6 +54,13 @@ impl Nemesis<'_> {
         let majority = self.begin_lasting(kind, leader);
         let _holder =
             if kind == FaultKind::PausedLeader { self.cluster.hold_still(leader).await? } else { None };
+        if kind == FaultKind::SlowSyncs {
+            let order = format!("slow {}", sync.as_millis());
+            self.cluster
+                .ids()
+                .into_iter()
+                .try_for_each(|node| self.cluster.order_disk(node, Some(&order)))?;
+        }
         if kind == FaultKind::LargePacketsLost {
             probe.publish_large(&plan).await;
         }
@@ -68,7 +82,7 @@ impl Nemesis<'_> {
         let (majority, others) = nodes.split_at(nodes.len() / 2 + 1);
         let followers = nodes.iter().copied().filter(|node| *node != leader);
         match kind {
-            FaultKind::PausedLeader => {}
+            FaultKind::PausedLeader | FaultKind::SlowSyncs => {}
             FaultKind::LargePacketsLost => {
                 followers.for_each(|to| self.network.lose_large_packets(leader, to))
             }

@@ -8,6 +8,7 @@ use openraft_rt::{AsyncRuntime, Select2, Watch, WatchReceiver, WatchSender};
 use parking_lot::Mutex;
 
 use crate::failpoints::{self, Point};
+use crate::storage::DiskWatch;
 use crate::storage::log::{Log, SyncThread, SyncWorker, spawn_sync_thread};
 
 /// How the log is synced.
@@ -28,10 +29,16 @@ pub(crate) enum Syncing<R: AsyncRuntime> {
 }
 
 impl<R: AsyncRuntime> Syncing<R> {
-    pub(crate) fn start(log: &Log, worker: SyncWorker, drive: &SyncDrive) -> io::Result<Self> {
+    /// `watch` times the delays of a simulated disk.
+    pub(crate) fn start(
+        log: &Log,
+        worker: SyncWorker,
+        drive: &SyncDrive,
+        watch: &Arc<DiskWatch>,
+    ) -> io::Result<Self> {
         match drive {
             SyncDrive::Thread => spawn_sync_thread(worker).map(Syncing::Thread),
-            SyncDrive::Task(latency) => Ok(Self::start_task(log, worker, latency.clone())),
+            SyncDrive::Task(latency) => Ok(Self::start_task(log, worker, latency.clone(), watch.clone())),
         }
     }
 
@@ -39,6 +46,7 @@ impl<R: AsyncRuntime> Syncing<R> {
         log: &Log,
         mut worker: SyncWorker,
         latency: Arc<dyn Fn() -> Duration + Send + Sync>,
+        watch: Arc<DiskWatch>,
     ) -> Self {
         let (wake, mut work) = R::Watch::channel(0u64);
         let wake = Mutex::new(wake);
@@ -56,6 +64,7 @@ impl<R: AsyncRuntime> Syncing<R> {
                     Select2::First(stopped) => return finish(worker, stopped.is_ok()),
                     Select2::Second(Err(_)) => return finish(worker, false),
                 }
+                let _running = watch.begin("syncing", "log");
                 if let Select2::First(stopped) =
                     R::select2(stopped.wait_until(|stop| *stop), R::sleep(latency())).await
                 {

@@ -5,3 +5,4 @@ mod failures;
 mod full_disk;
 mod old_copies;
 mod read_errors;
+mod slow_disks;
