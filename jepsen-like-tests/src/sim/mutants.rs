@@ -33,8 +33,8 @@ pub static TRAPS: [Trap; 3] = [
     Trap {
         mutant: Mutant::LeaseRead,
         what: "what a new leader acknowledged is read at the old one",
-        // The election is not fast enough with every seed.
-        seeds_max: 12,
+        // A first election that fails takes longer than the lease.
+        seeds_max: 3,
         run: read_at_a_former_leader,
     },
 ];

@@ -231,12 +231,15 @@ pub fn acknowledged_and_lost(seed: u64, mutant: Option<Mutant>) -> Vec<Finding> 
     })
 }
 
-/// A leader is cut off from the two others, which lose power and restart at once. They no longer know the old leader's lease, so
-/// one of them may become leader before the lease ends. Then a client reads from the old leader what the new one acknowledged.
-/// It depends on the seed whether the election is fast enough.
+/// A leader is cut off from the two others. They give up its lease, and one of them becomes leader before the lease ends. Then a client
+/// reads from the old leader what the new one acknowledged.
 pub fn read_at_a_former_leader(seed: u64, mutant: Option<Mutant>) -> Vec<Finding> {
     Sim::with_seed(seed).block_on(async move {
-        let options = WorldOptions { mutant, settings: RaftSettings::for_tests(), ..WorldOptions::default() };
+        let options = WorldOptions {
+            mutant,
+            settings: RaftSettings::for_tests().with_default_timers(),
+            ..WorldOptions::default()
+        };
         let mut scenario = Scenario::begin(seed, options, &Scenario::usual_plan()).await;
         let world = scenario.world.clone();
         let Some(old) = world.leader() else { return scenario.judge().await };
@@ -244,12 +247,6 @@ pub fn read_at_a_former_leader(seed: u64, mutant: Option<Mutant>) -> Vec<Finding
         for other in &others {
             world.links().cut(old, *other);
             world.links().cut(*other, old);
-        }
-        for other in &others {
-            world.crash(*other, Loss::All).await;
-        }
-        for other in &others {
-            world.ensure_up(*other).await;
         }
         let leads = |node: &u64| world.handle(*node).is_some_and(|(_, handle)| handle.seems_to_lead());
         world.wait_until(TIMEOUT, || others.iter().any(leads)).await;

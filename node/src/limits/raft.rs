@@ -44,6 +44,9 @@ pub(crate) const STALL_ELECTIONS: u32 = 3;
 /// After a silence of this many heartbeats, a follower checks whether the leader's process still runs.
 pub const FAILOVER_HEARTBEATS: u32 = 2;
 
+/// Shortest wait for the leader's answer to that check, however short the timers are. A busy machine can take this long.
+pub(crate) const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(250);
+
 /// Shortest time between two attempts to hand leadership over because of the clock or a missing quorum.
 pub const HAND_OVER_INTERVAL: Duration = Duration::from_secs(1);
 

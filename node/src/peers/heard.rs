@@ -1,5 +1,5 @@
-//! Whether this node has heard from its leader and the other members recently. For status displays and hints, never for
-//! decisions.
+//! Whether this node has heard from its leader and the other members recently. It decides about hints and the
+//! time of an election, but safety never depends on it.
 //!
 //! Raft names the last leader until another one is elected. Without a quorum that never happens.
 
@@ -38,9 +38,18 @@ fn since(silent_ms: Option<u64>, always: &str) -> String {
     silent_ms.map_or_else(|| always.to_owned(), |ms| format!("for {ms} ms"))
 }
 
+/// The last message that Raft has accepted from a leader.
+#[derive(Clone, Copy)]
+struct LeaderContact<I> {
+    leader: NodeId,
+    at: I,
+    /// Whether this node has found that leader gone since then.
+    is_given_up: bool,
+}
+
 /// When this node last heard from a leader, and from each member.
 pub(crate) struct Contacts<R: AsyncRuntime> {
-    leader: Mutex<Option<(NodeId, R::Instant)>>,
+    leader: Mutex<Option<LeaderContact<R::Instant>>>,
     members: Mutex<BTreeMap<NodeId, R::Instant>>,
 }
 
@@ -53,7 +62,22 @@ impl<R: AsyncRuntime> Default for Contacts<R> {
 impl<R: AsyncRuntime> Contacts<R> {
     /// Notes that Raft accepted a message from `leader`.
     pub(crate) fn note_leader(&self, leader: NodeId) {
-        *self.leader.lock() = Some((leader, R::Instant::now()));
+        *self.leader.lock() = Some(LeaderContact { leader, at: R::Instant::now(), is_given_up: false });
+    }
+
+    /// Notes that the leader has gone. That holds until the next message of a leader.
+    pub(crate) fn give_up_leader(&self) {
+        if let Some(contact) = self.leader.lock().as_mut() {
+            contact.is_given_up = true;
+        }
+    }
+
+    pub(crate) fn has_given_up_leader(&self) -> bool {
+        self.leader.lock().is_some_and(|contact| contact.is_given_up)
+    }
+
+    pub(crate) fn has_heard_leader(&self, within: Duration) -> bool {
+        self.leader.lock().is_some_and(|contact| contact.at.elapsed() < within)
     }
 
     /// Notes a call or an answer of a member.
@@ -63,7 +87,7 @@ impl<R: AsyncRuntime> Contacts<R> {
 
     /// The time of the last message of `leader`. `None` if the last one came from another leader.
     pub(crate) fn leader_heard_at(&self, leader: NodeId) -> Option<R::Instant> {
-        self.leader.lock().filter(|(from, _)| *from == leader).map(|(_, at)| at)
+        self.leader.lock().filter(|contact| contact.leader == leader).map(|contact| contact.at)
     }
 
     /// The time since then.

@@ -1,15 +1,18 @@
-//! Starts an election early if the leader's process has ended.
+//! Starts an election early if the leader has gone.
 //!
-//! Raft sees only silence. Its followers wait for the leader's lease and then for an election timeout, since a silent leader may
-//! only be slow. But the machine of a process that has ended refuses connections, and a restarted process says that it does not
-//! lead. So a follower calls the leader if it misses heartbeats, or if the leader's stream of log entries ends. With such an answer it
-//! gives up the lease and asks for votes.
+//! Raft sees only silence. Its followers wait for the leader's lease and then for an election timeout. But a follower can ask. It calls
+//! the leader if it misses heartbeats, or if the leader's stream of log entries ends. The machine of a process that has ended refuses
+//! the call, a restarted process says that it does not lead, and a frozen or cut-off machine does not answer in time. The follower then
+//! gives up the lease, and asks for votes until it hears a leader again.
 //!
-//! A wrong conclusion is safe, because no read depends on the lease. It does not disturb the leader either: the follower begins
-//! with a pre-vote, and members that still hear the leader refuse it.
+//! A wrong verdict is safe, because no read depends on the lease. It does not disturb the leader either: the follower begins with a
+//! pre-vote, and members that still hear the leader refuse it. Raft does not restore a lease within a term, so
+//! [`Shared::hears_its_leader`] decides that.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use holdfast_proto::v1;
 use openraft::raft::TransferLeaderRequest;
 use openraft_rt::watch::WatchReceiver;
 use openraft_rt::{AsyncRuntime, Instant, Select2};
@@ -33,6 +36,8 @@ struct Followed<R: AsyncRuntime> {
     leader: NodeId,
     vote: RaftVote,
     heard_at: R::Instant,
+    /// Whether this node has found it gone since then.
+    is_given_up: bool,
 }
 
 impl<R: AsyncRuntime> Failover<R> {
@@ -50,10 +55,12 @@ impl<R: AsyncRuntime> Failover<R> {
                     }
                 }
                 // After a longer silence, Raft holds elections by itself.
-                Some((silence, followed))
-                    if silence < timeouts.leader_silence && self.has_gone(followed.leader, true).await =>
-                {
-                    self.replace(&followed).await;
+                Some((silence, followed)) if silence < timeouts.leader_silence => {
+                    if followed.is_given_up || self.has_gone(followed.leader).await {
+                        self.replace(&followed).await;
+                    } else {
+                        R::sleep(timeouts.heartbeat).await;
+                    }
                 }
                 _ => R::sleep(timeouts.heartbeat).await,
             }
@@ -62,12 +69,15 @@ impl<R: AsyncRuntime> Failover<R> {
 
     /// A stream also ends at a hand-over, which a further candidate would disturb. So only a leader that cannot be reached counts.
     async fn after_its_stream(&self, leader: NodeId) {
-        let has_gone = self.has_gone(leader, false).await;
+        let until = R::Instant::now() + self.shared.timeouts.heartbeat;
+        // A refusal comes at once. A longer wait would only delay the probe of a silent leader.
+        let answer = self.probe(leader, self.shared.timeouts.heartbeat).await;
+        let has_gone = matches!(answer, Some(Err(PeerError::Unreachable(_))));
         // Its last messages have been handled by now.
         match self.followed().filter(|followed| has_gone && followed.leader == leader) {
             Some(followed) => self.replace(&followed).await,
             // Streams that end again and again cause few calls.
-            None => R::sleep(self.shared.timeouts.heartbeat).await,
+            None => R::sleep_until(until).await,
         }
     }
 
@@ -77,15 +87,34 @@ impl<R: AsyncRuntime> Failover<R> {
             let seen = metrics.borrow_watched();
             (seen.current_leader?, seen.vote)
         };
-        Some(Followed { leader, vote, heard_at: self.shared.heard.leader_heard_at(leader)? })
+        let heard = &self.shared.heard;
+        Some(Followed {
+            leader,
+            vote,
+            heard_at: heard.leader_heard_at(leader)?,
+            is_given_up: heard.has_given_up_leader(),
+        })
     }
 
-    /// `by_answer`: it also counts if the leader says that it does not lead.
-    async fn has_gone(&self, leader: NodeId, by_answer: bool) -> bool {
-        let Some(address) = self.shared.peer_address(leader) else { return false };
-        match identify(&self.shared, self.transport.as_ref(), leader, &address).await {
-            Ok(answer) => by_answer && answer.leader != leader,
-            Err(error) => matches!(error, PeerError::Unreachable(_)),
+    /// Asks the leader who leads. `None` if it is no member any more.
+    async fn probe(
+        &self,
+        leader: NodeId,
+        within: Duration,
+    ) -> Option<Result<v1::IdentifyResponse, PeerError>> {
+        let address = self.shared.peer_address(leader)?;
+        let answer =
+            R::timeout(within, identify(&self.shared, self.transport.as_ref(), leader, &address)).await;
+        Some(answer.unwrap_or(Err(PeerError::TimedOut(within))))
+    }
+
+    async fn has_gone(&self, leader: NodeId) -> bool {
+        match self.probe(leader, self.shared.timeouts.probe).await {
+            Some(Ok(answer)) => answer.leader != leader,
+            Some(Err(PeerError::Unreachable(_))) => true,
+            // With slow disks, an election takes longer than the wait for a leader that is only busy.
+            Some(Err(PeerError::TimedOut(_))) => self.shared.has_quick_disk(self.shared.me()),
+            Some(Err(_)) | None => false,
         }
     }
 
@@ -99,6 +128,7 @@ impl<R: AsyncRuntime> Failover<R> {
         if !self.is_still_silent(gone) {
             return;
         }
+        self.shared.heard.give_up_leader();
         let raft = self.leadership.raft();
         // A hand-over to another node ends the lease here and does nothing else.
         let _ = raft.handle_transfer_leader(TransferLeaderRequest::new(gone.vote, gone.leader, None)).await;
@@ -112,5 +142,12 @@ impl<R: AsyncRuntime> Failover<R> {
             let _ = raft.trigger().elect(true).await;
         }
         R::sleep(heartbeat - turn).await;
+    }
+}
+
+impl<R: AsyncRuntime> Shared<R> {
+    /// Whether this node has heard a leader within the shortest election timeout, and has not found it gone since.
+    pub(super) fn hears_its_leader(&self) -> bool {
+        !self.heard.has_given_up_leader() && self.heard.has_heard_leader(self.timeouts.election_min)
     }
 }

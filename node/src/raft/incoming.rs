@@ -163,7 +163,7 @@ impl<R: AsyncRuntime> PeerServer<R> {
         // A pre-vote changes nothing.
         let response = if pre || !may_vote { raft.pre_vote(request).await } else { raft.vote(request).await };
         let mut response = response.map_err(|e| PeerError::Stopped(e.to_string()))?;
-        response.vote_granted &= may_vote;
+        response.vote_granted &= may_vote && !(pre && self.shared.hears_its_leader());
         hit(Point::VoteAnswer)?;
         Ok(wire::encode_vote_response(self.answer_to(&from), &response))
     }

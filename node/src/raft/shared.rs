@@ -47,6 +47,9 @@ const DIGESTS_SENT: usize = 4;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timeouts {
     pub(crate) heartbeat: Duration,
+    pub(super) election_min: Duration,
+    /// How long a follower waits for the answer of a leader that it suspects.
+    pub(super) probe: Duration,
     /// Silence after which a leader no longer counts as known.
     pub(crate) leader_silence: Duration,
     /// Time without any progress of a waiting entry after which a leader cannot commit.

@@ -20,7 +20,10 @@ use super::storage::sync::{SyncDrive, Syncing};
 use super::types::{GROUP, Member, NodeId, RaftStoredMembership};
 use crate::clock::{Clock, ClockBounds, StampClock};
 use crate::failpoints::{self, Point};
-use crate::limits::raft::{CLOCK_SAMPLE_HEARTBEATS, LEADER_SILENCE_ELECTIONS, STALL_ELECTIONS};
+use crate::limits::raft::{
+    CLOCK_SAMPLE_HEARTBEATS, FAILOVER_HEARTBEATS, LEADER_SILENCE_ELECTIONS, PROBE_TIMEOUT_MIN,
+    STALL_ELECTIONS,
+};
 use crate::metrics::counters::{RaftCounters, micros};
 use crate::peers::transport::Transport;
 use crate::replica::{EffectSink, Replica};
@@ -179,6 +182,11 @@ pub(crate) async fn start_raft<R: AsyncRuntime>(
     resume_clock(&clock, disk.as_ref());
     let timeouts = Timeouts {
         heartbeat: settings.heartbeat,
+        election_min: settings.election_min,
+        probe: settings
+            .election_min
+            .saturating_sub(settings.heartbeat * FAILOVER_HEARTBEATS)
+            .max(PROBE_TIMEOUT_MIN),
         leader_silence: settings.election_max * LEADER_SILENCE_ELECTIONS,
         stall: settings.election_max * STALL_ELECTIONS,
         quick_disk: settings.election_min / 2,
