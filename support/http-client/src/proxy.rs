@@ -38,7 +38,7 @@ impl Proxy {
         let is_whole =
             |proxy: &Intercept| url.matches('@').count() == usize::from(proxy.basic_auth().is_some());
         let is_http = |proxy: &Intercept| matches!(proxy.uri().scheme_str(), Some("http" | "https"));
-        match Matcher::builder().all(&url).build().intercept(server) {
+        match Matcher::builder().all(&url).build_lossy().intercept(server) {
             Some(proxy) if is_whole(&proxy) && is_http(&proxy) => Ok(Some(Proxy(proxy))),
             _ => Err(format!(
                 "the environment variable {name} must be a URL such as http://USER:PASSWORD@proxy.my.internal:3128, with user and \
@@ -87,7 +87,7 @@ fn is_exempt(server: &Uri, list: &str) -> bool {
             if entry.parse::<IpAddr>().is_ok() { entry } else { entry.strip_suffix(&port).unwrap_or(entry) };
         hosts.push(host.trim_start_matches('*').trim_matches(['[', ']']));
     }
-    Matcher::builder().all("http://proxy").no(hosts.join(",")).build().intercept(server).is_none()
+    Matcher::builder().all("http://proxy").no(hosts.join(",")).build_lossy().intercept(server).is_none()
 }
 
 #[cfg(test)]

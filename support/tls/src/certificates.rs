@@ -330,6 +330,7 @@ impl Loaded {
 }
 
 /// The only cryptography provider of the program.
+#[allow(deprecated, reason = "ring has no post-quantum key exchange; DEPENDENCIES.md says why it stays")]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
