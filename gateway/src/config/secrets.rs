@@ -73,7 +73,7 @@ impl ApiKey {
     /// The source has no valid key.
     pub(crate) fn read(source: Source<'_>) -> Result<ApiKey, String> {
         let header = |text: &str| -> Result<HeaderValue, String> {
-            let value = HeaderValue::from_str(text);
+            let value = HeaderValue::from_bytes(text.as_bytes());
             let mut value = value.map_err(|_| format!("{source} has characters that no key can have"))?;
             value.set_sensitive(true);
             Ok(value)

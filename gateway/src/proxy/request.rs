@@ -502,7 +502,8 @@ mod tests {
     #[test]
     fn a_key_belongs_to_its_caller_and_its_body() {
         let head = |path: &str, key: &str| {
-            let request = axum::http::Request::get(path).header("idempotency-key", key).body(()).unwrap();
+            let request =
+                axum::http::Request::get(path).header("idempotency-key", key.as_bytes()).body(()).unwrap();
             request.into_parts().0
         };
         let get = head("/v1/a", "k 1 \u{e9}");
