@@ -301,6 +301,11 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         self.inner.shared.disk.hang()
     }
 
+    /// Says that the disk hangs or is slow, if that is so.
+    pub(crate) fn describe_disk_trouble(&self) -> Option<String> {
+        self.disk_hang().map(|hang| hang.to_string()).or_else(|| self.inner.shared.disk.describe_slowness())
+    }
+
     /// Why this leader commits nothing, if that is so.
     pub(crate) fn stall(&self) -> Option<String> {
         self.inner.shared.stall.lock().as_ref().map(ToString::to_string)

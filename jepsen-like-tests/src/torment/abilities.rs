@@ -112,6 +112,7 @@ mod tests {
                 "write_error",
                 "full_disk",
                 "hung_disk",
+                "slow_syncs",
                 "lost_disk",
             ];
             assert_eq!(lacks(&abilities), without);

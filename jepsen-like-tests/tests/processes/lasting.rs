@@ -272,6 +272,11 @@ async fn all_calls_succeed_under_one_leader_while_every_sync_takes_half_a_second
     };
     join_all((0..100).map(call)).await.into_iter().for_each(Result::unwrap);
     assert_eq!(client.members().await.unwrap().term, term);
+    until("doctor says it", async || {
+        reserve(&client).await.unwrap();
+        site.run(&["doctor"]).await.contains("the disk is slow")
+    })
+    .await;
 }
 
 /// In the namespaces of [`OWN_NAMES`], this variable has the path of the file of hosts.

@@ -9,6 +9,15 @@ use parking_lot::Mutex;
 
 use super::disk::{Disk, DiskFile, DiskSpace};
 
+/// A sync is slow if it takes this long.
+const SLOW_SYNC: Duration = Duration::from_millis(250);
+
+/// A disk is slow after so many slow syncs in a row. A busy machine has single ones.
+const SLOW_SYNCS_MIN: u32 = 5;
+
+/// The name of a file's sync. A directory's sync may be quick on a slow disk, so it does not count.
+const SYNCING: &str = "syncing";
+
 /// The running operations of a disk. Asking it never waits for the disk.
 pub(crate) struct DiskWatch {
     /// The time since any fixed moment.
@@ -25,6 +34,7 @@ struct State {
     running: BTreeMap<u64, Operation>,
     /// How long the slowest recent operation took, and until when it counts.
     slowest: (Duration, Duration),
+    slow_syncs_in_a_row: u32,
 }
 
 #[derive(Clone)]
@@ -74,6 +84,18 @@ impl DiskWatch {
         running.max((now < state.slowest.1).then_some(state.slowest.0)).unwrap_or_default()
     }
 
+    /// Tells the operator that the disk is slow, if it is.
+    pub(crate) fn describe_slowness(&self) -> Option<String> {
+        let wait = self.wait();
+        let is_slow = wait >= SLOW_SYNC && self.state.lock().slow_syncs_in_a_row >= SLOW_SYNCS_MIN;
+        is_slow.then(|| {
+            format!(
+                "the disk is slow: a sync takes up to {} ms (docs/operate/runbook.md#slow-disks)",
+                wait.as_millis()
+            )
+        })
+    }
+
     /// Counts an operation as running until the result is dropped.
     pub(crate) fn begin(&self, name: &'static str, path: impl Into<Arc<str>>) -> RunningOperation<'_> {
         let began = (self.now)();
@@ -102,7 +124,10 @@ impl Drop for RunningOperation<'_> {
         let now = (self.watch.now)();
         let took = now.saturating_sub(self.began);
         let mut state = self.watch.state.lock();
-        state.running.remove(&self.number);
+        if state.running.remove(&self.number).is_some_and(|operation| operation.name == SYNCING) {
+            state.slow_syncs_in_a_row =
+                if took >= SLOW_SYNC { state.slow_syncs_in_a_row.saturating_add(1) } else { 0 };
+        }
         if took >= state.slowest.0 || now >= state.slowest.1 {
             state.slowest = (took, now + self.watch.limit);
         }
@@ -152,7 +177,7 @@ impl Disk for WatchedDisk {
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        self.watch.time("syncing", dir, || self.disk.sync_dir(dir))
+        self.watch.time("syncing the directory", dir, || self.disk.sync_dir(dir))
     }
 
     fn space(&self) -> io::Result<Option<DiskSpace>> {
@@ -178,7 +203,7 @@ impl DiskFile for WatchedFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.watch.time("syncing", self.path.clone(), || self.file.sync())
+        self.watch.time(SYNCING, self.path.clone(), || self.file.sync())
     }
 }
 
@@ -196,7 +221,7 @@ mod tests {
             watch.time("reading", "quick", || ());
             (watch.hang().is_some(), watch.wait().as_secs())
         };
-        watch.time("syncing", "slow", || assert_eq!([at(4), at(6)], [(false, 4), (true, 6)]));
+        watch.time(SYNCING, "slow", || assert_eq!([at(4), at(6)], [(false, 4), (true, 6)]));
         assert_eq!([at(10), at(11)], [(false, 6), (false, 0)]);
     }
 }

@@ -140,7 +140,7 @@ impl MembersService {
     /// What an operator has to do about this member or its cluster.
     fn notes(&self) -> Vec<String> {
         let mut notes = self.cx.certificates.as_ref().map(Certificates::notices).unwrap_or_default();
-        notes.extend(self.cx.node.disk_hang().map(|hang| hang.to_string()));
+        notes.extend(self.cx.node.describe_disk_trouble());
         // Without a quorum, the status says so already.
         notes.extend(self.cx.node.stall().filter(|_| self.cx.node.leader().is_some()));
         notes.extend(self.cx.node.copied_disks());
@@ -257,7 +257,7 @@ impl MembersService {
                 Some(to) => Failure::new(
                     ErrorReason::WrongState,
                     format!(
-                        "node {to} does not answer, so it cannot lead now; start it, or name another member"
+                        "node {to} does not answer or its disk hangs, so it cannot lead now; check it with `holdfast status`, or name another member"
                     ),
                 ),
                 None => Failure::new(ErrorReason::NoQuorum, "no other member can lead now; try again later"),
