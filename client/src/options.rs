@@ -190,7 +190,7 @@ impl ClientBuilder {
         let (gateway, rules_version) = match &self.gateway {
             None => (None, RULES_VERSION_MAX),
             Some((name, rules_version)) => {
-                let name = MetadataValue::try_from(name).map_err(|_| {
+                let name = MetadataValue::try_from(name.as_bytes()).map_err(|_| {
                     FieldError::new("gateway", "has characters that cannot be sent in a header")
                 })?;
                 (Some(name), *rules_version)
@@ -255,7 +255,8 @@ impl Client {
 
 /// The value of `authorization` for a credential.
 fn bearer(token: &str) -> Result<MetadataValue<Ascii>, FieldError> {
-    let value = MetadataValue::try_from(format!("Bearer {token}"));
+    // As bytes, because a header that is made from a string must be ASCII.
+    let value = MetadataValue::try_from(format!("Bearer {token}").as_bytes());
     let mut value =
         value.map_err(|_| FieldError::new("token", "has characters that cannot be sent in a header"))?;
     value.set_sensitive(true);
@@ -283,6 +284,14 @@ mod tests {
     fn a_credential_is_not_shown() {
         let builder = Client::builder(["127.0.0.1:1"]).token("hf_k_1");
         assert!(!format!("{builder:?}").contains("hf_k_1"), "{builder:?}");
+    }
+
+    #[tokio::test]
+    async fn a_credential_and_a_name_may_have_any_text_that_a_header_can_carry() {
+        let connect =
+            |text: &str| Client::builder(["127.0.0.1:1"]).token(text).gateway(text, 1).connect_lazy();
+        assert!(connect("z\u{fc}rich").is_ok());
+        assert!(connect("two\nlines").is_err());
     }
 
     #[test]
