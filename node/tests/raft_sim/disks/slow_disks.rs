@@ -30,6 +30,19 @@ fn all_commands_succeed_under_one_leader_while_all_syncs_are_slow() {
 }
 
 #[test]
+fn followers_with_slow_disks_wait_for_a_leader_that_pauses() {
+    run(1, async {
+        let (sim, wires, leader) = founded_with_default_timers(&[1, 2, 3], 1).await;
+        (1..=3).for_each(|node| wires.slow_syncs(node, HALF_A_SECOND));
+        let term = put_acked(&sim, 1).await.term;
+        // Followers with fast disks replace the leader after such a pause.
+        sim.machine(leader).work(HALF_A_SECOND * 2);
+        SimRuntime::sleep(HALF_A_SECOND * 6).await;
+        assert_eq!(put_acked(&sim, 2).await.term, term);
+    });
+}
+
+#[test]
 fn a_leader_hands_over_to_a_quick_disk() {
     for place in 1..=2 {
         run(place, async move {
@@ -63,7 +76,10 @@ fn a_leader_whose_disk_hangs_gives_way() {
     run(1, async {
         let (sim, wires, leader) = founded_with_default_timers(&[1, 2, 3], 1).await;
         wires.stall_syncs(leader);
-        put_acked(&sim, 1).await;
+        let term = put_acked(&sim, 1).await.term;
+        // The followers commit without the leader's disk, so only the hang is a reason to change the leader.
+        SimRuntime::sleep(HALF_A_SECOND * 6).await;
+        assert_eq!(put_acked(&sim, 3).await.term, term);
         let is_replaced = |sim: &Sim| sim.leader().is_some_and(|id| id != leader);
         sim.wait_for("another leader", SOON, is_replaced).await.unwrap();
         put_acked(&sim, 2).await;
