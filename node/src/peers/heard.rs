@@ -1,5 +1,5 @@
-//! Whether this node has heard from its leader and the other members recently. It decides about hints and the
-//! time of an election, but safety never depends on it.
+//! Whether this node has heard from its leader and the other members recently. From this follows which leader
+//! the node names to clients, and when it starts an election. Safety never depends on it.
 //!
 //! Raft names the last leader until another one is elected. Without a quorum that never happens.
 

@@ -207,7 +207,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         {
             return;
         }
-        // With a slow disk the election may fail, and this node cannot take the hand-over back.
+        // With a slow disk the election may fail, and the cluster would have no leader for a while.
         if let Some(to) = self.successor().filter(|to| self.shared.has_quick_disk(*to)) {
             tracing::debug!(to, "handing leadership over: {fault}");
             self.transfer_to(to).await;

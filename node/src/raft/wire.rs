@@ -166,11 +166,9 @@ pub(super) fn decode_append<R: AsyncRuntime>(
     })
 }
 
-type AppendOutcome<R> = AppendResult<TypeConfig<R>>;
-
 pub(super) fn encode_append_outcome<R: AsyncRuntime>(
     envelope: v1::Envelope,
-    outcome: AppendOutcome<R>,
+    outcome: AppendResult<TypeConfig<R>>,
 ) -> v1::AppendEntriesResponse {
     use v1::append_entries_response::Outcome;
     let outcome = match outcome {
@@ -185,7 +183,7 @@ pub(super) fn encode_append_outcome<R: AsyncRuntime>(
 
 pub(super) fn decode_append_outcome<R: AsyncRuntime>(
     wire: v1::AppendEntriesResponse,
-) -> Result<AppendOutcome<R>, PeerError> {
+) -> Result<AppendResult<TypeConfig<R>>, PeerError> {
     use v1::append_entries_response::Outcome;
     Ok(match required("outcome", wire.outcome)? {
         Outcome::Appended(v1::Appended { last }) => Ok(last.map(decode_log_id)),
@@ -211,8 +209,8 @@ pub(super) fn encode_vote_request<R: AsyncRuntime>(
     }
 }
 
-/// The message does not say which leader has handed over. It is the leader of the term before the candidate's. A voter needs that
-/// only if it follows this leader, and then it is `own_vote`.
+/// After a hand-over, openraft wants the vote of the leader that handed over. Our message has only a flag. openraft compares that
+/// vote with the voter's own, so `own_vote` serves if the voter follows the leader of the term before the candidate's.
 pub(super) fn decode_vote_request<R: AsyncRuntime>(
     wire: v1::VoteRequest,
     own_vote: RaftVote,
