@@ -4,6 +4,7 @@
 
 use std::cmp::Reverse;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::ServerState;
@@ -47,8 +48,6 @@ struct HandOvers<I> {
     /// The number of those because of this node's clock.
     count: u32,
     last: Option<I>,
-    /// The last term in which an attempt without a quorum was logged.
-    logged_in: u64,
 }
 
 pub(crate) struct Leadership<R: AsyncRuntime> {
@@ -69,7 +68,7 @@ impl<R: AsyncRuntime> Clone for Leadership<R> {
 
 impl<R: AsyncRuntime> Leadership<R> {
     pub(crate) fn new(shared: Arc<Shared<R>>, raft: RaftNode<R>) -> Self {
-        let hand_overs = Arc::new(Mutex::new(HandOvers { term: 0, count: 0, last: None, logged_in: 0 }));
+        let hand_overs = Arc::new(Mutex::new(HandOvers { term: 0, count: 0, last: None }));
         Leadership { shared, raft, hand_overs }
     }
 
@@ -224,7 +223,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         let to = if self.shared.rollback.knows_old_copies() { self.successor() } else { self.best_voter() };
         let Some(to) = to else { return };
         let term = self.term();
-        let is_first = std::mem::replace(&mut self.hand_overs().logged_in, term) != term;
+        let is_first = self.shared.unanswered_in.swap(term, Ordering::Relaxed) != term;
         if is_first {
             self.hand_over_to(to, "no quorum answers it").await;
         } else {
@@ -242,7 +241,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         }
         let before = if tried.term == term { tried.count } else { 0 };
         let count = before.saturating_add(is_for_wrong_clock.into());
-        *tried = HandOvers { term, count, last: Some(now), ..*tried };
+        *tried = HandOvers { term, count, last: Some(now) };
         true
     }
 

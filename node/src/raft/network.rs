@@ -13,6 +13,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
 };
+use openraft::vote::RaftLeaderId;
 use openraft::{RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft_rt::{AsyncRuntime, BoxFuture, BoxStream, Instant, Select2};
 
@@ -162,6 +163,19 @@ impl<R: AsyncRuntime> Link<R> {
         }
     }
 
+    /// A leader that has handed over for lack of a quorum sends no entries to a peer whose answers do not arrive. Each attempt would
+    /// restart the peer's election timer, and that peer may be the only one whose log is long enough to win.
+    fn check_may_replicate(&self, vote: &RaftVote) -> Result<(), PeerError> {
+        let shared = &self.shared;
+        let has_handed_over = shared.unanswered_in.load(Ordering::Relaxed) == vote.leader_id.term().max(1);
+        match has_handed_over && !shared.heard.has_heard_of(self.to.node_id, shared.timeouts.leader_silence) {
+            true => {
+                Err(PeerError::Unreachable("it does not answer, and this leader has handed over".to_owned()))
+            }
+            false => Ok(()),
+        }
+    }
+
     async fn ask_vote(
         &self,
         request: VoteRequest<TypeConfig<R>>,
@@ -218,6 +232,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Link<R> {
             // loop while a peer is down.
             let Some(first) = input.next().await else { return Ok(stream::empty().boxed()) };
             self.follow();
+            self.check_may_replicate(&first.vote).map_err(|e| self.rpc_error(RPCTypes::AppendEntries, e))?;
             let unanswered = Arc::new(AtomicU64::new(0));
             let (sent, envelope) = (unanswered.clone(), self.envelope());
             let requests = stream::iter([first]).chain(commits::merged::<R>(input)).map(move |request| {
@@ -258,6 +273,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Link<R> {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig<R>>, StreamingError<TypeConfig<R>>> {
         self.follow();
+        self.check_may_replicate(&vote).map_err(|e| self.rpc_error(RPCTypes::InstallSnapshot, e))?;
         let last_index = snapshot.meta.last_log_id.map_or(0, |id| id.index);
         let _log_is_kept = self.shared.log_needs.sending(self.to.node_id, last_index);
         let sending = self.send_snapshot(vote, &snapshot.meta, snapshot.snapshot);

@@ -89,6 +89,8 @@ pub(crate) struct Shared<R: AsyncRuntime> {
     pub(crate) disk: Arc<DiskWatch>,
     /// The last term in which this node has given way as the leader. 0: none.
     pub(super) gave_way_in: AtomicU64,
+    /// The last term in which this node has handed leadership over because no quorum answered it. 0: none.
+    pub(super) unanswered_in: AtomicU64,
     /// Set while this node leads and cannot commit.
     pub(crate) stall: Mutex<Option<Stall>>,
     /// Set when Raft has been built.
@@ -142,6 +144,7 @@ impl<R: AsyncRuntime> Shared<R> {
             disk_usage: LastDiskUsage::default(),
             disk,
             gave_way_in: AtomicU64::new(0),
+            unanswered_in: AtomicU64::new(0),
             stall: Mutex::default(),
             raft: OnceLock::new(),
             metrics,
