@@ -99,12 +99,14 @@ static_resources:
 
                           function envoy_on_request(handle)
                             local is_embedding = handle:headers():get(":path"):find("^/v1/embeddings")
+                            local is_response = handle:headers():get(":path"):find("^/v1/responses") ~= nil
                             local body = handle:body(true)
                             local text = body:getBytes(0, body:length())
                             local prompt = math.ceil(#text / 3)
                             local bound = is_embedding and 0 or (largest(text, "max_[%l_]*tokens") or 4096) * (largest(text, "n") or 1)
                             local noted = handle:streamInfo():dynamicMetadata()
                             noted:set("holdfast", "prompt", prompt)
+                            noted:set("holdfast", "is_response", is_response)
                             -- Envoy lets a request with a larger number pass uncounted.
                             noted:set("holdfast", "estimate", math.min(prompt + bound, 1e9))
                           end
@@ -119,6 +121,7 @@ static_resources:
                         grpc_service: { envoy_grpc: { cluster_name: holdfast } }
                   # Finds the tokens in an answer while it passes. Envoy AI Gateway has its own filter for this.
                   # Until the answer begins, the estimate counts. Until it ends: the prompt, and 1 for each event of a stream.
+                  # A background response runs on without its caller, so it pays the estimate unless the answer has its usage.
                   - name: tokens
                     disabled: true # the route of the model turns it on
                     typed_config:
@@ -133,14 +136,45 @@ static_resources:
                             note(handle, handle:streamInfo():dynamicMetadata():get("holdfast").estimate)
                           end
 
+                          local function most_tokens(text, most)
+                            for tokens in text:gmatch('"total_tokens"%s*:%s*(%d+)') do most = math.max(most, tonumber(tokens)) end
+                            return most
+                          end
+
+                          -- The Responses API. The answer shows whether it runs in the background: a request can hide that with escapes.
+                          -- The answer repeats the caller's tools, with any field. But a caller cannot begin a line of a stream.
+                          local function count_response(handle, asked)
+                            local events, told, before = 0, 0, "\n"
+                            local is_queued, is_background, is_running, runs_on, in_last_event, is_whole
+                            for chunk in handle:bodyChunks() do
+                              local text = before .. chunk:getBytes(0, chunk:length())
+                              events = events + select(2, text:gsub("\ndata:", "")) - select(2, before:gsub("\ndata:", ""))
+                              told = most_tokens(text, told)
+                              is_queued = is_queued or text:find('"status"%s*:%s*"queued"')
+                              is_running = is_running or text:find('"status"%s*:%s*"in_progress"')
+                              is_background = is_background or text:find('"background"%s*:%s*true')
+                              runs_on = is_queued or (is_background and is_running)
+                              local last = text:find("\nevent: ?response%.completed") or text:find("\nevent: ?response%.incomplete")
+                              in_last_event = in_last_event or last
+                              is_whole = is_whole or (in_last_event and told > 0 and text:find("\n\r?\n", last or 1))
+                              before = text:sub(-64)
+                              -- Until the first event is over, any response may be a background response.
+                              local least = (runs_on or events < 2) and asked.estimate or 0
+                              note(handle, is_whole and told or math.max(least, told, asked.prompt + events))
+                            end
+                            if told > 0 and not runs_on then note(handle, told) end
+                          end
+
                           function envoy_on_response(handle)
                             if handle:headers():get(":status"):sub(1, 1) ~= "2" then return note(handle, 0) end
-                            local estimate, told, before = handle:streamInfo():dynamicMetadata():get("holdfast").prompt, 0, ""
+                            local asked = handle:streamInfo():dynamicMetadata():get("holdfast")
+                            if asked.is_response then return count_response(handle, asked) end
+                            local estimate, told, before = asked.prompt, 0, ""
                             for chunk in handle:bodyChunks() do
                               local text = chunk:getBytes(0, chunk:length())
                               estimate = estimate + select(2, text:gsub("data:", ""))
                               text = before .. text
-                              for tokens in text:gmatch('"total_tokens"%s*:%s*(%d+)') do told = math.max(told, tonumber(tokens)) end
+                              told = most_tokens(text, told)
                               before = text:sub(-64)
                               -- An event may repeat a number of the caller. So only a whole answer can pay less than the estimate.
                               local is_whole = told > 0 and text:find("\ndata: %[DONE%]")
