@@ -20,6 +20,7 @@ class Provider(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.models = defaultdict(list)
+        self.last_headers = {}
         self.may_answer = threading.Event()
         self.may_answer.set()
         threading.Thread(target=self.serve_forever, daemon=True).start()
@@ -41,6 +42,7 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self):
         asked = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         self.server.models[asked["messages"][-1]["content"]].append(asked["model"])
+        self.server.last_headers = self.headers
         self.server.may_answer.wait()
         if asked["model"] == "llama-8b" and asked.get("max_tokens") == 999:
             return self.give("application/json", json.dumps({"error": {"message": "This model's maximum context length is 998 tokens."}}), 400)
@@ -82,7 +84,8 @@ class Authenticator(ThreadingHTTPServer):
 
 class TokenHandler(Handler):
     def do_POST(self):
-        token = re.fullmatch(r"Bearer ([\w-]+)[.](\w*)", self.headers.get("Authorization", ""))
+        sent = self.headers["Authorization"] or self.headers["X-Api-Key"] or self.headers["Api-Key"] or ""
+        token = re.fullmatch(r"(?:Bearer )?([\w-]+)[.](\w*)", sent)
         self.send_response(200 if token else 401)
         for name, value in zip(("X-Tenant", "X-User"), token.groups() if token else (), strict=False):
             if value:

@@ -3,6 +3,7 @@
 import re
 
 import pytest
+from conftest import http
 from processes import REPOSITORY, holdfast
 from provider import TOKENS
 from tenants import until
@@ -119,3 +120,16 @@ def test_names_from_the_caller_do_not_pass_a_front_proxy(tenant, way):
         tenant.ask(user=user, headers=names, stream=True)
     assert [tenant.used("person", user) for user in ("ada", "bob")] == [1, 0]
     assert (tenant.used(), tenant.line(tenant="victim")["used"]) == (2 * TOKENS, 0)
+
+
+def test_credentials_in_each_header_pass_a_front_proxy(tenant, way, provider):
+    if not isinstance(way, Front):
+        pytest.skip("it has no front key")
+    url = f"{way.servers[0].url}/v1/chat/completions"
+    body = {"model": "large", "max_tokens": 540, "messages": [{"role": "user", "content": tenant.name}]}
+    token = f"{tenant.name}."
+    for name, scheme in [("Authorization", "Bearer "), ("X-Api-Key", ""), ("Api-Key", "")]:
+        statuses = [http.post(url, json=body, headers={name: scheme + sent}).status_code for sent in ("unknown", token)]
+        assert statuses == [401, 200], name
+        assert token not in str(provider.last_headers)
+    assert tenant.used() == 3 * TOKENS
