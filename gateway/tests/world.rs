@@ -63,6 +63,10 @@ pub fn plan(route: &str, limits: &str) -> String {
     )
 }
 
+fn small_runtime() -> Runtime {
+    tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap()
+}
+
 impl World {
     /// With one node, which is enough if no member fails.
     pub async fn new(plan: &str) -> World {
@@ -150,9 +154,12 @@ impl World {
         config: GatewayConfig,
         receipts: Option<Arc<dyn OperationReceipts>>,
     ) -> Option<RunningGateway> {
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        self.serve_on(runtime, config, receipts).await
+        self.serve_on(small_runtime(), config, receipts).await
+    }
+
+    /// Starts a gateway, and does not wait until it is ready.
+    pub async fn launch(&self, config: GatewayConfig) -> RunningGateway {
+        RunningGateway::start(small_runtime(), config, None).await
     }
 
     /// As [`World::serve`], on this runtime.
@@ -162,13 +169,7 @@ impl World {
         config: GatewayConfig,
         receipts: Option<Arc<dyn OperationReceipts>>,
     ) -> Option<RunningGateway> {
-        let gateway = runtime.spawn(Gateway::bind(config)).await.unwrap().unwrap();
-        let gateway = receipts.into_iter().fold(gateway, Gateway::with_receipts);
-        let address = gateway.address().unwrap();
-        let (stop, stopped) = oneshot::channel();
-        let task = runtime.spawn(gateway.run(async { drop(stopped.await) }));
-        let http = hyper_util::client::legacy::Client::builder(TokioExecutor::new()).build_http();
-        let entry = RunningGateway { address, http, stop: Some(stop), task, runtime: Some(runtime) };
+        let entry = RunningGateway::start(runtime, config, receipts).await;
         let is_ready = eventually("the gateway is ready", async || match entry.task.is_finished() {
             true => Some(false),
             false => entry.is_ready().await.then_some(true),
@@ -199,6 +200,20 @@ impl World {
 }
 
 impl RunningGateway {
+    async fn start(
+        runtime: Runtime,
+        config: GatewayConfig,
+        receipts: Option<Arc<dyn OperationReceipts>>,
+    ) -> Self {
+        let gateway = runtime.spawn(Gateway::bind(config)).await.unwrap().unwrap();
+        let gateway = receipts.into_iter().fold(gateway, Gateway::with_receipts);
+        let address = gateway.address().unwrap();
+        let (stop, stopped) = oneshot::channel();
+        let task = runtime.spawn(gateway.run(async { drop(stopped.await) }));
+        let http = hyper_util::client::legacy::Client::builder(TokioExecutor::new()).build_http();
+        RunningGateway { address, http, stop: Some(stop), task, runtime: Some(runtime) }
+    }
+
     /// False if it is not ready, or has ended.
     async fn is_ready(&self) -> bool {
         let answer = self.http.get(format!("http://{}/readyz", self.address).parse().unwrap()).await;

@@ -2,10 +2,12 @@
 
 mod at_once;
 mod endings;
+mod entry_points;
 mod neighbours;
 mod outages;
 mod reachability;
 mod restarts;
 pub mod shards;
 mod sharing;
+mod table;
 mod upgrades;
