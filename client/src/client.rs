@@ -13,7 +13,7 @@ use holdfast_proto::ledger::cache::prefetch;
 use holdfast_proto::ledger::command::{Release, Sender};
 use holdfast_proto::ledger::ids::{OperationId, TenantId};
 use holdfast_proto::ledger::{ReservationId, SentLabels};
-use holdfast_proto::{Failure, FieldError};
+use holdfast_proto::{ErrorReason, Failure, FieldError};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -67,6 +67,8 @@ pub(crate) struct Core {
     /// Deadlines of calls count from here.
     started: Instant,
     unresolved: Unresolved,
+    /// Why the client has last turned away from a member. [`Unknown`] has no field for the cause of an outage.
+    pub(crate) last_failure: Mutex<ErrorReason>,
 }
 
 impl Client {
@@ -94,6 +96,7 @@ impl Client {
             clock: LedgerClock::default(),
             started: Instant::now(),
             unresolved: Unresolved::default(),
+            last_failure: Mutex::new(ErrorReason::Unreachable),
         });
         let abandoned = Abandoned::spawn(Arc::clone(&core), options);
         let shared = Arc::new(SharedClient { core, abandoned: Mutex::new(Some(abandoned)) });
@@ -529,6 +532,13 @@ impl Core {
         match advice(reply) {
             // Takes no lock in the usual case.
             Advice::Keep if asked.leads => {}
+            Advice::Leave => {
+                *crate::transport::dial::lock(&self.last_failure) = match reply {
+                    Reply::Failed(failure) | Reply::NotSent(failure) => failure.reason,
+                    Reply::Done | Reply::Lost(_) => ErrorReason::Unreachable,
+                };
+                self.router.advise(&asked.peer, Advice::Leave);
+            }
             other => self.router.advise(&asked.peer, other),
         }
     }

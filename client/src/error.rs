@@ -58,6 +58,16 @@ impl CallError {
         }
     }
 
+    /// Whether the ledger has not answered. A ledger that is only busy has.
+    #[cfg(feature = "admission")]
+    pub(crate) fn is_outage(&self) -> bool {
+        match self {
+            CallError::Unavailable(failure) => failure.reason != ErrorReason::Overloaded,
+            CallError::Unknown(_) => true,
+            CallError::Rejected(_) | CallError::Invalid(_) => false,
+        }
+    }
+
     /// The limit that refused, if one did.
     pub fn rejection(&self) -> Option<&Rejection> {
         self.failure().and_then(|failure| failure.facts.rejection.as_ref())

@@ -168,3 +168,6 @@ pub(crate) const DIRECT_TRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a refused tunnel explains failed calls. In this time, a call that goes on asks for a tunnel again.
 pub(crate) const TUNNEL_REFUSAL_KEPT: Duration = Duration::from_secs(5);
+
+/// How often an idempotency key is tried under another name, because the attempt under the last name had no effect.
+pub const KEY_TRIES_MAX: u32 = 8;

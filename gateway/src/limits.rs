@@ -117,8 +117,7 @@ pub const RESERVATION_BODY_BYTES_MAX: usize = 16 << 10;
 /// The maximum number of fields of an object in such a body. The largest one has 10.
 pub const RESERVATION_FIELDS_MAX: usize = 16;
 
-/// How often an idempotency key is tried under another name, because the admission under the last one was released.
-pub const KEY_TRIES_MAX: u32 = 8;
+pub use holdfast_client::limits::KEY_TRIES_MAX;
 
 /// Longest `Idempotency-Key`, bytes.
 pub const KEY_BYTES_MAX: usize = 255;

@@ -64,20 +64,13 @@ impl Registry {
             std::future::pending::<()>().await;
         }
     }
-}
 
-fn refusal(error: CallError) -> Refusal {
-    match error {
-        CallError::Unavailable(failure) if failure.reason == holdfast_client::ErrorReason::Overloaded => {
-            Refusal::Busy(failure)
-        }
-        other => Refusal::Unavailable(other.to_string()),
+    fn refusal(&self, error: CallError) -> Refusal {
+        Refusal::undecided(&self.client, error)
     }
-}
 
-impl Registry {
     pub(crate) async fn get(&self, key: &v1::EntryKey) -> Result<Option<v1::RegistryEntry>, Refusal> {
-        self.client.entry(key.clone()).await.map_err(refusal)
+        self.client.entry(key.clone()).await.map_err(|error| self.refusal(error))
     }
 
     /// The entries that follow a key. `entries_max`: 0 is the ledger's maximum.
@@ -88,7 +81,7 @@ impl Registry {
         entries_max: u32,
     ) -> Result<v1::ListEntriesResponse, Refusal> {
         let request = v1::ListEntriesRequest { after: Some(after), all_tenants, entries_max };
-        self.client.entries(request).await.map_err(refusal)
+        self.client.entries(request).await.map_err(|error| self.refusal(error))
     }
 
     /// Sets or removes an entry, if it has the expected version. The inner error is the entry if it has another version.
@@ -101,7 +94,7 @@ impl Registry {
         let id = rand::random::<[u8; 16]>().to_vec().into();
         let write = Some(v1::WriteId { id, deadline_ms: self.client.ledger_ms() + REGISTRY_WRITE_MS });
         let request = v1::WriteEntryRequest { key: Some(key.clone()), expected, value, write };
-        let answer = self.client.write_entry(request).await.map_err(refusal)?;
+        let answer = self.client.write_entry(request).await.map_err(|error| self.refusal(error))?;
         Ok(answer.version.map(drop).ok_or(answer.conflict))
     }
 

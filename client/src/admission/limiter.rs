@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use holdfast_proto::figures::wait_ms;
 use holdfast_proto::ledger::command::{self, Reserve};
-use holdfast_proto::ledger::ids::IdempotencyKey;
 use holdfast_proto::ledger::{Amounts, SentLabels};
 use holdfast_proto::v1::QuotaLine;
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
@@ -19,7 +18,9 @@ use tracing::Instrument;
 use super::parts::log_throttle::LogThrottle;
 use super::parts::outage::Outage;
 use super::parts::policy::{CredentialCache, Policy};
-use super::parts::{Accounting, Admission, Execution, Grant, Names, NotRun, Refusal};
+use super::parts::{
+    Accounting, Admission, AdmitOptions, Execution, Grant, NotRun, Owner, Refusal, RequestKey,
+};
 use super::{Admitted, LimiterError, LimiterOptions};
 use crate::core::OperationEnd;
 use crate::{CallError, ClientBuilder, Request};
@@ -47,7 +48,7 @@ struct Shared {
 struct Checked {
     request: command::Request,
     labels: SentLabels,
-    key: Option<IdempotencyKey>,
+    key: Option<RequestKey>,
 }
 
 impl Limiter {
@@ -98,7 +99,8 @@ impl Limiter {
             );
         }
         let labels = request.labels_beside(&SentLabels::NONE)?;
-        let Reserve { request, key, .. } = request.to_reserve(0, 0)?;
+        let key = request.key();
+        let Reserve { request, .. } = request.to_reserve(0, 0)?;
         let (answer, answered) = oneshot::channel();
         // A task of its own outlives the caller, and ends whatever it has begun.
         let running = Arc::clone(&self.0).run(Checked { request, labels, key }, answer);
@@ -148,21 +150,21 @@ impl fmt::Debug for Limiter {
 impl Shared {
     /// Takes a request from its admission to its end.
     async fn run(self: Arc<Self>, asked: Checked, answer: oneshot::Sender<Result<Admitted, CallError>>) {
-        let (Checked { request, labels, key }, admission) = (&asked, &self.admission);
-        let mut grant = match self.reserve(&asked).await {
+        let Checked { request, labels, .. } = &asked;
+        let admission = &self.admission;
+        let grant = match self.reserve(&asked).await {
             Ok(grant) => grant,
             Err(error) => return drop(answer.send(Err(error))),
         };
         let policy = Arc::clone(&grant.policy);
         let _slots = self.accounting.shards.running(request, &policy);
-        let (tier, reserved, quota) =
-            (grant.tier(), grant.reserved(), counting(&policy, request, grant.quota()));
-        let names = Names { key: key.clone(), ..Names::default() };
-        let execution =
-            match admission.begin(&mut grant, request, labels, policy.route_for(request), &names).await {
-                Ok(execution) => execution,
-                Err(why) => return drop(answer.send(Err(why.into()))),
-            };
+        let tier = grant.tier();
+        let reserved = grant.reserved();
+        let quota = counting(&policy, request, grant.quota());
+        let execution = match admission.begin(grant, request, labels, "").await {
+            Ok(execution) => execution,
+            Err(why) => return drop(answer.send(Err(start_error(why, request, &policy)))),
+        };
         let id = if let Execution::ByLedger(running) = &execution { Some(running.id()) } else { None };
         let reserved = reserved.filter(|_| id.is_some()).unwrap_or(request.amounts_asked());
         let (task, ended) = oneshot::channel();
@@ -193,7 +195,7 @@ impl Shared {
             return Err(closed());
         }
         let Some(policy) = admission.awaited_policy().await else {
-            return Err(unavailable(admission.breaker().why_no_plan().to_owned()));
+            return Err(unavailable(admission.breaker().why_no_plan()));
         };
         // The ledger does not know the lists of allowed models.
         if let Some(model) = request.model.as_ref().map(|model| model.as_str())
@@ -202,22 +204,12 @@ impl Shared {
             let why = format!("the model {model} is not in the caller's list {list} of allowed models");
             return Err(CallError::Rejected(Failure::new(ErrorReason::Denied, why)));
         }
-        let granted = match key.is_none() && admission.expects_to_admit(request, labels) {
-            true => admission.admit_at_once(request, labels).await,
-            false => admission.admit(request, labels, key.as_ref().map(ToString::to_string)).await,
+        let options = AdmitOptions {
+            may_start: true,
+            owner: Owner::Process { key: key.as_ref() },
+            ..AdmitOptions::default()
         };
-        match granted {
-            Ok(Grant { reservation: Some(earlier), is_new: false, .. }) => {
-                // Whoever sent the first request ends its reservation.
-                earlier.detach();
-                Err(repeated_key())
-            }
-            Ok(grant) => Ok(grant),
-            Err(refusal) => {
-                admission.count_refusal(&refusal, request, labels);
-                Err(error_of(refusal, request, &policy))
-            }
-        }
+        admission.admit(request, labels, options).await.map_err(|refusal| error_of(refusal, request, &policy))
     }
 
     /// The ledger would refuse a settlement with another unit, and the hold would never end.
@@ -268,35 +260,27 @@ fn error_of(refusal: Refusal, request: &command::Request, policy: &Policy) -> Ca
                 wait_ms(&failure, failure.facts.quota.iter(), request.amounts_least());
             CallError::Rejected(failure)
         }
-        Refusal::KeyConflict => repeated_key(),
+        Refusal::Repeated(repetition) => repetition.into(),
         Refusal::Invalid(failure) => CallError::Invalid(failure),
-        Refusal::Unavailable(why) => unavailable(why),
+        Refusal::Unavailable(outage) => unavailable(outage),
         Refusal::Busy(failure) => CallError::Unavailable(failure),
-        Refusal::Full(full) => CallError::Unavailable(full.into()),
     }
 }
 
-impl From<NotRun> for CallError {
-    fn from(why: NotRun) -> CallError {
-        match why {
-            NotRun::Unavailable(why) => unavailable(why),
-            NotRun::Name(error) => FieldError::new("operation", error.to_string()).into(),
-            NotRun::Journal(error) => {
-                CallError::Unavailable(Failure::new(ErrorReason::ShuttingDown, error.to_string()))
-            }
+fn start_error(why: NotRun, request: &command::Request, policy: &Policy) -> CallError {
+    match why {
+        NotRun::Refused(refusal) => error_of(refusal, request, policy),
+        NotRun::Name(error) => FieldError::new("operation", error.to_string()).into(),
+        NotRun::Journal(error) => {
+            CallError::Unavailable(Failure::new(ErrorReason::ShuttingDown, error.to_string()))
         }
     }
 }
 
-fn unavailable(why: String) -> CallError {
-    CallError::Unavailable(Failure::new(Outage::of(&why).reason(), why))
+fn unavailable(outage: Outage) -> CallError {
+    CallError::Unavailable(Failure::new(outage.cause.reason(), outage.why))
 }
 
 fn closed() -> CallError {
     CallError::Unavailable(Failure::new(ErrorReason::ShuttingDown, "the limiter is closed"))
-}
-
-fn repeated_key() -> CallError {
-    let why = "another request had the same idempotency key; use a new key for a new request";
-    CallError::Rejected(Failure::new(ErrorReason::Conflict, why))
 }

@@ -1,12 +1,12 @@
 //! The reservations of a layer that has only a [`Client`].
 
 use holdfast_proto::ledger::{Amounts, ReservationId};
-use holdfast_proto::{ErrorReason, Failure};
 
 use crate::client::Client;
 use crate::core::OperationEnd;
 use crate::error::CallError;
 use crate::reserve::guard::Reservation;
+use crate::reserve::keys::reserve_once;
 use crate::reserve::request::Request;
 
 /// A reservation that a [`Client`] has started. Dropping it settles it in the background.
@@ -19,32 +19,16 @@ pub(super) struct Started {
 
 impl Started {
     pub(super) async fn begin(client: &Client, asked: Request) -> Result<Started, CallError> {
-        // Each run needs an operation of its own.
-        let operation = ReservationId::from_parts(client.ledger_ms(), rand::random()).to_string();
-        match client.reserve_started(asked, &operation).await.map_err(CallError::without_access) {
-            Ok(reservation) if !reservation.is_new() => {
-                // Whoever sent the first request ends its reservation.
-                let first = reservation.detach().id;
-                let why = format!(
-                    "another request had the same idempotency key (reservation {first}); use a new key for a new request"
-                );
-                Err(CallError::Rejected(Failure::new(ErrorReason::Conflict, why)))
-            }
-            Ok(reservation) => Ok(Started {
-                client: client.clone(),
-                reservation: Some(reservation),
-                end: OperationEnd::guessed(Amounts::NONE),
-            }),
-            Err(error) => {
-                // The service does not run, so nothing may stay held.
-                if let CallError::Unknown(unknown) = &error
-                    && let Some(id) = unknown.id()
-                {
-                    client.end_later(id, operation.parse().ok());
-                }
-                Err(error)
-            }
-        }
+        let key = asked.key();
+        let attempt = |name: Option<String>| {
+            reserve_and_start(client, name.into_iter().fold(asked.clone(), Request::idempotency_key))
+        };
+        let reservation = reserve_once(key.as_ref(), attempt).await?;
+        Ok(Started {
+            client: client.clone(),
+            reservation: Some(reservation),
+            end: OperationEnd::guessed(Amounts::NONE),
+        })
     }
 
     /// Books `end`.
@@ -74,6 +58,19 @@ impl Started {
             reservation.detach();
         }
     }
+}
+
+async fn reserve_and_start(client: &Client, request: Request) -> Result<Reservation, CallError> {
+    // Each run needs an operation of its own.
+    let operation = ReservationId::from_parts(client.ledger_ms(), rand::random()).to_string();
+    let started = client.reserve_started(request, &operation).await.map_err(CallError::without_access);
+    // The service does not run, so nothing may stay held.
+    if let Err(CallError::Unknown(unknown)) = &started
+        && let Some(id) = unknown.id()
+    {
+        client.end_later(id, operation.parse().ok());
+    }
+    started
 }
 
 impl Drop for Started {

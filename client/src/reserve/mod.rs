@@ -5,6 +5,7 @@ mod begin;
 pub(crate) mod brief;
 pub(crate) mod by_id;
 pub(crate) mod guard;
+pub(crate) mod keys;
 pub(crate) mod request;
 pub(crate) mod selection;
 

@@ -6,6 +6,8 @@ use holdfast_proto::FieldError;
 use holdfast_proto::ledger::ids::IdError;
 use holdfast_proto::ledger::{Amounts, Labels, ReservationId, SentLabels, Unit, command};
 
+use super::keys::RequestKey;
+
 /// A request for capacity: who, what, and how much of each unit.
 ///
 /// `requests` and `slots` are 1 unless they are set. [`Client::reserve`](crate::Client::reserve) checks the names.
@@ -120,6 +122,10 @@ impl Request {
     /// The amounts that must fit.
     pub(crate) fn amounts_least(&self) -> Amounts {
         self.minimum.iter().fold(self.amounts, |all, (unit, least)| all.with(unit, least))
+    }
+
+    pub(crate) fn key(&self) -> Option<RequestKey> {
+        self.idempotency_key.clone().map(RequestKey::Plain)
     }
 
     /// Whether the caller has chosen the id.

@@ -7,7 +7,7 @@ use axum::http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY
 use axum::response::{IntoResponse, Response};
 use holdfast_ceiling::Full;
 use holdfast_client::admission::parts::Refusal;
-use holdfast_client::admission::parts::outage::Outage;
+use holdfast_client::admission::parts::outage::{Outage, OutageCause};
 use holdfast_client::admission::parts::policy::Policy;
 use holdfast_client::{ErrorReason, Failure, ReservationId};
 use holdfast_proto::json::{RefusedBy, object};
@@ -53,6 +53,8 @@ pub struct ErrorAnswer {
     members: Option<Box<Map<String, Value>>>,
     /// Whether no upstream has served the request and nothing was charged, so that another model may be asked.
     pub(crate) is_unserved: bool,
+    /// Set if the ledger has not answered.
+    pub(crate) outage: Option<OutageCause>,
 }
 
 /// The refusal of a limit.
@@ -88,6 +90,7 @@ impl ErrorAnswer {
             reservation: None,
             members: None,
             is_unserved: false,
+            outage: None,
         }
     }
 
@@ -120,12 +123,12 @@ impl ErrorAnswer {
         ErrorAnswer::new(StatusCode::NOT_FOUND, "not_found", detail)
     }
 
-    /// No limit has decided. The caller learns the kind of cause; `why` goes only into the log, since it may name nodes.
-    pub fn ledger_unavailable(why: &str) -> Self {
-        tracing::debug!(why, "the gateway refused a request, since the ledger did not decide");
-        let detail = Outage::of(why).detail();
-        ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "limiter_unavailable", detail)
-            .with_retry_after(1_000)
+    /// No limit has decided. The caller learns only the kind of cause.
+    pub fn ledger_unavailable(outage: &Outage) -> Self {
+        tracing::debug!(why = outage.why, "the gateway refused a request, since the ledger did not decide");
+        let answer =
+            ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "limiter_unavailable", outage.cause.detail());
+        ErrorAnswer { outage: Some(outage.cause), ..answer.with_retry_after(1_000) }
     }
 
     /// A ceiling of the gateway has refused the request.
@@ -261,7 +264,7 @@ impl ErrorAnswer {
     pub(crate) fn of_refusal(refusal: Refusal, request: &Request, policy: Option<Arc<Policy>>) -> Self {
         match refusal {
             Refusal::Limit(failure) => ErrorAnswer::of_limit(failure, request, policy),
-            Refusal::Unavailable(why) => ErrorAnswer::ledger_unavailable(&why),
+            Refusal::Unavailable(outage) => ErrorAnswer::ledger_unavailable(&outage),
             Refusal::Busy(failure) => match ErrorAnswer::limiter_busy(&failure) {
                 // After a 503, routers in front of the gateway would try another way to the provider.
                 own if own.code == TOO_MANY_VALUES => {
@@ -269,16 +272,9 @@ impl ErrorAnswer {
                 }
                 busy => busy,
             },
-            Refusal::Full(full) => ErrorAnswer::limiter_busy(&full.into()),
-            Refusal::KeyConflict => ErrorAnswer::key_conflict(),
+            Refusal::Repeated(repetition) => repetition.into(),
             Refusal::Invalid(failure) => ErrorAnswer::invalid(&failure.message),
         }
-    }
-
-    /// The `Idempotency-Key` was used before with another request.
-    pub(crate) fn key_conflict() -> Self {
-        let detail = "this Idempotency-Key was already used with another request; send a new key";
-        ErrorAnswer::new(StatusCode::UNPROCESSABLE_ENTITY, "idempotency_key_reused", detail)
     }
 
     /// The refusal of a limit. Totals and rates have different codes.

@@ -3,6 +3,7 @@
 mod agents;
 mod error;
 mod headers;
+mod keys;
 mod models;
 mod problem;
 mod quota;

@@ -6,9 +6,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use holdfast_client::admission::parts::outage::Outage;
-use holdfast_client::admission::parts::policy::Policy;
-use holdfast_proto::ledger::plan::OnUnavailable;
+use holdfast_client::admission::parts::outage::OutageCause;
 use holdfast_tls::Certificates;
 
 use super::JsonApi;
@@ -22,23 +20,19 @@ pub(super) async fn live() -> &'static str {
 
 /// Says whether requests should be sent to this gateway: whether it can serve any route.
 pub(super) async fn ready(State(api): State<Arc<JsonApi>>) -> Response {
-    let refusal = api.breaker.outage().and_then(Outage::refusal);
+    let refusal = api.breaker.outage().and_then(OutageCause::refusal);
     let away = refusal.unwrap_or("the ledger is out of reach");
     let why = match api.admission.policy() {
         _ if api.leaving.is_cancelled() => "the gateway is stopping",
-        None => refusal.unwrap_or("the gateway has not read the plan yet"),
+        None => refusal.unwrap_or(OutageCause::NoPlan.why()),
         Some(_) if api.breaker.is_reachable() => return format!("ok\n{}", warnings(&api)).into_response(),
-        Some(policy) if has_open_route(&policy) || api.shards.can_admit() => {
+        Some(policy) if policy.has_passing_route() || api.shards.can_admit() => {
             let only = "only open routes and emergency shards admit requests";
             return format!("ok\n{away}; {only}\n{}", warnings(&api)).into_response();
         }
         Some(_) => away,
     };
     (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response()
-}
-
-fn has_open_route(policy: &Policy) -> bool {
-    policy.plan().routes.iter().any(|route| route.on_unavailable == OnUnavailable::Open)
 }
 
 /// The further lines of a gateway that is ready.

@@ -111,7 +111,7 @@ pub(super) async fn labels_to_read(
 ) -> Result<Labels, ErrorAnswer> {
     if !asked.is_empty() {
         let policy = api.admission.awaited_policy().await;
-        let policy = policy.ok_or_else(|| ErrorAnswer::ledger_unavailable(api.breaker.why_no_plan()))?;
+        let policy = policy.ok_or_else(|| ErrorAnswer::ledger_unavailable(&api.breaker.why_no_plan()))?;
         let accepted = policy.plan().accept_labels(&policy.plan().sort_labels(&asked));
         accepted.map_err(|problem| ErrorAnswer::invalid(&problem))?;
         if !asked.iter().all(|(name, value)| labels::may_see(caller, name, value, Some(&policy))) {
@@ -169,7 +169,7 @@ pub(super) fn of_call(error: CallError) -> ErrorAnswer {
         CallError::Unavailable(failure) if failure.reason == ErrorReason::Overloaded => {
             ErrorAnswer::limiter_busy(&failure)
         }
-        CallError::Unavailable(failure) => ErrorAnswer::ledger_unavailable(&failure.to_string()),
+        CallError::Unavailable(failure) => ErrorAnswer::ledger_unavailable(&(&failure).into()),
         CallError::Unknown(unknown) => outcome_unknown(format!(
             "the change may have been made ({}); check before you repeat it",
             unknown.why

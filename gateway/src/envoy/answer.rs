@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, StatusCode};
+use holdfast_client::admission::parts::outage::Outage;
 use holdfast_client::admission::parts::policy::Policy;
-use holdfast_client::admission::parts::{Grant, Refusal};
+use holdfast_client::admission::parts::{Backing, Grant, Refusal};
 use holdfast_client::{Amounts, Failure, Unit};
 use holdfast_proto::ledger::answer::Rejection;
 use holdfast_proto::v1::QuotaLine;
@@ -23,7 +24,10 @@ pub(super) fn admitted(asked: &DescribedRequest, admitted: &Grant) -> RateLimitR
     let held = admitted.reserved().unwrap_or_default();
     let lines: Vec<_> = admitted.quota().iter().map(|line| settled(line, &held, &asked.used)).collect();
     let mut headers = HeaderMap::new();
-    let shard = admitted.shard.as_ref().map(|run| run.shard().to_string());
+    let shard = match &admitted.backing {
+        Backing::Shard(run, _) => Some(run.shard().to_string()),
+        _ => None,
+    };
     match shard.and_then(|id| axum::http::HeaderValue::try_from(id).ok()) {
         // Only the ledger knows what is left of the quota.
         Some(id) => drop(headers.insert("x-holdfast-shard", id)),
@@ -73,8 +77,8 @@ pub(super) fn invalid(descriptors: usize, detail: &str) -> RateLimitResponse {
 
 /// The answer if nobody could decide about a request. Envoy's caller is told that the ledger is out of reach. No limit has refused,
 /// so the statuses have no code.
-pub(super) fn unavailable(descriptors: usize, why: &str) -> RateLimitResponse {
-    undecided(descriptors, &ErrorAnswer::ledger_unavailable(why))
+pub(super) fn unavailable(descriptors: usize, outage: &Outage) -> RateLimitResponse {
+    undecided(descriptors, &ErrorAnswer::ledger_unavailable(outage))
 }
 
 /// Refuses a request that no limit has refused.

@@ -6,6 +6,7 @@
 
 mod access;
 mod answer;
+mod booking;
 mod deadline;
 mod descriptors;
 mod hold;

@@ -5,10 +5,11 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use holdfast_client::admission::parts::OutageDetector;
 use holdfast_client::admission::parts::ledger_breaker::LedgerBreaker;
+use holdfast_client::admission::parts::outage::OutageCause;
 use holdfast_client::core::Asked;
 use holdfast_client::{Client, ReservationId};
 use tokio::sync::Notify;
@@ -17,49 +18,23 @@ use tokio::time::sleep;
 use crate::limits::{ENVOY_CHECK_PAUSE, ENVOY_SILENCE};
 
 /// Whether the ledger is out of reach for Envoy's port.
-pub(super) struct Outage {
+pub(super) struct OutageMonitor {
     client: Client,
     /// What the HTTP port knows of the ledger.
     breaker: Arc<LedgerBreaker>,
     is_on: AtomicBool,
-    started: Instant,
-    /// When a request first saw the current outage, ms after `started`. 0: there is no outage.
-    began_ms: AtomicU64,
     suspected: Notify,
 }
 
-impl Outage {
+impl OutageMonitor {
     pub(super) fn new(client: &Client, breaker: Arc<LedgerBreaker>) -> Self {
         let client = client.with_deadline(ENVOY_SILENCE).with_fast_failure();
-        let (is_on, began_ms) = (AtomicBool::new(false), AtomicU64::new(0));
-        Outage { client, breaker, is_on, started: Instant::now(), began_ms, suspected: Notify::new() }
+        OutageMonitor { client, breaker, is_on: AtomicBool::new(false), suspected: Notify::new() }
     }
 
-    /// The time since a request first saw the current outage. `None`: the ledger answers.
-    pub(super) fn lasts(&self) -> Option<Duration> {
-        if !self.is_on.load(Ordering::Relaxed) && self.breaker.is_reachable() {
-            // Most requests change nothing. Not writing then keeps the cache line shared.
-            if self.began_ms.load(Ordering::Relaxed) != 0 {
-                self.began_ms.store(0, Ordering::Relaxed);
-            }
-            return None;
-        }
-        let now_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX).max(1);
-        let noted = self.began_ms.compare_exchange(0, now_ms, Ordering::Relaxed, Ordering::Relaxed);
-        Some(Duration::from_millis(now_ms.saturating_sub(noted.err().unwrap_or(now_ms))))
-    }
-
-    /// Why the ledger is not asked.
-    pub(super) fn why(&self) -> &'static str {
-        self.breaker.outage().unwrap_or_default().why()
-    }
-
-    /// Notes that the ledger has not answered in time.
-    pub(super) fn suspect(&self) {
-        if self.client.all_members_refuse() {
-            self.begin();
-        }
-        self.suspected.notify_one();
+    /// Whether the ledger is out of reach.
+    pub(super) fn is_active(&self) -> bool {
+        self.is_on.load(Ordering::Relaxed) || !self.breaker.is_reachable()
     }
 
     fn begin(&self) {
@@ -93,26 +68,15 @@ impl Outage {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use holdfast_client::admission::parts::BreakerSettings;
+impl OutageDetector for OutageMonitor {
+    fn outage(&self) -> Option<OutageCause> {
+        self.is_active().then(|| self.breaker.outage().unwrap_or_default())
+    }
 
-    use super::*;
-
-    #[tokio::test]
-    async fn each_outage_has_its_own_time() {
-        let client = Client::builder(["127.0.0.1:1"]).connect_lazy().unwrap();
-        let breaker = LedgerBreaker::new(&BreakerSettings::default(), Arc::default());
-        let outage = Outage::new(&client, breaker);
-        for _ in 0..2 {
-            assert_eq!(outage.lasts(), None);
-            outage.is_on.store(true, Ordering::Relaxed);
-            assert_eq!(outage.lasts(), Some(Duration::ZERO));
-            while outage.lasts() == Some(Duration::ZERO) {
-                std::thread::yield_now();
-            }
-            outage.is_on.store(false, Ordering::Relaxed);
+    fn suspect(&self) {
+        if self.client.all_members_refuse() {
+            self.begin();
         }
+        self.suspected.notify_one();
     }
 }

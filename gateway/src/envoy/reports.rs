@@ -1,6 +1,8 @@
 //! Books usage that Envoy reports after an answer. The usage is real, so it is always booked, as debt if need be.
 
+use holdfast_client::admission::parts::OutageDetector;
 use holdfast_client::admission::parts::names::half;
+use holdfast_client::admission::parts::outage::Outage;
 use holdfast_client::admission::parts::reports::{Booked, Origin, Usage};
 use holdfast_client::{CallError, Done, ErrorReason, Unit};
 use holdfast_proto::ledger::command::Request;
@@ -28,7 +30,10 @@ pub(super) async fn book(state: &EnvoyState, asked: &DescribedRequest) -> Result
                 set_aside(state, asked);
             }
             let wrong = error.failure().and_then(Invalid::of_ledger);
-            return Err(wrong.map_or_else(|| Undecided::Unavailable(error.to_string()), Undecided::Invalid));
+            return Err(wrong.map_or_else(
+                || Undecided::Unavailable(Outage::from_error(state.admission.client(), &error)),
+                Undecided::Invalid,
+            ));
         }
     };
     if let Some(policy) = state.admission.policy().filter(|_| booked.is_new()) {

@@ -12,7 +12,7 @@ use holdfast_client::admission::parts::{Accounting, Admission, BreakerSettings};
 use holdfast_proto::ledger::ids::RegionName;
 use tokio_util::task::TaskTracker;
 
-use super::outage::Outage;
+use super::outage::OutageMonitor;
 use crate::config::GatewayConfig;
 use crate::identity::Credentials;
 use crate::metrics::Metrics;
@@ -25,7 +25,7 @@ pub(crate) struct EnvoyState {
     pub(super) policy: Latest,
     /// With this port's own deadline.
     pub(super) admission: Admission,
-    pub(super) outage: Outage,
+    pub(super) outage: OutageMonitor,
     pub(super) operations: Arc<Operations>,
     pub(super) shards: Arc<Shards>,
     pub(super) reports: Arc<Reports>,
@@ -45,7 +45,7 @@ impl EnvoyState {
         credentials: Arc<Credentials>,
     ) -> Self {
         // An answer that is too late for Envoy does not mean that the ledger is unreachable, so this port's breaker never opens.
-        // `Outage` detects real outages.
+        // `OutageMonitor` detects real outages.
         let deadline_ms = config.envoy.deadline_ms;
         let bounds =
             BreakerSettings { deadline_ms, breaker_failures: u32::MAX, ..config.admission().breaker };
@@ -55,7 +55,7 @@ impl EnvoyState {
             credentials,
             policy: accounting.policy.clone(),
             admission: Admission::new(accounting, breaker),
-            outage: Outage::new(&accounting.client, Arc::clone(&accounting.breaker)),
+            outage: OutageMonitor::new(&accounting.client, Arc::clone(&accounting.breaker)),
             operations: Arc::clone(&accounting.operations),
             shards: Arc::clone(&accounting.shards),
             reports: Arc::clone(&accounting.reports),

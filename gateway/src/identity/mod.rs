@@ -15,6 +15,7 @@ use std::time::Instant;
 use axum::http::HeaderMap;
 use axum::http::header::{AUTHORIZATION, ORIGIN};
 use holdfast_client::admission::parts::ledger_breaker::{LedgerBreaker, NotAsked};
+use holdfast_client::admission::parts::outage::Outage;
 use holdfast_client::admission::parts::policy::CredentialCache;
 use holdfast_client::v1::{CredentialEntry, HolderRole};
 use holdfast_client::{CallError, Client, ErrorReason, Labels};
@@ -283,14 +284,10 @@ impl Credentials {
     ) -> Result<Result<T, CallError>, ErrorAnswer> {
         let _permit = self.breaker.enter_unnamed().map_err(|why| match why {
             NotAsked::Busy(full) => ErrorAnswer::limiter_busy(&full.into()),
-            NotAsked::Away(_) => ErrorAnswer::ledger_unavailable(why.as_str()),
+            NotAsked::Away(cause) => ErrorAnswer::ledger_unavailable(&cause.into()),
         })?;
         let found = call.await.map_err(CallError::without_access);
-        match &found {
-            Ok(_) | Err(CallError::Rejected(_) | CallError::Invalid(_)) => self.breaker.answered(),
-            Err(error) if error.reason() == Some(ErrorReason::Unsupported) => self.breaker.answered(),
-            Err(error) => self.breaker.failed(&error.to_string()),
-        }
+        self.breaker.record(&self.client, &found);
         Ok(found)
     }
 
@@ -306,19 +303,21 @@ impl Credentials {
                 })
             }
             Err(CallError::Invalid(_)) => Ok(Found::Nobody),
-            Err(error) => Err(ErrorAnswer::ledger_unavailable(&error.to_string())),
+            Err(error) => Err(ErrorAnswer::ledger_unavailable(&Outage::from_error(&self.client, &error))),
         }
     }
 }
 
 /// The caller that a credential belongs to.
 fn caller_of(found: &CredentialEntry) -> Result<Caller, ErrorAnswer> {
-    let strange =
-        |error: IdError| ErrorAnswer::ledger_unavailable(&format!("the credential {:?} {error}", found.id));
+    let strange = |error: IdError| {
+        ErrorAnswer::ledger_unavailable(&Outage::other(format!("the credential {:?} {error}", found.id)))
+    };
     if let Some(tenant) = &found.tenant {
         let user = found.user.as_ref().map(|user| user.parse().map_err(strange)).transpose()?;
         let options = KeyOptions::try_from(found);
-        let options = options.map_err(|error| ErrorAnswer::ledger_unavailable(&error.to_string()))?;
+        let options =
+            options.map_err(|error| ErrorAnswer::ledger_unavailable(&Outage::other(error.to_string())))?;
         return Ok(Caller::Tenant {
             tenant: tenant.parse().map_err(strange)?,
             user,

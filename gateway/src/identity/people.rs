@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use holdfast_client::admission::parts::outage::Outage;
 use holdfast_client::{ErrorReason, v1};
 use holdfast_oidc::Person;
 use holdfast_proto::ledger::credential::SecretHash;
@@ -76,7 +77,8 @@ impl Credentials {
         let found = self.ask(self.client.find_person(request)).await.and_then(|found| match found {
             // Members of earlier releases keep no people.
             Err(error) if error.reason() == Some(ErrorReason::Unsupported) => Ok(v1::PersonRecord::default()),
-            found => found.map_err(|error| ErrorAnswer::ledger_unavailable(&error.to_string())),
+            found => found
+                .map_err(|error| ErrorAnswer::ledger_unavailable(&Outage::from_error(&self.client, &error))),
         });
         let record = match found {
             Ok(record) => Arc::new(record),

@@ -9,9 +9,10 @@ use axum::response::Response;
 use futures_util::FutureExt;
 use futures_util::future::Either;
 use holdfast_client::admission::parts::journal::JournalError;
-use holdfast_client::admission::parts::{Execution, Grant, Names, NotRun};
-use holdfast_client::{CallError, Reservation, ReservationId, Turn};
+use holdfast_client::admission::parts::{Backing, Execution, Grant, NotRun};
+use holdfast_client::{CallError, ReservationId, Turn};
 use holdfast_proto::ledger::plan::{OnUnavailable, Route};
+use holdfast_proto::ledger::record::Lane;
 use tokio::sync::oneshot;
 use tracing::Instrument;
 
@@ -21,7 +22,6 @@ use super::models::Fallback;
 use super::outgoing::Outgoing;
 use super::reading::Read;
 use super::replay::InProgress;
-use super::request;
 use super::tally::UsageTally;
 use super::{Proxy, failed, streaming};
 use crate::answer::{ErrorAnswer, Standing, Style};
@@ -102,7 +102,7 @@ impl Exchange {
         let (slots, stream_of) =
             (proxy.shards.running(request, policy), parsed.streams.then_some(parsed.form));
         let fallbacks = proxy.config.fallbacks.get(self.read.models.said()).cloned();
-        let reservation = self.admitted.id();
+        let reservation = self.admitted.backing.id();
         spans::note(|span| _ = span.record("holdfast.reservation", reservation.map(tracing::field::display)));
         let (caller, answer) = oneshot::channel();
         proxy.tasks.spawn(Box::pin(self.run(caller)).map(|()| drop(slots)).in_current_span());
@@ -143,17 +143,11 @@ impl Exchange {
             None => Box::pin(self.turn(&mut candidates, route, caller)).await.transpose()?,
         };
         let Some(slot) = slot else { return Ok(None) };
-        let has_ledger = self.admitted.at_once.is_some() || self.admitted.reservation.is_some();
-        let is_batch = self.read.parsed.batch.is_some() && self.read.parsed.is_background;
+        let Exchange { proxy, read, admitted, .. } = *self;
+        let is_closed = route.is_none_or(|route| route.on_unavailable == OnUnavailable::Closed);
         let needs_ledger =
-            is_batch || route.is_none_or(|route| route.on_unavailable == OnUnavailable::Closed);
-        if is_batch && !has_ledger {
-            return Err(ErrorAnswer::ledger_unavailable(
-                "a batch runs too long for an emergency shard or an open route",
-            ));
-        }
-        let running = self.begin(route).await?;
-        let Exchange { proxy, read, .. } = *self;
+            read.parsed.starts_batch() || (is_closed && policy.lane(&read.request) != Some(Lane::Shadow));
+        let running = begin(&proxy, &read, admitted).await?;
         let Read { head, parsed, models, request, labels, api, price, key, fingerprint, ids, memory, .. } =
             read;
         let of_model = || policy.price(parsed.model.as_ref().map_or("", |model| model.as_str()));
@@ -221,38 +215,28 @@ impl Exchange {
         tokio::select! {
             biased;
             slot = candidates.next() => Some(slot),
-            () = keep(&mut admitted.reservation, route) => Some(Err(busy("the hold ended before its turn came"))),
+            () = keep(&mut admitted.backing, route) => Some(Err(busy("the hold ended before its turn came"))),
             () = proxy.cut.cancelled() => Some(Err(stopping())),
             () = caller.closed() => None,
         }
     }
+}
 
-    /// Starts the reservation or the shard run that admitted the request.
-    async fn begin(&mut self, route: Option<&Route>) -> Result<Execution, ErrorAnswer> {
-        let content = self.read.key.map(|key| request::hex(&key.content));
-        let names = Names {
-            key: self.read.key.and_then(|key| key.in_ledger(0).parse().ok()),
-            content: content.as_deref(),
-            trace_id: trace_id(&self.read.head.headers).unwrap_or_default(),
-        };
-        let begun = self.proxy.admission.begin(
-            &mut self.admitted,
-            &self.read.request,
-            &self.read.labels,
-            route,
-            &names,
-        );
-        begun.await.map_err(|why| match why {
-            NotRun::Unavailable(why) => ErrorAnswer::ledger_unavailable(&why),
-            NotRun::Name(error) => ErrorAnswer::invalid(&format!("operation {error}")),
-            NotRun::Journal(error) => journal_failed(&error),
-        })
-    }
+/// Starts the reservation or the shard run that admitted the request.
+async fn begin(proxy: &Proxy, read: &Read, grant: Grant) -> Result<Execution, ErrorAnswer> {
+    let trace_id = trace_id(&read.head.headers).unwrap_or_default();
+    proxy.admission.begin(grant, &read.request, &read.labels, trace_id).await.map_err(|why| match why {
+        NotRun::Refused(refusal) => ErrorAnswer::of_refusal(refusal, &read.request, proxy.admission.policy()),
+        NotRun::Name(error) => ErrorAnswer::invalid(&format!("operation {error}")),
+        NotRun::Journal(error) => journal_failed(&error),
+    })
 }
 
 /// Renews a hold until the future is dropped. Returns if the ledger refuses a renewal.
-async fn keep(reservation: &mut Option<Reservation>, route: Option<&Route>) {
-    let (Some(reservation), Some(route)) = (reservation, route) else { return std::future::pending().await };
+async fn keep(backing: &mut Backing, route: Option<&Route>) {
+    let (Backing::Reserved(reservation), Some(route)) = (backing, route) else {
+        return std::future::pending().await;
+    };
     let hold_ttl = Duration::from_millis(route.hold_ttl_ms);
     loop {
         tokio::time::sleep((reservation.hold_left() / 2).max(RENEW_PAUSE_MIN)).await;

@@ -143,8 +143,8 @@ impl Arrived {
             home,
         };
         let mut upstreams = proxy.upstreams.for_request(&proxy.config, target)?;
-        let policy =
-            policy.ok_or_else(|| ErrorAnswer::ledger_unavailable(proxy.admission.breaker().why_no_plan()))?;
+        let policy = policy
+            .ok_or_else(|| ErrorAnswer::ledger_unavailable(&proxy.admission.breaker().why_no_plan()))?;
         let route = rule.route.parse().map_err(|error| ErrorAnswer::invalid(&format!("route {error}")))?;
         let mut request = command::Request {
             tenant: tenant.clone(),

@@ -116,7 +116,7 @@ impl Replays {
         let mut running = self.running.lock();
         if let Some(content) = running.get(&key.name) {
             same(*content)?;
-            return Err(in_progress());
+            return Err(ErrorAnswer::in_progress());
         }
         if let Some(kept) = self.answered.lock().get(key.name, Instant::now()) {
             same(kept.key.content)?;
@@ -162,12 +162,6 @@ impl Drop for InProgress {
     fn drop(&mut self) {
         self.running.lock().remove(&self.name);
     }
-}
-
-/// The same request is running, here or at another gateway.
-pub(super) fn in_progress() -> ErrorAnswer {
-    let detail = "a request with this Idempotency-Key is still running; try again later";
-    ErrorAnswer::new(StatusCode::CONFLICT, "in_progress", detail).with_retry_after(1_000)
 }
 
 #[cfg(test)]

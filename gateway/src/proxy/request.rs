@@ -5,6 +5,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method};
 use bytes::Bytes;
+use holdfast_client::admission::parts::RequestKey;
 use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::plan::{Metered, Price};
 use holdfast_proto::ledger::{Amounts, SentLabels, Unit};
@@ -57,6 +58,11 @@ pub(super) struct ParsedRequest {
 const LEAST: &str = "x-quota-min-tokens";
 
 impl ParsedRequest {
+    /// Whether the request creates a batch.
+    pub(super) fn starts_batch(&self) -> bool {
+        self.batch.is_some() && self.is_background
+    }
+
     /// A request whose body is forwarded unread.
     pub(super) fn unread(bytes: Bytes) -> ParsedRequest {
         ParsedRequest {
@@ -300,9 +306,9 @@ impl Key {
         Ok(Some(Key { name: half(name.finalize().into()), content: half(content), credential }))
     }
 
-    /// The key's name in the ledger. The number grows when the admission under the last name was released.
-    pub(super) fn in_ledger(&self, attempt: u32) -> String {
-        format!("http.{}.{attempt}", hex(&self.name))
+    /// The key as the admission takes it.
+    pub(super) fn for_admission(self) -> RequestKey {
+        RequestKey::Forwarded { prefix: format!("http.{}", hex(&self.name)), content: hex(&self.content) }
     }
 }
 

@@ -4,17 +4,15 @@ use std::sync::Arc;
 
 use axum::http::{Method, StatusCode};
 use holdfast_client::admission::parts::policy::Policy;
-use holdfast_client::admission::parts::{Grant, Refusal};
-use holdfast_client::{Amounts, Reservation, SentLabels, State, Unit};
+use holdfast_client::admission::parts::{AdmitOptions, Grant, Owner, WithoutLedger};
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::plan::Route;
 
 use super::reading::Read;
-use super::request::{self, Key};
-use super::{Proxy, background, batches, budget_end, prices, replay};
+use super::request::Key;
+use super::{Proxy, background, batches, budget_end, prices};
 use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
-use crate::limits::KEY_TRIES_MAX;
 use crate::llm::{PathKind, estimator_digest, satisfies_estimator};
 use crate::upstream::FreeSlot;
 
@@ -79,11 +77,20 @@ impl Read {
         at_once: bool,
     ) -> Result<Grant, ErrorAnswer> {
         let Read { head, parsed, request, labels, price, key, .. } = self;
-        let admitted = match at_once {
-            true => proxy.admission.admit_at_once(request, labels).await,
-            false => Box::pin(admit(proxy, request, labels, *key)).await?,
+        let key = key.map(Key::for_admission);
+        let options = AdmitOptions {
+            may_start: at_once,
+            owner: Owner::Process { key: key.as_ref() },
+            // A batch runs too long for an emergency shard or an open route.
+            without_ledger: if parsed.starts_batch() {
+                WithoutLedger::Never
+            } else {
+                WithoutLedger::default()
+            },
+            may_pass_refusal: true,
+            ..AdmitOptions::default()
         };
-        let refusal = match admitted {
+        let refusal = match proxy.admission.admit(request, labels, options).await {
             Ok(admitted) => return Ok(admitted),
             Err(refusal) => refusal,
         };
@@ -106,57 +113,5 @@ fn check_estimator(policy: &Policy, request: &command::Request) -> Result<(), Er
             );
             Err(ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "other_estimator", detail))
         }
-    }
-}
-
-/// Reserves in the ledger. If the key was used before, the earlier admission decides, unless it had no effect. The outer
-/// error is about the key.
-async fn admit(
-    proxy: &Proxy,
-    request: &command::Request,
-    labels: &SentLabels,
-    key: Option<Key>,
-) -> Result<Result<Grant, Refusal>, ErrorAnswer> {
-    for attempt in 0..KEY_TRIES_MAX {
-        let name = key.map(|key| key.in_ledger(attempt));
-        let admitted = match proxy.admission.admit(request, labels, name).await {
-            Ok(admitted) => admitted,
-            Err(refusal) => return Ok(Err(refusal)),
-        };
-        match (admitted, key) {
-            (Grant { reservation: Some(earlier), is_new: false, .. }, Some(key)) => {
-                let known = earlier_outcome(&earlier, key);
-                // Another task or gateway has to end the earlier reservation.
-                earlier.detach();
-                known?;
-            }
-            (admitted, _) => return Ok(Ok(admitted)),
-        }
-    }
-    let detail = "requests with this Idempotency-Key have failed too often; send a new key";
-    Err(ErrorAnswer::new(StatusCode::CONFLICT, "idempotency_key_spent", detail).with_should_retry(false))
-}
-
-/// What an earlier admission under the same key means for this request. `Ok` if it had no effect, so that the request may run.
-fn earlier_outcome(earlier: &Reservation, key: Key) -> Result<(), ErrorAnswer> {
-    let receipt = earlier.receipt();
-    let content = request::hex(&key.content);
-    let other = receipt.operation.as_ref().is_some_and(|operation| !operation.as_str().ends_with(&content));
-    if other {
-        return Err(ErrorAnswer::key_conflict());
-    }
-    let nothing =
-        |used: Amounts| used.get(Unit::Tokens).unwrap_or(0) == 0 && used.get(Unit::Requests) == Some(0);
-    match receipt.state {
-        State::Released | State::Expired => Ok(()),
-        State::Settled | State::SettledWithDebt if receipt.used().is_some_and(nothing) => Ok(()),
-        State::Settled | State::SettledWithDebt => {
-            let detail = format!(
-                "already charged as {}, and this gateway has no answer to repeat; to run it again, send a new key",
-                receipt.id
-            );
-            Err(ErrorAnswer::new(StatusCode::CONFLICT, "already_done", detail).with_should_retry(false))
-        }
-        _ => Err(replay::in_progress()),
     }
 }

@@ -62,7 +62,7 @@ async fn the_route_decides_while_the_ledger_is_away() {
 
     world.cluster.stop(0);
     let expected = Table {
-        default: [Unavailable, OnShard, Runs, Unavailable],
+        default: [Unavailable, OnShard, Runs, Runs],
         hurried: [Unavailable, OnShard, Runs, Runs],
         shards_only: [Unavailable, OnShard, Unavailable, Unavailable],
     };
@@ -76,7 +76,7 @@ async fn a_late_answer_is_an_outage_unless_the_caller_is_hurried() {
     entries.get_shards(&world).await;
     relay.delay(Way::Answers);
     let expected = Table {
-        default: [Unavailable, OnShard, Runs, Unavailable],
+        default: [Unavailable, OnShard, Runs, Runs],
         hurried: [Unavailable, Unavailable, Runs, Runs],
         shards_only: [Unavailable, OnShard, Unavailable, Unavailable],
     };
@@ -92,7 +92,7 @@ async fn a_busy_ledger_is_no_outage() {
 
     let own = fill(&world, |_| "acme".to_owned()).await;
     let expected = Table {
-        default: REFUSED,
+        default: [Unavailable, Unavailable, Unavailable, Runs],
         hurried: [Unavailable, Unavailable, Unavailable, Runs],
         shards_only: REFUSED,
     };
@@ -102,8 +102,11 @@ async fn a_busy_ledger_is_no_outage() {
         reservation.release().await.unwrap();
     }
     let _others = fill(&world, |number| format!("tenant-{number}")).await;
-    let expected =
-        Table { default: REFUSED, hurried: [Unavailable, Unavailable, Runs, Runs], shards_only: REFUSED };
+    let expected = Table {
+        default: [Unavailable, Unavailable, Unavailable, Runs],
+        hurried: [Unavailable, Unavailable, Runs, Runs],
+        shards_only: REFUSED,
+    };
     assert_eq!(ask_all(&entries, &world, 5).await, expected, "the ledger is full");
 }
 

@@ -102,7 +102,7 @@ async fn a_reservation_begins_on_a_shard_and_moves_to_the_ledger() {
         assert_eq!((answer.status.as_u16(), &answer.document()["effect"]), (503, &json!("none")));
     }
     let none = json!({"route": "chat", "amounts": {"requests": 0}});
-    assert_eq!(reserve(&entry, "acme", new_id(&world), none).await.status, 503, "the ledger would refuse it");
+    assert_eq!(reserve(&entry, "acme", new_id(&world), none).await.status, 400, "the ledger would refuse it");
 
     world.cluster.start(0);
     for id in [running, held] {

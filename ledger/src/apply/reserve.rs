@@ -438,6 +438,19 @@ pub(crate) fn no_route(request: &Request) -> Refusal {
     invalid("route", format!("no route of the active plan matches {:?}", request.route))
 }
 
+impl Route {
+    /// Makes the checks of a reserve that need no book: amounts, minimum, hold TTL and `reservation_max`.
+    ///
+    /// # Errors
+    /// The ledger would refuse the request as invalid.
+    pub fn check_request(&self, request: &Request, lane: Lane) -> Result<Amounts, Refusal> {
+        match lane {
+            Lane::Enforced => check_request(request, self),
+            Lane::Shadow => check_form(request, self),
+        }
+    }
+}
+
 /// Checks a request against its route. Returns what is asked, with defaults.
 pub(crate) fn check_request(request: &Request, route: &Route) -> Result<Amounts, Refusal> {
     let amounts = check_form(request, route)?;

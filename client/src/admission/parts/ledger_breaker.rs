@@ -11,11 +11,11 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::BreakerSettings;
-use super::outage::Outage;
+use super::outage::{Outage, OutageCause};
 use crate::admission::parts::breaker::Breaker;
 use crate::admission::parts::limits::{PROBE_DEADLINE_MIN, PROBE_PAUSE, PROBE_PAUSE_REFUSED};
 use crate::admission::parts::metrics::AdmissionMetrics;
-use crate::{CallError, Client, ErrorReason, TenantId};
+use crate::{CallError, Client, TenantId};
 
 /// Bounds the calls of one port to the ledger: how long they take, how many wait, and none while the ledger is away.
 pub struct LedgerBreaker {
@@ -27,7 +27,7 @@ pub struct LedgerBreaker {
     unnamed: Ceiling,
     state: Mutex<Breaker>,
     /// The cause of the latest failure.
-    outage: Mutex<Outage>,
+    outage: Mutex<OutageCause>,
     started: Instant,
     /// When the ledger last answered a caller, ms after `started`.
     answered_ms: AtomicU64,
@@ -46,16 +46,7 @@ pub enum NotAsked {
     /// The ledger answers, but too many calls wait for it.
     Busy(Full),
     /// The ledger did not decide lately.
-    Away(Outage),
-}
-
-impl NotAsked {
-    pub fn as_str(self) -> &'static str {
-        match self {
-            NotAsked::Busy(_) => "too many requests wait for the ledger",
-            NotAsked::Away(outage) => outage.why(),
-        }
-    }
+    Away(OutageCause),
 }
 
 impl LedgerBreaker {
@@ -108,7 +99,7 @@ impl LedgerBreaker {
         })
     }
 
-    /// Takes a permit for a call to the ledger. Report the result with [`LedgerBreaker::answered`] or [`LedgerBreaker::failed`].
+    /// Takes a permit for a call to the ledger. Report the result with [`LedgerBreaker::record`].
     ///
     /// # Errors
     /// Says why the call must not be made now.
@@ -154,21 +145,18 @@ impl LedgerBreaker {
         let Some(client) = &self.prober else { return self.is_reachable() };
         let answered_ms = self.answered_ms.load(Ordering::Relaxed);
         // A short answer that only a leader with a quorum gives.
-        let why = match client.plans().await.map_err(CallError::without_access) {
-            Err(CallError::Unavailable(failure)) if failure.reason != ErrorReason::Overloaded => {
-                failure.to_string()
-            }
-            Err(CallError::Unknown(unknown)) => unknown.why,
+        let outage = match client.plans().await.map_err(CallError::without_access) {
+            Err(error) if error.is_outage() => Outage::from_error(client, &error),
             _ => {
                 // The failures of callers go on counting: a ledger may answer reads and no writes.
                 if !self.is_reachable() {
-                    self.answered();
+                    self.record_answer();
                 }
                 return true;
             }
         };
         if self.answered_ms.load(Ordering::Relaxed) == answered_ms {
-            self.note_failure(&why, true);
+            self.note_failure(&outage, true);
         }
         false
     }
@@ -179,17 +167,25 @@ impl LedgerBreaker {
     }
 
     /// Why the ledger does not decide. `None` if it answered lately.
-    pub fn outage(&self) -> Option<Outage> {
+    pub fn outage(&self) -> Option<OutageCause> {
         (!self.is_reachable()).then(|| *self.outage.lock())
     }
 
     /// Why the gateway has no plan.
-    pub fn why_no_plan(&self) -> &'static str {
-        self.outage().map_or("the gateway has not read the plan yet", Outage::why)
+    pub fn why_no_plan(&self) -> Outage {
+        self.outage().unwrap_or(OutageCause::NoPlan).into()
+    }
+
+    /// Records how a call of `client` has ended.
+    pub fn record<T>(&self, client: &Client, outcome: &Result<T, CallError>) {
+        match outcome {
+            Err(error) if error.is_outage() => self.record_failure(&Outage::from_error(client, error)),
+            _ => self.record_answer(),
+        }
     }
 
     /// Reports that the ledger answered, also if it refused.
-    pub fn answered(&self) {
+    fn record_answer(&self) {
         self.answered_ms.store(self.now_ms(), Ordering::Relaxed);
         if self.state().answered() {
             tracing::info!("the ledger answers again");
@@ -197,9 +193,9 @@ impl LedgerBreaker {
     }
 
     /// Reports that the ledger did not answer in time.
-    pub fn failed(&self, why: &str) {
+    fn record_failure(&self, outage: &Outage) {
         self.metrics.ledger_unavailable.inc();
-        self.note_failure(why, self.all_refuse());
+        self.note_failure(outage, self.all_refuse());
     }
 
     fn all_refuse(&self) -> bool {
@@ -207,16 +203,15 @@ impl LedgerBreaker {
     }
 
     /// `is_certain`: no further failure is needed to know that the ledger is away.
-    fn note_failure(&self, why: &str, is_certain: bool) {
+    fn note_failure(&self, Outage { cause, why, .. }: &Outage, is_certain: bool) {
         let note = if is_certain { Breaker::trip } else { Breaker::failed };
-        let outage = Outage::of(why);
-        let before = std::mem::replace(&mut *self.outage.lock(), outage);
+        let before = std::mem::replace(&mut *self.outage.lock(), *cause);
         let has_opened = note(&mut self.state(), self.now_ms());
         if has_opened {
             self.opened.notify_one();
         }
-        match outage.refusal() {
-            Some(refusal) if has_opened || before != outage && !self.is_reachable() => {
+        match cause.refusal() {
+            Some(refusal) if has_opened || before != *cause && !self.is_reachable() => {
                 tracing::error!(
                     why,
                     "{refusal}; until that is corrected, requests follow the plan's on_unavailable"

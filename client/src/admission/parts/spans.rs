@@ -6,7 +6,7 @@ use holdfast_proto::ledger::command::Request;
 use tracing::field::{Empty, display};
 use tracing::{Span, info_span};
 
-use super::{Grant, Refusal};
+use super::{Backing, Refusal};
 use crate::Unit;
 use crate::core::OperationEnd;
 
@@ -28,22 +28,22 @@ pub(super) fn reserve(request: &Request) -> Span {
 }
 
 /// Adds the ledger's decision to the span of [`reserve`].
-pub(super) fn decided(span: &Span, decided: &Result<Grant, Refusal>) {
+pub(super) fn decided(span: &Span, decided: &Result<Backing, Refusal>) {
     if span.is_disabled() {
         return;
     }
     let outcome = match decided {
-        Ok(grant) => {
-            span.record("holdfast.reservation", grant.id().map(display));
+        Ok(backing) => {
+            span.record("holdfast.reservation", backing.id().map(display));
             "admitted"
         }
         Err(Refusal::Limit(no)) => {
             span.record("holdfast.limit", no.facts.rejection.as_ref().map(|no| no.limit.as_str()));
             "refused"
         }
-        Err(Refusal::KeyConflict | Refusal::Invalid(_)) => "invalid",
+        Err(Refusal::Repeated(_) | Refusal::Invalid(_)) => "invalid",
         Err(Refusal::Unavailable(_)) => "unavailable",
-        Err(Refusal::Busy(_) | Refusal::Full(_)) => "busy",
+        Err(Refusal::Busy(_)) => "busy",
     };
     span.record("holdfast.outcome", outcome);
 }

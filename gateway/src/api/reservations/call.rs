@@ -172,13 +172,7 @@ impl Call {
             })
         })?;
         let outcome = call.await.map_err(CallError::without_access);
-        match &outcome {
-            Err(CallError::Unknown(unknown)) => breaker.failed(&unknown.why),
-            Err(CallError::Unavailable(failure)) if failure.reason != ErrorReason::Overloaded => {
-                breaker.failed(&failure.to_string());
-            }
-            _ => breaker.answered(),
-        }
+        breaker.record(&self.api.client, &outcome);
         outcome
     }
 

@@ -250,10 +250,7 @@ impl Call {
     /// The active plan.
     async fn policy(&self) -> Result<Arc<Policy>, ErrorAnswer> {
         let policy = self.api.admission.awaited_policy().await;
-        let breaker = &self.api.breaker;
-        policy.ok_or_else(|| {
-            problem::unavailable(breaker.outage().unwrap_or_default().reason(), breaker.why_no_plan())
-        })
+        policy.ok_or_else(|| problem::of_outage(&self.api.breaker.why_no_plan()))
     }
 
     /// The quota lines of a tenant and a user for one of their reservations, if the caller wants them.

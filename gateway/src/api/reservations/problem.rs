@@ -107,9 +107,12 @@ pub(super) fn refused(
     Cause::of(reason).add_to(ErrorAnswer::new(status, code, detail))
 }
 
-/// Nothing was done, and a later call may succeed. `why` goes only into the log, since it may name nodes.
-pub(super) fn unavailable(reason: ErrorReason, why: &str) -> ErrorAnswer {
-    Cause::without_effect(reason).add_to(ErrorAnswer::ledger_unavailable(why))
+/// The ledger has not decided, and a later call may succeed.
+pub(super) fn of_outage(outage: &Outage) -> ErrorAnswer {
+    match outage.reason {
+        ErrorReason::OutcomeUnknown => unknown(&outage.why),
+        reason => Cause::without_effect(reason).add_to(ErrorAnswer::ledger_unavailable(outage)),
+    }
 }
 
 /// The call may have taken effect, or may take effect later.
@@ -139,8 +142,7 @@ pub(crate) fn of_identity(problem: ErrorAnswer) -> ErrorAnswer {
     let cause = match problem.code() {
         "invalid_api_key" => Cause::of(ErrorReason::Unauthenticated),
         "limiter_unavailable" | "identity_provider_unavailable" => {
-            let outage = Outage::ALL.into_iter().find(|outage| outage.detail() == problem.detail());
-            Cause::without_effect(outage.unwrap_or_default().reason())
+            Cause::without_effect(problem.outage.unwrap_or_default().reason())
         }
         _ => Cause::of(ErrorReason::Invalid),
     };
@@ -154,12 +156,13 @@ pub(super) fn of_call(error: CallError) -> ErrorAnswer {
         CallError::Unavailable(failure) if failure.reason == ErrorReason::Overloaded => {
             ErrorAnswer::limiter_busy(&failure)
         }
-        CallError::Unavailable(failure) => unavailable(failure.reason, &failure.to_string()),
+        CallError::Unavailable(failure) => of_outage(&(&failure).into()),
         CallError::Unknown(unknown_call) => unknown(&unknown_call.why),
     }
 }
 
-fn of_failure(failure: &Failure) -> ErrorAnswer {
+/// The answer to a call that the ledger has refused.
+pub(super) fn of_failure(failure: &Failure) -> ErrorAnswer {
     let (status, code) = match failure.reason {
         ErrorReason::Invalid => return invalid(wrong_fields(failure)),
         ErrorReason::NotFound => return absent(),
@@ -174,7 +177,7 @@ fn of_failure(failure: &Failure) -> ErrorAnswer {
             return refused(StatusCode::UNPROCESSABLE_ENTITY, "unsupported", failure.reason, detail);
         }
         // The ledger refuses this gateway, not its caller.
-        _ => return unavailable(failure.reason, &failure.to_string()),
+        _ => return of_outage(&failure.into()),
     };
     let ms = |name: &str| failure.facts.metadata.get(name)?.parse().ok().map(Bare);
     let state = failure.facts.state.map(|state| state.as_str());

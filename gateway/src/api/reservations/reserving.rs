@@ -1,13 +1,14 @@
 //! `PUT /v1/reservations/{id}`: reserves, and starts the reservation if the request says so.
 
-use std::time::Instant;
-
 use axum::response::Response;
-use holdfast_client::admission::parts::Refusal;
-use holdfast_client::{CallError, Done, ErrorReason, Failure, SentLabels};
+use holdfast_client::admission::parts::outage::Outage;
+use holdfast_client::admission::parts::{
+    AdmitOptions, Backing, CallerReserve, Owner, Refusal, WithoutLedger,
+};
+use holdfast_client::{Done, Failure, SentLabels};
 use holdfast_proto::json::{self, object};
 use holdfast_proto::ledger::answer::Reason;
-use holdfast_proto::ledger::command::{Request, Reserve};
+use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{ModelName, RegionName, RouteName, TenantId, UserId};
 
 use super::bodies::NewReservation;
@@ -15,7 +16,7 @@ use super::call::{Call, InPath};
 use super::fields::read;
 use super::ladder;
 use super::on_shard::ReserveRequest;
-use super::problem::{invalid, of_call, of_model, taken};
+use super::problem::{invalid, of_call, of_failure, of_model, of_outage, taken};
 use super::values::{Amounts, Name, Stated};
 use crate::answer::{ErrorAnswer, check_model, wait_ms};
 use crate::api::labels;
@@ -42,60 +43,51 @@ pub(super) async fn reserve(InPath(id): InPath, call: Call) -> Result<Response, 
         return answer;
     }
 
-    // The headers of a refusal say what is left of the caller's quotas.
-    let client = call.client().with_quotas().with_labels(asked.labels.clone());
-    let (request, key) = (asked.request.clone(), asked.key.clone());
-    let reserve = Reserve { id, attempt: 0, request, request_digest: [0; 32], key };
-    let mut is_decided = false;
-    let reserving = async {
-        let decided = client.reserve_by_id(reserve, asked.operation.as_ref()).await?;
-        is_decided = true;
-        match &begin {
-            Some(begin) => begin.extend(&client, decided).await,
-            None => Ok(decided),
-        }
+    let policy = call.policy().await?;
+    let caller = CallerReserve {
+        client: call.client(),
+        id,
+        key: asked.key.as_ref(),
+        operation: asked.operation.as_ref(),
     };
-    let began = Instant::now();
-    let reserved = call.ask(reserving).await;
-    call.api.metrics.admission.admission_seconds.observe(began.elapsed().as_secs_f64());
-    match reserved {
-        Ok(decided) => {
-            // The gateway keeps emergency shards for its busiest tenants.
-            if let Some(policy) = call.api.admission.policy() {
-                call.api.shards.reserved(&asked.request, &decided, &policy);
-            }
-            let mut document = call.document(&decided);
-            if let (true, Some(policy), Done::Receipt(receipt)) =
-                (call.wants_quota, call.api.admission.policy(), &decided.done)
-            {
-                document.headers =
-                    Some(ladder::headers(&asked.request, &decided.quota, receipt.tier, &policy));
-                document.degrade = ladder::degrade(&asked, said.as_ref(), receipt.tier, &policy);
-            }
-            call.note(&decided, asked.request.model);
-            Ok(call.answer_with(document, &decided.quota))
+    let options = AdmitOptions {
+        owner: Owner::Caller(&caller),
+        without_ledger: if call.is_new_id(id, &policy) {
+            WithoutLedger::OnShard
+        } else {
+            WithoutLedger::Never
+        },
+        ..AdmitOptions::default()
+    };
+    let admitted = call.api.admission.admit(&asked.request, &asked.labels, options).await;
+    let mut decided = match admitted.map(|grant| grant.backing) {
+        Ok(Backing::OfCaller(decided)) => *decided,
+        Ok(Backing::Shard(run, outage)) => {
+            return call
+                .reserve_on_shard(&asked, *run, &policy)
+                .await
+                .unwrap_or_else(|| Err(of_outage(&outage)));
         }
-        Err(CallError::Rejected(failure)) if failure.facts.rejection.is_some() => {
-            Err(call.refused_by_limit(failure, &asked.request, &asked.labels))
+        Ok(_) => return Err(of_outage(&Outage::other("the admission has made no receipt"))),
+        // Another attempt may have taken the rest of the shard meanwhile.
+        Err(Refusal::Unavailable(outage)) => {
+            return call.repeat_on_shard(&asked).await.unwrap_or_else(|| Err(of_outage(&outage)));
         }
-        Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::Conflict => Err(taken()),
-        Err(error) => {
-            let on_shard = match !is_decided && is_out_of_reach(&error) {
-                true => call.reserve_on_shard(&asked).await,
-                false => None,
-            };
-            on_shard.unwrap_or_else(|| Err(of_call(error)))
-        }
+        Err(Refusal::Limit(failure)) => return Err(call.refused_by_limit(failure, &asked.request)),
+        Err(Refusal::Repeated(_)) => return Err(taken()),
+        Err(Refusal::Invalid(failure)) => return Err(of_failure(&failure)),
+        Err(Refusal::Busy(failure)) => return Err(ErrorAnswer::limiter_busy(&failure)),
+    };
+    call.note(&decided, asked.request.model.clone());
+    if let Some(begin) = &begin {
+        decided = begin.extend(&caller.client, decided).await.map_err(of_call)?;
     }
-}
-
-/// Whether the ledger did not decide in time. A busy ledger is not out of reach.
-fn is_out_of_reach(error: &CallError) -> bool {
-    match error {
-        CallError::Unavailable(failure) => failure.reason != ErrorReason::Overloaded,
-        CallError::Unknown(_) => true,
-        CallError::Rejected(_) | CallError::Invalid(_) => false,
+    let mut document = call.document(&decided);
+    if let (true, Done::Receipt(receipt)) = (call.wants_quota, &decided.done) {
+        document.headers = Some(ladder::headers(&asked.request, &decided.quota, receipt.tier, &policy));
+        document.degrade = ladder::degrade(&asked, said.as_ref(), receipt.tier, &policy);
     }
+    Ok(call.answer_with(document, &decided.quota))
 }
 
 impl Call {
@@ -136,15 +128,9 @@ impl Call {
     }
 
     /// The answer to a request that a limit or a freeze has refused.
-    fn refused_by_limit(&self, failure: Failure, request: &Request, labels: &SentLabels) -> ErrorAnswer {
+    fn refused_by_limit(&self, failure: Failure, request: &Request) -> ErrorAnswer {
         let api = &self.api;
         let (policy, most_ms) = (api.admission.policy(), api.config.retry_after_max_ms);
-        if let Some(rejection) = &failure.facts.rejection {
-            api.traffic.refused(request, labels, rejection);
-            if let Some(policy) = &policy {
-                api.shards.refused(request, rejection, policy);
-            }
-        }
         let retry_after_ms = wait_ms(&failure, request, policy.as_deref())
             .map(|ms| if most_ms > 0 { ms.min(most_ms) } else { ms });
         // A freeze names a limit that has not refused.

@@ -101,7 +101,7 @@ const KEYS: [&str; 3] = ["route", "model", "region"];
 /// The subjects that have used most of a limit.
 pub(super) async fn top(api: &JsonApi, asked: &UsageQuery, level: Level) -> Figures {
     let policy = api.admission.awaited_policy().await;
-    let policy = policy.ok_or_else(|| ErrorAnswer::ledger_unavailable(api.breaker.why_no_plan()))?;
+    let policy = policy.ok_or_else(|| ErrorAnswer::ledger_unavailable(&api.breaker.why_no_plan()))?;
     let plan = policy.plan();
     let of_level = || plan.limits.iter().filter(|limit| limit.level() == level);
     let limit = match &asked.limit {

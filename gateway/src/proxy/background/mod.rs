@@ -24,6 +24,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use holdfast_ceiling::{Ceiling, Ceilings, Full};
 use holdfast_client::admission::parts::Refusal;
+use holdfast_client::admission::parts::outage::Outage;
 use holdfast_client::{ReservationId, TenantId};
 use parking_lot::{Mutex, MutexGuard};
 use poll::Hint;
@@ -159,9 +160,8 @@ pub(super) fn refused(refusal: Refusal) -> ErrorAnswer {
                 .with_help("the registry has the running batches and background responses, and the batches and uploads of 30 days")
         }
         Refusal::Busy(failure) => ErrorAnswer::limiter_busy(&failure),
-        Refusal::Full(full) => ErrorAnswer::limiter_busy(&full.into()),
-        Refusal::Unavailable(why) => ErrorAnswer::ledger_unavailable(&why),
-        Refusal::Limit(_) | Refusal::Invalid(_) | Refusal::KeyConflict => super::failed(),
+        Refusal::Unavailable(outage) => ErrorAnswer::ledger_unavailable(&outage),
+        Refusal::Limit(_) | Refusal::Invalid(_) | Refusal::Repeated(_) => super::failed(),
     }
 }
 
@@ -224,7 +224,7 @@ async fn take_up_all(
     };
     for reservation in shared::reservations_of(&registry, id).await? {
         let Some(stored) = shared::read(&registry, tenant, reservation).await? else { continue };
-        let record = Record::read(&stored.record).map_err(Refusal::Unavailable)?;
+        let record = Record::read(&stored.record).map_err(|why| Refusal::Unavailable(Outage::other(why)))?;
         // A name that this gateway does not know may be an earlier name of this upstream.
         if proxy.upstreams.named(&record.upstream).is_none_or(|named| named.index == upstream.index) {
             unsettled.push(reservation);

@@ -12,7 +12,8 @@ use std::sync::Arc;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{LimitId, ModelName, RouteName, TenantId};
 use holdfast_proto::ledger::plan::{
-    Audience, Emergency, LabelSource, Level, Limit, Plan, Price, Route, Rule, TenantRecord,
+    Audience, Emergency, LabelSource, Level, Limit, OnUnavailable, Plan, Price, Rollout, Route, Rule,
+    TenantRecord,
 };
 use holdfast_proto::ledger::record::{Lane, LineageKey};
 use holdfast_proto::ledger::rules::{RECORD_NEED, REGISTRY};
@@ -129,6 +130,20 @@ impl Policy {
     /// The route that decides about a request.
     pub fn route_for(&self, request: &Request) -> Option<&Route> {
         self.plan.route_for(request)
+    }
+
+    /// How long a request may run without a renewal, ms.
+    pub(crate) fn usage_deadline_ms(&self, request: &Request) -> u64 {
+        // A newer plan may have the route. A minute is shorter than any sensible deadline.
+        self.route_for(request).map_or(60_000, |route| route.usage_deadline_ms)
+    }
+
+    /// Whether any route lets requests run uncounted while the ledger does not answer.
+    pub fn has_passing_route(&self) -> bool {
+        self.plan.routes.iter().any(|route| {
+            route.on_unavailable == OnUnavailable::Open
+                || matches!(route.rollout, Rollout::Shadow | Rollout::Percent { percent: ..100, .. })
+        })
     }
 
     /// The lane that decides about a request. `None` if no route matches it.

@@ -11,18 +11,19 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use holdfast_ceiling::{Ceiling, Ceilings, Permit};
-use holdfast_client::{ReservationId, SentLabels, TenantId, Unit};
+use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::parts::shards::ShardRun;
+use holdfast_client::{ReservationId, SentLabels, TenantId};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{IdempotencyKey, OperationId};
 use holdfast_proto::ledger::limits::ID_AHEAD_MS;
-use holdfast_proto::ledger::plan::{OnUnavailable, Route};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::OwnedMutexGuard;
 
 pub(crate) use self::hand_over::hand_over;
 use self::reservation::OnShard;
 use super::call::Call;
-use super::problem::{invalid, of_call, taken};
+use super::problem::{of_call, taken};
 use crate::answer::ErrorAnswer;
 use crate::limits::ON_SHARDS_MAX;
 
@@ -40,6 +41,20 @@ struct ShardReservations {
     by_id: HashMap<ReservationId, (Entry, Permit)>,
     /// The ids of the reservations that have an idempotency key.
     by_key: HashMap<(TenantId, IdempotencyKey), ReservationId>,
+}
+
+impl ShardReservations {
+    /// The reservation with this id, else the one with this key.
+    fn find(&self, id: ReservationId, key: Option<(&TenantId, &IdempotencyKey)>) -> Option<Entry> {
+        if self.by_id.is_empty() {
+            return None;
+        }
+        let of_key = || {
+            let (tenant, key) = key?;
+            self.by_id.get(self.by_key.get(&(tenant.clone(), key.clone()))?)
+        };
+        self.by_id.get(&id).or_else(of_key).map(|(entry, _)| Arc::clone(entry))
+    }
 }
 
 /// A reserve that this gateway may have to decide without the ledger.
@@ -61,19 +76,6 @@ impl OnShards {
 
     fn book(&self) -> MutexGuard<'_, ShardReservations> {
         self.book.lock()
-    }
-
-    /// The reservation with this id, else the one with this key.
-    fn find(&self, id: ReservationId, key: Option<(&TenantId, &IdempotencyKey)>) -> Option<Entry> {
-        let book = self.book();
-        if book.by_id.is_empty() {
-            return None;
-        }
-        let of_key = || {
-            let (tenant, key) = key?;
-            book.by_id.get(book.by_key.get(&(tenant.clone(), key.clone()))?)
-        };
-        book.by_id.get(&id).or_else(of_key).map(|(entry, _)| Arc::clone(entry))
     }
 
     /// Ends expired reservations, and removes those that no caller asks about any more. Returns the reservations that must be
@@ -99,7 +101,8 @@ impl OnShards {
 impl Call {
     /// The reservation with this id, if a shard has admitted it and the caller may see it.
     pub(super) async fn on_shard(&self, id: ReservationId) -> Option<OwnedMutexGuard<OnShard>> {
-        let found = self.locked(self.api.on_shards.find(id, None)?).await?;
+        let entry = self.api.on_shards.book().find(id, None)?;
+        let found = self.locked(entry).await?;
         self.may_see(found.subject()).then_some(found)
     }
 
@@ -121,46 +124,40 @@ impl Call {
         asked: &ReserveRequest,
     ) -> Option<Result<Response, ErrorAnswer>> {
         let key = asked.key.as_ref().map(|key| (&asked.request.tenant, key));
-        let found = self.locked(self.api.on_shards.find(asked.id, key)?).await?;
+        let entry = self.api.on_shards.book().find(asked.id, key)?;
+        let found = self.locked(entry).await?;
         Some(self.begin_on_shard(found, asked).await)
     }
 
-    /// Reserves on an emergency shard, since the ledger has not decided. `None` if the plan does not allow this, or no shard has enough.
+    /// Whether the ledger would take an id as new, as far as this gateway knows. Only then may a shard admit it.
+    pub(super) fn is_new_id(&self, id: ReservationId, policy: &Policy) -> bool {
+        let now_ms = self.now_ms();
+        let is_fresh =
+            id.time_ms() <= now_ms + ID_AHEAD_MS && id.time_ms() + policy.plan().id_window_ms >= now_ms;
+        is_fresh && !self.api.owners.has(id)
+    }
+
+    /// Makes a reservation of what a shard has admitted. `None` if there is no room for it, or if the ledger has it by now.
     pub(super) async fn reserve_on_shard(
         &self,
         asked: &ReserveRequest,
+        run: ShardRun,
+        policy: &Policy,
     ) -> Option<Result<Response, ErrorAnswer>> {
-        if let Err(problem) = self.api.admission.policy()?.check_labels(&asked.request, &asked.labels) {
-            return Some(Err(invalid(format!("labels: {problem}"))));
-        }
-        let found = self.locked(self.admit_on_shard(asked)?).await?;
+        let found = self.locked(self.keep_run(asked, run.with_id(asked.id), policy)?).await?;
         Some(self.begin_on_shard(found, asked).await)
     }
 
-    fn admit_on_shard(&self, asked: &ReserveRequest) -> Option<Entry> {
-        let ReserveRequest { id, request, labels, key, .. } = asked;
-        let (api, now_ms) = (&self.api, self.now_ms());
-        let policy = api.admission.policy()?;
-        let route = policy.route_for(request).filter(|route| may_use_shards(request, route))?;
-        let is_fresh =
-            id.time_ms() <= now_ms + ID_AHEAD_MS && id.time_ms() + policy.plan().id_window_ms >= now_ms;
-        // A known reservation was admitted by the ledger. The ledger returns its receipt when it answers again.
-        if !is_fresh || api.owners.has(*id) {
-            return None;
-        }
-        let mut book = api.on_shards.book();
+    fn keep_run(&self, asked: &ReserveRequest, run: ShardRun, policy: &Policy) -> Option<Entry> {
+        let ReserveRequest { id, request, key, .. } = asked;
+        let now_ms = self.now_ms();
+        let route = policy.route_for(request).filter(|_| self.is_new_id(*id, policy))?;
+        let mut book = self.api.on_shards.book();
         // Another attempt may have been faster.
-        if let Some((entry, _)) = book.by_id.get(id) {
-            return Some(Arc::clone(entry));
+        if let Some(entry) = book.find(*id, key.as_ref().map(|key| (&request.tenant, key))) {
+            return Some(entry);
         }
-        let permit = api.on_shards.ceiling.take(Some(&request.tenant), 1).ok()?;
-        let run = match api.shards.admit(request, labels, &policy) {
-            Ok(run) => run.with_id(*id),
-            Err(why) => {
-                tracing::debug!(%id, why, "no emergency shard could admit a reservation");
-                return None;
-            }
-        };
+        let permit = self.api.on_shards.ceiling.take(Some(&request.tenant), 1).ok()?;
         let entry = Arc::new(tokio::sync::Mutex::new(OnShard::new(asked, run, policy.plan(), route, now_ms)));
         book.by_id.insert(*id, (Arc::clone(&entry), permit));
         if let Some(key) = key {
@@ -185,15 +182,4 @@ impl Call {
         }
         Ok(found.answer())
     }
-}
-
-/// Whether a shard may admit a request. The ledger would refuse other amounts and times as invalid.
-fn may_use_shards(request: &Request, route: &Route) -> bool {
-    let fits = |(unit, amount): (Unit, u64)| {
-        let most = route.reservation_max.get(unit).unwrap_or(u64::MAX);
-        amount <= most && (amount > 0 || unit == Unit::Micros)
-    };
-    route.on_unavailable == OnUnavailable::Shard
-        && request.amounts_asked().iter().all(fits)
-        && request.hold_ttl_ms.is_none_or(|ttl_ms| (1..=route.hold_ttl_ms_max).contains(&ttl_ms))
 }

@@ -1,14 +1,15 @@
 //! An admitted request from its start to its end, whatever has admitted it.
 
 use holdfast_proto::ledger::command::Request;
-use holdfast_proto::ledger::ids::{IdError, IdempotencyKey};
-use holdfast_proto::ledger::plan::Route;
+use holdfast_proto::ledger::ids::IdError;
 
-use super::journal::JournalError;
-use super::operations::{NotBegun, Running};
-use super::runs::OpenRun;
-use super::shards::{NotStarted, ShardRun};
-use super::{Admission, Grant, spans};
+use super::{Admission, AdmitOptions, Backing, Candidate, Grant, Refusal};
+use crate::admission::parts::journal::JournalError;
+use crate::admission::parts::operations::{NotBegun, Running};
+use crate::admission::parts::outage::Outage;
+use crate::admission::parts::runs::OpenRun;
+use crate::admission::parts::shards::{NotStarted, ShardRun};
+use crate::admission::parts::{RequestKey, spans};
 use crate::core::OperationEnd;
 use crate::core::wallet::NamedRun;
 use crate::usage::Details;
@@ -25,20 +26,10 @@ pub enum Execution {
     ByShard(Box<ShardRun>),
 }
 
-/// How others recognise a request.
-#[derive(Default)]
-pub struct Names<'a> {
-    pub key: Option<IdempotencyKey>,
-    /// A digest of the request, which ends its operation id. With it, every gateway can tell whether another request with the
-    /// same key has the same content.
-    pub content: Option<&'a str>,
-    pub trace_id: &'a str,
-}
-
 /// Why an admitted request must not run.
 pub enum NotRun {
     /// Neither the ledger nor a shard has started it.
-    Unavailable(String),
+    Refused(Refusal),
     /// Its operation has no valid id.
     Name(IdError),
     /// The journal cannot be written.
@@ -49,59 +40,65 @@ impl Admission {
     /// Starts the reservation or the shard run of a grant. The request may run only if this succeeds.
     pub async fn begin(
         &self,
-        grant: &mut Grant,
+        grant: Grant,
         request: &Request,
         labels: &SentLabels,
-        route: Option<&Route>,
-        names: &Names<'_>,
+        trace_id: &str,
     ) -> Result<Execution, NotRun> {
-        // This gateway does not know the route yet. A minute is shorter than any sensible deadline.
-        let usage_deadline_ms = route.map_or(60_000, |route| route.usage_deadline_ms);
-        let _span = grant.at_once.is_none().then(spans::start);
-        let begun = if let Some(at_once) = grant.at_once.take() {
-            at_once.operation.begin(at_once.answer.state, usage_deadline_ms).await
-        } else if let Some(reservation) = grant.reservation.take() {
-            let content = names.content.map(|content| format!("/{content}")).unwrap_or_default();
-            let operation = format!("{}/{}{content}", self.name, reservation.id());
-            self.operations
-                .begin(reservation, operation.parse().map_err(NotRun::Name)?, usage_deadline_ms)
-                .await
-        } else if grant.is_booked {
-            return Ok(Execution::Uncounted(None));
-        } else {
-            return Box::pin(self.begin_without_ledger(grant.shard.take(), request, labels, names)).await;
+        let Grant { backing, policy, key, without_ledger } = grant;
+        let key = key.as_ref();
+        let usage_deadline_ms = policy.usage_deadline_ms(request);
+        let _span = (!matches!(backing, Backing::AtOnce(_))).then(spans::start);
+        let begun = match backing {
+            Backing::AtOnce(at_once) => {
+                at_once.operation.begin(at_once.answer.state, usage_deadline_ms).await
+            }
+            Backing::Reserved(reservation) => {
+                let content = key.and_then(RequestKey::content).map(|content| format!("/{content}"));
+                let operation = format!("{}/{}{}", self.name, reservation.id(), content.unwrap_or_default());
+                let operation = operation.parse().map_err(NotRun::Name)?;
+                Box::pin(self.operations.begin(*reservation, operation, usage_deadline_ms)).await
+            }
+            Backing::Booked | Backing::OfCaller(_) => return Ok(Execution::Uncounted(None)),
+            Backing::Shard(..) | Backing::Uncounted => {
+                return Box::pin(self.begin_without_ledger(backing, request, labels, key, trace_id)).await;
+            }
         };
         match begun {
             Ok(running) => Ok(Execution::ByLedger(running)),
             Err(NotBegun::OutOfReach(error)) => {
-                let other = self.without_ledger(request, labels, grant.policy.clone(), error.to_string());
-                let shard = other.map_err(|_| NotRun::Unavailable(error.to_string()))?.shard;
-                Box::pin(self.begin_without_ledger(shard, request, labels, names)).await
+                let options = AdmitOptions { without_ledger, ..AdmitOptions::default() };
+                let candidate = Candidate { request, labels, options, policy };
+                let refusal = Refusal::undecided(&self.client, error);
+                let backing = self.admit_without_ledger(&candidate, refusal).map_err(NotRun::Refused)?;
+                Box::pin(self.begin_without_ledger(backing, request, labels, key, trace_id)).await
             }
-            Err(NotBegun::Refused(error)) => Err(NotRun::Unavailable(error.to_string())),
+            Err(NotBegun::Refused(error)) => Err(NotRun::Refused(Refusal::undecided(&self.client, error))),
             Err(NotBegun::Journal(error)) => Err(NotRun::Journal(error)),
         }
     }
 
     async fn begin_without_ledger(
         &self,
-        shard: Option<ShardRun>,
+        backing: Backing,
         request: &Request,
         labels: &SentLabels,
-        names: &Names<'_>,
+        key: Option<&RequestKey>,
+        trace_id: &str,
     ) -> Result<Execution, NotRun> {
-        let Some(mut run) = shard else {
+        let Backing::Shard(mut run, outage) = backing else {
             let details =
-                self.details(v1::UsageDetails { trace_id: names.trace_id.to_owned(), ..Default::default() });
+                self.details(v1::UsageDetails { trace_id: trace_id.to_owned(), ..Default::default() });
             return Ok(Execution::Uncounted(self.runs.begin(request, labels, &details).map(Box::new)));
         };
-        let named = names
-            .key
-            .clone()
+        let named = key
+            .and_then(|key| key.name(0).parse().ok())
             .map(|key| NamedRun { key, request_digest: labels.named.digest_with(request.digest()) });
         match run.start(named).await {
-            Ok(()) => Ok(Execution::ByShard(Box::new(run))),
-            Err(NotStarted::Shard(why)) => Err(NotRun::Unavailable(why)),
+            Ok(()) => Ok(Execution::ByShard(run)),
+            Err(NotStarted::Shard(why)) => {
+                Err(NotRun::Refused(Refusal::Unavailable(Outage { why, ..outage })))
+            }
             Err(NotStarted::Journal(error)) => Err(NotRun::Journal(error)),
         }
     }

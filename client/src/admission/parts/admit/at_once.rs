@@ -10,7 +10,7 @@ use holdfast_proto::ledger::command::Request;
 use tokio::time::timeout;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::{Admission, Grant, Refusal, spans};
+use super::{Admission, Backing, Candidate, Refusal};
 use crate::admission::parts::ledger_breaker::NotAsked;
 use crate::admission::parts::limits::{JOURNAL_SHARE_OF_DEADLINE, REFUSED_CALLERS, TWO_STEPS_AFTER_REFUSAL};
 use crate::admission::parts::operations::Announced;
@@ -24,10 +24,10 @@ pub struct AtOnce {
 
 /// For each caller, the number of admissions that still take two steps. Each run and each key is a caller of its own.
 /// Callers with the same hash share a counter.
-pub(super) struct RefusedCallers(Box<[AtomicU8]>);
+pub(crate) struct RefusedCallers(Box<[AtomicU8]>);
 
 impl RefusedCallers {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         RefusedCallers((0..REFUSED_CALLERS).map(|_| AtomicU8::new(0)).collect())
     }
 
@@ -53,56 +53,43 @@ impl Admission {
         self.refused.of(request, labels).load(Ordering::Relaxed) == 0 && self.breaker.is_reachable()
     }
 
-    /// As [`Admission::admit`], in one step if that is possible.
-    pub async fn admit_at_once(&self, request: &Request, labels: &SentLabels) -> Result<Grant, Refusal> {
-        match self.ask_at_once(request, labels, self.breaker.deadline).await {
-            Err(Refusal::Unavailable(why)) => {
-                // The journal should know that the operation has not run. Otherwise the caller would pay for it after a crash.
-                let _ =
-                    timeout(self.breaker.deadline / JOURNAL_SHARE_OF_DEADLINE, self.journal.flush()).await;
-                self.out_of_reach(request, labels, why)
-            }
-            decided => decided,
-        }
-    }
-
-    /// As [`Admission::ask`], in one step if that is possible.
-    pub async fn ask_at_once(
+    /// Reserves, and starts in the same step if that is possible.
+    pub(super) async fn reserve_at_once(
         &self,
-        request: &Request,
-        labels: &SentLabels,
+        candidate: &Candidate<'_>,
         deadline: Duration,
-    ) -> Result<Grant, Refusal> {
-        let (began, span) = (Instant::now(), spans::reserve(request));
-        let decided = match self.try_at_once(request, labels, began, deadline).await {
-            Some(decided) => decided,
-            None => {
-                let left = deadline.saturating_sub(began.elapsed());
-                Box::pin(self.reserve_only(request, labels, None, left)).await
-            }
+    ) -> Result<Backing, Refusal> {
+        let began = Instant::now();
+        let Some(answer) = self.try_at_once(candidate, began, deadline).await else {
+            return Box::pin(self.reserve_only(candidate, deadline.saturating_sub(began.elapsed()))).await;
         };
-        spans::decided(&span, &decided);
-        decided
+        if matches!(answer, Err(Refusal::Unavailable(_))) && candidate.options.hurried.is_none() {
+            // The journal should know that the operation has not run. Otherwise the caller would pay for it after a crash.
+            let _ = timeout(deadline / JOURNAL_SHARE_OF_DEADLINE, self.journal.flush()).await;
+        }
+        answer
     }
 
     /// `None`: nothing is held, and the request has to take the two steps.
     async fn try_at_once(
         &self,
-        request: &Request,
-        labels: &SentLabels,
+        candidate: &Candidate<'_>,
         began: Instant,
         deadline: Duration,
-    ) -> Option<Result<Grant, Refusal>> {
+    ) -> Option<Result<Backing, Refusal>> {
+        let Candidate { request, labels, .. } = *candidate;
         let journal_timeout = deadline / JOURNAL_SHARE_OF_DEADLINE;
-        let policy = self.policy().filter(|_| self.operations.can_announce(journal_timeout))?;
+        if !self.expects_to_admit(request, labels) || !self.operations.can_announce(journal_timeout) {
+            return None;
+        }
         let _permit = match self.breaker.enter(Some(&request.tenant)) {
             Ok(permit) => permit,
-            Err(NotAsked::Busy(full)) => return Some(Err(Refusal::Full(full))),
+            Err(NotAsked::Busy(full)) => return Some(Err(full.into())),
             Err(NotAsked::Away(_)) => return None,
         };
         let mut operation = timeout(journal_timeout, self.operations.announce(&self.name)).await.ok()??;
         let (id, name) = operation.ids();
-        let client = self.client_for(labels, deadline.saturating_sub(began.elapsed()));
+        let client = self.client_for(candidate, deadline.saturating_sub(began.elapsed()));
         operation.may_be_held = true;
         let outcome = client.reserve_started_brief(id, request.clone(), name).await;
         operation.may_be_held = matches!(outcome, Ok(_) | Err(CallError::Unknown(_)));
@@ -117,8 +104,7 @@ impl Admission {
         ) {
             return None;
         }
-        let answer = self.observe(outcome.into(), began, request, labels, &policy);
-        let at_once = answer.map(|answer| Some(Box::new(AtOnce { answer, operation })));
-        Some(at_once.map(|at_once| Grant { at_once, ..Grant::uncounted(policy) }))
+        let answer = self.observe(candidate, outcome, began);
+        Some(answer.map(|answer| Backing::AtOnce(Box::new(AtOnce { answer, operation }))))
     }
 }

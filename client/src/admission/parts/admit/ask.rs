@@ -1,0 +1,133 @@
+//! Asks the ledger for a reservation, and tells the other parts of the gateway its answer.
+
+use std::time::{Duration, Instant};
+
+use holdfast_proto::ledger::command::{self, Reserve};
+
+use super::{Admission, Backing, CallerReserve, Candidate, Owner, Refusal};
+use crate::admission::parts::policy::Policy;
+use crate::admission::parts::{Repetition, spans};
+use crate::reserve::keys::reserve_once;
+use crate::{CallError, Client, ErrorReason, Failure, Request, Reservation};
+
+impl Admission {
+    pub(super) async fn ask(&self, candidate: &Candidate<'_>) -> Result<Backing, Refusal> {
+        let Candidate { request, options, policy, .. } = candidate;
+        if let Some(cause) = options.hurried.and_then(|detector| detector.outage()) {
+            return Err(Refusal::Unavailable(cause.into()));
+        }
+        let span = spans::reserve(request);
+        let deadline = options.deadline.unwrap_or(self.breaker.deadline);
+        let answer = match options.owner {
+            Owner::Caller(caller) => Box::pin(self.reserve_for_caller(candidate, caller, deadline)).await,
+            // A key may belong to an earlier reservation.
+            Owner::Process { key: None } if options.may_start => {
+                self.reserve_at_once(candidate, deadline).await
+            }
+            Owner::Process { .. } => Box::pin(self.reserve_only(candidate, deadline)).await,
+        };
+        spans::decided(&span, &answer);
+        match (&answer, options.hurried) {
+            (Ok(Backing::OfCaller(decided)), _) => self.shards.reserved(request, decided, policy),
+            (Ok(_), _) => self.shards.admitted(request, policy),
+            (Err(Refusal::Limit(failure)), _) => self.note_refusal(failure, request, policy),
+            (Err(Refusal::Unavailable(_)), Some(detector)) => detector.suspect(),
+            (Err(_), _) => {}
+        }
+        answer
+    }
+
+    pub(super) async fn reserve_only(
+        &self,
+        candidate: &Candidate<'_>,
+        deadline: Duration,
+    ) -> Result<Backing, Refusal> {
+        let key = candidate.options.owner.process_key();
+        let reservation = reserve_once(key, |name| self.reserve_under_key(candidate, name, deadline)).await?;
+        Ok(Backing::Reserved(Box::new(reservation)))
+    }
+
+    async fn reserve_under_key(
+        &self,
+        candidate: &Candidate<'_>,
+        key: Option<String>,
+        deadline: Duration,
+    ) -> Result<Reservation, Refusal> {
+        let _permit = self.breaker.enter(Some(&candidate.request.tenant))?;
+        let began = Instant::now();
+        let request = key.into_iter().fold(candidate.request.clone().into(), Request::idempotency_key);
+        let outcome = self.client_for(candidate, deadline).reserve(request).await;
+        if let Err(CallError::Unknown(unknown)) = &outcome
+            && let Some(id) = unknown.id()
+            && !self.client.release_later(id)
+        {
+            tracing::warn!(%id, "too many reservations wait to be released; this one ends after its hold TTL");
+        }
+        self.observe(candidate, outcome, began)
+    }
+
+    async fn reserve_for_caller(
+        &self,
+        candidate: &Candidate<'_>,
+        caller: &CallerReserve<'_>,
+        deadline: Duration,
+    ) -> Result<Backing, Refusal> {
+        let _permit = self.breaker.enter(Some(&candidate.request.tenant))?;
+        let began = Instant::now();
+        let client =
+            caller.client.with_quotas().with_deadline(deadline).with_labels(candidate.labels.clone());
+        let reserve = Reserve {
+            id: caller.id,
+            attempt: 0,
+            request: candidate.request.clone(),
+            request_digest: [0; 32],
+            key: caller.key.cloned(),
+        };
+        let outcome = client.reserve_by_id(reserve, caller.operation).await;
+        Ok(Backing::OfCaller(Box::new(self.observe(candidate, outcome, began)?)))
+    }
+
+    pub(super) fn client_for(&self, candidate: &Candidate<'_>, deadline: Duration) -> Client {
+        self.client.with_deadline(deadline).with_labels(candidate.labels.clone())
+    }
+
+    /// Records the outcome of one reserve, and says what it means.
+    pub(super) fn observe<T>(
+        &self,
+        candidate: &Candidate<'_>,
+        outcome: Result<T, CallError>,
+        began: Instant,
+    ) -> Result<T, Refusal> {
+        let outcome = outcome.map_err(CallError::without_access);
+        self.metrics.admission_seconds.observe(began.elapsed().as_secs_f64());
+        self.refused.note(candidate.request, candidate.labels, outcome.is_err());
+        self.breaker.record(&self.client, &outcome);
+        let has_made_id = matches!(candidate.options.owner, Owner::Process { .. });
+        outcome.map_err(|error| match error {
+            CallError::Rejected(failure) => match failure.reason {
+                _ if failure.facts.rejection.is_some() => Refusal::Limit(failure),
+                ErrorReason::Conflict => Repetition::OtherRequest.into(),
+                // For some seconds after a restore, the ledger accepts no id.
+                ErrorReason::IdTooOld | ErrorReason::IdInFuture if has_made_id => {
+                    Refusal::Unavailable((&failure).into())
+                }
+                _ => Refusal::Invalid(failure),
+            },
+            CallError::Invalid(failure) => Refusal::Invalid(failure),
+            error => Refusal::undecided(&self.client, error),
+        })
+    }
+
+    fn note_refusal(&self, no: &Failure, request: &command::Request, policy: &Policy) {
+        if let Some(rejection) = &no.facts.rejection {
+            self.shards.refused(request, rejection, policy);
+        }
+        let user = request.user.as_ref().map_or("", |user| user.as_str());
+        tracing::debug!(
+            tenant = request.tenant.as_str(),
+            user,
+            route = request.route.as_str(),
+            "refused: {no}"
+        );
+    }
+}

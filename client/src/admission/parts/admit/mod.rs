@@ -1,0 +1,103 @@
+//! The one admission of all entry points. It asks the ledger, follows the plan if the ledger does not decide, and counts the outcome.
+
+mod ask;
+mod at_once;
+mod decide;
+mod execution;
+mod options;
+mod outcome;
+mod without_ledger;
+
+use std::sync::{Arc, LazyLock};
+
+use holdfast_proto::ledger::command::Request;
+
+pub use self::at_once::AtOnce;
+pub(super) use self::at_once::RefusedCallers;
+pub use self::execution::{Execution, NotRun};
+pub use self::options::{AdmitOptions, CallerReserve, OutageDetector, Owner, WithoutLedger};
+pub use self::outcome::{Backing, Grant, Refusal};
+use super::Admission;
+use super::log_throttle::LogThrottle;
+use super::policy::Policy;
+use crate::SentLabels;
+
+/// A request on its way through the admission.
+struct Candidate<'a> {
+    request: &'a Request,
+    labels: &'a SentLabels,
+    options: AdmitOptions<'a>,
+    policy: Arc<Policy>,
+}
+
+impl Admission {
+    /// Admits a request, or says why not.
+    pub async fn admit(
+        &self,
+        request: &Request,
+        labels: &SentLabels,
+        options: AdmitOptions<'_>,
+    ) -> Result<Grant, Refusal> {
+        let candidate = Candidate { request, labels, options, policy: self.require_policy()? };
+        let answer = self.ask(&candidate).await;
+        self.conclude(candidate, answer)
+    }
+
+    /// As [`Admission::admit`], if the entry point has no room to ask the ledger.
+    pub fn admit_at_ceiling(
+        &self,
+        request: &Request,
+        labels: &SentLabels,
+        options: AdmitOptions<'_>,
+        full: holdfast_ceiling::Full,
+    ) -> Result<Grant, Refusal> {
+        self.conclude(
+            Candidate { request, labels, options, policy: self.require_policy()? },
+            Err(full.into()),
+        )
+    }
+
+    fn require_policy(&self) -> Result<Arc<Policy>, Refusal> {
+        self.policy().ok_or_else(|| Refusal::Unavailable(self.breaker.why_no_plan()))
+    }
+
+    fn conclude(&self, candidate: Candidate<'_>, answer: Result<Backing, Refusal>) -> Result<Grant, Refusal> {
+        let backing = answer.or_else(|refusal| self.admit_without_ledger(&candidate, refusal));
+        let Candidate { request, labels, options, policy } = candidate;
+        if let Err(refusal) = &backing
+            && !options.may_pass_refusal
+        {
+            self.count_refusal(refusal, request, labels);
+        }
+        Ok(Grant {
+            backing: backing?,
+            policy,
+            key: options.owner.process_key().cloned(),
+            without_ledger: options.without_ledger,
+        })
+    }
+
+    /// Counts a refusal that the caller gets. Call it only with [`AdmitOptions::may_pass_refusal`].
+    pub fn count_refusal(&self, refusal: &Refusal, request: &Request, labels: &SentLabels) {
+        if let Refusal::Limit(no) = refusal
+            && let Some(rejection) = &no.facts.rejection
+        {
+            self.traffic.refused(request, labels, rejection);
+        }
+        // The usage record has no row for it, and often only an operator can help: a new tenant lacks a required label.
+        if let Refusal::Invalid(no) = refusal
+            && no.facts.violations.iter().any(|wrong| wrong.field == "labels")
+        {
+            static NOTICES: LazyLock<LogThrottle> = LazyLock::new(LogThrottle::default);
+            self.metrics.label_refusals.inc();
+            if let Some(times) = NOTICES.due("labels") {
+                tracing::warn!(
+                    tenant = request.tenant.as_str(),
+                    times,
+                    why = no.message,
+                    "requests were refused for their labels"
+                );
+            }
+        }
+    }
+}

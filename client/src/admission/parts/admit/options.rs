@@ -1,0 +1,78 @@
+//! All that differs between the entry points.
+
+use std::time::Duration;
+
+use holdfast_proto::ledger::ids::{IdempotencyKey, OperationId};
+
+use crate::admission::parts::RequestKey;
+use crate::admission::parts::outage::OutageCause;
+use crate::{Client, ReservationId};
+
+/// The options of [`Admission::admit`](super::Admission::admit).
+#[derive(Clone, Copy, Default)]
+pub struct AdmitOptions<'a> {
+    /// How long one call to the ledger may take. `None`: the deadline of the port.
+    pub deadline: Option<Duration>,
+    /// Whether the request can run at once, so that the ledger may start it together with the reserve.
+    pub may_start: bool,
+    pub owner: Owner<'a>,
+    pub without_ledger: WithoutLedger,
+    /// Set if the deadline is so short that a late answer is no outage. The detector then finds real outages.
+    pub hurried: Option<&'a dyn OutageDetector>,
+    /// Whether the entry point may let a refused request pass. It then counts the refusals that stay.
+    pub may_pass_refusal: bool,
+}
+
+/// Who ends the reservation.
+#[derive(Clone, Copy)]
+pub enum Owner<'a> {
+    /// This process, which may hand it over. If the admission is dropped, nothing stays held.
+    Process { key: Option<&'a RequestKey> },
+    /// A caller, who may repeat the request and then gets the first receipt. Dropping the admission undoes nothing.
+    Caller(&'a CallerReserve<'a>),
+}
+
+impl Default for Owner<'_> {
+    fn default() -> Self {
+        Owner::Process { key: None }
+    }
+}
+
+impl<'a> Owner<'a> {
+    /// The key under which this process runs the request.
+    pub(super) fn process_key(self) -> Option<&'a RequestKey> {
+        match self {
+            Owner::Process { key } => key,
+            Owner::Caller(_) => None,
+        }
+    }
+}
+
+/// What a caller chooses about its own reservation.
+pub struct CallerReserve<'a> {
+    /// Sends commands in the caller's name.
+    pub client: Client,
+    pub id: ReservationId,
+    pub key: Option<&'a IdempotencyKey>,
+    /// Set if the reservation is started in the same step.
+    pub operation: Option<&'a OperationId>,
+}
+
+/// How a request may run without the ledger, if its route allows that.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum WithoutLedger {
+    #[default]
+    OnShardOrUncounted,
+    /// For a request that gets a receipt.
+    OnShard,
+    Never,
+}
+
+/// Tells an outage from an answer that is only late.
+pub trait OutageDetector: Sync {
+    /// `None`: the ledger answers.
+    fn outage(&self) -> Option<OutageCause>;
+
+    /// Notes that the ledger has not answered in time.
+    fn suspect(&self);
+}

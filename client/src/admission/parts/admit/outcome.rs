@@ -1,0 +1,145 @@
+//! The results of an admission.
+
+use std::sync::Arc;
+
+use holdfast_ceiling::Full;
+use holdfast_proto::v1::QuotaLine;
+
+use super::{AtOnce, WithoutLedger};
+use crate::admission::parts::ledger_breaker::NotAsked;
+use crate::admission::parts::outage::Outage;
+use crate::admission::parts::policy::Policy;
+use crate::admission::parts::shards::ShardRun;
+use crate::admission::parts::{Repetition, RequestKey};
+use crate::{Amounts, CallError, Client, Decided, Done, Failure, Receipt, Reservation, ReservationId, Tier};
+
+/// Why nothing was admitted.
+#[derive(Clone, Debug)]
+pub enum Refusal {
+    /// A limit or a freeze has refused the request.
+    Limit(Failure),
+    /// Its idempotency key or its id was used before.
+    Repeated(Repetition),
+    /// The request is invalid, by itself or under the active plan.
+    Invalid(Failure),
+    /// The ledger answers, but it or this gateway has no room for the request.
+    Busy(Failure),
+    /// The ledger did not answer in time, or was not asked because it did not answer lately.
+    Unavailable(Outage),
+}
+
+impl Refusal {
+    /// For a call of `client` that the ledger has not decided.
+    pub fn undecided(client: &Client, error: CallError) -> Refusal {
+        match error {
+            CallError::Unavailable(failure) if !error.is_outage() => Refusal::Busy(failure),
+            error => Refusal::Unavailable(Outage::from_error(client, &error)),
+        }
+    }
+}
+
+impl From<Full> for Refusal {
+    fn from(full: Full) -> Refusal {
+        let failure = Failure::from(full);
+        Refusal::Busy(if full.is_share { failure.with_metadata("share", "tenant") } else { failure })
+    }
+}
+
+impl From<NotAsked> for Refusal {
+    fn from(why: NotAsked) -> Refusal {
+        match why {
+            NotAsked::Busy(full) => full.into(),
+            NotAsked::Away(cause) => Refusal::Unavailable(cause.into()),
+        }
+    }
+}
+
+impl From<Repetition> for Refusal {
+    fn from(repetition: Repetition) -> Refusal {
+        Refusal::Repeated(repetition)
+    }
+}
+
+/// An admitted request. Dropping it frees what this process holds for it.
+pub struct Grant {
+    pub backing: Backing,
+    pub policy: Arc<Policy>,
+    pub(super) key: Option<RequestKey>,
+    /// For a start that fails.
+    pub(super) without_ledger: WithoutLedger,
+}
+
+/// What covers the usage of an admitted request.
+pub enum Backing {
+    /// A reservation that is not started.
+    Reserved(Box<Reservation>),
+    /// A reservation whose reserve has also asked for the start.
+    AtOnce(Box<AtOnce>),
+    /// A reservation that its caller ends.
+    OfCaller(Box<Decided>),
+    /// A part of an emergency shard, and why the ledger has not decided.
+    Shard(Box<ShardRun>, Outage),
+    /// Nothing: the route is open, or in a dry run.
+    Uncounted,
+    /// A report has booked the request already.
+    Booked,
+}
+
+impl Backing {
+    /// The id of the reservation, if the ledger has made one.
+    pub fn id(&self) -> Option<ReservationId> {
+        match self {
+            Backing::AtOnce(at_once) => Some(at_once.operation.id()),
+            other => other.receipt().map(|receipt| receipt.id),
+        }
+    }
+
+    fn receipt(&self) -> Option<&Receipt> {
+        match self {
+            Backing::Reserved(reservation) => Some(reservation.receipt()),
+            Backing::OfCaller(decided) => match &decided.done {
+                Done::Receipt(receipt) => Some(receipt),
+                Done::Tombstone(_) => None,
+            },
+            _ => None,
+        }
+    }
+
+    pub(super) fn quota(&self) -> &[QuotaLine] {
+        match self {
+            Backing::Reserved(reservation) => reservation.quota(),
+            Backing::AtOnce(at_once) => &at_once.answer.quota,
+            Backing::OfCaller(decided) => &decided.quota,
+            Backing::Shard(..) | Backing::Uncounted | Backing::Booked => &[],
+        }
+    }
+}
+
+impl Grant {
+    /// A request that a report has booked already.
+    pub fn booked(policy: Arc<Policy>) -> Self {
+        Grant { backing: Backing::Booked, policy, key: None, without_ledger: WithoutLedger::Never }
+    }
+
+    /// The service tier of the admission.
+    pub fn tier(&self) -> Tier {
+        match &self.backing {
+            Backing::AtOnce(at_once) => at_once.answer.tier,
+            Backing::Shard(run, _) => run.tier(),
+            other => other.receipt().map_or(Tier::Normal, |receipt| receipt.tier),
+        }
+    }
+
+    /// The amounts that the ledger holds for the request.
+    pub fn reserved(&self) -> Option<Amounts> {
+        match &self.backing {
+            Backing::AtOnce(at_once) => Some(at_once.answer.reserved),
+            other => other.receipt().map(|receipt| receipt.reserved),
+        }
+    }
+
+    /// The quota lines in the ledger's answer.
+    pub fn quota(&self) -> &[QuotaLine] {
+        self.backing.quota()
+    }
+}

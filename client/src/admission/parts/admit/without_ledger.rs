@@ -1,0 +1,78 @@
+//! Admits a request that the ledger has not decided, if its route allows that.
+
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::record::Lane;
+
+use super::decide::{Decision, Obstacle, decide};
+use super::{Admission, AdmitOptions, Backing, Candidate, Refusal, WithoutLedger};
+use crate::FieldError;
+use crate::admission::parts::outage::Outage;
+
+impl Admission {
+    /// Whether a request runs uncounted while the ledger does not answer.
+    pub fn passes_in_outage(&self, request: &Request) -> bool {
+        let Some(policy) = self.policy() else { return false };
+        policy.route_for(request).zip(policy.lane(request)).is_some_and(|(route, lane)| {
+            decide(Obstacle::Outage, route.on_unavailable, lane, WithoutLedger::default()) == Decision::Pass
+        })
+    }
+
+    /// Returns `refusal` if it is a decision, or if the request must not run without one.
+    pub(super) fn admit_without_ledger(
+        &self,
+        candidate: &Candidate<'_>,
+        refusal: Refusal,
+    ) -> Result<Backing, Refusal> {
+        let Candidate { request, labels, options, policy } = candidate;
+        let Some(obstacle) = find_obstacle(&refusal, options) else { return Err(refusal) };
+        let Some((route, lane)) = policy.route_for(request).zip(policy.lane(request)) else {
+            return Err(refusal);
+        };
+        let decision = decide(obstacle, route.on_unavailable, lane, options.without_ledger);
+        if decision == Decision::Refuse {
+            return Err(refusal);
+        }
+        route.check_request(request, lane).map_err(|invalid| Refusal::Invalid((&invalid).into()))?;
+        let checked = policy.check_labels(request, labels);
+        checked.map_err(|problem| Refusal::Invalid(FieldError::new("labels", problem).into()))?;
+        let outage = match refusal {
+            Refusal::Unavailable(outage) => outage,
+            _ => Outage::other("the ledger is busy"),
+        };
+        if decision == Decision::UseShard {
+            return match self.shards.admit(request, labels, policy) {
+                Ok(run) => Ok(Backing::Shard(Box::new(run), outage)),
+                Err(no_shard) => {
+                    Err(Refusal::Unavailable(Outage { why: format!("{}; {no_shard}", outage.why), ..outage }))
+                }
+            };
+        }
+        // A dry run takes nothing from a real limit anyway.
+        if lane == Lane::Enforced {
+            self.metrics.uncounted.inc();
+            tracing::warn!(
+                tenant = request.tenant.as_str(),
+                route = request.route.as_str(),
+                why = outage.why,
+                "a request was admitted UNCOUNTED, since the ledger did not decide and the route has `on_unavailable: open`"
+            );
+        }
+        Ok(Backing::Uncounted)
+    }
+}
+
+/// `None` if the refusal is a decision.
+fn find_obstacle(refusal: &Refusal, options: &AdmitOptions<'_>) -> Option<Obstacle> {
+    Some(match (refusal, options.hurried) {
+        (Refusal::Limit(_) | Refusal::Repeated(_) | Refusal::Invalid(_), _) => return None,
+        (Refusal::Unavailable(_), Some(detector)) if detector.outage().is_none() => Obstacle::Delay,
+        (Refusal::Unavailable(_), _) => Obstacle::Outage,
+        // In an outage, a tenant reaches its share without a flood.
+        (Refusal::Busy(failure), Some(detector))
+            if !failure.is_over_share() || detector.outage().is_some() =>
+        {
+            Obstacle::Delay
+        }
+        (Refusal::Busy(_), _) => Obstacle::Overload,
+    })
+}

@@ -1,0 +1,129 @@
+//! Books what Envoy was allowed to run, or hands its hold over to Envoy.
+
+use std::sync::Arc;
+
+use holdfast_ceiling::Permit;
+use holdfast_client::Reservation;
+use holdfast_client::admission::parts::outage::Outage;
+use holdfast_client::admission::parts::shards::{NotStarted, ShardRun};
+use holdfast_client::admission::parts::{Backing, Grant, operation_id};
+use holdfast_client::core::OperationEnd;
+use holdfast_client::usage::Details;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
+
+use super::EnvoyState;
+use super::answer::admitted;
+use super::api::service::ratelimit::v3::RateLimitResponse;
+use super::descriptors::DescribedRequest;
+use super::hold::{self, Hold};
+use super::service::Undecided;
+
+/// Gives a grant its next owner, and returns the answer. `until`: how long Envoy waits.
+pub(super) async fn accept(
+    state: &EnvoyState,
+    grant: Grant,
+    asked: &DescribedRequest,
+    until: Instant,
+    permit: Permit,
+) -> Result<RateLimitResponse, Undecided> {
+    let mut answer = admitted(asked, &grant);
+    match grant.backing {
+        Backing::Reserved(reservation) if asked.hold.is_some() => {
+            answer.dynamic_metadata = Some(hold::start(state, *reservation, until, permit).await.metadata());
+            return Ok(answer);
+        }
+        Backing::Reserved(reservation) => book(state, *reservation, asked, permit)?,
+        Backing::AtOnce(at_once) => {
+            let booking = at_once.operation.book(at_once.answer.state, asked.used, asked.details.clone());
+            state.tasks.spawn(async move {
+                booking.await;
+                drop(permit);
+            });
+        }
+        // Dropping a run returns its amounts to the shard.
+        Backing::Shard(..) if asked.is_question() => return Ok(answer),
+        Backing::Shard(_, outage) if Instant::now() >= until => return Err(Undecided::Unavailable(outage)),
+        Backing::Shard(run, _) => {
+            spend(state, *run, asked, until, permit).await?;
+            answer.dynamic_metadata = asked.hold.map(|_| Hold::on_shard(asked.used).metadata());
+        }
+        Backing::Uncounted | Backing::Booked | Backing::OfCaller(_) => {
+            note_uncounted(state, asked);
+            return Ok(answer);
+        }
+    }
+    state.traffic.counted(&asked.request, asked.used);
+    Ok(answer)
+}
+
+/// Keeps the row of a request that has passed uncounted. A report gets its row when it is booked, and an estimate gets none.
+pub(super) fn note_uncounted(state: &EnvoyState, asked: &DescribedRequest) {
+    if !asked.is_question() && asked.reported.is_empty() && asked.hold.is_none() {
+        state.traffic.counted(&asked.request, asked.used);
+        state.runs.passed(&asked.request, &asked.labels, asked.used, &asked.details);
+    }
+}
+
+/// Settles the reservation in the background. Envoy does not wait for it. A question is released.
+fn book(
+    state: &EnvoyState,
+    mut reservation: Reservation,
+    asked: &DescribedRequest,
+    permit: Permit,
+) -> Result<(), Undecided> {
+    let (used, details) = ((!asked.is_question()).then_some(asked.used), asked.details.clone());
+    // On an error, dropping the reservation releases it.
+    let operation = operation_id(&state.config.name, reservation.id())
+        .map_err(|error| Undecided::Unavailable(Outage::other(format!("the operation id {error}"))))?;
+    let operations = Arc::clone(&state.operations);
+    state.tasks.spawn(async move {
+        match used {
+            Some(used) => operations.book(reservation, operation, used, details).await,
+            // If this fails, dropping the reservation releases it later.
+            None => {
+                let _ = reservation.release().await;
+            }
+        }
+        drop(permit);
+    });
+    Ok(())
+}
+
+/// Books an admission on its emergency shard. Returns when the journal has it. If the disk takes longer than Envoy waits, the
+/// request is refused, and the shard gets everything back.
+async fn spend(
+    state: &EnvoyState,
+    mut run: ShardRun,
+    asked: &DescribedRequest,
+    until: Instant,
+    permit: Permit,
+) -> Result<(), Undecided> {
+    let (used, details) = (asked.used, asked.details.clone());
+    let (tell, mut started) = oneshot::channel();
+    state.tasks.spawn(async move {
+        match run.start(None).await {
+            Ok(()) => match tell.send(Ok(())) {
+                Ok(()) => run.end(OperationEnd::used(used), &details),
+                Err(_) => run.end(OperationEnd::unused(), &Details::NONE),
+            },
+            Err(why) => drop(tell.send(Err(why))),
+        }
+        drop(permit);
+    });
+    let started = match timeout_at(until, &mut started).await {
+        Ok(started) => started.ok(),
+        Err(_) => {
+            // From here on the task knows that nobody waits, unless it has answered just now.
+            started.close();
+            started.try_recv().ok()
+        }
+    };
+    let why = match started {
+        Some(Ok(())) => return Ok(()),
+        Some(Err(NotStarted::Shard(why))) => why,
+        Some(Err(NotStarted::Journal(error))) => error.to_string(),
+        None => "the disk of the journal is slower than Envoy waits; raise `envoy.deadline_ms`".to_owned(),
+    };
+    Err(Undecided::Unavailable(Outage::other(why)))
+}
