@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 
 use crate::answer::Tier;
 use crate::credential::SecretHash;
+use crate::exact::Exact;
 use crate::ids::{
     ActorName, GatewayName, IdempotencyKey, ModelName, RegionName, ReservationId, RouteName, ShardId,
     TenantId,
@@ -154,6 +155,11 @@ impl ShardState {
     pub fn is_open(self) -> bool {
         matches!(self, ShardState::Issued | ShardState::Expired)
     }
+}
+
+/// Whether shards hold more than twice their share of what is left of a limit. `available` is the rest, outside of shards.
+pub fn is_over_shared(in_shards: u128, available: u128, share_percent: u8) -> bool {
+    in_shards.times(100) > u128::from(share_percent).times(2).times(available.plus(in_shards))
 }
 
 /// A shard as the book stores it.

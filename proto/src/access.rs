@@ -339,7 +339,7 @@ const RPCS: &[(&str, &[(&str, Rule)])] = &[
             ("Tenants", only(&[Observer]).or_leads()),
             ("Keys", only(&[Observer]).or_members()),
             ("Balances", only(&[Observer]).or_leads()),
-            ("Freezes", only(&[Observer]).or_leads()),
+            ("Freezes", only(&[Gateway, Observer]).or_leads()),
             ("LastAudit", only(&[Observer])),
         ],
     ),

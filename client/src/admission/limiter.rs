@@ -18,9 +18,7 @@ use tracing::Instrument;
 use super::parts::log_throttle::LogThrottle;
 use super::parts::outage::Outage;
 use super::parts::policy::{CredentialCache, Policy};
-use super::parts::{
-    Accounting, Admission, AdmitOptions, Execution, Grant, NotRun, Owner, Refusal, RequestKey,
-};
+use super::parts::{Accounting, Admission, AdmitOptions, Grant, NotRun, Owner, Refusal, RequestKey};
 use super::{Admitted, LimiterError, LimiterOptions};
 use crate::core::OperationEnd;
 use crate::{CallError, ClientBuilder, Request};
@@ -161,11 +159,11 @@ impl Shared {
         let tier = grant.tier();
         let reserved = grant.reserved();
         let quota = counting(&policy, request, grant.quota());
-        let execution = match admission.begin(grant, request, labels, "").await {
-            Ok(execution) => execution,
+        let (execution, claim) = match admission.begin(grant, request, labels, "").await {
+            Ok(begun) => begun,
             Err(why) => return drop(answer.send(Err(start_error(why, request, &policy)))),
         };
-        let id = if let Execution::ByLedger(running) = &execution { Some(running.id()) } else { None };
+        let id = execution.id();
         let reserved = reserved.filter(|_| id.is_some()).unwrap_or(request.amounts_asked());
         let (task, ended) = oneshot::channel();
         // Until the caller has it, nothing has run.
@@ -186,6 +184,7 @@ impl Shared {
         let (end, _done) = ended.unzip();
         let end = end.map_or(OperationEnd::guessed(Amounts::NONE), |end| self.only_reserved(end, &reserved));
         self.accounting.traffic.counted(request, end.actual);
+        claim.end(&end);
         execution.end(admission, end, admission.details(v1::UsageDetails::default())).await;
     }
 

@@ -14,6 +14,7 @@ use std::time::Instant;
 
 use axum::http::HeaderMap;
 use axum::http::header::{AUTHORIZATION, ORIGIN};
+use futures_util::future::BoxFuture;
 use holdfast_client::admission::parts::ledger_breaker::{LedgerBreaker, NotAsked};
 use holdfast_client::admission::parts::outage::Outage;
 use holdfast_client::admission::parts::policy::CredentialCache;
@@ -343,6 +344,10 @@ fn caller_of(found: &CredentialEntry) -> Result<Caller, ErrorAnswer> {
 impl CredentialCache for Credentials {
     fn doubt_all(&self) {
         self.doubted.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn reload_person<'a>(&'a self, user: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(self.cache_record(user))
     }
 
     fn forget(&self, names: &BTreeSet<&str>, users: &BTreeSet<&str>) {

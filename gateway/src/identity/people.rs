@@ -95,6 +95,13 @@ impl Credentials {
         Ok(record)
     }
 
+    /// Reads the record of a person into the cache. False if it is not there afterwards.
+    pub(super) async fn cache_record(&self, user: &str) -> bool {
+        let Ok(user) = user.parse() else { return true };
+        let key = (user, None);
+        self.record(key.clone()).await.is_ok() && self.people.contains_key(&key)
+    }
+
     pub(super) fn forget_people(&self, users: &BTreeSet<&str>) {
         self.people.retain(|(user, _), _| !users.contains(user.as_str()));
     }

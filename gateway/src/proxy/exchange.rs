@@ -9,7 +9,7 @@ use axum::response::Response;
 use futures_util::FutureExt;
 use futures_util::future::Either;
 use holdfast_client::admission::parts::journal::JournalError;
-use holdfast_client::admission::parts::{Backing, Execution, Grant, NotRun};
+use holdfast_client::admission::parts::{Backing, Execution, Grant, KeyClaim, NotRun};
 use holdfast_client::{CallError, ReservationId, Turn};
 use holdfast_proto::ledger::plan::{OnUnavailable, Route};
 use holdfast_proto::ledger::record::Lane;
@@ -147,7 +147,7 @@ impl Exchange {
         let is_closed = route.is_none_or(|route| route.on_unavailable == OnUnavailable::Closed);
         let needs_ledger =
             read.parsed.starts_batch() || (is_closed && policy.lane(&read.request) != Some(Lane::Shadow));
-        let running = begin(&proxy, &read, admitted).await?;
+        let (running, key_claim) = begin(&proxy, &read, admitted).await?;
         let Read { head, parsed, models, request, labels, api, price, key, fingerprint, ids, memory, .. } =
             read;
         let of_model = || policy.price(parsed.model.as_ref().map_or("", |model| model.as_str()));
@@ -176,6 +176,7 @@ impl Exchange {
             background: None,
             shared: None,
             made: None,
+            key_claim,
         });
         Ok(Some((job, running, slot)))
     }
@@ -223,7 +224,7 @@ impl Exchange {
 }
 
 /// Starts the reservation or the shard run that admitted the request.
-async fn begin(proxy: &Proxy, read: &Read, grant: Grant) -> Result<Execution, ErrorAnswer> {
+async fn begin(proxy: &Proxy, read: &Read, grant: Grant) -> Result<(Execution, KeyClaim), ErrorAnswer> {
     let trace_id = trace_id(&read.head.headers).unwrap_or_default();
     proxy.admission.begin(grant, &read.request, &read.labels, trace_id).await.map_err(|why| match why {
         NotRun::Refused(refusal) => ErrorAnswer::of_refusal(refusal, &read.request, proxy.admission.policy()),

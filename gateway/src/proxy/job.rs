@@ -11,8 +11,8 @@ use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap};
 use axum::http::request::Parts;
 use axum::response::Response;
 use holdfast_ceiling::Permit;
-use holdfast_client::admission::parts::Execution;
 use holdfast_client::admission::parts::operations::Running;
+use holdfast_client::admission::parts::{Execution, KeyClaim};
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{Amounts, TenantId};
 use holdfast_https::{Pieces, PooledBody};
@@ -70,6 +70,7 @@ pub(super) struct Job {
     pub(super) shared: Option<Box<SharedWork>>,
     /// The batch or file that the request has made, until the registry has it. Before that, the room that is kept for it.
     pub(super) made: Option<Box<ObjectEntry>>,
+    pub(super) key_claim: KeyClaim,
     pub(super) tally: UsageTally,
 }
 
@@ -124,6 +125,7 @@ impl Job {
         self.answering.cost = self.tally.cost_text(&ending);
         self.answering.advice_on_guess.take_if(|_| !self.tally.is_by_guess(&ending));
         let details = self.tally.end(&proxy, &ending, last.error());
+        std::mem::take(&mut self.key_claim).end(&ending);
         // Settles before the last part goes to the caller, so that a quota call right after the answer includes this request.
         let quota = counted.end(&proxy.admission, ending, details).await;
         self.unshare(quota.is_some() && !ending.estimated);

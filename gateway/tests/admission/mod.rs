@@ -11,3 +11,5 @@ pub mod shards;
 mod sharing;
 mod table;
 mod upgrades;
+mod without_ledger;
+mod yielding;

@@ -13,17 +13,17 @@ type Row = [Outcome; 4];
 
 /// The proxy and the `Limiter` have the default options. Each other row is named after the option that makes it differ.
 #[derive(Debug, PartialEq)]
-struct Table {
-    default: Row,
+pub struct Table {
+    pub default: Row,
     /// Envoy.
-    hurried: Row,
+    pub hurried: Row,
     /// The JSON API.
-    shards_only: Row,
+    pub shards_only: Row,
 }
 
 const REFUSED: Row = [Unavailable; 4];
 
-async fn ask_all(entries: &EntryPoints, world: &World, tokens: u64) -> Table {
+pub async fn ask_all(entries: &EntryPoints, world: &World, tokens: u64) -> Table {
     let rows = join_all(ENTRY_POINTS.map(async |entry| {
         let row =
             ["closed", "shard", "open", "dry"].map(|model| entries.ask(world, entry, "acme", model, tokens));
@@ -34,7 +34,7 @@ async fn ask_all(entries: &EntryPoints, world: &World, tokens: u64) -> Table {
     Table { default: rows[0], hurried: rows[2], shards_only: rows[3] }
 }
 
-async fn start_with_shards(world: &World) -> EntryPoints {
+pub async fn start_with_shards(world: &World) -> EntryPoints {
     let entries = EntryPoints::start(world, &world.cluster.configs[0].client.listen, 30_000).await;
     entries.get_shards(world).await;
     entries

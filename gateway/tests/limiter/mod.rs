@@ -24,7 +24,7 @@ fn settings(world: &World) -> (ClientBuilder, LimiterOptions) {
     (Client::builder(config.endpoints), options)
 }
 
-async fn open(world: &World) -> Limiter {
+pub async fn open(world: &World) -> Limiter {
     let (client, options) = settings(world);
     Limiter::open(client, options).await.unwrap()
 }

@@ -1,12 +1,14 @@
 //! A front proxy names tenant and user with one key.
 
+use holdfast_client::v1;
 use holdfast_gateway::GatewayConfig;
 use holdfast_proto::ledger::credential::KeyOptions;
 use serde_json::{Value, json};
 
 use super::Company;
 use crate::client::{Answer, chat, read};
-use crate::world::RunningGateway;
+use crate::cluster::eventually;
+use crate::world::{RunningGateway, plan};
 
 pub(super) const FRONT: (&str, &str) = ("authorization", "Bearer hf_front");
 
@@ -88,6 +90,30 @@ async fn what_a_named_user_stores_is_that_users() {
             "{headers:?}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_frozen_person_stays_frozen_in_an_outage() {
+    let mut company = Company::modern(None).await;
+    company.set_front_key().await;
+    let open = plan("    on_unavailable: open\n", super::LIMITS);
+    company.world.ledger.publish_plan(&open, None, false, "test").await.unwrap();
+    let gateway = company.world.gateway("two", |config| super::trust(config, &company.provider)).await;
+    let status =
+        async |tenant, user| ask(&gateway, &[FRONT, ("x-tenant", tenant), ("x-user", user)]).await.status;
+    // The gateway has read the first person's record when it knows the second freeze.
+    for (count, user) in [(1, "ada"), (2, "eve")] {
+        assert_eq!(status("acme", user).await, 200);
+        let act = v1::stop_person_request::Act::Freeze.into();
+        let freeze =
+            v1::StopPersonRequest { user: user.into(), act, actor: "test".into(), reason: "test".into() };
+        company.world.ledger.stop_person(freeze).await.unwrap();
+        let line = format!("holdfast_gateway_freezes {count}\n");
+        eventually(&line, async || gateway.get("/metrics", &[]).await.text.contains(&line).then_some(()))
+            .await;
+    }
+    company.world.cluster.stop(0);
+    assert_eq!([status("unseen", "bob").await, status("unseen", "ada").await], [200, 403]);
 }
 
 #[test]

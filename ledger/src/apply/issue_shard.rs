@@ -39,7 +39,7 @@ struct Start {
 
 impl ShardSubject {
     /// A request of this subject, without a user: limits below the tenant give nothing to shards.
-    fn request(&self, amounts: Amounts) -> Request {
+    pub fn request(&self, amounts: Amounts) -> Request {
         Request {
             tenant: self.tenant.clone(),
             user: None,

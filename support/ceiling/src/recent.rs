@@ -35,6 +35,11 @@ impl<K: Copy + Eq + Hash, V> Recent<K, V> {
         Recent { ceiling, life, last: 0, numbers, entries, by_tenant }
     }
 
+    /// Sets the life of the entries that are inserted from now on.
+    pub fn set_life(&mut self, life: Duration) {
+        self.life = life;
+    }
+
     /// The value of a key, if it is still kept.
     pub fn get(&self, key: K, now: Instant) -> Option<&V> {
         let entry = self.entries.get(self.numbers.get(&key)?)?;

@@ -10,12 +10,13 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::AdmissionSettings;
+use super::admit::UsedKeys;
 use super::journal::{Journal, JournalError};
 use super::ledger_breaker::LedgerBreaker;
 use super::members::Members;
 use super::metrics::AdmissionMetrics;
 use super::operations::Operations;
-use super::policy::{self, CredentialCache, Latest, ModelSettings, Policy};
+use super::policy::{self, CredentialCache, Freezes, Latest, ModelSettings, Policy};
 use super::reports::Reports;
 use super::runs::Runs;
 use super::shards::{ShardJournal, Shards};
@@ -46,6 +47,8 @@ pub struct Accounting {
     pub tasks: TaskTracker,
     /// Cancelled when the background tasks must end.
     pub stop: CancellationToken,
+    pub(super) freezes: Arc<Freezes>,
+    pub(super) keys: Arc<UsedKeys>,
     background: TaskTracker,
     latest: watch::Sender<Option<Arc<Policy>>>,
     members: Members,
@@ -107,6 +110,8 @@ impl Accounting {
         );
         let name = settings.name.clone();
         Ok(Accounting {
+            freezes: Arc::new(Freezes::new(metrics.freezes.clone())),
+            keys: Arc::new(UsedKeys::new(&metrics.ceilings)),
             name,
             client,
             policy,
@@ -136,7 +141,7 @@ impl Accounting {
     ) {
         let (client, stop) = (|| self.client.clone(), || self.stop.clone());
         let (metrics, latest) = (Arc::clone(&self.metrics), self.latest.clone());
-        self.spawn(
+        self.spawn_until_stop(
             policy::follow(
                 client(),
                 self.rules_version,
@@ -144,7 +149,7 @@ impl Accounting {
                 credentials,
                 metrics,
                 latest,
-                stop(),
+                Arc::clone(&self.freezes),
             )
             .boxed(),
         );

@@ -76,6 +76,15 @@ pub const EVENTS_PAUSE: Duration = Duration::from_millis(500);
 /// missing at the next check, the gateway reads everything.
 pub const POLICY_CHECK: Duration = Duration::from_secs(30);
 
+/// How often the gateway reads all freezes, in case that it has missed an event.
+pub(crate) const FREEZES_CHECK: Duration = Duration::from_secs(5 * 60);
+
+/// Idempotency keys that a process remembers for outages. At about 400 bytes each this is 40 MB.
+pub(crate) const USED_KEYS_MAX: u64 = 100_000;
+
+/// The shortest pause between two closes of shards outside of a round. Each one looks at all subjects.
+pub(crate) const SHARD_YIELD_PAUSE: Duration = Duration::from_millis(50);
+
 /// Changed tenants whose records are read one by one. If there are more, the gateway reads all records.
 pub const TENANTS_CHANGED_MAX: usize = 10_000;
 

@@ -38,6 +38,8 @@ pub struct AdmissionMetrics {
     pub(crate) shards_fenced: Gauge,
     /// 1 while this gateway cannot read the active plan.
     pub(crate) plan_unreadable: Gauge,
+    /// Freezes that the gateway knows.
+    pub(crate) freezes: Gauge,
     /// Records in the journal.
     pub(crate) journal_operations: Gauge,
     /// Operations that the reconciler has ended.
@@ -72,6 +74,7 @@ impl AdmissionMetrics {
             shards: Gauge::default(),
             shards_fenced: Gauge::default(),
             plan_unreadable: Gauge::default(),
+            freezes: Gauge::default(),
             journal_operations: Gauge::default(),
             reconciled: Counter::default(),
             // 1 s to 9 h, doubling.
@@ -110,6 +113,7 @@ impl AdmissionMetrics {
         r.register("shards_fenced", fenced, self.shards_fenced.clone());
         let unreadable = "1 while this gateway cannot read the active plan and uses an earlier one; start it with the newer program";
         r.register("plan_unreadable", unreadable, self.plan_unreadable.clone());
+        r.register("freezes", "Freezes that this gateway would enforce in an outage", self.freezes.clone());
         let journal = "Operations in the journal: running, or ended and not yet confirmed by the ledger";
         r.register("journal_operations", journal, self.journal_operations.clone());
         let reconciled = "Operations that the gateway ended later, from its journal";

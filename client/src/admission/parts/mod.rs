@@ -30,12 +30,12 @@ pub mod traffic;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use self::admit::RefusedCallers;
+use self::admit::{RefusedCallers, UsedKeys};
 use self::journal::Journal;
 use self::ledger_breaker::LedgerBreaker;
 use self::metrics::AdmissionMetrics;
 use self::operations::Operations;
-use self::policy::{Latest, Policy};
+use self::policy::{Freezes, Latest, Policy};
 use self::reports::Reports;
 use self::runs::Runs;
 use self::shards::Shards;
@@ -44,8 +44,8 @@ use crate::Client;
 pub use crate::reserve::keys::{Repetition, RequestKey};
 pub use accounting::Accounting;
 pub use admit::{
-    AdmitOptions, AtOnce, Backing, CallerReserve, Execution, Grant, NotRun, OutageDetector, Owner, Refusal,
-    WithoutLedger,
+    AdmitOptions, AtOnce, Backing, CallerReserve, Execution, Grant, KeyClaim, NotRun, OutageDetector, Owner,
+    Refusal, WithoutLedger,
 };
 pub use settings::{AdmissionSettings, BreakerSettings, operation_id};
 
@@ -63,6 +63,8 @@ pub struct Admission {
     runs: Arc<Runs>,
     metrics: Arc<AdmissionMetrics>,
     traffic: Arc<Traffic>,
+    freezes: Arc<Freezes>,
+    keys: Arc<UsedKeys>,
     refused: RefusedCallers,
 }
 
@@ -82,6 +84,8 @@ impl Admission {
             runs: Arc::clone(&accounting.runs),
             metrics: Arc::clone(&accounting.metrics),
             traffic: Arc::clone(&accounting.traffic),
+            freezes: Arc::clone(&accounting.freezes),
+            keys: Arc::clone(&accounting.keys),
             refused: RefusedCallers::new(),
         }
     }

@@ -19,6 +19,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use holdfast_proto::ledger::ids::RouteName;
+use holdfast_proto::ledger::plan::Match;
 use holdfast_proto::ledger::{Amounts, Unit};
 
 pub use self::place::Place;
@@ -192,7 +193,12 @@ impl Keeper {
     /// Notes that a total or a cap, global or of a tenant, refused a request or crossed the threshold at which requests are
     /// degraded.
     pub fn ran_short(&mut self, place: Place, at_ms: u64) {
-        self.short.add(place, at_ms);
+        self.note_shortage(place, &Match::default(), at_ms);
+    }
+
+    /// As [`Keeper::ran_short`], for a limit that applies only to some requests. Returns false if it has refused lately.
+    pub(crate) fn note_shortage(&mut self, place: Place, matches: &Match, at_ms: u64) -> bool {
+        self.short.add(place, matches, at_ms)
     }
 
     /// Notes that a shard was used while the ledger did not answer. The next round closes it and asks for another one.
@@ -233,7 +239,7 @@ impl Keeper {
     }
 
     /// Closes the shards that must end for any reason other than size. Forgets subjects without traffic.
-    fn close_ended(&mut self, now_ms: u64) -> Vec<ShardId> {
+    pub(crate) fn close_ended(&mut self, now_ms: u64) -> Vec<ShardId> {
         let mut closes = Vec::new();
         let (plan, short) = (&self.plan, &self.short);
         self.subjects.retain(|subject, watched| {

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_proto::ledger::Amounts;
 use holdfast_proto::ledger::ids::{ModelName, RegionName, RouteName, TenantId};
+use holdfast_proto::ledger::plan::Match;
 
 use crate::core::wallet::ShardSubject;
 use crate::limits::PLACES_SHORT_MAX;
 
-/// The subjects that share one balance of a limit: those that have all the values that the limit is keyed by. A limit that
-/// applies only to some requests is treated as if it applied to all. This may close too many shards, but never too few.
+/// The subjects that share one balance of a limit: those that have all the values that the limit is keyed by.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
     /// The tenant; `None` if the limit is global.
@@ -22,6 +23,11 @@ pub struct Place {
 }
 
 impl Place {
+    #[cfg(feature = "admission")]
+    pub(crate) fn contains(&self, subject: &ShardSubject) -> bool {
+        Place::all_of(subject).any(|place| place == *self)
+    }
+
     /// All places that a subject belongs to: every combination of its values.
     fn all_of(subject: &ShardSubject) -> impl Iterator<Item = Place> {
         (0..16u8).map(|keys| Place {
@@ -33,28 +39,50 @@ impl Place {
     }
 }
 
-/// The places where a limit has refused lately, with the time of the last refusal.
+/// The places where limits have refused lately.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ShortPlaces(BTreeMap<Place, u64>);
+pub(super) struct ShortPlaces(BTreeMap<Place, Vec<Shortage>>);
+
+/// The requests that a limit applies to, and the time of its last refusal.
+#[derive(Clone, Debug)]
+struct Shortage {
+    matches: Match,
+    at_ms: u64,
+}
 
 impl ShortPlaces {
-    pub(super) fn add(&mut self, place: Place, at_ms: u64) {
+    /// Returns false if this shortage was known.
+    pub(super) fn add(&mut self, place: Place, matches: &Match, at_ms: u64) -> bool {
         if self.0.len() >= PLACES_SHORT_MAX && !self.0.contains_key(&place) {
-            let mut times: Vec<u64> = self.0.values().copied().collect();
+            let last_ms = |shortages: &Vec<Shortage>| shortages.iter().map(|shortage| shortage.at_ms).max();
+            let mut times: Vec<_> = self.0.values().map(last_ms).collect();
             let (_, median_ms, _) = times.select_nth_unstable(PLACES_SHORT_MAX / 2);
-            self.0.retain(|_, last_ms| *last_ms > *median_ms);
+            self.0.retain(|_, shortages| last_ms(shortages) > *median_ms);
         }
-        self.0.insert(place, at_ms);
+        let shortages = self.0.entry(place).or_default();
+        if let Some(known) = shortages.iter_mut().find(|known| known.matches == *matches) {
+            known.at_ms = at_ms;
+            return false;
+        }
+        shortages.push(Shortage { matches: matches.clone(), at_ms });
+        true
     }
 
     /// Whether a limit that applies to the subject has refused in the last `for_ms`.
     pub(super) fn has(&self, subject: &ShardSubject, for_ms: u64, now_ms: u64) -> bool {
-        let is_short = |last_ms: &u64| now_ms < last_ms.saturating_add(for_ms);
-        !self.0.is_empty() && Place::all_of(subject).any(|place| self.0.get(&place).is_some_and(is_short))
+        let applies = |shortage: &Shortage| {
+            now_ms < shortage.at_ms.saturating_add(for_ms)
+                && shortage.matches.matches(&subject.request(Amounts::NONE))
+        };
+        !self.0.is_empty()
+            && Place::all_of(subject).filter_map(|place| self.0.get(&place)).flatten().any(applies)
     }
 
     /// Forgets refusals that are older than `after_ms`.
     pub(super) fn forget(&mut self, after_ms: u64, now_ms: u64) {
-        self.0.retain(|_, last_ms| now_ms < last_ms.saturating_add(after_ms));
+        self.0.retain(|_, shortages| {
+            shortages.retain(|shortage| now_ms < shortage.at_ms.saturating_add(after_ms));
+            !shortages.is_empty()
+        });
     }
 }

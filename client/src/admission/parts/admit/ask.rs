@@ -27,6 +27,9 @@ impl Admission {
             Owner::Process { .. } => Box::pin(self.reserve_only(candidate, deadline)).await,
         };
         spans::decided(&span, &answer);
+        if let Ok(backing) = &answer {
+            self.shards.yield_to_budgets(request, backing.quota(), policy);
+        }
         match (&answer, options.hurried) {
             (Ok(Backing::OfCaller(decided)), _) => self.shards.reserved(request, decided, policy),
             (Ok(_), _) => self.shards.admitted(request, policy),
@@ -120,7 +123,7 @@ impl Admission {
 
     fn note_refusal(&self, no: &Failure, request: &command::Request, policy: &Policy) {
         if let Some(rejection) = &no.facts.rejection {
-            self.shards.refused(request, rejection, policy);
+            self.shards.yield_to_refusal(request, rejection, policy);
         }
         let user = request.user.as_ref().map_or("", |user| user.as_str());
         tracing::debug!(

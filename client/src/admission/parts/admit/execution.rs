@@ -3,7 +3,7 @@
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::IdError;
 
-use super::{Admission, AdmitOptions, Backing, Candidate, Grant, Refusal};
+use super::{Admission, AdmitOptions, Backing, Candidate, Grant, KeyClaim, Refusal};
 use crate::admission::parts::journal::JournalError;
 use crate::admission::parts::operations::{NotBegun, Running};
 use crate::admission::parts::outage::Outage;
@@ -13,7 +13,7 @@ use crate::admission::parts::{RequestKey, spans};
 use crate::core::OperationEnd;
 use crate::core::wallet::NamedRun;
 use crate::usage::Details;
-use crate::{SentLabels, v1};
+use crate::{ReservationId, SentLabels, v1};
 
 /// A running request, and what counts its usage.
 pub enum Execution {
@@ -40,12 +40,25 @@ impl Admission {
     /// Starts the reservation or the shard run of a grant. The request may run only if this succeeds.
     pub async fn begin(
         &self,
+        mut grant: Grant,
+        request: &Request,
+        labels: &SentLabels,
+        trace_id: &str,
+    ) -> Result<(Execution, KeyClaim), NotRun> {
+        let claim = std::mem::take(&mut grant.claim);
+        let execution = self.start(grant, request, labels, trace_id).await?;
+        claim.start(execution.id());
+        Ok((execution, claim))
+    }
+
+    async fn start(
+        &self,
         grant: Grant,
         request: &Request,
         labels: &SentLabels,
         trace_id: &str,
     ) -> Result<Execution, NotRun> {
-        let Grant { backing, policy, key, without_ledger } = grant;
+        let Grant { backing, policy, key, without_ledger, .. } = grant;
         let key = key.as_ref();
         let usage_deadline_ms = policy.usage_deadline_ms(request);
         let _span = (!matches!(backing, Backing::AtOnce(_))).then(spans::start);
@@ -105,6 +118,11 @@ impl Admission {
 }
 
 impl Execution {
+    /// The id of its reservation.
+    pub fn id(&self) -> Option<ReservationId> {
+        if let Execution::ByLedger(running) = self { Some(running.id()) } else { None }
+    }
+
     /// Renews its usage deadline until the future is dropped.
     pub async fn renew(&self, admission: &Admission) -> std::convert::Infallible {
         match self {

@@ -6,6 +6,7 @@ mod decide;
 mod execution;
 mod options;
 mod outcome;
+mod used_keys;
 mod without_ledger;
 
 use std::sync::{Arc, LazyLock};
@@ -17,6 +18,8 @@ pub(super) use self::at_once::RefusedCallers;
 pub use self::execution::{Execution, NotRun};
 pub use self::options::{AdmitOptions, CallerReserve, OutageDetector, Owner, WithoutLedger};
 pub use self::outcome::{Backing, Grant, Refusal};
+pub use self::used_keys::KeyClaim;
+pub(super) use self::used_keys::UsedKeys;
 use super::Admission;
 use super::log_throttle::LogThrottle;
 use super::policy::Policy;
@@ -39,6 +42,7 @@ impl Admission {
         options: AdmitOptions<'_>,
     ) -> Result<Grant, Refusal> {
         let candidate = Candidate { request, labels, options, policy: self.require_policy()? };
+        self.keys.check_unknown_to_ledger(&candidate)?;
         let answer = self.ask(&candidate).await;
         self.conclude(candidate, answer)
     }
@@ -63,15 +67,17 @@ impl Admission {
 
     fn conclude(&self, candidate: Candidate<'_>, answer: Result<Backing, Refusal>) -> Result<Grant, Refusal> {
         let backing = answer.or_else(|refusal| self.admit_without_ledger(&candidate, refusal));
-        let Candidate { request, labels, options, policy } = candidate;
+        let Candidate { request, labels, options, .. } = candidate;
         if let Err(refusal) = &backing
             && !options.may_pass_refusal
         {
             self.count_refusal(refusal, request, labels);
         }
+        let backing = backing?;
         Ok(Grant {
-            backing: backing?,
-            policy,
+            claim: self.keys.claim(&candidate, backing.id())?,
+            backing,
+            policy: candidate.policy,
             key: options.owner.process_key().cloned(),
             without_ledger: options.without_ledger,
         })

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use holdfast_ceiling::Full;
 use holdfast_proto::v1::QuotaLine;
 
-use super::{AtOnce, WithoutLedger};
+use super::{AtOnce, KeyClaim, WithoutLedger};
 use crate::admission::parts::ledger_breaker::NotAsked;
 use crate::admission::parts::outage::Outage;
 use crate::admission::parts::policy::Policy;
@@ -65,6 +65,7 @@ pub struct Grant {
     pub backing: Backing,
     pub policy: Arc<Policy>,
     pub(super) key: Option<RequestKey>,
+    pub(super) claim: KeyClaim,
     /// For a start that fails.
     pub(super) without_ledger: WithoutLedger,
 }
@@ -118,7 +119,13 @@ impl Backing {
 impl Grant {
     /// A request that a report has booked already.
     pub fn booked(policy: Arc<Policy>) -> Self {
-        Grant { backing: Backing::Booked, policy, key: None, without_ledger: WithoutLedger::Never }
+        Grant {
+            backing: Backing::Booked,
+            policy,
+            key: None,
+            claim: KeyClaim::default(),
+            without_ledger: WithoutLedger::Never,
+        }
     }
 
     /// The service tier of the admission.

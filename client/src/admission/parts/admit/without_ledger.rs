@@ -1,6 +1,8 @@
 //! Admits a request that the ledger has not decided, if its route allows that.
 
+use holdfast_proto::ledger::answer;
 use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::plan::Route;
 use holdfast_proto::ledger::record::Lane;
 
 use super::decide::{Decision, Obstacle, decide};
@@ -32,9 +34,7 @@ impl Admission {
         if decision == Decision::Refuse {
             return Err(refusal);
         }
-        route.check_request(request, lane).map_err(|invalid| Refusal::Invalid((&invalid).into()))?;
-        let checked = policy.check_labels(request, labels);
-        checked.map_err(|problem| Refusal::Invalid(FieldError::new("labels", problem).into()))?;
+        self.check_rules(candidate, route, lane)?;
         let outage = match refusal {
             Refusal::Unavailable(outage) => outage,
             _ => Outage::other("the ledger is busy"),
@@ -58,6 +58,19 @@ impl Admission {
             );
         }
         Ok(Backing::Uncounted)
+    }
+
+    /// Makes those checks of the ledger that need no balance.
+    fn check_rules(&self, candidate: &Candidate<'_>, route: &Route, lane: Lane) -> Result<(), Refusal> {
+        let Candidate { request, labels, policy, .. } = candidate;
+        self.keys.check(candidate)?;
+        route.check_request(request, lane).map_err(|invalid| Refusal::Invalid((&invalid).into()))?;
+        let checked = policy.check_labels(request, labels);
+        checked.map_err(|problem| Refusal::Invalid(FieldError::new("labels", problem).into()))?;
+        match self.freezes.find_rejection(request, labels, policy).filter(|_| lane == Lane::Enforced) {
+            Some(rejection) => Err(Refusal::Limit((&answer::Refusal::Rejected(rejection)).into())),
+            None => Ok(()),
+        }
     }
 }
 

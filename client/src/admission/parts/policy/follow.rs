@@ -13,15 +13,14 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
+use futures_util::future::{BoxFuture, try_join_all};
 use holdfast_proto::ledger::plan::Plan;
 use holdfast_proto::people::PERSON_EVENT;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use tokio_util::sync::CancellationToken;
 
 use super::records::TenantRecords;
-use super::{ModelSettings, Policy, Unreadable};
+use super::{Freezes, ModelSettings, Policy, Unreadable};
 use crate::admission::parts::limits::{
     EVENTS_PAUSE, POLICY_CHECK, POLICY_RETRY_MAX, TENANTS_CHANGED_MAX, TENANTS_READ_AT_ONCE,
 };
@@ -106,23 +105,28 @@ pub trait CredentialCache: Send + Sync {
 
     /// Forgets the answers about the credentials with these names, and about these people.
     fn forget(&self, names: &BTreeSet<&str>, users: &BTreeSet<&str>);
+
+    /// Reads the record of a person, so that a freeze also holds in an outage. False: it has to be tried again.
+    fn reload_person<'a>(&'a self, _user: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(async { true })
+    }
 }
 
-/// Keeps the policy up to date until `stop` is cancelled. The gateway supports rules versions up to `supports`.
-pub async fn follow(
+/// Keeps the policy up to date until the future is dropped. The gateway supports rules versions up to `supports`.
+pub(crate) async fn follow(
     client: Client,
     supports: u32,
     model_settings: watch::Receiver<Arc<ModelSettings>>,
     credentials: Arc<dyn CredentialCache>,
     metrics: Arc<AdmissionMetrics>,
     latest: watch::Sender<Option<Arc<Policy>>>,
-    stop: CancellationToken,
+    freezes: Arc<Freezes>,
 ) {
     let changes = watch::Sender::new(Changes::default());
     tokio::select! {
-        () = stop.cancelled() => {}
+        never = freezes.follow(&client, latest.subscribe(), &*credentials) => match never {},
         () = renew(&client, supports, &model_settings, &metrics, &latest, &changes) => {}
-        () = listen(&client, &*credentials, &changes) => {}
+        () = listen(&client, &*credentials, &freezes, &changes) => {}
         never = follow_model_settings(model_settings.clone(), &latest) => match never {},
     }
 }
@@ -349,9 +353,14 @@ fn publish(
 }
 
 /// Follows the events, and notes those that change the plan, tenants or credentials.
-async fn listen(client: &Client, credentials: &dyn CredentialCache, changes: &watch::Sender<Changes>) {
+async fn listen(
+    client: &Client,
+    credentials: &dyn CredentialCache,
+    freezes: &Freezes,
+    changes: &watch::Sender<Changes>,
+) {
     loop {
-        let Err(error) = tell(client, credentials, changes).await;
+        let Err(error) = tell(client, credentials, freezes, changes).await;
         tracing::debug!(%error, "the gateway could not follow the events of the ledger and tries again");
         sleep(EVENTS_PAUSE).await;
     }
@@ -360,11 +369,13 @@ async fn listen(client: &Client, credentials: &dyn CredentialCache, changes: &wa
 async fn tell(
     client: &Client,
     credentials: &dyn CredentialCache,
+    freezes: &Freezes,
     changes: &watch::Sender<Changes>,
 ) -> Result<Infallible, CallError> {
     let mut events = client.new_events(None).await?;
     // Changes before this point may have been missed. Known credentials stay valid while the ledger cannot be asked.
     credentials.doubt_all();
+    freezes.doubt_all();
     changes.send_modify(|changes| changes.everything = true);
     loop {
         let happened = events.next().await?.unwrap_or_default();
@@ -378,6 +389,7 @@ async fn tell(
         if !(changed.is_empty() && people.is_empty()) {
             credentials.forget(&changed, &people);
         }
+        freezes.note_changes(&happened, &people);
     }
 }
 

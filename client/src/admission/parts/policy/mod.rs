@@ -2,6 +2,7 @@
 
 mod counted_name;
 mod follow;
+mod freezes;
 mod model_settings;
 mod models;
 mod prices;
@@ -24,7 +25,9 @@ use quick_cache::sync::Cache;
 use tokio::sync::watch;
 
 pub use self::counted_name::{Ambiguous, list_freeze_scopes};
-pub use self::follow::{CredentialCache, follow};
+pub use self::follow::CredentialCache;
+pub(crate) use self::follow::follow;
+pub(crate) use self::freezes::Freezes;
 pub use self::model_settings::ModelSettings;
 pub use self::models::Allowed;
 pub use self::prices::{

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::share::Sharing;
 use super::{Shards, plan_of};
-use crate::admission::parts::limits::SHARD_TICK_MAX;
+use crate::admission::parts::limits::{SHARD_TICK_MAX, SHARD_YIELD_PAUSE};
 use crate::admission::parts::policy::Policy;
 use crate::core::keeper::{Ask, AskAnswer};
 use crate::core::wallet::{ShardState, Terms, Wallet};
@@ -38,6 +38,12 @@ impl Shards {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
+                () = self.must_yield.notified() => {
+                    if self.breaker.is_reachable() {
+                        self.close_yielding(&process.secret).await;
+                    }
+                    tokio::time::sleep(SHARD_YIELD_PAUSE).await;
+                }
                 () = tokio::time::sleep(tick) => {}
             }
             let now_ms = self.clock.now_ms();
@@ -103,13 +109,17 @@ impl Shards {
         if !asks.is_empty() {
             self.ask(process, asks, &policy).await;
         }
+        self.count_usable();
+        if shares {
+            self.claim(&mut process.sharing, &process.secret, &policy).await;
+        }
+    }
+
+    pub(super) fn count_usable(&self) {
         let usable = self.with_wallet(|wallet, now_ms| {
             wallet.shards(now_ms).filter(|shard| shard.state == ShardState::Usable).count()
         });
         self.metrics.shards.set(usable.unwrap_or(0) as i64);
-        if shares {
-            self.claim(&mut process.sharing, &process.secret, &policy).await;
-        }
     }
 
     /// Registers this process. The ledger refuses the first attempt if an earlier process was registered. The refusal names the

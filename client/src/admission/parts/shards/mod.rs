@@ -14,16 +14,17 @@ mod share;
 mod slots;
 #[cfg(test)]
 mod tests;
+mod yielding;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use holdfast_proto::ledger::answer::Reason;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{RouteName, ShardId, UserId};
-use holdfast_proto::ledger::plan::{Emergency, OnUnavailable, Shape};
+use holdfast_proto::ledger::plan::{Emergency, OnUnavailable};
 use holdfast_proto::ledger::shard::ShardSubject;
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
 
 use self::clock::Clock;
 use self::close::ClosedShard;
@@ -35,10 +36,10 @@ use crate::admission::parts::journal::Entry;
 use crate::admission::parts::ledger_breaker::LedgerBreaker;
 use crate::admission::parts::limits::SHARD_ROUTES_MAX;
 use crate::admission::parts::metrics::AdmissionMetrics;
-use crate::admission::parts::policy::{Latest, Policy, is_for_everybody};
-use crate::core::keeper::{Keeper, Place, ShardCaps, ShardPlan};
+use crate::admission::parts::policy::{Latest, Policy};
+use crate::core::keeper::{Keeper, ShardCaps, ShardPlan};
 use crate::core::wallet::{ShardFigures, ShardState, Wallet};
-use crate::{Amounts, Client, Rejection, SentLabels, Unit};
+use crate::{Amounts, Client, SentLabels, Unit};
 
 /// The shards of one gateway.
 pub struct Shards {
@@ -53,6 +54,8 @@ pub struct Shards {
     metrics: Arc<AdmissionMetrics>,
     journal: ShardJournal,
     clock: Clock,
+    /// Notified if shards must be closed before the next round.
+    must_yield: Notify,
     book: Mutex<ShardsState>,
 }
 
@@ -100,6 +103,7 @@ impl Shards {
             metrics,
             journal,
             clock: Clock::new(),
+            must_yield: Notify::new(),
             book: Mutex::new(ShardsState {
                 wallet: None,
                 keeper: Keeper::new(settings.shards_max),
@@ -139,26 +143,6 @@ impl Shards {
             shard.state == ShardState::Usable && shard.terms.allocated.iter().all(is_left)
         };
         self.with_wallet(|wallet, now_ms| wallet.shards(now_ms).any(has_capacity)).unwrap_or(false)
-    }
-
-    /// Notes that a limit refused a request. Requests take precedence: where a total or a cap is used up, no shard may hold any
-    /// of it.
-    pub fn refused(&self, request: &Request, rejection: &Rejection, policy: &Policy) {
-        let Some(limit) = policy.limit(&rejection.limit) else { return };
-        // Otherwise one request that is too large anyway would take the shards of all tenants.
-        let may_help = matches!(rejection.reason, Reason::Held | Reason::Debt);
-        if !may_help || !policy.feeds_shards(limit) || matches!(limit.shape, Shape::Bucket { .. }) {
-            return;
-        }
-        let place = Place {
-            // The gateway does not know who else is in a group. Other groups must keep their shards.
-            tenant: (!is_for_everybody(limit)).then(|| request.tenant.clone()),
-            route: limit.scope.route.then(|| request.route.clone()),
-            model: request.model.clone().filter(|_| limit.scope.model),
-            region: request.region.clone().filter(|_| limit.scope.region),
-        };
-        let now_ms = self.clock.now_ms();
-        self.book().keeper.ran_short(place, now_ms);
     }
 
     /// Admits a request from a shard while the ledger does not answer.

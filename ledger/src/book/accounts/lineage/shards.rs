@@ -50,9 +50,8 @@ impl Lineage {
 
     /// Whether shards hold more than twice their share of what is left. Then no shard is extended.
     pub(crate) fn is_over_shared(&self, share_percent: u8) -> bool {
-        let left = self.current.columns.available.plus(self.in_shards);
         let counts = self.kind != LimitKind::Bucket && !self.is_unlimited();
-        counts && self.in_shards.times(100) > u128::from(share_percent).times(2).times(left)
+        counts && crate::shard::is_over_shared(self.in_shards, self.current.columns.available, share_percent)
     }
 
     /// Moves an amount to a shard. The caller has checked that it fits. `is_lent`: it may come back.

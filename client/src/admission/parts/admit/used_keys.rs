@@ -1,0 +1,129 @@
+//! The idempotency keys under which this process has run requests. With them, a key also runs only once around an outage.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use holdfast_ceiling::{Ceilings, Recent};
+use holdfast_proto::ledger::plan::OnUnavailable;
+use holdfast_proto::ledger::record::Lane;
+use parking_lot::Mutex;
+use sha2::{Digest, Sha256};
+
+use super::Candidate;
+use crate::admission::parts::Repetition;
+use crate::admission::parts::limits::USED_KEYS_MAX;
+use crate::admission::parts::names::half;
+use crate::core::OperationEnd;
+use crate::reserve::keys::is_unused;
+use crate::{ReservationId, State};
+
+/// By a hash of the tenant and the key.
+pub(crate) struct UsedKeys(Mutex<Recent<u128, Arc<Mutex<KeyUse>>>>);
+
+/// The last request under a key.
+struct KeyUse {
+    content: [u8; 32],
+    /// `None`: the ledger does not know the request.
+    id: Option<ReservationId>,
+    state: State,
+}
+
+/// Keeps the key of a request in use, if it has one. If this is dropped before the start, the key is free again.
+#[derive(Default)]
+pub struct KeyClaim(Option<Arc<Mutex<KeyUse>>>);
+
+impl UsedKeys {
+    pub(crate) fn new(ceilings: &Ceilings) -> UsedKeys {
+        UsedKeys(Mutex::new(Recent::new(ceilings.add("used_keys", USED_KEYS_MAX), Duration::ZERO)))
+    }
+
+    /// Refuses a request whose key is in use.
+    pub(super) fn check(&self, candidate: &Candidate<'_>) -> Result<(), Repetition> {
+        let Some((name, content)) = hash_key(candidate) else { return Ok(()) };
+        self.0.lock().get(name, Instant::now()).map_or(Ok(()), |earlier| earlier.lock().check(content))
+    }
+
+    /// Refuses a request that has run without the ledger before, so that the ledger holds nothing for it.
+    pub(super) fn check_unknown_to_ledger(&self, candidate: &Candidate<'_>) -> Result<(), Repetition> {
+        match self.check(candidate) {
+            Err(repetition @ Repetition::SameRequest { id: None, .. }) => Err(repetition),
+            _ => Ok(()),
+        }
+    }
+
+    /// Takes the key of an admitted request. `id` is that of its reservation.
+    pub(super) fn claim(
+        &self,
+        candidate: &Candidate<'_>,
+        id: Option<ReservationId>,
+    ) -> Result<KeyClaim, Repetition> {
+        let Some((name, content)) = hash_key(candidate) else { return Ok(KeyClaim(None)) };
+        let now = Instant::now();
+        let mut keys = self.0.lock();
+        if let Some(earlier) = keys.get(name, now) {
+            let earlier = earlier.lock();
+            // Between two reservations, the ledger has decided.
+            if id.is_none() || earlier.id.is_none() {
+                earlier.check(content)?;
+            }
+        }
+        let own = Arc::new(Mutex::new(KeyUse { content, id, state: State::Reserved }));
+        keys.set_life(Duration::from_millis(candidate.policy.plan().id_window_ms));
+        keys.insert(&candidate.request.tenant, name, Arc::clone(&own), 1, now);
+        Ok(KeyClaim(Some(own)))
+    }
+}
+
+/// The hashes of a request's key and of its content. `None` if it has no key, or never runs without the ledger.
+fn hash_key(Candidate { request, labels, options, policy }: &Candidate<'_>) -> Option<(u128, [u8; 32])> {
+    let key = options.owner.process_key()?;
+    if policy.route_for(request)?.on_unavailable == OnUnavailable::Closed
+        && policy.lane(request) == Some(Lane::Enforced)
+    {
+        return None;
+    }
+    // No name has a line break.
+    let name = half(Sha256::new().chain_update(format!("{}\n{}", request.tenant, key.name(0))));
+    let content = match key.content() {
+        Some(content) => Sha256::digest(content).into(),
+        None => labels.named.digest_with(request.digest()),
+    };
+    Some((name, content))
+}
+
+impl KeyUse {
+    fn check(&self, content: [u8; 32]) -> Result<(), Repetition> {
+        match self.state {
+            State::Released => Ok(()),
+            _ if self.content != content => Err(Repetition::OtherRequest),
+            state => Err(Repetition::SameRequest { id: self.id, state }),
+        }
+    }
+}
+
+impl KeyClaim {
+    /// Notes that the request runs. `id` is that of its reservation.
+    pub(super) fn start(&self, id: Option<ReservationId>) {
+        if let Some(own) = &self.0 {
+            let mut own = own.lock();
+            own.id = id;
+            own.state = State::Started;
+        }
+    }
+
+    /// Notes the end of the request. If it had no effect, the key is free again.
+    pub fn end(self, end: &OperationEnd) {
+        if let Some(own) = self.0.as_ref().filter(|_| !end.estimated && is_unused(end.actual)) {
+            own.lock().state = State::Released;
+        }
+    }
+}
+
+impl Drop for KeyClaim {
+    fn drop(&mut self) {
+        if let Some(own) = &self.0 {
+            let mut own = own.lock();
+            own.state = if own.state == State::Started { State::Settled } else { State::Released };
+        }
+    }
+}

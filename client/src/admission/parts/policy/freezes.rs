@@ -1,0 +1,188 @@
+//! The active freezes, for requests that run without the ledger.
+//!
+//! A task of their own reads them, so that a node which is busy with searches keeps no gateway from its plan.
+
+use std::collections::{BTreeSet, HashMap};
+use std::convert::Infallible;
+
+use holdfast_proto::convert::labels::decode_labels;
+use holdfast_proto::ledger::answer::Reason;
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::ids::UserId;
+use holdfast_proto::ledger::plan::{LabelSource, Level, OnUnavailable};
+use holdfast_proto::ledger::record::FreezeScope;
+use parking_lot::{Mutex, RwLock};
+use prometheus_client::metrics::gauge::Gauge;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::{CredentialCache, Latest, Policy};
+use crate::admission::parts::limits::{
+    EVENTS_PAUSE, FREEZES_CHECK, TENANTS_CHANGED_MAX, TENANTS_READ_AT_ONCE,
+};
+use crate::{CallError, Client, Labels, Rejection, SentLabels, TenantId, Unit, v1};
+
+/// The freezes of one tenant, by user. Each has its scope and at most one label.
+type TenantFreezes = HashMap<Option<UserId>, Vec<(FreezeScope, Labels)>>;
+
+/// What this gateway knows of the ledger's freezes.
+pub(crate) struct Freezes {
+    by_tenant: RwLock<HashMap<TenantId, TenantFreezes>>,
+    outdated: Mutex<Outdated>,
+    changed: Notify,
+    count: Gauge,
+}
+
+/// What has to be read again.
+#[derive(Default)]
+struct Outdated {
+    all_tenants: bool,
+    tenants: BTreeSet<String>,
+    people: BTreeSet<String>,
+}
+
+impl Freezes {
+    pub(crate) fn new(count: Gauge) -> Freezes {
+        Freezes { by_tenant: RwLock::default(), outdated: Mutex::default(), changed: Notify::new(), count }
+    }
+
+    /// The refusal of a request, if a freeze covers it.
+    pub(crate) fn find_rejection(
+        &self,
+        request: &Request,
+        labels: &SentLabels,
+        policy: &Policy,
+    ) -> Option<Rejection> {
+        let by_tenant = self.by_tenant.read();
+        let by_user = by_tenant.get(&request.tenant)?;
+        let route = &policy.route_for(request)?.name;
+        let sent = labels.all();
+        // Only the ledger knows the labels of a tenant. Its own freeze will have one of them.
+        let has_label = |label: (&str, &str)| {
+            policy.plan().source_of(label.0) == Some(LabelSource::Tenant)
+                || sent.iter().any(|own| own == label)
+        };
+        let mut freezes = [&None, &request.user].into_iter().filter_map(|user| by_user.get(user)).flatten();
+        let (scope, _) = freezes.find(|(scope, labels)| {
+            scope.route == *route
+                && (scope.model.is_none() || scope.model == request.model)
+                && (scope.region.is_none() || scope.region == request.region)
+                && labels.iter().all(has_label)
+        })?;
+        Some(Rejection {
+            generation: policy.generation(),
+            limit: route.into(),
+            level: if scope.user.is_some() { Level::User } else { Level::Tenant },
+            unit: Unit::Requests,
+            reason: Reason::Frozen,
+            reset_at_ms: None,
+            retry_after_ms: None,
+        })
+    }
+
+    /// Notes that events may have been missed.
+    pub(super) fn doubt_all(&self) {
+        self.outdated.lock().all_tenants = true;
+        self.changed.notify_one();
+    }
+
+    /// Notes the freezes in these events, and the people whose records have changed.
+    pub(super) fn note_changes(&self, events: &[v1::Event], people: &BTreeSet<&str>) {
+        let is_freeze = |event: &&v1::Event| {
+            !event.shadow && matches!(event.kind.as_str(), "FROZEN" | "UNFROZEN" | "BREACHED")
+        };
+        let mut outdated = self.outdated.lock();
+        outdated.tenants.extend(events.iter().filter(is_freeze).filter_map(|event| event.tenant.clone()));
+        if outdated.tenants.len() > TENANTS_READ_AT_ONCE {
+            outdated.all_tenants = true;
+            outdated.tenants.clear();
+        }
+        if outdated.people.len() < TENANTS_CHANGED_MAX {
+            outdated.people.extend(people.iter().map(ToString::to_string));
+        }
+        if outdated.all_tenants || !outdated.tenants.is_empty() || !outdated.people.is_empty() {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Reads what is outdated, as long as any route lets requests run without the ledger.
+    pub(super) async fn follow(
+        &self,
+        client: &Client,
+        mut policy: Latest,
+        credentials: &dyn CredentialCache,
+    ) -> Infallible {
+        let mut check_at = Instant::now();
+        loop {
+            drop(policy.wait_for(|policy| policy.as_deref().is_some_and(needs_freezes)).await);
+            let mut due = std::mem::take(&mut *self.outdated.lock());
+            if Instant::now() >= check_at {
+                due.all_tenants = true;
+                check_at = Instant::now() + FREEZES_CHECK;
+            }
+            for user in std::mem::take(&mut due.people) {
+                if !credentials.reload_person(&user).await {
+                    self.outdated.lock().people.insert(user);
+                    self.changed.notify_one();
+                }
+            }
+            match self.reload(client, &due).await {
+                Ok(()) => {}
+                Err(CallError::Unavailable(_) | CallError::Unknown(_)) => self.doubt_all(),
+                // Nodes of earlier releases do not show them to a gateway.
+                Err(error) => tracing::debug!(%error, "the gateway may not read the freezes"),
+            }
+            // Changes that come close together share a round.
+            sleep(EVENTS_PAUSE).await;
+            let _ = timeout_at(check_at, self.changed.notified()).await;
+        }
+    }
+
+    async fn reload(&self, client: &Client, due: &Outdated) -> Result<(), CallError> {
+        if due.all_tenants {
+            let all = read_freezes(client, None).await?;
+            *self.by_tenant.write() = all;
+        } else {
+            for tenant in &due.tenants {
+                let own = read_freezes(client, Some(tenant)).await?;
+                let mut by_tenant = self.by_tenant.write();
+                by_tenant.retain(|known, _| known.as_str() != tenant);
+                by_tenant.extend(own);
+            }
+        }
+        let count: usize = self.by_tenant.read().values().flat_map(HashMap::values).map(Vec::len).sum();
+        self.count.set(count as i64);
+        Ok(())
+    }
+}
+
+fn needs_freezes(policy: &Policy) -> bool {
+    policy.plan().routes.iter().any(|route| route.on_unavailable != OnUnavailable::Closed)
+}
+
+/// The freezes of one tenant, or of all.
+async fn read_freezes(
+    client: &Client,
+    tenant: Option<&String>,
+) -> Result<HashMap<TenantId, TenantFreezes>, CallError> {
+    let mut by_tenant: HashMap<TenantId, TenantFreezes> = HashMap::new();
+    let mut after = String::new();
+    loop {
+        let page = Some(v1::Page { after, ..Default::default() });
+        let page = client
+            .search_freezes(v1::SearchFreezesRequest { tenant: tenant.cloned(), page, stale: false })
+            .await?;
+        for wire in page.freezes.iter().filter_map(|freeze| freeze.scope.as_ref()) {
+            let scope = FreezeScope::try_from(wire)?;
+            let by_user = by_tenant.entry(scope.tenant.clone()).or_default();
+            by_user
+                .entry(scope.user.clone())
+                .or_default()
+                .push((scope, decode_labels("labels", &wire.labels)?));
+        }
+        if page.next.is_empty() {
+            return Ok(by_tenant);
+        }
+        after = page.next;
+    }
+}
