@@ -72,6 +72,11 @@ impl Relay {
         *self.trigger.lock() = Some((text, way));
     }
 
+    /// Forgets what gateways have sent so far.
+    pub fn forget_requests(&self) {
+        self.requests.lock().clear();
+    }
+
     /// Delays nothing on later connections.
     pub fn spare_new_connections(&self) {
         self.delay.send_modify(|delay| {

@@ -15,6 +15,7 @@ use tokio::sync::{oneshot, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::Instrument;
 
+use super::admitted::RequestContext;
 use super::parts::log_throttle::LogThrottle;
 use super::parts::outage::Outage;
 use super::parts::policy::{CredentialCache, Policy};
@@ -172,6 +173,12 @@ impl Shared {
             tier,
             reserved,
             quota,
+            context: Arc::new(RequestContext {
+                request: request.clone(),
+                labels: labels.clone(),
+                policy,
+                reports: Arc::downgrade(&self.accounting.reports),
+            }),
             end: OperationEnd::unused(),
             task: Some(task),
         })));

@@ -1,6 +1,7 @@
 //! A `tower` layer: reserves before the inner service runs, and settles after it.
 
 mod answer;
+pub(crate) mod meter;
 mod running;
 mod started;
 mod streaming;
@@ -11,12 +12,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use holdfast_proto::ledger::Amounts;
 use holdfast_proto::ledger::answer::Tier;
+use holdfast_proto::ledger::{Amounts, Unit};
 use tonic::codegen::http::{self, request, response};
 use tower::{Layer, Service};
 
-pub use self::running::Meter;
+pub use self::meter::Meter;
 use self::running::{Running, Source};
 pub use self::streaming::{ReservingStream, Settling, StreamingLayer};
 use crate::client::Client;
@@ -36,7 +37,8 @@ type Measure = dyn Fn(&response::Parts) -> Option<Amounts> + Send + Sync;
 /// - **The handler** finds a [`Meter`] in the extensions of its request, which has the tier.
 /// - **Usage** is what the handler tells the `Meter`, what the response has as [`Used`], or what the closure of
 ///   [`ReserveLayer::settle_with`] says. Without any of these, the held amounts count as an estimate. That also holds if the service
-///   fails or the caller hangs up.
+///   fails or the caller hangs up. But status 405 and gRPC's `UNIMPLEMENTED` cost only one request.
+/// - **Work that goes on** after the response keeps the hold for as long as it has a `Meter`.
 /// - **Responses** get the quota headers of the gateway, unless they have them.
 /// - **Refused** requests get 429 with the headers and the `application/problem+json` of the gateway, and the inner service does
 ///   not run. While the ledger cannot decide, the status is 503. Callers of gRPC get `RESOURCE_EXHAUSTED` and `UNAVAILABLE`.
@@ -44,7 +46,7 @@ type Measure = dyn Fn(&response::Parts) -> Option<Amounts> + Send + Sync;
 /// - **Read and check the body before this layer,** with a timeout. Otherwise a caller that sends no body keeps its hold for as long as
 ///   it likes, and a request that an extractor refuses pays its hold.
 /// - **A repeated idempotency key** gets 409, and the inner service does not run. The first request with the key has been charged, and
-///   nothing would be reserved for this one.
+///   nothing would be reserved for this one. After an attempt without effect, the key is free again.
 #[derive(Clone)]
 pub struct ReserveLayer {
     source: Source,
@@ -100,27 +102,35 @@ impl ReserveLayer {
         request: http::Request<B>,
     ) -> Result<(http::Request<B>, Option<Running>), http::Response<String>> {
         let (mut head, body) = request.into_parts();
-        let mut running = None;
-        if let Some(asked) = (self.ask)(&head) {
-            let least = asked.amounts_least();
-            let refusal = |error| answer::refusal(&error, &head.headers, least, self.source.ledger_ms());
-            running = Some(self.source.admit(asked).await.map_err(refusal)?);
-        }
-        let meter = running.as_ref().map(|running| running.meter.clone());
-        head.extensions.insert(meter.unwrap_or_else(|| Meter::new(Tier::Normal, Amounts::NONE)));
-        Ok((http::Request::from_parts(head, body), running))
+        let Some(asked) = (self.ask)(&head) else {
+            head.extensions.insert(Meter::new(Tier::Normal, Amounts::NONE).0);
+            return Ok((http::Request::from_parts(head, body), None));
+        };
+        let least = asked.amounts_least();
+        let refusal = |error| answer::refusal(&error, &head.headers, least, self.source.ledger_ms());
+        let (running, meter) = self.source.admit(asked).await.map_err(refusal)?;
+        head.extensions.insert(meter);
+        Ok((http::Request::from_parts(head, body), Some(running)))
     }
 
     /// Notes the usage that a response names, and adds the quota headers.
     fn answered<R>(&self, response: http::Response<R>, running: Option<&Running>) -> http::Response<R> {
-        let Some(Running { meter, quota, .. }) = running else { return response };
+        let Some((running, reader)) = running.zip(running.and_then(Running::reader)) else { return response };
         let (mut head, body) = response.into_parts();
         if let Some(used) = (self.measure)(&head) {
-            meter.used(used);
+            reader.set_total(used);
+        } else if is_unimplemented(&head) && !reader.has_total() {
+            reader.set_total(Amounts::NONE.with(Unit::Requests, 1));
         }
-        answer::add_quota(&mut head.headers, meter.tier(), quota, self.source.ledger_ms());
+        answer::add_quota(&mut head.headers, running.tier, &running.quota, self.source.ledger_ms());
         http::Response::from_parts(head, body)
     }
+}
+
+/// Whether the service has no handler for the request's method.
+fn is_unimplemented(response: &response::Parts) -> bool {
+    let code = response.headers.get("grpc-status").map(|code| tonic::Code::from_bytes(code.as_bytes()));
+    response.status == http::StatusCode::METHOD_NOT_ALLOWED || code == Some(tonic::Code::Unimplemented)
 }
 
 impl fmt::Debug for ReserveLayer {
@@ -171,7 +181,7 @@ where
             };
             let response = layer.answered(inner.call(request).await?, running.as_ref());
             if let Some(running) = running {
-                running.end().await;
+                running.end(true).await;
             }
             Ok(response)
         })

@@ -1,49 +1,17 @@
 //! A request while the inner service works on it.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
-use holdfast_proto::ledger::Amounts;
 use holdfast_proto::ledger::answer::Tier;
 use holdfast_proto::v1::QuotaLine;
 
-use super::started::Started;
+use super::meter::{Meter, MeterReader};
+use super::started::{self, Started};
 use crate::client::Client;
-use crate::core::OperationEnd;
 use crate::error::CallError;
 use crate::reserve::request::Request;
 #[cfg(feature = "admission")]
 use crate::{Admitted, Limiter};
-
-/// Connects a handler with its reservation. [`ReserveLayer`](super::ReserveLayer) puts it into the extensions of each request. It is cheap to
-/// clone, so a stream can keep it.
-#[derive(Clone, Debug)]
-pub struct Meter {
-    tier: Tier,
-    reserved: Amounts,
-    used: Arc<Mutex<Option<Amounts>>>,
-}
-
-impl Meter {
-    pub(super) fn new(tier: Tier, reserved: Amounts) -> Meter {
-        Meter { tier, reserved, used: Arc::default() }
-    }
-
-    /// How close the caller is to the end of a budget. Above [`Tier::Normal`], serve the request more cheaply.
-    pub fn tier(&self) -> Tier {
-        self.tier
-    }
-
-    /// The amounts that are held for the request.
-    pub fn reserved(&self) -> Amounts {
-        self.reserved
-    }
-
-    /// Says what the request has used in total. The last call before the settlement counts, also if the caller hangs up. So a
-    /// stream should call it before it yields its last part.
-    pub fn used(&self, total: Amounts) {
-        *self.used.lock().unwrap_or_else(PoisonError::into_inner) = Some(total);
-    }
-}
 
 /// What admits the requests of a layer.
 #[derive(Clone, Debug)]
@@ -59,31 +27,49 @@ enum Hold {
     OfLimiter(Box<Admitted>),
 }
 
-/// An admitted request. Dropping it settles it in the background.
+/// A hold, and what its meters say. Dropping it settles it in the background.
+struct MeteredHold {
+    hold: Hold,
+    reader: MeterReader,
+    /// How long meters may keep the hold after the response.
+    usage_deadline: Duration,
+    is_read: bool,
+}
+
+/// An admitted request. If it is dropped, it is settled when its last meter is gone.
 pub(super) struct Running {
-    pub(super) meter: Meter,
+    pub(super) tier: Tier,
     /// The quota lines at its admission.
     pub(super) quota: Vec<QuotaLine>,
-    hold: Hold,
+    /// `None` after its end.
+    metered: Option<MeteredHold>,
 }
 
 impl Source {
-    pub(super) async fn admit(&self, asked: Request) -> Result<Running, CallError> {
+    pub(super) async fn admit(&self, asked: Request) -> Result<(Running, Meter), CallError> {
         match self {
             Source::Client(client) => {
-                let started = Started::begin(client, asked).await?;
-                let (meter, quota) = match &started.reservation {
-                    Some(held) => (Meter::new(held.tier(), held.receipt().reserved), held.quota().to_vec()),
-                    None => (Meter::new(Tier::Normal, Amounts::NONE), Vec::new()),
-                };
-                Ok(Running { meter, quota, hold: Hold::OfClient(Box::new(started)) })
+                let reservation = started::begin(client, asked).await?;
+                let receipt = reservation.receipt();
+                let meter = Meter::new(receipt.tier, receipt.reserved);
+                let deadline_ms = receipt
+                    .expires_at_ms
+                    .saturating_sub(receipt.started_at_ms.unwrap_or(receipt.reserved_at_ms));
+                let quota = reservation.quota().to_vec();
+                let hold = Hold::OfClient(Box::new(Started::new(client, reservation)));
+                Ok(Running::new(meter, quota, deadline_ms, hold))
             }
             #[cfg(feature = "admission")]
             Source::Limiter(limiter) => {
                 let admitted = limiter.admit(asked).await?;
-                let (meter, quota) =
-                    (Meter::new(admitted.tier(), admitted.reserved()), admitted.quota().to_vec());
-                Ok(Running { meter, quota, hold: Hold::OfLimiter(Box::new(admitted)) })
+                let meter = Meter::new(admitted.tier(), admitted.reserved());
+                let quota = admitted.quota().to_vec();
+                Ok(Running::new(
+                    meter,
+                    quota,
+                    admitted.usage_deadline_ms(),
+                    Hold::OfLimiter(Box::new(admitted)),
+                ))
             }
         }
     }
@@ -98,30 +84,69 @@ impl Source {
 }
 
 impl Running {
-    /// Settles with what the meter says, or else with the hold as an estimate.
-    pub(super) async fn end(mut self) {
-        self.read_meter();
-        match &mut self.hold {
+    fn new(
+        (meter, reader): (Meter, MeterReader),
+        quota: Vec<QuotaLine>,
+        usage_deadline_ms: u64,
+        hold: Hold,
+    ) -> (Running, Meter) {
+        let usage_deadline = Duration::from_millis(usage_deadline_ms);
+        let metered = Some(MeteredHold { hold, reader, usage_deadline, is_read: false });
+        (Running { tier: meter.tier(), quota, metered }, meter)
+    }
+
+    pub(super) fn reader(&self) -> Option<&MeterReader> {
+        self.metered.as_ref().map(|metered| &metered.reader)
+    }
+
+    /// Settles at the end of the response, unless the work may go on. `is_whole`: the response has not failed.
+    pub(super) async fn end(mut self, is_whole: bool) {
+        let is_done = |metered: &mut MeteredHold| {
+            !metered.reader.has_meters() || (is_whole && metered.reader.has_total())
+        };
+        let Some(mut metered) = self.metered.take_if(is_done) else { return };
+        metered.read_meter(false);
+        match &mut metered.hold {
             Hold::OfClient(started) => started.finish().await,
             #[cfg(feature = "admission")]
             Hold::OfLimiter(admitted) => admitted.finish().await,
-        }
-    }
-
-    fn read_meter(&mut self) {
-        let Some(used) = self.meter.used.lock().unwrap_or_else(PoisonError::into_inner).take() else {
-            return;
-        };
-        match &mut self.hold {
-            Hold::OfClient(started) => started.end = OperationEnd::used(used),
-            #[cfg(feature = "admission")]
-            Hold::OfLimiter(admitted) => admitted.end = OperationEnd::used(used),
         }
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.read_meter();
+        if let Some(metered) = self.metered.take().filter(|metered| metered.reader.has_meters())
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn(async move {
+                let _ =
+                    tokio::time::timeout(metered.usage_deadline, metered.reader.wait_for_last_meter()).await;
+                drop(metered);
+            });
+        }
+    }
+}
+
+impl MeteredHold {
+    fn read_meter(&mut self, is_cut_short: bool) {
+        self.is_read = true;
+        match &mut self.hold {
+            Hold::OfClient(started) => {
+                started.end = self.reader.read_end(is_cut_short, || started.loss_handler())
+            }
+            #[cfg(feature = "admission")]
+            Hold::OfLimiter(admitted) => {
+                admitted.end = self.reader.read_end(is_cut_short, || admitted.loss_handler())
+            }
+        }
+    }
+}
+
+impl Drop for MeteredHold {
+    fn drop(&mut self) {
+        if !self.is_read {
+            self.read_meter(self.reader.has_meters());
+        }
     }
 }

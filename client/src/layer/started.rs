@@ -1,7 +1,9 @@
 //! The reservations of a layer that has only a [`Client`].
 
+use holdfast_proto::convert::events::amounts_in_words;
 use holdfast_proto::ledger::{Amounts, ReservationId};
 
+use super::meter::{LATE_USAGE, LossHandler};
 use crate::client::Client;
 use crate::core::OperationEnd;
 use crate::error::CallError;
@@ -13,21 +15,32 @@ use crate::reserve::request::Request;
 pub(super) struct Started {
     client: Client,
     /// `None` once it is settled.
-    pub(super) reservation: Option<Reservation>,
+    reservation: Option<Reservation>,
     pub(super) end: OperationEnd,
 }
 
+/// Reserves and starts a request.
+pub(super) async fn begin(client: &Client, request: Request) -> Result<Reservation, CallError> {
+    let attempt = |name: Option<String>| {
+        reserve_and_start(client, name.into_iter().fold(request.clone(), Request::idempotency_key))
+    };
+    reserve_once(request.key().as_ref(), attempt).await
+}
+
 impl Started {
-    pub(super) async fn begin(client: &Client, asked: Request) -> Result<Started, CallError> {
-        let key = asked.key();
-        let attempt = |name: Option<String>| {
-            reserve_and_start(client, name.into_iter().fold(asked.clone(), Request::idempotency_key))
-        };
-        let reservation = reserve_once(key.as_ref(), attempt).await?;
-        Ok(Started {
+    pub(super) fn new(client: &Client, reservation: Reservation) -> Started {
+        Started {
             client: client.clone(),
             reservation: Some(reservation),
             end: OperationEnd::guessed(Amounts::NONE),
+        }
+    }
+
+    /// A client has no metrics, so only the log has the loss.
+    pub(super) fn loss_handler(&self) -> LossHandler {
+        let id = self.reservation.as_ref().map(|reservation| reservation.id().to_string());
+        Box::new(move |used| {
+            tracing::error!(id, used = amounts_in_words(&used, None), "usage was not booked: {LATE_USAGE}")
         })
     }
 

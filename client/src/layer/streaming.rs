@@ -107,8 +107,9 @@ impl<B: Body<Data = Bytes>> Body for Settling<B> {
             if matches!(&frame, Some(Ok(frame)) if frame.is_data()) && !body.is_end_stream() {
                 return Poll::Ready(frame);
             }
+            let is_whole = !matches!(frame, Some(Err(_)));
             (this.body, this.last) = (None, frame);
-            this.settlement = this.running.take().map(|running| Box::pin(running.end()) as _);
+            this.settlement = this.running.take().map(|running| Box::pin(running.end(is_whole)) as _);
         }
         if let Some(settlement) = &mut this.settlement {
             ready!(settlement.as_mut().poll(context));

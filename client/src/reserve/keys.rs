@@ -42,7 +42,7 @@ pub enum Repetition {
 
 impl RequestKey {
     /// Its name in the ledger. Attempts count from 0.
-    pub(crate) fn name(&self, attempt: u32) -> String {
+    pub fn name(&self, attempt: u32) -> String {
         match self {
             RequestKey::Plain(key) if attempt == 0 => key.clone(),
             RequestKey::Plain(key) => {

@@ -10,6 +10,7 @@ use holdfast_client::admission::parts::reports::Settlement;
 use holdfast_client::{Amounts, Reservation, ReservationId, Unit};
 use prost_types::value::Kind;
 use prost_types::{Struct, Value};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::EnvoyState;
@@ -59,18 +60,29 @@ impl Hold {
 }
 
 /// Starts a reservation, and waits for that as long as Envoy can. If the start fails, the hold expires and the usage becomes a report.
+///
+/// If the future is dropped, the hold ends as unused. After it, nothing may be awaited before Envoy gets the answer.
 pub(super) async fn start(
     state: &EnvoyState,
     reservation: Reservation,
     until: Instant,
     permit: impl Send + 'static,
 ) -> Hold {
-    let (id, reports) = (reservation.detach().id, Arc::clone(&state.reports));
-    let started = state.tasks.spawn(async move {
+    let id = reservation.detach().id;
+    let reports = Arc::clone(&state.reports);
+    let operations = Arc::clone(&state.operations);
+    let (report_start, started) = oneshot::channel();
+    let (hand_over, handed_over) = oneshot::channel();
+    state.tasks.spawn(async move {
         reports.start_hold(id).await;
+        let _ = report_start.send(());
+        if handed_over.await.is_err() {
+            operations.cancel_envoy_hold(id).await;
+        }
         drop(permit);
     });
     let _ = timeout_at(until, started).await;
+    let _ = hand_over.send(());
     Hold::Of(id)
 }
 

@@ -45,6 +45,14 @@ pub(super) struct Exchange {
     pub(super) in_progress: Option<InProgress>,
 }
 
+/// A request that has its final body, and a slot upstream.
+struct ReadyRequest {
+    body: Outgoing,
+    may_run_twice: bool,
+    candidates: Candidates,
+    slot: UpstreamSlot,
+}
+
 /// The answer that an exchange will give.
 pub(super) struct Pending {
     answer: oneshot::Receiver<Result<Response, ErrorAnswer>>,
@@ -123,7 +131,7 @@ impl Exchange {
         }
     }
 
-    /// Waits for a slot and starts the request. `None`: the caller has hung up. Without a job, dropping the reservation releases it.
+    /// Waits for a slot and starts the request. `None`: the caller has hung up.
     async fn prepare(
         mut self: Box<Self>,
         caller: &mut Caller,
@@ -133,16 +141,14 @@ impl Exchange {
         let policy = Arc::clone(&self.admitted.policy);
         // `None` if a newer plan has the route and this gateway does not know that plan yet.
         let route = policy.route_for(&self.read.request);
-        self.make_do(&mut standing)?;
-        self.degrade(route)?;
-        let may_run_twice = self.read.parsed.may_run_twice(&self.read.head.method);
-        let body = Outgoing::take(&mut self.read.parsed)?;
-        let mut candidates = self.candidates(route);
-        let slot = match candidates.next_with(self.free.take()) {
-            Some(slot) => Some(slot),
-            None => Box::pin(self.turn(&mut candidates, route, caller)).await.transpose()?,
-        };
-        let Some(slot) = slot else { return Ok(None) };
+        let ReadyRequest { body, may_run_twice, candidates, slot } =
+            match self.wait_for_slot(&mut standing, route, caller).await {
+                Ok(Some(ready)) => ready,
+                not_ready => {
+                    Box::pin(self.admitted.cancel()).await;
+                    return not_ready.map(|_| None);
+                }
+            };
         let Exchange { proxy, read, admitted, .. } = *self;
         let is_closed = route.is_none_or(|route| route.on_unavailable == OnUnavailable::Closed);
         let needs_ledger =
@@ -181,6 +187,25 @@ impl Exchange {
         Ok(Some((job, running, slot)))
     }
 
+    /// Makes the body that goes upstream, and waits for a slot there. `None`: the caller has hung up.
+    async fn wait_for_slot(
+        &mut self,
+        standing: &mut Standing,
+        route: Option<&Route>,
+        caller: &mut Caller,
+    ) -> Result<Option<ReadyRequest>, ErrorAnswer> {
+        self.make_do(standing)?;
+        self.degrade(route)?;
+        let may_run_twice = self.read.parsed.may_run_twice(&self.read.head.method);
+        let body = Outgoing::take(&mut self.read.parsed)?;
+        let mut candidates = self.candidates(route);
+        let slot = match candidates.next_with(self.free.take()) {
+            Some(slot) => Some(slot),
+            None => Box::pin(self.turn(&mut candidates, route, caller)).await.transpose()?,
+        };
+        Ok(slot.map(|slot| ReadyRequest { body, may_run_twice, candidates, slot }))
+    }
+
     /// If fewer tokens were granted than the request asks for, shortens the completion to them.
     fn make_do(&mut self, standing: &mut Standing) -> Result<(), ErrorAnswer> {
         let granted = self.admitted.reserved().filter(|_| !self.read.request.minimum.is_empty());
@@ -205,7 +230,7 @@ impl Exchange {
         Candidates::new(std::mem::take(&mut self.read.upstreams), turn, self.read.parsed.model.clone())
     }
 
-    /// Waits for a slot upstream. `None`: the caller has hung up, and dropping the reservation releases it.
+    /// Waits for a slot upstream. `None`: the caller has hung up.
     async fn turn(
         &mut self,
         candidates: &mut Candidates,

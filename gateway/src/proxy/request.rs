@@ -522,7 +522,11 @@ mod tests {
         assert_eq!(key(&["a"], b"x").name, key(&["a"], b"y").name);
         assert_ne!(key(&["a"], b"x").content, key(&["a"], b"y").content);
         assert!(
-            key(&["a"], b"x").in_ledger(1).parse::<holdfast_proto::ledger::ids::IdempotencyKey>().is_ok()
+            key(&["a"], b"x")
+                .for_admission()
+                .name(1)
+                .parse::<holdfast_proto::ledger::ids::IdempotencyKey>()
+                .is_ok()
         );
         assert!(Key::read(&head("/v1/a", &"x".repeat(300)), &["a"], NONE, b"x").is_err());
         let without = axum::http::Request::new(()).into_parts().0;

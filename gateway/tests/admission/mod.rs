@@ -3,6 +3,8 @@
 mod at_once;
 mod endings;
 mod entry_points;
+mod hang_ups;
+mod late_usage;
 mod neighbours;
 mod outages;
 mod reachability;

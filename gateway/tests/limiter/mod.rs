@@ -1,6 +1,7 @@
 //! The client crate's `Limiter`, on a real cluster.
 
 mod grpc;
+mod meter;
 mod spans;
 
 use std::time::Duration;

@@ -69,14 +69,24 @@ impl Accounting {
         let breaker = LedgerBreaker::probing(&settings.breaker, &client, Arc::clone(&metrics));
         let (journal, left) = Journal::open(&settings.data_dir.join("journal"), settings.take_over)?;
         let journal = Arc::new(journal);
+        let traffic = Arc::new(Traffic::new(&metrics.ceilings, policy.clone()));
+        let reports = Reports::new(
+            &journal,
+            &left,
+            &client,
+            policy.clone(),
+            Arc::clone(&breaker),
+            Arc::clone(&traffic),
+            Arc::clone(&metrics),
+        );
         // For operations of which the gateway knows no more, such as those that ran when it was killed.
         let own = v1::UsageDetails { gateway: settings.name.clone(), ..Default::default() };
         let operations = Operations::new(
             Arc::clone(&journal),
             &left,
             &client.with_details(usage::details(own)),
-            breaker.deadline,
-            Arc::clone(&settings.receipts),
+            settings,
+            Arc::clone(&reports),
             tasks.clone(),
             Arc::clone(&metrics),
         );
@@ -95,18 +105,8 @@ impl Accounting {
             policy.clone(),
             Arc::clone(&breaker),
             Arc::clone(&metrics),
-            ShardJournal::new(Arc::clone(&journal), Arc::clone(&runs)),
+            ShardJournal::new(Arc::clone(&journal), Arc::clone(&runs), Arc::clone(&reports)),
             &left,
-        );
-        let traffic = Arc::new(Traffic::new(&metrics.ceilings, policy.clone()));
-        let reports = Reports::new(
-            &journal,
-            &left,
-            &client,
-            policy.clone(),
-            Arc::clone(&breaker),
-            Arc::clone(&traffic),
-            Arc::clone(&metrics),
         );
         let name = settings.name.clone();
         Ok(Accounting {

@@ -31,6 +31,8 @@ pub struct LedgerBreaker {
     started: Instant,
     /// When the ledger last answered a caller, ms after `started`.
     answered_ms: AtomicU64,
+    /// The same for probes. 0: none was answered.
+    probed_ms: AtomicU64,
     /// The client for probes. `None` if this port makes none.
     prober: Option<Client>,
     /// The pause between two probes while the breaker is open.
@@ -92,6 +94,7 @@ impl LedgerBreaker {
             outage: Mutex::default(),
             started: Instant::now(),
             answered_ms: AtomicU64::new(0),
+            probed_ms: AtomicU64::new(0),
             prober,
             pause: Duration::from_millis(bounds.breaker_ms).min(PROBE_PAUSE),
             opened: Notify::new(),
@@ -148,6 +151,7 @@ impl LedgerBreaker {
         let outage = match client.plans().await.map_err(CallError::without_access) {
             Err(error) if error.is_outage() => Outage::from_error(client, &error),
             _ => {
+                self.probed_ms.store(self.now_ms(), Ordering::Relaxed);
                 // The failures of callers go on counting: a ledger may answer reads and no writes.
                 if !self.is_reachable() {
                     self.record_answer();
@@ -169,6 +173,12 @@ impl LedgerBreaker {
     /// Why the ledger does not decide. `None` if it answered lately.
     pub fn outage(&self) -> Option<OutageCause> {
         (!self.is_reachable()).then(|| *self.outage.lock())
+    }
+
+    /// The time since the ledger has last answered a caller or a probe, ms. `None` if it never has.
+    pub(crate) fn silence_ms(&self) -> Option<u64> {
+        let last_ms = self.answered_ms.load(Ordering::Relaxed).max(self.probed_ms.load(Ordering::Relaxed));
+        (last_ms > 0).then(|| self.now_ms().saturating_sub(last_ms))
     }
 
     /// Why the gateway has no plan.

@@ -85,6 +85,9 @@ pub(crate) const USED_KEYS_MAX: u64 = 100_000;
 /// The shortest pause between two closes of shards outside of a round. Each one looks at all subjects.
 pub(crate) const SHARD_YIELD_PAUSE: Duration = Duration::from_millis(50);
 
+/// The most reports for the usage of one shard that somebody else has closed.
+pub(crate) const SHARD_REPORTS_MAX: usize = 10_000;
+
 /// Changed tenants whose records are read one by one. If there are more, the gateway reads all records.
 pub const TENANTS_CHANGED_MAX: usize = 10_000;
 
@@ -95,7 +98,7 @@ pub const TENANTS_READ_AT_ONCE: usize = 16;
 pub const PRICES_CACHED_MAX: usize = 1_000;
 
 /// The maximum number of cached reservation owners. The cache saves a call to the ledger before a reservation is ended. At about
-/// 300 bytes each this is 30 MB.
+/// 600 bytes each this is 60 MB.
 pub const RESERVATIONS_KNOWN_MAX: usize = 100_000;
 
 /// How long an answer is kept for repeated requests. By default the ledger remembers the reservation for the same time.

@@ -86,7 +86,7 @@ impl AdmissionMetrics {
     pub fn register(&self, r: &mut Registry) {
         let lost = "Reports of Envoy about used amounts that were not booked";
         r.register("envoy_lost", lost, self.envoy_lost.clone());
-        let lost = "Reports of Envoy and overruns on emergency shards that were not booked";
+        let lost = "Reports and settlements that were acknowledged, but not booked";
         r.register("reports_lost", lost, self.reports_lost.clone());
         let lost = "Requests that ran without the ledger and get no row in the usage record";
         r.register("runs_lost", lost, self.runs_lost.clone());

@@ -352,7 +352,7 @@ fn a_limit_counts_where_it_is_keyed() {
         (keyed("", "", "us"), false),
     ] {
         let mut short = ShortPlaces::default();
-        short.add(place.clone(), 0);
+        short.add(place.clone(), &Default::default(), 0);
         assert_eq!(short.has(&chat, TTL_MS, TTL_MS - 1), is_short, "{place:?}");
         assert!(!short.has(&chat, TTL_MS, TTL_MS), "{place:?}");
     }
@@ -474,7 +474,7 @@ fn places_that_are_short_are_remembered_up_to_a_limit() {
     let place = |tenant: u64| Place { tenant: format!("t{tenant}").parse().ok(), ..Place::default() };
     let last = 3 * PLACES_SHORT_MAX as u64;
     for tenant in 0..=last {
-        short.add(place(tenant), tenant);
+        short.add(place(tenant), &Default::default(), tenant);
     }
     let remembered =
         (0..=last).filter(|tenant| short.has(&subject(&format!("t{tenant}")), u64::MAX, 0)).count();

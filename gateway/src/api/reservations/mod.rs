@@ -21,7 +21,7 @@ mod values;
 use std::sync::Arc;
 
 use axum::response::Response;
-use holdfast_client::{CallError, Client, Command, Decided, Done, State, Unknown, operation_of, v1};
+use holdfast_client::{CallError, Client, Command, Decided, Details, Done, State, Unknown, operation_of, v1};
 use holdfast_proto::convert::operators::checked_reason;
 use holdfast_proto::ledger::command::{Renew, Settle, Start};
 use holdfast_proto::ledger::ids::{ModelName, OperationId, TenantId, UserId};
@@ -38,7 +38,7 @@ pub(crate) use self::problem::of_identity;
 use self::problem::{invalid, of_call};
 pub(super) use self::values::{Id, Name};
 use holdfast_client::admission::parts::policy::Policy;
-use holdfast_client::admission::parts::reports::Settlement as WaitingSettlement;
+use holdfast_client::admission::parts::reports::{Journaling, Origin, Settlement as WaitingSettlement};
 
 use crate::answer::ErrorAnswer;
 use crate::config::{Method, PathRule};
@@ -128,7 +128,7 @@ async fn start(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer> 
         begin.extend(&client, decided).await
     };
     let decided = call.ask(started).await.map_err(of_call)?;
-    call.note(&decided, whose.model);
+    call.note(&decided, whose.original);
     Ok(call.answer(&decided))
 }
 
@@ -160,7 +160,7 @@ async fn settle(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer>
             None => call.ask(client.settle_by_id(id, actual, estimated)).await,
         };
         let decided = settled.map_err(of_call)?;
-        call.count(&decided, whose.model.as_ref());
+        call.count(&decided, whose.original.as_ref().and_then(|original| original.0.model.as_ref()));
         Ok(call.answer(&decided))
     };
     let problem = match settled.await {
@@ -172,13 +172,31 @@ async fn settle(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer>
         _ => (PLATFORM.parse(), None, true),
     };
     let Ok(tenant) = tenant else { return Err(problem) };
-    let (waiting, api) = (
-        WaitingSettlement { id, tenant, user, is_of_platform, actual, estimated, details, report: None },
-        Arc::clone(&call.api),
-    );
+    let api = Arc::clone(&call.api);
+    let known = api.owners.get(id);
+    let is_tentative = known.is_none() && api.reports.may_be_on_other_shard(id);
+    let original = known.and_then(|known| known.original).map(|original| {
+        let (request, labels) = Arc::unwrap_or_clone(original);
+        Box::new(api.reports.usage(request, labels, None, Origin::CallerOverrun, Details::NONE))
+    });
+    let waiting = WaitingSettlement {
+        id,
+        tenant,
+        user,
+        is_of_platform,
+        actual,
+        estimated,
+        details,
+        report: None,
+        original,
+        is_tentative,
+    };
     // It goes on if the caller hangs up.
-    let is_kept = call.api.tasks.spawn(async move { api.reports.settle_later(waiting).await });
-    Err(if is_kept.await.unwrap_or(false) { problem::journaled() } else { problem })
+    Err(match call.api.tasks.spawn(async move { api.reports.settle_later(waiting).await }).await {
+        Ok(Journaling::Promised) => problem::journaled(),
+        Ok(Journaling::Tentative) => problem::maybe_on_other_shard(),
+        Ok(Journaling::Refused) | Err(_) => problem,
+    })
 }
 
 /// `POST /v1/reservations/{id}/release`
@@ -268,9 +286,9 @@ impl Call {
     }
 
     /// Caches the owner of the reservation in an answer.
-    fn note(&self, decided: &Decided, model: Option<ModelName>) {
+    fn note(&self, decided: &Decided, original: Option<owners::OriginalRequest>) {
         if let Done::Receipt(receipt) = &decided.done {
-            self.api.owners.note(receipt, model);
+            self.api.owners.note(receipt, original);
         }
     }
 

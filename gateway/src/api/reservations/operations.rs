@@ -79,7 +79,7 @@ const PROBLEMS: &[(&str, &str)] = &[
     (
         "503",
         "The ledger cannot decide now, or the tenant has its share of a ceiling or too many values of a label (`too_many_values`). \
-         Nothing was done, and nothing will be",
+         Nothing was done, and nothing will be. The exception is a settlement with `effect: unknown`, which must be repeated",
     ),
     ("504", "This may have been done. Repeat the request with the same id"),
 ];

@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
-use holdfast_client::{CallError, Decided, Done, ErrorReason, Receipt};
+use holdfast_client::{CallError, Decided, Done, ErrorReason, Receipt, SentLabels};
 use holdfast_proto::ledger::ReservationId;
-use holdfast_proto::ledger::ids::{ModelName, OperationId, TenantId, UserId};
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::ids::{OperationId, TenantId, UserId};
 use holdfast_proto::ledger::record::Subject;
 use quick_cache::sync::Cache;
 
@@ -25,9 +26,12 @@ pub(super) struct Whose {
     /// The operation that the reservation was started with. It never changes. `None` if the reservation may have been started
     /// elsewhere in the meantime.
     pub(super) operation: Option<OperationId>,
-    /// The model that its request named. `None` also if another gateway made the reservation.
-    pub(super) model: Option<ModelName>,
+    /// `None` if another gateway made the reservation.
+    pub(super) original: Option<OriginalRequest>,
 }
+
+/// The request of a reservation, and its labels.
+pub(super) type OriginalRequest = Arc<(Request, SentLabels)>;
 
 impl Owners {
     pub(crate) fn new() -> Owners {
@@ -39,10 +43,15 @@ impl Owners {
         self.0.get(&id).is_some()
     }
 
+    /// What this gateway remembers of a reservation.
+    pub(super) fn get(&self, id: ReservationId) -> Option<Whose> {
+        self.0.get(&id)
+    }
+
     /// Remembers a reservation as of its latest receipt.
-    pub(super) fn note(&self, receipt: &Receipt, model: Option<ModelName>) -> Whose {
+    pub(super) fn note(&self, receipt: &Receipt, original: Option<OriginalRequest>) -> Whose {
         let (subject, operation) = (Arc::clone(&receipt.hold.subject), receipt.operation.clone());
-        let whose = Whose { subject, operation, model };
+        let whose = Whose { subject, operation, original };
         self.0.insert(receipt.id, whose.clone());
         whose
     }
@@ -60,7 +69,7 @@ impl Call {
 
     /// The owner of a reservation. `None` if the ledger does not have the reservation.
     pub(super) async fn find(&self, id: ReservationId) -> Result<Option<Whose>, ErrorAnswer> {
-        if let Some(known) = self.api.owners.0.get(&id) {
+        if let Some(known) = self.api.owners.get(id) {
             return Ok(Some(known));
         }
         match self.ask(self.client().get(id)).await {

@@ -1,6 +1,7 @@
 //! What callers of this API are told about failures. docs/reference/http-api.md has the table.
 //!
-//! An answer with 503 says that nothing was done. If something may have been done, the status is 504.
+//! An answer with 503 says that nothing was done. If something may have been done, the status is 504. The exception is
+//! [`maybe_on_other_shard`].
 
 use axum::http::StatusCode;
 use holdfast_client::admission::parts::outage::Outage;
@@ -135,6 +136,17 @@ pub(super) fn journaled() -> ErrorAnswer {
         Cause { effect: Some("unknown"), journaled: Some(true), ..Cause::of(ErrorReason::OutcomeUnknown) };
     let detail = "the ledger does not answer; the gateway has stored this settlement and will send it, so you need not repeat it";
     cause.add_to(ErrorAnswer::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", detail))
+}
+
+/// A settlement waits in the journal, but this gateway may never be able to book it.
+pub(super) fn maybe_on_other_shard() -> ErrorAnswer {
+    let cause = Cause { effect: Some("unknown"), ..Cause::of(ErrorReason::Unreachable) };
+    let detail = "the ledger does not answer, and another gateway may have this reservation on its emergency shard; repeat the \
+                  settlement, if possible at the gateway that made the reservation";
+    cause.add_to(
+        ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "limiter_unavailable", detail)
+            .with_retry_after(1_000),
+    )
 }
 
 /// The answer to a caller whose credential was not accepted.

@@ -1,5 +1,7 @@
 //! `PUT /v1/reservations/{id}`: reserves, and starts the reservation if the request says so.
 
+use std::sync::Arc;
+
 use axum::response::Response;
 use holdfast_client::admission::parts::outage::Outage;
 use holdfast_client::admission::parts::{
@@ -78,7 +80,7 @@ pub(super) async fn reserve(InPath(id): InPath, call: Call) -> Result<Response, 
         Err(Refusal::Invalid(failure)) => return Err(of_failure(&failure)),
         Err(Refusal::Busy(failure)) => return Err(ErrorAnswer::limiter_busy(&failure)),
     };
-    call.note(&decided, asked.request.model.clone());
+    call.note(&decided, Some(Arc::new((asked.request.clone(), asked.labels.clone()))));
     if let Some(begin) = &begin {
         decided = begin.extend(&caller.client, decided).await.map_err(of_call)?;
     }

@@ -8,7 +8,6 @@ use holdfast_client::admission::parts::Execution;
 use holdfast_client::admission::parts::operations::SharedEnd;
 use holdfast_client::core::OperationEnd;
 use holdfast_client::usage::Details;
-use holdfast_proto::convert::events::amounts_in_words;
 use tokio::sync::watch;
 use tracing::Instrument;
 
@@ -188,15 +187,7 @@ impl Following {
             }
         }
         self.tally.add_to_figures(proxy, &end, None);
-        let (tenant, used) = (tenant.as_str(), amounts_in_words(&end.actual, None));
-        match proxy.reports.book_lost(self.tally.report.as_deref(), *reservation, &end, details).await {
-            Some(()) => {
-                tracing::warn!(%reservation, tenant, used, "a restore has lost this reservation, so its usage is booked as a report")
-            }
-            None => {
-                tracing::error!(%reservation, tenant, used, "a restore has lost this reservation; report its usage with POST /v1/usage")
-            }
-        }
+        proxy.reports.book_lost(self.tally.report.as_deref(), tenant, *reservation, &end, details).await;
     }
 }
 

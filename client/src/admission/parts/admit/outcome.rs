@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use holdfast_ceiling::Full;
 use holdfast_proto::v1::QuotaLine;
+use tokio::time::timeout;
 
 use super::{AtOnce, KeyClaim, WithoutLedger};
 use crate::admission::parts::ledger_breaker::NotAsked;
+use crate::admission::parts::limits::SETTLE_TIMEOUT;
 use crate::admission::parts::outage::Outage;
 use crate::admission::parts::policy::Policy;
 use crate::admission::parts::shards::ShardRun;
@@ -125,6 +127,16 @@ impl Grant {
             key: None,
             claim: KeyClaim::default(),
             without_ledger: WithoutLedger::Never,
+        }
+    }
+
+    /// Ends the hold of a request that will not run, so that its next try finds the room free. If the ledger is slow, the hold ends in
+    /// the background.
+    pub async fn cancel(self) {
+        match self.backing {
+            Backing::Reserved(mut reservation) => drop(timeout(SETTLE_TIMEOUT, reservation.release()).await),
+            Backing::AtOnce(at_once) => drop(timeout(SETTLE_TIMEOUT, at_once.operation.cancel()).await),
+            Backing::OfCaller(_) | Backing::Shard(..) | Backing::Uncounted | Backing::Booked => {}
         }
     }
 

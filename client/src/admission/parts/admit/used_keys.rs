@@ -34,7 +34,7 @@ pub struct KeyClaim(Option<Arc<Mutex<KeyUse>>>);
 
 impl UsedKeys {
     pub(crate) fn new(ceilings: &Ceilings) -> UsedKeys {
-        UsedKeys(Mutex::new(Recent::new(ceilings.add("used_keys", USED_KEYS_MAX), Duration::ZERO)))
+        UsedKeys(Mutex::new(Recent::new(ceilings.add("replay_keys", USED_KEYS_MAX), Duration::ZERO)))
     }
 
     /// Refuses a request whose key is in use.

@@ -66,6 +66,13 @@ impl Announced {
         running.unless_refused(step)
     }
 
+    /// Ends the reservation as unused.
+    pub(crate) async fn cancel(mut self) {
+        let mut kept = self.kept.take();
+        kept.record.ended = Some(OperationEnd::unused().into());
+        self.operations.write_and_end(kept).await;
+    }
+
     /// As [`Operations::book`]. `state`: the state in the answer to the reserve.
     pub async fn book(mut self, state: State, used: Amounts, details: Details) {
         let (mut kept, used) = (self.kept.take(), OperationEnd::used(used));

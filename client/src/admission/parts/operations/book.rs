@@ -5,9 +5,10 @@ use holdfast_proto::ledger::ids::OperationId;
 
 use super::record::Record;
 use super::{Journaled, Operations};
+use crate::admission::parts::reports::envoy_operation;
 use crate::core::OperationEnd;
 use crate::usage::Details;
-use crate::{Amounts, Reservation};
+use crate::{Amounts, Reservation, ReservationId};
 
 impl Operations {
     /// Settles a reservation with the used amounts, which may be more than it holds. If the ledger does not confirm this in time,
@@ -23,6 +24,12 @@ impl Operations {
         let id = reservation.detach().id;
         let record = Record { details, ..Record::new(&operation, Some(OperationEnd::used(used))) };
         self.write_and_end(self.keep(id, record)).await;
+    }
+
+    /// Ends a hold that Envoy has never learned of, whether its start has arrived or not.
+    pub async fn cancel_envoy_hold(&self, id: ReservationId) {
+        let Some(operation) = envoy_operation() else { return };
+        self.write_and_end(self.keep(id, Record::new(&operation, Some(OperationEnd::unused())))).await;
     }
 
     /// Writes a record that has its end already, and tells the ledger.

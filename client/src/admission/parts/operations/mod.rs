@@ -39,9 +39,11 @@ use record::{Record, StoredEnd};
 use records::OperationRecords;
 use spare::Spare;
 
+use crate::admission::parts::AdmissionSettings;
 use crate::admission::parts::journal::{Entry, Journal, JournalError};
 use crate::admission::parts::limits::{END_DEADLINE, RENEWALS_PER_DEADLINE, SETTLE_TIMEOUT};
 use crate::admission::parts::metrics::AdmissionMetrics;
+use crate::admission::parts::reports::Reports;
 
 /// An operation that runs on a started reservation.
 pub struct Running {
@@ -94,6 +96,7 @@ pub struct Operations {
     /// The number of tasks that end announced operations which did not run.
     giving_up: AtomicUsize,
     spare: Spare,
+    reports: Arc<Reports>,
     receipts: Arc<dyn OperationReceipts>,
     tasks: TaskTracker,
     metrics: Arc<AdmissionMetrics>,
@@ -130,27 +133,29 @@ impl Drop for Journaled {
 }
 
 impl Operations {
-    /// `entries` are what an earlier run left in the journal; the reconciler ends these operations. `deadline` is the most that a
-    /// start may take.
+    /// `entries` are what an earlier run left in the journal; the reconciler ends these operations.
     pub fn new(
         journal: Arc<Journal>,
         entries: &[Entry],
         client: &Client,
-        deadline: Duration,
-        receipts: Arc<dyn OperationReceipts>,
+        settings: &AdmissionSettings,
+        reports: Arc<Reports>,
         tasks: TaskTracker,
         metrics: Arc<AdmissionMetrics>,
     ) -> Arc<Self> {
         let left = records::left(entries);
         metrics.journal_operations.set(left.len() as i64);
         Arc::new(Operations {
-            starts: client.with_deadline(deadline).with_fast_failure(),
+            starts: client
+                .with_deadline(Duration::from_millis(settings.breaker.deadline_ms))
+                .with_fast_failure(),
             client: client.with_deadline(END_DEADLINE).with_quotas(),
             journal: OperationRecords(journal),
             left: Arc::new(Mutex::new(left)),
             giving_up: AtomicUsize::new(0),
             spare: Spare::default(),
-            receipts,
+            receipts: Arc::clone(&settings.receipts),
+            reports,
             tasks,
             metrics,
         })

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use holdfast_proto::convert::events::amounts_in_words;
 use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::ids::OperationId;
 use tokio_util::sync::CancellationToken;
@@ -18,6 +17,7 @@ use crate::admission::parts::details::without_items;
 use crate::admission::parts::limits::{RECONCILE_AT_ONCE_MAX, RECONCILE_INTERVAL, UNKNOWN_RETRY_MAX};
 use crate::admission::parts::unix_ms;
 use crate::core::{OperationEnd, Reconcile, ReconcileStep, Reconciled};
+use crate::{CallError, Command, State};
 
 /// An operation that waits for its next attempt.
 struct LeftOperation {
@@ -86,14 +86,14 @@ impl Operations {
         let ended = record.ended.map(Into::into);
         let mut reconcile = Reconcile::new(id, operation, ended, self.receipts.comes_late());
         let (mut step, mut client) = (reconcile.begin(), self.client_with(&record.details));
+        let mut is_unsettled = false;
         loop {
             step = match step {
                 ReconcileStep::Submit(command) => {
+                    let is_settlement = matches!(*command, Command::Settle(_));
                     let answer = client.submit(*command).await;
-                    if answer.as_ref().is_err_and(is_forgotten)
-                        && let Some(end) = ended.filter(OperationEnd::used_something)
-                    {
-                        tracing::warn!(%id, used = amounts_in_words(&end.actual, None), "the ledger does not have this reservation; after a restore, its usage is not booked");
+                    if is_settlement {
+                        is_unsettled = answer.as_ref().is_err_and(has_no_start);
                     }
                     reconcile.on_answer(answer)
                 }
@@ -120,9 +120,22 @@ impl Operations {
                         }
                         Reconciled::Over | Reconciled::Later | Reconciled::Unknown => {}
                     }
+                    let usage = record.ended.map(OperationEnd::from).filter(OperationEnd::used_something);
+                    if let Some(usage) = usage.filter(|_| is_unsettled && end.is_over())
+                        && !self.reports.report_unstarted(id, usage, &record.details).await
+                    {
+                        return Reconciled::Later;
+                    }
                     return end;
                 }
             };
         }
     }
+}
+
+/// Whether a settlement was refused because the reservation never started, or is unknown.
+fn has_no_start(error: &CallError) -> bool {
+    let state = error.failure().and_then(|failure| failure.facts.state);
+    is_forgotten(error)
+        || matches!(state, Some(State::Reserved | State::Expiring | State::Expired | State::Released))
 }

@@ -6,13 +6,16 @@
 
 mod backlog;
 mod legacy;
+mod lost;
 mod settlements;
+mod settling;
 
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::future::join_all;
 use holdfast_ceiling::Full;
+use holdfast_proto::convert::events::amounts_in_words;
 use holdfast_proto::ledger::command::{Report, Request};
 use holdfast_proto::ledger::ids::IdempotencyKey;
 use holdfast_proto::ledger::plan::LabelSource;
@@ -21,8 +24,10 @@ use tokio_util::sync::CancellationToken;
 
 use self::backlog::{Backlog, Ceilings, Kept, Waiting};
 use self::legacy::Legacy;
-pub use self::settlements::Settlement;
+pub(crate) use self::lost::LostUsage;
 use self::settlements::Settlements;
+pub use self::settlements::{Journaling, Settlement};
+pub(crate) use self::settling::envoy_operation;
 use crate::admission::parts::details::without_items;
 use crate::admission::parts::journal::{Entry, Journal};
 use crate::admission::parts::ledger_breaker::LedgerBreaker;
@@ -36,7 +41,9 @@ use crate::admission::parts::shards::ShardRun;
 use crate::admission::parts::traffic::Traffic;
 use crate::core::OperationEnd;
 use crate::usage::Details;
-use crate::{Amounts, CallError, Client, Decided, Done, ErrorReason, ReservationId, SentLabels, Unit, v1};
+use crate::{
+    Amounts, CallError, Client, Decided, Done, ErrorReason, ReservationId, SentLabels, TenantId, Unit, v1,
+};
 
 /// Who says that something was used. The numbers are stored in the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +64,18 @@ pub struct Usage {
     pub labels: SentLabels,
     pub origin: Origin,
     pub details: Details,
+}
+
+impl Usage {
+    /// The handle that sends this report.
+    fn sender(&self, client: &Client) -> Client {
+        let Usage { report, labels, origin, details } = self;
+        let client = match origin {
+            Origin::Envoy | Origin::MeasuredOverrun => client.as_gateway(),
+            Origin::Caller | Origin::CallerOverrun => client.for_caller(&report.request.tenant),
+        };
+        client.with_labels(labels.clone()).with_details(details.clone())
+    }
 }
 
 /// How a report was booked.
@@ -142,21 +161,31 @@ impl Reports {
         BASE64_STANDARD.encode(usage.encode())
     }
 
-    /// Books the end of a reservation that a restore has lost. `None`: there is no report of its hold.
+    /// Books the end of a reservation that a restore has lost. Without a report of its hold, the usage is lost too.
     pub async fn book_lost(
         &self,
         hold: Option<&str>,
+        tenant: &TenantId,
         id: ReservationId,
         end: &OperationEnd,
         details: Details,
-    ) -> Option<()> {
-        let Usage { report: Report { mut request, .. }, labels, origin, .. } =
-            Usage::decode(&BASE64_STANDARD.decode(hold?).ok()?).ok()?;
+    ) {
+        let hold = hold.and_then(|text| Usage::decode(&BASE64_STANDARD.decode(text).ok()?).ok());
+        let Some(Usage { report: Report { mut request, .. }, labels, origin, .. }) = hold else {
+            let lost = LostUsage {
+                used: end.actual,
+                id: Some(id.to_string()),
+                tenant: Some(tenant),
+                ..LostUsage::default()
+            };
+            return self.note_lost(lost, "a restore has lost this reservation");
+        };
+        let used = amounts_in_words(&end.actual, None);
+        tracing::warn!(reservation = %id, tenant = tenant.as_str(), used, "a restore has lost this reservation, so its usage is booked as a report");
         request.amounts = end.actual.iter().fold(request.amounts, |all, (unit, used)| all.with(unit, used));
         // Two gateways may follow the same work.
         let key = format!("lost.{id}").parse().ok();
         self.book_later(self.usage(request, labels, key, origin, details)).await;
-        Some(())
     }
 
     fn new_id(&self) -> ReservationId {
@@ -165,12 +194,8 @@ impl Reports {
 
     /// Books a report now, within the deadline of `client`. Repeating the call books nothing twice.
     pub async fn book(&self, client: &Client, usage: &Usage) -> Result<Booked, CallError> {
-        let Usage { report, labels, origin, details } = usage;
-        let client = match origin {
-            Origin::Envoy | Origin::MeasuredOverrun => client.as_gateway(),
-            Origin::Caller | Origin::CallerOverrun => client.for_caller(&report.request.tenant),
-        };
-        let client = client.with_labels(labels.clone()).with_details(details.clone());
+        let Usage { report, origin, .. } = usage;
+        let client = usage.sender(client);
         let mut booked = self.send(&client, usage).await;
         let is_taken = booked.as_ref().is_err_and(|no| no.reason() == Some(ErrorReason::Conflict));
         if is_taken && report.key.is_some() && *origin != Origin::Caller {
@@ -215,13 +240,13 @@ impl Reports {
                 self.backlog.wait(kept);
             }
             (Ok(kept), _) => self.backlog.forget(kept).await,
-            (Err(full), Err(error)) if may_pass(error) => self.note_lost(&usage, &full.to_string()),
+            (Err(full), Err(error)) if may_pass(error) => self.note_lost_report(&usage, &full.to_string()),
             (Err(_), _) => {}
         }
         match &booked {
             // The sender is told of an invalid request.
             Err(error) if !may_pass(error) && error.reason() != Some(ErrorReason::Invalid) => {
-                self.note_lost(&usage, &error.to_string());
+                self.note_lost_report(&usage, &error.to_string());
             }
             _ => {}
         }
@@ -232,7 +257,7 @@ impl Reports {
     pub async fn book_later(&self, usage: Usage) {
         match self.backlog.keep(usage.clone()).await {
             Ok(kept) => self.backlog.wait(kept),
-            Err(full) => self.note_lost(&usage, &full.to_string()),
+            Err(full) => self.note_lost_report(&usage, &full.to_string()),
         }
     }
 
@@ -265,7 +290,7 @@ impl Reports {
     pub(crate) async fn end_on_shard(&self, run: ShardRun, end: OperationEnd, details: &Details) {
         let (origin, (within, over)) = (Origin::MeasuredOverrun, split(&run.request().amounts_asked(), end));
         if let (Err(full), Some(over)) = (self.split_overrun(&run, end, origin, details).await, over) {
-            self.note_lost(&self.overrun(&run, over, origin, details), &full.to_string());
+            self.note_lost_report(&self.overrun(&run, over, origin, details), &full.to_string());
             run.set_aside(&over);
         }
         run.end(within, details);
@@ -322,7 +347,7 @@ impl Reports {
             }
             // A caller was told that the outcome is unknown, and learns this when it repeats its report.
             Err(_) if kept.usage.origin == Origin::Caller => {}
-            Err(error) => self.note_lost(&kept.usage, &error.to_string()),
+            Err(error) => self.note_lost_report(&kept.usage, &error.to_string()),
         }
         self.backlog.forget(kept).await;
         true
@@ -364,36 +389,6 @@ impl Reports {
         let of = Some(v1::read_history_request::Of::Reservation(id.to_string()));
         let found = self.client.history(v1::ReadHistoryRequest { of, ..Default::default() }).await;
         found.is_ok_and(|found| !found.entries.is_empty())
-    }
-
-    fn note_lost(&self, Usage { report, labels, origin, .. }: &Usage, why: &str) {
-        if *origin == Origin::Caller {
-            return;
-        }
-        self.metrics.reports_lost.inc();
-        if *origin == Origin::Envoy {
-            self.metrics.envoy_lost.inc();
-        }
-        let Request { tenant, user, route, model, .. } = &report.request;
-        let (tenant, route) = (tenant.as_str(), route.as_str());
-        let (user, model) =
-            (user.as_ref().map(|user| user.as_str()), model.as_ref().map(|model| model.as_str()));
-        let used: Vec<_> = report.used().iter().map(|(unit, amount)| format!("{unit}: {amount}")).collect();
-        let (used, labels) = (used.join(", "), (!labels.is_empty()).then(|| labels.all().to_string()));
-        match self.log_throttle.due("lost") {
-            Some(reports) => tracing::error!(
-                reports,
-                why,
-                tenant,
-                user,
-                route,
-                model,
-                labels,
-                used,
-                "usage was not booked; report it with POST /v1/usage"
-            ),
-            None => tracing::debug!(why, tenant, user, route, model, labels, used, "usage was not booked"),
-        }
     }
 }
 

@@ -8,20 +8,18 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use holdfast_ceiling::Ceiling;
-use holdfast_proto::convert::events::amounts_in_words;
 use holdfast_proto::convert::shards::decode_amounts;
-use holdfast_proto::ledger::command::{Settle, Start};
-use holdfast_proto::ledger::ids::{OperationId, UserId};
+use holdfast_proto::ledger::ids::UserId;
+use holdfast_proto::ledger::plan::OnUnavailable;
 use parking_lot::Mutex;
 use prost::Message;
 
 use super::backlog::{Backlog, Ceilings, Kept, Waiting};
 use super::{Reports, Usage};
 use crate::admission::parts::journal::{Entry, Journal, Space};
+use crate::admission::parts::policy::Policy;
 use crate::usage::{Details, read_details};
-use crate::{
-    Amounts, CallError, Command, Decided, Done, ErrorReason, ReservationId, State, TenantId, Unit, v1,
-};
+use crate::{Amounts, ReservationId, TenantId, Unit, v1};
 
 /// What a caller has asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +35,10 @@ pub struct Settlement {
     pub details: Details,
     /// Set if Envoy is the caller. It is booked if the id is not that of a hold of Envoy, or not any more.
     pub report: Option<Box<Usage>>,
+    /// The request of the reservation, if this gateway has seen it. A report needs it if the hold has expired.
+    pub original: Option<Box<Usage>>,
+    /// Whether a shard of another gateway may count the work. It then never becomes a report, and nothing is promised.
+    pub is_tentative: bool,
 }
 
 /// The value in the journal. node/FORMATS.md describes it.
@@ -60,6 +62,11 @@ struct Stored {
     /// As in the space of reports.
     #[prost(bytes = "vec", optional, tag = "8")]
     report: Option<Vec<u8>>,
+    /// In the same form.
+    #[prost(bytes = "vec", optional, tag = "9")]
+    original: Option<Vec<u8>>,
+    #[prost(bool, tag = "10")]
+    is_tentative: bool,
 }
 
 impl Waiting for Settlement {
@@ -74,12 +81,25 @@ impl Waiting for Settlement {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let Settlement { is_of_platform, estimated, .. } = *self;
+        let Settlement { is_of_platform, estimated, is_tentative, .. } = *self;
         let (id, tenant, user) =
             (self.id.to_string(), self.tenant.to_string(), self.user.as_ref().map(ToString::to_string));
         let (actual, details) = (Some(self.actual.into()), self.details.as_bytes().to_vec());
         let report = self.report.as_deref().map(Usage::encode);
-        Stored { id, tenant, user, is_of_platform, actual, estimated, details, report }.encode_to_vec()
+        let original = self.original.as_deref().map(Usage::encode);
+        Stored {
+            id,
+            tenant,
+            user,
+            is_of_platform,
+            actual,
+            estimated,
+            details,
+            report,
+            original,
+            is_tentative,
+        }
+        .encode_to_vec()
     }
 
     fn decode(value: &[u8]) -> Result<Settlement, String> {
@@ -93,6 +113,8 @@ impl Waiting for Settlement {
             estimated: stored.estimated,
             details: read_details(&stored.details).unwrap_or(Details::NONE),
             report: stored.report.as_deref().map(Usage::decode).transpose()?.map(Box::new),
+            original: stored.original.as_deref().map(Usage::decode).transpose()?.map(Box::new),
+            is_tentative: stored.is_tentative,
         })
     }
 }
@@ -107,7 +129,23 @@ impl Settlement {
         let (tenant, user, mut actual) = (request.tenant.clone(), request.user.clone(), request.amounts);
         actual.set(Unit::Requests, None);
         let report = Some(Box::new(usage));
-        Settlement { id, tenant, user, is_of_platform: false, actual, estimated: false, details, report }
+        Settlement {
+            id,
+            tenant,
+            user,
+            is_of_platform: false,
+            actual,
+            estimated: false,
+            details,
+            report,
+            original: None,
+            is_tentative: false,
+        }
+    }
+
+    fn summary(&self) -> Summary {
+        let answer = if self.is_tentative { Journaling::Tentative } else { Journaling::Promised };
+        Summary { actual: self.actual, estimated: self.estimated, answer }
     }
 
     fn key(&self) -> Key {
@@ -115,41 +153,66 @@ impl Settlement {
     }
 }
 
-/// The operation of all holds of Envoy. Its port may be open to everybody, so it settles no other operation.
-fn of_envoy() -> Option<OperationId> {
-    "envoy/hold".parse().ok()
+/// What has become of a settlement that the ledger cannot take now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Journaling {
+    /// It is on the disk. Its usage will be settled, reported, or counted as lost.
+    Promised,
+    /// It is on the disk, but its caller has to repeat it. See [`Settlement::is_tentative`].
+    Tentative,
+    /// Too many wait, or the caller has sent other usage before.
+    Refused,
+}
+
+/// What a repetition of a settlement is compared with, and its answer.
+#[derive(Clone, Copy)]
+struct Summary {
+    actual: Amounts,
+    estimated: bool,
+    answer: Journaling,
 }
 
 /// All settlements that wait.
 pub(super) struct Settlements {
     backlog: Backlog<Settlement>,
-    /// The usage in each of them, and whether it is an estimate.
-    known: Mutex<HashMap<Key, (Amounts, bool)>>,
+    known: Mutex<HashMap<Key, Summary>>,
 }
 
 impl Settlements {
     pub(super) fn new(journal: &Arc<Journal>, entries: &[Entry], ceilings: Ceilings) -> Settlements {
         let stored = entries.iter().filter(|entry| entry.space == Settlement::SPACE);
         let stored = stored.filter_map(|entry| Settlement::decode(&entry.value).ok());
-        let known = Mutex::new(stored.map(|one| (one.key(), (one.actual, one.estimated))).collect());
+        let known = Mutex::new(stored.map(|one| (one.key(), one.summary())).collect());
         Settlements { backlog: Backlog::new(Arc::clone(journal), entries, ceilings), known }
     }
 }
 
 impl Reports {
-    /// Keeps a settlement until the ledger answers. Returns true when it is on the disk. False: too many wait, or the caller has
-    /// sent other usage before.
-    pub async fn settle_later(&self, settlement: Settlement) -> bool {
+    /// Keeps a settlement until the ledger answers.
+    pub async fn settle_later(&self, settlement: Settlement) -> Journaling {
         let Settlements { backlog, known } = &self.settlements;
-        let (key, usage) = (settlement.key(), (settlement.actual, settlement.estimated));
+        let key = settlement.key();
+        let own = settlement.summary();
         let earlier = known.lock().get(&key).copied();
         if earlier.is_none() {
             // Two repetitions at the same moment are both kept, and the ledger books the first.
-            let Ok(kept) = backlog.keep(settlement).await else { return false };
-            known.lock().insert(key, usage);
+            let Ok(kept) = backlog.keep(settlement).await else { return Journaling::Refused };
+            known.lock().insert(key, own);
             backlog.wait(kept);
         }
-        earlier.is_none_or(|earlier| earlier == usage) && self.journal.flush().await.is_ok()
+        let first = earlier.unwrap_or(own);
+        let is_same = first.actual == own.actual && first.estimated == own.estimated;
+        if is_same && self.journal.flush().await.is_ok() { first.answer } else { Journaling::Refused }
+    }
+
+    /// Whether a shard of another gateway may have admitted an id that this gateway does not know.
+    pub fn may_be_on_other_shard(&self, id: ReservationId) -> bool {
+        let is_of_outage =
+            self.breaker.silence_ms().is_none_or(|ms| id.time_ms() + ms >= self.client.ledger_ms());
+        let has_shards = |policy: &Policy| {
+            policy.plan().routes.iter().any(|route| route.on_unavailable == OnUnavailable::Shard)
+        };
+        is_of_outage && self.policy.borrow().as_deref().is_none_or(has_shards)
     }
 
     /// Sends some settlements of each tenant whose turn it is. Returns whether one has ended.
@@ -167,102 +230,6 @@ impl Reports {
         self.settlements.backlog.forget(kept).await;
         true
     }
-
-    /// Starts a reservation as a hold of Envoy.
-    pub async fn start_hold(&self, id: ReservationId) {
-        let Some(operation) = of_envoy() else { return };
-        if let Err(error) = self.client.submit_brief(Command::Start(Start { id, operation })).await
-            && let Some(holds) = self.log_throttle.due("start")
-        {
-            tracing::warn!(holds, %id, %error, "a hold of Envoy may not have started, and may expire while its request runs");
-        }
-    }
-
-    /// Settles a hold of Envoy. It waits in the journal if it is not due yet, or if the ledger does not take it now.
-    pub async fn settle_hold(&self, settlement: Settlement, is_due: bool) {
-        let has_ended = is_due && self.try_to_settle(&settlement).await;
-        if !has_ended
-            && !self.settle_later(settlement.clone()).await
-            && let Some(usage) = &settlement.report
-        {
-            self.note_lost(usage, "too many settlements wait, so the estimate stays held");
-        }
-    }
-
-    /// Returns false if a later attempt may succeed.
-    async fn try_to_settle(&self, settlement: &Settlement) -> bool {
-        let Settlement { id, tenant, actual, report, .. } = settlement;
-        match self.settle(settlement).await.map_err(CallError::without_access) {
-            Ok(Tried::Settled) => return true,
-            Ok(Tried::Early) => return false,
-            Ok(Tried::NotTheirs) => {}
-            Err(CallError::Unavailable(_) | CallError::Unknown(_)) => return false,
-            Err(error) if error.reason() == Some(ErrorReason::NotFound) && report.is_some() => {}
-            Err(error) => {
-                // Another gateway may have admitted it on a shard, and not told the ledger yet.
-                let window_ms = self.policy.borrow().as_ref().map_or(0, |policy| policy.plan().id_window_ms);
-                let is_early = self.client.ledger_ms().abs_diff(id.time_ms()) < window_ms
-                    && error.failure().is_some_and(|no| {
-                        no.reason == ErrorReason::NotFound || no.facts.state == Some(State::Reserved)
-                    });
-                if !is_early && let Some(settlements) = self.log_throttle.due("settlement") {
-                    let (tenant, used) = (tenant.as_str(), amounts_in_words(actual, None));
-                    tracing::warn!(settlements, %id, tenant, used, %error, "the ledger refuses a settlement that came late");
-                }
-                return !is_early;
-            }
-        }
-        if let Some(usage) = report.as_deref().filter(|_| actual.iter().any(|(_, used)| used > 0)) {
-            self.book_later(usage.clone()).await;
-        }
-        true
-    }
-
-    async fn settle(&self, settlement: &Settlement) -> Result<Tried, CallError> {
-        let Settlement { id, tenant, user, is_of_platform, estimated, details, report, .. } = settlement;
-        let is_of_caller = !is_of_platform && report.is_none();
-        let client = if is_of_caller { self.client.for_caller(tenant) } else { self.client.clone() };
-        let Done::Receipt(receipt) = client.get(*id).await?.done else { return Ok(Tried::NotTheirs) };
-        let (subject, mut actual) = (&receipt.hold.subject, settlement.actual);
-        let is_own =
-            *is_of_platform || *tenant == subject.tenant && (user.is_none() || *user == subject.user);
-        match report {
-            _ if !is_own => return Ok(Tried::NotTheirs),
-            Some(_) if receipt.state == State::Reserved => return Ok(Tried::Early),
-            Some(_) if receipt.operation != of_envoy() => return Ok(Tried::NotTheirs),
-            // What Envoy does not report counts as it was held.
-            Some(_) => {
-                for unit in [Unit::Tokens, Unit::Micros] {
-                    actual.set(unit, actual.get(unit).or(receipt.reserved.get(unit)));
-                }
-            }
-            None => {}
-        }
-        let client = client.with_details(details.clone());
-        let settled = match receipt.operation.clone() {
-            Some(operation) => {
-                client
-                    .submit(Command::Settle(Settle { id: *id, operation, actual, estimated: *estimated }))
-                    .await?
-            }
-            None => client.settle_by_id(*id, actual, *estimated).await?,
-        };
-        if let Decided { done: Done::Receipt(ended), revision, .. } = settled
-            && let Some(used) = ended.actual.filter(|_| ended.ended_revision == Some(revision))
-        {
-            let model = report.as_ref().and_then(|usage| usage.report.request.model.as_ref());
-            self.traffic.used(&subject.tenant, model, used);
-        }
-        Ok(Tried::Settled)
-    }
-}
-
-/// How an attempt to settle has ended, if the ledger has refused nothing.
-enum Tried {
-    Settled,
-    /// The start of the reservation is still on its way.
-    Early,
-    NotTheirs,
 }
 
 #[cfg(test)]
@@ -282,9 +249,21 @@ mod tests {
             estimated: true,
             details: read_details(b"\x0a\x01m").unwrap(),
             report: None,
+            original: None,
+            is_tentative: false,
         };
         let golden = b"\x0a\x1a00000000000000000000000001\x12\x01t\x1a\x01u\x20\x01\x2a\x06\x0a\x04\x08\x02\x10\x07\x30\x01\x3a\x03\x0a\x01m";
         assert_eq!(settlement.encode(), golden);
-        assert_eq!(Settlement::decode(golden), Ok(settlement));
+        assert_eq!(Settlement::decode(golden), Ok(settlement.clone()));
+
+        let request = crate::Request::new("t", "r").tokens(9).to_reserve(0, 0).unwrap().request;
+        let report = holdfast_proto::ledger::command::Report { id: ReservationId(1), request, key: None };
+        let origin = super::super::Origin::CallerOverrun;
+        let original = Usage { report, labels: crate::SentLabels::NONE, origin, details: Details::NONE };
+        let inner = original.encode();
+        let longer = [&golden[..], &[0x4a, inner.len() as u8], &inner, b"\x50\x01"].concat();
+        let settlement = Settlement { original: Some(Box::new(original)), is_tentative: true, ..settlement };
+        assert_eq!(settlement.encode(), longer);
+        assert_eq!(Settlement::decode(&longer), Ok(settlement));
     }
 }

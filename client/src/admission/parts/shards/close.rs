@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use holdfast_proto::convert::shards::decode_amounts;
 use holdfast_proto::ledger::ids::ShardId;
 
 use super::{Shards, ShardsState};
 use crate::core::wallet::{NamedRun, ShardEnd};
-use crate::{CallError, ErrorReason, Failure, v1};
+use crate::{CallError, v1};
 
 /// A closed shard that the ledger has not confirmed yet.
 #[derive(Clone)]
@@ -77,9 +76,10 @@ impl Shards {
         for (id, request) in written {
             match self.client.close_shard(request.clone()).await.map_err(CallError::without_access) {
                 Ok(_) => {}
-                Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::NotFound => {}
                 Err(CallError::Rejected(failure) | CallError::Invalid(failure)) => {
-                    refused(id, &request, &failure)
+                    if !self.report_refused_close(id, &request, &failure).await {
+                        return;
+                    }
                 }
                 Err(error) => {
                     tracing::debug!(shard = %id, %error, "the gateway could not report the end of an emergency shard and tries again");
@@ -108,23 +108,6 @@ impl Shards {
             self.tell_ends().await;
         }
     }
-}
-
-/// Sending the report again would not help, so the log has the amounts for an operator.
-fn refused(id: ShardId, request: &v1::CloseShardRequest, failure: &Failure) {
-    let text = |amounts: Option<&v1::Amounts>| {
-        let amounts = decode_amounts("", amounts).unwrap_or_default();
-        let used = amounts.iter().filter(|(_, amount)| *amount > 0);
-        used.map(|(unit, amount)| format!("{unit}={amount}")).collect::<Vec<_>>().join(" ")
-    };
-    tracing::error!(
-        shard = %id,
-        spent = text(request.spent.as_ref()),
-        unknown = text(request.unknown.as_ref()),
-        %failure,
-        "the ledger refused this gateway's report about an emergency shard, and the gateway does not repeat it. If the amounts \
-         are right, enter them with `holdfast shard close`"
-    );
 }
 
 /// The report to the ledger. `end` is `None` if the shard never admitted anything.

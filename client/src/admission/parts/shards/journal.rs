@@ -12,6 +12,7 @@ use holdfast_proto::ledger::ids::ShardId;
 use prost::Message;
 
 use crate::admission::parts::journal::{Change, Journal, JournalError, Space};
+use crate::admission::parts::reports::Reports;
 use crate::admission::parts::runs::Runs;
 use crate::core::wallet::RunId;
 use crate::v1;
@@ -45,11 +46,12 @@ pub(super) struct StoredRun {
 pub struct ShardJournal {
     journal: Arc<Journal>,
     pub(super) runs: Arc<Runs>,
+    pub(super) reports: Arc<Reports>,
 }
 
 impl ShardJournal {
-    pub fn new(journal: Arc<Journal>, runs: Arc<Runs>) -> ShardJournal {
-        ShardJournal { journal, runs }
+    pub fn new(journal: Arc<Journal>, runs: Arc<Runs>, reports: Arc<Reports>) -> ShardJournal {
+        ShardJournal { journal, runs, reports }
     }
 
     /// Writes the newest certificate of a shard.

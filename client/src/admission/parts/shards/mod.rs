@@ -9,6 +9,7 @@ mod close;
 mod journal;
 mod keep;
 mod recovery;
+mod refused_close;
 mod run;
 mod share;
 mod slots;

@@ -18,7 +18,9 @@ use crate::admission::parts::journal::{Entry, Journal, Space};
 use crate::admission::parts::ledger_breaker::LedgerBreaker;
 use crate::admission::parts::limits::SHARD_ROUTES_MAX;
 use crate::admission::parts::metrics::AdmissionMetrics;
+use crate::admission::parts::reports::Reports;
 use crate::admission::parts::runs::Runs;
+use crate::admission::parts::traffic::Traffic;
 use crate::core::OperationEnd;
 use crate::core::wallet::{Fence, NamedRun, Run, ShardEnd, ShardSubject, Terms, Wallet};
 use crate::usage::Details;
@@ -37,7 +39,10 @@ fn start(dir: &Path) -> (Arc<Shards>, Arc<Journal>, Vec<Entry>) {
     let breaker = LedgerBreaker::new(&settings.breaker, Arc::clone(&metrics));
     let policy = watch::channel(None).1;
     let runs = Runs::new("a", &journal, &left, &client, policy.clone(), breaker.clone(), metrics.clone());
-    let records = ShardJournal::new(Arc::clone(&journal), runs);
+    let traffic = Arc::new(Traffic::new(&metrics.ceilings, policy.clone()));
+    let reports =
+        Reports::new(&journal, &left, &client, policy.clone(), breaker.clone(), traffic, metrics.clone());
+    let records = ShardJournal::new(Arc::clone(&journal), runs, reports);
     (Shards::new(&settings, &client, policy, breaker, metrics, records, &left), journal, left)
 }
 

@@ -69,7 +69,7 @@ async fn tell(api: Arc<JsonApi>, entry: Entry) -> bool {
 /// Makes an open reservation in the ledger. If a limit has no room for it, it stays with its shard.
 async fn move_there(api: &JsonApi, client: &Client, found: &mut OnShard) -> Result<(), CallError> {
     let (id, request) = (found.id(), found.request().clone());
-    let model = request.model.clone();
+    let original = Arc::new((request.clone(), found.labels().clone()));
     let reserve = Reserve { id, attempt: 0, request, request_digest: [0; 32], key: None };
     let receipt =
         match client.with_labels(found.labels().clone()).reserve_by_id(reserve, found.operation()).await {
@@ -87,7 +87,7 @@ async fn move_there(api: &JsonApi, client: &Client, found: &mut OnShard) -> Resu
             tracing::debug!(%id, %error, "a reservation that has moved to the ledger was not renewed");
         }
     }
-    api.owners.note(&receipt, model);
+    api.owners.note(&receipt, Some(original));
     found.leave();
     Ok(())
 }
@@ -113,7 +113,11 @@ async fn close_there(client: &Client, found: &OnShard) -> Result<(), CallError> 
         }
         None => Command::Release(Release { id }),
     };
-    client.submit(end).await.map(drop).or_else(decided)
+    match client.submit(end).await {
+        // A delayed reserve has started it meanwhile, so the next attempt settles it.
+        Err(error) if error.failure().is_some_and(|no| no.facts.state == Some(State::Started)) => Err(error),
+        ended => ended.map(drop).or_else(decided),
+    }
 }
 
 /// A refusal is a decision, which repeating the call does not change.

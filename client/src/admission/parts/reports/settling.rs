@@ -1,0 +1,233 @@
+//! One attempt to end a settlement that has waited. Its usage is settled, or else reported, or else counted as lost.
+
+use holdfast_proto::ledger::command::{Request, Settle, Start};
+use holdfast_proto::ledger::ids::OperationId;
+use holdfast_proto::ledger::plan::{LabelSource, OnUnavailable, pattern_matches};
+
+use super::{Journaling, LostUsage, Origin, Reports, Settlement, Usage, may_pass};
+use crate::admission::parts::policy::Policy;
+use crate::core::OperationEnd;
+use crate::core::wallet::used_amounts;
+use crate::usage::Details;
+use crate::{
+    Amounts, CallError, Command, Decided, Done, ErrorReason, FieldError, Receipt, ReservationId, SentLabels,
+    State, Unit,
+};
+
+/// The operation of all holds of Envoy. Its port may be open to everybody, so it settles no other operation.
+pub(crate) fn envoy_operation() -> Option<OperationId> {
+    "envoy/hold".parse().ok()
+}
+
+/// How an attempt has ended, if the ledger has refused nothing.
+enum Progress {
+    Finished,
+    /// The reservation has yet to start or to expire, or the ledger does not take the report now.
+    Waiting,
+    /// The reservation is not the sender's.
+    Foreign,
+}
+
+impl Reports {
+    /// Starts a reservation as a hold of Envoy.
+    pub async fn start_hold(&self, id: ReservationId) {
+        let Some(operation) = envoy_operation() else { return };
+        if let Err(error) = self.client.submit_brief(Command::Start(Start { id, operation })).await
+            && let Some(holds) = self.log_throttle.due("start")
+        {
+            tracing::warn!(holds, %id, %error, "a hold of Envoy may not have started, and may expire while its request runs");
+        }
+    }
+
+    /// Settles a hold of Envoy. It waits in the journal if it is not due yet, or if the ledger does not take it now.
+    pub async fn settle_hold(&self, settlement: Settlement, is_due: bool) {
+        let has_ended = is_due && self.try_to_settle(&settlement).await;
+        if !has_ended
+            && self.settle_later(settlement.clone()).await == Journaling::Refused
+            && let Some(usage) = &settlement.report
+        {
+            self.note_lost_report(usage, "too many settlements wait, so the estimate stays held");
+        }
+    }
+
+    /// Reports the usage of this gateway's own reservation, which has ended before its start arrived. False: try again.
+    pub(crate) async fn report_unstarted(
+        &self,
+        id: ReservationId,
+        end: OperationEnd,
+        details: &Details,
+    ) -> bool {
+        let reporting = async {
+            let Done::Receipt(receipt) = self.client.get(id).await?.done else {
+                return Err(FieldError::new("id", "was closed without a reservation").into());
+            };
+            self.report_late(&receipt, None, end, Origin::MeasuredOverrun, details).await
+        };
+        match reporting.await.map_err(CallError::without_access) {
+            Ok(Progress::Waiting) | Err(CallError::Unavailable(_) | CallError::Unknown(_)) => return false,
+            Ok(_) => {}
+            Err(error) => {
+                let lost = LostUsage { used: end.actual, id: Some(id.to_string()), ..LostUsage::default() };
+                self.note_lost(lost, &error.to_string());
+            }
+        }
+        true
+    }
+
+    /// Returns false if a later attempt may succeed.
+    pub(super) async fn try_to_settle(&self, settlement: &Settlement) -> bool {
+        let Settlement { id, actual, report, .. } = settlement;
+        let error = match self.settle(settlement).await.map_err(CallError::without_access) {
+            Ok(Progress::Finished) => return true,
+            Ok(Progress::Waiting) | Err(CallError::Unavailable(_) | CallError::Unknown(_)) => return false,
+            Ok(Progress::Foreign) => None,
+            Err(error) if error.reason() == Some(ErrorReason::NotFound) && report.is_some() => None,
+            // Another gateway may have admitted it on a shard, and not told the ledger yet.
+            Err(error) if error.reason() == Some(ErrorReason::NotFound) && self.is_in_window(*id) => {
+                return false;
+            }
+            Err(error) => Some(error),
+        };
+        match (error, report) {
+            (Some(error), _) => self.give_up(settlement, &error),
+            (None, Some(usage)) if has_usage(actual) => self.book_later((**usage).clone()).await,
+            (None, _) => {}
+        }
+        true
+    }
+
+    fn is_in_window(&self, id: ReservationId) -> bool {
+        let window_ms = self.policy.borrow().as_ref().map_or(0, |policy| policy.plan().id_window_ms);
+        self.client.ledger_ms().abs_diff(id.time_ms()) < window_ms
+    }
+
+    fn give_up(&self, settlement: &Settlement, error: &CallError) {
+        let Settlement { id, tenant, actual, report, original, .. } = settlement;
+        // After a conflict, another settlement has booked the work. After a denial, a gateway books it.
+        let is_booked = matches!(error.reason(), Some(ErrorReason::Conflict | ErrorReason::Denied));
+        if is_booked || settlement.is_tentative {
+            if let Some(settlements) = self.log_throttle.due("settlement") {
+                tracing::warn!(settlements, %id, tenant = tenant.as_str(), %error, "the ledger refuses a settlement that came late");
+            }
+        } else if let Some(usage) = report {
+            self.note_lost_report(usage, &error.to_string());
+        } else {
+            let lost = LostUsage {
+                used: *actual,
+                id: Some(id.to_string()),
+                tenant: Some(tenant),
+                request: original.as_ref().map(|original| &original.report.request),
+                labels: original.as_ref().map(|original| &original.labels),
+            };
+            self.note_lost(lost, &error.to_string());
+        }
+    }
+
+    async fn settle(&self, settlement: &Settlement) -> Result<Progress, CallError> {
+        let Settlement { id, tenant, user, is_of_platform, estimated, details, report, .. } = settlement;
+        let is_of_caller = !is_of_platform && report.is_none();
+        let client = if is_of_caller { self.client.for_caller(tenant) } else { self.client.clone() };
+        let Done::Receipt(receipt) = client.get(*id).await?.done else { return Ok(Progress::Foreign) };
+        let subject = &receipt.hold.subject;
+        let is_own =
+            *is_of_platform || *tenant == subject.tenant && (user.is_none() || *user == subject.user);
+        let operation = match &receipt.operation {
+            _ if !is_own => return Ok(Progress::Foreign),
+            None if receipt.state.is_open() => return Ok(Progress::Waiting),
+            _ if report.is_some() && receipt.operation != envoy_operation() => return Ok(Progress::Foreign),
+            None => return self.report_settlement(settlement, &receipt).await,
+            Some(operation) => operation.clone(),
+        };
+        let mut actual = settlement.actual;
+        if report.is_some() {
+            // What Envoy does not report counts as it was held.
+            for unit in [Unit::Tokens, Unit::Micros] {
+                actual.set(unit, actual.get(unit).or(receipt.reserved.get(unit)));
+            }
+        }
+        let settle = Command::Settle(Settle { id: *id, operation, actual, estimated: *estimated });
+        if let Decided { done: Done::Receipt(ended), revision, .. } =
+            client.with_details(details.clone()).submit(settle).await?
+            && let Some(used) = ended.actual.filter(|_| ended.ended_revision == Some(revision))
+        {
+            let model = report.as_ref().and_then(|usage| usage.report.request.model.as_ref());
+            self.traffic.used(&subject.tenant, model, used);
+        }
+        Ok(Progress::Finished)
+    }
+
+    /// Reports a caller's usage, whose reservation has expired or was released.
+    async fn report_settlement(
+        &self,
+        settlement: &Settlement,
+        receipt: &Receipt,
+    ) -> Result<Progress, CallError> {
+        let Settlement { actual, estimated, original, details, .. } = settlement;
+        let Some(policy) = self.policy.borrow().clone() else { return Ok(Progress::Waiting) };
+        let route = policy.plan().route(&receipt.hold.subject.route);
+        // A gateway also releases an id whose work its shard has counted.
+        let is_on_shard = receipt.state == State::Released
+            && route.is_some_and(|route| route.on_unavailable == OnUnavailable::Shard);
+        if is_on_shard || settlement.is_tentative {
+            return Ok(Progress::Finished);
+        }
+        let end = OperationEnd { actual: *actual, estimated: *estimated };
+        self.report_late(receipt, original.as_deref(), end, Origin::CallerOverrun, details).await
+    }
+
+    /// Books the usage of a reservation that has ended without any. Its key books it once, whichever gateways try.
+    async fn report_late(
+        &self,
+        receipt: &Receipt,
+        original: Option<&Usage>,
+        end: OperationEnd,
+        origin: Origin,
+        details: &Details,
+    ) -> Result<Progress, CallError> {
+        let Some(policy) = self.policy.borrow().clone() else { return Ok(Progress::Waiting) };
+        let used = used_amounts(&receipt.reserved, &end.actual, end.estimated);
+        let mut amounts = used.map_err(|refusal| FieldError::new("used", refusal.to_string()))?;
+        amounts.set(Unit::Slots, None);
+        if !has_usage(&amounts) {
+            return Ok(Progress::Finished);
+        }
+        let (request, labels) = match original {
+            Some(original) => (original.report.request.clone(), original.labels.clone()),
+            None => rebuild_request(receipt, &policy),
+        };
+        let key = format!("late.{}", receipt.id).parse().ok();
+        let mut usage = self.usage(Request { amounts, ..request }, labels, key, origin, details.clone());
+        self.drop_outdated_labels(&mut usage);
+        match self.send(&usage.sender(&self.client), &usage).await {
+            Err(error) if may_pass(&error) => Ok(Progress::Waiting),
+            Err(error) if error.reason() != Some(ErrorReason::Conflict) => Err(error),
+            _ => Ok(Progress::Finished),
+        }
+    }
+}
+
+fn has_usage(amounts: &Amounts) -> bool {
+    amounts.iter().any(|(_, amount)| amount > 0)
+}
+
+/// A request with what a receipt says. It lacks the model and the region.
+fn rebuild_request(receipt: &Receipt, policy: &Policy) -> (Request, SentLabels) {
+    let subject = &receipt.hold.subject;
+    let plan = policy.plan();
+    // The receipt has the name of the plan's route, which its own patterns need not match. But a pattern matches its own text.
+    let patterns = plan.route(&subject.route).map_or(&[][..], |route| &route.matches.route);
+    let fits_name = patterns.iter().any(|pattern| pattern_matches(pattern, subject.route.as_str()));
+    let route = patterns.first().filter(|_| !fits_name).and_then(|pattern| pattern.parse().ok());
+    let request = Request {
+        tenant: subject.tenant.clone(),
+        user: subject.user.clone(),
+        route: route.unwrap_or_else(|| subject.route.clone()),
+        model: None,
+        region: None,
+        amounts: Amounts::NONE,
+        minimum: Amounts::NONE,
+        hold_ttl_ms: None,
+    };
+    let sent = receipt.hold.labels.filter(|name| plan.source_of(name) != Some(LabelSource::Tenant));
+    (request, plan.sort_labels(&sent))
+}
