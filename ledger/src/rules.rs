@@ -27,7 +27,8 @@
 //! |   | reversals; an operator's report neither freezes nor is disputed; the used part of an ended boost becomes a grant |
 //! | 12 | the registry |
 //! | 13 | thresholds of tokens and money count what is spent; a larger allowance arms them; the event of a budget that refuses |
-//! | 14 | gateways count a dated name or a spelling of a model under the name that the plan lists |
+//! | 14 | gateways count a dated name or a spelling of a model under the name that the plan lists;
+//! |   | an expired shard returns its slots before it is lost |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -102,6 +103,9 @@ pub const SPENT_ALERTS: u32 = 13;
 
 /// The version since which gateways count a dated name or a spelling of a model under the name that the plan lists.
 pub const LISTED_NAMES: u32 = 14;
+
+/// The version since which an expired shard returns its slots after twice the usage deadline.
+pub const SHARD_SLOTS: u32 = 14;
 
 /// What every use of the usage record needs.
 pub static RECORD_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("the usage record") };

@@ -199,6 +199,10 @@ pub struct Shard {
     pub expires_at_ms: u64,
     /// When the whole shard counts as used if nobody has reported its usage, ms.
     pub lost_at_ms: u64,
+    /// When its slots return if nobody has closed it, ms. `None`: they have returned, or they return at its end.
+    pub slots_return_at_ms: Option<u64>,
+    /// Whether its slots have returned before its end.
+    pub has_returned_slots: bool,
     /// The key that it is signed with; `None`: a limiter holds it, whose shards are not signed.
     pub key: Option<ShardKeyId>,
     /// How it ended.

@@ -15,6 +15,7 @@ use crate::labels::SentLabels;
 use crate::limits::{DURATION_MS_MAX, GATEWAY_KEPT_MS, SHARDS_MAX};
 use crate::plan::{Emergency, Level, OnUnavailable};
 use crate::record::{Lane, Leg, Lineage};
+use crate::rules::SHARD_SLOTS;
 use crate::shard::{
     Fence, GatewayRow, IssueShard, Shard, ShardHolder, ShardState, ShardStep, ShardSubject, ShardUsage,
 };
@@ -28,6 +29,8 @@ struct ShardTerms {
     ttl_ms: u64,
     /// How long after its end its usage may still be reported, ms.
     close_grace_ms: u64,
+    /// How long after its expiry its slots return, ms. `None`: they return at its end.
+    slots_grace_ms: Option<u64>,
 }
 
 /// The gateway process that a shard is issued to. All zeros for a limiter.
@@ -171,11 +174,16 @@ impl Book {
                 return Err(invalid("subject", problem));
             }
         };
+        let returns_slots = self.header.rules_version >= SHARD_SLOTS
+            && issue.holder.is_lent()
+            && issue.amounts.get(Unit::Slots).is_some();
         Ok(ShardTerms {
             route: route.name.clone(),
             emergency,
             ttl_ms,
             close_grace_ms: route.usage_deadline_ms_max,
+            // As for a reservation: one deadline until its usage is unknown, and one more.
+            slots_grace_ms: returns_slots.then(|| route.usage_deadline_ms.saturating_mul(2)),
         })
     }
 
@@ -313,6 +321,8 @@ impl Book {
             issued_at_ms: 0,
             expires_at_ms: 0,
             lost_at_ms: 0,
+            slots_return_at_ms: None,
+            has_returned_slots: false,
             key: None,
             end: None,
         };
@@ -353,6 +363,7 @@ impl Book {
             row.issued_at_ms = now_ms;
             row.expires_at_ms = now_ms.saturating_add(terms.ttl_ms);
             row.lost_at_ms = row.expires_at_ms.saturating_add(terms.close_grace_ms);
+            row.slots_return_at_ms = terms.slots_grace_ms.map(|ms| row.expires_at_ms.saturating_add(ms));
             row.key = issue.key;
         });
     }

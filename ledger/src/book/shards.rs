@@ -12,6 +12,7 @@ use crate::event::EventKind;
 use crate::exact::Exact;
 use crate::ids::{GatewayName, ModelName, RegionName, RouteName, ShardId};
 use crate::limits::CORRECTION_WINDOW_MS;
+use crate::record::Leg;
 use crate::shard::{
     Fence, GatewayRow, Shard, ShardEnd, ShardEvent, ShardHolder, ShardKeyRow, ShardState, ShardStep,
     ShardUsage,
@@ -98,9 +99,9 @@ impl ShardIndex {
 }
 
 impl Shard {
-    /// Whether unused amounts of a unit come back to the limits. Slots always do, because they are never used up.
+    /// Whether unused amounts of a unit will come back to the limits. Slots always come back once, because they are never used up.
     pub(crate) fn lends(&self, unit: Unit) -> bool {
-        self.holder.is_lent() || unit == Unit::Slots
+        if unit == Unit::Slots { !self.has_returned_slots } else { self.holder.is_lent() }
     }
 
     /// Whether the shard counts against the plan's caps on shards.
@@ -113,7 +114,7 @@ impl Shard {
         match (self.state, &self.end) {
             (ShardState::Issued, _) => self.expires_at_ms,
             (_, Some(end)) => end.forget_at_ms,
-            (_, None) => self.lost_at_ms,
+            (_, None) => self.lost_at_ms.min(self.slots_return_at_ms.unwrap_or(u64::MAX)),
         }
     }
 
@@ -152,7 +153,9 @@ impl Book {
             match self.shards.get(slot).state {
                 ShardState::Issued => self.change_shard(slot, |row| row.state = ShardState::Expired),
                 ShardState::Expired => {
-                    if self.lose_shard(slot).is_err() {
+                    let is_lost = due_ms == self.shards.get(slot).lost_at_ms;
+                    let served = if is_lost { self.lose_shard(slot) } else { self.return_shard_slots(slot) };
+                    if served.is_err() {
                         // Epoch bounds are missing. This shard and the rest wait until the leader sends them.
                         break;
                     }
@@ -162,6 +165,24 @@ impl Book {
             self.finish_touched();
         }
         self.forget_gateways(now_ms);
+    }
+
+    /// Returns the slots of an expired shard. Its gateway may still report the usage of the other units.
+    fn return_shard_slots(&mut self, slot: u32) -> Result<(), Uncovered> {
+        self.touch_shard(slot)?;
+        let row = self.shards.get(slot);
+        let generation = row.generation;
+        for leg in &row.legs.clone() {
+            if self.lineages.get(leg.lineage).unit == Unit::Slots {
+                let slots = u128::from(leg.amount);
+                self.end_shard_leg(leg, ShardLegEnd { allocated: slots, back: slots, over: 0 }, generation);
+            }
+        }
+        self.change_shard(slot, |row| {
+            row.slots_return_at_ms = None;
+            row.has_returned_slots = true;
+        });
+        Ok(())
     }
 
     /// Ends a shard whose usage nobody reported in time. All of it counts as used, except slots, which are never used up.
@@ -201,28 +222,37 @@ impl Book {
         let row = self.shards.get(slot);
         let (legs, generation) = (row.legs.clone(), row.generation);
         let was_lent = Unit::ALL.map(|unit| ends && row.lends(unit));
+        let has_returned_slots = row.has_returned_slots;
         for leg in &legs {
-            let lineage = self.lineages.get(leg.lineage);
-            let (unit, debt_before) = (lineage.unit, lineage.debt);
+            let unit = self.lineages.get(leg.lineage).unit;
+            if unit == Unit::Slots && has_returned_slots {
+                continue;
+            }
             let of_unit = |amounts: &Amounts| u128::from(amounts.get(unit).unwrap_or(0));
             let end = ShardLegEnd {
                 allocated: if was_lent[unit as usize] { u128::from(leg.amount) } else { 0 },
                 back: of_unit(back),
                 over: of_unit(over),
             };
-            if lineage.current.number == leg.account {
-                self.lineages.get_mut(leg.lineage).end_shard_current(end, &mut self.derived.sink);
-            } else {
-                let closed = self.closed_slot_of(leg);
-                self.note_closed(closed);
-                let lineage = self.lineages.get_mut(leg.lineage);
-                let account = &mut self.closed.get_mut(closed).account;
-                lineage.end_shard_closed(account, end, &mut self.derived.sink);
-            }
-            self.lineages.get_mut(leg.lineage).note_debt(debt_before, generation);
-            self.put_away(leg.lineage);
+            self.end_shard_leg(leg, end, generation);
         }
         self.add_shard_end(slot, back, over, ends);
+    }
+
+    fn end_shard_leg(&mut self, leg: &Leg, end: ShardLegEnd, generation: u64) {
+        let lineage = self.lineages.get(leg.lineage);
+        let debt_before = lineage.debt;
+        if lineage.current.number == leg.account {
+            self.lineages.get_mut(leg.lineage).end_shard_current(end, &mut self.derived.sink);
+        } else {
+            let closed = self.closed_slot_of(leg);
+            self.note_closed(closed);
+            let lineage = self.lineages.get_mut(leg.lineage);
+            let account = &mut self.closed.get_mut(closed).account;
+            lineage.end_shard_closed(account, end, &mut self.derived.sink);
+        }
+        self.lineages.get_mut(leg.lineage).note_debt(debt_before, generation);
+        self.put_away(leg.lineage);
     }
 
     /// Stores how a shard ended. Its accounts must be booked already.
@@ -394,6 +424,14 @@ impl Row for Shard {
             // No end has this time.
             out.put_u64(u64::MAX);
             write_amounts(&self.in_runs, out);
+        }
+        if self.slots_return_at_ms.is_some() || self.has_returned_slots {
+            // No end has this time either.
+            out.put_words([
+                const { u64::MAX - 1 },
+                self.slots_return_at_ms.unwrap_or(0),
+                self.has_returned_slots.into(),
+            ]);
         }
         let Some(end) = &self.end else { return };
         let ShardEnd { at_ms, revision, forget_at_ms, said, actor, back, correction } = end.as_ref();

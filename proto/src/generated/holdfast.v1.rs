@@ -18918,6 +18918,11 @@ pub struct StoredShard {
     /// Since rules version 10.
     #[prost(message, optional, tag = "20")]
     pub in_runs: ::core::option::Option<Amounts>,
+    /// Both since rules version 14.
+    #[prost(uint64, optional, tag = "21")]
+    pub slots_return_at_ms: ::core::option::Option<u64>,
+    #[prost(bool, tag = "22")]
+    pub has_returned_slots: bool,
 }
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -99,6 +99,8 @@ impl Random {
             issued_at_ms: self.number(),
             expires_at_ms: self.number(),
             lost_at_ms: self.number(),
+            slots_return_at_ms: self.maybe(Self::number),
+            has_returned_slots: self.flip(),
             key: self.maybe(|random| ShardKeyId(random.0.random())),
             end: self.maybe(|random| Box::new(random.shard_end())),
             in_runs: self.amounts(),

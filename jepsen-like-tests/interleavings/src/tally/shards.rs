@@ -50,6 +50,8 @@ struct TalliedShard {
     legs: Vec<Leg>,
     fence: Fence,
     expires_at_ms: u64,
+    /// When its slots return if it is still open.
+    slots_return_ms: u64,
     said: Said,
     /// Whether an operator closed it.
     by_operator: bool,
@@ -288,6 +290,7 @@ impl Tally {
         let Some(subject) = self.subject_of_shard(&issue.subject) else { return };
         let route = self.plan.as_ref().and_then(|plan| plan.route_of(&subject));
         let ttl_ms = route.and_then(|route| route.emergency).map_or(0, |emergency| emergency.ttl_ms);
+        let slots_return_ms = self.clock_ms + ttl_ms + 2 * route.map_or(0, |route| route.usage_deadline_ms);
         let places: Vec<_> = self.asks(&subject, Lane::Enforced, more).collect();
         let mut legs = Vec::new();
         for (place, amount) in places {
@@ -306,6 +309,7 @@ impl Tally {
             legs: Vec::new(),
             fence: Fence::default(),
             expires_at_ms,
+            slots_return_ms,
             said: Said::default(),
             by_operator: false,
             corrected: None,
@@ -322,6 +326,7 @@ impl Tally {
             }
         }
         (known.fence, known.expires_at_ms) = (row.fence, expires_at_ms);
+        known.slots_return_ms = slots_return_ms;
         let grows = row.fence > self.shards.last_fence;
         self.shards.last_fence = row.fence;
         if !grows || (row.amounts, row.expires_at_ms) != (known.amounts, expires_at_ms) {
@@ -340,13 +345,25 @@ impl Tally {
     pub(super) fn expire_shards(&mut self) {
         let clock_ms = self.clock_ms;
         let mut lost = Vec::new();
+        let mut has_returned_slots = false;
         for (id, row) in self.shards.rows.iter_mut().filter(|(_, row)| row.state.is_open()) {
             if row.expires_at_ms <= clock_ms {
                 row.state = ShardState::Expired;
             }
+            if row.slots_return_ms <= clock_ms {
+                for leg in row.legs.extract_if(.., |leg| leg.unit == Unit::Slots) {
+                    if let Some(balance) = self.lineages.balance(leg.place) {
+                        balance.end_lent(leg.stretch, leg.amount, 0);
+                    }
+                    has_returned_slots = true;
+                }
+            }
             if row.expires_at_ms + SHARD_GRACE_MS <= clock_ms {
                 lost.push((row.expires_at_ms, *id, row.amounts));
             }
+        }
+        if has_returned_slots {
+            self.note(Why::Booked);
         }
         lost.sort_unstable_by_key(|(at_ms, id, _)| (*at_ms, *id));
         for (_, id, amounts) in lost {

@@ -34,7 +34,7 @@ struct Seen {
     programs: Programs,
     nodes: Vec<Source>,
     gateways: Vec<Source>,
-    lost_shards: Outcome<Vec<String>>,
+    unreported_shards: Outcome<Vec<holdfast_client::v1::ShardEntry>>,
     capitals: Outcome<names::Capitals>,
     spelt_subjects: Outcome<models::SpeltSubjects>,
     /// Whether this is `holdfast up`, which is meant to have one node.
@@ -52,7 +52,7 @@ pub async fn run(settings: &Settings, mut args: Args) -> Outcome {
     let (nodes, gateways) =
         tokio::join!(reader.nodes(&call), reader.gateways(&args.gateways, &programs.all.gateways));
     let own_certificate = settings.certificates()?.and_then(|own| own.notice());
-    let lost_shards = record::lost_shards(settings).await;
+    let unreported_shards = record::list_unreported_shards(settings).await;
     let capitals = names::capitals(settings, &nodes).await;
     let spelt_subjects = models::find_spelt_subjects(settings).await;
     let seen = Seen {
@@ -60,7 +60,7 @@ pub async fn run(settings: &Settings, mut args: Args) -> Outcome {
         programs,
         nodes,
         gateways,
-        lost_shards,
+        unreported_shards,
         capitals,
         spelt_subjects,
         is_one_server: settings.own_gateway.is_some(),

@@ -25,23 +25,22 @@ fn days_of_rows(page: &Page) -> Option<(f64, f64)> {
     (span_s >= DAY_S || (span_s > 0.0 && bytes * 10.0 >= room)).then_some(days)
 }
 
-/// The ids of the shards that count as fully used because their usage is unknown. Needs no quorum.
-pub async fn lost_shards(settings: &Settings) -> Outcome<Vec<String>> {
-    let (client, mut lost, mut after) = (calls::client(settings)?, Vec::new(), None);
+/// The expired and the lost shards of gateways. Needs no quorum.
+pub async fn list_unreported_shards(settings: &Settings) -> Outcome<Vec<v1::ShardEntry>> {
+    let client = calls::client(settings)?;
+    let mut unreported = Vec::new();
+    let mut after = None;
     loop {
         let page = client
             .shards(v1::ListShardsRequest { all: true, stale: true, after, ..Default::default() })
             .await;
         let page = page.map_err(|error| calls::failure("shard list", error))?;
         after = page.shards.last().filter(|_| page.more).map(|last| last.id.clone());
-        lost.extend(
-            page.shards
-                .into_iter()
-                .filter(|shard| shard.state() == v1::ShardState::Lost)
-                .map(|shard| shard.id),
-        );
+        unreported.extend(page.shards.into_iter().filter(|shard| {
+            !shard.limiter && matches!(shard.state(), v1::ShardState::Expired | v1::ShardState::Lost)
+        }));
         if after.is_none() {
-            return Ok(lost);
+            return Ok(unreported);
         }
     }
 }
@@ -73,26 +72,55 @@ pub fn check(seen: &Seen, found: &mut Findings) {
             );
         }
     }
-    match seen.lost_shards.as_deref() {
-        Ok([]) => {}
-        Ok(lost @ [first, ..]) => {
-            let text = format!(
-                "Emergency shards count as fully used, because their usage is unknown: {}, such as {first}.",
-                lost.len()
-            );
-            found.add(
-                Warning,
-                text,
-                "`holdfast shard list --all` shows them. Enter the real usage with `holdfast shard close`.",
-            );
+    match &seen.unreported_shards {
+        Ok(shards) => {
+            for (text, advice) in describe_shards(shards) {
+                found.add(Warning, text, advice);
+            }
         }
         Err(failure) => found.add(Unchecked, &failure.problem, "Try `holdfast shard list --all`."),
     }
 }
 
+/// A finding and its advice for each state that some of these shards have.
+fn describe_shards(shards: &[v1::ShardEntry]) -> impl Iterator<Item = (String, &'static str)> {
+    let states = [
+        (
+            v1::ShardState::Lost,
+            "count as fully used, because their usage is unknown",
+            "`holdfast shard list --all` shows them. Enter the real usage with `holdfast shard close`.",
+        ),
+        (
+            v1::ShardState::Expired,
+            "have expired, and still hold capacity",
+            "Start their gateway again with its directory. If that is lost, use `holdfast shard close`.",
+        ),
+    ];
+    states.into_iter().filter_map(|(state, problem, advice)| {
+        let in_state: Vec<_> = shards.iter().filter(|shard| shard.state() == state).collect();
+        let v1::ShardEntry { id, holder, .. } = in_state.first()?;
+        Some((format!("Emergency shards {problem}: {}, such as {id} of {holder:?}.", in_state.len()), advice))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_expired_shard_is_named_with_its_gateway() {
+        let shard = v1::ShardEntry {
+            id: "S1".into(),
+            holder: "pod-7".into(),
+            state: v1::ShardState::Expired.into(),
+            ..Default::default()
+        };
+        let texts: Vec<_> = describe_shards(&[shard]).map(|(text, _)| text).collect();
+        assert_eq!(
+            texts,
+            ["Emergency shards have expired, and still hold capacity: 1, such as S1 of \"pod-7\"."]
+        );
+    }
 
     #[test]
     fn the_days_of_rows_follow_from_the_setting_or_the_disk() {
