@@ -19,7 +19,7 @@ use super::admitted::RequestContext;
 use super::parts::log_throttle::LogThrottle;
 use super::parts::outage::Outage;
 use super::parts::policy::{CredentialCache, Policy};
-use super::parts::{Accounting, Admission, AdmitOptions, Grant, NotRun, Owner, Refusal, RequestKey};
+use super::parts::{Accounting, Admission, AdmitOptions, Grant, Owner, Refusal, RequestKey, StartError};
 use super::{Admitted, LimiterError, LimiterOptions};
 use crate::core::OperationEnd;
 use crate::{CallError, ClientBuilder, Request};
@@ -31,9 +31,9 @@ use crate::{CallError, ClientBuilder, Request};
 /// - If it is opened while the ledger is unreachable, it admits nothing until the ledger is back.
 /// - It counts as a gateway in an upgrade. So `holdfast upgrade finish` waits until your program has the new version of this crate.
 #[derive(Clone)]
-pub struct Limiter(Arc<Shared>);
+pub struct Limiter(Arc<LimiterState>);
 
-struct Shared {
+struct LimiterState {
     accounting: Accounting,
     admission: Admission,
     /// Cancelled by [`Limiter::close`].
@@ -44,7 +44,7 @@ struct Shared {
 }
 
 /// A request whose names are checked.
-struct Checked {
+struct CheckedRequest {
     request: command::Request,
     labels: SentLabels,
     key: Option<RequestKey>,
@@ -73,7 +73,7 @@ impl Limiter {
             return Err(refused);
         }
         accounting.start(watch::channel(Arc::default()).1, Arc::new(NoCredentials));
-        Ok(Limiter(Arc::new(Shared {
+        Ok(Limiter(Arc::new(LimiterState {
             admission: Admission::new(&accounting, Arc::clone(&accounting.breaker)),
             closing: CancellationToken::new(),
             log_throttle: LogThrottle::default(),
@@ -102,7 +102,7 @@ impl Limiter {
         let Reserve { request, .. } = request.to_reserve(0, 0)?;
         let (answer, answered) = oneshot::channel();
         // A task of its own outlives the caller, and ends whatever it has begun.
-        let running = Arc::clone(&self.0).run(Checked { request, labels, key }, answer);
+        let running = Arc::clone(&self.0).run(CheckedRequest { request, labels, key }, answer);
         self.0.accounting.tasks.spawn(Box::pin(running).in_current_span());
         let mut admitted = answered.await.unwrap_or_else(|_| Err(closed()))?;
         admitted.end = OperationEnd::guessed(Amounts::NONE);
@@ -127,7 +127,7 @@ impl Limiter {
     ///
     /// Call it after your server has finished its requests. A request that still runs pays its hold as an estimate.
     pub async fn close(self) {
-        let Shared { accounting, closing, .. } = &*self.0;
+        let LimiterState { accounting, closing, .. } = &*self.0;
         closing.cancel();
         accounting.tasks.close();
         accounting.tasks.wait().await;
@@ -146,23 +146,27 @@ impl fmt::Debug for Limiter {
     }
 }
 
-impl Shared {
+impl LimiterState {
     /// Takes a request from its admission to its end.
-    async fn run(self: Arc<Self>, asked: Checked, answer: oneshot::Sender<Result<Admitted, CallError>>) {
-        let Checked { request, labels, .. } = &asked;
+    async fn run(
+        self: Arc<Self>,
+        checked: CheckedRequest,
+        answer: oneshot::Sender<Result<Admitted, CallError>>,
+    ) {
+        let CheckedRequest { request, labels, .. } = &checked;
         let admission = &self.admission;
-        let grant = match self.reserve(&asked).await {
+        let grant = match self.reserve(&checked).await {
             Ok(grant) => grant,
             Err(error) => return drop(answer.send(Err(error))),
         };
         let policy = Arc::clone(&grant.policy);
-        let _slots = self.accounting.shards.running(request, &policy);
+        let _slots = self.accounting.shards.count_slots(request, &policy);
         let tier = grant.tier();
         let reserved = grant.reserved();
         let quota = counting(&policy, request, grant.quota());
         let (execution, claim) = match admission.begin(grant, request, labels, "").await {
             Ok(begun) => begun,
-            Err(why) => return drop(answer.send(Err(start_error(why, request, &policy)))),
+            Err(why) => return drop(answer.send(Err(convert_start_error(why, request, &policy)))),
         };
         let id = execution.id();
         let reserved = reserved.filter(|_| id.is_some()).unwrap_or(request.amounts_asked());
@@ -189,13 +193,17 @@ impl Shared {
             never = execution.renew(admission) => match never {},
         };
         let (end, _done) = ended.unzip();
-        let end = end.map_or(OperationEnd::guessed(Amounts::NONE), |end| self.only_reserved(end, &reserved));
+        let end = end
+            .map_or(OperationEnd::guessed(Amounts::NONE), |end| self.drop_unreserved_units(end, &reserved));
         self.accounting.traffic.counted(request, end.actual);
         claim.end(&end);
         execution.end(admission, end, admission.details(v1::UsageDetails::default())).await;
     }
 
-    async fn reserve(&self, Checked { request, labels, key }: &Checked) -> Result<Grant, CallError> {
+    async fn reserve(
+        &self,
+        CheckedRequest { request, labels, key }: &CheckedRequest,
+    ) -> Result<Grant, CallError> {
         let admission = &self.admission;
         if self.closing.is_cancelled() {
             return Err(closed());
@@ -215,11 +223,14 @@ impl Shared {
             owner: Owner::Process { key: key.as_ref() },
             ..AdmitOptions::default()
         };
-        admission.admit(request, labels, options).await.map_err(|refusal| error_of(refusal, request, &policy))
+        admission
+            .admit(request, labels, options)
+            .await
+            .map_err(|refusal| convert_refusal(refusal, request, &policy))
     }
 
     /// The ledger would refuse a settlement with another unit, and the hold would never end.
-    fn only_reserved(&self, mut end: OperationEnd, reserved: &Amounts) -> OperationEnd {
+    fn drop_unreserved_units(&self, mut end: OperationEnd, reserved: &Amounts) -> OperationEnd {
         let said = end.actual;
         for (unit, amount) in said.iter().filter(|(unit, _)| reserved.get(*unit).is_none()) {
             end.actual.set(unit, None);
@@ -258,7 +269,7 @@ fn counting(policy: &Policy, request: &command::Request, lines: &[QuotaLine]) ->
     policy.counting(request, lines).map(|counted| counted.line.clone()).collect()
 }
 
-fn error_of(refusal: Refusal, request: &command::Request, policy: &Policy) -> CallError {
+fn convert_refusal(refusal: Refusal, request: &command::Request, policy: &Policy) -> CallError {
     match refusal {
         Refusal::Limit(mut failure) => {
             failure.facts.quota = counting(policy, request, &failure.facts.quota);
@@ -273,11 +284,11 @@ fn error_of(refusal: Refusal, request: &command::Request, policy: &Policy) -> Ca
     }
 }
 
-fn start_error(why: NotRun, request: &command::Request, policy: &Policy) -> CallError {
+fn convert_start_error(why: StartError, request: &command::Request, policy: &Policy) -> CallError {
     match why {
-        NotRun::Refused(refusal) => error_of(refusal, request, policy),
-        NotRun::Name(error) => FieldError::new("operation", error.to_string()).into(),
-        NotRun::Journal(error) => {
+        StartError::Refused(refusal) => convert_refusal(refusal, request, policy),
+        StartError::Name(error) => FieldError::new("operation", error.to_string()).into(),
+        StartError::Journal(error) => {
             CallError::Unavailable(Failure::new(ErrorReason::ShuttingDown, error.to_string()))
         }
     }

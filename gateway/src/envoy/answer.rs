@@ -15,14 +15,14 @@ use super::api::config::core::v3::HeaderValue;
 use super::api::service::ratelimit::v3::RateLimitResponse;
 use super::api::service::ratelimit::v3::rate_limit_response::{Code, DescriptorStatus};
 use super::descriptors::DescribedRequest;
-use super::statuses::{Refused, statuses};
+use super::statuses::{LimitRefusal, statuses};
 use crate::answer::{ErrorAnswer, Standing, Style};
 use crate::unix_ms;
 
 /// The answer to an admitted request.
 pub(super) fn admitted(asked: &DescribedRequest, admitted: &Grant) -> RateLimitResponse {
     let held = admitted.reserved().unwrap_or_default();
-    let lines: Vec<_> = admitted.quota().iter().map(|line| settled(line, &held, &asked.used)).collect();
+    let lines: Vec<_> = admitted.quota().iter().map(|line| predict_line(line, &held, &asked.used)).collect();
     let mut headers = HeaderMap::new();
     let shard = match &admitted.backing {
         Backing::Shard(run, _) => Some(run.shard().to_string()),
@@ -39,8 +39,8 @@ pub(super) fn admitted(asked: &DescribedRequest, admitted: &Grant) -> RateLimitR
     }
     RateLimitResponse {
         overall_code: Code::Ok.into(),
-        statuses: of_each(asked, &lines, None, Some(&admitted.policy)),
-        response_headers_to_add: added(&headers),
+        statuses: list_statuses(asked, &lines, None, Some(&admitted.policy)),
+        response_headers_to_add: convert_headers(&headers),
         ..RateLimitResponse::default()
     }
 }
@@ -52,13 +52,13 @@ pub(super) fn refused(
     policy: Option<Arc<Policy>>,
 ) -> RateLimitResponse {
     let refused_by = failure.facts.rejection.clone();
-    let statuses = of_each(asked, &failure.facts.quota, refused_by.as_ref(), policy.as_deref());
+    let statuses = list_statuses(asked, &failure.facts.quota, refused_by.as_ref(), policy.as_deref());
     let problem = ErrorAnswer::of_refusal(Refusal::Limit(failure), &asked.request, policy);
     let (headers, body) = problem.told(Style::Problem);
     RateLimitResponse {
         overall_code: Code::OverLimit.into(),
         statuses,
-        response_headers_to_add: added(&headers),
+        response_headers_to_add: convert_headers(&headers),
         raw_body: body.into_bytes(),
         dynamic_metadata: None,
     }
@@ -69,7 +69,7 @@ pub(super) fn invalid(descriptors: usize, detail: &str) -> RateLimitResponse {
     let problem = ErrorAnswer::new(StatusCode::TOO_MANY_REQUESTS, "invalid_request", detail);
     let (headers, body) = problem.with_should_retry(false).told(Style::Problem);
     RateLimitResponse {
-        response_headers_to_add: added(&headers),
+        response_headers_to_add: convert_headers(&headers),
         raw_body: body.into_bytes(),
         ..without_numbers(Code::OverLimit, descriptors)
     }
@@ -86,7 +86,7 @@ pub(super) fn undecided(descriptors: usize, problem: &ErrorAnswer) -> RateLimitR
     let (headers, body) = problem.told(Style::Problem);
     RateLimitResponse {
         overall_code: Code::OverLimit.into(),
-        response_headers_to_add: added(&headers),
+        response_headers_to_add: convert_headers(&headers),
         raw_body: body.into_bytes(),
         ..without_numbers(Code::Unknown, descriptors)
     }
@@ -104,7 +104,7 @@ pub(super) fn without_numbers(code: Code, descriptors: usize) -> RateLimitRespon
 }
 
 /// A quota line as it will be when the reservation is settled. A request with 0 hits holds 1 of each unit and uses nothing.
-fn settled(line: &QuotaLine, held: &Amounts, used: &Amounts) -> QuotaLine {
+fn predict_line(line: &QuotaLine, held: &Amounts, used: &Amounts) -> QuotaLine {
     let mut line = line.clone();
     let unit = Unit::of_number(line.unit);
     let amounts = unit.and_then(|unit| held.get(unit).zip(used.get(unit)));
@@ -116,7 +116,7 @@ fn settled(line: &QuotaLine, held: &Amounts, used: &Amounts) -> QuotaLine {
     line
 }
 
-fn of_each(
+fn list_statuses(
     asked: &DescribedRequest,
     lines: &[QuotaLine],
     refused_by: Option<&Rejection>,
@@ -126,12 +126,12 @@ fn of_each(
         policy.into_iter().flat_map(|policy| policy.counting(&asked.request, lines)).collect();
     let refused = refused_by.map(|rejection| {
         let limit = policy.and_then(|policy| policy.limit(&rejection.limit));
-        Refused { rejection, limit, asked: asked.request.amounts_asked() }
+        LimitRefusal { rejection, limit, asked: asked.request.amounts_asked() }
     });
     statuses(&asked.shown, &counted, refused, unix_ms())
 }
 
-fn added(headers: &HeaderMap) -> Vec<HeaderValue> {
+fn convert_headers(headers: &HeaderMap) -> Vec<HeaderValue> {
     let text = |value: &axum::http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
     headers.iter().map(|(name, value)| HeaderValue { key: name.to_string(), value: text(value) }).collect()
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use holdfast_ceiling::Permit;
 use holdfast_client::Reservation;
 use holdfast_client::admission::parts::outage::Outage;
-use holdfast_client::admission::parts::shards::{NotStarted, ShardRun};
+use holdfast_client::admission::parts::shards::{ShardRun, ShardStartError};
 use holdfast_client::admission::parts::{Backing, Grant, operation_id};
 use holdfast_client::core::OperationEnd;
 use holdfast_client::usage::Details;
@@ -17,7 +17,7 @@ use super::answer::admitted;
 use super::api::service::ratelimit::v3::RateLimitResponse;
 use super::descriptors::DescribedRequest;
 use super::hold::{self, Hold};
-use super::service::Undecided;
+use super::service::DecisionError;
 
 /// Gives a grant its next owner, and returns the answer. `until`: how long Envoy waits.
 pub(super) async fn accept(
@@ -26,7 +26,7 @@ pub(super) async fn accept(
     asked: &DescribedRequest,
     until: Instant,
     permit: Permit,
-) -> Result<RateLimitResponse, Undecided> {
+) -> Result<RateLimitResponse, DecisionError> {
     let mut answer = admitted(asked, &grant);
     match grant.backing {
         Backing::Reserved(reservation) if asked.hold.is_some() => {
@@ -43,7 +43,9 @@ pub(super) async fn accept(
         }
         // Dropping a run returns its amounts to the shard.
         Backing::Shard(..) if asked.is_question() => return Ok(answer),
-        Backing::Shard(_, outage) if Instant::now() >= until => return Err(Undecided::Unavailable(outage)),
+        Backing::Shard(_, outage) if Instant::now() >= until => {
+            return Err(DecisionError::Unavailable(outage));
+        }
         Backing::Shard(run, _) => {
             spend(state, *run, asked, until, permit).await?;
             answer.dynamic_metadata = asked.hold.map(|_| Hold::on_shard(asked.used).metadata());
@@ -71,11 +73,11 @@ fn book(
     mut reservation: Reservation,
     asked: &DescribedRequest,
     permit: Permit,
-) -> Result<(), Undecided> {
+) -> Result<(), DecisionError> {
     let (used, details) = ((!asked.is_question()).then_some(asked.used), asked.details.clone());
     // On an error, dropping the reservation releases it.
     let operation = operation_id(&state.config.name, reservation.id())
-        .map_err(|error| Undecided::Unavailable(Outage::other(format!("the operation id {error}"))))?;
+        .map_err(|error| DecisionError::Unavailable(Outage::other(format!("the operation id {error}"))))?;
     let operations = Arc::clone(&state.operations);
     state.tasks.spawn(async move {
         match used {
@@ -98,7 +100,7 @@ async fn spend(
     asked: &DescribedRequest,
     until: Instant,
     permit: Permit,
-) -> Result<(), Undecided> {
+) -> Result<(), DecisionError> {
     let (used, details) = (asked.used, asked.details.clone());
     let (tell, mut started) = oneshot::channel();
     state.tasks.spawn(async move {
@@ -121,9 +123,9 @@ async fn spend(
     };
     let why = match started {
         Some(Ok(())) => return Ok(()),
-        Some(Err(NotStarted::Shard(why))) => why,
-        Some(Err(NotStarted::Journal(error))) => error.to_string(),
+        Some(Err(ShardStartError::Shard(why))) => why,
+        Some(Err(ShardStartError::Journal(error))) => error.to_string(),
         None => "the disk of the journal is slower than Envoy waits; raise `envoy.deadline_ms`".to_owned(),
     };
-    Err(Undecided::Unavailable(Outage::other(why)))
+    Err(DecisionError::Unavailable(Outage::other(why)))
 }

@@ -18,7 +18,7 @@ use sha2::{Digest, Sha256};
 use super::api::extensions::common::ratelimit::v3::RateLimitDescriptor;
 use super::api::service::ratelimit::v3::RateLimitRequest;
 use super::hold::{self, Hold};
-use super::statuses::Shown;
+use super::statuses::DescriptorSubject;
 use crate::config::{Envoy, EnvoyCount};
 use crate::limits::ENVOY_QUESTIONS_MAX;
 
@@ -38,7 +38,7 @@ pub(super) struct DescribedRequest {
     /// and many reports may wait for the ledger.
     pub(super) request_id: Option<[u8; 32]>,
     /// What each descriptor is about, in their order.
-    pub(super) shown: Vec<Shown>,
+    pub(super) shown: Vec<DescriptorSubject>,
     /// For its row in the usage record.
     pub(super) details: Details,
 }
@@ -283,14 +283,19 @@ fn unit(rule: Option<&EnvoyCount>) -> Unit {
 }
 
 /// `labels`: those of the whole request. `widest`: the level of a descriptor that names neither tenant nor user.
-fn shown(names: &Envoy, labels: &Labels, widest: Level, descriptor: &RateLimitDescriptor) -> Shown {
+fn shown(
+    names: &Envoy,
+    labels: &Labels,
+    widest: Level,
+    descriptor: &RateLimitDescriptor,
+) -> DescriptorSubject {
     let has = |key: &str| descriptor.entries.iter().any(|entry| entry.key == key);
     let level = match (has(&names.user), has(&names.tenant)) {
         (true, _) => Level::User,
         (false, true) => Level::Tenant,
         (false, false) => widest,
     };
-    Shown { level, unit: unit(rule(names, descriptor)), labels: labels.filter(has) }
+    DescriptorSubject { level, unit: unit(rule(names, descriptor)), labels: labels.filter(has) }
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ use tonic_health::server::HealthReporter;
 use self::api::service::ratelimit::v3::rate_limit_service_server::{RateLimitServiceServer, SERVICE_NAME};
 pub(crate) use self::state::EnvoyState;
 use crate::limits::{ENVOY_CLOSING, ENVOY_MESSAGE_BYTES_MAX, ENVOY_STREAMS_MAX, HANDSHAKES_MAX};
-use service::Decisions;
+use service::EnvoyService;
 
 /// The generated code for the parts of Envoy's packages that are in `proto/`.
 #[allow(missing_docs, clippy::all)]
@@ -48,7 +48,7 @@ pub(crate) async fn serve(
 ) {
     let (reporter, health) = tonic_health::server::health_reporter();
     set_health(&reporter, ServingStatus::NotServing).await;
-    let decisions = RateLimitServiceServer::new(Decisions::new(Arc::clone(&state)));
+    let decisions = RateLimitServiceServer::new(EnvoyService::new(Arc::clone(&state)));
     let server = Server::builder()
         .max_concurrent_streams(ENVOY_STREAMS_MAX)
         .add_service(health)

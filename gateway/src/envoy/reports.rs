@@ -3,7 +3,7 @@
 use holdfast_client::admission::parts::OutageDetector;
 use holdfast_client::admission::parts::names::half;
 use holdfast_client::admission::parts::outage::Outage;
-use holdfast_client::admission::parts::reports::{Booked, Origin, Usage};
+use holdfast_client::admission::parts::reports::{Booking, Origin, UsageReport};
 use holdfast_client::{CallError, Done, ErrorReason, Unit};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::IdempotencyKey;
@@ -12,13 +12,13 @@ use sha2::{Digest, Sha256};
 use super::EnvoyState;
 use super::api::service::ratelimit::v3::rate_limit_response::Code;
 use super::descriptors::{DescribedRequest, Invalid};
-use super::service::Undecided;
+use super::service::DecisionError;
 
 /// Books a report. Returns `OverLimit` if a limit had nothing left before it.
 ///
 /// # Errors
 /// The report is invalid, or it will be booked later.
-pub(super) async fn book(state: &EnvoyState, asked: &DescribedRequest) -> Result<Code, Undecided> {
+pub(super) async fn book(state: &EnvoyState, asked: &DescribedRequest) -> Result<Code, DecisionError> {
     let usage = usage(state, asked);
     let request = usage.report.request.clone();
     let booked = match state.reports.book_or_wait(usage).await {
@@ -31,16 +31,16 @@ pub(super) async fn book(state: &EnvoyState, asked: &DescribedRequest) -> Result
             }
             let wrong = error.failure().and_then(Invalid::of_ledger);
             return Err(wrong.map_or_else(
-                || Undecided::Unavailable(Outage::from_error(state.admission.client(), &error)),
-                Undecided::Invalid,
+                || DecisionError::Unavailable(Outage::from_error(state.admission.client(), &error)),
+                DecisionError::Invalid,
             ));
         }
     };
     if let Some(policy) = state.admission.policy().filter(|_| booked.is_new()) {
         // The size of emergency shards is based on the actual usage.
-        state.shards.admitted(&request, &policy);
+        state.shards.record_admission(&request, &policy);
     }
-    let Booked::Receipt(decided) = booked else { return Ok(Code::OverLimit) };
+    let Booking::Receipt(decided) = booked else { return Ok(Code::OverLimit) };
     let Done::Receipt(receipt) = decided.done else { return Ok(Code::OverLimit) };
     // The least that Envoy's request needs of each unit is what a reservation would hold.
     let lacked = |(unit, debt): (Unit, u64)| {
@@ -70,7 +70,7 @@ fn set_aside(state: &EnvoyState, asked: &DescribedRequest) {
     }
 }
 
-pub(super) fn usage(state: &EnvoyState, asked: &DescribedRequest) -> Usage {
+pub(super) fn usage(state: &EnvoyState, asked: &DescribedRequest) -> UsageReport {
     let request = Request { amounts: asked.used, ..asked.request.clone() };
     state.reports.usage(request, asked.labels.clone(), key(asked), Origin::Envoy, asked.details.clone())
 }

@@ -33,7 +33,7 @@ use crate::trace_id::trace_id;
 const BOOKED_LATER: &str = "usage that Envoy reported will be booked later";
 
 /// Envoy's rate limit service.
-pub(super) struct Decisions {
+pub(super) struct EnvoyService {
     state: Arc<EnvoyState>,
     /// Permits for admitted requests. A request holds its permit until it is settled.
     booking: Ceiling,
@@ -42,17 +42,17 @@ pub(super) struct Decisions {
 }
 
 /// Why no limit has decided about a request.
-pub(super) enum Undecided {
+pub(super) enum DecisionError {
     /// The request names nobody or is invalid.
     Invalid(Invalid),
     /// The ledger does not answer in time, or this gateway has a fault.
     Unavailable(Outage),
 }
 
-impl Decisions {
+impl EnvoyService {
     pub(super) fn new(state: Arc<EnvoyState>) -> Self {
         let booking = state.metrics.admission.ceilings.add("envoy_bookings", ENVOY_BOOKING_MAX as u64);
-        Decisions { state, booking, questions: Questions::new(), log_throttle: LogThrottle::default() }
+        EnvoyService { state, booking, questions: Questions::new(), log_throttle: LogThrottle::default() }
     }
 
     async fn decide(
@@ -60,12 +60,12 @@ impl Decisions {
         request: &RateLimitRequest,
         trace_id: String,
         until: Instant,
-    ) -> Result<RateLimitResponse, Undecided> {
+    ) -> Result<RateLimitResponse, DecisionError> {
         let (region, policy) = (self.state.region.clone(), self.state.admission.policy());
         let plan = policy.as_ref().map(|policy| policy.plan());
         let mut asked =
             DescribedRequest::read(&self.state.config.envoy, plan, region, &self.questions, request)
-                .map_err(Undecided::Invalid)?;
+                .map_err(DecisionError::Invalid)?;
         asked.request.user = self.state.config.access.spelling().optional(asked.request.user);
         asked.details = self.state.admission.details(v1::UsageDetails { trace_id, ..Default::default() });
         let checked = policy.as_ref().map(|policy| check_model(policy, &mut asked.request, &asked.labels));
@@ -94,8 +94,8 @@ impl Decisions {
             return self.report(asked, until, permit).await;
         }
         // The request may have labels, which were not read then.
-        let policy = policy.ok_or_else(|| Undecided::Unavailable(OutageCause::NoPlan.into()))?;
-        let _slots = self.state.shards.running(&asked.request, &policy);
+        let policy = policy.ok_or_else(|| DecisionError::Unavailable(OutageCause::NoPlan.into()))?;
+        let _slots = self.state.shards.count_slots(&asked.request, &policy);
         match self.admit(&mut asked, until).await {
             Ok(grant) => booking::accept(&self.state, grant, &asked, until, permit).await,
             Err(refusal) => self.answer_refusal(&asked, refusal),
@@ -129,7 +129,7 @@ impl Decisions {
         asked: &DescribedRequest,
         until: Instant,
         full: Full,
-    ) -> Result<RateLimitResponse, Undecided> {
+    ) -> Result<RateLimitResponse, DecisionError> {
         let options = self.options(asked, until);
         match self.state.admission.admit_at_ceiling(&asked.request, &asked.labels, options, full) {
             Ok(grant) => {
@@ -144,17 +144,17 @@ impl Decisions {
         &self,
         asked: &DescribedRequest,
         refusal: Refusal,
-    ) -> Result<RateLimitResponse, Undecided> {
+    ) -> Result<RateLimitResponse, DecisionError> {
         match refusal {
             Refusal::Limit(failure) => Ok(refused(asked, failure, self.state.admission.policy())),
             Refusal::Invalid(failure) => Err(Invalid::of_ledger(&failure)
-                .map_or_else(|| Undecided::Unavailable((&failure).into()), Undecided::Invalid)),
+                .map_or_else(|| DecisionError::Unavailable((&failure).into()), DecisionError::Invalid)),
             // Never an error, after which Envoy might let the tenant's flood pass.
             Refusal::Busy(failure) if failure.is_over_share() && !self.state.outage.is_active() => {
                 Ok(undecided(asked.shown.len(), &ErrorAnswer::limiter_busy(&failure)))
             }
-            Refusal::Busy(failure) => Err(Undecided::Unavailable((&failure).into())),
-            Refusal::Unavailable(outage) => Err(Undecided::Unavailable(outage)),
+            Refusal::Busy(failure) => Err(DecisionError::Unavailable((&failure).into())),
+            Refusal::Unavailable(outage) => Err(DecisionError::Unavailable(outage)),
             Refusal::Repeated(repetition) => Ok(undecided(asked.shown.len(), &repetition.into())),
         }
     }
@@ -166,7 +166,7 @@ impl Decisions {
         asked: DescribedRequest,
         until: Instant,
         permit: Permit,
-    ) -> Result<RateLimitResponse, Undecided> {
+    ) -> Result<RateLimitResponse, DecisionError> {
         let passes = self.state.admission.passes_in_outage(&asked.request);
         let descriptors = asked.shown.len();
         let state = Arc::clone(&self.state);
@@ -178,7 +178,7 @@ impl Decisions {
                 true => reports::book(&state, &asked).await,
                 false => {
                     reports::book_later(&state, &asked, is_cut_off).await;
-                    Err(Undecided::Unavailable(Outage::other(BOOKED_LATER)))
+                    Err(DecisionError::Unavailable(Outage::other(BOOKED_LATER)))
                 }
             };
             drop((turn, permit));
@@ -186,10 +186,10 @@ impl Decisions {
         });
         match timeout_at(until, decided).await.ok().and_then(Result::ok) {
             Some(Ok(code)) => Ok(without_numbers(code, descriptors)),
-            Some(Err(Undecided::Invalid(wrong))) => Err(Undecided::Invalid(wrong)),
+            Some(Err(DecisionError::Invalid(wrong))) => Err(DecisionError::Invalid(wrong)),
             _ if passes => Ok(without_numbers(Code::Ok, descriptors)),
             Some(Err(why)) => Err(why),
-            None => Err(Undecided::Unavailable(Outage::other(BOOKED_LATER))),
+            None => Err(DecisionError::Unavailable(Outage::other(BOOKED_LATER))),
         }
     }
 
@@ -237,7 +237,7 @@ impl Decisions {
 const PATH: &str = "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit";
 
 #[tonic::async_trait]
-impl RateLimitService for Decisions {
+impl RateLimitService for EnvoyService {
     async fn should_rate_limit(
         &self,
         request: Request<RateLimitRequest>,
@@ -254,8 +254,10 @@ impl RateLimitService for Decisions {
         let (outcome, answer) = match self.decide(request, trace_id, until).instrument(span.clone()).await {
             Ok(answer) if answer.overall_code() == Code::Ok => ("ok", Ok(answer)),
             Ok(answer) => ("over_limit", Ok(answer)),
-            Err(Undecided::Invalid(wrong)) => ("invalid", Ok(self.answer_invalid(request, &wrong))),
-            Err(Undecided::Unavailable(outage)) => ("unavailable", self.answer_unavailable(request, outage)),
+            Err(DecisionError::Invalid(wrong)) => ("invalid", Ok(self.answer_invalid(request, &wrong))),
+            Err(DecisionError::Unavailable(outage)) => {
+                ("unavailable", self.answer_unavailable(request, outage))
+            }
         };
         span.in_scope(|| crate::spans::note_outcome(outcome));
         self.state.metrics.decisions.get_or_create(&Outcome { outcome }).inc();

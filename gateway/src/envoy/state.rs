@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_client::admission::parts::operations::Operations;
-use holdfast_client::admission::parts::policy::Latest;
+use holdfast_client::admission::parts::policy::LatestPolicy;
 use holdfast_client::admission::parts::reports::Reports;
 use holdfast_client::admission::parts::runs::Runs;
 use holdfast_client::admission::parts::shards::Shards;
@@ -22,7 +22,7 @@ pub(crate) struct EnvoyState {
     /// The region that serves the requests.
     pub(super) region: Option<RegionName>,
     pub(super) credentials: Arc<Credentials>,
-    pub(super) policy: Latest,
+    pub(super) policy: LatestPolicy,
     /// With this port's own deadline.
     pub(super) admission: Admission,
     pub(super) outage: OutageMonitor,

@@ -15,7 +15,7 @@ use super::api::service::ratelimit::v3::rate_limit_response::{Code, DescriptorSt
 
 /// What a descriptor is about.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Shown {
+pub(super) struct DescriptorSubject {
     /// The narrowest level that it names.
     pub(super) level: Level,
     /// The unit that it counts.
@@ -26,7 +26,7 @@ pub(super) struct Shown {
 
 /// A refusal by a limit.
 #[derive(Clone, Copy)]
-pub(super) struct Refused<'a> {
+pub(super) struct LimitRefusal<'a> {
     pub(super) rejection: &'a Rejection,
     /// `None` if the gateway's plan lacks it.
     pub(super) limit: Option<&'a Limit>,
@@ -34,7 +34,7 @@ pub(super) struct Refused<'a> {
     pub(super) asked: Amounts,
 }
 
-impl Shown {
+impl DescriptorSubject {
     /// How badly the descriptor fits a limit: the labels of the limit that it lacks, whether it is too wide, whether it counts
     /// another unit, its other labels, and how narrow it is.
     fn distance(&self, level: Level, unit: ledger::Unit, limit: Option<&Limit>) -> impl Ord + use<> {
@@ -62,15 +62,15 @@ impl Shown {
 /// both. If a descriptor has several limits, its status shows the one that refused, else the one with the least left. A refusal by
 /// a limit of a unit that no descriptor counts is reported by the descriptors of its level.
 pub(super) fn statuses(
-    shown: &[Shown],
+    shown: &[DescriptorSubject],
     counted: &[Counted<'_>],
-    refused: Option<Refused<'_>>,
+    refused: Option<LimitRefusal<'_>>,
     now_ms: u64,
 ) -> Vec<DescriptorStatus> {
     // Many descriptors show the same, so each status is made once.
-    let kinds: BTreeSet<&Shown> = shown.iter().collect();
+    let kinds: BTreeSet<&DescriptorSubject> = shown.iter().collect();
     let nearest = |level, unit, limit| kinds.iter().map(|kind| kind.distance(level, unit, limit)).min();
-    let refusing = refused.map(|Refused { rejection, limit, .. }| {
+    let refusing = refused.map(|LimitRefusal { rejection, limit, .. }| {
         let level = limit.map_or(rejection.level, |limit| limit.scope.level);
         (rejection, level, limit, nearest(level, rejection.unit, limit))
     });
@@ -84,13 +84,13 @@ pub(super) fn statuses(
         let has_labels = !limit.labels.is_empty() || !limit.audience.labels.is_empty();
         has_labels && line.remaining.zip(asked).is_some_and(|(left, asked)| left < asked)
     };
-    let status = |own: &Shown| {
+    let status = |own: &DescriptorSubject| {
         if let Some((no, level, limit, nearest)) = &refusing
             && *nearest == Some(own.distance(*level, no.unit, *limit))
         {
             let found = counted.iter().find(|counted| counted.limit.id == no.limit);
             let reset_at_ms = no.reset_at_ms.or(found.and_then(|counted| counted.line.reset_at_ms));
-            return told(Code::OverLimit, found, 0, reset_at_ms, now_ms);
+            return make_status(Code::OverLimit, found, 0, reset_at_ms, now_ms);
         }
         let spoken_for = counted.iter().zip(&of_counted).filter(|(Counted { limit, line }, nearest)| {
             limit.unit == own.unit
@@ -102,14 +102,14 @@ pub(super) fn statuses(
             Some(over) => (Code::OverLimit, Some(over)),
             None => (Code::Ok, spoken_for.min_by_key(|counted| room(counted.line))),
         };
-        told(code, tightest, u32::MAX, tightest.and_then(|counted| counted.line.reset_at_ms), now_ms)
+        make_status(code, tightest, u32::MAX, tightest.and_then(|counted| counted.line.reset_at_ms), now_ms)
     };
     let statuses: BTreeMap<_, _> = kinds.iter().map(|own| (*own, status(own))).collect();
     shown.iter().map(|own| statuses[own].clone()).collect()
 }
 
 /// `otherwise` is the remaining amount if no limit is shown.
-fn told(
+fn make_status(
     code: Code,
     counted: Option<&Counted<'_>>,
     otherwise: u32,
@@ -205,12 +205,12 @@ limits:
     }
 
     /// Descriptors that count requests.
-    fn of_requests(levels: &[Level]) -> Vec<Shown> {
+    fn of_requests(levels: &[Level]) -> Vec<DescriptorSubject> {
         levels.iter().map(|level| shown(*level, ledger::Unit::Requests)).collect()
     }
 
-    fn shown(level: Level, unit: ledger::Unit) -> Shown {
-        Shown { level, unit, labels: Labels::NONE }
+    fn shown(level: Level, unit: ledger::Unit) -> DescriptorSubject {
+        DescriptorSubject { level, unit, labels: Labels::NONE }
     }
 
     fn rejection(limit: &str, level: Level) -> Rejection {
@@ -270,7 +270,8 @@ limits:
         let lines = lines(&[("minute", 10, 2), ("second", 5, 0)]);
         let counted = counted(&plan, &lines);
         let told = |levels: &[Level], limit: &str, level| {
-            let refused = Refused { rejection: &rejection(limit, level), limit: None, asked: Amounts::NONE };
+            let refused =
+                LimitRefusal { rejection: &rejection(limit, level), limit: None, asked: Amounts::NONE };
             statuses(&of_requests(levels), &counted, Some(refused), 1_000)
         };
         let both = [Level::Tenant, Level::User];

@@ -15,7 +15,7 @@ use std::time::Instant;
 use axum::http::HeaderMap;
 use axum::http::header::{AUTHORIZATION, ORIGIN};
 use futures_util::future::BoxFuture;
-use holdfast_client::admission::parts::ledger_breaker::{LedgerBreaker, NotAsked};
+use holdfast_client::admission::parts::ledger_breaker::{CallBarrier, LedgerBreaker};
 use holdfast_client::admission::parts::outage::Outage;
 use holdfast_client::admission::parts::policy::CredentialCache;
 use holdfast_client::v1::{CredentialEntry, HolderRole};
@@ -284,8 +284,8 @@ impl Credentials {
         call: impl Future<Output = Result<T, CallError>>,
     ) -> Result<Result<T, CallError>, ErrorAnswer> {
         let _permit = self.breaker.enter_unnamed().map_err(|why| match why {
-            NotAsked::Busy(full) => ErrorAnswer::limiter_busy(&full.into()),
-            NotAsked::Away(cause) => ErrorAnswer::ledger_unavailable(&cause.into()),
+            CallBarrier::Busy(full) => ErrorAnswer::limiter_busy(&full.into()),
+            CallBarrier::Away(cause) => ErrorAnswer::ledger_unavailable(&cause.into()),
         })?;
         let found = call.await.map_err(CallError::without_access);
         self.breaker.record(&self.client, &found);

@@ -9,7 +9,7 @@ use axum::response::Response;
 use futures_util::FutureExt;
 use futures_util::future::Either;
 use holdfast_client::admission::parts::journal::JournalError;
-use holdfast_client::admission::parts::{Backing, Execution, Grant, KeyClaim, NotRun};
+use holdfast_client::admission::parts::{Backing, Execution, Grant, KeyClaim, StartError};
 use holdfast_client::{CallError, ReservationId, Turn};
 use holdfast_proto::ledger::plan::{OnUnavailable, Route};
 use holdfast_proto::ledger::record::Lane;
@@ -108,7 +108,7 @@ impl Exchange {
     pub(super) fn spawn(self: Box<Self>) -> Pending {
         let (proxy, Read { request, policy, parsed, .. }) = (Arc::clone(&self.proxy), &self.read);
         let (slots, stream_of) =
-            (proxy.shards.running(request, policy), parsed.streams.then_some(parsed.form));
+            (proxy.shards.count_slots(request, policy), parsed.streams.then_some(parsed.form));
         let fallbacks = proxy.config.fallbacks.get(self.read.models.said()).cloned();
         let reservation = self.admitted.backing.id();
         spans::note(|span| _ = span.record("holdfast.reservation", reservation.map(tracing::field::display)));
@@ -252,9 +252,11 @@ impl Exchange {
 async fn begin(proxy: &Proxy, read: &Read, grant: Grant) -> Result<(Execution, KeyClaim), ErrorAnswer> {
     let trace_id = trace_id(&read.head.headers).unwrap_or_default();
     proxy.admission.begin(grant, &read.request, &read.labels, trace_id).await.map_err(|why| match why {
-        NotRun::Refused(refusal) => ErrorAnswer::of_refusal(refusal, &read.request, proxy.admission.policy()),
-        NotRun::Name(error) => ErrorAnswer::invalid(&format!("operation {error}")),
-        NotRun::Journal(error) => journal_failed(&error),
+        StartError::Refused(refusal) => {
+            ErrorAnswer::of_refusal(refusal, &read.request, proxy.admission.policy())
+        }
+        StartError::Name(error) => ErrorAnswer::invalid(&format!("operation {error}")),
+        StartError::Journal(error) => journal_failed(&error),
     })
 }
 

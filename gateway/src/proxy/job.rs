@@ -11,7 +11,7 @@ use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap};
 use axum::http::request::Parts;
 use axum::response::Response;
 use holdfast_ceiling::Permit;
-use holdfast_client::admission::parts::operations::Running;
+use holdfast_client::admission::parts::operations::RunningOperation;
 use holdfast_client::admission::parts::{Execution, KeyClaim};
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{Amounts, TenantId};
@@ -136,7 +136,7 @@ impl Job {
     /// As [`Job::forward`]. A request that stores something at the provider first gets its room in the registry.
     async fn forward_with_room(
         &mut self,
-        running: &Running,
+        running: &RunningOperation,
         slot: UpstreamSlot,
         caller: Caller,
     ) -> (OperationEnd, Last) {

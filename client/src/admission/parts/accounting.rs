@@ -16,7 +16,7 @@ use super::ledger_breaker::LedgerBreaker;
 use super::members::Members;
 use super::metrics::AdmissionMetrics;
 use super::operations::Operations;
-use super::policy::{self, CredentialCache, Freezes, Latest, ModelSettings, Policy};
+use super::policy::{self, CredentialCache, Freezes, LatestPolicy, ModelSettings, Policy};
 use super::reports::Reports;
 use super::runs::Runs;
 use super::shards::{ShardJournal, Shards};
@@ -28,7 +28,7 @@ pub struct Accounting {
     /// The name of this gateway.
     pub name: String,
     pub client: Client,
-    pub policy: Latest,
+    pub policy: LatestPolicy,
     /// Whether the ledger answers. Used for all calls that a caller of the HTTP port waits for.
     pub breaker: Arc<LedgerBreaker>,
     /// What the gateway needs after a crash.

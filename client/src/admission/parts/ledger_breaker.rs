@@ -44,7 +44,7 @@ pub struct LedgerBreaker {
 
 /// Why the gateway does not call the ledger now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NotAsked {
+pub enum CallBarrier {
     /// The ledger answers, but too many calls wait for it.
     Busy(Full),
     /// The ledger did not decide lately.
@@ -106,21 +106,21 @@ impl LedgerBreaker {
     ///
     /// # Errors
     /// Says why the call must not be made now.
-    pub fn enter(&self, tenant: Option<&TenantId>) -> Result<Permit, NotAsked> {
+    pub fn enter(&self, tenant: Option<&TenantId>) -> Result<Permit, CallBarrier> {
         self.enter_by(&self.waiting, tenant)
     }
 
     /// As [`LedgerBreaker::enter`], for a caller who is not identified yet.
-    pub fn enter_unnamed(&self) -> Result<Permit, NotAsked> {
+    pub fn enter_unnamed(&self) -> Result<Permit, CallBarrier> {
         self.enter_by(&self.unnamed, None)
     }
 
-    fn enter_by(&self, ceiling: &Ceiling, tenant: Option<&TenantId>) -> Result<Permit, NotAsked> {
+    fn enter_by(&self, ceiling: &Ceiling, tenant: Option<&TenantId>) -> Result<Permit, CallBarrier> {
         // In an outage the plan decides, however many earlier calls still wait.
         if !self.is_reachable() {
-            return Err(NotAsked::Away(*self.outage.lock()));
+            return Err(CallBarrier::Away(*self.outage.lock()));
         }
-        ceiling.take(tenant, 1).map_err(NotAsked::Busy)
+        ceiling.take(tenant, 1).map_err(CallBarrier::Busy)
     }
 
     /// Probes the ledger until `stop` is cancelled: while it is away, and while no caller gets an answer from it. A load balancer

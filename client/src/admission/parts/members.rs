@@ -16,7 +16,7 @@ use crate::{Client, v1};
 
 /// The content of the file, as JSON.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Remembered {
+struct MembersFile {
     cluster_id: String,
     /// The configured endpoints, sorted.
     endpoints: Vec<String>,
@@ -59,7 +59,7 @@ impl Members {
                 known = self.client.known_members();
                 let members = list.members.into_iter().map(|member| member.client_address).collect();
                 let now =
-                    Remembered { cluster_id: list.cluster_id, endpoints: self.endpoints.clone(), members };
+                    MembersFile { cluster_id: list.cluster_id, endpoints: self.endpoints.clone(), members };
                 if stored.as_ref() != Some(&now) {
                     self.write(now.clone()).await;
                     stored = Some(now);
@@ -70,7 +70,7 @@ impl Members {
     }
 
     /// Whether the cluster has answered, at an endpoint or at a remembered address.
-    async fn find(&self, remembered: &Remembered) -> bool {
+    async fn find(&self, remembered: &MembersFile) -> bool {
         if !self.lists_of(&self.endpoints).await.is_empty() {
             return true;
         }
@@ -94,7 +94,7 @@ impl Members {
         answers.into_iter().flatten().filter(|list| !list.members.is_empty()).collect()
     }
 
-    fn read(&self) -> Option<Remembered> {
+    fn read(&self) -> Option<MembersFile> {
         match read_file(&self.file) {
             Ok(remembered) => Some(remembered).filter(|remembered| remembered.endpoints == self.endpoints),
             Err(error) if error.kind() == ErrorKind::NotFound => None,
@@ -108,7 +108,7 @@ impl Members {
         }
     }
 
-    async fn write(&self, remembered: Remembered) {
+    async fn write(&self, remembered: MembersFile) {
         let file = self.file.clone();
         if let Ok(Err(error)) = tokio::task::spawn_blocking(move || write_file(&file, &remembered)).await {
             tracing::warn!(
@@ -119,13 +119,13 @@ impl Members {
     }
 }
 
-fn read_file(file: &Path) -> std::io::Result<Remembered> {
+fn read_file(file: &Path) -> std::io::Result<MembersFile> {
     let mut bytes = Vec::new();
     std::fs::File::open(file)?.take(MEMBERS_FILE_BYTES_MAX).read_to_end(&mut bytes)?;
     Ok(serde_json::from_slice(&bytes)?)
 }
 
-fn write_file(file: &Path, remembered: &Remembered) -> std::io::Result<()> {
+fn write_file(file: &Path, remembered: &MembersFile) -> std::io::Result<()> {
     let new = file.with_extension("new");
     std::fs::write(&new, serde_json::to_vec(remembered)?)?;
     std::fs::File::open(&new)?.sync_all()?;

@@ -35,7 +35,7 @@ use self::journal::Journal;
 use self::ledger_breaker::LedgerBreaker;
 use self::metrics::AdmissionMetrics;
 use self::operations::Operations;
-use self::policy::{Freezes, Latest, Policy};
+use self::policy::{Freezes, LatestPolicy, Policy};
 use self::reports::Reports;
 use self::runs::Runs;
 use self::shards::Shards;
@@ -44,8 +44,8 @@ use crate::Client;
 pub use crate::reserve::keys::{Repetition, RequestKey};
 pub use accounting::Accounting;
 pub use admit::{
-    AdmitOptions, AtOnce, Backing, CallerReserve, Execution, Grant, KeyClaim, NotRun, OutageDetector, Owner,
-    Refusal, WithoutLedger,
+    AdmitOptions, AtOnce, Backing, CallerReserve, Execution, Grant, KeyClaim, OutageDetector, Owner, Refusal,
+    StartError, WithoutLedger,
 };
 pub use settings::{AdmissionSettings, BreakerSettings, operation_id};
 
@@ -54,7 +54,7 @@ pub struct Admission {
     /// The name of this gateway.
     name: String,
     client: Client,
-    policy: Latest,
+    policy: LatestPolicy,
     breaker: Arc<LedgerBreaker>,
     journal: Arc<Journal>,
     operations: Arc<Operations>,
@@ -106,7 +106,7 @@ impl Admission {
     }
 
     /// Follows the changes of the policy.
-    pub fn latest(&self) -> Latest {
+    pub fn latest(&self) -> LatestPolicy {
         self.policy.clone()
     }
 

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::journal::{Change, Entry, Journal, Space};
 use super::ledger_breaker::LedgerBreaker;
-use super::policy::Latest;
+use super::policy::LatestPolicy;
 use crate::admission::parts::limits::{
     RECONCILE_INTERVAL, REPORT_DEADLINE, REPORT_PAUSE, RUNS_PAGE_BYTES, RUNS_WAITING_MAX,
 };
@@ -36,7 +36,7 @@ pub struct Runs {
     name: String,
     client: Client,
     journal: Arc<Journal>,
-    policy: Latest,
+    policy: LatestPolicy,
     breaker: Arc<LedgerBreaker>,
     metrics: Arc<AdmissionMetrics>,
     ceiling: Ceiling,
@@ -52,10 +52,10 @@ pub struct Runs {
 struct Queue {
     last_sequence: u64,
     /// Ordered by boot epoch and sequence number.
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<WaitingRun>,
 }
 
-struct Waiting {
+struct WaitingRun {
     boot_epoch: u64,
     sequence: u64,
     /// The `UsageRun`, as the journal has it.
@@ -81,7 +81,7 @@ impl Runs {
         journal: &Arc<Journal>,
         entries: &[Entry],
         client: &Client,
-        policy: Latest,
+        policy: LatestPolicy,
         breaker: Arc<LedgerBreaker>,
         metrics: Arc<AdmissionMetrics>,
     ) -> Arc<Runs> {
@@ -95,7 +95,7 @@ impl Runs {
         for (key, run) in of(Space::RUNS) {
             let (boot_epoch, sequence) = ((key >> 64) as u64, key as u64);
             let (value, _permit) = (run.encode_to_vec(), permit(&run));
-            queue.waiting.push_back(Waiting { boot_epoch, sequence, value, unwritten: None, _permit });
+            queue.waiting.push_back(WaitingRun { boot_epoch, sequence, value, unwritten: None, _permit });
         }
         // The random part keeps two gateways apart that have the same name by mistake, and starts whose clock was set back.
         let earlier = queue.waiting.back().map_or(0, |last| last.boot_epoch);
@@ -188,7 +188,7 @@ impl Runs {
         let value = run.encode_to_vec();
         let put = Change::put(Space::RUNS, &key(boot_epoch, sequence), value.clone()).ok();
         let unwritten = self.journal.change_now([put, with]).err();
-        queue.waiting.push_back(Waiting { boot_epoch, sequence, value, unwritten, _permit });
+        queue.waiting.push_back(WaitingRun { boot_epoch, sequence, value, unwritten, _permit });
     }
 
     /// Sends the runs that wait, until `stop` is cancelled. Then goes on for a short time; the journal keeps the rest.

@@ -11,7 +11,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use holdfast_client::admission::parts::ledger_breaker::NotAsked;
+use holdfast_client::admission::parts::ledger_breaker::CallBarrier;
 use holdfast_client::{CallError, Client, Decided, Done, ErrorReason, Failure, v1};
 use holdfast_proto::json::{Limit, Tombstone};
 use holdfast_proto::ledger::ReservationId;
@@ -167,8 +167,8 @@ impl Call {
         let breaker = &self.api.breaker;
         let _permit = breaker.enter(self.caller.tenant()).map_err(|why| {
             CallError::Unavailable(match why {
-                NotAsked::Busy(full) => full.into(),
-                NotAsked::Away(outage) => Failure::new(outage.reason(), "the ledger was not asked"),
+                CallBarrier::Busy(full) => full.into(),
+                CallBarrier::Away(outage) => Failure::new(outage.reason(), "the ledger was not asked"),
             })
         })?;
         let outcome = call.await.map_err(CallError::without_access);
@@ -183,7 +183,7 @@ impl Call {
 
     /// The document for a decision. The shards learn of the decision too.
     pub(super) fn document(&self, decided: &Decided) -> Answered {
-        self.api.shards.heard(decided);
+        self.api.shards.record_answer(decided);
         match &decided.done {
             Done::Receipt(receipt) => Answered::of(decided.revision, &v1::Receipt::from(&**receipt)),
             Done::Tombstone(id) => {

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use bytes::Bytes;
-use holdfast_client::admission::parts::reports::{Booked, Origin, Usage};
+use holdfast_client::admission::parts::reports::{Booking, Origin, UsageReport};
 use holdfast_client::{CallError, Done, ErrorReason, State, Tier, v1};
 use holdfast_proto::ledger::command::Report;
 use holdfast_proto::words::Word;
 
-use super::bodies::UsageReport;
+use super::bodies;
 use super::call::Call;
 use super::fields::read;
 use super::problem::{self, of_call};
@@ -18,7 +18,7 @@ use crate::answer::{ErrorAnswer, check_model};
 
 /// Books a report, also if the caller hangs up. Repeating it books nothing twice.
 pub(super) async fn report(call: Call) -> Result<Response, ErrorAnswer> {
-    let body: UsageReport = read(&call.body)?;
+    let body: bodies::UsageReport = read(&call.body)?;
     let (id, details) = (body.id.0, call.details(body.details, &body.used.0)?);
     let mut request = call.request(body.tenant, body.user, body.route, body.model, body.region, body.used)?;
     let labels = call.labels(body.labels, body.optional_labels).await?;
@@ -27,13 +27,13 @@ pub(super) async fn report(call: Call) -> Result<Response, ErrorAnswer> {
         let _ = check_model(&policy, &mut request, &labels);
     }
     let key = call.key(body.key.map(|key| key.0))?;
-    let usage = Usage { report: Report { id, request, key }, labels, origin: Origin::Caller, details };
+    let usage = UsageReport { report: Report { id, request, key }, labels, origin: Origin::Caller, details };
     let api = Arc::clone(&call.api);
     let booked = api.tasks.spawn(async move { book(&call, usage).await });
     booked.await.unwrap_or_else(|error| Err(problem::unknown(&error.to_string())))
 }
 
-async fn book(call: &Call, usage: Usage) -> Result<Response, ErrorAnswer> {
+async fn book(call: &Call, usage: UsageReport) -> Result<Response, ErrorAnswer> {
     let booked = match call.ask(call.api.reports.book(&call.client(), &usage)).await {
         Ok(booked) => booked,
         Err(error) if error.reason() == Some(ErrorReason::Conflict) => return Err(problem::taken()),
@@ -48,14 +48,14 @@ async fn book(call: &Call, usage: Usage) -> Result<Response, ErrorAnswer> {
     let Report { id, request, .. } = &usage.report;
     // With a key, the receipt may be that of an earlier report.
     let id = match &booked {
-        Booked::Receipt(holdfast_client::Decided { done: Done::Receipt(receipt), .. }) => receipt.id,
+        Booking::Receipt(holdfast_client::Decided { done: Done::Receipt(receipt), .. }) => receipt.id,
         _ => *id,
     };
     let quota = call.quota(&request.tenant, request.user.as_ref(), id).await;
     let quota = quota.map_err(|error| problem::unknown(&error.to_string()))?;
     Ok(match booked {
-        Booked::Receipt(decided) => call.answer(&holdfast_client::Decided { quota, ..decided }),
-        Booked::Charged { revision, .. } => call.answer_with(charged(&usage.report, revision), &quota),
+        Booking::Receipt(decided) => call.answer(&holdfast_client::Decided { quota, ..decided }),
+        Booking::Charged { revision, .. } => call.answer_with(charged(&usage.report, revision), &quota),
     })
 }
 

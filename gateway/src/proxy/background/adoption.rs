@@ -19,7 +19,7 @@ use crate::upstream::Upstream;
 
 /// Resumes the work from before a restart. Call this before the reconciler starts, or it would settle the work by an estimate.
 pub(crate) fn resume(proxy: &Arc<Proxy>) {
-    for (id, bytes) in proxy.operations.going_on() {
+    for (id, bytes) in proxy.operations.list_background() {
         let resumed = Record::read(&bytes).and_then(|record| {
             let upstream = proxy.upstreams.named(&record.upstream);
             let upstream = upstream.ok_or_else(|| {

@@ -6,7 +6,7 @@ use axum::http::Method;
 use holdfast_client::ReservationId;
 use holdfast_client::admission::parts::Execution;
 use holdfast_client::admission::parts::Refusal;
-use holdfast_client::admission::parts::operations::Running;
+use holdfast_client::admission::parts::operations::RunningOperation;
 
 use super::following::Following;
 use super::poll::{call, poll_slot};
@@ -22,7 +22,7 @@ use crate::upstream::{Upstream, headers};
 
 impl SharedWork {
     pub(super) fn of(
-        running: &Running,
+        running: &RunningOperation,
         tally: &UsageTally,
         upstream: &Upstream,
         runs_at: &RunsAt,
@@ -60,7 +60,7 @@ impl Job {
     /// The registry has no room, or the ledger does not answer and the request may not run without it.
     pub(in crate::proxy) async fn take_room(
         &mut self,
-        running: &Running,
+        running: &RunningOperation,
         upstream: &Upstream,
     ) -> Result<(), ErrorAnswer> {
         let mut taken = self.take_place_in_list(running.id()).await;
@@ -147,7 +147,8 @@ impl Job {
             (&mut counted, proxy.upstreams.at(runs_at.upstream))
         {
             let work = shared.insert(SharedWork::of(running, &self.tally, &upstream, &runs_at));
-            if let Err(error) = proxy.operations.goes_on(running, work.stored.record.clone()).await {
+            if let Err(error) = proxy.operations.mark_as_background(running, work.stored.record.clone()).await
+            {
                 let id = running.id();
                 tracing::error!(%id, %error, "this background response cannot be written to the journal");
             }

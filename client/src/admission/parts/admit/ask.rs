@@ -31,8 +31,8 @@ impl Admission {
             self.shards.yield_to_budgets(request, backing.quota(), policy);
         }
         match (&answer, options.hurried) {
-            (Ok(Backing::OfCaller(decided)), _) => self.shards.reserved(request, decided, policy),
-            (Ok(_), _) => self.shards.admitted(request, policy),
+            (Ok(Backing::OfCaller(decided)), _) => self.shards.record_reservation(request, decided, policy),
+            (Ok(_), _) => self.shards.record_admission(request, policy),
             (Err(Refusal::Limit(failure)), _) => self.note_refusal(failure, request, policy),
             (Err(Refusal::Unavailable(_)), Some(detector)) => detector.suspect(),
             (Err(_), _) => {}

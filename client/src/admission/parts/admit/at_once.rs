@@ -11,15 +11,15 @@ use tokio::time::timeout;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::{Admission, Backing, Candidate, Refusal};
-use crate::admission::parts::ledger_breaker::NotAsked;
+use crate::admission::parts::ledger_breaker::CallBarrier;
 use crate::admission::parts::limits::{JOURNAL_SHARE_OF_DEADLINE, REFUSED_CALLERS, TWO_STEPS_AFTER_REFUSAL};
-use crate::admission::parts::operations::Announced;
+use crate::admission::parts::operations::AnnouncedOperation;
 use crate::{Brief, CallError, ErrorReason, SentLabels};
 
 /// A reservation whose operation is in the journal already.
 pub struct AtOnce {
     pub answer: Brief,
-    pub operation: Announced,
+    pub operation: AnnouncedOperation,
 }
 
 /// For each caller, the number of admissions that still take two steps. Each run and each key is a caller of its own.
@@ -31,7 +31,7 @@ impl RefusedCallers {
         RefusedCallers((0..REFUSED_CALLERS).map(|_| AtomicU8::new(0)).collect())
     }
 
-    fn of(&self, request: &Request, labels: &SentLabels) -> &AtomicU8 {
+    fn counter_for(&self, request: &Request, labels: &SentLabels) -> &AtomicU8 {
         let user = request.user.as_ref().map_or("", |user| user.as_str());
         let values = labels.named.iter().chain(labels.of_credential.iter()).map(|(_, value)| value);
         let of_tenant = xxh3_64(request.tenant.as_str().as_bytes());
@@ -43,14 +43,14 @@ impl RefusedCallers {
     pub(super) fn note(&self, request: &Request, labels: &SentLabels, is_refused: bool) {
         let next = |left: u8| if is_refused { Some(TWO_STEPS_AFTER_REFUSAL) } else { left.checked_sub(1) };
         // Fails if the counter stays 0.
-        let _ = self.of(request, labels).fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+        let _ = self.counter_for(request, labels).fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
     }
 }
 
 impl Admission {
     /// Whether the ledger will probably admit a request.
     pub fn expects_to_admit(&self, request: &Request, labels: &SentLabels) -> bool {
-        self.refused.of(request, labels).load(Ordering::Relaxed) == 0 && self.breaker.is_reachable()
+        self.refused.counter_for(request, labels).load(Ordering::Relaxed) == 0 && self.breaker.is_reachable()
     }
 
     /// Reserves, and starts in the same step if that is possible.
@@ -84,8 +84,8 @@ impl Admission {
         }
         let _permit = match self.breaker.enter(Some(&request.tenant)) {
             Ok(permit) => permit,
-            Err(NotAsked::Busy(full)) => return Some(Err(full.into())),
-            Err(NotAsked::Away(_)) => return None,
+            Err(CallBarrier::Busy(full)) => return Some(Err(full.into())),
+            Err(CallBarrier::Away(_)) => return None,
         };
         let mut operation = timeout(journal_timeout, self.operations.announce(&self.name)).await.ok()??;
         let (id, name) = operation.ids();

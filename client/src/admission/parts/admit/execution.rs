@@ -5,10 +5,10 @@ use holdfast_proto::ledger::ids::IdError;
 
 use super::{Admission, AdmitOptions, Backing, Candidate, Grant, KeyClaim, Refusal};
 use crate::admission::parts::journal::JournalError;
-use crate::admission::parts::operations::{NotBegun, Running};
+use crate::admission::parts::operations::{OperationStartError, RunningOperation};
 use crate::admission::parts::outage::Outage;
 use crate::admission::parts::runs::OpenRun;
-use crate::admission::parts::shards::{NotStarted, ShardRun};
+use crate::admission::parts::shards::{ShardRun, ShardStartError};
 use crate::admission::parts::{RequestKey, spans};
 use crate::core::OperationEnd;
 use crate::core::wallet::NamedRun;
@@ -21,13 +21,13 @@ pub enum Execution {
     /// becomes the request's row, if there is room for one.
     Uncounted(Option<Box<OpenRun>>),
     /// Its reservation in the ledger.
-    ByLedger(Box<Running>),
+    ByLedger(Box<RunningOperation>),
     /// An emergency shard.
     ByShard(Box<ShardRun>),
 }
 
 /// Why an admitted request must not run.
-pub enum NotRun {
+pub enum StartError {
     /// Neither the ledger nor a shard has started it.
     Refused(Refusal),
     /// Its operation has no valid id.
@@ -44,7 +44,7 @@ impl Admission {
         request: &Request,
         labels: &SentLabels,
         trace_id: &str,
-    ) -> Result<(Execution, KeyClaim), NotRun> {
+    ) -> Result<(Execution, KeyClaim), StartError> {
         let claim = std::mem::take(&mut grant.claim);
         let execution = self.start(grant, request, labels, trace_id).await?;
         claim.start(execution.id());
@@ -57,7 +57,7 @@ impl Admission {
         request: &Request,
         labels: &SentLabels,
         trace_id: &str,
-    ) -> Result<Execution, NotRun> {
+    ) -> Result<Execution, StartError> {
         let Grant { backing, policy, key, without_ledger, .. } = grant;
         let key = key.as_ref();
         let usage_deadline_ms = policy.usage_deadline_ms(request);
@@ -69,7 +69,7 @@ impl Admission {
             Backing::Reserved(reservation) => {
                 let content = key.and_then(RequestKey::content).map(|content| format!("/{content}"));
                 let operation = format!("{}/{}{}", self.name, reservation.id(), content.unwrap_or_default());
-                let operation = operation.parse().map_err(NotRun::Name)?;
+                let operation = operation.parse().map_err(StartError::Name)?;
                 Box::pin(self.operations.begin(*reservation, operation, usage_deadline_ms)).await
             }
             Backing::Booked | Backing::OfCaller(_) => return Ok(Execution::Uncounted(None)),
@@ -79,15 +79,17 @@ impl Admission {
         };
         match begun {
             Ok(running) => Ok(Execution::ByLedger(running)),
-            Err(NotBegun::OutOfReach(error)) => {
+            Err(OperationStartError::OutOfReach(error)) => {
                 let options = AdmitOptions { without_ledger, ..AdmitOptions::default() };
                 let candidate = Candidate { request, labels, options, policy };
                 let refusal = Refusal::undecided(&self.client, error);
-                let backing = self.admit_without_ledger(&candidate, refusal).map_err(NotRun::Refused)?;
+                let backing = self.admit_without_ledger(&candidate, refusal).map_err(StartError::Refused)?;
                 Box::pin(self.begin_without_ledger(backing, request, labels, key, trace_id)).await
             }
-            Err(NotBegun::Refused(error)) => Err(NotRun::Refused(Refusal::undecided(&self.client, error))),
-            Err(NotBegun::Journal(error)) => Err(NotRun::Journal(error)),
+            Err(OperationStartError::Refused(error)) => {
+                Err(StartError::Refused(Refusal::undecided(&self.client, error)))
+            }
+            Err(OperationStartError::Journal(error)) => Err(StartError::Journal(error)),
         }
     }
 
@@ -98,7 +100,7 @@ impl Admission {
         labels: &SentLabels,
         key: Option<&RequestKey>,
         trace_id: &str,
-    ) -> Result<Execution, NotRun> {
+    ) -> Result<Execution, StartError> {
         let Backing::Shard(mut run, outage) = backing else {
             let details =
                 self.details(v1::UsageDetails { trace_id: trace_id.to_owned(), ..Default::default() });
@@ -109,10 +111,10 @@ impl Admission {
             .map(|key| NamedRun { key, request_digest: labels.named.digest_with(request.digest()) });
         match run.start(named).await {
             Ok(()) => Ok(Execution::ByShard(run)),
-            Err(NotStarted::Shard(why)) => {
-                Err(NotRun::Refused(Refusal::Unavailable(Outage { why, ..outage })))
+            Err(ShardStartError::Shard(why)) => {
+                Err(StartError::Refused(Refusal::Unavailable(Outage { why, ..outage })))
             }
-            Err(NotStarted::Journal(error)) => Err(NotRun::Journal(error)),
+            Err(ShardStartError::Journal(error)) => Err(StartError::Journal(error)),
         }
     }
 }

@@ -15,7 +15,7 @@ use holdfast_proto::ledger::command::Request;
 
 pub use self::at_once::AtOnce;
 pub(super) use self::at_once::RefusedCallers;
-pub use self::execution::{Execution, NotRun};
+pub use self::execution::{Execution, StartError};
 pub use self::options::{AdmitOptions, CallerReserve, OutageDetector, Owner, WithoutLedger};
 pub use self::outcome::{Backing, Grant, Refusal};
 pub use self::used_keys::KeyClaim;

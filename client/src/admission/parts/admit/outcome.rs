@@ -7,7 +7,7 @@ use holdfast_proto::v1::QuotaLine;
 use tokio::time::timeout;
 
 use super::{AtOnce, KeyClaim, WithoutLedger};
-use crate::admission::parts::ledger_breaker::NotAsked;
+use crate::admission::parts::ledger_breaker::CallBarrier;
 use crate::admission::parts::limits::SETTLE_TIMEOUT;
 use crate::admission::parts::outage::Outage;
 use crate::admission::parts::policy::Policy;
@@ -47,11 +47,11 @@ impl From<Full> for Refusal {
     }
 }
 
-impl From<NotAsked> for Refusal {
-    fn from(why: NotAsked) -> Refusal {
+impl From<CallBarrier> for Refusal {
+    fn from(why: CallBarrier) -> Refusal {
         match why {
-            NotAsked::Busy(full) => full.into(),
-            NotAsked::Away(cause) => Refusal::Unavailable(cause.into()),
+            CallBarrier::Busy(full) => full.into(),
+            CallBarrier::Away(cause) => Refusal::Unavailable(cause.into()),
         }
     }
 }

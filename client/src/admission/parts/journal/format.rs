@@ -26,7 +26,7 @@ pub(super) struct FileId(pub(super) u64);
 
 /// Why a file cannot be read.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Unreadable {
+pub(super) enum ReadError {
     /// The file has a format that this program does not know.
     Format(u16),
     /// Bytes that had been synced have changed.
@@ -85,36 +85,36 @@ fn checksum(payload: &[u8], id: FileId, offset: u64) -> u32 {
 }
 
 /// Reads a whole file.
-pub(super) fn read(file: &[u8]) -> Result<Contents, Unreadable> {
+pub(super) fn read(file: &[u8]) -> Result<Contents, ReadError> {
     let id = read_header(file)?;
     let (mut entries, mut offset) = (Entries::default(), HEADER_BYTES);
     while let Some(mut payload) = frame_at(file, offset, id) {
         let next = offset + FRAME_HEADER_BYTES + payload.len();
         while !payload.is_empty() {
             let change = read_change(&mut payload);
-            let what = || Unreadable::Damaged(format!("the frame at byte {offset} has an unknown content"));
+            let what = || ReadError::Damaged(format!("the frame at byte {offset} has an unknown content"));
             entries.apply(change.ok_or_else(what)?);
         }
         offset = next;
     }
     if let Some(later) = (offset + 1..file.len()).find(|later| frame_at(file, *later, id).is_some()) {
         let what = format!("the frame at byte {offset} is broken, and a whole one follows at byte {later}");
-        return Err(Unreadable::Damaged(what));
+        return Err(ReadError::Damaged(what));
     }
     Ok(Contents { entries, torn_bytes: file.len() - offset })
 }
 
-fn read_header(file: &[u8]) -> Result<FileId, Unreadable> {
+fn read_header(file: &[u8]) -> Result<FileId, ReadError> {
     let is_whole = |header: &&[u8; HEADER_BYTES]| {
         let (checked, checksum) = header.split_at(CHECKED_HEADER_BYTES);
         checked.starts_with(&MAGIC) && checksum == crc32c::crc32c(checked).to_le_bytes()
     };
     let header = file.first_chunk().filter(is_whole);
-    let header = header.ok_or_else(|| Unreadable::Damaged("its header is broken".to_owned()))?;
+    let header = header.ok_or_else(|| ReadError::Damaged("its header is broken".to_owned()))?;
     let [_, _, _, _, low, high, _, _, id @ .., _, _, _, _] = header;
     match u16::from_le_bytes([*low, *high]) {
         VERSION => Ok(FileId(u64::from_le_bytes(*id))),
-        version => Err(Unreadable::Format(version)),
+        version => Err(ReadError::Format(version)),
     }
 }
 

@@ -35,7 +35,7 @@ pub use error::JournalError;
 pub use store::{put_aside, sync_dir};
 
 use store::Store;
-use writer::{Queued, WriteTime, Writer};
+use writer::{QueuedWrite, WriteTime, Writer};
 
 use crate::admission::parts::limits::{JOURNAL_KEY_BYTES_MAX, JOURNAL_QUEUE_MAX};
 
@@ -83,7 +83,7 @@ pub struct TakeOver {
 }
 
 pub struct Journal {
-    queue: Mutex<Option<mpsc::Sender<Queued>>>,
+    queue: Mutex<Option<mpsc::Sender<QueuedWrite>>>,
     writer: Mutex<Option<JoinHandle<()>>>,
     failed: watch::Receiver<Option<JournalError>>,
     write_time: Arc<Mutex<WriteTime>>,
@@ -162,13 +162,13 @@ impl Journal {
         let queue = self.queue.lock();
         // Callers of `put` get all other errors.
         let (Some(queue), Ok(change)) = (queue.as_ref(), Change::put(space, key, value)) else { return true };
-        let queued = Queued { changes: [Some(change), None], written: None };
+        let queued = QueuedWrite { changes: [Some(change), None], written: None };
         !matches!(queue.try_send(queued), Err(TrySendError::Full(_)))
     }
 
     /// Queues changes that are written together: after a crash, the journal has both or neither.
     pub async fn change(&self, changes: [Option<Change>; 2]) -> Result<(), JournalError> {
-        self.send(Queued { changes, written: None }).await
+        self.send(QueuedWrite { changes, written: None }).await
     }
 
     /// As [`Journal::change`], but the write begins at once, and the caller never waits.
@@ -178,7 +178,7 @@ impl Journal {
     pub(crate) fn change_now(&self, changes: [Option<Change>; 2]) -> Result<(), Box<[Option<Change>; 2]>> {
         let queue = self.queue.lock();
         let Some(queue) = queue.as_ref() else { return Err(Box::new(changes)) };
-        let queued = Queued { changes, written: Some(oneshot::channel().0) };
+        let queued = QueuedWrite { changes, written: Some(oneshot::channel().0) };
         queue.try_send(queued).map_err(|refused| Box::new(refused.into_inner().changes))
     }
 
@@ -222,11 +222,11 @@ impl Journal {
 
     async fn send_confirmed(&self, change: Option<Change>) -> Result<PendingSync<'_>, JournalError> {
         let (written, confirmed) = oneshot::channel();
-        self.send(Queued { changes: [change, None], written: Some(written) }).await?;
+        self.send(QueuedWrite { changes: [change, None], written: Some(written) }).await?;
         Ok(PendingSync { journal: self, confirmed })
     }
 
-    async fn send(&self, queued: Queued) -> Result<(), JournalError> {
+    async fn send(&self, queued: QueuedWrite) -> Result<(), JournalError> {
         let (queue, queued) = {
             let queue = self.queue.lock();
             let Some(queue) = queue.as_ref() else { return Err(self.failure()) };

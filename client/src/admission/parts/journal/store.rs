@@ -10,7 +10,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use super::entries::{Change, Entries};
-use super::format::{self, Contents, FileId, Unreadable};
+use super::format::{self, Contents, FileId, ReadError};
 use super::log_file::LogFile;
 use super::{JournalError, TakeOver};
 use crate::admission::parts::limits::{JOURNAL_FORGOTTEN_BYTES_MAX, JOURNAL_FRAME_BYTES};
@@ -109,12 +109,12 @@ fn read(dir: &Path) -> Result<Entries, JournalError> {
             }
             Ok(entries)
         }
-        Err(Unreadable::Format(found)) => Err(JournalError(format!(
+        Err(ReadError::Format(found)) => Err(JournalError(format!(
             "{} has the format {found}, and this gateway reads only {}. Start the newer program; nothing was changed",
             dir.join(LOG).display(),
             format::VERSION
         ))),
-        Err(Unreadable::Damaged(why)) => {
+        Err(ReadError::Damaged(why)) => {
             put_aside(dir, LOG, &why)?;
             Ok(Entries::default())
         }

@@ -14,7 +14,7 @@ use super::store::Store;
 use crate::admission::parts::limits::{JOURNAL_BUSY_INTERVAL, JOURNAL_FORGET_DELAY};
 
 /// Changes for one frame, and the caller that waits for them, if there is one.
-pub(super) struct Queued {
+pub(super) struct QueuedWrite {
     /// Without any, the caller only waits for the changes before.
     pub(super) changes: [Option<Change>; 2],
     pub(super) written: Option<oneshot::Sender<()>>,
@@ -35,7 +35,7 @@ impl WriteTime {
 
 pub(super) struct Writer {
     store: Store,
-    queue: mpsc::Receiver<Queued>,
+    queue: mpsc::Receiver<QueuedWrite>,
     /// The callers whose changes are in the next frame.
     waiting: Vec<oneshot::Sender<()>>,
     write_time: Arc<Mutex<WriteTime>>,
@@ -44,7 +44,7 @@ pub(super) struct Writer {
 impl Writer {
     pub(super) fn new(
         store: Store,
-        queue: mpsc::Receiver<Queued>,
+        queue: mpsc::Receiver<QueuedWrite>,
         write_time: Arc<Mutex<WriteTime>>,
     ) -> Self {
         Writer { store, queue, waiting: Vec::new(), write_time }
@@ -87,7 +87,7 @@ impl Writer {
         let mut next = self.queue.recv().await;
         let is_open = next.is_some();
         let until = Instant::now() + JOURNAL_FORGET_DELAY;
-        while let Some(Queued { changes, written }) = next {
+        while let Some(QueuedWrite { changes, written }) = next {
             for change in changes.into_iter().flatten() {
                 self.store.add(change);
             }

@@ -7,17 +7,17 @@ use std::time::Duration;
 use holdfast_proto::ledger::ids::OperationId;
 
 use super::record::Record;
-use super::{Journaled, NotBegun, Operations, Running};
+use super::{JournalEntry, OperationStartError, Operations, RunningOperation};
 use crate::admission::parts::limits::UNUSED_ENDINGS_MAX;
 use crate::core::{Operation, OperationEnd, OperationStep};
 use crate::usage::Details;
 use crate::{Amounts, ReservationId, State};
 
 /// An operation that has not run. If this is dropped, a task ends the reservation as unused, or closes its id.
-pub struct Announced {
+pub struct AnnouncedOperation {
     operations: Arc<Operations>,
     name: OperationId,
-    kept: Journaled,
+    entry: JournalEntry,
     /// Whether the ledger may have started the reservation, or may still do so.
     pub(crate) may_be_held: bool,
 }
@@ -31,82 +31,88 @@ impl Operations {
     }
 
     /// Takes the spare operation, or writes a new one to the journal. `None`: there is no operation, so no reserve may be sent.
-    pub async fn announce(self: &Arc<Self>, gateway: &str) -> Option<Announced> {
+    pub async fn announce(self: &Arc<Self>, gateway: &str) -> Option<AnnouncedOperation> {
         let spare = self.spare.take();
         let is_written = spare.is_some();
         let (id, name) = spare.or_else(|| self.new_operation(gateway))?;
-        let kept = self.keep(id, Record::new(&name, None));
-        let announced = Announced { operations: Arc::clone(self), name, kept, may_be_held: false };
+        let entry = self.track(id, Record::new(&name, None));
+        let announced = AnnouncedOperation { operations: Arc::clone(self), name, entry, may_be_held: false };
         if !is_written {
-            self.journal.put(id, &announced.kept.record).await.ok()?;
+            self.journal.put(id, &announced.entry.record).await.ok()?;
         }
         Some(announced)
     }
 }
 
-impl Announced {
+impl AnnouncedOperation {
     /// The id of its reservation.
     pub fn id(&self) -> ReservationId {
-        self.kept.id
+        self.entry.id
     }
 
     /// The id of its reservation, and its own name.
     pub fn ids(&self) -> (ReservationId, OperationId) {
-        (self.kept.id, self.name.clone())
+        (self.entry.id, self.name.clone())
     }
 
     /// As [`Operations::begin`]. `state`: the state in the answer to the reserve.
-    pub async fn begin(mut self, state: State, usage_deadline_ms: u64) -> Result<Box<Running>, NotBegun> {
-        let (operation, step) = Operation::reserved(self.kept.id, self.name.clone(), state);
-        let mut running = Box::new(Running { operation, usage_deadline_ms, kept: self.kept.take() });
+    pub async fn begin(
+        mut self,
+        state: State,
+        usage_deadline_ms: u64,
+    ) -> Result<Box<RunningOperation>, OperationStartError> {
+        let (operation, step) = Operation::reserved(self.entry.id, self.name.clone(), state);
+        let mut running =
+            Box::new(RunningOperation { operation, usage_deadline_ms, entry: self.entry.take() });
         if step == OperationStep::Run {
             return Ok(running);
         }
-        let (step, _) = self.operations.drive(&mut running, step).await.map_err(NotBegun::Journal)?;
+        let (step, _) =
+            self.operations.drive(&mut running, step).await.map_err(OperationStartError::Journal)?;
         running.unless_refused(step)
     }
 
     /// Ends the reservation as unused.
     pub(crate) async fn cancel(mut self) {
-        let mut kept = self.kept.take();
-        kept.record.ended = Some(OperationEnd::unused().into());
-        self.operations.write_and_end(kept).await;
+        let mut entry = self.entry.take();
+        entry.record.ended = Some(OperationEnd::unused().into());
+        self.operations.write_and_end(entry).await;
     }
 
     /// As [`Operations::book`]. `state`: the state in the answer to the reserve.
     pub async fn book(mut self, state: State, used: Amounts, details: Details) {
-        let (mut kept, used) = (self.kept.take(), OperationEnd::used(used));
-        kept.record.details = details;
-        if let (operation, OperationStep::Run) = Operation::reserved(kept.id, self.name.clone(), state) {
+        let (mut entry, used) = (self.entry.take(), OperationEnd::used(used));
+        entry.record.details = details;
+        if let (operation, OperationStep::Run) = Operation::reserved(entry.id, self.name.clone(), state) {
             self.operations
-                .end_to_end(Box::new(Running { operation, usage_deadline_ms: 0, kept }), used)
+                .write_and_settle(Box::new(RunningOperation { operation, usage_deadline_ms: 0, entry }), used)
                 .await;
         } else {
-            kept.record.ended = Some(used.into());
-            self.operations.write_and_end(kept).await;
+            entry.record.ended = Some(used.into());
+            self.operations.write_and_end(entry).await;
         }
     }
 }
 
-impl Drop for Announced {
+impl Drop for AnnouncedOperation {
     fn drop(&mut self) {
-        if self.kept.is_over {
+        if self.entry.is_over {
             return;
         }
-        let (operations, mut kept, may_be_held) =
-            (Arc::clone(&self.operations), self.kept.take(), self.may_be_held);
-        kept.record.ended = Some(OperationEnd::unused().into());
+        let (operations, mut entry, may_be_held) =
+            (Arc::clone(&self.operations), self.entry.take(), self.may_be_held);
+        entry.record.ended = Some(OperationEnd::unused().into());
         if may_be_held {
             // The task writes this too, but perhaps after the caller's flush.
-            operations.journal.put_soon(kept.id, &kept.record);
+            operations.journal.put_soon(entry.id, &entry.record);
         }
         // Without a runtime the gateway has ended, and its next start reads the journal.
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         operations.giving_up.fetch_add(1, Ordering::Relaxed);
         let give_up = async move {
             match may_be_held {
-                true => operations.write_and_end(kept).await,
-                false => operations.over(&mut kept).await,
+                true => operations.write_and_end(entry).await,
+                false => operations.remove_entry(&mut entry).await,
             }
             operations.giving_up.fetch_sub(1, Ordering::Relaxed);
         };

@@ -7,7 +7,7 @@ use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::usage::is;
 
 use super::record::Record;
-use super::{Journaled, Operations, Running};
+use super::{JournalEntry, Operations, RunningOperation};
 use crate::admission::parts::journal::JournalError;
 use crate::admission::parts::limits::RECONCILE_INTERVAL;
 use crate::core::{Operation, OperationEnd};
@@ -16,44 +16,48 @@ use crate::{CallError, Command, Decided, Done, ErrorReason, ReservationId, Tenan
 
 const ID_AHEAD_MS: u64 = 10_000;
 
-impl Running {
+impl RunningOperation {
     /// The operation id that its reservation was started with.
     pub fn name(&self) -> &str {
-        &self.kept.record.operation
+        &self.entry.record.operation
     }
 
     /// Call this when the gateway stops. An operation without an end stays in the journal for the next start.
     pub fn suspend(mut self: Box<Self>) {
-        self.kept.is_over = self.kept.record.ended.is_none();
+        self.entry.is_over = self.entry.record.ended.is_none();
     }
 }
 
 impl Operations {
     /// Records in the journal that the provider keeps working after its answer. `record`: the data needed to resume the operation
     /// after a restart.
-    pub async fn goes_on(&self, running: &mut Running, record: Vec<u8>) -> Result<(), JournalError> {
-        let kept = &mut running.kept;
-        kept.record.background = Some(record);
-        self.journal.put(kept.id, &kept.record).await
+    pub async fn mark_as_background(
+        &self,
+        running: &mut RunningOperation,
+        record: Vec<u8>,
+    ) -> Result<(), JournalError> {
+        let entry = &mut running.entry;
+        entry.record.background = Some(record);
+        self.journal.put(entry.id, &entry.record).await
     }
 
-    /// The operations of an earlier start on which a provider may still work, with what [`Operations::goes_on`] has noted.
-    pub fn going_on(&self) -> Vec<(ReservationId, Vec<u8>)> {
+    /// The operations of an earlier start on which a provider may still work, with what [`Operations::mark_as_background`] has noted.
+    pub fn list_background(&self) -> Vec<(ReservationId, Vec<u8>)> {
         let left = self.left.lock();
         let background = |(id, record): &(ReservationId, Record)| Some((*id, record.background.clone()?));
         left.iter().filter_map(background).collect()
     }
 
     /// Resumes a running operation from before a restart. The reconciler then does not end this operation.
-    pub fn resume(&self, id: ReservationId, usage_deadline_ms: u64) -> Option<Box<Running>> {
+    pub fn resume(&self, id: ReservationId, usage_deadline_ms: u64) -> Option<Box<RunningOperation>> {
         let mut left = self.left.lock();
         let place = left.iter().position(|(other, _)| *other == id)?;
         let name = left[place].1.operation.parse::<OperationId>().ok()?;
         let (id, record) = left.swap_remove(place);
         // The ledger knows its start, or learns it from the reconciler.
         let (operation, _) = Operation::begin(id, name);
-        let kept = Journaled { id, record, is_over: false, left: Arc::clone(&self.left) };
-        Some(Box::new(Running { operation, usage_deadline_ms, kept }))
+        let entry = JournalEntry { id, record, is_over: false, left: Arc::clone(&self.left) };
+        Some(Box::new(RunningOperation { operation, usage_deadline_ms, entry }))
     }
 
     /// Whether the ledger says that nothing can change the usage of a reservation any more. `None`: it does not have the reservation.
@@ -104,8 +108,8 @@ impl Operations {
     }
 
     /// Writes the end of an operation to the journal. After a crash, the reconciler settles with it.
-    pub async fn note_end(&self, running: &mut Running, end: OperationEnd, details: &Details) {
-        let Journaled { id, record, .. } = &mut running.kept;
+    pub async fn note_end(&self, running: &mut RunningOperation, end: OperationEnd, details: &Details) {
+        let JournalEntry { id, record, .. } = &mut running.entry;
         (record.ended, record.details) = (Some(end.into()), details.clone());
         if let Err(error) = self.journal.put(*id, record).await {
             tracing::error!(%id, %error, "the end of this operation cannot be written to the journal");
@@ -154,9 +158,9 @@ impl Operations {
     }
 
     /// Removes an operation from the journal, since the ledger has its end or another gateway follows it.
-    pub async fn leave(&self, mut running: Box<Running>) {
-        if !running.kept.record.ended.is_some_and(|ended| self.awaits_receipt(&ended.into())) {
-            self.over(&mut running.kept).await;
+    pub async fn leave(&self, mut running: Box<RunningOperation>) {
+        if !running.entry.record.ended.is_some_and(|ended| self.awaits_receipt(&ended.into())) {
+            self.remove_entry(&mut running.entry).await;
         }
     }
 }

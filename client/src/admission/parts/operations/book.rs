@@ -4,7 +4,7 @@
 use holdfast_proto::ledger::ids::OperationId;
 
 use super::record::Record;
-use super::{Journaled, Operations};
+use super::{JournalEntry, Operations};
 use crate::admission::parts::reports::envoy_operation;
 use crate::core::OperationEnd;
 use crate::usage::Details;
@@ -23,21 +23,21 @@ impl Operations {
         // From here on the journal ensures that the reservation ends, so dropping it must not release it.
         let id = reservation.detach().id;
         let record = Record { details, ..Record::new(&operation, Some(OperationEnd::used(used))) };
-        self.write_and_end(self.keep(id, record)).await;
+        self.write_and_end(self.track(id, record)).await;
     }
 
     /// Ends a hold that Envoy has never learned of, whether its start has arrived or not.
     pub async fn cancel_envoy_hold(&self, id: ReservationId) {
         let Some(operation) = envoy_operation() else { return };
-        self.write_and_end(self.keep(id, Record::new(&operation, Some(OperationEnd::unused())))).await;
+        self.write_and_end(self.track(id, Record::new(&operation, Some(OperationEnd::unused())))).await;
     }
 
     /// Writes a record that has its end already, and tells the ledger.
-    pub(super) async fn write_and_end(&self, mut kept: Journaled) {
+    pub(super) async fn write_and_end(&self, mut entry: JournalEntry) {
         // Tell the ledger even if the journal fails: the gateway then stops, and nothing else would report this usage.
-        let written = self.journal.put(kept.id, &kept.record).await;
-        if self.try_to_end(kept.id, &mut kept.record).await.is_over() && written.is_ok() {
-            self.over(&mut kept).await;
+        let written = self.journal.put(entry.id, &entry.record).await;
+        if self.try_to_end(entry.id, &mut entry.record).await.is_over() && written.is_ok() {
+            self.remove_entry(&mut entry).await;
         }
     }
 }

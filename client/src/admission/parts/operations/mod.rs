@@ -31,7 +31,7 @@ use crate::core::{Operation, OperationEnd, OperationStep};
 use crate::usage::Details;
 use crate::{CallError, Client, Command, Reservation};
 
-pub use announced::Announced;
+pub use announced::AnnouncedOperation;
 pub use background::SharedEnd;
 pub use receipts::{NoReceipts, OperationReceipts};
 
@@ -46,14 +46,14 @@ use crate::admission::parts::metrics::AdmissionMetrics;
 use crate::admission::parts::reports::Reports;
 
 /// An operation that runs on a started reservation.
-pub struct Running {
+pub struct RunningOperation {
     operation: Operation,
     /// Without a renewal for this long, the ledger counts the usage as unknown, ms.
     usage_deadline_ms: u64,
-    kept: Journaled,
+    entry: JournalEntry,
 }
 
-impl Running {
+impl RunningOperation {
     /// The id of its reservation.
     pub fn id(&self) -> ReservationId {
         self.operation.id()
@@ -65,10 +65,12 @@ impl Running {
     }
 
     /// `step`: the step after the answer to its start.
-    fn unless_refused(self: Box<Self>, step: OperationStep) -> Result<Box<Self>, NotBegun> {
+    fn unless_refused(self: Box<Self>, step: OperationStep) -> Result<Box<Self>, OperationStartError> {
         match step {
-            OperationStep::NotStarted { error, out_of_reach: true } => Err(NotBegun::OutOfReach(error)),
-            OperationStep::NotStarted { error, .. } => Err(NotBegun::Refused(error)),
+            OperationStep::NotStarted { error, out_of_reach: true } => {
+                Err(OperationStartError::OutOfReach(error))
+            }
+            OperationStep::NotStarted { error, .. } => Err(OperationStartError::Refused(error)),
             _ => Ok(self),
         }
     }
@@ -76,7 +78,7 @@ impl Running {
 
 /// Why an operation must not begin.
 #[derive(Debug)]
-pub enum NotBegun {
+pub enum OperationStartError {
     /// The journal cannot be written. The gateway is about to stop.
     Journal(JournalError),
     /// The ledger refused the start, for example because the hold has expired.
@@ -106,7 +108,7 @@ pub struct Operations {
 type UnattendedOperations = Mutex<Vec<(ReservationId, Record)>>;
 
 /// An operation in the journal that a task works on. If the task ends before the operation is over, the reconciler takes it.
-struct Journaled {
+struct JournalEntry {
     id: ReservationId,
     /// The record that the journal has, or that is being written.
     record: Record,
@@ -114,16 +116,16 @@ struct Journaled {
     left: Arc<UnattendedOperations>,
 }
 
-impl Journaled {
+impl JournalEntry {
     /// Moves the operation into a new value. Dropping the old value then does nothing.
-    fn take(&mut self) -> Journaled {
+    fn take(&mut self) -> JournalEntry {
         let (record, is_over) =
             (std::mem::take(&mut self.record), std::mem::replace(&mut self.is_over, true));
-        Journaled { id: self.id, record, is_over, left: Arc::clone(&self.left) }
+        JournalEntry { id: self.id, record, is_over, left: Arc::clone(&self.left) }
     }
 }
 
-impl Drop for Journaled {
+impl Drop for JournalEntry {
     fn drop(&mut self) {
         if !self.is_over {
             let record = std::mem::take(&mut self.record);
@@ -167,13 +169,13 @@ impl Operations {
         reservation: Reservation,
         name: OperationId,
         usage_deadline_ms: u64,
-    ) -> Result<Box<Running>, NotBegun> {
+    ) -> Result<Box<RunningOperation>, OperationStartError> {
         let record = Record::new(&name, None);
-        let kept = self.keep(reservation.id(), record);
+        let entry = self.track(reservation.id(), record);
         let (operation, step) = Operation::begin(reservation.id(), name);
-        let mut running = Box::new(Running { operation, usage_deadline_ms, kept });
+        let mut running = Box::new(RunningOperation { operation, usage_deadline_ms, entry });
         let driven = self.drive(&mut running, step).await;
-        let (step, _) = driven.map_err(NotBegun::Journal)?;
+        let (step, _) = driven.map_err(OperationStartError::Journal)?;
         // From here on the journal ensures that the reservation ends, so dropping it must not release it.
         reservation.detach();
         running.unless_refused(step)
@@ -184,13 +186,13 @@ impl Operations {
     /// future is dropped, the reconciler settles.
     pub async fn end(
         self: &Arc<Self>,
-        mut running: Box<Running>,
+        mut running: Box<RunningOperation>,
         end: OperationEnd,
         details: Details,
     ) -> Option<Vec<QuotaLine>> {
-        running.kept.record.details = details;
+        running.entry.record.details = details;
         let operations = Arc::clone(self);
-        let mut ending = Box::pin(async move { operations.end_to_end(running, end).await });
+        let mut ending = Box::pin(async move { operations.write_and_settle(running, end).await });
         let ended = tokio::time::timeout(SETTLE_TIMEOUT, &mut ending).await;
         ended.map_err(|_| self.tasks.spawn(ending)).ok()?
     }
@@ -212,9 +214,9 @@ impl Operations {
         }
     }
 
-    fn keep(&self, id: ReservationId, record: Record) -> Journaled {
+    fn track(&self, id: ReservationId, record: Record) -> JournalEntry {
         self.metrics.journal_operations.inc();
-        Journaled { id, record, is_over: false, left: Arc::clone(&self.left) }
+        JournalEntry { id, record, is_over: false, left: Arc::clone(&self.left) }
     }
 
     /// The client for the end of an operation. Without details, its calls have only the gateway's name.
@@ -225,23 +227,23 @@ impl Operations {
     /// Writes and submits until the operation needs something else. Returns that step, with the quota lines of the last answer.
     async fn drive(
         &self,
-        Running { operation, kept, .. }: &mut Running,
+        RunningOperation { operation, entry, .. }: &mut RunningOperation,
         mut step: OperationStep,
     ) -> Result<(OperationStep, Vec<QuotaLine>), JournalError> {
         let mut quota = Vec::new();
         loop {
             step = match step {
                 OperationStep::Write(end) => {
-                    kept.record.ended = end.map(StoredEnd::from);
-                    self.journal.put(kept.id, &kept.record).await?;
+                    entry.record.ended = end.map(StoredEnd::from);
+                    self.journal.put(entry.id, &entry.record).await?;
                     operation.written()
                 }
                 OperationStep::Submit(start) => operation.on_answer(self.starts.submit_brief(*start).await),
                 OperationStep::WriteAndSubmit(end, settle) => {
-                    kept.record.ended = Some(StoredEnd::from(end));
-                    let written = self.journal.begin_put(kept.id, &kept.record).await;
+                    entry.record.ended = Some(StoredEnd::from(end));
+                    let written = self.journal.begin_put(entry.id, &entry.record).await;
                     // The disk is usually faster than the ledger. In this order, the task wakes only once.
-                    let mut answer = self.client_with(&kept.record.details).submit_brief(*settle).await;
+                    let mut answer = self.client_with(&entry.record.details).submit_brief(*settle).await;
                     written?.wait().await?;
                     if let Ok(brief) = &mut answer {
                         quota = std::mem::take(&mut brief.quota);
@@ -254,9 +256,9 @@ impl Operations {
     }
 
     /// Removes an operation from the journal, once the ledger knows its end.
-    async fn over(&self, kept: &mut Journaled) {
-        kept.is_over = true;
-        self.forget(kept.id).await;
+    async fn remove_entry(&self, entry: &mut JournalEntry) {
+        entry.is_over = true;
+        self.forget(entry.id).await;
     }
 
     async fn forget(&self, id: ReservationId) {
@@ -269,12 +271,16 @@ impl Operations {
         end.estimated && self.receipts.comes_late()
     }
 
-    async fn end_to_end(&self, mut running: Box<Running>, end: OperationEnd) -> Option<Vec<QuotaLine>> {
+    async fn write_and_settle(
+        &self,
+        mut running: Box<RunningOperation>,
+        end: OperationEnd,
+    ) -> Option<Vec<QuotaLine>> {
         let (id, step) = (running.id(), running.operation.end(end));
         match self.drive(&mut running, step).await {
             Ok((OperationStep::Settled, quota)) => {
                 if !self.awaits_receipt(&end) {
-                    self.over(&mut running.kept).await;
+                    self.remove_entry(&mut running.entry).await;
                 }
                 return Some(quota);
             }

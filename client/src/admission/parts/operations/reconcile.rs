@@ -33,7 +33,8 @@ impl Operations {
     pub(crate) async fn reconcile(self: Arc<Self>, stop: CancellationToken) {
         let mut waiting = HashMap::new();
         loop {
-            let pause = if self.pass(&mut waiting).await { Duration::ZERO } else { RECONCILE_INTERVAL };
+            let pause =
+                if self.reconcile_due(&mut waiting).await { Duration::ZERO } else { RECONCILE_INTERVAL };
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
@@ -44,13 +45,15 @@ impl Operations {
         // provider may still work on them.
         self.left.lock().retain(|(_, record)| record.ended.is_some());
         waiting.values_mut().for_each(|left| left.due = Instant::now());
-        let _ =
-            tokio::time::timeout(RECONCILE_INTERVAL, async { while self.pass(&mut waiting).await {} }).await;
+        let _ = tokio::time::timeout(RECONCILE_INTERVAL, async {
+            while self.reconcile_due(&mut waiting).await {}
+        })
+        .await;
     }
 
     /// Takes the operations that were added since the last pass, and tries to end some that are due. Returns whether more are
     /// due.
-    async fn pass(&self, waiting: &mut HashMap<ReservationId, LeftOperation>) -> bool {
+    async fn reconcile_due(&self, waiting: &mut HashMap<ReservationId, LeftOperation>) -> bool {
         let now = Instant::now();
         let left = std::mem::take(&mut *self.left.lock());
         for (id, record) in left {

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::records::TenantRecords;
-use super::{Freezes, ModelSettings, Policy, Unreadable};
+use super::{Freezes, ModelSettings, Policy, UnreadablePlan};
 use crate::admission::parts::limits::{
     EVENTS_PAUSE, POLICY_CHECK, POLICY_RETRY_MAX, TENANTS_CHANGED_MAX, TENANTS_READ_AT_ONCE,
 };
@@ -125,7 +125,7 @@ pub(crate) async fn follow(
     let changes = watch::Sender::new(Changes::default());
     tokio::select! {
         never = freezes.follow(&client, latest.subscribe(), &*credentials) => match never {},
-        () = renew(&client, supports, &model_settings, &metrics, &latest, &changes) => {}
+        () = reload_changes(&client, supports, &model_settings, &metrics, &latest, &changes) => {}
         () = listen(&client, &*credentials, &freezes, &changes) => {}
         never = follow_model_settings(model_settings.clone(), &latest) => match never {},
     }
@@ -146,7 +146,7 @@ async fn follow_model_settings(
 }
 
 /// Reads what has changed, one round after the other.
-async fn renew(
+async fn reload_changes(
     client: &Client,
     supports: u32,
     model_settings: &watch::Receiver<Arc<ModelSettings>>,
@@ -278,18 +278,15 @@ async fn read_plan(
     let published = client.plan(None).await.map_err(|error| error.to_string())?;
     // After the plan: a new cluster gets its rules with its first command.
     let rules_version = rules_version(client).await?;
-    let of = |generation: u64, plan: Plan, unreadable: Option<Unreadable>, records: TenantRecords| Policy {
-        generation,
-        unreadable,
-        records,
-        ..Policy::for_plan(Arc::new(plan), rules_version)
+    let of = |generation: u64, plan: Plan, unreadable: Option<UnreadablePlan>, records: TenantRecords| {
+        Policy { generation, unreadable, records, ..Policy::for_plan(Arc::new(plan), rules_version) }
     };
     let generation = published.head.as_ref().map_or(0, |head| head.generation);
     let problem = match parse(&published.document, supports) {
         Ok(plan) => return Ok(of(generation, plan, None, records)),
         Err(problem) => problem,
     };
-    let unreadable = Some(Unreadable { generation, problem: problem.clone() });
+    let unreadable = Some(UnreadablePlan { generation, problem: problem.clone() });
     if let Some(before) = before {
         return Ok(Policy { unreadable, records, rules_version, ..before.clone() });
     }
@@ -335,7 +332,7 @@ fn publish(
     match &policy.unreadable {
         Some(unreadable) => {
             if before.and_then(|before| before.unreadable.as_ref()) != Some(unreadable) {
-                let Unreadable { generation, problem } = unreadable;
+                let UnreadablePlan { generation, problem } = unreadable;
                 tracing::warn!(
                     generation, %problem,
                     "this gateway cannot read the active plan and uses an earlier one; start it with the program that the \
@@ -360,13 +357,13 @@ async fn listen(
     changes: &watch::Sender<Changes>,
 ) {
     loop {
-        let Err(error) = tell(client, credentials, freezes, changes).await;
+        let Err(error) = forward_events(client, credentials, freezes, changes).await;
         tracing::debug!(%error, "the gateway could not follow the events of the ledger and tries again");
         sleep(EVENTS_PAUSE).await;
     }
 }
 
-async fn tell(
+async fn forward_events(
     client: &Client,
     credentials: &dyn CredentialCache,
     freezes: &Freezes,

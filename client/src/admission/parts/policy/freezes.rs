@@ -16,7 +16,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{CredentialCache, Latest, Policy};
+use super::{CredentialCache, LatestPolicy, Policy};
 use crate::admission::parts::limits::{
     EVENTS_PAUSE, FREEZES_CHECK, TENANTS_CHANGED_MAX, TENANTS_READ_AT_ONCE,
 };
@@ -109,7 +109,7 @@ impl Freezes {
     pub(super) async fn follow(
         &self,
         client: &Client,
-        mut policy: Latest,
+        mut policy: LatestPolicy,
         credentials: &dyn CredentialCache,
     ) -> Infallible {
         let mut check_at = Instant::now();

@@ -47,7 +47,7 @@ pub struct Policy {
     resolved_models: Arc<Cache<String, Arc<ResolvedModel>>>,
     model_settings: Arc<ModelSettings>,
     /// Set if `plan` is an earlier one, because the active plan cannot be read.
-    unreadable: Option<Unreadable>,
+    unreadable: Option<UnreadablePlan>,
     records: TenantRecords,
     /// The active rules version. 0 if the members do not tell it.
     rules_version: u32,
@@ -277,13 +277,13 @@ pub(crate) fn is_for_everybody(limit: &Limit) -> bool {
 
 /// A plan in force that this gateway cannot read, since it was made for a later release.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Unreadable {
+struct UnreadablePlan {
     generation: u64,
     problem: String,
 }
 
 /// The latest known policy. `None` until the first one was read.
-pub type Latest = watch::Receiver<Option<Arc<Policy>>>;
+pub type LatestPolicy = watch::Receiver<Option<Arc<Policy>>>;
 
 #[cfg(test)]
 mod tests {

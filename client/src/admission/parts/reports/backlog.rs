@@ -11,14 +11,14 @@ use holdfast_proto::ledger::command::Report;
 use parking_lot::Mutex;
 use prost::Message;
 
-use super::{Origin, Usage};
+use super::{Origin, UsageReport};
 use crate::admission::parts::journal::{Entry, Journal, Space};
 use crate::admission::parts::limits::{REPORT_PAUSE, REPORTS_AT_ONCE, REPORTS_PER_TURN};
 use crate::usage::{Details, read_details};
 use crate::{CallError, ErrorReason, Failure, TenantId, v1};
 
 /// Something that can wait in a backlog.
-pub(super) trait Waiting: Sized {
+pub(super) trait BacklogItem: Sized {
     const SPACE: Space;
 
     /// Whose share and whose turns it takes.
@@ -41,7 +41,7 @@ pub(super) struct Ceilings {
 }
 
 /// All that wait of one kind.
-pub(super) struct Backlog<T = Usage> {
+pub(super) struct Backlog<T = UsageReport> {
     journal: Arc<Journal>,
     ceilings: Ceilings,
     last_number: AtomicU64,
@@ -49,7 +49,7 @@ pub(super) struct Backlog<T = Usage> {
 }
 
 /// A report that the journal has.
-pub(super) struct Kept<T = Usage> {
+pub(super) struct BacklogEntry<T = UsageReport> {
     /// The key in the journal.
     number: u64,
     pub(super) usage: T,
@@ -66,13 +66,13 @@ struct Queues<T> {
 }
 
 struct Queue<T> {
-    reports: VecDeque<Kept<T>>,
+    reports: VecDeque<BacklogEntry<T>>,
     failed_at: Option<Instant>,
 }
 
 /// The value in the journal. node/FORMATS.md describes it.
 #[derive(Clone, PartialEq, Message)]
-struct Stored {
+struct StoredReport {
     #[prost(message, optional, tag = "1")]
     report: Option<v1::ReportRequest>,
     #[prost(uint32, tag = "2")]
@@ -82,7 +82,7 @@ struct Stored {
     details: Vec<u8>,
 }
 
-impl<T: Waiting> Backlog<T> {
+impl<T: BacklogItem> Backlog<T> {
     /// `entries` are what an earlier start left in the journal.
     pub(super) fn new(journal: Arc<Journal>, entries: &[Entry], ceilings: Ceilings) -> Self {
         let queues = Mutex::new(Queues { by_tenant: HashMap::new(), turns: VecDeque::new() });
@@ -93,7 +93,7 @@ impl<T: Waiting> Backlog<T> {
             match T::decode(&entry.value) {
                 Ok(usage) => {
                     let _permit = usage.ceiling(&backlog.ceilings).count(Some(usage.tenant()), 1);
-                    backlog.wait(Kept { number, usage, is_doubtful: true, _permit });
+                    backlog.wait(BacklogEntry { number, usage, is_doubtful: true, _permit });
                 }
                 // It stays in the journal, since a newer gateway may be able to read it.
                 Err(why) => tracing::error!(why, "a report or a settlement cannot be read from the journal"),
@@ -106,16 +106,16 @@ impl<T: Waiting> Backlog<T> {
     ///
     /// # Errors
     /// Too many reports wait, of this tenant or of all.
-    pub(super) async fn keep(&self, usage: T) -> Result<Kept<T>, Full> {
+    pub(super) async fn keep(&self, usage: T) -> Result<BacklogEntry<T>, Full> {
         let _permit = usage.ceiling(&self.ceilings).take(Some(usage.tenant()), 1)?;
         let number = self.last_number.fetch_add(1, Ordering::Relaxed) + 1;
         // If the journal fails, the gateway stops.
         let _ = self.journal.begin_put(T::SPACE, &number.to_be_bytes(), usage.encode()).await;
-        Ok(Kept { number, usage, is_doubtful: false, _permit })
+        Ok(BacklogEntry { number, usage, is_doubtful: false, _permit })
     }
 
     /// Returns when the journal has the changed report. After a crash, the next start must send that one.
-    pub(super) async fn write_again(&self, kept: &Kept<T>) -> Result<(), CallError> {
+    pub(super) async fn write_again(&self, kept: &BacklogEntry<T>) -> Result<(), CallError> {
         let written = self.journal.put(T::SPACE, &kept.number.to_be_bytes(), kept.usage.encode()).await;
         written.map_err(|error| {
             CallError::Unavailable(Failure::new(ErrorReason::ShuttingDown, error.to_string()))
@@ -123,7 +123,7 @@ impl<T: Waiting> Backlog<T> {
     }
 
     /// Removes a report that needs no further attempt.
-    pub(super) async fn forget(&self, kept: Kept<T>) {
+    pub(super) async fn forget(&self, kept: BacklogEntry<T>) {
         self.journal.forget(T::SPACE, &kept.number.to_be_bytes()).await;
         // The ledger has room for this tenant, so its other reports need not pause.
         if let Some(queue) = self.queues.lock().by_tenant.get_mut(kept.usage.tenant()) {
@@ -132,17 +132,17 @@ impl<T: Waiting> Backlog<T> {
     }
 
     /// Adds a report to the queue of its tenant.
-    pub(super) fn wait(&self, kept: Kept<T>) {
+    pub(super) fn wait(&self, kept: BacklogEntry<T>) {
         self.queues.lock().push(kept);
     }
 
     /// As [`Backlog::wait`], after a failed attempt. The tenant pauses.
-    pub(super) fn put_back(&self, kept: Kept<T>) {
+    pub(super) fn put_back(&self, kept: BacklogEntry<T>) {
         self.queues.lock().push(kept).failed_at = Some(Instant::now());
     }
 
     /// Takes the reports of one round: the oldest of each tenant that does not pause.
-    pub(super) fn take_turns(&self) -> Vec<Kept<T>> {
+    pub(super) fn take_turns(&self) -> Vec<BacklogEntry<T>> {
         let Queues { by_tenant, turns } = &mut *self.queues.lock();
         let mut taken = Vec::new();
         for _ in 0..turns.len() {
@@ -163,8 +163,8 @@ impl<T: Waiting> Backlog<T> {
     }
 }
 
-impl<T: Waiting> Queues<T> {
-    fn push(&mut self, kept: Kept<T>) -> &mut Queue<T> {
+impl<T: BacklogItem> Queues<T> {
+    fn push(&mut self, kept: BacklogEntry<T>) -> &mut Queue<T> {
         let queue = self.by_tenant.entry(kept.usage.tenant().clone()).or_insert_with_key(|tenant| {
             self.turns.push_back(tenant.clone());
             Queue { reports: VecDeque::new(), failed_at: None }
@@ -174,7 +174,7 @@ impl<T: Waiting> Queues<T> {
     }
 }
 
-impl Waiting for Usage {
+impl BacklogItem for UsageReport {
     const SPACE: Space = Space::REPORTS;
 
     fn tenant(&self) -> &TenantId {
@@ -188,11 +188,11 @@ impl Waiting for Usage {
             ..(&self.report).into()
         };
         let details = self.details.as_bytes().to_vec();
-        Stored { report: Some(report), origin: self.origin as u32, details }.encode_to_vec()
+        StoredReport { report: Some(report), origin: self.origin as u32, details }.encode_to_vec()
     }
 
-    fn decode(value: &[u8]) -> Result<Usage, String> {
-        let stored = Stored::decode(value).map_err(|error| error.to_string())?;
+    fn decode(value: &[u8]) -> Result<UsageReport, String> {
+        let stored = StoredReport::decode(value).map_err(|error| error.to_string())?;
         let wire = stored.report.ok_or("it has no report")?;
         let report = Report::try_from(&wire).map_err(|error| error.to_string())?;
         let labels = decode_sent(&wire.labels, &wire.credential_labels).map_err(|error| error.to_string())?;
@@ -200,7 +200,7 @@ impl Waiting for Usage {
         let origin = origins.into_iter().find(|origin| *origin as u32 == stored.origin);
         // The usage must be booked, also without its details.
         let details = read_details(&stored.details).unwrap_or(Details::NONE);
-        Ok(Usage { report, labels, origin: origin.ok_or("its origin is unknown")?, details })
+        Ok(UsageReport { report, labels, origin: origin.ok_or("its origin is unknown")?, details })
     }
 }
 
@@ -214,7 +214,7 @@ mod tests {
     use super::*;
     use crate::{Amounts, Labels, ReservationId, SentLabels, Unit};
 
-    fn usage(tenant: &str) -> Usage {
+    fn usage(tenant: &str) -> UsageReport {
         let request = Request {
             tenant: tenant.parse().unwrap(),
             user: None,
@@ -225,7 +225,7 @@ mod tests {
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
         };
-        Usage {
+        UsageReport {
             report: Report { id: ReservationId(1), request, key: None },
             labels: SentLabels::NONE,
             origin: Origin::Envoy,
@@ -260,22 +260,22 @@ mod tests {
 
     #[test]
     fn stored_bytes_do_not_change_by_accident() {
-        let bytes = Usage::encode(&usage("a"));
+        let bytes = UsageReport::encode(&usage("a"));
         let wanted = [
             &b"\x0a\x2c\x0a\x1a00000000000000000000000001"[..],
             b"\x12\x0e\x0a\x01a\x1a\x01r\x32\x06\x0a\x04\x08\x02\x10\x07\x10\x01",
         ]
         .concat();
         assert_eq!(bytes, wanted);
-        assert_eq!(Usage::decode(&bytes), Ok(usage("a")));
+        assert_eq!(UsageReport::decode(&bytes), Ok(usage("a")));
 
         let label = |name, value| Labels::new([(name, value)]).unwrap();
         let labels = SentLabels { named: label("run", "r"), of_credential: label("key", "k") };
-        let with_labels = Usage { labels, ..usage("a") };
-        assert_eq!(Usage::decode(&Usage::encode(&with_labels)), Ok(with_labels));
+        let with_labels = UsageReport { labels, ..usage("a") };
+        assert_eq!(UsageReport::decode(&UsageReport::encode(&with_labels)), Ok(with_labels));
 
-        let detailed = Usage { details: read_details(b"\x0a\x01a").unwrap(), ..usage("a") };
-        assert_eq!(Usage::encode(&detailed), [&wanted[..], b"\x1a\x03\x0a\x01a"].concat());
-        assert_eq!(Usage::decode(&Usage::encode(&detailed)), Ok(detailed));
+        let detailed = UsageReport { details: read_details(b"\x0a\x01a").unwrap(), ..usage("a") };
+        assert_eq!(UsageReport::encode(&detailed), [&wanted[..], b"\x1a\x03\x0a\x01a"].concat());
+        assert_eq!(UsageReport::decode(&UsageReport::encode(&detailed)), Ok(detailed));
     }
 }

@@ -23,7 +23,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{Booked, Origin, Usage};
+use super::{Booking, Origin, UsageReport};
 use crate::admission::parts::journal::{Entry, Journal, Space};
 use crate::admission::parts::limits::{
     END_DEADLINE, ENVOY_CHARGE_DEADLINE, ENVOY_CHARGE_PAUSE, ENVOY_CHARGES_AT_ONCE, ENVOY_CHARGES_MAX,
@@ -31,7 +31,7 @@ use crate::admission::parts::limits::{
 };
 use crate::admission::parts::metrics::AdmissionMetrics;
 use crate::admission::parts::names::{half, use_ids};
-use crate::admission::parts::policy::Latest;
+use crate::admission::parts::policy::LatestPolicy;
 use crate::{
     Amounts, CallError, Client, Command, Done, ErrorReason, Failure, FieldError, Receipt, ReservationId,
     State, Unit, Unknown, operation_of, v1,
@@ -39,13 +39,13 @@ use crate::{
 
 /// The imitation, for all entry points.
 pub(super) struct Legacy {
-    policy: Latest,
+    policy: LatestPolicy,
     of_envoy: Charges,
     of_others: Charges,
 }
 
 /// A report as a reservation.
-struct Imitated<'a> {
+struct LegacyReport<'a> {
     report: &'a Report,
     /// The request for the least amounts of the units that were used.
     least: Request,
@@ -59,7 +59,7 @@ impl Legacy {
         journal: &Arc<Journal>,
         entries: &[Entry],
         client: &Client,
-        policy: Latest,
+        policy: LatestPolicy,
         metrics: &Arc<AdmissionMetrics>,
     ) -> Legacy {
         let charges =
@@ -72,18 +72,18 @@ impl Legacy {
         tokio::join!(self.of_envoy.run(stop), self.of_others.run(stop));
     }
 
-    fn charges(&self, usage: &Usage) -> &Charges {
+    fn charges(&self, usage: &UsageReport) -> &Charges {
         if usage.origin == Origin::Envoy { &self.of_envoy } else { &self.of_others }
     }
 
     /// Whether this gateway has charged the report lately.
-    pub(super) fn has_charged(&self, usage: &Usage) -> bool {
+    pub(super) fn has_charged(&self, usage: &UsageReport) -> bool {
         let charges = self.charges(usage);
-        !charges.known.is_empty() && charges.has(Imitated::of(&usage.report).mark)
+        !charges.known.is_empty() && charges.has(LegacyReport::of(&usage.report).mark)
     }
 
     /// Books a report without the command.
-    pub(super) async fn imitate(&self, client: &Client, usage: &Usage) -> Result<Booked, CallError> {
+    pub(super) async fn imitate(&self, client: &Client, usage: &UsageReport) -> Result<Booking, CallError> {
         let booked = self.reserve_or_charge(client, usage).await;
         let mut with_ids = usage.clone();
         // Before rules version 4, the ledger takes only ids as names. Envoy cannot be told so.
@@ -94,8 +94,8 @@ impl Legacy {
         }
     }
 
-    async fn reserve_or_charge(&self, client: &Client, usage: &Usage) -> Result<Booked, CallError> {
-        let report = Imitated::of(&usage.report);
+    async fn reserve_or_charge(&self, client: &Client, usage: &UsageReport) -> Result<Booking, CallError> {
+        let report = LegacyReport::of(&usage.report);
         let mut is_new = false;
         if !self.has_charged(usage) {
             // Whoever has the same report, and has reserved for it, settles it.
@@ -115,11 +115,11 @@ impl Legacy {
         self.charges(usage).journal.flush().await.map_err(unknown)?;
         let (client, [same, any]) = (client.with_deadline(END_DEADLINE), report.marks());
         client.release(same).await.map_err(unknown)?;
-        Ok(Booked::Charged { revision: client.release(any).await.map_err(unknown)?.revision, is_new })
+        Ok(Booking::Charged { revision: client.release(any).await.map_err(unknown)?.revision, is_new })
     }
 
     /// Charges each limit that counts the request. Returns false if this gateway has done that before.
-    async fn charge(&self, usage: &Usage, mark: u128) -> Result<bool, CallError> {
+    async fn charge(&self, usage: &UsageReport, mark: u128) -> Result<bool, CallError> {
         let (request, used, charges) = (&usage.report.request, usage.report.used(), self.charges(usage));
         let mut latest = self.policy.clone();
         let _ = timeout(REPORT_DEADLINE, latest.wait_for(Option::is_some)).await.map(drop);
@@ -141,22 +141,30 @@ impl Legacy {
     }
 
     /// After the command has found the id or the key in use: the reservation that stood for this report before the upgrade.
-    pub(super) async fn find_settled(&self, client: &Client, usage: &Usage) -> Result<Booked, CallError> {
-        Imitated::of(&usage.report).reserve_and_settle(client, |_| false).await
+    pub(super) async fn find_settled(
+        &self,
+        client: &Client,
+        usage: &UsageReport,
+    ) -> Result<Booking, CallError> {
+        LegacyReport::of(&usage.report).reserve_and_settle(client, |_| false).await
     }
 
     /// After the command has found the id closed: books the report, unless it was charged before the upgrade.
-    pub(super) async fn find_charged(&self, client: &Client, usage: &Usage) -> Result<Booked, CallError> {
-        let report = Imitated::of(&usage.report);
+    pub(super) async fn find_charged(
+        &self,
+        client: &Client,
+        usage: &UsageReport,
+    ) -> Result<Booking, CallError> {
+        let report = LegacyReport::of(&usage.report);
         if self.has_charged(usage) || report.was_charged(client).await? {
             let revision = client.release(usage.report.id).await?.revision;
-            return Ok(Booked::Charged { revision, is_new: false });
+            return Ok(Booking::Charged { revision, is_new: false });
         }
         // Every gateway derives the same id, so the ledger books it once.
         let id = report.derived(half(Sha256::new().chain_update(usage.report.id.to_string())));
         let decided = client.report(&Report { id, ..usage.report.clone() }).await?;
         let revision = decided.revision;
-        Ok(Booked::Charged { revision, is_new: Booked::Receipt(decided).is_new() })
+        Ok(Booking::Charged { revision, is_new: Booking::Receipt(decided).is_new() })
     }
 }
 
@@ -169,8 +177,8 @@ fn conflict() -> CallError {
     CallError::Rejected(Failure::from(&Refusal::Conflict { state: State::Settled }))
 }
 
-impl Imitated<'_> {
-    fn of(report: &Report) -> Imitated<'_> {
+impl LegacyReport<'_> {
+    fn of(report: &Report) -> LegacyReport<'_> {
         let used = report.request.amounts;
         // The ledger reserves a request and a slot in any case.
         let counted = used.iter().filter(|(unit, amount)| *amount > 0 && *unit != Unit::Slots);
@@ -185,7 +193,7 @@ impl Imitated<'_> {
             // The ledger counts one request if the amount of requests is not given.
             hash.update(used.get(unit).unwrap_or(u64::from(unit == Unit::Requests)).to_be_bytes());
         }
-        Imitated { report, least, mark: half(hash) }
+        LegacyReport { report, least, mark: half(hash) }
     }
 
     /// Ids that are closed when a report was charged: exactly this one, and any under its id. Nothing is ever reserved under them.
@@ -203,7 +211,7 @@ impl Imitated<'_> {
         &self,
         client: &Client,
         will_do: fn(&Receipt) -> bool,
-    ) -> Result<Booked, CallError> {
+    ) -> Result<Booking, CallError> {
         let (id, request, key) = (self.report.id, self.least.clone(), self.report.key.clone());
         let reserve = Reserve { id, attempt: 0, request, request_digest: [0; 32], key };
         let decided = client.reserve_by_id(reserve, Some(&operation_of(id)?)).await?;
@@ -215,17 +223,17 @@ impl Imitated<'_> {
         let has =
             |(unit, amount): (Unit, u64)| earlier.actual.and_then(|actual| actual.get(unit)) == Some(amount);
         match (is_exact && self.report.used().iter().all(has)) || will_do(earlier) {
-            true => Ok(Booked::Receipt(decided)),
+            true => Ok(Booking::Receipt(decided)),
             false => Err(conflict()),
         }
     }
 
-    async fn settle(&self, client: &Client) -> Result<Booked, CallError> {
+    async fn settle(&self, client: &Client) -> Result<Booking, CallError> {
         let (id, actual) = (self.report.id, self.report.request.amounts);
         let settle = Command::Settle(Settle { id, operation: operation_of(id)?, actual, estimated: false });
         match client.submit(settle).await.map_err(CallError::without_access) {
             Err(error @ CallError::Unavailable(_)) => Err(unknown(error)),
-            settled => settled.map(Booked::Receipt),
+            settled => settled.map(Booking::Receipt),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use holdfast_proto::ledger::command::Request;
 
-use super::{Origin, Reports, Usage};
+use super::{Origin, Reports, UsageReport};
 use crate::{Amounts, SentLabels, TenantId};
 
 /// Usage that no limit counts, with what is known about it.
@@ -18,7 +18,11 @@ pub(crate) struct LostUsage<'a> {
 }
 
 impl Reports {
-    pub(super) fn note_lost_report(&self, Usage { report, labels, origin, .. }: &Usage, why: &str) {
+    pub(super) fn note_lost_report(
+        &self,
+        UsageReport { report, labels, origin, .. }: &UsageReport,
+        why: &str,
+    ) {
         match origin {
             // The caller got no acknowledgement.
             Origin::Caller => return,

@@ -22,7 +22,7 @@ use holdfast_proto::ledger::plan::LabelSource;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use self::backlog::{Backlog, Ceilings, Kept, Waiting};
+use self::backlog::{Backlog, BacklogEntry, BacklogItem, Ceilings};
 use self::legacy::Legacy;
 pub(crate) use self::lost::LostUsage;
 use self::settlements::Settlements;
@@ -36,7 +36,7 @@ use crate::admission::parts::limits::{
 };
 use crate::admission::parts::log_throttle::LogThrottle;
 use crate::admission::parts::metrics::AdmissionMetrics;
-use crate::admission::parts::policy::Latest;
+use crate::admission::parts::policy::LatestPolicy;
 use crate::admission::parts::shards::ShardRun;
 use crate::admission::parts::traffic::Traffic;
 use crate::core::OperationEnd;
@@ -59,17 +59,17 @@ pub enum Origin {
 
 /// A report, and where it comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Usage {
+pub struct UsageReport {
     pub report: Report,
     pub labels: SentLabels,
     pub origin: Origin,
     pub details: Details,
 }
 
-impl Usage {
+impl UsageReport {
     /// The handle that sends this report.
     fn sender(&self, client: &Client) -> Client {
-        let Usage { report, labels, origin, details } = self;
+        let UsageReport { report, labels, origin, details } = self;
         let client = match origin {
             Origin::Envoy | Origin::MeasuredOverrun => client.as_gateway(),
             Origin::Caller | Origin::CallerOverrun => client.for_caller(&report.request.tenant),
@@ -79,22 +79,22 @@ impl Usage {
 }
 
 /// How a report was booked.
-pub enum Booked {
+pub enum Booking {
     /// The ledger has its receipt.
     Receipt(Decided),
     /// The ledger has no receipt under its id. `is_new` is false for a repetition.
     Charged { revision: u64, is_new: bool },
 }
 
-impl Booked {
+impl Booking {
     /// False if the same report was booked before.
     pub fn is_new(&self) -> bool {
         match self {
-            Booked::Receipt(Decided { done: Done::Receipt(receipt), revision, .. }) => {
+            Booking::Receipt(Decided { done: Done::Receipt(receipt), revision, .. }) => {
                 receipt.ended_revision == Some(*revision)
             }
-            Booked::Receipt(_) => false,
-            Booked::Charged { is_new, .. } => *is_new,
+            Booking::Receipt(_) => false,
+            Booking::Charged { is_new, .. } => *is_new,
         }
     }
 }
@@ -106,7 +106,7 @@ pub struct Reports {
     backlog: Backlog,
     settlements: Settlements,
     earlier: Legacy,
-    policy: Latest,
+    policy: LatestPolicy,
     breaker: Arc<LedgerBreaker>,
     traffic: Arc<Traffic>,
     metrics: Arc<AdmissionMetrics>,
@@ -119,7 +119,7 @@ impl Reports {
         journal: &Arc<Journal>,
         entries: &[Entry],
         client: &Client,
-        policy: Latest,
+        policy: LatestPolicy,
         breaker: Arc<LedgerBreaker>,
         traffic: Arc<Traffic>,
         metrics: Arc<AdmissionMetrics>,
@@ -150,9 +150,9 @@ impl Reports {
         key: Option<IdempotencyKey>,
         origin: Origin,
         details: Details,
-    ) -> Usage {
+    ) -> UsageReport {
         let request = Request { minimum: Amounts::NONE, hold_ttl_ms: None, ..request };
-        Usage { report: Report { id: self.new_id(), request, key }, labels, origin, details }
+        UsageReport { report: Report { id: self.new_id(), request, key }, labels, origin, details }
     }
 
     /// A report of what a request holds, as text for [`Reports::book_lost`].
@@ -170,8 +170,8 @@ impl Reports {
         end: &OperationEnd,
         details: Details,
     ) {
-        let hold = hold.and_then(|text| Usage::decode(&BASE64_STANDARD.decode(text).ok()?).ok());
-        let Some(Usage { report: Report { mut request, .. }, labels, origin, .. }) = hold else {
+        let hold = hold.and_then(|text| UsageReport::decode(&BASE64_STANDARD.decode(text).ok()?).ok());
+        let Some(UsageReport { report: Report { mut request, .. }, labels, origin, .. }) = hold else {
             let lost = LostUsage {
                 used: end.actual,
                 id: Some(id.to_string()),
@@ -193,19 +193,19 @@ impl Reports {
     }
 
     /// Books a report now, within the deadline of `client`. Repeating the call books nothing twice.
-    pub async fn book(&self, client: &Client, usage: &Usage) -> Result<Booked, CallError> {
-        let Usage { report, origin, .. } = usage;
+    pub async fn book(&self, client: &Client, usage: &UsageReport) -> Result<Booking, CallError> {
+        let UsageReport { report, origin, .. } = usage;
         let client = usage.sender(client);
         let mut booked = self.send(&client, usage).await;
         let is_taken = booked.as_ref().is_err_and(|no| no.reason() == Some(ErrorReason::Conflict));
         if is_taken && report.key.is_some() && *origin != Origin::Caller {
             // Callers choose keys too. One who takes the key of Envoy's report must still pay.
-            let without_key = Usage { report: Report { key: None, ..report.clone() }, ..usage.clone() };
+            let without_key = UsageReport { report: Report { key: None, ..report.clone() }, ..usage.clone() };
             booked = self.send(&client, &without_key).await;
         }
         let booked = booked?;
         // An earlier attempt without an answer may have booked Envoy's report. An overrun was counted with its request.
-        let is_own = matches!(&booked, Booked::Receipt(Decided { done: Done::Receipt(has), .. }) if has.id == report.id);
+        let is_own = matches!(&booked, Booking::Receipt(Decided { done: Done::Receipt(has), .. }) if has.id == report.id);
         if (*origin == Origin::Envoy && is_own)
             || (matches!(origin, Origin::Envoy | Origin::Caller) && booked.is_new())
         {
@@ -214,12 +214,12 @@ impl Reports {
         Ok(booked)
     }
 
-    async fn send(&self, client: &Client, usage: &Usage) -> Result<Booked, CallError> {
+    async fn send(&self, client: &Client, usage: &UsageReport) -> Result<Booking, CallError> {
         if usage.report.key.is_some() && self.earlier.has_charged(usage) {
-            return Ok(Booked::Charged { revision: 0, is_new: false });
+            return Ok(Booking::Charged { revision: 0, is_new: false });
         }
         let booked = match client.report(&usage.report).await {
-            Ok(decided) => Ok(Booked::Receipt(decided)),
+            Ok(decided) => Ok(Booking::Receipt(decided)),
             Err(error) => match error.reason() {
                 Some(ErrorReason::Unsupported) => Box::pin(self.earlier.imitate(client, usage)).await,
                 Some(ErrorReason::Conflict) => Box::pin(self.earlier.find_settled(client, usage)).await,
@@ -231,21 +231,23 @@ impl Reports {
     }
 
     /// Books a report whose sender cannot repeat it. If that fails for now, the report waits. The journal has it meanwhile.
-    pub async fn book_or_wait(&self, usage: Usage) -> Result<Booked, CallError> {
+    pub async fn book_or_wait(&self, usage: UsageReport) -> Result<Booking, CallError> {
         let kept = self.backlog.keep(usage.clone()).await;
         let booked = self.book(&self.client, &usage).await;
         match (kept, &booked) {
-            (Ok(mut kept), Err(error)) if may_pass(error) => {
+            (Ok(mut kept), Err(error)) if is_transient(error) => {
                 kept.is_doubtful = matches!(error, CallError::Unknown(_));
                 self.backlog.wait(kept);
             }
             (Ok(kept), _) => self.backlog.forget(kept).await,
-            (Err(full), Err(error)) if may_pass(error) => self.note_lost_report(&usage, &full.to_string()),
+            (Err(full), Err(error)) if is_transient(error) => {
+                self.note_lost_report(&usage, &full.to_string())
+            }
             (Err(_), _) => {}
         }
         match &booked {
             // The sender is told of an invalid request.
-            Err(error) if !may_pass(error) && error.reason() != Some(ErrorReason::Invalid) => {
+            Err(error) if !is_transient(error) && error.reason() != Some(ErrorReason::Invalid) => {
                 self.note_lost_report(&usage, &error.to_string());
             }
             _ => {}
@@ -254,7 +256,7 @@ impl Reports {
     }
 
     /// Books a report in the background.
-    pub async fn book_later(&self, usage: Usage) {
+    pub async fn book_later(&self, usage: UsageReport) {
         match self.backlog.keep(usage.clone()).await {
             Ok(kept) => self.backlog.wait(kept),
             Err(full) => self.note_lost_report(&usage, &full.to_string()),
@@ -297,7 +299,7 @@ impl Reports {
     }
 
     /// The row of the run has the tokens by class of the whole request, so this report has none.
-    fn overrun(&self, run: &ShardRun, amounts: Amounts, origin: Origin, details: &Details) -> Usage {
+    fn overrun(&self, run: &ShardRun, amounts: Amounts, origin: Origin, details: &Details) -> UsageReport {
         let request = Request { amounts, ..run.request().clone() };
         self.usage(request, run.labels().clone(), None, origin, without_items(details))
     }
@@ -329,18 +331,18 @@ impl Reports {
         reports.contains(&true) || has_settled
     }
 
-    async fn retry(&self, mut kept: Kept) -> bool {
+    async fn retry(&self, mut kept: BacklogEntry) -> bool {
         let mut booked = self.book(&self.client, &kept.usage).await.map(drop);
         let is_invalid = |error: &CallError| error.reason() == Some(ErrorReason::Invalid);
         if booked.as_ref().is_err_and(is_invalid) && self.drop_outdated_labels(&mut kept.usage) {
             booked = self.write_and_book(&kept).await;
         }
         if booked.as_ref().is_err_and(is_stale) {
-            booked = self.under_new_id(&mut kept).await;
+            booked = self.book_under_new_id(&mut kept).await;
         }
         match booked {
             Ok(()) => {}
-            Err(error) if may_pass(&error) => {
+            Err(error) if is_transient(&error) => {
                 kept.is_doubtful |= matches!(error, CallError::Unknown(_));
                 self.backlog.put_back(kept);
                 return error.reason() == Some(ErrorReason::Overloaded);
@@ -354,7 +356,7 @@ impl Reports {
     }
 
     /// Books a report whose id the ledger does not take and does not know, unless it was booked and forgotten.
-    async fn under_new_id(&self, kept: &mut Kept) -> Result<(), CallError> {
+    async fn book_under_new_id(&self, kept: &mut BacklogEntry) -> Result<(), CallError> {
         // A caller's own id is all that keeps its repetitions from counting twice.
         if kept.usage.origin == Origin::Caller
             || (kept.is_doubtful && self.is_in_history(kept.usage.report.id).await)
@@ -367,7 +369,7 @@ impl Reports {
 
     /// Removes the labels that the plan has stopped allowing while a report waited, so that all other limits still count it.
     /// Returns false if nothing was removed. A caller's own report stays as it is, since the caller may repeat it.
-    fn drop_outdated_labels(&self, Usage { labels, origin, .. }: &mut Usage) -> bool {
+    fn drop_outdated_labels(&self, UsageReport { labels, origin, .. }: &mut UsageReport) -> bool {
         let Some(policy) = self.policy.borrow().clone().filter(|_| *origin != Origin::Caller) else {
             return false;
         };
@@ -379,7 +381,7 @@ impl Reports {
     }
 
     /// Books a report that has changed.
-    async fn write_and_book(&self, kept: &Kept) -> Result<(), CallError> {
+    async fn write_and_book(&self, kept: &BacklogEntry) -> Result<(), CallError> {
         self.backlog.write_again(kept).await?;
         self.book(&self.client, &kept.usage).await.map(drop)
     }
@@ -393,7 +395,7 @@ impl Reports {
 }
 
 /// Whether a later attempt may succeed.
-fn may_pass(error: &CallError) -> bool {
+fn is_transient(error: &CallError) -> bool {
     matches!(error, CallError::Unavailable(_) | CallError::Unknown(_)) || is_stale(error)
 }
 

@@ -14,8 +14,8 @@ use holdfast_proto::ledger::plan::OnUnavailable;
 use parking_lot::Mutex;
 use prost::Message;
 
-use super::backlog::{Backlog, Ceilings, Kept, Waiting};
-use super::{Reports, Usage};
+use super::backlog::{Backlog, BacklogEntry, BacklogItem, Ceilings};
+use super::{Reports, UsageReport};
 use crate::admission::parts::journal::{Entry, Journal, Space};
 use crate::admission::parts::policy::Policy;
 use crate::usage::{Details, read_details};
@@ -34,16 +34,16 @@ pub struct Settlement {
     pub estimated: bool,
     pub details: Details,
     /// Set if Envoy is the caller. It is booked if the id is not that of a hold of Envoy, or not any more.
-    pub report: Option<Box<Usage>>,
+    pub report: Option<Box<UsageReport>>,
     /// The request of the reservation, if this gateway has seen it. A report needs it if the hold has expired.
-    pub original: Option<Box<Usage>>,
+    pub original: Option<Box<UsageReport>>,
     /// Whether a shard of another gateway may count the work. It then never becomes a report, and nothing is promised.
     pub is_tentative: bool,
 }
 
 /// The value in the journal. node/FORMATS.md describes it.
 #[derive(Clone, PartialEq, Message)]
-struct Stored {
+struct StoredSettlement {
     #[prost(string, tag = "1")]
     id: String,
     #[prost(string, tag = "2")]
@@ -69,7 +69,7 @@ struct Stored {
     is_tentative: bool,
 }
 
-impl Waiting for Settlement {
+impl BacklogItem for Settlement {
     const SPACE: Space = Space::SETTLEMENTS;
 
     fn tenant(&self) -> &TenantId {
@@ -85,9 +85,9 @@ impl Waiting for Settlement {
         let (id, tenant, user) =
             (self.id.to_string(), self.tenant.to_string(), self.user.as_ref().map(ToString::to_string));
         let (actual, details) = (Some(self.actual.into()), self.details.as_bytes().to_vec());
-        let report = self.report.as_deref().map(Usage::encode);
-        let original = self.original.as_deref().map(Usage::encode);
-        Stored {
+        let report = self.report.as_deref().map(UsageReport::encode);
+        let original = self.original.as_deref().map(UsageReport::encode);
+        StoredSettlement {
             id,
             tenant,
             user,
@@ -103,7 +103,7 @@ impl Waiting for Settlement {
     }
 
     fn decode(value: &[u8]) -> Result<Settlement, String> {
-        let stored = Stored::decode(value).map_err(|error| error.to_string())?;
+        let stored = StoredSettlement::decode(value).map_err(|error| error.to_string())?;
         Ok(Settlement {
             id: stored.id.parse().map_err(|_| "its id is invalid")?,
             tenant: stored.tenant.parse().map_err(|_| "its tenant is invalid")?,
@@ -112,19 +112,19 @@ impl Waiting for Settlement {
             actual: decode_amounts("actual", stored.actual.as_ref()).map_err(|error| error.to_string())?,
             estimated: stored.estimated,
             details: read_details(&stored.details).unwrap_or(Details::NONE),
-            report: stored.report.as_deref().map(Usage::decode).transpose()?.map(Box::new),
-            original: stored.original.as_deref().map(Usage::decode).transpose()?.map(Box::new),
+            report: stored.report.as_deref().map(UsageReport::decode).transpose()?.map(Box::new),
+            original: stored.original.as_deref().map(UsageReport::decode).transpose()?.map(Box::new),
             is_tentative: stored.is_tentative,
         })
     }
 }
 
 /// A reservation, and who settles it.
-type Key = (ReservationId, TenantId, Option<UserId>, [bool; 2]);
+type SettlementKey = (ReservationId, TenantId, Option<UserId>, [bool; 2]);
 
 impl Settlement {
     /// The end of a hold of Envoy, with the usage of this report.
-    pub fn of_envoy(id: ReservationId, usage: Usage) -> Settlement {
+    pub fn of_envoy(id: ReservationId, usage: UsageReport) -> Settlement {
         let (request, details) = (&usage.report.request, usage.details.clone());
         let (tenant, user, mut actual) = (request.tenant.clone(), request.user.clone(), request.amounts);
         actual.set(Unit::Requests, None);
@@ -148,7 +148,7 @@ impl Settlement {
         Summary { actual: self.actual, estimated: self.estimated, answer }
     }
 
-    fn key(&self) -> Key {
+    fn key(&self) -> SettlementKey {
         (self.id, self.tenant.clone(), self.user.clone(), [self.is_of_platform, self.report.is_some()])
     }
 }
@@ -175,7 +175,7 @@ struct Summary {
 /// All settlements that wait.
 pub(super) struct Settlements {
     backlog: Backlog<Settlement>,
-    known: Mutex<HashMap<Key, Summary>>,
+    known: Mutex<HashMap<SettlementKey, Summary>>,
 }
 
 impl Settlements {
@@ -221,7 +221,7 @@ impl Reports {
         join_all(due.into_iter().map(|kept| self.settle_again(kept))).await.contains(&true)
     }
 
-    async fn settle_again(&self, kept: Kept<Settlement>) -> bool {
+    async fn settle_again(&self, kept: BacklogEntry<Settlement>) -> bool {
         if !self.try_to_settle(&kept.usage).await {
             self.settlements.backlog.put_back(kept);
             return false;
@@ -259,7 +259,8 @@ mod tests {
         let request = crate::Request::new("t", "r").tokens(9).to_reserve(0, 0).unwrap().request;
         let report = holdfast_proto::ledger::command::Report { id: ReservationId(1), request, key: None };
         let origin = super::super::Origin::CallerOverrun;
-        let original = Usage { report, labels: crate::SentLabels::NONE, origin, details: Details::NONE };
+        let original =
+            UsageReport { report, labels: crate::SentLabels::NONE, origin, details: Details::NONE };
         let inner = original.encode();
         let longer = [&golden[..], &[0x4a, inner.len() as u8], &inner, b"\x50\x01"].concat();
         let settlement = Settlement { original: Some(Box::new(original)), is_tentative: true, ..settlement };

@@ -4,7 +4,7 @@ use holdfast_proto::ledger::command::{Request, Settle, Start};
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::ledger::plan::{LabelSource, OnUnavailable, pattern_matches};
 
-use super::{Journaling, LostUsage, Origin, Reports, Settlement, Usage, may_pass};
+use super::{Journaling, LostUsage, Origin, Reports, Settlement, UsageReport, is_transient};
 use crate::admission::parts::policy::Policy;
 use crate::core::OperationEnd;
 use crate::core::wallet::used_amounts;
@@ -179,7 +179,7 @@ impl Reports {
     async fn report_late(
         &self,
         receipt: &Receipt,
-        original: Option<&Usage>,
+        original: Option<&UsageReport>,
         end: OperationEnd,
         origin: Origin,
         details: &Details,
@@ -199,7 +199,7 @@ impl Reports {
         let mut usage = self.usage(Request { amounts, ..request }, labels, key, origin, details.clone());
         self.drop_outdated_labels(&mut usage);
         match self.send(&usage.sender(&self.client), &usage).await {
-            Err(error) if may_pass(&error) => Ok(Progress::Waiting),
+            Err(error) if is_transient(&error) => Ok(Progress::Waiting),
             Err(error) if error.reason() != Some(ErrorReason::Conflict) => Err(error),
             _ => Ok(Progress::Finished),
         }

@@ -15,7 +15,7 @@ use crate::core::wallet::ShardSubject;
 
 /// A shard in the ledger's list that has not expired.
 #[derive(Clone, Debug)]
-pub(super) struct Listed {
+pub(super) struct ListedShard {
     pub(super) id: ShardId,
     pub(super) gateway: String,
     pub(super) subject: ShardSubject,
@@ -24,7 +24,7 @@ pub(super) struct Listed {
 
 /// A subject of this gateway that got too little of a unit.
 #[derive(Clone, Debug)]
-pub(super) struct Lack {
+pub(super) struct Shortfall {
     pub(super) subject: ShardSubject,
     pub(super) unit: Unit,
     /// The least amount that is of use.
@@ -40,8 +40,8 @@ pub(super) struct Lack {
 pub(super) struct Claim {
     pub(super) id: ShardId,
     /// The shard that is to become smaller.
-    pub(super) on: Listed,
-    pub(super) lack: Lack,
+    pub(super) on: ListedShard,
+    pub(super) lack: Shortfall,
 }
 
 /// What one gateway lacks, what it has claimed, and what it knows of the others.
@@ -49,14 +49,14 @@ pub(super) struct Claim {
 pub(super) struct Claims {
     gateway: String,
     /// The last complete list, without claims.
-    shards: Vec<Listed>,
-    lacks: VecDeque<Lack>,
+    shards: Vec<ListedShard>,
+    lacks: VecDeque<Shortfall>,
     own: Vec<Claim>,
     /// The claims in the last list. Each one counts once.
     seen: BTreeSet<ShardId>,
 }
 
-impl Listed {
+impl ListedShard {
     /// The unit that is claimed. `None` for a shard that admits requests: it has requests and slots.
     fn claims(&self) -> Option<Unit> {
         let mut units = self.amounts.iter();
@@ -74,13 +74,13 @@ impl Claims {
     }
 
     /// Notes what a subject lacks after an answer of the ledger.
-    pub(super) fn answered(&mut self, subject: &ShardSubject, lacks: Vec<Lack>) {
+    pub(super) fn answered(&mut self, subject: &ShardSubject, lacks: Vec<Shortfall>) {
         self.lacks.retain(|lack| lack.subject != *subject);
         self.lacks.extend(lacks);
     }
 
     /// Takes a new list of all shards. Returns this gateway's shards that have to give back half of a unit.
-    pub(super) fn read(&mut self, list: Vec<Listed>) -> Vec<(Listed, Unit)> {
+    pub(super) fn read(&mut self, list: Vec<ListedShard>) -> Vec<(ListedShard, Unit)> {
         let (claims, shards): (Vec<_>, _) = list.into_iter().partition(|shard| shard.claims().is_some());
         self.shards = shards;
         let seen = std::mem::replace(&mut self.seen, claims.iter().map(|claim| claim.id).collect());
@@ -115,8 +115,8 @@ impl Claims {
         &mut self,
         own: &[(ShardSubject, Amounts)],
         now_ms: u64,
-        rivals: impl Fn(&Lack) -> R,
-        mut new_claim: impl FnMut(&Listed) -> (ShardId, u64),
+        rivals: impl Fn(&Shortfall) -> R,
+        mut new_claim: impl FnMut(&ListedShard) -> (ShardId, u64),
     ) -> Vec<Claim> {
         self.lacks.retain(|lack| now_ms < lack.until_ms);
         let before = self.own.len();
@@ -125,7 +125,7 @@ impl Claims {
             match self.too_large(&lack, own, rivals(&lack)).cloned() {
                 Some(on) => {
                     let (id, until_ms) = new_claim(&on);
-                    self.own.push(Claim { id, on, lack: Lack { until_ms, ..lack } });
+                    self.own.push(Claim { id, on, lack: Shortfall { until_ms, ..lack } });
                 }
                 // The list may be older than the shard that took everything.
                 None => self.lacks.push_back(lack),
@@ -138,14 +138,14 @@ impl Claims {
     /// same amount from each other again and again.
     fn too_large(
         &self,
-        lack: &Lack,
+        lack: &Shortfall,
         own: &[(ShardSubject, Amounts)],
         is_rival: impl Fn(&ShardSubject) -> bool,
-    ) -> Option<&Listed> {
+    ) -> Option<&ListedShard> {
         let unit = lack.unit;
         let own = own.iter().filter(|(subject, _)| is_rival(subject));
         let mut ours: u128 = own.map(|(_, amounts)| u128::from(amounts.get(unit).unwrap_or(0))).sum();
-        let mut others: BTreeMap<&str, (u128, Option<&Listed>)> = BTreeMap::new();
+        let mut others: BTreeMap<&str, (u128, Option<&ListedShard>)> = BTreeMap::new();
         for shard in
             self.shards.iter().filter(|shard| shard.gateway != self.gateway && is_rival(&shard.subject))
         {
@@ -168,7 +168,7 @@ impl Claims {
     }
 
     /// The shard that a claim of `claimant` is meant for. All gateways find the same one.
-    fn largest(&self, subject: &ShardSubject, unit: Unit, claimant: &str) -> Option<&Listed> {
+    fn largest(&self, subject: &ShardSubject, unit: Unit, claimant: &str) -> Option<&ListedShard> {
         let others =
             self.shards.iter().filter(|shard| shard.subject == *subject && shard.gateway != claimant);
         others.filter(|shard| shard.has(unit) > 0).max_by_key(|shard| (shard.has(unit), shard.id))
@@ -190,8 +190,8 @@ mod tests {
     }
 
     /// Shards by gateway, tenant and slots. Their ids count from 0.
-    fn list(shards: &[(&str, &str, u64)]) -> Vec<Listed> {
-        let listed = |(id, (gateway, tenant, slots)): (u128, &(&str, &str, u64))| Listed {
+    fn list(shards: &[(&str, &str, u64)]) -> Vec<ListedShard> {
+        let listed = |(id, (gateway, tenant, slots)): (u128, &(&str, &str, u64))| ListedShard {
             id: ShardId(id),
             gateway: (*gateway).to_owned(),
             subject: subject(tenant),
@@ -220,8 +220,13 @@ mod tests {
             claims.read(list);
             for nth in 0..lacks {
                 let subject = subject(&format!("l{nth}"));
-                let lack =
-                    Lack { subject: subject.clone(), unit: Unit::Slots, least: 1, by: None, until_ms: 1 };
+                let lack = Shortfall {
+                    subject: subject.clone(),
+                    unit: Unit::Slots,
+                    least: 1,
+                    by: None,
+                    until_ms: 1,
+                };
                 claims.answered(&subject, vec![lack]);
             }
             let is_rival = |other: &ShardSubject| *other != subject("apart");

@@ -24,7 +24,7 @@ impl Shards {
     /// Closes the shards that have no open runs, and queues the reports about them.
     pub(super) fn close_idle(&self, secret: &str, now_ms: u64) {
         let mut book = self.book();
-        let ShardsState { wallet: Some(wallet), closing, untold, .. } = &mut *book else { return };
+        let ShardsState { wallet: Some(wallet), closing, unconfirmed, .. } = &mut *book else { return };
         let shards = wallet.shards(now_ms);
         let runs: BTreeMap<ShardId, (usize, u64)> =
             shards.map(|shard| (shard.terms.id, (shard.held + shard.running, shard.admitted))).collect();
@@ -34,39 +34,39 @@ impl Shards {
             let (open, last_run) = runs.get(id).copied().unwrap_or((0, 0));
             if open == 0 {
                 let request = request(*id, secret, wallet.close(*id, now_ms));
-                untold.insert(*id, ClosedShard { request, last_run, is_written: false });
+                unconfirmed.insert(*id, ClosedShard { request, last_run, is_written: false });
             }
             open > 0
         });
     }
 
     /// Writes the reports to the journal. Only then may they be sent, so that a restarted gateway sends the same reports.
-    pub(super) async fn write_ends(&self) {
+    pub(super) async fn write_closes(&self) {
         let unwritten: Vec<(ShardId, ClosedShard)> = {
             let book = self.book();
-            let unwritten = book.untold.iter().filter(|(_, ended)| !ended.is_written);
+            let unwritten = book.unconfirmed.iter().filter(|(_, ended)| !ended.is_written);
             unwritten.map(|(id, ended)| (*id, ended.clone())).collect()
         };
         let written = unwritten.into_iter().map(async |(id, ended)| {
             // If the journal fails, the gateway stops.
-            let written = self.journal.closed(id, &ended.request, ended.last_run).await;
+            let written = self.journal.write_close(id, &ended.request, ended.last_run).await;
             written.is_ok().then_some(id)
         });
         let written = join_all(written).await;
         let mut book = self.book();
         for id in written.into_iter().flatten() {
-            if let Some(ended) = book.untold.get_mut(&id) {
+            if let Some(ended) = book.unconfirmed.get_mut(&id) {
                 ended.is_written = true;
             }
         }
     }
 
     /// Sends the reports to the ledger, and removes those that it has confirmed.
-    pub(super) async fn tell_ends(&self) {
-        self.write_ends().await;
+    pub(super) async fn send_closes(&self) {
+        self.write_closes().await;
         let written: Vec<(ShardId, v1::CloseShardRequest)> = {
             let book = self.book();
-            let written = book.untold.iter().filter(|(_, ended)| ended.is_written);
+            let written = book.unconfirmed.iter().filter(|(_, ended)| ended.is_written);
             written.map(|(id, ended)| (*id, ended.request.clone())).collect()
         };
         if !written.is_empty() {
@@ -86,8 +86,8 @@ impl Shards {
                     return;
                 }
             }
-            self.book().untold.remove(&id);
-            self.journal.confirmed(id).await;
+            self.book().unconfirmed.remove(&id);
+            self.journal.remove_close(id).await;
         }
     }
 
@@ -103,9 +103,9 @@ impl Shards {
     pub(super) async fn give_back(&self, secret: &str) {
         self.close_all();
         self.close_idle(secret, self.clock.now_ms());
-        self.write_ends().await;
+        self.write_closes().await;
         if self.breaker.is_reachable() {
-            self.tell_ends().await;
+            self.send_closes().await;
         }
     }
 }

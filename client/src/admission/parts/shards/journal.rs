@@ -20,7 +20,7 @@ use crate::v1;
 /// A shard that is not closed. Has no `Debug` output, so that its secret cannot reach a log.
 #[derive(Clone, PartialEq, Message)]
 #[prost(skip_debug)]
-pub(super) struct Issued {
+pub(super) struct StoredShard {
     /// The secret of the gateway process that the shard was issued to.
     #[prost(string, tag = "1")]
     pub(super) secret: String,
@@ -55,23 +55,23 @@ impl ShardJournal {
     }
 
     /// Writes the newest certificate of a shard.
-    pub(super) async fn issued(
+    pub(super) async fn write_certificate(
         &self,
         id: ShardId,
         secret: &str,
         certificate: &v1::ShardCertificate,
     ) -> Result<(), JournalError> {
-        let issued = Issued { secret: secret.to_owned(), certificate: Some(certificate.clone()) };
+        let issued = StoredShard { secret: secret.to_owned(), certificate: Some(certificate.clone()) };
         self.journal.put(Space::SHARDS, &shard_key(id), issued.encode_to_vec()).await
     }
 
     /// Writes a run before it goes upstream.
-    pub(super) async fn begun(&self, id: RunId, run: &StoredRun) -> Result<(), JournalError> {
+    pub(super) async fn write_run_start(&self, id: RunId, run: &StoredRun) -> Result<(), JournalError> {
         self.journal.put(Space::SHARD_RUNS, &run_key(id), run.encode_to_vec()).await
     }
 
     /// Writes what a run used, soon, and its row if it gets one.
-    pub(super) fn ended(&self, id: RunId, run: &StoredRun, row: Option<(Permit, v1::UsageRun)>) {
+    pub(super) fn write_run_end(&self, id: RunId, run: &StoredRun, row: Option<(Permit, v1::UsageRun)>) {
         let (key, value) = (run_key(id), run.encode_to_vec());
         match row {
             Some((room, row)) => self.runs.push(room, row, Change::put(Space::SHARD_RUNS, &key, value).ok()),
@@ -80,12 +80,12 @@ impl ShardJournal {
     }
 
     /// Removes a run that did not go upstream.
-    pub(super) async fn not_begun(&self, id: RunId) {
+    pub(super) async fn remove_run(&self, id: RunId) {
         self.journal.forget(Space::SHARD_RUNS, &run_key(id)).await;
     }
 
     /// Writes the report about a shard, then removes its other entries.
-    pub(super) async fn closed(
+    pub(super) async fn write_close(
         &self,
         id: ShardId,
         request: &v1::CloseShardRequest,
@@ -100,7 +100,7 @@ impl ShardJournal {
     }
 
     /// Removes the report that the ledger has confirmed.
-    pub(super) async fn confirmed(&self, id: ShardId) {
+    pub(super) async fn remove_close(&self, id: ShardId) {
         self.journal.forget(Space::SHARD_CLOSES, &shard_key(id)).await;
     }
 }
@@ -122,7 +122,7 @@ mod tests {
     fn stored_bytes_do_not_change_by_accident() {
         let fence = v1::Fence { term: 1, index: 2, position: 3 };
         let certificate = v1::ShardCertificate { fence: Some(fence), ..Default::default() };
-        let issued = Issued { secret: "ab".to_owned(), certificate: Some(certificate) };
+        let issued = StoredShard { secret: "ab".to_owned(), certificate: Some(certificate) };
         let wanted = [0x0A, 2, b'a', b'b', 0x12, 8, 0x32, 6, 8, 1, 0x10, 2, 0x18, 3];
         assert_eq!(issued.encode_to_vec(), wanted);
 

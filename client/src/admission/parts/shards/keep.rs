@@ -33,7 +33,7 @@ impl Shards {
         let mut process = Registration { secret, is_fenced: false, sharing: Sharing::new(&self.name) };
         let tick = Duration::from_millis(self.round_ms).min(SHARD_TICK_MAX);
         let mut due_ms = 0;
-        self.write_ends().await;
+        self.write_closes().await;
         loop {
             tokio::select! {
                 biased;
@@ -70,7 +70,7 @@ impl Shards {
 
     async fn round(&self, process: &mut Registration) {
         // Shards of earlier starts are closed first, since they take capacity from new ones.
-        self.tell_ends().await;
+        self.send_closes().await;
         let Some(policy) = self.policy.borrow().clone() else { return };
         let (is_registered, has_routes) = {
             let now_ms = self.clock.now_ms();
@@ -93,7 +93,7 @@ impl Shards {
         }
         let shares = has_routes && !process.is_fenced;
         match shares {
-            true => self.look_around(&mut process.sharing).await,
+            true => self.read_other_shards(&mut process.sharing).await,
             false => self.drop_claims(&mut process.sharing),
         }
         let now_ms = self.clock.now_ms();
@@ -105,7 +105,7 @@ impl Shards {
             round.asks
         };
         self.close_idle(&process.secret, now_ms);
-        self.tell_ends().await;
+        self.send_closes().await;
         if !asks.is_empty() {
             self.ask(process, asks, &policy).await;
         }
@@ -170,7 +170,7 @@ impl Shards {
         };
         let written = asks.iter().zip(&answers).filter_map(|(ask, answer)| {
             let certificate = answer.as_ref().ok()?;
-            Some(self.journal.issued(ask.id, &process.secret, certificate))
+            Some(self.journal.write_certificate(ask.id, &process.secret, certificate))
         });
         if try_join_all(written).await.is_err() {
             // The gateway is about to stop. It must not use shards that the journal does not have.
@@ -179,7 +179,7 @@ impl Shards {
         for (ask, answer) in asks.iter().zip(answers) {
             let answer = match answer {
                 Ok(certificate) => self.take(ask, &certificate, asked_at_ms, policy),
-                Err(failure) => self.refused_ask(process, ask, &failure),
+                Err(failure) => self.handle_refusal(process, ask, &failure),
             };
             self.note_granted(&mut process.sharing, ask, answer, policy);
             self.book().keeper.answered(ask, answer, now_ms);
@@ -219,7 +219,7 @@ impl Shards {
         }
     }
 
-    fn refused_ask(&self, process: &mut Registration, ask: &Ask, failure: &Failure) -> AskAnswer {
+    fn handle_refusal(&self, process: &mut Registration, ask: &Ask, failure: &Failure) -> AskAnswer {
         match failure.reason {
             // All shard requests of one call are refused together, so one log line is enough.
             ErrorReason::WrongIdentity if process.is_fenced => AskAnswer::Refused,

@@ -30,14 +30,14 @@ use tokio::sync::Notify;
 use self::clock::Clock;
 use self::close::ClosedShard;
 pub use self::journal::ShardJournal;
-pub use self::run::{NotStarted, ShardRun};
+pub use self::run::{ShardRun, ShardStartError};
 use self::slots::Slots;
 use crate::admission::parts::AdmissionSettings;
 use crate::admission::parts::journal::Entry;
 use crate::admission::parts::ledger_breaker::LedgerBreaker;
 use crate::admission::parts::limits::SHARD_ROUTES_MAX;
 use crate::admission::parts::metrics::AdmissionMetrics;
-use crate::admission::parts::policy::{Latest, Policy};
+use crate::admission::parts::policy::{LatestPolicy, Policy};
 use crate::core::keeper::{Keeper, ShardCaps, ShardPlan};
 use crate::core::wallet::{ShardFigures, ShardState, Wallet};
 use crate::{Amounts, Client, SentLabels, Unit};
@@ -50,7 +50,7 @@ pub struct Shards {
     routes: BTreeSet<RouteName>,
     /// The time between two rounds, ms.
     round_ms: u64,
-    policy: Latest,
+    policy: LatestPolicy,
     breaker: Arc<LedgerBreaker>,
     metrics: Arc<AdmissionMetrics>,
     journal: ShardJournal,
@@ -73,7 +73,7 @@ struct ShardsState {
     /// Shards to close when they have no open runs.
     closing: BTreeSet<ShardId>,
     /// Closed shards that the ledger has not confirmed yet.
-    untold: BTreeMap<ShardId, ClosedShard>,
+    unconfirmed: BTreeMap<ShardId, ClosedShard>,
 }
 
 impl Shards {
@@ -81,16 +81,16 @@ impl Shards {
     pub fn new(
         settings: &AdmissionSettings,
         client: &Client,
-        policy: Latest,
+        policy: LatestPolicy,
         breaker: Arc<LedgerBreaker>,
         metrics: Arc<AdmissionMetrics>,
         journal: ShardJournal,
         entries: &[Entry],
     ) -> Arc<Shards> {
-        let untold = recovery::ended(entries);
-        if !untold.is_empty() {
+        let unconfirmed = recovery::ended(entries);
+        if !unconfirmed.is_empty() {
             tracing::info!(
-                shards = untold.len(),
+                shards = unconfirmed.len(),
                 "the gateway closes the emergency shards of its earlier start when the ledger answers"
             );
         }
@@ -112,13 +112,13 @@ impl Shards {
                 named_routes: BTreeSet::new(),
                 earlier_routes: BTreeSet::new(),
                 closing: BTreeSet::new(),
-                untold,
+                unconfirmed,
             }),
         })
     }
 
     /// Counts a request that the ledger admitted, to find the busiest subjects.
-    pub fn admitted(&self, request: &Request, policy: &Policy) {
+    pub fn record_admission(&self, request: &Request, policy: &Policy) {
         if emergency_of(request, policy).is_some() {
             let subject = policy.shard_subject(request);
             let now_ms = self.clock.now_ms();

@@ -7,7 +7,7 @@ use holdfast_proto::ledger::ids::ShardId;
 use prost::Message;
 
 use super::close::ClosedShard;
-use super::journal::{Issued, StoredRun};
+use super::journal::{StoredRun, StoredShard};
 use crate::admission::parts::journal::{Entry, Space};
 use crate::limits::RUNS_NAMED_MAX;
 use crate::{Amounts, Unit, v1};
@@ -15,7 +15,7 @@ use crate::{Amounts, Unit, v1};
 /// The journal's entries of one shard.
 #[derive(Default)]
 struct ShardEntries {
-    issued: Option<Issued>,
+    issued: Option<StoredShard>,
     runs: BTreeMap<u64, StoredRun>,
     /// The report that was about to be sent, or was sent.
     close: Option<v1::CloseShardRequest>,
@@ -53,7 +53,7 @@ impl ShardEntries {
     fn add(&mut self, space: Space, rest: &[u8], value: &[u8]) -> Result<(), String> {
         let unreadable = |error: prost::DecodeError| error.to_string();
         match space {
-            Space::SHARDS => self.issued = Some(Issued::decode(value).map_err(unreadable)?),
+            Space::SHARDS => self.issued = Some(StoredShard::decode(value).map_err(unreadable)?),
             Space::SHARD_CLOSES => {
                 self.close = Some(v1::CloseShardRequest::decode(value).map_err(unreadable)?);
             }
@@ -82,7 +82,7 @@ impl ShardEntries {
 /// Counts ended runs as spent, and all others as unknown.
 fn request(
     id: ShardId,
-    issued: Issued,
+    issued: StoredShard,
     runs: impl Iterator<Item = StoredRun>,
 ) -> Result<v1::CloseShardRequest, String> {
     let fence = issued.certificate.and_then(|certificate| certificate.fence);

@@ -36,7 +36,7 @@ pub struct ShardRun {
 
 /// Why a request must not go upstream. It no longer holds anything.
 #[derive(Debug)]
-pub enum NotStarted {
+pub enum ShardStartError {
     /// The journal cannot be written. The gateway is about to stop.
     Journal(JournalError),
     /// The shard has ended. Contains the reason.
@@ -101,10 +101,10 @@ impl ShardRun {
     ///
     /// # Errors
     /// The reason why the request must not go upstream.
-    pub async fn start(&mut self, named: Option<NamedRun>) -> Result<(), NotStarted> {
+    pub async fn start(&mut self, named: Option<NamedRun>) -> Result<(), ShardStartError> {
         let id = self.run.id;
         self.record.named = named.as_ref().map(named_run);
-        self.shards.journal.begun(id, &self.record).await.map_err(NotStarted::Journal)?;
+        self.shards.journal.write_run_start(id, &self.record).await.map_err(ShardStartError::Journal)?;
         // After the write, since the shard may have expired meanwhile.
         let started = self.shards.with_wallet(|wallet, now_ms| wallet.start(id, named, now_ms));
         let why = match started {
@@ -115,8 +115,8 @@ impl ShardRun {
             Some(Err(refusal)) => refusal.to_string(),
             None => "this gateway has no shards any more".to_owned(),
         };
-        self.shards.journal.not_begun(id).await;
-        Err(NotStarted::Shard(why))
+        self.shards.journal.remove_run(id).await;
+        Err(ShardStartError::Shard(why))
     }
 
     /// Books the usage of the request on the shard. If it may be more than is held, use
@@ -127,7 +127,7 @@ impl ShardRun {
             let used = wallet.settle(id, &end.actual, end.estimated)?;
             let record = StoredRun { amounts: Some(used.into()), has_ended: true, ..self.record.clone() };
             // Write while the wallet is still locked. After the unlock, the shard may be closed and forgotten.
-            self.shards.journal.ended(id, &record, self.row(used, details));
+            self.shards.journal.write_run_end(id, &record, self.row(used, details));
             Ok::<_, RunRefusal>(())
         });
         match booked {

@@ -9,7 +9,7 @@ use holdfast_proto::ledger::ids::{LimitId, ShardId};
 use holdfast_proto::ledger::plan::Shape;
 
 use super::Shards;
-use super::claims::{Claim, Claims, Lack, Listed};
+use super::claims::{Claim, Claims, ListedShard, Shortfall};
 use crate::admission::parts::limits::{SHARD_NOTICE_PAUSE_MS, SHARD_NOTICES_MAX};
 use crate::admission::parts::policy::{Policy, is_for_everybody};
 use crate::core::keeper::{Ask, AskAnswer};
@@ -21,7 +21,7 @@ use crate::{Amounts, Failure, v1};
 pub(super) struct Sharing {
     claims: Claims,
     /// The pages of the list that were read so far, and the last id in them.
-    pages: Vec<Listed>,
+    pages: Vec<ListedShard>,
     after: Option<String>,
     /// The subjects whose refusal was logged lately, with the time.
     logged: BTreeMap<ShardSubject, u64>,
@@ -36,7 +36,7 @@ impl Sharing {
 impl Shards {
     /// Reads the next page of the list of all shards: one in a round, however many gateways there are. After the last page, gives
     /// way to the claims of others, and asks again where they have given way.
-    pub(super) async fn look_around(&self, sharing: &mut Sharing) {
+    pub(super) async fn read_other_shards(&self, sharing: &mut Sharing) {
         let request = v1::ListShardsRequest { after: sharing.after.clone(), ..Default::default() };
         let Ok(page) = self.client.shards(request).await else { return };
         let ledger_ms = self.client.ledger_ms();
@@ -100,9 +100,9 @@ impl Shards {
         }
     }
 
-    fn lack(&self, ask: &Ask, unit: crate::Unit, by: Option<LimitId>) -> Lack {
+    fn lack(&self, ask: &Ask, unit: crate::Unit, by: Option<LimitId>) -> Shortfall {
         let (least, until_ms) = (ask.minimum.get(unit).unwrap_or(1), self.clock.now_ms() + SHARD_RETRY_MS);
-        Lack { subject: ask.subject.clone(), unit, least, by, until_ms }
+        Shortfall { subject: ask.subject.clone(), unit, least, by, until_ms }
     }
 
     /// Leaves claims where other gateways have far more than this one.
@@ -112,7 +112,7 @@ impl Shards {
             usable.map(|shard| (shard.terms.subject.clone(), shard.terms.allocated)).collect::<Vec<_>>()
         });
         let (now_ms, ledger_ms) = (self.clock.now_ms(), self.client.ledger_ms());
-        let new_claim = |on: &Listed| {
+        let new_claim = |on: &ListedShard| {
             let ttl_ms = policy.emergency_of_route(&on.subject.route).map_or(0, |emergency| emergency.ttl_ms);
             (ShardId::from_parts(ledger_ms, rand::random()), now_ms.saturating_add(ttl_ms))
         };
@@ -137,7 +137,7 @@ impl Shards {
         for (claim, answer) in claims.iter().zip(answers) {
             match answer {
                 // So the next start closes it after a crash. If the journal fails, the gateway stops.
-                Ok(certificate) => drop(self.journal.issued(claim.id, secret, &certificate).await),
+                Ok(certificate) => drop(self.journal.write_certificate(claim.id, secret, &certificate).await),
                 Err(_) => sharing.claims.refused(claim.id),
             }
         }
@@ -150,8 +150,8 @@ impl Shards {
 }
 
 /// A test whether the shards of a subject take from the limit or cap where the lack is. No other subject may lose anything for it.
-fn rivals<'a>(lack: &Lack, policy: &'a Policy) -> impl Fn(&ShardSubject) -> bool + use<'a> {
-    let Lack { subject, unit, by, .. } = lack.clone();
+fn rivals<'a>(lack: &Shortfall, policy: &'a Policy) -> impl Fn(&ShardSubject) -> bool + use<'a> {
+    let Shortfall { subject, unit, by, .. } = lack.clone();
     let mut lineages = policy.lineages(&request_of(&subject)).into_iter();
     let lineage = lineages.find(|(of, key)| *of == unit && Some(&key.limit) == by.as_ref());
     // The gateway does not know who else is in a group.
@@ -176,8 +176,8 @@ fn request_of(subject: &ShardSubject) -> Request {
     Request { tenant, user: None, route, model, region, amounts: none, minimum: none, hold_ttl_ms: None }
 }
 
-fn listed(entry: v1::ShardEntry) -> Option<Listed> {
-    Some(Listed {
+fn listed(entry: v1::ShardEntry) -> Option<ListedShard> {
+    Some(ListedShard {
         id: entry.id.parse().ok()?,
         subject: decode_subject(entry.subject.as_ref()).ok()?,
         amounts: decode_amounts("", entry.amounts.as_ref()).ok()?,

@@ -16,10 +16,10 @@ use crate::{Decided, Done, ReservationId, Unit, v1};
 pub(super) struct Slots {
     by_subject: BTreeMap<ShardSubject, u128>,
     /// Reservations that callers end themselves.
-    reserved: BTreeMap<ReservationId, Reserved>,
+    reserved: BTreeMap<ReservationId, CallerSlots>,
 }
 
-struct Reserved {
+struct CallerSlots {
     subject: ShardSubject,
     slots: u64,
     /// It may end at another gateway, so it counts only until this time.
@@ -64,7 +64,7 @@ impl Slots {
 
 impl Shards {
     /// Counts the slots of a request that this gateway runs.
-    pub fn running(self: &Arc<Self>, request: &Request, policy: &Policy) -> Option<SlotsInUse> {
+    pub fn count_slots(self: &Arc<Self>, request: &Request, policy: &Policy) -> Option<SlotsInUse> {
         let (subject, slots) = scarce_slots(request, policy)?;
         let now_ms = self.clock.now_ms();
         let mut book = self.book();
@@ -73,9 +73,9 @@ impl Shards {
         Some(SlotsInUse { shards: Arc::clone(self), subject, slots })
     }
 
-    /// As [`Shards::admitted`], for a reservation that its caller ends. Counts its slots until [`Shards::heard`] tells its end.
-    pub fn reserved(&self, request: &Request, decided: &Decided, policy: &Policy) {
-        self.admitted(request, policy);
+    /// As [`Shards::record_admission`], for a reservation that its caller ends. Counts its slots until [`Shards::record_answer`] tells its end.
+    pub fn record_reservation(&self, request: &Request, decided: &Decided, policy: &Policy) {
+        self.record_admission(request, policy);
         let Done::Receipt(receipt) = &decided.done else { return };
         let Some((subject, slots)) = scarce_slots(request, policy) else { return };
         // No more can be in use here than the tenant holds at all gateways.
@@ -91,12 +91,12 @@ impl Shards {
             let in_use = book.slots.take(&subject, slots);
             book.keeper.slots_in_use(&subject, in_use.min(held.unwrap_or(u64::MAX)), now_ms);
             let until_ms = now_ms.saturating_add(counts_ms);
-            book.slots.reserved.insert(receipt.id, Reserved { subject, slots, until_ms });
+            book.slots.reserved.insert(receipt.id, CallerSlots { subject, slots, until_ms });
         }
     }
 
     /// Notes an answer of the ledger about a reservation.
-    pub fn heard(&self, decided: &Decided) {
+    pub fn record_answer(&self, decided: &Decided) {
         if let Done::Receipt(receipt) = &decided.done
             && !receipt.state.is_open()
         {

@@ -12,7 +12,7 @@ use rand_chacha::ChaCha8Rng;
 use tokio::sync::watch;
 
 use super::close::ClosedShard;
-use super::{NotStarted, ShardJournal, ShardRun, Shards, recovery};
+use super::{ShardJournal, ShardRun, ShardStartError, Shards, recovery};
 use crate::admission::parts::AdmissionSettings;
 use crate::admission::parts::journal::{Entry, Journal, Space};
 use crate::admission::parts::ledger_breaker::LedgerBreaker;
@@ -53,7 +53,7 @@ fn subject(shard: u128) -> ShardSubject {
 
 async fn issue(shards: &Shards, id: ShardId) {
     let certificate = v1::ShardCertificate { fence: Some(FENCE.into()), ..Default::default() };
-    shards.journal.issued(id, "secret", &certificate).await.unwrap();
+    shards.journal.write_certificate(id, "secret", &certificate).await.unwrap();
     let terms = Terms {
         id,
         subject: subject(id.0),
@@ -144,7 +144,7 @@ async fn a_later_start_says_what_the_wallet_would_have_said() {
     }
 
     // This start writes its reports to the journal and is killed too. The next start reports exactly the same.
-    later.write_ends().await;
+    later.write_closes().await;
     journal.close().await;
     let (later, journal, left) = start(dir.path());
     assert!(left.iter().all(|entry| entry.space == Space::SHARD_CLOSES));
@@ -152,7 +152,7 @@ async fn a_later_start_says_what_the_wallet_would_have_said() {
 
     // Confirmed.
     for id in told.keys() {
-        later.journal.confirmed(*id).await;
+        later.journal.remove_close(*id).await;
     }
     journal.close().await;
     assert_eq!(Journal::open(dir.path(), None).unwrap().1, []);
@@ -199,7 +199,7 @@ async fn what_cannot_be_written_down_does_not_start() {
     let held = Amounts::NONE.with(Unit::Requests, 1);
     let admitted = shards.with_wallet(|wallet, now_ms| wallet.admit(&subject(1), None, held, now_ms));
     let mut run = shard_run(&shards, admitted.unwrap().unwrap(), held.with(Unit::Slots, 1));
-    assert!(matches!(run.start(None).await, Err(NotStarted::Journal(_))));
+    assert!(matches!(run.start(None).await, Err(ShardStartError::Journal(_))));
     drop(run);
     let end = shards.with_wallet(|wallet, now_ms| wallet.close(ShardId(1), now_ms)).unwrap().unwrap();
     assert_eq!((used(end.spent), used(end.unknown)), (vec![], vec![]));

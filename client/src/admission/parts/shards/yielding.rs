@@ -69,7 +69,7 @@ impl Shards {
             book.closing.extend(closes);
         }
         self.close_idle(secret, now_ms);
-        self.tell_ends().await;
+        self.send_closes().await;
         self.count_usable();
     }
 }

@@ -20,7 +20,7 @@ use holdfast_proto::v1::{AnsweredTraffic, NamedRefusals, RefusedTraffic, ReportT
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::admission::parts::limits::{TRAFFIC_PARTS, TRAFFIC_ROWS_MAX};
-use crate::admission::parts::policy::Latest;
+use crate::admission::parts::policy::LatestPolicy;
 
 pub use reports::report;
 
@@ -30,7 +30,7 @@ pub struct Traffic {
     /// The hash of a tenant selects its part. If another thread has locked that part, the next free part counts the request.
     parts: [Mutex<Rows>; TRAFFIC_PARTS],
     hasher: RandomState,
-    policy: Latest,
+    policy: LatestPolicy,
     /// Rows that name a user or a key.
     callers: Ceiling,
     /// Rows that name a model or a limit.
@@ -112,7 +112,7 @@ impl Default for Traffic {
 }
 
 impl Traffic {
-    pub fn new(ceilings: &Ceilings, policy: Latest) -> Traffic {
+    pub fn new(ceilings: &Ceilings, policy: LatestPolicy) -> Traffic {
         Traffic {
             parts: Default::default(),
             hasher: RandomState::new(),

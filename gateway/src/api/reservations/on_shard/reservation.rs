@@ -5,7 +5,7 @@ use axum::http::HeaderValue;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use holdfast_client::admission::parts::reports::{Origin, Reports};
-use holdfast_client::admission::parts::shards::{NotStarted, ShardRun};
+use holdfast_client::admission::parts::shards::{ShardRun, ShardStartError};
 use holdfast_client::core::OperationEnd;
 use holdfast_client::core::wallet::{NamedRun, RunRefusal, used_amounts};
 use holdfast_client::limits::SHARD_HOLD_MS;
@@ -179,11 +179,11 @@ impl OnShard {
                 self.changes += 1;
                 Ok(())
             }
-            Err(NotStarted::Shard(_)) => {
+            Err(ShardStartError::Shard(_)) => {
                 self.end(State::Expired, now_ms);
                 Err(refused(Refusal::WrongState { state: State::Expired }))
             }
-            Err(NotStarted::Journal(error)) => {
+            Err(ShardStartError::Journal(error)) => {
                 Err(CallError::Unavailable(Failure::new(ErrorReason::ShuttingDown, error.to_string())))
             }
         }

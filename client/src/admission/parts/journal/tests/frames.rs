@@ -7,8 +7,8 @@ use super::{entries, forget, put};
 use crate::admission::parts::journal::Space;
 use crate::admission::parts::journal::entries::{Change, Entries};
 use crate::admission::parts::journal::format::{
-    Contents, FRAME_HEADER_BYTES, FileId, HEADER_BYTES, Unreadable, close_frame, encode_change,
-    encode_header, read,
+    Contents, FRAME_HEADER_BYTES, FileId, HEADER_BYTES, ReadError, close_frame, encode_change, encode_header,
+    read,
 };
 
 const ID: FileId = FileId(0x0807_0605_0403_0201);
@@ -79,7 +79,7 @@ fn whatever_is_overwritten_is_cut_off_at_the_end_and_damage_elsewhere() {
         let found = read(&file);
         if !is_whole(0, HEADER_BYTES) || frames[whole..].contains(&true) {
             damaged += 1;
-            assert!(matches!(found, Err(Unreadable::Damaged(_))), "seed {seed}: {found:?}");
+            assert!(matches!(found, Err(ReadError::Damaged(_))), "seed {seed}: {found:?}");
         } else {
             let (end, entries) = ends[whole].clone();
             torn += usize::from(end < file.len());
@@ -100,7 +100,7 @@ fn a_frame_of_anything_is_read_or_refused() {
         close_frame(&mut frame, ID, file.len() as u64);
         file.extend(frame);
         let found = read(&file);
-        let is_known = matches!(found, Ok(Contents { torn_bytes: 0, .. }) | Err(Unreadable::Damaged(_)));
+        let is_known = matches!(found, Ok(Contents { torn_bytes: 0, .. }) | Err(ReadError::Damaged(_)));
         assert!(is_known, "seed {seed}: {found:?}");
     }
 }
