@@ -2,30 +2,48 @@
 //
 //   cargo run --example axum_service -- axum-1 127.0.0.1:3000 127.0.0.1:8081 http://127.0.0.1:8140
 //   curl -i localhost:3000/v1/chat/completions -H 'X-Tenant: acme' \
-//     --json '{"stream": true, "messages": [{"role": "user", "content": "Hello"}]}'
-//! A gateway on axum that settles at the end of a stream.
+//     --json '{"model": "large", "stream": true, "messages": [{"role": "user", "content": "Hello"}]}'
+//! An LLM gateway on axum that keeps budgets in tokens and in money.
 
 use std::error::Error;
-use std::time::Duration;
 
-use axum::body::Body;
-use axum::extract::{FromRequest, State};
-use axum::http::{self, StatusCode};
-use axum::middleware::{self, Next};
+use axum::body::{Body, Bytes};
+use axum::extract::State;
+use axum::http::{self, HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use axum::routing::post;
-use axum::{Extension, Json, Router};
-use futures_util::TryStreamExt;
-use holdfast_client::{
-    Amounts, Client, ClientBuilder, Limiter, LimiterOptions, Meter, Request, ReserveLayer, Tier, Unit,
-};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use futures_util::{Stream, TryStreamExt};
+use holdfast_client::{Client, ClientBuilder, Limiter, LimiterOptions, Request, Usage};
 use http_body_util::BodyExt;
 use hyper_util::client::legacy::{self, connect::HttpConnector};
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The longest answer, in tokens.
-const COMPLETION_MAX: u64 = 540;
+async fn chat(
+    State(app): State<App>,
+    headers: HeaderMap,
+    Json(mut chat): Json<Chat>,
+) -> Result<Response, Response> {
+    let request = identify(&headers).model(&chat.model).estimate(chat.prompt_tokens(), chat.max_tokens);
+    let admitted = app.limiter.admit(request).await;
+    let admitted = admitted.map_err(|error| app.limiter.refusal(&error, &headers).into_response())?;
+    let meter = admitted.meter();
+    chat.model = meter.degrade().model.clone().unwrap_or(chat.model);
+    chat.max_tokens = chat.max_tokens.min(meter.degrade().max_tokens.unwrap_or(u64::MAX));
+    let Some(chunks) = app.ask_provider(&chat).await else {
+        admitted.release().await;
+        return Err(StatusCode::BAD_GATEWAY.into_response());
+    };
+    // The request is settled when the stream drops the meter. A caller who leaves before the usage has come pays the hold.
+    let body = Body::from_stream(chunks.map_ok(move |(bytes, usage)| {
+        if let Some(usage) = usage {
+            meter.record(usage);
+        }
+        bytes
+    }));
+    Ok((admitted.headers(), [("content-type", chat.response_type())], body).into_response())
+}
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -42,11 +60,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // Each process needs its own name and directory, and keeps both over restarts.
     let limiter = Limiter::open(nodes, LimiterOptions::new(&name, format!("{name}.data"))).await?;
 
-    let router = Router::new()
-        .route("/v1/chat/completions", post(chat))
-        .route_layer(ReserveLayer::with_limiter(&limiter, |request| Some(estimate(request))).streaming())
-        .route_layer(middleware::from_fn(read_body))
-        .with_state((legacy::Client::builder(hyper_util::rt::TokioExecutor::new()).build_http(), provider));
+    let router = make_router(&limiter, provider);
 
     let mut terminate = signal(SignalKind::terminate())?;
     let stop = async move {
@@ -61,68 +75,101 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Runs before the reservation, so a body that is wrong or never arrives holds nothing and costs nothing.
-async fn read_body(request: http::Request<Body>, next: Next) -> Response {
-    let (mut head, body) = request.into_parts();
-    let reading = Json::<Value>::from_request(http::Request::from_parts(head.clone(), body), &());
-    match tokio::time::timeout(Duration::from_secs(30), reading).await {
-        Ok(Ok(Json(asked))) => head.extensions.insert(asked),
-        Ok(Err(wrong)) => return wrong.into_response(),
-        Err(_) => return StatusCode::REQUEST_TIMEOUT.into_response(),
+/// The routes of the gateway. `provider` is the URL of a server with OpenAI's API.
+pub fn make_router(limiter: &Limiter, provider: String) -> Router {
+    let ready = async |State(app): State<App>| {
+        if app.limiter.is_ready() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
     };
-    next.run(http::Request::from_parts(head, Body::empty())).await
+    let http = legacy::Client::builder(hyper_util::rt::TokioExecutor::new()).build_http();
+    Router::new().route("/v1/chat/completions", post(chat)).route("/readyz", get(ready)).with_state(App {
+        limiter: limiter.clone(),
+        http,
+        provider,
+    })
 }
 
-/// About three bytes of the prompt are one token. More usage than the estimate becomes debt.
-fn estimate(request: &http::request::Parts) -> Request {
-    let bytes = request.extensions.get::<Value>().map_or(0, |asked| asked["messages"].to_string().len());
-    // A real gateway takes these names from a credential that it has checked.
-    let header = |name| request.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
-    let asked = Request::new(header("x-tenant").unwrap_or_default(), "chat.generate");
-    header("x-user").into_iter().fold(asked, Request::user).tokens(bytes as u64 / 3 + COMPLETION_MAX)
+/// A real gateway takes these names from a credential that it has checked.
+fn identify(headers: &HeaderMap) -> Request {
+    let header = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
+    let request = Request::new(header("x-tenant").unwrap_or_default(), "chat.generate");
+    header("x-user").into_iter().fold(request, Request::user)
 }
 
-/// Runs only if all limits had room.
-async fn chat(
-    State((http, provider)): State<(legacy::Client<HttpConnector, Body>, String)>,
-    Extension(meter): Extension<Meter>,
-    Extension(asked): Extension<Value>,
-) -> Result<Response, StatusCode> {
-    let model = if meter.tier() == Tier::DegradedHeavy { "small" } else { "large" };
-    let mut body = json!({"model": model, "messages": asked["messages"], "max_tokens": COMPLETION_MAX});
-    if asked["stream"] == true {
-        (body["stream"], body["stream_options"]) = (json!(true), json!({"include_usage": true}));
+#[derive(Clone)]
+struct App {
+    limiter: Limiter,
+    http: legacy::Client<HttpConnector, Body>,
+    provider: String,
+}
+
+/// Only these fields are forwarded, since others may change the cost.
+#[derive(serde::Deserialize, serde::Serialize)]
+struct Chat {
+    model: String,
+    messages: Value,
+    #[serde(default = "default_max_tokens", alias = "max_completion_tokens")]
+    max_tokens: u64,
+    #[serde(default)]
+    stream: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    metadata: Option<Value>,
+}
+
+fn default_max_tokens() -> u64 {
+    540
+}
+
+impl Chat {
+    /// About three bytes are one token. More usage than the estimate is booked too.
+    fn prompt_tokens(&self) -> u64 {
+        self.messages.to_string().len() as u64 / 3
     }
-    let request = http::Request::post(format!("{provider}/v1/chat/completions"))
-        .header("content-type", "application/json");
-    let request =
-        request.body(Body::from(body.to_string())).map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
-    let answer = match http.request(request).await {
-        Ok(answer) if answer.status().is_success() => answer,
-        _ => {
-            meter.used(Amounts::NONE.with(Unit::Tokens, 0));
-            return Err(StatusCode::BAD_GATEWAY);
-        }
-    };
 
-    // The usage comes at the end. A caller that leaves earlier pays its hold.
-    let (head, body) = answer.into_parts();
-    let mut tail = Vec::new();
-    let parts = body.into_data_stream().inspect_ok(move |part| {
-        tail.extend_from_slice(part);
-        if let Some(tokens) = total_tokens(&String::from_utf8_lossy(&tail)) {
-            meter.used(Amounts::NONE.with(Unit::Tokens, tokens));
-        }
-        tail.drain(..tail.len().saturating_sub(64));
-    });
-    let mut response = Response::new(Body::from_stream(parts));
-    response
-        .headers_mut()
-        .extend(head.headers.get("content-type").map(|kind| (http::header::CONTENT_TYPE, kind.clone())));
-    Ok(response)
+    fn response_type(&self) -> &'static str {
+        if self.stream { "text/event-stream" } else { "application/json" }
+    }
 }
 
-fn total_tokens(text: &str) -> Option<u64> {
-    let (_, after) = text.rsplit_once(r#""total_tokens":"#)?;
-    after.split_once([',', '}'])?.0.trim().parse().ok()
+impl App {
+    /// The chunks of the provider's response, each with the usage that it completes. `None` if the provider does not serve the chat.
+    async fn ask_provider(
+        &self,
+        chat: &Chat,
+    ) -> Option<impl Stream<Item = Result<(Bytes, Option<Usage>), impl Error + use<>>> + use<>> {
+        let mut body = json!(chat);
+        if chat.stream {
+            body["stream_options"] = json!({"include_usage": true});
+        }
+        let request = http::Request::post(format!("{}/v1/chat/completions", self.provider))
+            .header("content-type", "application/json");
+        let response = self.http.request(request.body(Body::from(body.to_string())).ok()?).await;
+        let response = response.ok().filter(|response| response.status().is_success())?;
+        let is_stream = chat.stream;
+        let mut unread = Vec::new();
+        Some(response.into_data_stream().map_ok(move |bytes| {
+            unread.extend_from_slice(&bytes);
+            let usage = if is_stream { take_events(&mut unread) } else { read_usage(&unread) };
+            (bytes, usage)
+        }))
+    }
+}
+
+/// Removes the whole lines of a stream, and returns the last usage in them.
+fn take_events(unread: &mut Vec<u8>) -> Option<Usage> {
+    let end = unread.iter().rposition(|byte| *byte == b'\n')?;
+    let lines: Vec<u8> = unread.drain(..=end).collect();
+    lines.rsplit(|byte| *byte == b'\n').find_map(|line| read_usage(line.strip_prefix(b"data:")?))
+}
+
+fn read_usage(document: &[u8]) -> Option<Usage> {
+    let document: Value = serde_json::from_slice(document).ok()?;
+    let count = |path: &str| document["usage"].pointer(path)?.as_u64();
+    let usage = Usage::new(
+        document["model"].as_str().unwrap_or_default(),
+        count("/prompt_tokens")?,
+        count("/completion_tokens")?,
+    );
+    let cached = count("/prompt_tokens_details/cached_tokens").unwrap_or(0);
+    let reasoning = count("/completion_tokens_details/reasoning_tokens").unwrap_or(0);
+    Some(usage.class("cached", cached).class("reasoning", reasoning))
 }

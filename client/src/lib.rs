@@ -20,7 +20,7 @@
 //! # A gateway on axum
 //!
 //! This is `examples/axum_service.rs`. It needs `axum`, `futures-util`, `http-body-util`, `hyper-util` with the features
-//! `client-legacy`, `http1` and `tokio`, `serde_json`, `tokio` with `full`, and `tracing-subscriber`.
+//! `client-legacy`, `http1` and `tokio`, `serde` with `derive`, `serde_json`, `tokio` with `full`, and `tracing-subscriber`.
 //!
 #![cfg_attr(all(doc, not(doctest)), doc = concat!("```rust\n", include_str!("../examples/axum_service.rs"), "```"))]
 //!
@@ -102,6 +102,7 @@ pub mod core;
 mod error;
 mod layer;
 pub mod limits;
+mod metering;
 mod options;
 mod reserve;
 mod scheduler;
@@ -125,7 +126,8 @@ pub use holdfast_proto::ledger::ids::TenantId;
 pub use holdfast_proto::ledger::{Amounts, Details, Labels, ReservationId, SentLabels, Unit};
 pub use holdfast_proto::{ErrorReason, Failure, FieldError, LeaderHint, usage, v1};
 pub use holdfast_tls::{Certificates, Mode as TlsMode, Settings as TlsSettings, TlsError};
-pub use layer::{Meter, ReserveLayer, Reserving, ReservingStream, Settling, StreamingLayer, Used};
+pub use layer::{ReserveLayer, Reserving, ReservingStream, Settling, StreamingLayer, Used};
+pub use metering::{Degrade, Meter, Usage};
 pub use options::ClientBuilder;
 pub use reserve::brief::Brief;
 pub use reserve::by_id::operation_of;

@@ -1,124 +1,89 @@
 //! A request that a [`Limiter`](super::Limiter) has admitted.
 
 use std::fmt;
-use std::sync::{Arc, Weak};
+use std::time::Duration;
 
-use holdfast_proto::ledger::answer::Tier;
-use holdfast_proto::ledger::command::Request;
-use holdfast_proto::ledger::{Amounts, ReservationId, SentLabels};
 use holdfast_proto::v1::QuotaLine;
-use tokio::sync::oneshot;
+use tonic::codegen::http::HeaderMap;
 
-use super::parts::policy::Policy;
-use super::parts::reports::{LostUsage, Reports};
 use crate::core::OperationEnd;
-use crate::layer::meter::{LATE_USAGE, LossHandler};
+use crate::layer::answer::add_quota;
+use crate::metering::RunningRequest;
+use crate::{Amounts, Meter, ReservationId, Tier};
 
-/// The end of a request, for the task that books it. The task drops the sender when it is done.
-pub(super) type End = (OperationEnd, oneshot::Sender<()>);
-
-/// A request that may run. It is in the journal, and its deadline in the ledger is extended for as long as this value exists.
+/// A request that may run. It is in the journal, and its deadline in the ledger is extended until it is settled.
 ///
-/// Dropping it books the held amounts as an estimate.
+/// If it is dropped, it is settled when its last [`Meter`] is dropped too. If no usage was stated by then, the held amounts count as an
+/// estimate.
 #[must_use = "dropping it books the held amounts"]
 pub struct Admitted {
-    pub(super) id: Option<ReservationId>,
-    pub(super) tier: Tier,
-    pub(super) reserved: Amounts,
-    pub(super) quota: Vec<QuotaLine>,
-    pub(super) context: Arc<RequestContext>,
-    /// What is booked at the end, unless the program says more.
-    pub(crate) end: OperationEnd,
-    /// `None` after the end.
-    pub(super) task: Option<oneshot::Sender<End>>,
-}
-
-/// A request, and what has admitted it.
-pub(super) struct RequestContext {
-    pub(super) request: Request,
-    pub(super) labels: SentLabels,
-    pub(super) policy: Arc<Policy>,
-    /// Weak, so that a forgotten meter does not keep the journal open.
-    pub(super) reports: Weak<Reports>,
+    pub(super) running: RunningRequest,
+    pub(super) usage_deadline: Duration,
+    /// The ledger's time of the quota lines.
+    pub(super) admitted_at_ms: u64,
 }
 
 impl Admitted {
     /// The id of its reservation. `None` if it was admitted while the ledger was unreachable.
     pub fn id(&self) -> Option<ReservationId> {
-        self.id
+        self.running.reader.terms().id
     }
 
-    /// How close the caller is to the end of a budget. Above [`Tier::Normal`], serve the request more cheaply.
+    /// How close the caller is to the end of a budget. Above [`Tier::Normal`], serve the request more cheaply: see [`Meter::degrade`].
     pub fn tier(&self) -> Tier {
-        self.tier
+        self.running.reader.terms().tier
     }
 
     /// The held amounts. After [`Request::at_least`](crate::Request::at_least), they may be less than was asked for.
     pub fn reserved(&self) -> Amounts {
-        self.reserved
+        self.running.reader.terms().reserved
     }
 
     /// The caller's limits that count this request. Empty if it was admitted while the ledger was unreachable.
     pub fn quota(&self) -> &[QuotaLine] {
-        &self.quota
+        &self.running.quota
     }
 
-    /// Books what the request has used, and frees the rest of its hold. Missing `tokens` and `micros` count as 0, and units that
-    /// were not reserved are ignored.
+    /// The quota headers for the response, as of the admission.
+    pub fn headers(&self) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        add_quota(&mut headers, self.tier(), self.quota(), self.admitted_at_ms);
+        headers
+    }
+
+    /// A meter for the work. It keeps the hold without a time limit, so move it into the stream or the task that does the work.
+    pub fn meter(&self) -> Meter {
+        self.running.reader.new_meter()
+    }
+
+    /// Books what the meter says, and frees the rest of the hold. If the meter says nothing, the held amounts count as an estimate.
     ///
     /// It cannot fail. If the ledger does not confirm the usage soon, the journal keeps it until the ledger does.
-    pub async fn settle(mut self, used: Amounts) {
-        self.end = OperationEnd::used(used);
+    pub async fn finish(self) {
+        self.running.settle().await;
+    }
+
+    /// As [`Admitted::finish`], with these amounts. Units that were not reserved are ignored. Missing `tokens` and `micros` count as 0,
+    /// but after [`Request::estimate`](crate::Request::estimate), tokens without `micros` pay the held money as an estimate.
+    pub async fn settle(self, used: Amounts) {
+        self.running.reader.set_usage(Some(used.into()));
         self.finish().await;
     }
 
     /// Ends a request whose work has not begun. It costs nothing, and does not count as a request.
-    pub async fn release(mut self) {
-        self.end = OperationEnd::unused();
-        self.finish().await;
+    pub async fn release(self) {
+        self.settle(OperationEnd::unused().actual).await;
     }
 
-    pub(crate) fn usage_deadline_ms(&self) -> u64 {
-        self.context.policy.usage_deadline_ms(&self.context.request)
-    }
-
-    pub(crate) fn loss_handler(&self) -> LossHandler {
-        let context = Arc::clone(&self.context);
-        let id = self.id.map(|id| id.to_string());
-        Box::new(move |used| {
-            let RequestContext { request, labels, reports, .. } = &*context;
-            if let Some(reports) = reports.upgrade() {
-                reports.note_lost(
-                    LostUsage { used, id, tenant: None, request: Some(request), labels: Some(labels) },
-                    LATE_USAGE,
-                );
-            }
-        })
-    }
-
-    /// Books `end`. The booking goes on if the result is dropped.
-    pub(crate) fn finish(&mut self) -> impl Future<Output = ()> + use<> {
-        let (done, is_done) = oneshot::channel();
-        if let Some(task) = self.task.take() {
-            // The task has ended if the limiter was closed.
-            let _ = task.send((self.end, done));
-        }
-        async { drop(is_done.await) }
+    /// For the layer, whose handlers get a meter without asking, and may keep it by accident.
+    pub(crate) fn with_usage_deadline(mut self) -> RunningRequest {
+        self.running.wait_max = self.usage_deadline;
+        self.running
     }
 }
 
 impl fmt::Debug for Admitted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Admitted")
-            .field("id", &self.id)
-            .field("tier", &self.tier)
-            .field("reserved", &self.reserved)
-            .finish_non_exhaustive()
-    }
-}
-
-impl Drop for Admitted {
-    fn drop(&mut self) {
-        drop(self.finish());
+        f.debug_tuple("Admitted").field(self.running.reader.terms()).finish()
     }
 }

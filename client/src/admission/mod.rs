@@ -25,6 +25,8 @@ mod limiter;
 mod options;
 #[doc(hidden)]
 pub mod parts;
+mod request;
+mod task;
 
 pub use admitted::Admitted;
 pub use limiter::Limiter;

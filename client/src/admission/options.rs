@@ -23,9 +23,12 @@ pub struct LimiterOptions {
     pub deadline: Duration,
     /// The maximum number of emergency shards, from 0 to 1 024. The busiest tenants get them. The default is 128.
     pub shards: usize,
-    /// Tells the usage of requests that were running at a crash. Their operation ids are `NAME/ID`, with the
-    /// [id of the request](super::Admitted::id). By default, such requests pay their hold.
+    /// Tells the usage of requests that were running at a crash, or that ended with [`Usage::unknown`](crate::Usage::unknown). Their
+    /// operation ids are `NAME/ID`, with the [id of the request](super::Admitted::id). By default, a crash costs a request its hold.
     pub receipts: Arc<dyn OperationReceipts>,
+    /// The digest of your program's way to estimate. A route whose `estimator_digest` is another one admits nothing. Without a digest,
+    /// such a route only causes a warning.
+    pub estimator: Option<String>,
 }
 
 impl LimiterOptions {
@@ -38,12 +41,13 @@ impl LimiterOptions {
             data_dir,
             deadline: Duration::from_millis(breaker.deadline_ms),
             shards: shards_max,
+            estimator: None,
             receipts,
         }
     }
 
     pub(super) fn checked(self) -> Result<AdmissionSettings, LimiterError> {
-        let LimiterOptions { name, data_dir, deadline, shards, receipts } = self;
+        let LimiterOptions { name, data_dir, deadline, shards, receipts, .. } = self;
         let deadline_ms = u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX);
         let problem = match operation_id(&name, ReservationId(0)) {
             _ if name.is_empty() => "`name` is empty; give each process its own name".to_owned(),

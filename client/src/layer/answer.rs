@@ -1,8 +1,7 @@
 //! Refusals and quota headers. They are the same as the gateway's.
 
-use holdfast_proto::figures::{main_line, room, wait_ms};
+use holdfast_proto::figures::{main_line, room};
 use holdfast_proto::json::{Refusal, instant, object};
-use holdfast_proto::ledger::Amounts;
 use holdfast_proto::ledger::answer::Tier;
 use holdfast_proto::v1::{QuotaLine, Unit};
 use holdfast_proto::{ErrorReason, Failure};
@@ -27,13 +26,8 @@ const UNITS: [(Unit, [&str; 3]); 2] = [
     (Unit::Tokens, ["x-ratelimit-limit-tokens", "x-ratelimit-remaining-tokens", "x-ratelimit-reset-tokens"]),
 ];
 
-/// The answer to a request that was not admitted. `least`: the amounts that had to fit. `now_ms`: the ledger's time.
-pub(super) fn refusal(
-    error: &CallError,
-    request: &HeaderMap,
-    least: Amounts,
-    now_ms: u64,
-) -> Response<String> {
+/// The answer to a request that was not admitted. `now_ms`: the ledger's time.
+pub(crate) fn refusal(error: &CallError, request: &HeaderMap, now_ms: u64) -> Response<String> {
     let (status, code, detail) = match error {
         CallError::Rejected(failure) if failure.facts.rejection.is_some() => {
             (StatusCode::TOO_MANY_REQUESTS, "rate_limit_exceeded", failure.message.as_str())
@@ -43,6 +37,9 @@ pub(super) fn refusal(
         }
         CallError::Rejected(failure) => (StatusCode::CONFLICT, "refused", failure.message.as_str()),
         CallError::Invalid(failure) => (StatusCode::BAD_REQUEST, "invalid_request", failure.message.as_str()),
+        CallError::Unavailable(failure) if failure.facts.metadata.contains_key("estimator") => {
+            (StatusCode::SERVICE_UNAVAILABLE, "other_estimator", failure.message.as_str())
+        }
         CallError::Unavailable(_) | CallError::Unknown(_) => {
             let detail = "the rate limiter cannot be reached, so the request was not served; try again later";
             (StatusCode::SERVICE_UNAVAILABLE, "limiter_unavailable", detail)
@@ -58,7 +55,11 @@ pub(super) fn refusal(
         Some(failure) => {
             let refused_by = refusing_line(failure);
             let remaining = refused_by.and_then(|line| line.remaining);
-            let retry_after_ms = wait_ms(failure, failure.facts.quota.iter(), least);
+            let retry_after_ms = failure.facts.retry_after_ms;
+            problem.insert(
+                "policyGeneration".into(),
+                failure.facts.rejection.as_ref().map(|no| no.generation).into(),
+            );
             problem.extend(object(Refusal::of(failure, retry_after_ms, remaining)));
             headers.extend(wait(retry_after_ms));
             headers.extend(quotas(&failure.facts.quota, refused_by, now_ms));
@@ -97,7 +98,7 @@ fn grpc_code(status: StatusCode) -> Code {
 }
 
 /// Adds the quota headers of an admitted request.
-pub(super) fn add_quota(headers: &mut HeaderMap, tier: Tier, lines: &[QuotaLine], now_ms: u64) {
+pub(crate) fn add_quota(headers: &mut HeaderMap, tier: Tier, lines: &[QuotaLine], now_ms: u64) {
     add_absent(headers, vec![("x-quota-tier", tier.as_str().to_owned())]);
     add_absent(headers, quotas(lines, None, now_ms));
 }

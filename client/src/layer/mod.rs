@@ -1,9 +1,7 @@
 //! A `tower` layer: reserves before the inner service runs, and settles after it.
 
-mod answer;
-pub(crate) mod meter;
-mod running;
-mod started;
+pub(crate) mod answer;
+mod source;
 mod streaming;
 
 use std::fmt;
@@ -12,15 +10,14 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use holdfast_proto::ledger::answer::Tier;
 use holdfast_proto::ledger::{Amounts, Unit};
 use tonic::codegen::http::{self, request, response};
 use tower::{Layer, Service};
 
-pub use self::meter::Meter;
-use self::running::{Running, Source};
+use self::source::Source;
 pub use self::streaming::{ReservingStream, Settling, StreamingLayer};
 use crate::client::Client;
+use crate::metering::{MeterReader, RunningRequest, Terms};
 use crate::reserve::request::Request;
 
 /// The amounts that a request has used. A handler puts them into the extensions of its response, and [`ReserveLayer`] settles with
@@ -34,7 +31,7 @@ type Measure = dyn Fn(&response::Parts) -> Option<Amounts> + Send + Sync;
 /// Reserves before the inner service runs, and settles when its response begins. For streams and for tonic, add
 /// [`ReserveLayer::streaming`]. The [first page](crate) has whole programs.
 ///
-/// - **The handler** finds a [`Meter`] in the extensions of its request, which has the tier.
+/// - **The handler** finds a [`Meter`](crate::Meter) in the extensions of its request, which has the tier.
 /// - **Usage** is what the handler tells the `Meter`, what the response has as [`Used`], or what the closure of
 ///   [`ReserveLayer::settle_with`] says. Without any of these, the held amounts count as an estimate. That also holds if the service
 ///   fails or the caller hangs up. But status 405 and gRPC's `UNIMPLEMENTED` cost only one request.
@@ -100,29 +97,31 @@ impl ReserveLayer {
     async fn admit<B>(
         &self,
         request: http::Request<B>,
-    ) -> Result<(http::Request<B>, Option<Running>), http::Response<String>> {
+    ) -> Result<(http::Request<B>, Option<RunningRequest>), http::Response<String>> {
         let (mut head, body) = request.into_parts();
         let Some(asked) = (self.ask)(&head) else {
-            head.extensions.insert(Meter::new(Tier::Normal, Amounts::NONE).0);
+            head.extensions.insert(MeterReader::new(Terms::default(), None).new_meter());
             return Ok((http::Request::from_parts(head, body), None));
         };
-        let least = asked.amounts_least();
-        let refusal = |error| answer::refusal(&error, &head.headers, least, self.source.ledger_ms());
-        let (running, meter) = self.source.admit(asked).await.map_err(refusal)?;
-        head.extensions.insert(meter);
+        let running = self.source.admit(asked, &head.headers).await?;
+        head.extensions.insert(running.reader.new_meter());
         Ok((http::Request::from_parts(head, body), Some(running)))
     }
 
     /// Notes the usage that a response names, and adds the quota headers.
-    fn answered<R>(&self, response: http::Response<R>, running: Option<&Running>) -> http::Response<R> {
-        let Some((running, reader)) = running.zip(running.and_then(Running::reader)) else { return response };
+    fn answered<R>(
+        &self,
+        response: http::Response<R>,
+        running: Option<&RunningRequest>,
+    ) -> http::Response<R> {
+        let Some(RunningRequest { reader, quota, .. }) = running else { return response };
         let (mut head, body) = response.into_parts();
         if let Some(used) = (self.measure)(&head) {
-            reader.set_total(used);
-        } else if is_unimplemented(&head) && !reader.has_total() {
-            reader.set_total(Amounts::NONE.with(Unit::Requests, 1));
+            reader.set_usage(Some(used.into()));
+        } else if is_unimplemented(&head) && !reader.has_usage() {
+            reader.set_usage(Some(Amounts::NONE.with(Unit::Requests, 1).into()));
         }
-        answer::add_quota(&mut head.headers, running.tier, &running.quota, self.source.ledger_ms());
+        answer::add_quota(&mut head.headers, reader.terms().tier, quota, self.source.ledger_ms());
         http::Response::from_parts(head, body)
     }
 }
@@ -181,7 +180,7 @@ where
             };
             let response = layer.answered(inner.call(request).await?, running.as_ref());
             if let Some(running) = running {
-                running.end(true).await;
+                running.end_response(true).await;
             }
             Ok(response)
         })

@@ -12,7 +12,7 @@ use tonic::server::NamedService;
 use tower::{Layer, Service};
 
 use super::ReserveLayer;
-use super::running::Running;
+use crate::metering::RunningRequest;
 
 /// A [`ReserveLayer`] that settles when the body of a response ends, fails or is dropped. From [`ReserveLayer::streaming`].
 #[derive(Clone, Debug)]
@@ -77,7 +77,7 @@ where
 pub struct Settling<B: Body> {
     /// `None` after its end. It is dropped before `running`, so that it can still use the meter then.
     body: Option<Pin<Box<B>>>,
-    running: Option<Running>,
+    running: Option<RunningRequest>,
     settlement: Option<BoxFuture<'static, ()>>,
     /// What follows the settlement.
     last: Option<Result<Frame<Bytes>, B::Error>>,
@@ -109,7 +109,8 @@ impl<B: Body<Data = Bytes>> Body for Settling<B> {
             }
             let is_whole = !matches!(frame, Some(Err(_)));
             (this.body, this.last) = (None, frame);
-            this.settlement = this.running.take().map(|running| Box::pin(running.end(is_whole)) as _);
+            this.settlement =
+                this.running.take().map(|running| Box::pin(running.end_response(is_whole)) as _);
         }
         if let Some(settlement) = &mut this.settlement {
             ready!(settlement.as_mut().poll(context));

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use holdfast_proto::ErrorReason;
 use holdfast_proto::convert::answers::{Decided, Done};
 use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::command::{self, Reserve, Start};
 use holdfast_proto::ledger::ids::OperationId;
+use holdfast_proto::{ErrorReason, FieldError};
 use tokio::time::Instant;
 
 use crate::client::Client;
@@ -115,6 +115,11 @@ impl Client {
         request: &Request,
         start: Option<&OperationId>,
     ) -> Result<Reservation, CallError> {
+        if request.priced_input.is_some() {
+            let problem =
+                "needs the prices that only a `Limiter` knows; with a `Client`, state `tokens` and `micros`";
+            return Err(FieldError::new("estimate", problem).into());
+        }
         let began = Instant::now();
         match self.reserve_once(request, start).await {
             Err(error) if is_about_time(&error) && !request.has_id() => {}

@@ -21,6 +21,8 @@ pub struct Request {
     region: Option<String>,
     amounts: Amounts,
     minimum: Amounts,
+    /// The tokens of the prompt, if the plan's prices apply.
+    pub(crate) priced_input: Option<u64>,
     idempotency_key: Option<String>,
     hold_ttl: Option<Duration>,
     labels: Vec<(String, String)>,
@@ -91,7 +93,17 @@ impl Request {
         self
     }
 
-    /// Sets the amount of tokens.
+    /// Holds the tokens of the prompt and of the longest completion. If a limit counts money, also holds their price in the plan, unless
+    /// [`Request::micros`] states the money.
+    ///
+    /// Only a `Limiter` knows the prices. The request is *invalid* with a [`Client`](crate::Client), and if a price is needed and missing.
+    #[must_use]
+    pub fn estimate(mut self, input: u64, output_max: u64) -> Self {
+        self.priced_input = Some(input);
+        self.tokens(input.saturating_add(output_max).max(1))
+    }
+
+    /// Sets the amount of tokens. Limits on money do not count them: see [`Request::estimate`].
     #[must_use]
     pub fn tokens(self, tokens: u64) -> Self {
         self.amount(Unit::Tokens, tokens)
@@ -178,6 +190,7 @@ impl From<command::Request> for Request {
             region: request.region.map(|name| name.as_str().to_owned()),
             amounts: request.amounts,
             minimum: request.minimum,
+            priced_input: None,
             idempotency_key: None,
             hold_ttl: request.hold_ttl_ms.map(Duration::from_millis),
             labels: Vec::new(),

@@ -32,13 +32,8 @@ impl ErrorAnswer {
     }
 
     /// The ledger cannot count the request on all limits of its models.
-    pub(crate) fn ambiguous_model(Ambiguous { best, other, limit }: &Ambiguous) -> Self {
-        let (best, other) = (best.as_str(), other.as_str());
-        let detail = format!(
-            "this request is for {best:?} and for {other:?}, which have different limits, and it can be counted under only one \
-             name; an operator has to add {best:?} to the models of the limit {limit}"
-        );
-        ErrorAnswer::new(StatusCode::BAD_REQUEST, "ambiguous_model", detail)
+    pub(crate) fn ambiguous_model(ambiguous: &Ambiguous) -> Self {
+        ErrorAnswer::new(StatusCode::BAD_REQUEST, "ambiguous_model", ambiguous.to_string())
     }
 }
 

@@ -26,7 +26,7 @@ pub(super) async fn ready(State(api): State<Arc<JsonApi>>) -> Response {
         _ if api.leaving.is_cancelled() => "the gateway is stopping",
         None => refusal.unwrap_or(OutageCause::NoPlan.why()),
         Some(_) if api.breaker.is_reachable() => return format!("ok\n{}", warnings(&api)).into_response(),
-        Some(policy) if policy.has_passing_route() || api.shards.can_admit() => {
+        Some(_) if api.admission.can_admit() => {
             let only = "only open routes and emergency shards admit requests, and dry runs pass";
             return format!("ok\n{away}; {only}\n{}", warnings(&api)).into_response();
         }

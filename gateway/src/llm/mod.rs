@@ -62,7 +62,6 @@ pub use openai::ResponseState;
 pub(crate) use provider_error::{Fault, ProviderError};
 pub(crate) use redact::{forbidden, redacted_event, without_account_ids};
 pub(crate) use rewrite::OVERRIDING_BOUND;
-pub(crate) use rewrite::dependents_of;
 pub use rewrite::{ask_for_usage, bound_completion, degrade};
 pub use size::tokens_of_text;
 pub(crate) use spec::{Api, BuiltInPath, ErrorFacts, PathKind, QuotaReset};

@@ -1,22 +1,11 @@
 //! Changes to a request before it is forwarded.
 
+use holdfast_client::admission::parts::policy::dependents_of;
 use holdfast_proto::ledger::plan::Rewrite;
 use serde_json::Value;
 
 use super::apis::Form;
 use super::body::{Body, BodyError};
-
-/// Fields, each with those that providers refuse without it.
-const DEPENDENTS: [(&str, &[&str]); 3] = [
-    ("tools", &["tool_choice", "parallel_tool_calls"]),
-    ("functions", &["function_call"]),
-    ("logprobs", &["top_logprobs"]),
-];
-
-/// The fields that providers refuse without this one.
-pub(crate) fn dependents_of(field: &str) -> &'static [&'static str] {
-    DEPENDENTS.iter().find(|(needed, _)| *needed == field).map_or(&[], |(_, others)| others)
-}
 
 /// Makes a request cheaper, as the plan says. Returns the new model if it has changed.
 ///

@@ -2,7 +2,7 @@
 
 mod at_once;
 mod endings;
-mod entry_points;
+pub mod entry_points;
 mod hang_ups;
 mod late_usage;
 mod neighbours;

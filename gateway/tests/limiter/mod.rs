@@ -2,6 +2,7 @@
 
 mod grpc;
 mod meter;
+mod money;
 mod spans;
 
 use std::time::Duration;

@@ -88,6 +88,9 @@ pub(crate) const SHARD_YIELD_PAUSE: Duration = Duration::from_millis(50);
 /// The most reports for the usage of one shard that somebody else has closed.
 pub(crate) const SHARD_REPORTS_MAX: usize = 10_000;
 
+/// The pause between two warnings of requests that state no money.
+pub(crate) const MONEY_WARNING_PAUSE: Duration = Duration::from_secs(60);
+
 /// Changed tenants whose records are read one by one. If there are more, the gateway reads all records.
 pub const TENANTS_CHANGED_MAX: usize = 10_000;
 

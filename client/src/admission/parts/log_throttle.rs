@@ -1,16 +1,24 @@
-//! Log lines about single requests. There is at most one in [`ENVOY_NOTICE_PAUSE`] for each problem, so that many bad requests do
+//! Log lines about single requests. There is at most one in each pause for each problem, so that many bad requests do
 //! not fill the log.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
 use crate::admission::parts::limits::ENVOY_NOTICE_PAUSE;
 
 /// The problems that the log has lines about.
-#[derive(Default)]
-pub struct LogThrottle(Mutex<BTreeMap<&'static str, Notice>>);
+pub struct LogThrottle {
+    pause: Duration,
+    problems: Mutex<BTreeMap<&'static str, Notice>>,
+}
+
+impl Default for LogThrottle {
+    fn default() -> Self {
+        LogThrottle::new(ENVOY_NOTICE_PAUSE)
+    }
+}
 
 #[derive(Default)]
 struct Notice {
@@ -20,12 +28,16 @@ struct Notice {
 }
 
 impl LogThrottle {
+    pub(crate) fn new(pause: Duration) -> Self {
+        LogThrottle { pause, problems: Mutex::default() }
+    }
+
     /// Notes a request with a problem. If a line is due, returns how many requests it is about.
     pub fn due(&self, problem: &'static str) -> Option<u64> {
-        let mut problems = self.0.lock();
+        let mut problems = self.problems.lock();
         let notice = problems.entry(problem).or_default();
         notice.requests += 1;
-        if notice.last.is_some_and(|last| last.elapsed() < ENVOY_NOTICE_PAUSE) {
+        if notice.last.is_some_and(|last| last.elapsed() < self.pause) {
             return None;
         }
         notice.last = Some(Instant::now());

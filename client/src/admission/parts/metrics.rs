@@ -26,6 +26,7 @@ pub struct AdmissionMetrics {
     /// Requests that were let through without being counted.
     pub uncounted: Counter,
     pub(crate) label_refusals: Counter,
+    pub(crate) money_unstated: Counter,
     /// Requests that were admitted from an emergency shard.
     pub(crate) shard_admissions: Counter,
     /// Requests that no emergency shard could admit.
@@ -68,6 +69,7 @@ impl AdmissionMetrics {
             ledger_unavailable: Counter::default(),
             uncounted: Counter::default(),
             label_refusals: Counter::default(),
+            money_unstated: Counter::default(),
             shard_admissions: Counter::default(),
             shard_refusals: Counter::default(),
             shard_asks_refused: Counter::default(),
@@ -101,6 +103,8 @@ impl AdmissionMetrics {
         );
         let labels = "Requests that were refused because a label is missing or wrong";
         r.register("label_refusals", labels, self.label_refusals.clone());
+        let unstated = "Requests and settlements that passed a limit on money with tokens but no money";
+        r.register("money_unstated", unstated, self.money_unstated.clone());
         let admitted = "Requests that were admitted from an emergency shard";
         r.register("shard_admissions", admitted, self.shard_admissions.clone());
         let refused = "Requests that no emergency shard could admit while the ledger did not answer";

@@ -16,6 +16,7 @@ pub mod limits;
 pub mod log_throttle;
 pub mod members;
 pub mod metrics;
+pub(crate) mod money;
 pub mod names;
 pub mod operations;
 pub mod outage;
@@ -33,6 +34,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use self::admit::{RefusedCallers, UsedKeys};
 use self::journal::Journal;
 use self::ledger_breaker::LedgerBreaker;
+use self::log_throttle::LogThrottle;
 use self::metrics::AdmissionMetrics;
 use self::operations::Operations;
 use self::policy::{Freezes, LatestPolicy, Policy};
@@ -65,6 +67,7 @@ pub struct Admission {
     traffic: Arc<Traffic>,
     freezes: Arc<Freezes>,
     keys: Arc<UsedKeys>,
+    money_warnings: LogThrottle,
     refused: RefusedCallers,
 }
 
@@ -86,6 +89,7 @@ impl Admission {
             traffic: Arc::clone(&accounting.traffic),
             freezes: Arc::clone(&accounting.freezes),
             keys: Arc::clone(&accounting.keys),
+            money_warnings: LogThrottle::new(limits::MONEY_WARNING_PAUSE),
             refused: RefusedCallers::new(),
         }
     }
@@ -103,6 +107,13 @@ impl Admission {
     /// The ledger's time, as far as this gateway knows it.
     pub fn ledger_ms(&self) -> u64 {
         self.client.ledger_ms()
+    }
+
+    /// Whether any route admits requests now.
+    pub fn can_admit(&self) -> bool {
+        self.policy().is_some_and(|policy| {
+            self.breaker.is_reachable() || policy.has_passing_route() || self.shards.can_admit()
+        })
     }
 
     /// Follows the changes of the policy.

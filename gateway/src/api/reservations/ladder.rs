@@ -13,7 +13,6 @@ use serde::Serialize;
 
 use super::on_shard::ReserveRequest;
 use crate::answer::Standing;
-use crate::llm::dependents_of;
 
 #[derive(Serialize, JsonSchema)]
 #[schemars(inline)]
@@ -47,24 +46,10 @@ pub(super) fn degrade(
     tier: Tier,
     policy: &Policy,
 ) -> Option<Degrade> {
-    let rewrite = policy.route_for(&asked.request)?.degrade.at(tier)?;
-    let behind = said.into_iter().flat_map(|said| policy.models_behind(said.as_str()));
-    let cheaper = behind
-        .flat_map(|model| policy.names_of(model))
-        .find_map(|name| rewrite.model(name))
-        .map(ModelName::as_str);
-    let allowed = policy.allowed(&asked.request, &asked.labels);
-    let is_allowed =
-        |name: &&str| policy.models_behind(name).iter().all(|model| allowed.refusing(name, model).is_none());
-    let model = cheaper.filter(is_allowed).map(str::to_owned);
-    let fields = rewrite
-        .without
-        .iter()
-        .flat_map(|field| std::iter::once(field.as_str()).chain(dependents_of(field).iter().copied()));
-    let (without, max_tokens): (Vec<_>, _) = (fields.map(str::to_owned).collect(), rewrite.max_tokens);
-    (model.is_some() || max_tokens.is_some() || !without.is_empty()).then_some(Degrade {
-        model,
-        max_tokens,
-        without,
+    let changes = policy.degrade(&asked.request, &asked.labels, said, tier);
+    (changes != Default::default()).then_some(Degrade {
+        model: changes.model,
+        max_tokens: changes.max_tokens,
+        without: changes.without,
     })
 }

@@ -21,6 +21,7 @@ mod values;
 use std::sync::Arc;
 
 use axum::response::Response;
+use holdfast_client::core::OperationEnd;
 use holdfast_client::{CallError, Client, Command, Decided, Details, Done, State, Unknown, operation_of, v1};
 use holdfast_proto::convert::operators::checked_reason;
 use holdfast_proto::ledger::command::{Renew, Settle, Start};
@@ -144,7 +145,14 @@ async fn settle(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer>
         let settled = call.api.tasks.clone().spawn(async move {
             let used = found.settle(&call.api.reports, actual, estimated, &details, call.now_ms()).await;
             if let Some(used) = used.map_err(of_call)? {
-                call.api.traffic.counted(found.request(), used);
+                let request = found.request();
+                call.api.traffic.counted(request, used);
+                call.api.admission.check_settled_money(
+                    &request.tenant,
+                    Some(request),
+                    &request.amounts,
+                    &OperationEnd { actual, estimated },
+                );
             }
             Ok(found.answer())
         });
@@ -160,7 +168,16 @@ async fn settle(InPath(id): InPath, call: Call) -> Result<Response, ErrorAnswer>
             None => call.ask(client.settle_by_id(id, actual, estimated)).await,
         };
         let decided = settled.map_err(of_call)?;
-        call.count(&decided, whose.original.as_ref().and_then(|original| original.0.model.as_ref()));
+        let request = whose.original.as_ref().map(|original| &original.0);
+        call.count(&decided, request.and_then(|request| request.model.as_ref()));
+        if let Done::Receipt(receipt) = &decided.done {
+            call.api.admission.check_settled_money(
+                &whose.subject.tenant,
+                request,
+                &receipt.reserved,
+                &OperationEnd { actual, estimated },
+            );
+        }
         Ok(call.answer(&decided))
     };
     let problem = match settled.await {

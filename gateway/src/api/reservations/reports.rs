@@ -25,6 +25,7 @@ pub(super) async fn report(call: Call) -> Result<Response, ErrorAnswer> {
     if let Some(policy) = call.api.admission.awaited_policy().await {
         // What was used is booked, also with a model that is not allowed.
         let _ = check_model(&policy, &mut request, &labels);
+        call.api.admission.check_stated_money(&request, &policy);
     }
     let key = call.key(body.key.map(|key| key.0))?;
     let usage = UsageReport { report: Report { id, request, key }, labels, origin: Origin::Caller, details };

@@ -4,12 +4,11 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use holdfast_client::admission::parts::policy::{
-    ModelSettings, NameForms, PriceSource, ResolvedModel, dearness, is_free, resolve, strip_date,
+    AnsweredModel, ModelSettings, NameForms, ResolvedModel, dearness, is_free, make_bill, resolve, strip_date,
 };
 use holdfast_proto::ledger::plan::{
     Bill, BillItem, Metered, Price, PriceBook, TOKENS_PER_PRICE, TokenClasses,
 };
-use holdfast_proto::usage::GUESSED_PRICE;
 
 use super::{Asked, Charges, IMAGE_MODEL, IMAGE_MODEL_DEFAULT, IMAGES};
 use crate::llm::answer::{AnswerNames, read_named_answer};
@@ -49,11 +48,7 @@ impl BilledPrice<'_> {
 
     /// The bill of a usage, with a mark if the price is a guess.
     fn bill(&self, used: &Metered) -> Bill {
-        let mut bill = self.price.bill(used);
-        if self.is_guess && !bill.items.is_empty() {
-            bill.items.push(BillItem { name: GUESSED_PRICE.into(), quantity: 1, price: None });
-        }
-        bill
+        make_bill(&self.price, self.is_guess, used)
     }
 }
 
@@ -276,13 +271,12 @@ impl<'a> Pricing<'a> {
             return Some(self.price_as_held((self.model, self.price)));
         }
         let resolved = self.plan.resolve(answered);
-        let model = resolved.listed.as_deref().or_else(|| strip_date(answered)).unwrap_or(answered);
-        // A server may call its model by the path of a file, so the price for all other models is not meant.
-        let is_known = resolved.source != PriceSource::Default;
-        let family = resolved.key.as_deref().filter(|_| is_known && resolved.listed.is_none());
+        let AnsweredModel { name: model, family, own_price } = AnsweredModel::new(answered, &resolved);
         self.find_named(model, |forms| forms.contains(model))
             .or_else(|| self.find_named(model, |forms| family.is_some_and(|pattern| forms.fits(pattern))))
-            .or_else(|| is_known.then(|| BilledPrice::from_plan(&resolved))?)
+            .or_else(|| {
+                Some(BilledPrice { price: Cow::Owned(own_price?.clone()), is_guess: resolved.is_guess })
+            })
     }
 
     /// The dearest model of the request whose name `fits`. A request may name both `m:free` and `m`, and the answer `model` does not

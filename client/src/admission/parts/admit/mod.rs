@@ -74,6 +74,7 @@ impl Admission {
             self.count_refusal(refusal, request, labels);
         }
         let backing = backing?;
+        self.check_stated_money(request, &candidate.policy);
         Ok(Grant {
             claim: self.keys.claim(&candidate, backing.id())?,
             backing,

@@ -195,6 +195,10 @@ impl Journal {
         }
     }
 
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failed.borrow().is_some()
+    }
+
     /// Waits until the journal fails. Never returns if it does not.
     pub async fn failed(&self) -> JournalError {
         let mut failed = self.failed.clone();

@@ -15,6 +15,7 @@ mod reconcile;
 mod record;
 mod records;
 mod spare;
+mod unknown;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;

@@ -86,6 +86,11 @@ impl Operations {
             tracing::error!(%id, "a record of the journal has an invalid operation id; the gateway drops the record");
             return Reconciled::Over;
         };
+        if record.waits_for_receipt
+            && let Err(result) = self.take_receipt(id, record).await
+        {
+            return result;
+        }
         let ended = record.ended.map(Into::into);
         let mut reconcile = Reconcile::new(id, operation, ended, self.receipts.comes_late());
         let (mut step, mut client) = (reconcile.begin(), self.client_with(&record.details));

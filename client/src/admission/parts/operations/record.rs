@@ -35,6 +35,8 @@ pub(super) struct Record {
     pub(super) background: Option<Vec<u8>>,
     /// What the usage record gets with the end.
     pub(super) details: Details,
+    /// Whether only a receipt may end it. This is not stored, so the next start settles by an estimate.
+    pub(super) waits_for_receipt: bool,
 }
 
 /// The fields that all versions have.

@@ -21,6 +21,19 @@ pub struct Ambiguous {
     pub limit: LimitId,
 }
 
+impl std::fmt::Display for Ambiguous {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let best = self.best.as_str();
+        write!(
+            f,
+            "this request is for {best:?} and for {:?}, which have different limits, and it can be counted under only one name; an \
+             operator has to add {best:?} to the models of the limit {}",
+            self.other.as_str(),
+            self.limit
+        )
+    }
+}
+
 /// A name that a request could be counted under, and what would then apply to the request.
 struct NameChoice {
     name: ModelName,
@@ -134,7 +147,7 @@ impl Policy {
     }
 
     /// False if a limit is for other tenants or tiers. Only the ledger knows all labels.
-    fn may_bind(&self, limit: &Limit, request: &Request) -> bool {
+    pub(crate) fn may_bind(&self, limit: &Limit, request: &Request) -> bool {
         let fits = |patterns: &[String], name: Option<&str>| {
             patterns.is_empty()
                 || name.is_some_and(|name| patterns.iter().any(|pattern| pattern_matches(pattern, name)))

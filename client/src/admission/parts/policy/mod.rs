@@ -1,6 +1,8 @@
 //! The active plan and the records of tenants. A background task keeps them up to date; requests never wait for it.
 
+mod billing;
 mod counted_name;
+mod degrading;
 mod follow;
 mod freezes;
 mod model_settings;
@@ -24,7 +26,9 @@ use holdfast_proto::v1::QuotaLine;
 use quick_cache::sync::Cache;
 use tokio::sync::watch;
 
+pub use self::billing::{AnsweredModel, make_bill};
 pub use self::counted_name::{Ambiguous, list_freeze_scopes};
+pub use self::degrading::dependents_of;
 pub use self::follow::CredentialCache;
 pub(crate) use self::follow::follow;
 pub(crate) use self::freezes::Freezes;
@@ -142,7 +146,7 @@ impl Policy {
     }
 
     /// Whether any route lets requests run uncounted while the ledger does not answer.
-    pub fn has_passing_route(&self) -> bool {
+    pub(crate) fn has_passing_route(&self) -> bool {
         self.plan.routes.iter().any(|route| {
             route.on_unavailable == OnUnavailable::Open
                 || matches!(route.rollout, Rollout::Shadow | Rollout::Percent { percent: ..100, .. })

@@ -1,9 +1,13 @@
 //! The reservations of a layer that has only a [`Client`].
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
 use holdfast_proto::convert::events::amounts_in_words;
 use holdfast_proto::ledger::{Amounts, ReservationId};
 
-use super::meter::{LATE_USAGE, LossHandler};
+use super::{Bookkeeper, Ending, Hold, LATE_USAGE, MeterReader, RunningRequest, Terms, Usage};
 use crate::client::Client;
 use crate::core::OperationEnd;
 use crate::error::CallError;
@@ -12,40 +16,68 @@ use crate::reserve::keys::reserve_once;
 use crate::reserve::request::Request;
 
 /// A reservation that a [`Client`] has started. Dropping it settles it in the background.
-pub(super) struct Started {
+struct ClientHold {
     client: Client,
     /// `None` once it is settled.
     reservation: Option<Reservation>,
-    pub(super) end: OperationEnd,
+    end: OperationEnd,
 }
 
 /// Reserves and starts a request.
-pub(super) async fn begin(client: &Client, request: Request) -> Result<Reservation, CallError> {
+pub(crate) async fn admit_with_client(
+    client: &Client,
+    request: Request,
+) -> Result<RunningRequest, CallError> {
     let attempt = |name: Option<String>| {
         reserve_and_start(client, name.into_iter().fold(request.clone(), Request::idempotency_key))
     };
-    reserve_once(request.key().as_ref(), attempt).await
+    let reservation = reserve_once(request.key().as_ref(), attempt).await?;
+    let receipt = reservation.receipt();
+    let terms =
+        Terms { id: Some(receipt.id), tier: receipt.tier, reserved: receipt.reserved, ..Terms::default() };
+    let reader = MeterReader::new(terms, Some(Arc::new(ClientBookkeeper)));
+    let deadline_ms =
+        receipt.expires_at_ms.saturating_sub(receipt.started_at_ms.unwrap_or(receipt.reserved_at_ms));
+    let quota = reservation.quota().to_vec();
+    let hold = ClientHold {
+        client: client.clone(),
+        reservation: Some(reservation),
+        end: OperationEnd::guessed(Amounts::NONE),
+    };
+    Ok(RunningRequest::new(reader, quota, Duration::from_millis(deadline_ms), hold))
 }
 
-impl Started {
-    pub(super) fn new(client: &Client, reservation: Reservation) -> Started {
-        Started {
-            client: client.clone(),
-            reservation: Some(reservation),
-            end: OperationEnd::guessed(Amounts::NONE),
+/// A client has neither prices nor metrics.
+struct ClientBookkeeper;
+
+impl Bookkeeper for ClientBookkeeper {
+    fn price(&self, terms: &Terms, usage: &Usage) -> Ending {
+        usage.to_ending(&terms.reserved, |_, _| None)
+    }
+
+    fn note_lost(&self, terms: &Terms, lost: Amounts) {
+        let id = terms.id.map(|id| id.to_string());
+        tracing::error!(id, used = amounts_in_words(&lost, None), "usage was not booked: {LATE_USAGE}");
+    }
+}
+
+impl Hold for ClientHold {
+    fn book(mut self: Box<Self>, Ending { end, details, is_unknown }: Ending) -> BoxFuture<'static, ()> {
+        self.end = end;
+        if let Some(reservation) = self.reservation.take_if(|_| is_unknown) {
+            // The ledger calls the usage unknown at its deadline.
+            reservation.detach();
         }
+        if let Some(reservation) = self.reservation.as_mut().filter(|_| details != Default::default()) {
+            reservation.set_details(crate::usage::details(details));
+        }
+        Box::pin(async move { self.finish().await })
     }
+}
 
-    /// A client has no metrics, so only the log has the loss.
-    pub(super) fn loss_handler(&self) -> LossHandler {
-        let id = self.reservation.as_ref().map(|reservation| reservation.id().to_string());
-        Box::new(move |used| {
-            tracing::error!(id, used = amounts_in_words(&used, None), "usage was not booked: {LATE_USAGE}")
-        })
-    }
-
+impl ClientHold {
     /// Books `end`.
-    pub(super) async fn finish(&mut self) {
+    async fn finish(&mut self) {
         let Some(reservation) = &mut self.reservation else { return };
         let settled = match self.end.estimated {
             true => reservation.settle_estimated(self.end.actual).await.map(|_| ()),
@@ -86,7 +118,7 @@ async fn reserve_and_start(client: &Client, request: Request) -> Result<Reservat
     started
 }
 
-impl Drop for Started {
+impl Drop for ClientHold {
     fn drop(&mut self) {
         let Some(reservation) = self.reservation.take() else { return };
         let receipt = reservation.detach();

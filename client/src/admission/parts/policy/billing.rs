@@ -1,0 +1,52 @@
+//! The price at which a response is billed. Its model may be the request's own under another name, or another model.
+
+use holdfast_proto::ledger::plan::{Bill, BillItem, Metered, Price};
+use holdfast_proto::usage::GUESSED_PRICE;
+
+use super::{NameForms, Policy, PriceSource, ResolvedModel, is_free, strip_date};
+
+/// What the plan knows of the model that a response names.
+pub struct AnsweredModel<'a> {
+    /// A request's model is the same one if it has this name among its forms.
+    pub name: &'a str,
+    /// Or else, if one of its forms fits this pattern.
+    pub family: Option<&'a str>,
+    /// Or else, the response has this price. `None`: the price of the request stays.
+    pub own_price: Option<&'a Price>,
+}
+
+impl<'a> AnsweredModel<'a> {
+    pub fn new(answered: &'a str, resolved: &'a ResolvedModel) -> AnsweredModel<'a> {
+        // A server may call its model by the path of a file, so the price for all other models is not meant.
+        let is_known = resolved.source != PriceSource::Default;
+        AnsweredModel {
+            name: resolved.listed.as_deref().or_else(|| strip_date(answered)).unwrap_or(answered),
+            family: resolved.key.as_deref().filter(|_| is_known && resolved.listed.is_none()),
+            own_price: resolved.price.as_deref().or(resolved.refused_price.as_deref()).filter(|_| is_known),
+        }
+    }
+}
+
+/// The bill of a usage, with a mark if the price is a guess.
+pub fn make_bill(price: &Price, is_guess: bool, used: &Metered) -> Bill {
+    let mut bill = price.bill(used);
+    if is_guess && !bill.items.is_empty() {
+        bill.items.push(BillItem { name: GUESSED_PRICE.into(), quantity: 1, price: None });
+    }
+    bill
+}
+
+impl Policy {
+    /// The bill of a request for one model. `None` if neither that model nor the one of the response has a price.
+    pub(crate) fn bill(&self, admitted: &str, answered: &str, used: &Metered) -> Option<Bill> {
+        let of_request = self.resolve(admitted);
+        let of_response = self.resolve(answered);
+        let AnsweredModel { name, family, own_price } = AnsweredModel::new(answered, &of_response);
+        let forms = NameForms::new(admitted);
+        let is_same = forms.contains(name) || family.is_some_and(|pattern| forms.fits(pattern));
+        match of_request.price.as_deref().filter(|_| is_same || own_price.is_none()) {
+            Some(price) => Some(make_bill(price, of_request.is_guess && !is_free(price), used)),
+            None => Some(make_bill(own_price?, of_response.is_guess, used)),
+        }
+    }
+}

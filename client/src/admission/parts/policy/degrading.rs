@@ -1,0 +1,52 @@
+//! What the plan's `degrade` means for a request that somebody else's gateway runs.
+
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::ids::ModelName;
+
+use super::Policy;
+use crate::{Degrade, SentLabels, Tier};
+
+/// Fields, each with those that providers refuse without it.
+const DEPENDENTS: [(&str, &[&str]); 3] = [
+    ("tools", &["tool_choice", "parallel_tool_calls"]),
+    ("functions", &["function_call"]),
+    ("logprobs", &["top_logprobs"]),
+];
+
+/// The fields that providers refuse without this one.
+pub fn dependents_of(field: &str) -> &'static [&'static str] {
+    DEPENDENTS.iter().find(|(needed, _)| *needed == field).map_or(&[], |(_, others)| others)
+}
+
+impl Policy {
+    /// `said`: the model as the caller has named it.
+    pub fn degrade(
+        &self,
+        request: &Request,
+        labels: &SentLabels,
+        said: Option<&ModelName>,
+        tier: Tier,
+    ) -> Degrade {
+        let Some(rewrite) = self.route_for(request).and_then(|route| route.degrade.at(tier)) else {
+            return Degrade::default();
+        };
+        let behind = said.into_iter().flat_map(|said| self.models_behind(said.as_str()));
+        let cheaper = behind
+            .flat_map(|model| self.names_of(model))
+            .find_map(|name| rewrite.model(name))
+            .map(ModelName::as_str);
+        let allowed = self.allowed(request, labels);
+        let is_allowed = |name: &&str| {
+            self.models_behind(name).iter().all(|model| allowed.refusing(name, model).is_none())
+        };
+        let fields = rewrite
+            .without
+            .iter()
+            .flat_map(|field| std::iter::once(field.as_str()).chain(dependents_of(field).iter().copied()));
+        Degrade {
+            model: cheaper.filter(is_allowed).map(str::to_owned),
+            max_tokens: rewrite.max_tokens,
+            without: fields.map(str::to_owned).collect(),
+        }
+    }
+}

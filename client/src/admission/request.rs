@@ -1,0 +1,132 @@
+//! A request of a [`Limiter`](super::Limiter): its checks before the admission, and its prices.
+
+use std::sync::{Arc, Weak};
+
+use holdfast_proto::figures::add_cost;
+use holdfast_proto::ledger::command;
+use holdfast_proto::ledger::ids::ModelName;
+
+use super::limiter::LimiterState;
+use super::parts::RequestKey;
+use super::parts::policy::{Cost, Policy};
+use super::parts::reports::{LostUsage, Reports};
+use crate::metering::{Bookkeeper, Ending, LATE_USAGE, Terms};
+use crate::{Amounts, CallError, ErrorReason, Failure, FieldError, Request, SentLabels, Unit, Usage};
+
+/// A request whose names are checked.
+pub(super) struct CheckedRequest {
+    pub(super) request: command::Request,
+    pub(super) labels: SentLabels,
+    pub(super) key: Option<RequestKey>,
+    /// The model as the program has named it. The ledger may count it under another name.
+    pub(super) model: Option<ModelName>,
+    /// Set after [`Request::estimate`].
+    priced_input: Option<u64>,
+}
+
+/// An admitted request, with the plan of its admission.
+pub(super) struct RequestContext {
+    pub(super) checked: CheckedRequest,
+    pub(super) policy: Arc<Policy>,
+    /// Weak, so that a forgotten meter does not keep the journal open.
+    pub(super) reports: Weak<Reports>,
+}
+
+impl CheckedRequest {
+    pub(super) fn new(stated: &Request) -> Result<CheckedRequest, FieldError> {
+        if stated.has_id() {
+            return Err(FieldError::new("id", "is chosen by the limiter; use an idempotency key instead"));
+        }
+        let labels = stated.labels_beside(&SentLabels::NONE)?;
+        let request = stated.to_reserve(0, 0)?.request;
+        Ok(CheckedRequest {
+            model: request.model.clone(),
+            request,
+            labels,
+            key: stated.key(),
+            priced_input: stated.priced_input,
+        })
+    }
+}
+
+impl LimiterState {
+    /// Makes the checks that the ledger cannot make, and adds the money of an estimate.
+    pub(super) fn prepare(&self, checked: &mut CheckedRequest, policy: &Policy) -> Result<(), CallError> {
+        let CheckedRequest { request, labels, model, priced_input, .. } = checked;
+        if let Some(model) = model.as_ref().map(ModelName::as_str)
+            && let Some((list, _)) = policy.allowed(request, labels).refusing(model, model)
+        {
+            let why = format!("the model {model} is not in the caller's list {list} of allowed models");
+            return Err(CallError::Rejected(Failure::new(ErrorReason::Denied, why)));
+        }
+        if let Some(input) = *priced_input {
+            policy
+                .rename_model(request)
+                .map_err(|ambiguous| FieldError::new("model", ambiguous.to_string()))?;
+            match policy.cost(request, model.as_ref(), true) {
+                Cost::Known(price) => _ = add_cost(policy.plan(), request, Some(&price), input),
+                Cost::Unknown if request.amounts.get(Unit::Micros).is_none() => {
+                    self.accounting.traffic.unpriced(request, labels);
+                    let name = model.as_ref().map_or("a request without a model".to_owned(), |model| {
+                        format!("{:?}", model.as_str())
+                    });
+                    let problem = format!(
+                        "the plan limits money, but has no price for {name}; choose another model, or ask an operator to add the price"
+                    );
+                    return Err(FieldError::new("model", problem).into());
+                }
+                Cost::Unknown | Cost::Uncounted => {}
+            }
+        }
+        self.check_estimator(request, policy)
+    }
+
+    fn check_estimator(&self, request: &command::Request, policy: &Policy) -> Result<(), CallError> {
+        let Some(required) = policy.route_for(request).and_then(|route| route.estimator_digest.as_deref())
+        else {
+            return Ok(());
+        };
+        match self.estimator.as_deref() {
+            Some(own) if own != required => {
+                let why = format!("the plan requires the estimator {required}, but this gateway has {own}");
+                return Err(CallError::Unavailable(
+                    Failure::new(ErrorReason::Unsupported, why).with_metadata("estimator", required),
+                ));
+            }
+            Some(_) => {}
+            None => {
+                if let Some(requests) = self.log_throttle.due("estimator") {
+                    tracing::warn!(
+                        requests,
+                        required,
+                        "the plan requires an estimator, but this program states none; set `LimiterOptions::estimator`"
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Bookkeeper for RequestContext {
+    fn price(&self, terms: &Terms, usage: &Usage) -> Ending {
+        let admitted = self.checked.model.as_ref().map_or("", ModelName::as_str);
+        let mut ending = usage.to_ending(&terms.reserved, |answered, used| {
+            Some((self.policy.bill(admitted, answered, used)?, self.policy.generation()))
+        });
+        let lacks_money = terms.reserved.get(Unit::Micros).is_some()
+            && super::parts::money::lacks_money(&ending.end.actual);
+        ending.end.estimated |= lacks_money && self.checked.priced_input.is_some();
+        ending
+    }
+
+    fn note_lost(&self, terms: &Terms, used: Amounts) {
+        let Some(reports) = self.reports.upgrade() else { return };
+        let CheckedRequest { request, labels, .. } = &self.checked;
+        let id = terms.id.map(|id| id.to_string());
+        reports.note_lost(
+            LostUsage { used, id, tenant: None, request: Some(request), labels: Some(labels) },
+            LATE_USAGE,
+        );
+    }
+}

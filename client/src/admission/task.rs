@@ -1,0 +1,176 @@
+//! The task that takes one request of a [`Limiter`](super::Limiter) from its admission to its end.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use holdfast_proto::figures::wait_ms;
+use holdfast_proto::ledger::command;
+use holdfast_proto::v1::QuotaLine;
+use tokio::sync::oneshot;
+
+use super::Admitted;
+use super::limiter::LimiterState;
+use super::parts::outage::Outage;
+use super::parts::policy::Policy;
+use super::parts::{AdmitOptions, Execution, Grant, Owner, Refusal, StartError};
+use super::request::{CheckedRequest, RequestContext};
+use crate::core::OperationEnd;
+use crate::metering::{Ending, Hold, MeterReader, RunningRequest, Terms};
+use crate::{Amounts, CallError, ErrorReason, Failure, FieldError};
+
+/// The end of a request. The task drops the sender when it has booked it.
+type EndMessage = (Ending, oneshot::Sender<()>);
+
+impl Hold for oneshot::Sender<EndMessage> {
+    fn book(self: Box<Self>, ending: Ending) -> BoxFuture<'static, ()> {
+        let (done, is_done) = oneshot::channel();
+        drop(self.send((ending, done)));
+        Box::pin(async { drop(is_done.await) })
+    }
+}
+
+impl LimiterState {
+    pub(super) async fn run(
+        self: Arc<Self>,
+        mut checked: CheckedRequest,
+        answer: oneshot::Sender<Result<Admitted, CallError>>,
+    ) {
+        let grant = match self.reserve(&mut checked).await {
+            Ok(grant) => grant,
+            Err(error) => return drop(answer.send(Err(error))),
+        };
+        let context = Arc::new(RequestContext {
+            checked,
+            policy: Arc::clone(&grant.policy),
+            reports: Arc::downgrade(&self.accounting.reports),
+        });
+        let RequestContext { checked: CheckedRequest { request, labels, model, .. }, policy, .. } = &*context;
+        let _slots = self.accounting.shards.count_slots(request, policy);
+        let tier = grant.tier();
+        let reserved = grant.reserved();
+        let quota = counting(policy, request, grant.quota());
+        let (execution, claim) = match self.admission.begin(grant, request, labels, "").await {
+            Ok(begun) => begun,
+            Err(why) => return drop(answer.send(Err(convert_start_error(why, request, policy)))),
+        };
+        let id = execution.id();
+        let reserved = reserved.filter(|_| id.is_some()).unwrap_or(request.amounts_asked());
+        let terms =
+            Terms { id, tier, reserved, degrade: policy.degrade(request, labels, model.as_ref(), tier) };
+        let reader = MeterReader::new(terms, Some(context.clone()));
+        // Until the caller has it, nothing has run.
+        reader.set_usage(Some(OperationEnd::unused().actual.into()));
+        let (hold, ended) = oneshot::channel::<EndMessage>();
+        drop(answer.send(Ok(Admitted {
+            running: RunningRequest::new(reader.clone(), quota, Duration::MAX, hold),
+            usage_deadline: Duration::from_millis(policy.usage_deadline_ms(request)),
+            admitted_at_ms: self.admission.ledger_ms(),
+        })));
+
+        let (Ending { end, details, is_unknown }, _done) = self.wait_for_end(&execution, reader, ended).await;
+        let end = self.drop_unreserved_units(end, &reserved);
+        self.admission.check_settled_money(&request.tenant, Some(request), &reserved, &end);
+        self.accounting.traffic.counted(request, end.actual);
+        claim.end(&end);
+        let details = self.admission.details(details);
+        match execution {
+            Execution::ByLedger(running) if is_unknown => {
+                self.accounting.operations.end_as_unknown(running, details).await
+            }
+            execution => drop(execution.end(&self.admission, end, details).await),
+        }
+    }
+
+    async fn reserve(&self, checked: &mut CheckedRequest) -> Result<Grant, CallError> {
+        if self.closing.is_cancelled() {
+            return Err(closed());
+        }
+        let Some(policy) = self.admission.awaited_policy().await else {
+            return Err(unavailable(self.admission.breaker().why_no_plan()));
+        };
+        self.prepare(checked, &policy)?;
+        let CheckedRequest { request, labels, key, .. } = &*checked;
+        let options = AdmitOptions {
+            may_start: true,
+            owner: Owner::Process { key: key.as_ref() },
+            ..AdmitOptions::default()
+        };
+        self.admission
+            .admit(request, labels, options)
+            .await
+            .map_err(|refusal| convert_refusal(refusal, request, &policy))
+    }
+
+    /// Renews the request until it ends, or until the limiter is closed.
+    async fn wait_for_end(
+        &self,
+        execution: &Execution,
+        reader: MeterReader,
+        mut ended: oneshot::Receiver<EndMessage>,
+    ) -> (Ending, Option<oneshot::Sender<()>>) {
+        let message = tokio::select! {
+            biased;
+            message = &mut ended => message,
+            () = self.closing.cancelled() => match reader.take_ending(reader.has_meters()) {
+                Some(ending) => return (ending, None),
+                // Its owner is just sending the end.
+                None => ended.await,
+            },
+            never = execution.renew(&self.admission) => match never {},
+        };
+        message.map_or((Ending::as_held(), None), |(ending, done)| (ending, Some(done)))
+    }
+
+    /// The ledger would refuse a settlement with another unit, and the hold would never end.
+    fn drop_unreserved_units(&self, mut end: OperationEnd, reserved: &Amounts) -> OperationEnd {
+        let said = end.actual;
+        for (unit, amount) in said.iter().filter(|(unit, _)| reserved.get(*unit).is_none()) {
+            end.actual.set(unit, None);
+            if amount > 0
+                && let Some(requests) = self.log_throttle.due("unit")
+            {
+                tracing::warn!(requests, %unit, "the usage of a unit is not booked, because the request has not reserved that unit");
+            }
+        }
+        end
+    }
+}
+
+/// Those of the caller's lines that count a request.
+fn counting(policy: &Policy, request: &command::Request, lines: &[QuotaLine]) -> Vec<QuotaLine> {
+    policy.counting(request, lines).map(|counted| counted.line.clone()).collect()
+}
+
+fn convert_refusal(refusal: Refusal, request: &command::Request, policy: &Policy) -> CallError {
+    match refusal {
+        Refusal::Limit(mut failure) => {
+            failure.facts.quota = counting(policy, request, &failure.facts.quota);
+            failure.facts.retry_after_ms =
+                wait_ms(&failure, failure.facts.quota.iter(), request.amounts_least());
+            CallError::Rejected(failure)
+        }
+        Refusal::Repeated(repetition) => repetition.into(),
+        Refusal::Invalid(failure) => CallError::Invalid(failure),
+        Refusal::Unavailable(outage) => unavailable(outage),
+        Refusal::Busy(failure) => CallError::Unavailable(failure),
+    }
+}
+
+fn convert_start_error(why: StartError, request: &command::Request, policy: &Policy) -> CallError {
+    match why {
+        StartError::Refused(refusal) => convert_refusal(refusal, request, policy),
+        StartError::Name(error) => FieldError::new("operation", error.to_string()).into(),
+        StartError::Journal(error) => {
+            CallError::Unavailable(Failure::new(ErrorReason::ShuttingDown, error.to_string()))
+        }
+    }
+}
+
+fn unavailable(outage: Outage) -> CallError {
+    CallError::Unavailable(Failure::new(outage.cause.reason(), outage.why))
+}
+
+pub(super) fn closed() -> CallError {
+    CallError::Unavailable(Failure::new(ErrorReason::ShuttingDown, "the limiter is closed"))
+}

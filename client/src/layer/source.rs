@@ -1,0 +1,48 @@
+//! What admits the requests of a layer.
+
+use holdfast_proto::figures::wait_ms;
+use tonic::codegen::http::{HeaderMap, Response};
+
+use super::answer;
+use crate::metering::{RunningRequest, admit_with_client};
+use crate::{CallError, Client, Request};
+
+#[derive(Clone, Debug)]
+pub(super) enum Source {
+    Client(Client),
+    #[cfg(feature = "admission")]
+    Limiter(crate::Limiter),
+}
+
+impl Source {
+    /// The error is the response that refuses the request.
+    pub(super) async fn admit(
+        &self,
+        request: Request,
+        headers: &HeaderMap,
+    ) -> Result<RunningRequest, Response<String>> {
+        let admitted = match self {
+            Source::Client(client) => {
+                let least = request.amounts_least();
+                let mut admitted = admit_with_client(client, request).await;
+                if let Err(CallError::Rejected(failure)) = &mut admitted {
+                    failure.facts.retry_after_ms = wait_ms(failure, failure.facts.quota.iter(), least);
+                }
+                admitted
+            }
+            #[cfg(feature = "admission")]
+            Source::Limiter(limiter) => {
+                limiter.admit(request).await.map(crate::Admitted::with_usage_deadline)
+            }
+        };
+        admitted.map_err(|error| answer::refusal(&error, headers, self.ledger_ms()))
+    }
+
+    pub(super) fn ledger_ms(&self) -> u64 {
+        match self {
+            Source::Client(client) => client.ledger_ms(),
+            #[cfg(feature = "admission")]
+            Source::Limiter(limiter) => limiter.client().ledger_ms(),
+        }
+    }
+}

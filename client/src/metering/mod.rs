@@ -1,0 +1,12 @@
+//! A request while a handler works on it: what the handler says about its usage, and when that is settled.
+
+mod meter;
+mod running;
+mod started;
+mod usage;
+
+pub(crate) use self::meter::{Bookkeeper, Ending, LATE_USAGE, MeterReader, Terms};
+pub use self::meter::{Degrade, Meter};
+pub(crate) use self::running::{Hold, RunningRequest};
+pub(crate) use self::started::admit_with_client;
+pub use self::usage::Usage;

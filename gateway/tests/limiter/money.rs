@@ -1,0 +1,102 @@
+//! The example for axum books what our gateway books, and every entry point notices missing money.
+
+#[path = "../../../client/examples/axum_service.rs"]
+#[allow(dead_code)]
+mod example;
+
+use serde_json::{Value, json};
+use tonic::codegen::Service;
+
+use super::open;
+use crate::admission::entry_points::{ENTRY_POINTS, EntryPoints, Outcome};
+use crate::api::reservations::{new_id, post, report, reserve, with};
+use crate::client::chat;
+use crate::record::rows;
+use crate::world::{World, plan};
+
+const PRICED: &str = "  money: { scope: tenant, unit: micros, period: { limit: 1 EUR, every: lifetime } }
+  tokens: { scope: tenant, unit: tokens, period: { limit: 10_000_000, every: lifetime } }
+prices:
+  models:
+    large: { input: 2 EUR, cached: 0.5 EUR, output: 10 EUR, reasoning: 12 EUR }
+    small: { input: 0.1 EUR, output: 0.4 EUR }
+";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_example_and_the_gateway_book_the_same_for_the_same_chats() {
+    let route = "    degrade: { heavy: { model: { large: small }, max_tokens: 20 } }\n";
+    let world = World::new(&plan(route, PRICED)).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    let mut example = example::make_router(&open(&world).await, world.config("a", |_| {}).upstream.url);
+    let classes = json!({"stand_in_prompt_tokens": 60, "stand_in_cached_tokens": 20, "stand_in_tokens": 40, "stand_in_reasoning_tokens": 9});
+    let chats = [
+        (200, json!({"max_tokens": 30})),
+        (200, json!({"max_tokens": 90, "metadata": classes})),
+        (200, json!({"max_tokens": 90, "metadata": classes, "stream": true})),
+        (200, json!({"max_tokens": 30, "model": "small-2026-01-15"})),
+        (400, json!({"max_tokens": 30, "model": "unpriced"})),
+        (200, json!({"max_tokens": 30, "metadata": {"stand_in_prompt_tokens": 480_000}})),
+        (200, json!({"max_tokens": 90, "metadata": {"stand_in_tokens": 90}})),
+        (429, json!({"max_tokens": 9_000})),
+    ];
+    for (status, fields) in chats {
+        assert_eq!(gateway.chat("ours", fields.clone()).await.status, status, "{fields}");
+        let request = hyper::Request::post("/v1/chat/completions")
+            .header("x-tenant", "theirs")
+            .header("content-type", "application/json");
+        let response = example.call(request.body(chat(fields.clone()).to_string()).unwrap()).await.unwrap();
+        assert_eq!(response.status(), status, "{fields}");
+        axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
+        for limit in ["money", "tokens"] {
+            assert_eq!(
+                world.used("theirs", limit).await,
+                world.used("ours", limit).await,
+                "{limit} of {fields}"
+            );
+        }
+    }
+    let booked = async |tenant: &str| -> Vec<Value> {
+        let mut rows = rows(&gateway, &format!("tenant={tenant}&kind=settlement"), 6).await;
+        for row in &mut rows {
+            row.as_object_mut().unwrap().retain(|name, _| {
+                ["model", "token", "price", "cost", "source"].iter().any(|part| name.contains(part))
+                    && !name.contains("held")
+            });
+        }
+        rows
+    };
+    let theirs = booked("theirs").await;
+    assert_eq!(theirs, booked("ours").await);
+    assert_eq!(theirs[1]["cached_tokens"], 20, "{}", theirs[1]);
+    assert_eq!(theirs[5]["answered_model"], "small");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_entry_point_counts_requests_that_state_no_money() {
+    let world = World::new(&plan("", PRICED)).await;
+    let entries = EntryPoints::start(&world, &world.cluster.configs[0].client.listen, 30_000).await;
+    entries.envoy.until_healthy().await;
+    for entry in ENTRY_POINTS {
+        assert_eq!(entries.ask(&world, entry, "acme", "large", 5).await, Outcome::Runs);
+    }
+    // The proxy states money, so the count of its process is that of the JSON API.
+    entries.until_metric("holdfast_gateway_money_unstated_total", 1).await;
+
+    let gateway = &entries.gateway;
+    with(200, &report(gateway, "acme", new_id(&world), 5).await);
+    for used in [json!({"tokens": 5}), json!({"tokens": 0}), json!({"tokens": 5, "micros": 0})] {
+        let id = new_id(&world);
+        with(
+            200,
+            &reserve(
+                gateway,
+                "acme",
+                id,
+                json!({"route": "chat", "amounts": {"tokens": 9, "micros": 9}, "start": {}}),
+            )
+            .await,
+        );
+        with(200, &post(gateway, "acme", id, "settle", json!({"used": used})).await);
+    }
+    assert!(gateway.get("/metrics", &[]).await.text.contains("money_unstated_total 3\n"));
+}
