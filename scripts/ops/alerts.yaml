@@ -328,6 +328,13 @@ groups:
           summary: "{{ $labels.instance }} let {{ $value | humanize }} requests through uncounted"
           description: "Their route is `open` in the plan, and the ledger did not answer."
           runbook_url: docs/operate/alerts.md#holdfastgatewayuncounted
+      - alert: HoldfastGatewayMoneyUnstated
+        expr: increase(holdfast_gateway_money_unstated_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} gets tokens without money, so a limit on money does not count that usage"
+          description: "Its log names the limit and a tenant. The calling program must state `micros`."
+          runbook_url: docs/operate/alerts.md#holdfastgatewaymoneyunstated
       - alert: HoldfastGatewayUnsettled
         expr: holdfast_gateway_unknown_age_seconds > 900
         labels: { severity: warning }

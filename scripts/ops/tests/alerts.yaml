@@ -64,6 +64,7 @@ tests:
       - { series: 'holdfast_gateway_certificate_expires_seconds{job="holdfast-gateway", instance="g"}', values: "7000000-15x300" }
       - { series: 'holdfast_gateway_reports_lost_total{job="holdfast-gateway", instance="g"}', values: "2x300" }
       - { series: 'holdfast_gateway_uncounted_total{job="holdfast-gateway", instance="g"}', values: "2x300" }
+      - { series: 'holdfast_gateway_money_unstated_total{job="holdfast-gateway", instance="g"}', values: "2x300" }
       - { series: 'holdfast_gateway_unknown_age_seconds{job="holdfast-gateway", instance="g"}', values: "30x300" }
       - { series: 'holdfast_gateway_clock_ahead_seconds{job="holdfast-gateway", instance="g"}', values: "-0.2x300" }
       - { series: 'holdfast_gateway_revocation_list_outdated{job="holdfast-gateway", instance="g"}', values: "0x300" }
@@ -343,6 +344,7 @@ tests:
       - { series: 'holdfast_webhook_wait_seconds{job="holdfast", instance="a"}', values: "0+15x300" }
       - { series: 'holdfast_gateway_ledger_unavailable_total{job="holdfast-gateway", instance="g"}', values: "0+3x300" }
       - { series: 'holdfast_gateway_uncounted_total{job="holdfast-gateway", instance="g"}', values: "0+3x300" }
+      - { series: 'holdfast_gateway_money_unstated_total{job="holdfast-gateway", instance="g"}', values: "0+3x300" }
       - { series: 'holdfast_gateway_unknown_age_seconds{job="holdfast-gateway", instance="g"}', values: "0+15x300" }
       - { series: 'holdfast_gateway_shards_fenced{job="holdfast-gateway", instance="g"}', values: "1x300" }
       - { series: 'holdfast_gateway_plan_unreadable{job="holdfast-gateway", instance="g"}', values: "1x300" }
@@ -370,6 +372,7 @@ tests:
           - { labels: '{alertname="HoldfastGatewayCeiling"}', value: 1 }
           - { labels: '{alertname="HoldfastGatewayCeilingRefuses"}', value: 1 }
           - { labels: '{alertname="HoldfastGatewayClock"}', value: 1 }
+          - { labels: '{alertname="HoldfastGatewayMoneyUnstated"}', value: 1 }
           - { labels: '{alertname="HoldfastGatewayReportsLost"}', value: 1 }
           - { labels: '{alertname="HoldfastGatewaySameName"}', value: 1 }
           - { labels: '{alertname="HoldfastGatewayTooOld"}', value: 1 }

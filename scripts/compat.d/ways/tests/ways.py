@@ -179,8 +179,8 @@ class Express(Way):
         return Server("express", port, ["node", "express_app.mjs", port], PROVIDER=self.provider.url, **sdk_settings(gateway))
 
 
-class RustLayer(Way):
-    row = "Rust layer"
+class RustLimiter(Way):
+    row = "Rust `Limiter`"
 
     def start(self, gateway):
         port, program = free_port(), Path(HOLDFAST).parent / "examples/axum_service"
@@ -189,4 +189,4 @@ class RustLayer(Way):
         return Server("axum", port, command, HOLDFAST_TOKEN=key("own-gateway", "--gateway"))
 
 
-WAYS = [Gateway, NginxInFront, EnvoyInFront, EnvoyService, LiteLlm, Asgi, Express, RustLayer]
+WAYS = [Gateway, NginxInFront, EnvoyInFront, EnvoyService, LiteLlm, Asgi, Express, RustLimiter]

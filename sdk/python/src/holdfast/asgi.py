@@ -62,6 +62,7 @@ class Limits:
     - `client` is an `AsyncClient`. By default the middleware makes one from HOLDFAST_URL and HOLDFAST_API_KEY.
 
     The application finds the reservation in `request.state.holdfast`, and says there what it has used: `use(tokens=212)`.
+    Limits on money count only `micros`, so state that unit both there and in `amounts`.
     """
 
     def __init__(
