@@ -57,6 +57,25 @@ async fn a_journaled_settlement_of_an_expired_hold_is_booked_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_late_report_takes_the_route_of_its_hold_and_keeps_its_key() {
+    let small = "  small: { scope: tenant, unit: tokens, match: { model: small }, period: { limit: 9000, every: year } }\n";
+    let by_model = "routes:\n  - { name: by-model, match: { route: job, model: [large, small] } }\n";
+    let mut world = World::new(&plan("", &format!("{TOKENS}{small}")).replace("routes:\n", by_model)).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    let other = world.gateway("b", |_| {}).await;
+    let id = new_id(&world);
+    let body = json!({"route": "job", "model": "small", "amounts": {"tokens": 600}, "hold_ttl_ms": 1000});
+    let mut with_key = body.clone();
+    with_key["key"] = format!("late.{id}").into();
+    with(400, &reserve(&gateway, "acme", id, with_key).await);
+    with(200, &reserve(&gateway, "acme", id, body).await);
+    world.cluster.stop(0);
+    journal(&other, "acme", id, json!({"tokens": 30})).await;
+    world.cluster.start(0);
+    until_used(&world, "small", 30).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_journaled_settlement_that_the_ledger_refuses_counts_as_lost() {
     let mut world = World::new(&plan("", TOKENS)).await;
     let gateway = world.gateway("a", |_| {}).await;

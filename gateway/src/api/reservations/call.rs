@@ -12,6 +12,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use holdfast_client::admission::parts::ledger_breaker::CallBarrier;
+use holdfast_client::admission::parts::reports::is_late_key;
 use holdfast_client::{CallError, Client, Decided, Done, ErrorReason, Failure, v1};
 use holdfast_proto::json::{Limit, Tombstone};
 use holdfast_proto::ledger::ReservationId;
@@ -140,7 +141,17 @@ impl Call {
 
     /// The idempotency key: that of the body, or else that of the header. The ledger takes fewer characters than a header may have.
     pub(super) fn key(&self, of_body: Option<IdempotencyKey>) -> Result<Option<IdempotencyKey>, ErrorAnswer> {
-        let (None, Some(header)) = (&of_body, &self.key) else { return Ok(of_body) };
+        let key = if of_body.is_some() { of_body } else { self.key_of_header()? };
+        if key.as_ref().is_some_and(|key| is_late_key(key.as_str())) {
+            return Err(problem::invalid(
+                "keys of the form late.ID belong to the gateway; choose another key",
+            ));
+        }
+        Ok(key)
+    }
+
+    fn key_of_header(&self) -> Result<Option<IdempotencyKey>, ErrorAnswer> {
+        let Some(header) = &self.key else { return Ok(None) };
         if header.is_empty() || header.len() > KEY_BYTES_MAX {
             return Err(problem::invalid(format!("Idempotency-Key must have 1 to {KEY_BYTES_MAX} bytes")));
         }

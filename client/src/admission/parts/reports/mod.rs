@@ -5,6 +5,7 @@
 //! that has not finished its upgrade lacks the command, so the gateway imitates it there (`legacy`).
 
 mod backlog;
+mod from_receipt;
 mod legacy;
 mod lost;
 mod settlements;
@@ -28,6 +29,7 @@ pub(crate) use self::lost::LostUsage;
 use self::settlements::Settlements;
 pub use self::settlements::{Journaling, Settlement};
 pub(crate) use self::settling::envoy_operation;
+pub use self::settling::is_late_key;
 use crate::admission::parts::details::without_items;
 use crate::admission::parts::journal::{Entry, Journal};
 use crate::admission::parts::ledger_breaker::LedgerBreaker;

@@ -2,17 +2,24 @@
 
 use holdfast_proto::ledger::command::{Request, Settle, Start};
 use holdfast_proto::ledger::ids::OperationId;
-use holdfast_proto::ledger::plan::{LabelSource, OnUnavailable, pattern_matches};
+use holdfast_proto::ledger::plan::OnUnavailable;
 
+use super::from_receipt::rebuild_request;
 use super::{Journaling, LostUsage, Origin, Reports, Settlement, UsageReport, is_transient};
-use crate::admission::parts::policy::Policy;
 use crate::core::OperationEnd;
 use crate::core::wallet::used_amounts;
 use crate::usage::Details;
 use crate::{
-    Amounts, CallError, Command, Decided, Done, ErrorReason, FieldError, Receipt, ReservationId, SentLabels,
-    State, Unit,
+    Amounts, CallError, Command, Decided, Done, ErrorReason, FieldError, Receipt, ReservationId, State, Unit,
 };
+
+/// With the id of a reservation, the key of the report that books its late usage.
+const LATE_KEY_PREFIX: &str = "late.";
+
+/// Whether gateways need this key for a late report. A caller who took it first would prevent that report.
+pub fn is_late_key(key: &str) -> bool {
+    key.strip_prefix(LATE_KEY_PREFIX).is_some_and(|id| id.parse::<ReservationId>().is_ok())
+}
 
 /// The operation of all holds of Envoy. Its port may be open to everybody, so it settles no other operation.
 pub(crate) fn envoy_operation() -> Option<OperationId> {
@@ -193,9 +200,9 @@ impl Reports {
         }
         let (request, labels) = match original {
             Some(original) => (original.report.request.clone(), original.labels.clone()),
-            None => rebuild_request(receipt, &policy),
+            None => rebuild_request(receipt, &policy)?,
         };
-        let key = format!("late.{}", receipt.id).parse().ok();
+        let key = format!("{LATE_KEY_PREFIX}{}", receipt.id).parse().ok();
         let mut usage = self.usage(Request { amounts, ..request }, labels, key, origin, details.clone());
         self.drop_outdated_labels(&mut usage);
         match self.send(&usage.sender(&self.client), &usage).await {
@@ -208,26 +215,4 @@ impl Reports {
 
 fn has_usage(amounts: &Amounts) -> bool {
     amounts.iter().any(|(_, amount)| amount > 0)
-}
-
-/// A request with what a receipt says. It lacks the model and the region.
-fn rebuild_request(receipt: &Receipt, policy: &Policy) -> (Request, SentLabels) {
-    let subject = &receipt.hold.subject;
-    let plan = policy.plan();
-    // The receipt has the name of the plan's route, which its own patterns need not match. But a pattern matches its own text.
-    let patterns = plan.route(&subject.route).map_or(&[][..], |route| &route.matches.route);
-    let fits_name = patterns.iter().any(|pattern| pattern_matches(pattern, subject.route.as_str()));
-    let route = patterns.first().filter(|_| !fits_name).and_then(|pattern| pattern.parse().ok());
-    let request = Request {
-        tenant: subject.tenant.clone(),
-        user: subject.user.clone(),
-        route: route.unwrap_or_else(|| subject.route.clone()),
-        model: None,
-        region: None,
-        amounts: Amounts::NONE,
-        minimum: Amounts::NONE,
-        hold_ttl_ms: None,
-    };
-    let sent = receipt.hold.labels.filter(|name| plan.source_of(name) != Some(LabelSource::Tenant));
-    (request, plan.sort_labels(&sent))
 }
