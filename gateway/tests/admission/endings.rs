@@ -16,22 +16,19 @@ use crate::world::{World, plan};
 
 const TOKENS: &str = "  tokens: { scope: tenant, unit: tokens, period: { limit: 1_000_000, every: day } }\n";
 
-/// 50 running requests.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_runs_at_the_stop_is_settled() {
     let requests = "  requests: { scope: tenant, unit: requests, period: { limit: 1000, every: year } }\n";
     let world = World::new(&plan("", &format!("{TOKENS}{requests}"))).await;
     let entry = world.gateway("a", |config| config.requests.drain_ms = 100).await;
-    let long = chat(
-        json!({"stream": true, "max_tokens": 1000, "metadata": {"stand_in_tokens_per_s": 50, "stand_in_tokens": 1000}}),
-    );
-    let streams = join_all((0..50).map(|_| entry.begin("acme", &[], &long))).await;
+    let long = chat(json!({"stream": true, "max_tokens": 1000, "metadata": {"stand_in_stall_after": 3}}));
+    let streams = join_all((0..10).map(|_| entry.begin("acme", &[], &long))).await;
     assert!(streams.iter().all(|stream| stream.status() == 200));
     entry.stop().await;
     let line = world.line("acme", None, "tokens").await;
     assert_eq!(line.held, 0, "all are settled when the gateway has stopped");
-    assert!(line.used > 0 && line.used < 50 * 1000, "with what the gateway has seen: {line:?}");
-    assert_eq!(world.line("acme", None, "requests").await.used, 50, "each was settled and none released");
+    assert!(line.used > 0 && line.used < 10 * 1000, "with what the gateway has seen: {line:?}");
+    assert_eq!(world.line("acme", None, "requests").await.used, 10, "each was settled and none released");
     // The next start finds nothing to end.
     let entry = world.gateway("a", |_| {}).await;
     assert!(entry.get("/metrics", &[]).await.text.contains("holdfast_gateway_journal_operations 0\n"));

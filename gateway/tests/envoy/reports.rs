@@ -94,9 +94,15 @@ async fn reports_on_used_up_limits_are_added_up() {
     let descriptors = [ada];
     assert_eq!(envoy.count(&descriptors, 10).await, Code::Ok);
     assert_eq!(world.used("acme", "tenant").await, 10);
+    let began = std::time::Instant::now();
     let codes = join_all((0..200).map(|_| envoy.count(&descriptors, 3))).await;
     assert!(codes.iter().all(|code| *code == Code::OverLimit));
+    eventually("all reports are booked", async || {
+        (world.line("acme", Some("ada"), "user").await.used == 610).then_some(())
+    })
+    .await;
     envoy.stop().await;
+    let elapsed = began.elapsed();
     let of_user = world.line("acme", Some("ada"), "user").await.used;
     assert_eq!((world.used("acme", "tenant").await, of_user), (610, 610));
 
@@ -104,7 +110,8 @@ async fn reports_on_used_up_limits_are_added_up() {
     while let Some(events) = events.next().await.unwrap() {
         adjusted += events.iter().filter(|event| event.kind == "ADJUSTED").count();
     }
-    assert!((2..=40).contains(&adjusted), "{adjusted}");
+    // Each of the two limits gets one charge per second at most.
+    assert!((2..=2 * (elapsed.as_secs() as usize + 2)).contains(&adjusted), "{adjusted} in {elapsed:?}");
     world.audit().await;
 }
 

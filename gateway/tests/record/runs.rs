@@ -40,9 +40,17 @@ async fn requests_of_a_shard_arrive_once_after_a_kill_and_equal_the_ledger() {
     let labels =
         "labels: { department: { from: tenant } }\ntenants: { acme: { labels: { department: research } } }\n";
     let mut world = World::new(&plan(ROUTE, &format!("{POOL}{labels}"))).await;
-    let config = world.config("a", cut_off_soon);
+    let config = world.config("a", |config| {
+        cut_off_soon(config);
+        // A slow answer must not count as an outage, or an earlier request would run on the shard.
+        config.ledger.deadline_ms = 10_000;
+    });
     let gateway = start(&world, &config).await;
     let online = warm(&world, &gateway, "a").await;
+    eventually("the gateway has stored its shard", async || {
+        gateway.get("/metrics", &[]).await.text.contains("holdfast_gateway_shards 1\n").then_some(())
+    })
+    .await;
     world.cluster.stop(0);
     let long = chat(json!({"stream": true, "max_tokens": 100, "metadata": {"stand_in_stall_after": 3}}));
     let running = gateway.begin("acme", &[], &long).await;
