@@ -10,6 +10,7 @@
 //!   usage record.
 
 pub mod access;
+pub mod calendar;
 pub mod certificate;
 pub mod convert;
 pub mod csv;

@@ -12,12 +12,7 @@ pub const ENTRY_COMMANDS_MAX: usize = 1024;
 /// A larger command (a plan) gets its own entry.
 pub const ENTRY_BYTES_MAX: usize = 256 << 10;
 
-/// Number of epochs whose end the book must know at any time, including the current one.
-pub const EPOCHS_AHEAD: usize = 2;
-
-/// Most bounds of one calendar in one entry: half a year of hours, 32 KiB.
-/// After a longer silence the next entries carry the rest.
-pub const EPOCH_BOUNDS_PER_ENTRY_MAX: usize = 4096;
+pub use holdfast_proto::calendar::{EPOCH_BOUNDS_PER_ENTRY_MAX, EPOCHS_AHEAD};
 
 /// How long the proposer waits for the first round of heartbeats of a new term before it refuses.
 pub const CLOCK_WAIT: Duration = Duration::from_millis(500);
