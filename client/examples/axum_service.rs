@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use futures_util::{Stream, TryStreamExt};
-use holdfast_client::{Client, ClientBuilder, Limiter, LimiterOptions, Request, Usage};
+use holdfast_client::{Amounts, Client, ClientBuilder, Limiter, LimiterOptions, Request, Usage};
 use http_body_util::BodyExt;
 use hyper_util::client::legacy::{self, connect::HttpConnector};
 use serde_json::{Value, json};
@@ -31,10 +31,10 @@ async fn chat(
     let meter = admitted.meter();
     chat.model = meter.degrade().model.clone().unwrap_or(chat.model);
     chat.max_tokens = chat.max_tokens.min(meter.degrade().max_tokens.unwrap_or(u64::MAX));
-    let Some(chunks) = app.ask_provider(&chat).await else {
-        admitted.release().await;
-        return Err(StatusCode::BAD_GATEWAY.into_response());
-    };
+    let chunks = app.ask_provider(&chat).await.map_err(|usage| {
+        meter.record(usage);
+        StatusCode::BAD_GATEWAY.into_response()
+    })?;
     // The request is settled when the stream drops the meter. A caller who leaves before the usage has come pays the hold.
     let body = Body::from_stream(chunks.map_ok(move |(bytes, usage)| {
         if let Some(usage) = usage {
@@ -131,22 +131,28 @@ impl Chat {
 }
 
 impl App {
-    /// The chunks of the provider's response, each with the usage that it completes. `None` if the provider does not serve the chat.
+    /// The chunks of the provider's response, each with the usage that it completes. The error is what a failed chat pays.
     async fn ask_provider(
         &self,
         chat: &Chat,
-    ) -> Option<impl Stream<Item = Result<(Bytes, Option<Usage>), impl Error + use<>>> + use<>> {
+    ) -> Result<impl Stream<Item = Result<(Bytes, Option<Usage>), impl Error + use<>>> + use<>, Usage> {
         let mut body = json!(chat);
         if chat.stream {
             body["stream_options"] = json!({"include_usage": true});
         }
         let request = http::Request::post(format!("{}/v1/chat/completions", self.provider))
             .header("content-type", "application/json");
-        let response = self.http.request(request.body(Body::from(body.to_string())).ok()?).await;
-        let response = response.ok().filter(|response| response.status().is_success())?;
+        let no_tokens = || Usage::from(Amounts::NONE);
+        let request = request.body(Body::from(body.to_string())).map_err(|_| no_tokens())?;
+        let response = match self.http.request(request).await {
+            Ok(response) if response.status().is_success() => response,
+            // The provider may still work on the chat, so it pays its hold.
+            Err(error) if !error.is_connect() => return Err(no_tokens().estimated()),
+            _ => return Err(no_tokens()),
+        };
         let is_stream = chat.stream;
         let mut unread = Vec::new();
-        Some(response.into_data_stream().map_ok(move |bytes| {
+        Ok(response.into_data_stream().map_ok(move |bytes| {
             unread.extend_from_slice(&bytes);
             let usage = if is_stream { take_events(&mut unread) } else { read_usage(&unread) };
             (bytes, usage)
