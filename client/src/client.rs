@@ -256,7 +256,10 @@ impl Client {
 
     /// This machine's time, ms since the Unix epoch.
     pub(crate) fn own_ms(&self) -> u64 {
-        unix_ms().saturating_add_signed(self.options.clock_skew_ms)
+        let in_process = self.core().router.connecting().in_process.as_ref();
+        in_process
+            .map_or_else(unix_ms, |member| member.now_ms())
+            .saturating_add_signed(self.options.clock_skew_ms)
     }
 
     /// Resolves an unknown outcome: repeats the command under its own id. For a reserve, the answer is the reservation, new or

@@ -1,18 +1,99 @@
 //! Rate limits and budgets for your gateway or service, from a Holdfast cluster.
 //!
-//! A request *reserves* its estimated cost on all its limits at once, and is *settled* with its real usage exactly once. The crate
-//! needs Rust 1.89 or later and Tokio. It is not published, so add it by its path:
+//! A request *reserves* its estimated cost on all its limits at once, and is *settled* with its real usage exactly once. This example
+//! needs no cluster:
+//!
+//! ```
+//! use holdfast_client::{Limiter, Request, Usage};
+//!
+//! const PLAN: &str = "
+//! schema: admissionBudget.v1
+//! currency: USD
+//! routes: [{ name: chat }]
+//! limits:
+//!   budget: { scope: tenant, unit: micros, period: { limit: 1 USD, every: month } }
+//! prices:
+//!   models: { large: { input: 2 USD, output: 10 USD } } # for a million tokens
+//! ";
+//!
+//! # #[cfg(not(feature = "test-util"))] fn main() {}
+//! # #[cfg(feature = "test-util")]
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let limiter = Limiter::in_memory(PLAN).await?; // in production: `Limiter::open`
+//!     let chat = || Request::new("acme", "chat").model("large").estimate(50_000, 50_000);
+//!
+//!     let admitted = limiter.admit(chat()).await?; // holds 0.60 USD
+//!     assert!(limiter.admit(chat()).await.is_err()); // so a second one does not fit
+//!
+//!     admitted.meter().record(Usage::new("large", 50_000, 1_000));
+//!     admitted.finish().await; // books 0.11 USD, and frees the rest
+//!     assert_eq!(limiter.client().quota("acme", None).await?.lines[0].used, 110_000);
+//!     Ok(())
+//! }
+//! ```
+//!
+//! The crate needs Rust 1.89 or later and Tokio. It is not published, so add it by its path. Only `in_memory` needs the feature
+//! `test-util`, so a real program turns that on under `[dev-dependencies]`.
 //!
 //! ```toml
-//! holdfast-client = { path = "../holdfast/client" }
+//! holdfast-client = { path = "../holdfast/client", features = ["test-util"] }
+//! ```
+//!
+//! # Test a handler
+//!
+//! With Tokio's clock paused, the test does not wait for the next day:
+//!
+//! ```
+//! use axum::http::HeaderMap;
+//! use axum::response::Response;
+//! use holdfast_client::{Limiter, Request, Usage};
+//!
+//! /// Answers with the name of the model that it has used.
+//! async fn chat(limiter: &Limiter, tokens: u64) -> Response<String> {
+//!     let request = Request::new("acme", "chat").model("large").estimate(0, tokens);
+//!     let admitted = match limiter.admit(request).await {
+//!         Ok(admitted) => admitted,
+//!         Err(error) => return limiter.refusal(&error, &HeaderMap::new()),
+//!     };
+//!     let meter = admitted.meter();
+//!     let model = meter.degrade().model.as_deref().unwrap_or("large");
+//!     meter.record(Usage::new(model, 0, tokens));
+//!     admitted.finish().await;
+//!     Response::new(model.to_owned())
+//! }
+//!
+//! const PLAN: &str = "
+//! schema: admissionBudget.v1
+//! routes: [{ name: chat, degrade: { heavy: { model: { large: small } } } }]
+//! limits:
+//!   day: { scope: tenant, unit: tokens, period: { limit: 1000, every: day } }
+//! ";
+//!
+//! # #[cfg(not(feature = "test-util"))] fn main() {}
+//! # #[cfg(feature = "test-util")] fn main() { it_degrades_and_then_refuses_until_the_next_day() }
+//! # /*
+//! #[tokio::test(start_paused = true)]
+//! # */
+//! # #[cfg(feature = "test-util")]
+//! # #[tokio::main(flavor = "current_thread", start_paused = true)]
+//! async fn it_degrades_and_then_refuses_until_the_next_day() {
+//!     let limiter = Limiter::in_memory(PLAN).await.unwrap();
+//!     assert_eq!(chat(&limiter, 900).await.body(), "large");
+//!     assert_eq!(chat(&limiter, 60).await.body(), "small");
+//!     assert_eq!(chat(&limiter, 60).await.status(), 429);
+//!
+//!     tokio::time::advance(std::time::Duration::from_secs(24 * 3600)).await;
+//!     assert_eq!(chat(&limiter, 60).await.body(), "large");
+//! }
 //! ```
 //!
 //! # What to use
 //!
 //! | you write | use | after a crash | while the ledger is unreachable |
 //! | --- | --- | --- | --- |
-//! | a server on axum, tonic or another `tower` stack | [`ReserveLayer::with_limiter`] | the next start books the holds | emergency shards admit requests, and usage waits on disk |
-//! | another gateway, or a worker | [`Limiter`] | the same | the same |
+//! | an LLM gateway, or a worker | [`Limiter`] | the next start books the holds | emergency shards admit requests, and usage waits on disk |
+//! | a `tower` server that needs only the headers for its estimate | [`ReserveLayer::with_limiter`] | the same | the same |
 //! | a program without a disk, or with a tenant's key | [`Client`], or [`ReserveLayer::new`] | holds stay until the route's `settle_unknown_after` | calls fail |
 //!
 //! `Limiter` is behind the default feature `admission`. Without it, the crate has fewer dependencies.

@@ -13,7 +13,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use crate::client::Client;
 use crate::error::CallError;
 use crate::limits::{ATTEMPT_TIMEOUT, CALL_DEADLINE, CONNECT_TIMEOUT, MEMBERS_INTERVAL};
-use crate::transport::dial::Connecting;
+use crate::transport::dial::{Connecting, InProcessMember};
 
 /// Settings that may differ between handles of one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -175,6 +175,13 @@ impl ClientBuilder {
     /// # Errors
     /// *Invalid* if an endpoint is not `host:port`, TLS cannot be used, or the token or gateway name cannot be sent in a header.
     pub fn connect_lazy(self) -> Result<Client, CallError> {
+        self.build(None)
+    }
+
+    pub(crate) fn build(
+        self,
+        in_process: Option<std::sync::Arc<dyn InProcessMember>>,
+    ) -> Result<Client, CallError> {
         let connector = |certificates| Connector::new(certificates, Server::Node, Protocol::Http2);
         let tls = self.tls.as_ref().map(connector).transpose();
         let tls = tls.map_err(|error| FieldError::new("tls", error.to_string()))?;
@@ -208,6 +215,7 @@ impl ClientBuilder {
                 batch_max: self.batch_max,
                 only_batch: self.only_batch,
                 members_interval: self.members_interval,
+                in_process,
                 refusals: std::sync::Arc::default(),
                 tls_refusals: Default::default(),
                 tunnels: std::sync::Arc::default(),

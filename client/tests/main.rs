@@ -8,6 +8,8 @@ mod cases;
 mod fairness;
 mod following_events;
 mod layer;
+#[cfg(feature = "test-util")]
+mod limiter;
 mod reserving;
 mod scheduling;
 mod silent_leader;

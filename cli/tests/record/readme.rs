@@ -1,22 +1,30 @@
 //! The Rust example of the README and of the client's README.
 
-use holdfast_client::{Amounts, CallError, Client, Request, Unit};
+use std::error::Error;
+use std::path::Path;
+
+use holdfast_client::{Client, Limiter, LimiterOptions, Request, Usage};
 
 use crate::common::Dev;
 
-async fn example(node: &str) -> Result<(), CallError> {
-    let client = Client::connect([node]).await?; // any one node is enough
-    let mut reservation = client.reserve(Request::new("acme", "chat.generate").tokens(600)).await?;
-    reservation.start("op-7f3a").await?; // your id for the work, which begins now
-    reservation.settle(Amounts::NONE.with(Unit::Tokens, 212)).await?; // the other 388 tokens are free again
-    client.close().await;
+async fn example(node: &str, data_dir: &Path) -> Result<(), Box<dyn Error>> {
+    let nodes = Client::builder([node]); // any one node is enough
+    let limiter = Limiter::open(nodes, LimiterOptions::new("chat-1", data_dir)).await?;
+
+    // Hold the price of 12 input tokens and up to 588 output tokens.
+    let request = Request::new("acme", "chat.generate").model("large").estimate(12, 588);
+    let admitted = limiter.admit(request).await?; // fails if a budget has too little left
+    admitted.meter().record(Usage::new("large", 12, 200)); // from the model's response
+    admitted.finish().await; // books 212 tokens and 0.011368 CNY, and frees the rest
+    limiter.close().await;
     Ok(())
 }
 
 #[test]
 fn the_readmes_show_the_code_that_books_212_tokens_on_the_demo_cluster() {
     let code: Vec<_> = include_str!("readme.rs").lines().map(str::trim).collect();
-    let code = code.join("\n").replace("[node]", r#"["127.0.0.1:8081"]"#).replace("CallError, ", "");
+    let code = code.join("\n").replace("[node]", r#"["127.0.0.1:8081"]"#);
+    let code = code.replace("data_dir", r#""chat-1.data""#);
     for page in [include_str!("../../../README.md"), include_str!("../../../client/README.md")] {
         let shown = page.split_once("```rust\n").unwrap().1.split_once("```").unwrap().0;
         for part in shown.split("\n\n") {
@@ -27,8 +35,9 @@ fn the_readmes_show_the_code_that_books_212_tokens_on_the_demo_cluster() {
     let folder = tempfile::tempdir().unwrap();
     let dev = Dev::start(&folder.path().join("data"));
     let node = dev.node(1, "client");
-    tokio::runtime::Runtime::new().unwrap().block_on(example(&node)).unwrap();
+    tokio::runtime::Runtime::new().unwrap().block_on(example(&node, &folder.path().join("limiter"))).unwrap();
     dev.until("the usage is booked", &["usage", "report", "--by", "tenant"], |report| {
-        report["lines"][0]["by"]["tenant"] == "acme" && report["lines"][0].to_string().contains(":212")
+        let line = report["lines"][0].to_string();
+        report["lines"][0]["by"]["tenant"] == "acme" && line.contains(":212") && line.contains("11368")
     });
 }

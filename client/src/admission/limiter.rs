@@ -66,6 +66,21 @@ impl Limiter {
         Ok(Limiter::start(accounting, estimator))
     }
 
+    /// A limiter for tests, with a ledger of its own in memory. `plan` is the YAML text of a plan. It needs the feature `test-util`.
+    ///
+    /// The rules are those of a real cluster, but it uses no socket, file or thread, and it forgets every budget when it is dropped. Its
+    /// time begins on 2030-01-01 at 00:00 UTC and follows Tokio's clock, so a test can pause and advance it. Its [client](Limiter::client)
+    /// serves reservations, reports, quotas and events, but not the calls of operators.
+    ///
+    /// # Errors
+    /// The plan is invalid.
+    #[cfg(feature = "test-util")]
+    pub async fn in_memory(plan: &str) -> Result<Limiter, LimiterError> {
+        let limiter = super::parts::memory::MemoryLedger::new(plan)?.open_limiter(|_| {})?;
+        limiter.0.admission.awaited_policy().await;
+        Ok(limiter)
+    }
+
     pub(super) fn start(accounting: Accounting, estimator: Option<String>) -> Limiter {
         accounting.start(watch::channel(Arc::default()).1, Arc::new(NoCredentials));
         Limiter(Arc::new(LimiterState {

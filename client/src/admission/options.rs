@@ -26,7 +26,7 @@ pub struct LimiterOptions {
     /// Tells the usage of requests that were running at a crash, or that ended with [`Usage::unknown`](crate::Usage::unknown). Their
     /// operation ids are `NAME/ID`, with the [id of the request](super::Admitted::id). By default, a crash costs a request its hold.
     pub receipts: Arc<dyn OperationReceipts>,
-    /// The digest of your program's way to estimate. A route whose `estimator_digest` is another one admits nothing. Without a digest,
+    /// The digest of your program's way to estimate. A route whose `estimator` is another one admits nothing. Without a digest,
     /// such a route only causes a warning.
     pub estimator: Option<String>,
 }

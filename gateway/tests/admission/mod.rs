@@ -14,4 +14,3 @@ mod sharing;
 mod table;
 mod upgrades;
 mod without_ledger;
-mod yielding;

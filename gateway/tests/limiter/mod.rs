@@ -1,15 +1,13 @@
 //! The client crate's `Limiter`, on a real cluster.
 
 mod grpc;
-mod meter;
 mod money;
 mod spans;
 
 use std::time::Duration;
 
 use holdfast_client::{
-    Admitted, Amounts, CallError, Client, ClientBuilder, ErrorReason, Limiter, LimiterError, LimiterOptions,
-    Request, State, Unit, v1,
+    Amounts, CallError, Client, ClientBuilder, Limiter, LimiterError, LimiterOptions, Request, Unit, v1,
 };
 use holdfast_proto::ledger::credential::Holder;
 
@@ -37,68 +35,6 @@ fn asking(tokens: u64) -> Request {
 
 fn tokens(tokens: u64) -> Amounts {
     Amounts::NONE.with(Unit::Tokens, tokens)
-}
-
-async fn reason(admitting: impl Future<Output = Result<Admitted, CallError>>) -> ErrorReason {
-    admitting.await.unwrap_err().reason().unwrap()
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn each_end_of_a_request_is_booked_once() {
-    let world = World::new(&plan("", &format!("{TOKENS}{POOL}"))).await;
-    let limiter = open(&world).await;
-    let first = limiter.admit(asking(600)).await.unwrap();
-    assert_eq!((first.reserved().get(Unit::Tokens), first.quota().len()), (Some(600), 2));
-    let refused = limiter.admit(asking(600)).await.unwrap_err();
-    assert_eq!(refused.failure().unwrap().facts.retry_after_ms, Some(5_000), "{refused}");
-    first.settle(tokens(200).with(Unit::Micros, 7)).await;
-    assert_eq!(world.used("acme", "tokens").await, 200, "money was not reserved");
-
-    limiter.admit(asking(100)).await.unwrap().release().await;
-    drop(limiter.admit(asking(30)).await.unwrap());
-    let mut abandoned = Box::pin(limiter.admit(asking(100)));
-    // It is dropped before or after its answer has come.
-    if let std::task::Poll::Ready(admitted) = futures_util::poll!(&mut abandoned) {
-        admitted.unwrap().release().await;
-    }
-    drop(abandoned);
-    let running = limiter.admit(asking(4)).await.unwrap();
-    limiter.clone().close().await;
-    assert_eq!((world.used("acme", "tokens").await, world.used("acme", "pool").await), (234, 3));
-    running.settle(tokens(1)).await;
-    assert_eq!(reason(limiter.admit(asking(1))).await, ErrorReason::ShuttingDown);
-    assert!(limiter.metrics().contains("holdfast_gateway_journal_operations 0\n"), "{}", limiter.metrics());
-    world.audit().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_repeated_key_and_a_model_that_is_not_allowed_run_nothing() {
-    let allowed = "allowed_models:\n  cheap: { match: { tenant: acme }, models: [small] }\n";
-    let world = World::new(&(plan("", TOKENS) + allowed)).await;
-    let limiter = open(&world).await;
-    assert_eq!(reason(limiter.admit(asking(5).model("large"))).await, ErrorReason::Denied);
-    let once = || asking(5).model("small").idempotency_key("k");
-    let first = limiter.admit(once()).await.unwrap();
-    assert_eq!(reason(limiter.admit(once())).await, ErrorReason::Conflict);
-    first.settle(tokens(3)).await;
-    assert_eq!(reason(limiter.admit(once())).await, ErrorReason::Conflict);
-    assert_eq!(reason(limiter.admit(Request::new("", "chat"))).await, ErrorReason::Invalid);
-    assert_eq!(world.used("acme", "tokens").await, 3);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_long_request_keeps_its_deadline_alive() {
-    let world = World::new(&plan("    usage_deadline: 4s\n", TOKENS)).await;
-    let admitted = open(&world).await.admit(asking(600)).await.unwrap();
-    let receipt = async || match world.ledger.get(admitted.id().unwrap()).await.unwrap().done {
-        holdfast_client::Done::Receipt(receipt) => receipt,
-        other => panic!("{other:?}"),
-    };
-    let first = receipt().await.expires_at_ms;
-    eventually("it is renewed", async || {
-        Some(receipt().await).filter(|now| now.expires_at_ms > first && now.state == State::Started)
-    })
-    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,7 +11,7 @@ use tokio_util::task::TaskTracker;
 
 use super::AdmissionSettings;
 use super::admit::UsedKeys;
-use super::journal::{Journal, JournalError};
+use super::journal::{Entry, Journal, JournalError};
 use super::ledger_breaker::LedgerBreaker;
 use super::members::Members;
 use super::metrics::AdmissionMetrics;
@@ -51,7 +51,7 @@ pub struct Accounting {
     pub(super) keys: Arc<UsedKeys>,
     background: TaskTracker,
     latest: watch::Sender<Option<Arc<Policy>>>,
-    members: Members,
+    members: Option<Members>,
     rules_version: u32,
     traffic_round: Duration,
 }
@@ -63,16 +63,27 @@ impl Accounting {
         client: Client,
         metrics: Arc<AdmissionMetrics>,
     ) -> Result<Accounting, JournalError> {
+        let (journal, left) = Journal::open(&settings.data_dir.join("journal"), settings.take_over)?;
+        let members = Some(Members::new(&settings.data_dir, &client));
+        Ok(Accounting { members, ..Accounting::new(settings, client, metrics, journal, &left) })
+    }
+
+    /// Uses no file besides the journal. `left` is what an earlier start left there.
+    pub(super) fn new(
+        settings: &AdmissionSettings,
+        client: Client,
+        metrics: Arc<AdmissionMetrics>,
+        journal: Journal,
+        left: &[Entry],
+    ) -> Accounting {
         let (latest, policy) = watch::channel(None);
-        let members = Members::new(&settings.data_dir, &client);
         let tasks = TaskTracker::new();
         let breaker = LedgerBreaker::probing(&settings.breaker, &client, Arc::clone(&metrics));
-        let (journal, left) = Journal::open(&settings.data_dir.join("journal"), settings.take_over)?;
         let journal = Arc::new(journal);
         let traffic = Arc::new(Traffic::new(&metrics.ceilings, policy.clone()));
         let reports = Reports::new(
             &journal,
-            &left,
+            left,
             &client,
             policy.clone(),
             Arc::clone(&breaker),
@@ -83,7 +94,7 @@ impl Accounting {
         let own = v1::UsageDetails { gateway: settings.name.clone(), ..Default::default() };
         let operations = Operations::new(
             Arc::clone(&journal),
-            &left,
+            left,
             &client.with_details(usage::details(own)),
             settings,
             Arc::clone(&reports),
@@ -93,7 +104,7 @@ impl Accounting {
         let runs = Runs::new(
             &settings.name,
             &journal,
-            &left,
+            left,
             &client,
             policy.clone(),
             Arc::clone(&breaker),
@@ -106,10 +117,10 @@ impl Accounting {
             Arc::clone(&breaker),
             Arc::clone(&metrics),
             ShardJournal::new(Arc::clone(&journal), Arc::clone(&runs), Arc::clone(&reports)),
-            &left,
+            left,
         );
         let name = settings.name.clone();
-        Ok(Accounting {
+        Accounting {
             freezes: Arc::new(Freezes::new(metrics.freezes.clone())),
             keys: Arc::new(UsedKeys::new(&metrics.ceilings)),
             name,
@@ -127,10 +138,10 @@ impl Accounting {
             stop: CancellationToken::new(),
             background: TaskTracker::new(),
             latest,
-            members,
+            members: None,
             rules_version: settings.rules_version,
             traffic_round: Duration::from_millis(settings.traffic_round_ms),
-        })
+        }
     }
 
     /// Begins the work in the background: follows the plan, keeps shards, and books what the journal has.
@@ -153,7 +164,9 @@ impl Accounting {
             )
             .boxed(),
         );
-        self.spawn_until_stop(self.members.clone().keep().boxed());
+        if let Some(members) = &self.members {
+            self.spawn_until_stop(members.clone().keep().boxed());
+        }
         self.spawn(Arc::clone(&self.breaker).watch(stop()).boxed());
         self.spawn(Arc::clone(&self.operations).reconcile(stop()).boxed());
         self.spawn(Arc::clone(&self.operations).keep_spare(self.name.clone(), stop()).boxed());

@@ -2,9 +2,10 @@
 //! not fill the log.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use crate::admission::parts::limits::ENVOY_NOTICE_PAUSE;
 

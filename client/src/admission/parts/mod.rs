@@ -15,6 +15,8 @@ pub mod ledger_breaker;
 pub mod limits;
 pub mod log_throttle;
 pub mod members;
+#[cfg(feature = "test-util")]
+pub mod memory;
 pub mod metrics;
 pub(crate) mod money;
 pub mod names;

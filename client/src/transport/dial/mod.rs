@@ -1,5 +1,6 @@
 //! Connections to one member.
 
+mod in_process;
 mod refusals;
 mod tunnel;
 
@@ -26,6 +27,7 @@ use tonic::{Code, Request, Status};
 use crate::core::Finding;
 use crate::limits::{HEADER_BYTES_MAX, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT};
 use crate::transport::link::{OpenError, Stream, Wire, status_text};
+pub(crate) use in_process::InProcessMember;
 use refusals::{Refusals, TlsRefusals};
 
 /// The metadata with the credential.
@@ -50,6 +52,8 @@ pub(crate) struct Connecting {
     pub(crate) only_batch: bool,
     /// How often the client asks who the members are.
     pub(crate) members_interval: Duration,
+    /// If set, the client talks only to this member, and opens no socket.
+    pub(crate) in_process: Option<Arc<dyn InProcessMember>>,
     pub(crate) refusals: Arc<Refusals>,
     pub(crate) tls_refusals: Arc<TlsRefusals>,
     /// How many tunnels the client has opened.
@@ -186,6 +190,9 @@ impl Dial {
     }
 
     async fn connect_directly(&self) -> Result<Channel, Failure> {
+        if let Some(member) = &self.connecting.in_process {
+            return Box::pin(self.connect_in_process(&**member)).await;
+        }
         let endpoint = self.endpoint()?;
         let began = Instant::now();
         let channel = grpc::connect(endpoint, self.connecting.tls.clone()).await;

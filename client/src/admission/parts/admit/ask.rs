@@ -1,8 +1,9 @@
 //! Asks the ledger for a reservation, and tells the other parts of the gateway its answer.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_proto::ledger::command::{self, Reserve};
+use tokio::time::Instant;
 
 use super::{Admission, Backing, CallerReserve, Candidate, Owner, Refusal};
 use crate::admission::parts::policy::Policy;

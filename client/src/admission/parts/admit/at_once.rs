@@ -4,10 +4,10 @@
 //! the two steps, and a storm of refusals uses neither the disk nor the slots of an upstream.
 
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_proto::ledger::command::Request;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::{Admission, Backing, Candidate, Refusal};

@@ -1,13 +1,14 @@
 //! The idempotency keys under which this process has run requests. With them, a key also runs only once around an outage.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_ceiling::{Ceilings, Recent};
 use holdfast_proto::ledger::plan::OnUnavailable;
 use holdfast_proto::ledger::record::Lane;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
+use tokio::time::Instant;
 
 use super::Candidate;
 use crate::admission::parts::Repetition;
@@ -40,7 +41,10 @@ impl UsedKeys {
     /// Refuses a request whose key is in use.
     pub(super) fn check(&self, candidate: &Candidate<'_>) -> Result<(), Repetition> {
         let Some((name, content)) = hash_key(candidate) else { return Ok(()) };
-        self.0.lock().get(name, Instant::now()).map_or(Ok(()), |earlier| earlier.lock().check(content))
+        self.0
+            .lock()
+            .get(name, Instant::now().into_std())
+            .map_or(Ok(()), |earlier| earlier.lock().check(content))
     }
 
     /// Refuses a request that has run without the ledger before, so that the ledger holds nothing for it.
@@ -58,7 +62,7 @@ impl UsedKeys {
         id: Option<ReservationId>,
     ) -> Result<KeyClaim, Repetition> {
         let Some((name, content)) = hash_key(candidate) else { return Ok(KeyClaim(None)) };
-        let now = Instant::now();
+        let now = Instant::now().into_std();
         let mut keys = self.0.lock();
         if let Some(earlier) = keys.get(name, now) {
             let earlier = earlier.lock();

@@ -136,6 +136,25 @@ impl Journal {
         Ok(Journal { queue: Mutex::new(Some(queue)), writer: Mutex::new(Some(writer)), failed, write_time })
     }
 
+    /// A journal that confirms every change and stores none. It has no file and no thread.
+    #[cfg(feature = "test-util")]
+    pub(crate) fn without_file() -> Journal {
+        let (queue, mut changes) = mpsc::channel::<QueuedWrite>(JOURNAL_QUEUE_MAX);
+        tokio::spawn(async move {
+            while let Some(change) = changes.recv().await {
+                if let Some(written) = change.written {
+                    let _ = written.send(());
+                }
+            }
+        });
+        Journal {
+            queue: Mutex::new(Some(queue)),
+            writer: Mutex::new(None),
+            failed: watch::channel(None).1,
+            write_time: Arc::default(),
+        }
+    }
+
     /// How long the last write took with its sync, or the running write so far, whichever is longer.
     pub(crate) fn write_time(&self) -> Duration {
         self.write_time.lock().longest()

@@ -3,11 +3,12 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use holdfast_proto::ledger::ReservationId;
 use holdfast_proto::ledger::ids::OperationId;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Operations;

@@ -3,13 +3,13 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
 
 use holdfast_ceiling::{Ceiling, Full, Permit};
 use holdfast_proto::convert::labels::{decode_sent, encode_labels};
 use holdfast_proto::ledger::command::Report;
 use parking_lot::Mutex;
 use prost::Message;
+use tokio::time::Instant;
 
 use super::{Origin, UsageReport};
 use crate::admission::parts::journal::{Entry, Journal, Space};

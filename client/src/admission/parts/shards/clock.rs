@@ -1,7 +1,8 @@
 //! The clock that measures the life of shards.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+
+use tokio::time::Instant;
 
 use crate::admission::parts::unix_ms;
 

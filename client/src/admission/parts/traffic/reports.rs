@@ -1,10 +1,10 @@
 //! Sends the sums to the ledger.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_proto::ledger::limits::NAME_BYTES_MAX;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::Traffic;

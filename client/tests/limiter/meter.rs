@@ -1,16 +1,14 @@
 //! How long a hold lasts behind the layer.
 
 use axum::body::Body;
+use axum::http::Request;
 use axum::routing::post;
 use axum::{Extension, Router};
 use holdfast_client::{Meter, ReserveLayer};
-use hyper::Request;
 use tokio::sync::mpsc;
 use tonic::codegen::Service;
 
-use super::{TOKENS, asking, open, tokens};
-use crate::admission::shards::POOL;
-use crate::world::{World, plan};
+use super::{POOL, TOKENS, World, asking, plan, tokens};
 
 /// A service whose work goes on after its response. The test gets the meter of that work.
 fn spawning_service() -> (Router, mpsc::Receiver<Meter>) {
@@ -26,13 +24,13 @@ fn request(method: &str) -> Request<Body> {
     Request::builder().method(method).body(Body::empty()).unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn work_that_outlives_its_response_pays_all_that_it_uses() {
-    let world = World::new(&plan("", TOKENS)).await;
-    let limiter = open(&world).await;
+    let world = World::new(&plan("", TOKENS));
+    let limiter = world.open();
     let ask = |_: &_| Some(asking(600));
     let mut used = 0;
-    for layer in [ReserveLayer::with_limiter(&limiter, ask), ReserveLayer::new(&world.ledger, ask)] {
+    for layer in [ReserveLayer::with_limiter(&limiter, ask), ReserveLayer::new(limiter.client(), ask)] {
         let (service, mut meters) = spawning_service();
         for mut service in [service.clone().layer(layer.clone().streaming()), service.layer(layer)] {
             let response = service.call(request("POST")).await.unwrap();
@@ -48,10 +46,10 @@ async fn work_that_outlives_its_response_pays_all_that_it_uses() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_meter_that_is_kept_pays_its_hold_and_later_usage_counts_as_lost() {
-    let world = World::new(&plan("    usage_deadline: 1s\n", TOKENS)).await;
-    let limiter = open(&world).await;
+    let world = World::new(&plan("    usage_deadline: 1s\n", TOKENS));
+    let limiter = world.open();
     let (service, mut meters) = spawning_service();
     let mut service = service.layer(ReserveLayer::with_limiter(&limiter, |_| Some(asking(600))));
     service.call(request("POST")).await.unwrap();
@@ -64,10 +62,10 @@ async fn a_meter_that_is_kept_pays_its_hold_and_later_usage_counts_as_lost() {
     assert!(limiter.metrics().contains("holdfast_gateway_reports_lost_total 1\n"));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_method_that_the_service_lacks_costs_one_request_and_no_tokens() {
-    let world = World::new(&plan("", &format!("{TOKENS}{POOL}"))).await;
-    let layer = ReserveLayer::with_limiter(&open(&world).await, |_| Some(asking(100)));
+    let world = World::new(&plan("", &format!("{TOKENS}{POOL}")));
+    let layer = ReserveLayer::with_limiter(&world.open(), |_| Some(asking(100)));
     let unimplemented = async || tonic::Status::unimplemented("").into_http::<Body>();
     let mut service = Router::new().route("/", post(unimplemented)).route_layer(layer.streaming());
     assert_eq!(service.call(request("GET")).await.unwrap().status(), 405);

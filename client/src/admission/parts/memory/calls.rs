@@ -1,0 +1,171 @@
+//! The calls that a limiter makes. Lists have one page, and there is no access control.
+
+use bytes::Bytes;
+use holdfast_proto::convert::answers::encode_answer;
+use holdfast_proto::convert::commands::decode_report;
+use holdfast_proto::convert::labels::decode_labels;
+use holdfast_proto::fast::{self, Decision, DecodedCommand, Detail, Reply};
+use holdfast_proto::ledger::command::{Sender, Start};
+use holdfast_proto::ledger::query::QuerySubject;
+use holdfast_proto::ledger::record::Lane;
+use holdfast_proto::ledger::{Answer, Command, Refusal};
+use holdfast_proto::unary::{Method, UnaryMessage};
+use holdfast_proto::v1::methods;
+
+use super::book::ClockedBook;
+use crate::reserve::request::name;
+use crate::{ErrorReason, Failure, FieldError, v1};
+
+/// A unary call on its way through the handlers.
+struct Dispatch<'a> {
+    path: &'a str,
+    message: Bytes,
+    response: Option<Result<Bytes, Failure>>,
+}
+
+impl Dispatch<'_> {
+    fn on<M: UnaryMessage, R: UnaryMessage>(
+        &mut self,
+        method: Method<M, R>,
+        handle: impl FnOnce(M) -> Result<R, Failure>,
+    ) {
+        if method.path == self.path {
+            let request = M::from_bytes(self.message.clone())
+                .map_err(|status| FieldError::new("message", status.message()).into());
+            self.response = Some(request.and_then(handle).map(|response| response.to_bytes()));
+        }
+    }
+}
+
+/// The failure for an answer that the book never gives to this command.
+pub(super) fn unexpected(answer: &Answer) -> Failure {
+    Failure::new(ErrorReason::NodeFailed, format!("unexpected answer: {answer:?}"))
+}
+
+impl ClockedBook {
+    pub(super) fn handle_unary(&mut self, path: &str, message: Bytes) -> Result<Bytes, Failure> {
+        let ledger_ms = self.now_ms();
+        let revision = self.book.revision();
+        let generation = self.book.generation();
+        let head = v1::PlanHead { generation, ..Default::default() };
+        let mut call = Dispatch { path, message, response: None };
+        call.on(methods::MEMBERS_LIST, |_| Ok(v1::ListMembersResponse { ledger_ms, ..Default::default() }));
+        call.on(methods::UPGRADES_STATUS, |_| {
+            Ok(v1::UpgradeStatusResponse { rules_version: self.book.rules_version(), ..Default::default() })
+        });
+        call.on(methods::PLANS_LIST, |_| {
+            Ok(v1::ListPlansResponse { revision, generation, plans: vec![head.clone()] })
+        });
+        call.on(methods::PLANS_GET, |_| {
+            let document = self.book.plan().map(|plan| plan.document.to_string()).unwrap_or_default();
+            Ok(v1::GetPlanResponse { revision, head: Some(head), document })
+        });
+        // Only the plan has records of tenants, since no call sets one.
+        call.on(methods::PLANS_LIST_TENANTS, |_| {
+            Ok(v1::ListTenantsResponse { generation, ..Default::default() })
+        });
+        call.on(methods::SEARCH_FREEZES, |request| Ok(self.list_freezes(request.tenant.as_deref())));
+        call.on(methods::QUOTAS_GET_QUOTA, |request| self.read_quota(&request));
+        call.on(methods::LEDGER_GET_RESERVATION, |request| {
+            let receipt =
+                self.book.reservation(name("id", &request.id)?, ledger_ms).ok_or(&Refusal::NotFound)?;
+            Ok(v1::GetReservationResponse { revision, receipt: Some((&receipt).into()) })
+        });
+        call.on(methods::LEDGER_REPORT, |request| {
+            let report = decode_report(&request)?.sent_by(request.by_gateway.then_some(&Sender::Gateway));
+            encode_answer(&self.apply(&report), self.book.revision(), None)
+        });
+        call.on(methods::USAGE_REPORT_TRAFFIC, |request| {
+            self.try_apply(&Command::ReportTraffic((&request).try_into()?))
+                .map(|_| v1::ReportTrafficResponse {})
+        });
+        call.on(methods::USAGE_RECORD_ADD_RUNS, |request| {
+            match self.try_apply(&Command::AddRuns((&request).try_into()?))? {
+                Answer::RunsAdded { added } => Ok(v1::AddRunsResponse { added }),
+                other => Err(unexpected(&other)),
+            }
+        });
+        call.on(methods::EMERGENCY_REGISTER_GATEWAY, |request| self.register_gateway(&request));
+        call.on(methods::EMERGENCY_ISSUE_SHARDS, |request| self.issue_shards(&request));
+        call.on(methods::EMERGENCY_CLOSE_SHARD, |request| self.close_shard(&request));
+        call.on(methods::EMERGENCY_LIST_SHARDS, |request| Ok(self.list_shards(&request)));
+        call.response.unwrap_or_else(|| {
+            Err(Failure::new(
+                ErrorReason::Unsupported,
+                format!("the ledger in memory does not serve {path}; use a cluster from `holdfast dev`"),
+            ))
+        })
+    }
+
+    /// Answers one message of the batched stream.
+    pub(super) fn handle_commands(&mut self, message: &Bytes, is_busy: bool) -> Result<Bytes, Failure> {
+        let mut replies = Vec::new();
+        for command in fast::split(message)? {
+            let command = fast::read_command(command)?;
+            let correlation = command.head.correlation;
+            let reply = if is_busy { Err(Failure::overloaded("commands")) } else { self.decide(command) };
+            replies.push(reply.unwrap_or_else(|failure| Reply {
+                correlation,
+                detail: Detail::Whole,
+                outcome: Err(failure),
+                quota: Vec::new(),
+            }));
+        }
+        Ok(fast::write_answers(replies))
+    }
+
+    fn decide(&mut self, DecodedCommand { head, command }: DecodedCommand) -> Result<Reply, Failure> {
+        let command = command?.with_labels(head.labels).with_details(head.details);
+        let detail = Detail::of(head.want, &command);
+        let command = command.sent_by(head.by.as_ref());
+        let new_id = command.reservation().filter(|id| !self.book.knows(*id));
+        let mut answer = self.apply(&command);
+        if let Some((id, operation)) = new_id.filter(|id| self.book.knows(*id)).zip(head.start) {
+            answer = self.apply(&Command::Start(Start { id, operation }));
+        }
+        let lines = match (command.plain(), &answer) {
+            _ if !head.want.quota => Vec::new(),
+            (Command::Reserve(reserve), _) => {
+                self.book.quota_of_request_with(&reserve.request, command.labels(), self.now_ms())
+            }
+            (_, Answer::Reservation(receipt)) => self.book.quota_of_hold(&receipt.hold, self.now_ms()),
+            _ => Vec::new(),
+        };
+        let outcome = Ok(Decision { answer, revision: self.book.revision(), digest: None });
+        Ok(Reply {
+            correlation: head.correlation,
+            detail,
+            outcome,
+            quota: lines.iter().map(Into::into).collect(),
+        })
+    }
+
+    fn list_freezes(&self, tenant: Option<&str>) -> v1::SearchFreezesResponse {
+        let freezes = self
+            .book
+            .freezes()
+            .filter(|freeze| tenant.is_none_or(|tenant| freeze.scope.tenant.as_str() == tenant));
+        v1::SearchFreezesResponse { freezes: freezes.map(Into::into).collect(), next: String::new() }
+    }
+
+    fn read_quota(&self, request: &v1::GetQuotaRequest) -> Result<v1::GetQuotaResponse, Failure> {
+        let tenant = (!request.global).then(|| name("tenant", &request.tenant)).transpose()?;
+        let user = request.user.as_deref().map(|user| name("user", user)).transpose()?;
+        let labels = decode_labels("labels", &request.labels)?;
+        let subject = QuerySubject { tenant: tenant.as_ref(), user: user.as_ref(), labels: &labels };
+        let lane = if request.shadow { Lane::Shadow } else { Lane::Enforced };
+        let (lines, _) = self.book.quota_part_of(subject, lane, self.now_ms(), None, usize::MAX);
+        Ok(v1::GetQuotaResponse {
+            revision: self.book.revision(),
+            at_ms: self.now_ms(),
+            generation: self.book.generation(),
+            lines: lines.iter().map(Into::into).collect(),
+            freezes: tenant
+                .iter()
+                .flat_map(|tenant| self.book.freezes_of(tenant, user.as_ref()))
+                .map(Into::into)
+                .collect(),
+            next: String::new(),
+        })
+    }
+}

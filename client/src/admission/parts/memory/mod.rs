@@ -1,0 +1,80 @@
+//! A ledger in memory, for tests. The real client talks gRPC to the real book, through a pipe and on Tokio's clock.
+
+mod book;
+mod calls;
+mod server;
+mod shards;
+
+use std::fmt;
+use std::sync::Arc;
+
+use holdfast_proto::ledger::Book;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use self::book::ClockedBook;
+use super::Accounting;
+use super::journal::Journal;
+use crate::{Client, Limiter, LimiterError, LimiterOptions};
+
+/// Only a name: nothing connects to it.
+const ADDRESS: &str = "127.0.0.1:0";
+
+/// A handle of a ledger in memory.
+#[derive(Clone)]
+pub struct MemoryLedger {
+    book: Arc<Mutex<ClockedBook>>,
+    condition: watch::Sender<Condition>,
+}
+
+/// How the ledger treats its clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Condition {
+    Healthy,
+    /// Calls wait until the condition changes.
+    Late,
+    /// Commands on reservations are refused for overload.
+    Busy,
+    /// Connections are closed and refused.
+    Away,
+}
+
+impl MemoryLedger {
+    pub fn new(plan: &str) -> Result<MemoryLedger, LimiterError> {
+        let book = ClockedBook::new(plan)
+            .map_err(|why| LimiterError::Invalid(format!("the plan is invalid: {why}")))?;
+        Ok(MemoryLedger {
+            book: Arc::new(Mutex::new(book)),
+            condition: watch::Sender::new(Condition::Healthy),
+        })
+    }
+
+    /// Opens a limiter on this ledger. Its `data_dir` is not used.
+    pub fn open_limiter(&self, adjust: impl FnOnce(&mut LimiterOptions)) -> Result<Limiter, LimiterError> {
+        let mut options = LimiterOptions::new("in-memory", "unused");
+        adjust(&mut options);
+        let estimator = options.estimator.clone();
+        let client = Client::builder([ADDRESS]).build(Some(Arc::new(self.clone())));
+        let client = client.map_err(|error| LimiterError::Invalid(error.to_string()))?;
+        let accounting =
+            Accounting::new(&options.checked()?, client, Arc::default(), Journal::without_file(), &[]);
+        Ok(Limiter::start(accounting, estimator))
+    }
+
+    pub fn set_condition(&self, condition: Condition) {
+        self.condition.send_replace(condition);
+    }
+
+    /// Reads the book, whatever the condition is. `read` also gets the time.
+    pub fn read<T>(&self, read: impl FnOnce(&Book, u64) -> T) -> T {
+        let mut book = self.book.lock();
+        book.serve_timers();
+        read(&book.book, book.now_ms())
+    }
+}
+
+impl fmt::Debug for MemoryLedger {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("MemoryLedger").field(&*self.condition.borrow()).finish()
+    }
+}
