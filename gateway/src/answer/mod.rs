@@ -2,6 +2,7 @@
 
 mod agents;
 mod error;
+mod forwarding;
 mod headers;
 mod keys;
 mod models;

@@ -13,14 +13,17 @@ use holdfast_client::{ReservationId, TenantId};
 use holdfast_proto::ledger::ids::ShardId;
 use holdfast_proto::v1::QuotaLine;
 use serde::de::IgnoredAny;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
-use super::exchange::Caller;
+use super::aside;
+use super::idempotency::Key;
 use super::replay::Replays;
-use super::request::Key;
 use super::stored::TenantIds;
 use crate::answer::{ErrorAnswer, RESERVATION, Standing};
 use crate::upstream::headers::for_caller;
+
+/// Receives the answer, or the reason why there is none.
+pub(super) type Caller = oneshot::Sender<Result<Response, ErrorAnswer>>;
 
 /// A part of a body, or an error if the body ends too early.
 pub(super) type Part = Result<Bytes, std::io::Error>;
@@ -161,7 +164,7 @@ impl Answering {
     /// Marks the ids of stored objects as the tenant's. Takes a whole body or whole events.
     pub(super) fn tagged(&self, text: Bytes) -> Bytes {
         match &self.ids {
-            Some(ids) => super::aside::if_large(text.len(), || ids.tagged(text)),
+            Some(ids) => aside::if_large(text.len(), || ids.tagged(text)),
             None => text,
         }
     }

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use holdfast_client::{Slot, TenantId, Turn};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-use super::Proxy;
+use super::services::Services;
 use crate::answer::ErrorAnswer;
 use crate::limits::{HUGE_BODY_BYTES, LARGE_BODY_BYTES};
 
@@ -25,10 +25,10 @@ pub(super) fn if_large<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
 }
 
 /// Waits until a tenant may read so many bytes. Tenants take turns, by the time that their work has taken.
-pub(super) async fn turn(proxy: &Proxy, tenant: &TenantId, bytes: usize) -> Result<Slot, ErrorAnswer> {
-    let weight = proxy.admission.policy().map_or(1, |policy| policy.weight(tenant));
+pub(super) async fn turn(services: &Services, tenant: &TenantId, bytes: usize) -> Result<Slot, ErrorAnswer> {
+    let weight = services.admission.policy().map_or(1, |policy| policy.weight(tenant));
     let turn = Turn { tenant: tenant.clone(), weight, priority: 0, cost: bytes as u64 / BYTES_PER_US };
-    proxy.readers[usize::from(bytes >= HUGE_BODY_BYTES)].turn(turn).await.map_err(|_| {
+    services.readers[usize::from(bytes >= HUGE_BODY_BYTES)].turn(turn).await.map_err(|_| {
         let detail = "the gateway is busy: too many large bodies wait to be read; try again later";
         ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "gateway_busy", detail).with_retry_after(1_000)
     })
@@ -44,14 +44,14 @@ pub(super) fn during<T>(slot: Slot, work: impl FnOnce() -> T) -> T {
 
 /// Runs long work on so many bytes in turns. A turn ends whenever the work waits or yields.
 pub(super) async fn in_turns<T>(
-    proxy: &Proxy,
+    services: &Services,
     tenant: &TenantId,
     bytes: usize,
     work: impl Future<Output = Result<T, ErrorAnswer>>,
 ) -> Result<T, ErrorAnswer> {
     let mut work = pin!(work);
     loop {
-        let slot = turn(proxy, tenant, bytes).await?;
+        let slot = turn(services, tenant, bytes).await?;
         let waker = std::future::poll_fn(|task| Poll::Ready(task.waker().clone())).await;
         let step = || work.as_mut().poll(&mut std::task::Context::from_waker(&waker));
         if let Poll::Ready(done) = during(slot, || if_large(bytes, step)) {

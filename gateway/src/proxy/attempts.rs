@@ -6,61 +6,37 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use holdfast_client::admission::parts::KeyClaim;
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{Amounts, Unit};
 use tracing::Span;
 
-use super::answering::Last;
-use super::exchange::Caller;
-use super::job::Job;
+use super::answering::{Caller, Last};
+use super::job::{AttemptPosition, Job};
+use super::models::Models;
+use super::outcome::{Attempt, Outcome};
 use super::outgoing::{Added, Outgoing};
 use super::tally::UsageTally;
 use crate::spans;
-use crate::upstream::{Takes, Upstream, UpstreamSlot};
-
-/// The end of an attempt at one upstream.
-pub(super) struct Attempt {
-    pub(super) outcome: Outcome,
-    /// How the operation has ended if there is no other attempt.
-    pub(super) ending: OperationEnd,
-    /// What the caller still has to get then.
-    pub(super) last: Last,
-    /// How long the upstream has asked to wait.
-    pub(super) retry_after: Option<Duration>,
-}
-
-/// What an attempt says about its upstream.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
-    /// The upstream answered the caller. A refusal counts as an answer.
-    Answered,
-    /// The attempt says nothing about the upstream: the caller hung up, the gateway is stopping, or the request cannot be sent.
-    GivenUp,
-    /// The upstream has not served this request, and another one may take it. A caller can cause this, so it is no failure. The string
-    /// is the label in metrics.
-    Declined(&'static str),
-    /// The upstream failed. The string is the label of the failure in metrics.
-    Failed(&'static str),
-}
+use crate::upstream::{Candidates, Takes, Upstream, UpstreamSlot};
 
 /// Failures that an API key or its account may cause, even if the upstream itself works.
 const OF_ACCOUNT: [&str; 2] = ["overloaded", "refused"];
 
-impl Outcome {
-    pub(super) fn with(self, (ending, last): (OperationEnd, Last)) -> Attempt {
-        Attempt { outcome: self, ending, last, retry_after: None }
-    }
-
-    fn label(self) -> &'static str {
-        match self {
-            Outcome::Answered => "answered",
-            Outcome::GivenUp => "given_up",
-            Outcome::Declined(word) | Outcome::Failed(word) => word,
-        }
-    }
+/// A started request, with what lasts from one attempt to the next.
+pub(super) struct AttemptLoop {
+    pub(super) job: Job,
+    pub(super) models: Models,
+    /// The digest by which the gateway recognises a repeated request.
+    pub(super) fingerprint: u128,
+    /// The upstreams that can be asked if the first one fails.
+    pub(super) candidates: Candidates,
+    /// The last upstream that may still work on an attempt that has no answer.
+    pub(super) may_run_at: Option<String>,
+    pub(super) key_claim: KeyClaim,
 }
 
-impl Job {
+impl AttemptLoop {
     /// Sends the request and passes the answer on. Returns how the operation ended, and what the caller still has to get.
     pub(super) async fn forward(
         &mut self,
@@ -70,8 +46,10 @@ impl Job {
         if self.lists_models() {
             return Box::pin(self.list_models(current, caller)).await;
         }
-        if let Some(call) = self.parsed.batch.as_ref().filter(|call| call.is_list()) {
-            return Box::pin(self.list_objects(call, caller)).await;
+        if let Some(stored) = &self.job.stored
+            && let Some(call) = stored.batch.as_ref().filter(|call| call.is_list())
+        {
+            return Box::pin(self.list_objects(stored, call, caller)).await;
         }
         // The first error after which a retry may help.
         let mut passing = None;
@@ -83,9 +61,9 @@ impl Job {
             if let Some((span, began)) = span {
                 self.describe(&span, began, outcome, &last);
             }
-            slot.finish(ending.actual.get(Unit::Tokens).unwrap_or(self.parsed.estimate.total()).max(1));
+            slot.finish(ending.actual.get(Unit::Tokens).unwrap_or(self.job.parsed.estimate.total()).max(1));
             if let Some(name) = upstream.label() {
-                self.proxy.metrics.count_attempt(name, outcome.label());
+                self.job.services.metrics.count_attempt(name, outcome.label());
             }
             if outcome == Outcome::Answered {
                 return (ending, last);
@@ -101,7 +79,7 @@ impl Job {
             let next = match outcome {
                 Outcome::Failed(word) => {
                     // The key or account of one tenant says nothing about the requests of others.
-                    if !(OF_ACCOUNT.contains(&word) && upstream.has_key_of(&self.tenant)) {
+                    if !(OF_ACCOUNT.contains(&word) && upstream.has_key_of(&self.job.tenant)) {
                         upstream.failed();
                         if let Some(wait) = retry_after {
                             self.candidates.keep_away(&upstream, wait, word == "overloaded");
@@ -124,7 +102,7 @@ impl Job {
                     None => self.without_answer(ending, last),
                 };
             };
-            self.tally.facts.free_attempts += u32::from(ending.estimated);
+            self.job.tally.facts.free_attempts += u32::from(ending.estimated);
             tracing::debug!(
                 failed = upstream.label(),
                 next = next.upstream.label(),
@@ -138,19 +116,25 @@ impl Job {
     /// run then, so this is still one attempt.
     async fn attempt(&mut self, upstream: &Upstream, mut caller: Caller) -> Attempt {
         self.take_models_of(upstream);
-        let lone_bound = self.body.lone_bound();
-        let mut added = self.body.added(upstream.ignores_bound());
+        self.job.position = AttemptPosition {
+            is_fallback: self.candidates.is_fallback(upstream),
+            earlier_may_run: self.may_run_at.is_some(),
+            has_next: !self.candidates.is_empty(),
+            may_send_again: self.candidates.may_follow(upstream),
+        };
+        let lone_bound = self.job.body.lone_bound();
+        let mut added = self.job.body.added(upstream.ignores_bound());
         // Most requests have no such field.
         let has_added = added != Added::default();
-        let mut takes = if has_added { upstream.takes_for(self.model()) } else { Takes::default() };
+        let mut takes = if has_added { upstream.takes_for(self.job.model()) } else { Takes::default() };
         let mut corrected = None;
         loop {
-            let body = self.body.for_upstream(takes, added, &upstream.config.aliases);
-            if !self.candidates.may_follow(upstream) && added == Added::default() {
+            let body = self.job.body.for_upstream(takes, added, &upstream.config.aliases);
+            if !self.job.position.may_send_again && added == Added::default() {
                 // The body is not sent again, so its memory is freed right after sending.
-                self.body = Outgoing::default();
+                self.job.body = Outgoing::default();
             }
-            let attempt = self.ask(upstream, body, corrected, caller).await;
+            let attempt = self.job.ask(upstream, body, corrected, caller).await;
             match attempt.last {
                 Last::Whole { caller: waiting, status, body, .. }
                     if takes.correct(&mut added, status, &body) =>
@@ -159,7 +143,7 @@ impl Job {
                 }
                 _ => {
                     if lone_bound.is_some_and(|bound| self.has_overrun(bound)) {
-                        upstream.has_ignored_bound(self.model());
+                        upstream.has_ignored_bound(self.job.model());
                     }
                     return attempt;
                 }
@@ -167,9 +151,23 @@ impl Job {
         }
     }
 
+    /// Takes the models that this upstream has for the request, with their prices.
+    fn take_models_of(&mut self, upstream: &Upstream) {
+        let Models { said, further, policy, .. } = &self.models;
+        let Some(model) = said.as_deref().map(|said| upstream.config.model_for(said)) else { return };
+        if model != self.job.model() {
+            self.job.tally.price = policy.price(model).or(self.job.tally.price.take());
+            self.job.parsed.model = model.parse().ok();
+            self.job.tally.model.clone_from(&self.job.parsed.model);
+        }
+        let further = further.iter().map(|name| upstream.config.model_for(name));
+        self.job.tally.prices.others =
+            further.filter_map(|model| Some((model.to_owned(), policy.price(model)?))).collect();
+    }
+
     /// Fills the span of the attempt that has just ended.
     fn describe(&self, span: &Span, began: Instant, outcome: Outcome, last: &Last) {
-        let UsageTally { form, provider, facts, used, first_token, .. } = &self.tally;
+        let UsageTally { form, provider, facts, used, first_token, .. } = &self.job.tally;
         let said = |text| Some(text).filter(|text: &&str| !text.is_empty());
         span.record("holdfast.outcome", outcome.label());
         span.record("holdfast.provider_id", said(&facts.provider_id));
@@ -178,11 +176,11 @@ impl Job {
             span.record("error.type", &*error).record("otel.status_code", "error");
         }
         if let Some(operation) = form.spec().operation {
-            span.record("otel.name", format!("{operation} {}", self.model()).trim_end());
+            span.record("otel.name", format!("{operation} {}", self.job.model()).trim_end());
             span.record("gen_ai.operation.name", operation);
         }
         span.record("gen_ai.provider.name", said(provider));
-        span.record("gen_ai.request.model", said(self.model()));
+        span.record("gen_ai.request.model", said(self.job.model()));
         span.record("gen_ai.response.model", said(&facts.model));
         let first_token = first_token.map(|at| at.saturating_duration_since(began).as_secs_f64());
         span.record("gen_ai.response.time_to_first_chunk", first_token);
@@ -194,9 +192,9 @@ impl Job {
 
     /// Whether the completions were clearly longer than their limit. What a stream has not reported is only an estimate.
     fn has_overrun(&self, bound: u64) -> bool {
-        let most = bound.saturating_mul(self.parsed.estimate.choices);
-        let reported = self.tally.used.as_ref().map_or(0, |(tokens, _)| tokens.completion());
-        reported.max(self.unreported / 2) > most.saturating_add(most / 16).saturating_add(8)
+        let most = bound.saturating_mul(self.job.parsed.estimate.choices);
+        let reported = self.job.tally.used.as_ref().map_or(0, |(tokens, _)| tokens.completion());
+        reported.max(self.job.unreported / 2) > most.saturating_add(most / 16).saturating_add(8)
     }
 
     /// Waits for a slot at the next upstream. `None` if the request must not go on, or if nobody waits for it any more.
@@ -208,10 +206,10 @@ impl Job {
         wait: Option<Duration>,
         last: &mut Last,
     ) -> Option<UpstreamSlot> {
-        if self.candidates.is_empty() || (may_run && !self.may_run_twice) {
+        if self.candidates.is_empty() || (may_run && !self.job.may_run_twice) {
             return None;
         }
-        let (proxy, _span) = (Arc::clone(&self.proxy), spans::wait());
+        let (services, _span) = (Arc::clone(&self.job.services), spans::wait());
         let next = async {
             if let Some(wait) = wait {
                 Box::pin(tokio::time::sleep(wait)).await;
@@ -221,7 +219,7 @@ impl Job {
         tokio::select! {
             biased;
             () = last.hung_up() => None,
-            () = proxy.cut.cancelled() => None,
+            () = services.cut.cancelled() => None,
             slot = next => slot.ok(),
         }
     }
@@ -230,8 +228,8 @@ impl Job {
     fn without_answer(&mut self, ending: OperationEnd, last: Last) -> (OperationEnd, Last) {
         let Some(upstream) = self.may_run_at.take() else { return (ending, last) };
         // The hold pays for one attempt: the last one, or else an earlier one that may still run.
-        self.tally.facts.free_attempts -= u32::from(!ending.estimated);
-        self.tally.facts.upstream = upstream;
+        self.job.tally.facts.free_attempts -= u32::from(!ending.estimated);
+        self.job.tally.facts.upstream = upstream;
         let last = match last {
             Last::Problem(caller, problem) => Last::Problem(caller, problem.with_should_retry(false)),
             last => last,

@@ -16,28 +16,29 @@ use holdfast_proto::ledger::record::Lane;
 use tokio::sync::oneshot;
 use tracing::Instrument;
 
-use super::answering::Answering;
-use super::job::Job;
-use super::models::Fallback;
+use super::answering::{Answering, Caller};
+use super::attempts::AttemptLoop;
+use super::job::{AttemptPosition, Job};
+use super::models::fallback::Fallback;
 use super::outgoing::Outgoing;
 use super::reading::Read;
 use super::replay::InProgress;
+use super::routing::RoutedRequest;
+use super::services::Services;
+use super::stored_call::StoredCall;
+use super::streaming;
 use super::tally::UsageTally;
-use super::{Proxy, failed, streaming};
 use crate::answer::{ErrorAnswer, Standing, Style};
 use crate::limits::RENEW_PAUSE_MIN;
-use crate::llm::{Api, Form, bound_completion};
+use crate::llm::{Api, Form};
 use crate::spans;
 use crate::trace_id::trace_id;
 use crate::upstream::{Candidates, FreeSlot, UpstreamSlot, busy};
 
-/// Receives the answer, or the reason why there is none.
-pub(super) type Caller = oneshot::Sender<Result<Response, ErrorAnswer>>;
-
 /// An admitted request.
 pub(super) struct Exchange {
-    pub(super) proxy: Arc<Proxy>,
-    pub(super) read: Read,
+    pub(super) services: Arc<Services>,
+    pub(super) routed: RoutedRequest,
     /// A slot at the first upstream, if the request has got one before its admission.
     pub(super) free: Option<FreeSlot>,
     pub(super) admitted: Grant,
@@ -73,13 +74,13 @@ impl Pending {
     }
 
     pub(super) fn answer(self) -> impl Future<Output = Result<Response, ErrorAnswer>> + Unpin {
-        self.answer.map(|answer| answer.unwrap_or_else(|_| Err(failed())))
+        self.answer.map(|answer| answer.unwrap_or_else(|_| Err(ErrorAnswer::failed())))
     }
 
     /// Waits for the beginning of the response. The exchange has counted its own errors.
     pub(super) async fn response(
         mut self,
-        proxy: &Proxy,
+        services: &Services,
         api: &'static Api,
         fallback: Option<Box<Fallback>>,
     ) -> Response {
@@ -92,13 +93,18 @@ impl Pending {
         };
         let answer = match stream_of {
             Some(form) => {
-                Box::pin(streaming::begin_in_time(answered, &proxy.config.requests, (api, form), reservation))
-                    .await
+                Box::pin(streaming::begin_in_time(
+                    answered,
+                    &services.config.requests,
+                    (api, form),
+                    reservation,
+                ))
+                .await
             }
             None => answered.await,
         };
         answer.unwrap_or_else(|problem| {
-            problem.with_longest_wait(proxy.config.retry_after_max_ms).respond(Style::Api(api))
+            problem.with_longest_wait(services.config.retry_after_max_ms).respond(Style::Api(api))
         })
     }
 }
@@ -106,23 +112,24 @@ impl Pending {
 impl Exchange {
     /// Runs the exchange in a task of its own.
     pub(super) fn spawn(self: Box<Self>) -> Pending {
-        let (proxy, Read { request, policy, parsed, .. }) = (Arc::clone(&self.proxy), &self.read);
+        let (services, Read { request, policy, parsed, .. }) =
+            (Arc::clone(&self.services), &self.routed.asked);
         let (slots, stream_of) =
-            (proxy.shards.count_slots(request, policy), parsed.streams.then_some(parsed.form));
-        let fallbacks = proxy.config.fallbacks.get(self.read.models.said()).cloned();
+            (services.shards.count_slots(request, policy), parsed.streams.then_some(parsed.form));
+        let fallbacks = services.config.fallbacks.get(self.routed.models.said()).cloned();
         let reservation = self.admitted.backing.id();
         spans::note(|span| _ = span.record("holdfast.reservation", reservation.map(tracing::field::display)));
         let (caller, answer) = oneshot::channel();
-        proxy.tasks.spawn(Box::pin(self.run(caller)).map(|()| drop(slots)).in_current_span());
+        services.tasks.spawn(Box::pin(self.run(caller)).map(|()| drop(slots)).in_current_span());
         Pending { answer, stream_of, fallbacks, reservation }
     }
 
     /// Takes the request from its admission to its end.
     async fn run(mut self: Box<Self>, mut caller: Caller) {
         let _in_progress = self.in_progress.take();
-        let metrics = Arc::clone(&self.proxy.metrics);
+        let metrics = Arc::clone(&self.services.metrics);
         match self.prepare(&mut caller).await {
-            Ok(Some((mut job, counted, slot))) => job.run(counted, slot, caller).await,
+            Ok(Some((mut attempts, counted, slot))) => attempts.run(counted, slot, caller).await,
             Ok(None) => {}
             Err(problem) => {
                 metrics.count(problem.code());
@@ -135,12 +142,12 @@ impl Exchange {
     async fn prepare(
         mut self: Box<Self>,
         caller: &mut Caller,
-    ) -> Result<Option<(Box<Job>, Execution, UpstreamSlot)>, ErrorAnswer> {
-        let standing = Standing::after(&self.admitted, &self.read.request);
-        let mut standing = standing.in_style(Style::Api(self.read.parsed.form.spec().api));
+    ) -> Result<Option<(Box<AttemptLoop>, Execution, UpstreamSlot)>, ErrorAnswer> {
+        let standing = Standing::after(&self.admitted, &self.routed.asked.request);
+        let mut standing = standing.in_style(Style::Api(self.routed.asked.parsed.form.spec().api));
         let policy = Arc::clone(&self.admitted.policy);
         // `None` if a newer plan has the route and this gateway does not know that plan yet.
-        let route = policy.route_for(&self.read.request);
+        let route = policy.route_for(&self.routed.asked.request);
         let ReadyRequest { body, may_run_twice, candidates, slot } =
             match self.wait_for_slot(&mut standing, route, caller).await {
                 Ok(Some(ready)) => ready,
@@ -149,42 +156,38 @@ impl Exchange {
                     return not_ready.map(|_| None);
                 }
             };
-        let Exchange { proxy, read, admitted, .. } = *self;
-        let is_closed = route.is_none_or(|route| route.on_unavailable == OnUnavailable::Closed);
-        let needs_ledger =
-            read.parsed.starts_batch() || (is_closed && policy.lane(&read.request) != Some(Lane::Shadow));
-        let (running, key_claim) = begin(&proxy, &read, admitted).await?;
-        let Read { head, parsed, models, request, labels, api, price, key, fingerprint, ids, memory, .. } =
-            read;
+        let Exchange { services, routed, admitted, .. } = *self;
+        let RoutedRequest { asked, models, price, mut stored, .. } = routed;
+        if let Some(stored) = &mut stored {
+            let is_closed = route.is_none_or(|route| route.on_unavailable == OnUnavailable::Closed);
+            stored.needs_ledger |= is_closed && policy.lane(&asked.request) != Some(Lane::Shadow);
+        }
+        let (running, key_claim) = begin(&services, &asked, admitted).await?;
+        let Read { head, parsed, request, labels, api, key, fingerprint, ids, memory, .. } = asked;
         let of_model = || policy.price(parsed.model.as_ref().map_or("", |model| model.as_str()));
         let mut tally = UsageTally::new(request.tenant.clone(), &parsed, price, of_model);
         tally.facts.trace_id = trace_id(&head.headers).unwrap_or_default().to_owned();
         tally.facts.price_generation = policy.generation();
-        tally.report = parsed.is_background.then(|| proxy.reports.of_hold(&request, labels));
-        let job = Box::new(Job {
+        tally.report = parsed.is_background.then(|| services.reports.of_hold(&request, labels));
+        tally.batch = stored.as_deref().and_then(StoredCall::batch_hold);
+        let job = Job {
             tally,
-            proxy,
+            services,
             head,
             parsed,
-            models,
             tenant: request.tenant,
             api,
-            fingerprint,
             hides_usage: body.hides_usage,
             body,
             answering: Answering::new(standing, &running, key, ids),
             memory: Some(memory),
-            candidates,
+            position: AttemptPosition::default(),
             may_run_twice,
-            may_run_at: None,
             unreported: 0,
-            needs_ledger,
-            background: None,
-            shared: None,
-            made: None,
-            key_claim,
-        });
-        Ok(Some((job, running, slot)))
+            stored,
+        };
+        let attempts = AttemptLoop { job, models, fingerprint, candidates, may_run_at: None, key_claim };
+        Ok(Some((Box::new(attempts), running, slot)))
     }
 
     /// Makes the body that goes upstream, and waits for a slot there. `None`: the caller has hung up.
@@ -194,10 +197,10 @@ impl Exchange {
         route: Option<&Route>,
         caller: &mut Caller,
     ) -> Result<Option<ReadyRequest>, ErrorAnswer> {
-        self.make_do(standing)?;
-        self.degrade(route)?;
-        let may_run_twice = self.read.parsed.may_run_twice(&self.read.head.method);
-        let body = Outgoing::take(&mut self.read.parsed)?;
+        self.routed.make_do(&self.admitted, standing)?;
+        self.routed.degrade(&self.services, route, self.admitted.tier())?;
+        let may_run_twice = self.routed.asked.parsed.may_run_twice(&self.routed.asked.head.method);
+        let body = Outgoing::take(&mut self.routed.asked.parsed)?;
         let mut candidates = self.candidates(route);
         let slot = match candidates.next_with(self.free.take()) {
             Some(slot) => Some(slot),
@@ -206,28 +209,19 @@ impl Exchange {
         Ok(slot.map(|slot| ReadyRequest { body, may_run_twice, candidates, slot }))
     }
 
-    /// If fewer tokens were granted than the request asks for, shortens the completion to them.
-    fn make_do(&mut self, standing: &mut Standing) -> Result<(), ErrorAnswer> {
-        let granted = self.admitted.reserved().filter(|_| !self.read.request.minimum.is_empty());
-        if let Some(most) =
-            granted.and_then(|granted| self.read.parsed.granted(granted, self.read.price.as_deref()))
-            && let Some(body) = &mut self.read.parsed.body
-        {
-            bound_completion(self.read.parsed.form, body, most)?;
-            standing.granted(most);
-        }
-        Ok(())
-    }
-
     /// The upstreams for the request, with the data that their schedulers need.
     fn candidates(&mut self, route: Option<&Route>) -> Candidates {
         let turn = Turn {
-            tenant: self.read.request.tenant.clone(),
-            weight: self.admitted.policy.weight(&self.read.request.tenant),
+            tenant: self.routed.asked.request.tenant.clone(),
+            weight: self.admitted.policy.weight(&self.routed.asked.request.tenant),
             priority: route.map_or(0, |route| route.priority),
-            cost: self.read.parsed.estimate.total().max(1),
+            cost: self.routed.asked.parsed.estimate.total().max(1),
         };
-        Candidates::new(std::mem::take(&mut self.read.upstreams), turn, self.read.parsed.model.clone())
+        Candidates::new(
+            std::mem::take(&mut self.routed.upstreams),
+            turn,
+            self.routed.asked.parsed.model.clone(),
+        )
     }
 
     /// Waits for a slot upstream. `None`: the caller has hung up.
@@ -237,23 +231,27 @@ impl Exchange {
         route: Option<&Route>,
         caller: &mut Caller,
     ) -> Option<Result<UpstreamSlot, ErrorAnswer>> {
-        let (Exchange { proxy, admitted, .. }, _span) = (self, spans::wait());
+        let (Exchange { services, admitted, .. }, _span) = (self, spans::wait());
         tokio::select! {
             biased;
             slot = candidates.next() => Some(slot),
             () = keep(&mut admitted.backing, route) => Some(Err(busy("the hold ended before its turn came"))),
-            () = proxy.cut.cancelled() => Some(Err(stopping())),
+            () = services.cut.cancelled() => Some(Err(ErrorAnswer::stopping())),
             () = caller.closed() => None,
         }
     }
 }
 
 /// Starts the reservation or the shard run that admitted the request.
-async fn begin(proxy: &Proxy, read: &Read, grant: Grant) -> Result<(Execution, KeyClaim), ErrorAnswer> {
-    let trace_id = trace_id(&read.head.headers).unwrap_or_default();
-    proxy.admission.begin(grant, &read.request, &read.labels, trace_id).await.map_err(|why| match why {
+async fn begin(
+    services: &Services,
+    asked: &Read,
+    grant: Grant,
+) -> Result<(Execution, KeyClaim), ErrorAnswer> {
+    let trace_id = trace_id(&asked.head.headers).unwrap_or_default();
+    services.admission.begin(grant, &asked.request, &asked.labels, trace_id).await.map_err(|why| match why {
         StartError::Refused(refusal) => {
-            ErrorAnswer::of_refusal(refusal, &read.request, proxy.admission.policy())
+            ErrorAnswer::of_refusal(refusal, &asked.request, services.admission.policy())
         }
         StartError::Name(error) => ErrorAnswer::invalid(&format!("operation {error}")),
         StartError::Journal(error) => journal_failed(&error),
@@ -280,10 +278,4 @@ fn journal_failed(error: &JournalError) -> ErrorAnswer {
     tracing::error!(%error, "the journal cannot be written, so the gateway refuses the request and is about to stop");
     let detail = "this gateway cannot keep its journal and is about to stop";
     ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "gateway_failed", detail)
-}
-
-/// The answer if the gateway stops before the request has ended.
-pub(super) fn stopping() -> ErrorAnswer {
-    ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "gateway_stopping", "this gateway is stopping")
-        .with_retry_after(1_000)
 }

@@ -8,10 +8,9 @@ use holdfast_client::core::OperationEnd;
 use holdfast_https::{Pieces, PooledBody};
 use serde::de::IgnoredAny;
 
-use super::answering::Last;
-use super::attempts::{Attempt, Outcome};
-use super::exchange::Caller;
+use super::answering::{Caller, Last};
 use super::job::Job;
+use super::outcome::{Attempt, Outcome};
 use super::upstream_errors;
 use crate::answer::ErrorAnswer;
 use crate::limits::PROVIDER_WAIT_MS_MAX;
@@ -115,14 +114,14 @@ impl Job {
                 upstream_errors::reason(error, upstream)
             )),
             Fault::Account if AccountError::of(&error.said, &[]).is_some() => upstream_errors::of_account(),
-            Fault::Forbidden | Fault::Unknown => bad_upstream("it refused the request"),
+            Fault::Forbidden | Fault::Unknown => ErrorAnswer::bad_upstream("it refused the request"),
             Fault::RateLimit => {
-                let cost = if self.may_run_at.is_some() { "" } else { ", and nothing was charged" };
+                let cost = if self.position.earlier_may_run { "" } else { ", and nothing was charged" };
                 let detail =
                     format!("the upstream is over its own limits; yours have nothing to do with it{cost}");
                 ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "upstream_overloaded", detail)
             }
-            _ => bad_upstream(&format!("it answered {}", status.as_u16())),
+            _ => ErrorAnswer::bad_upstream(&format!("it answered {}", status.as_u16())),
         };
         let of_header = upstream_errors::wait_ms(headers);
         let named_ms = of_header.or_else(|| error.wait_ms()).map(|ms| ms.min(PROVIDER_WAIT_MS_MAX));
@@ -161,7 +160,9 @@ impl Job {
             upstream.log_refused_key(&self.tenant, head.status);
         }
         let failure = self.failure_of(fault, (head.status, &head.headers), &error, upstream);
-        failure.unwrap_or_else(|| Outcome::Failed("error").unused(bad_upstream("it refused the request")))
+        failure.unwrap_or_else(|| {
+            Outcome::Failed("error").unused(ErrorAnswer::bad_upstream("it refused the request"))
+        })
     }
 
     /// The failure if the error `said` is about the platform's account. `sent` is the body of the request, unless it was freed.
@@ -203,8 +204,7 @@ impl Job {
         upstream: &Upstream,
     ) -> Option<Failure> {
         let status = error.status().unwrap_or(StatusCode::OK);
-        let is_chosen =
-            !self.candidates.is_empty() && error.is_among(&upstream.config.failover_errors, status);
+        let is_chosen = self.position.has_next && error.is_among(&upstream.config.failover_errors, status);
         let fault = match error.fault(error.status()) {
             Fault::Request if is_chosen => Fault::Forbidden,
             fault => fault,
@@ -219,7 +219,8 @@ impl Job {
             upstream = upstream.label(),
             "the upstream sent status 200 without an answer of its API"
         );
-        let (outcome, problem) = (Outcome::Failed("no_answer"), bad_upstream("its response is no answer"));
+        let (outcome, problem) =
+            (Outcome::Failed("no_answer"), ErrorAnswer::bad_upstream("its response is no answer"));
         let is_cut = body.starts_with(b"{") && serde_json::from_slice::<IgnoredAny>(body).is_err();
         // Remote tools may have run, although the response does not show it.
         if is_cut || !self.may_run_twice { outcome.may_run(problem) } else { outcome.unused(problem) }
@@ -227,9 +228,5 @@ impl Job {
 }
 
 pub(super) fn broke_off() -> ErrorAnswer {
-    bad_upstream("its answer broke off")
-}
-
-pub(super) fn bad_upstream(what: &str) -> ErrorAnswer {
-    ErrorAnswer::new(StatusCode::BAD_GATEWAY, "upstream_failed", format!("the upstream failed: {what}"))
+    ErrorAnswer::bad_upstream("its answer broke off")
 }

@@ -9,22 +9,23 @@ use holdfast_proto::ledger::ids::IdError;
 use holdfast_proto::ledger::labels::KEY;
 use holdfast_proto::people::PERSON_FROZEN;
 
+use super::budget_end::free::is_cancel;
 use super::named::{self, only_value};
+use super::owner::Owner;
 use super::reading::Sender;
-use super::stored::Owner;
-use super::{Proxy, budget_end};
+use super::services::Services;
 use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
 use crate::identity::{Caller, seat};
 
 pub(super) async fn identify(
-    proxy: &Proxy,
+    services: &Services,
     rule: &PathRule,
     head: &mut Parts,
 ) -> Result<Sender, ErrorAnswer> {
-    let mut caller = proxy.credentials.caller(&head.headers, head.extensions.get()).await?;
-    if is_front(proxy, &caller) {
-        caller = Box::pin(named_caller(proxy, &caller, &head.headers)).await?;
+    let mut caller = services.credentials.caller(&head.headers, head.extensions.get()).await?;
+    if is_front(services, &caller) {
+        caller = Box::pin(named_caller(services, &caller, &head.headers)).await?;
     }
     let Caller::Tenant { tenant, user, names_users, labels, is_frozen, .. } = caller.as_ref() else {
         let detail = "the credential is not a tenant's; use a tenant's credential (in dev mode: X-Tenant)";
@@ -33,19 +34,19 @@ pub(super) async fn identify(
     crate::spans::note_caller(Some(tenant), user.as_ref());
     crate::spans::note(|span| _ = span.record("holdfast.key", labels.get(KEY)));
     seat(&mut head.extensions, Some(tenant))?;
-    if *is_frozen && !budget_end::is_cancel(proxy, head) {
+    if *is_frozen && !is_cancel(services, head) {
         return Err(ErrorAnswer::new(StatusCode::FORBIDDEN, "person_frozen", PERSON_FROZEN));
     }
-    let owner = match (user, &proxy.config.requests) {
+    let owner = match (user, &services.config.requests) {
         (Some(user), _) => Some(Owner::of(tenant, user)),
         (None, bounds) if *names_users && bounds.user_header_owns_ids => {
             named::user(&head.headers, &bounds.user_header, rule.form, None)?
-                .map(|user| Owner::of(tenant, &proxy.config.access.spelling().user(user)))
+                .map(|user| Owner::of(tenant, &services.config.access.spelling().user(user)))
         }
         (None, _) => None,
     };
     // Gateways of earlier releases may run until rules version 12 is active, and cannot read the tags of users.
-    let owner = owner.filter(|_| proxy.admission.policy().is_none_or(|policy| policy.has_registry()));
+    let owner = owner.filter(|_| services.admission.policy().is_none_or(|policy| policy.has_registry()));
     Ok(Sender {
         tenant: tenant.clone(),
         user: user.clone(),
@@ -56,14 +57,14 @@ pub(super) async fn identify(
 }
 
 /// Whether `requests.front_keys` has the caller's key.
-fn is_front(proxy: &Proxy, caller: &Caller) -> bool {
+fn is_front(services: &Services, caller: &Caller) -> bool {
     let Caller::Tenant { labels, .. } = caller else { return false };
-    proxy.config.requests.front_keys.iter().any(|name| labels.get(KEY) == Some(name))
+    services.config.requests.front_keys.iter().any(|name| labels.get(KEY) == Some(name))
 }
 
 /// The caller whom a front proxy names. It has the labels of the proxy's key.
 async fn named_caller(
-    proxy: &Proxy,
+    services: &Services,
     front: &Caller,
     headers: &HeaderMap,
 ) -> Result<Arc<Caller>, ErrorAnswer> {
@@ -74,9 +75,9 @@ async fn named_caller(
     let tenant = name_in(headers, "x-tenant")?;
     let tenant = tenant
         .ok_or_else(|| refused("this key is for a front proxy, which must send the header X-Tenant"))?;
-    let user = proxy.config.access.spelling().optional(name_in(headers, "x-user")?);
+    let user = services.config.access.spelling().optional(name_in(headers, "x-user")?);
     let is_frozen = match &user {
-        Some(user) if !is_frozen => proxy.credentials.is_stopped(&tenant, user).await?,
+        Some(user) if !is_frozen => services.credentials.is_stopped(&tenant, user).await?,
         _ => *is_frozen,
     };
     // With `names_users`, the caller could name any user in its body.

@@ -1,5 +1,4 @@
-//! Runs a request upstream and settles its usage. This module makes one attempt at one upstream. `attempts` decides whether to
-//! make another.
+//! Makes one attempt at one upstream: sends the request, and judges the response.
 //!
 //! Steps that only some requests take are boxed. Otherwise the task of each request would have room for all of them.
 
@@ -10,144 +9,63 @@ use axum::http::StatusCode;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap};
 use axum::http::request::Parts;
 use axum::response::Response;
+use bytes::Bytes;
 use holdfast_ceiling::Permit;
-use holdfast_client::admission::parts::operations::RunningOperation;
-use holdfast_client::admission::parts::{Execution, KeyClaim};
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{Amounts, TenantId};
 use holdfast_https::{Pieces, PooledBody};
 use tokio::time::timeout;
 
-use super::Proxy;
-use super::answering::{Answering, Last};
-use super::attempts::{Attempt, Outcome};
-use super::background::{self, RunsAt, SharedWork};
-use super::batches::ObjectEntry;
-use super::exchange::{Caller, stopping};
-use super::failure::{Failure, bad_upstream, broke_off};
-use super::models::Models;
+use super::answering::{Answering, Caller, Last};
+use super::failure::{Failure, broke_off};
+use super::outcome::{Attempt, Outcome};
 use super::outgoing::Outgoing;
 use super::request::ParsedRequest;
+use super::services::Services;
+use super::stored_call::StoredCall;
 use super::tally::UsageTally;
-use super::upstream_errors;
+use super::{aside, upstream_errors};
 use crate::answer::ErrorAnswer;
-use crate::llm::{
-    Api, Expected, Fault, Form, ProviderError, ResponseState, Verdict, forbidden, is_error,
-    without_account_ids,
-};
-use crate::upstream::{Candidates, NoAnswer, Takes, Upstream, UpstreamSlot, collect};
+use crate::llm::{Api, Expected, Fault, ProviderError, Verdict, forbidden, is_error, without_account_ids};
+use crate::upstream::{NoAnswer, Takes, Upstream, collect};
 
 /// A request that runs upstream.
 pub(super) struct Job {
-    pub(super) proxy: Arc<Proxy>,
+    pub(super) services: Arc<Services>,
     pub(super) head: Parts,
     pub(super) parsed: ParsedRequest,
-    pub(super) models: Models,
     pub(super) tenant: TenantId,
     /// The API of the request.
     pub(super) api: &'static Api,
-    /// The digest by which the gateway recognises a repeated request.
-    pub(super) fingerprint: u128,
     pub(super) body: Outgoing,
     /// True if the gateway added the request for usage data to a stream. The caller did not ask for them and must not see them.
     pub(super) hides_usage: bool,
     pub(super) answering: Answering,
     /// The memory that the body takes until it is sent.
     pub(super) memory: Option<Arc<Permit>>,
-    /// The upstreams that can be asked if the first one fails.
-    pub(super) candidates: Candidates,
+    pub(super) position: AttemptPosition,
     /// Whether it does no harm if two upstreams run the request.
     pub(super) may_run_twice: bool,
-    /// The last upstream that may still work on an attempt that has no answer.
-    pub(super) may_run_at: Option<String>,
     /// An estimate of the tokens that a stream has written and not reported.
     pub(super) unreported: u64,
-    /// Set if the provider has answered and still works on the request.
-    pub(super) background: Option<RunsAt>,
-    /// Whether the request fails if the ledger does not answer.
-    pub(super) needs_ledger: bool,
-    /// The entry of a batch or a background response in the registry.
-    pub(super) shared: Option<Box<SharedWork>>,
-    /// The batch or file that the request has made, until the registry has it. Before that, the room that is kept for it.
-    pub(super) made: Option<Box<ObjectEntry>>,
-    pub(super) key_claim: KeyClaim,
+    pub(super) stored: Option<Box<StoredCall>>,
     pub(super) tally: UsageTally,
 }
 
+/// Where an attempt stands among those of its request.
+#[derive(Clone, Copy, Default)]
+pub(super) struct AttemptPosition {
+    /// Whether another upstream was the first choice.
+    pub(super) is_fallback: bool,
+    /// Whether an earlier attempt may still run, and so costs the hold.
+    pub(super) earlier_may_run: bool,
+    /// Whether another upstream can be asked next.
+    pub(super) has_next: bool,
+    /// Whether the body is still needed, for another upstream or for a retry.
+    pub(super) may_send_again: bool,
+}
+
 impl Job {
-    /// Runs the request to its end, also if the caller hangs up.
-    pub(super) async fn run(&mut self, counted: Execution, slot: UpstreamSlot, caller: Caller) {
-        let proxy = Arc::clone(&self.proxy);
-        let began = Instant::now();
-        proxy.metrics.running.inc();
-        let (mut ending, mut last) = match &counted {
-            Execution::Uncounted(_) | Execution::ByShard(_) => self.forward(slot, caller).await,
-            Execution::ByLedger(running) => tokio::select! {
-                ended = self.forward_with_room(running, slot, caller) => ended,
-                never = counted.renew(&proxy.admission) => match never {},
-            },
-        };
-        proxy.metrics.running.dec();
-        if let Some(runs_at) = self.background.take() {
-            proxy.replays.has_answer(self.fingerprint);
-            match Box::pin(self.follow(counted, runs_at)).await {
-                Ok(()) => Box::pin(self.add_to_list()).await,
-                Err(problem) => {
-                    last = last.take_caller().map_or(Last::Nobody, |caller| Last::Problem(caller, problem))
-                }
-            }
-            proxy.metrics.count(last.outcome());
-            return last.deliver(&self.answering, &proxy.replays, &self.tenant).await;
-        }
-        proxy.metrics.count(last.outcome());
-        if !last.is_unanswered() {
-            proxy.replays.has_answer(self.fingerprint);
-        } else if ending.estimated
-            // The provider bills each attempt that its caller abandons, so only the upstream's failures can be free.
-            && !matches!(last, Last::Nobody)
-            && proxy.replays.left_unanswered(
-                &self.tenant,
-                self.fingerprint,
-                began,
-                is_retry(&self.head.headers),
-            )
-        {
-            // This request was already charged with the amounts that an earlier attempt held.
-            ending = OperationEnd::guessed(self.tally.zero_tokens());
-            self.tally.facts.free_attempts += 1;
-        }
-        if let (Last::Problem(_, problem), 0 | 200) = (&last, self.tally.facts.status) {
-            self.tally.facts.status = problem.status().as_u16();
-        }
-        if let (Last::Problem(_, problem), true) = (&mut last, ending == OperationEnd::unused()) {
-            problem.is_unserved = problem.code().starts_with("upstream_");
-        }
-        self.answering.cost = self.tally.cost_text(&ending);
-        self.answering.advice_on_guess.take_if(|_| !self.tally.is_by_guess(&ending));
-        let details = self.tally.end(&proxy, &ending, last.error());
-        std::mem::take(&mut self.key_claim).end(&ending);
-        // Settles before the last part goes to the caller, so that a quota call right after the answer includes this request.
-        let quota = counted.end(&proxy.admission, ending, details).await;
-        self.unshare(quota.is_some() && !ending.estimated);
-        self.answering.renew(&quota.unwrap_or_default());
-        last.deliver(&self.answering, &proxy.replays, &self.tenant).await;
-    }
-
-    /// As [`Job::forward`]. A request that stores something at the provider first gets its room in the registry.
-    async fn forward_with_room(
-        &mut self,
-        running: &RunningOperation,
-        slot: UpstreamSlot,
-        caller: Caller,
-    ) -> (OperationEnd, Last) {
-        if (self.parsed.is_background || self.parsed.batch.is_some())
-            && let Err(problem) = Box::pin(self.take_room(running, &slot.upstream)).await
-        {
-            return (OperationEnd::unused(), Last::Problem(caller, problem));
-        }
-        self.forward(slot, caller).await
-    }
-
     /// The model that answers, or an empty text.
     pub(super) fn model(&self) -> &str {
         self.parsed.model.as_ref().map_or("", |model| model.as_str())
@@ -162,13 +80,13 @@ impl Job {
         corrected: Option<Takes>,
         mut caller: Caller,
     ) -> Attempt {
-        let proxy = Arc::clone(&self.proxy);
+        let services = Arc::clone(&self.services);
         // Nothing was sent yet, so nothing is charged. Later, the upstream may work on the request.
         if caller.is_closed() {
             return Outcome::GivenUp.with((OperationEnd::unused(), Last::Nobody));
         }
-        if proxy.cut.is_cancelled() {
-            return Outcome::GivenUp.unused(stopping()).tell(caller);
+        if services.cut.is_cancelled() {
+            return Outcome::GivenUp.unused(ErrorAnswer::stopping()).tell(caller);
         }
         let began = Instant::now();
         let first_byte = Duration::from_millis(upstream.config.first_byte_ms);
@@ -183,19 +101,21 @@ impl Job {
             () = caller.closed(), if !self.outlives_caller(upstream) => {
                 return Outcome::GivenUp.with((OperationEnd::guessed(Amounts::NONE), Last::Nobody));
             }
-            () = proxy.cut.cancelled() => return Outcome::GivenUp.may_run(stopping()).tell(caller),
+            () = services.cut.cancelled() => return Outcome::GivenUp.may_run(ErrorAnswer::stopping()).tell(caller),
         };
         let answer = match sent {
             Ok(Ok(answer)) => answer,
             Ok(Err(NoAnswer::NotSent(why))) => {
                 tracing::warn!(upstream = upstream.label(), why, "the upstream cannot be reached");
                 return Outcome::Failed("unreachable")
-                    .unused(bad_upstream("it cannot be reached"))
+                    .unused(ErrorAnswer::bad_upstream("it cannot be reached"))
                     .tell(caller);
             }
             Ok(Err(NoAnswer::Lost(why))) => {
                 tracing::warn!(upstream = upstream.label(), why, "the upstream did not answer");
-                return Outcome::Failed("lost").may_run(bad_upstream("it did not answer")).tell(caller);
+                return Outcome::Failed("lost")
+                    .may_run(ErrorAnswer::bad_upstream("it did not answer"))
+                    .tell(caller);
             }
             Ok(Err(NoAnswer::Refused(why))) => {
                 return Outcome::GivenUp.unused(ErrorAnswer::invalid(&why)).tell(caller);
@@ -203,7 +123,7 @@ impl Job {
             Err(_) if limit < first_byte => return Failure::slow().tell(caller),
             Err(_) => return Failure { outcome: Outcome::Failed("late"), ..Failure::slow() }.tell(caller),
         };
-        proxy.metrics.first_byte_seconds.observe(began.elapsed().as_secs_f64());
+        services.metrics.first_byte_seconds.observe(began.elapsed().as_secs_f64());
         let status = answer.status();
         self.tally.facts.answered(status, answer.headers());
         if !matches!(Fault::of_status(status), Fault::Request | Fault::Forbidden) {
@@ -226,7 +146,7 @@ impl Job {
             drop(body);
             return Box::pin(self.relay(answer, caller, upstream)).await;
         }
-        if !self.candidates.may_follow(upstream) {
+        if !self.position.may_send_again {
             self.free_body();
         }
         self.whole(answer, caller, upstream, body).await
@@ -261,7 +181,7 @@ impl Job {
         upstream: &Upstream,
         sent: Pieces,
     ) -> Attempt {
-        let proxy = Arc::clone(&self.proxy);
+        let services = Arc::clone(&self.services);
         let (head, body) = answer.into_parts();
         // A provider that refuses a request does not run it. It counts as a request without tokens.
         let refused = (!head.status.is_success()).then(|| OperationEnd::used(self.tally.zero_tokens()));
@@ -276,7 +196,7 @@ impl Job {
                 let ending = refused.unwrap_or(OperationEnd::guessed(Amounts::NONE));
                 return Outcome::GivenUp.with((ending, Last::Nobody));
             }
-            () = proxy.cut.cancelled() => return cut_short(Outcome::GivenUp, stopping()).tell(caller),
+            () = services.cut.cancelled() => return cut_short(Outcome::GivenUp, ErrorAnswer::stopping()).tell(caller),
         };
         let mut body = match body {
             Ok(body) => body,
@@ -296,7 +216,7 @@ impl Job {
             failure = self.failure_of_account(head.status, &body, Some(&sent), upstream);
         } else {
             let judge = || Verdict::of_body(self.parsed.form, expected, content_type(&head.headers), &body);
-            match super::aside::if_large(body.len(), judge) {
+            match aside::if_large(body.len(), judge) {
                 Verdict::Answer => {}
                 Verdict::Nothing => failure = Some(self.failure_without_answer(&body, upstream)),
                 Verdict::Error(error) => {
@@ -311,34 +231,21 @@ impl Job {
         }
         drop(sent);
         if is_forbidden && !is_error(&body) {
-            return Outcome::Failed("refused").unused(bad_upstream("it answered 403")).tell(caller);
+            return Outcome::Failed("refused")
+                .unused(ErrorAnswer::bad_upstream("it answered 403"))
+                .tell(caller);
         }
         let ending = match refused {
             Some(refused) => refused,
-            None if self.parsed.batch.is_some() => {
-                match Box::pin(self.told_of_batch(upstream, &mut body)).await {
-                    Ok(ending) => ending,
-                    Err(problem) => return Outcome::GivenUp.unused(problem).tell(caller),
-                }
-            }
-            None if self.parsed.form == Form::Plain => {
-                Box::pin(background::told(&proxy, &self.tenant, upstream.index, &self.head.uri, &body)).await;
-                OperationEnd::used(Amounts::NONE)
-            }
-            None => {
-                let state = if self.parsed.form.spec().is_stored { ResponseState::read(&body) } else { None };
-                let running = state.filter(ResponseState::is_running);
-                self.background = running.and_then(|state| RunsAt::of(upstream, &self.head.uri, &state.id));
-                match &self.parsed.media {
-                    Some(media) => self.tally.ending_of_media(media, &head.headers, &body),
-                    None => self.tally.ending_of(&body),
-                }
-            }
+            None => match self.read_usage(upstream, &head.headers, &mut body).await {
+                Ok(ending) => ending,
+                Err(problem) => return Outcome::GivenUp.unused(problem).tell(caller),
+            },
         };
         let is_declined = refused.is_some() && {
             let error = ProviderError::of(&body);
             // A fallback may lack a model that the caller's first upstream has.
-            (head.status == StatusCode::NOT_FOUND && self.candidates.is_fallback(upstream))
+            (head.status == StatusCode::NOT_FOUND && self.position.is_fallback)
                 || (is_forbidden && error.fault(Some(head.status)) == Fault::Forbidden)
                 || error.is_among(&upstream.config.failover_errors, head.status)
         };
@@ -355,15 +262,29 @@ impl Job {
         upstream.answered();
         Outcome::Answered.with((ending, last))
     }
+
+    /// How the request has ended, by its successful response.
+    async fn read_usage(
+        &mut self,
+        upstream: &Upstream,
+        headers: &HeaderMap,
+        body: &mut Bytes,
+    ) -> Result<OperationEnd, ErrorAnswer> {
+        if let Some(stored) = &mut self.stored {
+            let reservation = self.answering.reservation;
+            let recording =
+                stored.record_response(self.parsed.form, upstream, reservation, &mut self.tally, body);
+            if let Some(ending) = Box::pin(recording).await? {
+                return Ok(ending);
+            }
+        }
+        Ok(match &self.parsed.media {
+            Some(media) => self.tally.ending_of_media(media, headers, body),
+            None => self.tally.ending_of(body),
+        })
+    }
 }
 
 fn content_type(headers: &HeaderMap) -> &[u8] {
     headers.get(CONTENT_TYPE).map_or(&[], |value| value.as_bytes())
-}
-
-/// Whether an official SDK repeats a request by itself. It counts its retries in a header.
-fn is_retry(headers: &HeaderMap) -> bool {
-    let count =
-        headers.get("x-stainless-retry-count").and_then(|value| value.to_str().ok()?.parse::<u32>().ok());
-    count.is_some_and(|count| count > 0)
 }

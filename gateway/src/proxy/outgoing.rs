@@ -12,6 +12,7 @@ use axum::http::StatusCode;
 use bytes::Bytes;
 use holdfast_https::Pieces;
 
+use super::aside;
 use super::request::ParsedRequest;
 use crate::config::CompletionBound;
 use crate::limits::REFUSAL_BYTES_MAX;
@@ -110,7 +111,7 @@ impl Outgoing {
         self.adapt(&mut body, takes, added);
         rename(&mut body);
         match &self.upload {
-            Some(upload) => super::aside::if_large(upload.bytes(), || upload.write(&body.to_bytes())).into(),
+            Some(upload) => aside::if_large(upload.bytes(), || upload.write(&body.to_bytes())).into(),
             None => Pieces::from_iter(body.pieces()),
         }
     }

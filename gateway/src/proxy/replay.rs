@@ -13,7 +13,7 @@ use holdfast_ceiling::{Ceilings, Recent};
 use holdfast_client::TenantId;
 use parking_lot::Mutex;
 
-use super::request::Key;
+use super::idempotency::Key;
 use crate::answer::ErrorAnswer;
 use crate::limits::{
     CANCEL_PAUSE, CANCEL_TRIES_MAX, CANCELLED_MAX, REPLAY_ANSWER_BYTES_MAX, REPLAY_BYTES_MAX, REPLAY_TTL,

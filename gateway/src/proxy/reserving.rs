@@ -2,69 +2,67 @@
 
 use std::sync::Arc;
 
-use axum::http::{Method, StatusCode};
+use axum::http::StatusCode;
 use holdfast_client::admission::parts::policy::Policy;
 use holdfast_client::admission::parts::{AdmitOptions, Grant, Owner, WithoutLedger};
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::plan::Route;
 
+use super::debt::despite_debt;
+use super::hold::find_prices;
+use super::idempotency::Key;
 use super::reading::Read;
-use super::request::Key;
-use super::{Proxy, background, batches, budget_end, prices};
+use super::routing::RoutedRequest;
+use super::services::Services;
+use super::store::Store;
+use super::stored_call::StoredCall;
+use super::{batches, budget_end};
 use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
-use crate::llm::{PathKind, estimator_digest, satisfies_estimator};
+use crate::llm::{estimator_digest, satisfies_estimator};
 use crate::upstream::FreeSlot;
 
-impl Read {
+impl RoutedRequest {
     /// Gives the request its price and its amounts.
-    pub(super) fn estimate(&mut self, proxy: &Proxy, rule: &PathRule) -> Result<(), ErrorAnswer> {
-        let Read { head, parsed, request, models, labels, policy, price, .. } = self;
+    pub(super) fn estimate(&mut self, services: &Services, rule: &PathRule) -> Result<(), ErrorAnswer> {
+        let RoutedRequest { asked, models, price, .. } = self;
+        let Read { head, parsed, request, labels, policy, .. } = asked;
         budget_end::set_least(parsed, head, rule, policy, request);
         check_estimator(policy, request)?;
-        *price = prices::find(policy, request, parsed, &proxy.config.requests).inspect_err(|problem| {
-            proxy.notices.refused(&request.tenant, models.said(), problem);
-            proxy.traffic.unpriced(request, labels);
+        *price = find_prices(policy, request, parsed, &services.config.requests).inspect_err(|problem| {
+            services.notices.refused(&request.tenant, models.said(), problem);
+            services.traffic.unpriced(request, labels);
         })?;
         (request.amounts, request.minimum) =
             (parsed.amounts(price.as_deref()), parsed.minimum(price.as_deref()));
         Ok(())
     }
 
-    /// Does what batches, files and background responses need before their admission. A batch gets the amounts of its lines here.
+    /// See [`StoredCall::prepare`].
     pub(super) async fn prepare_stored_work(
         &mut self,
-        proxy: &Arc<Proxy>,
+        store: &Arc<Store>,
         rule: &PathRule,
     ) -> Result<(), ErrorAnswer> {
-        let Read { head, parsed, request, labels, policy, price, upstreams, ids, .. } = self;
-        if let Some(objects) = rule.kind().and_then(PathKind::objects) {
-            let asking = batches::Asking { proxy, policy, labels, request, price, upstreams };
-            Box::pin(batches::prepare(objects, head, parsed, asking)).await?;
-        }
-        if let Some(response) =
-            ids.as_ref().and_then(|ids| ids.response()).filter(|_| head.method == Method::DELETE)
-        {
-            Box::pin(background::before_delete(proxy, &request.tenant, response)).await?;
-        }
-        if parsed.is_background {
-            proxy.background.check_capacity(&request.tenant).map_err(ErrorAnswer::gateway_busy)?;
-        }
+        let RoutedRequest { asked, price, upstreams, stored, .. } = self;
+        let Read { head, api, parsed, request, labels, policy, ids, .. } = asked;
+        let asking = batches::Asking { store, policy, labels, request, price, upstreams };
+        *stored = StoredCall::prepare(rule, api, head, parsed, ids.as_ref(), asking).await?;
         Ok(())
     }
 
     /// A slot at the first upstream, if the ledger may start the request with its admission.
-    pub(super) fn free_slot(&self, proxy: &Proxy) -> Option<FreeSlot> {
-        let Read { parsed, request, .. } = self;
+    pub(super) fn free_slot(&self, services: &Services) -> Option<FreeSlot> {
+        let Read { parsed, request, key, policy, labels, .. } = &self.asked;
         let keeps_model =
             |route: &Route| route.degrade.light.models.is_empty() && route.degrade.heavy.models.is_empty();
         // A key may belong to an earlier reservation.
-        let may_start = self.key.is_none()
+        let may_start = key.is_none()
             // Lists of batches and files are sorted by the ids of their reservations, and the id of a spare operation is a little older.
-            && parsed.batch.is_none()
+            && !self.stored.as_deref().is_some_and(StoredCall::is_about_batches)
             // A cheaper model may have another upstream, where the request has to wait.
-            && (proxy.upstreams.is_only_one || self.policy.route_for(request).is_some_and(keeps_model))
-            && proxy.admission.expects_to_admit(request, &self.labels);
+            && (services.upstreams.is_only_one || policy.route_for(request).is_some_and(keeps_model))
+            && services.admission.expects_to_admit(request, labels);
         let model = parsed.model.as_ref().map_or("", |model| model.as_str());
         FreeSlot::at(self.upstreams.first().filter(|_| may_start)?, model, parsed.estimate.total().max(1))
     }
@@ -72,17 +70,18 @@ impl Read {
     /// Reserves the amounts. With `at_once`, the ledger starts the reservation too.
     pub(super) async fn reserve(
         &mut self,
-        proxy: &Proxy,
+        services: &Services,
         rule: &PathRule,
         at_once: bool,
     ) -> Result<Grant, ErrorAnswer> {
-        let Read { head, parsed, request, labels, price, key, .. } = self;
+        let RoutedRequest { asked, price, stored, .. } = self;
+        let Read { head, parsed, request, labels, key, .. } = asked;
         let key = key.map(Key::for_admission);
         let options = AdmitOptions {
             may_start: at_once,
             owner: Owner::Process { key: key.as_ref() },
             // A batch runs too long for an emergency shard or an open route.
-            without_ledger: if parsed.starts_batch() {
+            without_ledger: if stored.as_deref().and_then(StoredCall::batch_hold).is_some() {
                 WithoutLedger::Never
             } else {
                 WithoutLedger::default()
@@ -90,14 +89,14 @@ impl Read {
             may_pass_refusal: true,
             ..AdmitOptions::default()
         };
-        let refusal = match proxy.admission.admit(request, labels, options).await {
+        let refusal = match services.admission.admit(request, labels, options).await {
             Ok(admitted) => return Ok(admitted),
             Err(refusal) => refusal,
         };
-        Box::pin(budget_end::despite_debt(proxy, (head, rule.read_as()), (request, labels), refusal))
+        Box::pin(despite_debt(services, (head, rule.read_as()), (request, labels), refusal))
             .await
-            .inspect_err(|refusal| proxy.admission.count_refusal(refusal, request, labels))
-            .map_err(|refusal| budget_end::refused(proxy, refusal, request, parsed, price.as_deref()))
+            .inspect_err(|refusal| services.admission.count_refusal(refusal, request, labels))
+            .map_err(|refusal| budget_end::refused(services, refusal, request, parsed, price.as_deref()))
     }
 }
 

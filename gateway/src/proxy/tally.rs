@@ -14,12 +14,13 @@ use holdfast_proto::ledger::{Amounts, Unit};
 use holdfast_proto::money::decimal;
 use holdfast_proto::usage::GUESSED_PRICE;
 
-use super::Proxy;
-use super::batches::BatchHold;
+use super::aside;
+use super::batch_hold::BatchHold;
 use super::facts::Facts;
+use super::owner::Owner;
 use super::prices::Prices;
 use super::request::ParsedRequest;
-use super::stored::Owner;
+use super::services::Services;
 use crate::llm::{Answer, AnswerNames, Estimate, Form, Pricing, Seen, Usage, read_named_answer};
 use crate::metrics::gen_ai::{Measured, Operation};
 
@@ -70,7 +71,7 @@ impl UsageTally {
             owner: parsed.owner,
             // Metrics have no name for the operations of media.
             form: if parsed.media.is_some() { Form::Plain } else { parsed.form },
-            batch: parsed.batch.as_ref().and_then(|call| call.hold()),
+            batch: None,
             model: parsed.model.clone(),
             estimate: parsed.estimate,
             is_bounded: parsed.is_bounded,
@@ -91,7 +92,7 @@ impl UsageTally {
     /// How the operation ended, by its whole answer.
     pub(super) fn ending_of(&mut self, body: &[u8]) -> OperationEnd {
         let (Answer { usage, completion, .. }, names) =
-            super::aside::if_large(body.len(), || read_named_answer(self.form, body));
+            aside::if_large(body.len(), || read_named_answer(self.form, body));
         self.facts.named(&names);
         let names = &names;
         let lacks_completion = usage.is_none_or(|usage| usage.classes.completion() == 0);
@@ -218,17 +219,27 @@ impl UsageTally {
 
     /// Counts the request when it has ended, and returns its details. `error`: the gateway's code or the provider's status, if it
     /// has failed.
-    pub(super) fn end(&self, proxy: &Proxy, end: &OperationEnd, error: Option<Cow<'static, str>>) -> Details {
-        self.add_to_figures(proxy, end, error);
-        proxy.admission.details(self.details(end))
+    pub(super) fn end(
+        &self,
+        services: &Services,
+        end: &OperationEnd,
+        error: Option<Cow<'static, str>>,
+    ) -> Details {
+        self.add_to_figures(services, end, error);
+        services.admission.details(self.details(end))
     }
 
     /// Adds the request to the metrics and the traffic.
-    pub(super) fn add_to_figures(&self, proxy: &Proxy, end: &OperationEnd, error: Option<Cow<'static, str>>) {
-        self.measure(proxy, error);
-        self.count(proxy, end);
+    pub(super) fn add_to_figures(
+        &self,
+        services: &Services,
+        end: &OperationEnd,
+        error: Option<Cow<'static, str>>,
+    ) {
+        self.measure(services, error);
+        self.count(services, end);
         if let Some((_, bill)) = self.price.as_ref().and(self.bill_of(end)) {
-            proxy.metrics.unpriced.note(self.model.as_ref().map_or("", |model| model.as_str()), bill);
+            services.metrics.unpriced.note(self.model.as_ref().map_or("", |model| model.as_str()), bill);
         }
     }
 
@@ -255,7 +266,7 @@ impl UsageTally {
         }
     }
 
-    fn count(&self, proxy: &Proxy, end: &OperationEnd) {
+    fn count(&self, services: &Services, end: &OperationEnd) {
         if end.actual.get(Unit::Requests) == Some(0) {
             // The request did not run.
             return;
@@ -276,17 +287,17 @@ impl UsageTally {
         let model = self.model.as_ref().map(|model| model.as_str());
         let listed =
             self.prices.policy.as_ref().zip(model).and_then(|(policy, model)| policy.listed_name(model));
-        proxy.traffic.answered(&self.tenant, listed.as_deref().or(model), tokens, micros);
+        services.traffic.answered(&self.tenant, listed.as_deref().or(model), tokens, micros);
     }
 
-    fn measure(&self, proxy: &Proxy, error: Option<Cow<'static, str>>) {
+    fn measure(&self, services: &Services, error: Option<Cow<'static, str>>) {
         let Some(gen_ai_operation_name) = self.form.spec().operation else { return };
-        let gen_ai = &proxy.metrics.gen_ai;
+        let gen_ai = &services.metrics.gen_ai;
         let is_named = |model: &str| {
-            let upstreams = proxy.config.used_upstreams().into_iter();
+            let upstreams = services.config.used_upstreams().into_iter();
             let mut names = upstreams.flat_map(|(_, upstream)| &upstream.models);
             names.any(|name| name == model)
-                || proxy.admission.policy().is_some_and(|policy| {
+                || services.admission.policy().is_some_and(|policy| {
                     policy.plan().prices.as_ref().is_some_and(|prices| prices.models.contains_key(model))
                 })
         };

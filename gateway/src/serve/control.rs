@@ -45,8 +45,8 @@ impl Reloader {
     /// An upstream is wrong. Nothing has changed then.
     pub fn reload(&mut self, config: &GatewayConfig) -> Result<(), ServeError> {
         let next = self.proxy.get().with_upstreams_of(config).map_err(ServeError::Config)?;
-        self.model_settings.send_replace(Arc::clone(next.model_settings()));
-        self.upstreams.send_replace(Arc::clone(&next.upstreams));
+        self.model_settings.send_replace(Arc::clone(next.services.model_settings()));
+        self.upstreams.send_replace(Arc::clone(&next.services.upstreams));
         self.proxy.set(next);
         tracing::info!(upstream = addresses_of(config), "the gateway has these upstreams now");
         warn_of_hidden_upstreams(config, &self.metrics);

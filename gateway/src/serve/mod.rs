@@ -38,7 +38,7 @@ use crate::http::{Listener, Paths};
 use crate::identity::{Credentials, OwnCertificates};
 use crate::limits::END_DEADLINE;
 use crate::metrics::{Build, Metrics};
-use crate::proxy::{self, CurrentProxy, Proxy};
+use crate::proxy::{self, CurrentProxy, Proxy, Services};
 use crate::upstream::Upstreams;
 
 pub use control::{Readiness, Reloader};
@@ -172,14 +172,15 @@ impl Gateway {
             (certificates.clone(), upstreams.subscribe()),
             leaving.clone(),
         ));
-        let proxy = Arc::new(Proxy::new(
+        let services = Services::new(
             config.clone(),
             &accounting,
             metrics.clone(),
             admission,
             credentials.clone(),
             Arc::clone(&upstreams.borrow()),
-        ));
+        );
+        let proxy = Arc::new(Proxy::new(services, &accounting.metrics.ceilings));
         report_permissions(&config.data_dir);
         let acceptor = |protocol| {
             let acceptor = Acceptor::new(certificates.callers.as_ref(), Callers::Everybody, protocol);
@@ -187,9 +188,9 @@ impl Gateway {
         };
         let (http, grpc) = (acceptor(Protocol::Http1)?, acceptor(Protocol::Http2)?);
 
-        let model_settings = watch::Sender::new(Arc::clone(proxy.model_settings()));
+        let model_settings = watch::Sender::new(Arc::clone(proxy.services.model_settings()));
         // Before the reconciler starts, which would settle these operations as estimates.
-        proxy::resume(&proxy);
+        proxy::resume(&proxy.store);
         accounting.start(model_settings.subscribe(), credentials.clone());
         if let Some(tokens) = tokens {
             accounting.spawn_until_stop(tokens.follow_keys().map(drop).boxed());
@@ -197,8 +198,8 @@ impl Gateway {
         accounting.spawn(api::hand_over(Arc::clone(&api), accounting.stop.clone()).boxed());
         let current = CurrentProxy::new(Arc::clone(&proxy));
         accounting.spawn_until_stop(current.clone().follow_keys().map(drop).boxed());
-        accounting.spawn_until_stop(proxy::adopt(current.clone()).map(drop).boxed());
-        accounting.spawn_until_stop(proxy::complete_lists(current.clone()).map(drop).boxed());
+        accounting.spawn_until_stop(proxy::adopt(current.store_source()).map(drop).boxed());
+        accounting.spawn_until_stop(proxy::complete_lists(current.store_source()).map(drop).boxed());
         metrics.access_open.set((config.access.mode == AccessMode::Open).into());
         metrics.lower_case_users.set(config.access.lower_case_users.into());
         log_start(&config, &listener, certificates.callers.is_some());
@@ -236,7 +237,7 @@ impl Gateway {
             error = journal.failed() => Some(error),
         };
         closed.cancel();
-        proxy.stop_polling().await;
+        proxy.store.stop_polling().await;
         accounting.close().await;
         failed.map_or(Ok(()), |error| Err(ServeError::of_journal(error)))
     }
@@ -293,7 +294,7 @@ async fn drain(config: &GatewayConfig, tasks: &TaskTracker, proxy: &Proxy, conne
         tracing::warn!(
             "some requests are still running after `requests.drain_ms`; the gateway cuts their streams and settles them"
         );
-        proxy.cut_streams();
+        proxy.services.cut_streams();
         // The journal keeps what could not be settled.
         let _ = timeout(END_DEADLINE, over).await;
     }

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_client::admission::parts::Execution;
-use holdfast_client::admission::parts::Refusal;
+use holdfast_client::admission::parts::{Execution, Refusal};
 use holdfast_client::{ReservationId, v1};
 
 use super::following::Following;
@@ -13,15 +12,15 @@ use super::shared::{self, SharedWork, StoredWork};
 use crate::limits::{
     ADOPTION_PAUSE_MAX, ADOPTION_PAUSE_MIN, ADOPTION_ROUNDS_PER_DEADLINE, RECONCILE_INTERVAL,
 };
-use crate::proxy::{CurrentProxy, Proxy};
+use crate::proxy::store::Store;
 use crate::registry::{Registry, key, message};
 use crate::upstream::Upstream;
 
 /// Resumes the work from before a restart. Call this before the reconciler starts, or it would settle the work by an estimate.
-pub(crate) fn resume(proxy: &Arc<Proxy>) {
-    for (id, bytes) in proxy.operations.list_background() {
+pub(crate) fn resume(store: &Arc<Store>) {
+    for (id, bytes) in store.services.operations.list_background() {
         let resumed = Record::read(&bytes).and_then(|record| {
-            let upstream = proxy.upstreams.named(&record.upstream);
+            let upstream = store.services.upstreams.named(&record.upstream);
             let upstream = upstream.ok_or_else(|| {
                 format!("the configuration has no upstream with the name {:?} any more", record.upstream)
             })?;
@@ -30,13 +29,13 @@ pub(crate) fn resume(proxy: &Arc<Proxy>) {
         });
         match resumed {
             Ok((tally, runs_at, upstream, usage_deadline_ms)) => {
-                if let Some(running) = proxy.operations.resume(id, usage_deadline_ms) {
+                if let Some(running) = store.services.operations.resume(id, usage_deadline_ms) {
                     if let Some(batches) = tally.batch.as_ref().and_then(|hold| hold.batches()) {
-                        proxy.lists.note_made(&tally, batches.path, id, &upstream, &runs_at.id);
+                        store.lists.note_made(&tally, batches.path, id, &upstream, &runs_at.id);
                     }
                     let shared = Some(SharedWork::of(&running, &tally, &upstream, &runs_at));
                     Following { counted: Some(Execution::ByLedger(running)), shared, tally, runs_at }
-                        .spawn(proxy, false);
+                        .spawn(store, false);
                 }
             }
             Err(why) => tracing::warn!(
@@ -49,27 +48,27 @@ pub(crate) fn resume(proxy: &Arc<Proxy>) {
 }
 
 /// Adopts the work of gateways that have stopped renewing it, until the future is dropped.
-pub(crate) async fn adopt(current: CurrentProxy) {
-    Registry::until_available(&current.get().admission).await;
+pub(crate) async fn adopt(current: impl Fn() -> Arc<Store>) {
+    Registry::until_available(&current().services.admission).await;
     let mut is_first = true;
     loop {
-        let proxy = current.get();
-        let round = match Registry::of(&proxy.admission) {
-            Some(registry) => adopt_overdue(&proxy, &registry, is_first).await.ok(),
+        let store = current();
+        let round = match Registry::of(&store.services.admission) {
+            Some(registry) => adopt_overdue(&store, &registry, is_first).await.ok(),
             None => None,
         };
         is_first &= round.is_none();
         // A new plan may have a shorter usage deadline.
         let began = tokio::time::Instant::now();
-        while began.elapsed() < round.map_or(RECONCILE_INTERVAL, |shortest_ms| pause(&proxy, shortest_ms)) {
+        while began.elapsed() < round.map_or(RECONCILE_INTERVAL, |shortest_ms| pause(&store, shortest_ms)) {
             tokio::time::sleep(ADOPTION_PAUSE_MIN).await;
         }
     }
 }
 
 /// The pause between two rounds. `shortest_ms`: the shortest usage deadline of running work.
-fn pause(proxy: &Proxy, shortest_ms: u64) -> Duration {
-    let policy = proxy.admission.policy();
+fn pause(store: &Store, shortest_ms: u64) -> Duration {
+    let policy = store.services.admission.policy();
     let of_routes =
         policy.iter().flat_map(|policy| &policy.plan().routes).map(|route| route.usage_deadline_ms);
     let deadline = Duration::from_millis(of_routes.fold(shortest_ms, u64::min));
@@ -78,21 +77,22 @@ fn pause(proxy: &Proxy, shortest_ms: u64) -> Duration {
 
 /// Reads all running work once, and returns its shortest usage deadline. `is_first`: this gateway may have lost its journal, so it
 /// also takes up the work that it has claimed itself.
-async fn adopt_overdue(proxy: &Arc<Proxy>, registry: &Registry, is_first: bool) -> Result<u64, Refusal> {
+async fn adopt_overdue(store: &Arc<Store>, registry: &Registry, is_first: bool) -> Result<u64, Refusal> {
     let (mut after, mut shortest_ms) = (Some(key(shared::SPACE, None, String::new())), u64::MAX);
     while let Some(from) = after {
         let page = registry.page(from, true, 0).await?;
         for (reservation, stored) in page.entries.iter().filter_map(work_in) {
             let (Some(claim), Ok(record)) = (&stored.claim, Record::read(&stored.record)) else { continue };
             shortest_ms = shortest_ms.min(record.usage_deadline_ms);
-            let is_due = claim.overdue_at_ms <= proxy.admission.ledger_ms()
-                || (is_first && claim.gateway == proxy.config.name);
+            let is_due = claim.overdue_at_ms <= store.services.admission.ledger_ms()
+                || (is_first && claim.gateway == store.services.config.name);
             // Another provider would answer that it does not have the work, and the whole hold would be charged.
             let is_same = |upstream: &Arc<Upstream>| {
                 !record.upstream.is_empty() || upstream.config.address("") == stored.upstream_url
             };
-            if is_due && let Some(upstream) = proxy.upstreams.named(&record.upstream).filter(is_same) {
-                take_up(proxy, &upstream, reservation, stored, &record);
+            if is_due && let Some(upstream) = store.services.upstreams.named(&record.upstream).filter(is_same)
+            {
+                take_up(store, &upstream, reservation, stored, &record);
             }
         }
         after = page.next;
@@ -106,21 +106,22 @@ fn work_in(entry: &v1::RegistryEntry) -> Option<(ReservationId, StoredWork)> {
 
 /// Follows work from the registry, unless this gateway does so already or has no room.
 pub(super) fn take_up(
-    proxy: &Arc<Proxy>,
+    store: &Arc<Store>,
     upstream: &Upstream,
     reservation: ReservationId,
     stored: StoredWork,
     record: &Record,
 ) {
     let Ok((tally, runs_at)) = record.resumed(upstream) else { return };
-    if proxy.background.check_capacity(&tally.tenant).is_err() {
+    if store.background.check_capacity(&tally.tenant).is_err() {
         return;
     }
     let (tenant, id, usage_deadline_ms) =
         (tally.tenant.clone(), runs_at.id.clone(), record.usage_deadline_ms);
     let is_guest = stored.claim.as_ref().is_some_and(|claim| {
-        claim.gateway != proxy.config.name && proxy.admission.ledger_ms() < claim.overdue_at_ms
+        claim.gateway != store.services.config.name
+            && store.services.admission.ledger_ms() < claim.overdue_at_ms
     });
     let shared = Some(SharedWork { tenant, reservation, usage_deadline_ms, id, stored });
-    Following { counted: None, shared, tally, runs_at }.spawn(proxy, is_guest);
+    Following { counted: None, shared, tally, runs_at }.spawn(store, is_guest);
 }

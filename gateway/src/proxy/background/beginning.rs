@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use axum::http::Method;
 use holdfast_client::ReservationId;
-use holdfast_client::admission::parts::Execution;
-use holdfast_client::admission::parts::Refusal;
 use holdfast_client::admission::parts::operations::RunningOperation;
+use holdfast_client::admission::parts::{Execution, Refusal};
 
 use super::following::Following;
 use super::poll::{call, poll_slot};
@@ -14,8 +13,7 @@ use super::record::Record;
 use super::shared::{SharedWork, StoredWork};
 use super::{RunsAt, refused};
 use crate::answer::ErrorAnswer;
-use crate::proxy::exchange::stopping;
-use crate::proxy::job::Job;
+use crate::proxy::stored_call::StoredCall;
 use crate::proxy::tally::UsageTally;
 use crate::registry::Registry;
 use crate::upstream::{Upstream, headers};
@@ -53,7 +51,7 @@ impl SharedWork {
     }
 }
 
-impl Job {
+impl StoredCall {
     /// Makes the entries that the request needs in the registry, before the provider is called.
     ///
     /// # Errors
@@ -62,15 +60,15 @@ impl Job {
         &mut self,
         running: &RunningOperation,
         upstream: &Upstream,
+        tally: &UsageTally,
     ) -> Result<(), ErrorAnswer> {
         let mut taken = self.take_place_in_list(running.id()).await;
-        if self.parsed.is_background && taken.is_ok() && Registry::of(&self.proxy.admission).is_some() {
+        if self.is_background && taken.is_ok() && Registry::of(&self.store.services.admission).is_some() {
             // The query of a caller may have a secret.
-            let address =
-                self.head.uri.path_and_query().and_then(|asked| headers::address(asked).parse().ok());
+            let address = self.uri.path_and_query().and_then(|asked| headers::address(asked).parse().ok());
             let unnamed =
                 RunsAt { upstream: upstream.index, id: String::new(), address: address.unwrap_or_default() };
-            let shared = SharedWork::of(running, &self.tally, upstream, &unnamed);
+            let shared = SharedWork::of(running, tally, upstream, &unnamed);
             if !shared.fits() {
                 return Err(ErrorAnswer::invalid(
                     "the prices and the address of this request are too large for the ledger; use fewer models or a shorter query",
@@ -83,8 +81,8 @@ impl Job {
     }
 
     async fn announce(&self, shared: &SharedWork) -> Result<(), Refusal> {
-        match Registry::for_tenant(&self.proxy.admission, &self.tenant)? {
-            Some(registry) => shared.announce(&self.proxy, &registry).await,
+        match Registry::for_tenant(&self.store.services.admission, &self.tenant)? {
+            Some(registry) => shared.announce(&self.store, &registry).await,
             None => Ok(()),
         }
     }
@@ -105,23 +103,24 @@ impl Job {
     pub(in crate::proxy) async fn share(
         &mut self,
         runs_at: &RunsAt,
+        tally: &UsageTally,
         is_streaming: bool,
     ) -> Result<(), ErrorAnswer> {
-        let proxy = Arc::clone(&self.proxy);
+        let store = Arc::clone(&self.store);
         let (Some(shared), Some(upstream), Some(registry)) = (
             self.shared.as_deref_mut().filter(|shared| shared.lacks_id()),
-            proxy.upstreams.at(runs_at.upstream),
-            Registry::of(&proxy.admission),
+            store.services.upstreams.at(runs_at.upstream),
+            Registry::of(&store.services.admission),
         ) else {
             return Ok(());
         };
         let named = (shared.reservation, shared.stored.operation.as_str(), shared.usage_deadline_ms);
-        *shared = SharedWork::new(named, &self.tally, &upstream, runs_at);
+        *shared = SharedWork::new(named, tally, &upstream, runs_at);
         shared.stored.open_streams = is_streaming.into();
-        if !self.needs_ledger && !proxy.admission.breaker().is_reachable() {
+        if !self.needs_ledger && !store.services.admission.breaker().is_reachable() {
             return Ok(());
         }
-        let claimed = shared.claim(&proxy, &registry).await.map(drop);
+        let claimed = shared.claim(&store, &registry).await.map(drop);
         let Err(problem) = self.unless_optional(claimed) else { return Ok(()) };
         tracing::warn!(
             upstream = upstream.label(),
@@ -136,27 +135,29 @@ impl Job {
     /// Begins to follow the work. Returns when it is in the journal and in the registry.
     ///
     /// # Errors
-    /// As [`Job::share`]. The gateway follows the work all the same.
+    /// As [`StoredCall::share`]. The gateway follows the work all the same.
     pub(in crate::proxy) async fn follow(
         &mut self,
         mut counted: Execution,
         runs_at: RunsAt,
+        tally: &UsageTally,
     ) -> Result<(), ErrorAnswer> {
-        let (proxy, mut shared) = (Arc::clone(&self.proxy), None);
+        let (store, mut shared) = (Arc::clone(&self.store), None);
         if let (Execution::ByLedger(running), Some(upstream)) =
-            (&mut counted, proxy.upstreams.at(runs_at.upstream))
+            (&mut counted, store.services.upstreams.at(runs_at.upstream))
         {
-            let work = shared.insert(SharedWork::of(running, &self.tally, &upstream, &runs_at));
-            if let Err(error) = proxy.operations.mark_as_background(running, work.stored.record.clone()).await
+            let work = shared.insert(SharedWork::of(running, tally, &upstream, &runs_at));
+            if let Err(error) =
+                store.services.operations.mark_as_background(running, work.stored.record.clone()).await
             {
                 let id = running.id();
                 tracing::error!(%id, %error, "this background response cannot be written to the journal");
             }
         }
         // The task comes second, or it might settle the work and remove its entry before the entry is complete.
-        let stored = proxy.cut.run_until_cancelled(self.share(&runs_at, false)).await;
-        Following { counted: Some(counted), shared, tally: self.tally.clone(), runs_at }.spawn(&proxy, false);
-        stored.unwrap_or_else(|| Err(stopping()))
+        let stored = store.services.cut.run_until_cancelled(self.share(&runs_at, tally, false)).await;
+        Following { counted: Some(counted), shared, tally: tally.clone(), runs_at }.spawn(&store, false);
+        stored.unwrap_or_else(|| Err(ErrorAnswer::stopping()))
     }
 
     /// Removes the entry of work that has ended with its request. `is_exact`: the ledger has confirmed its real usage. Otherwise an
@@ -164,13 +165,14 @@ impl Job {
     pub(in crate::proxy) fn unshare(&mut self, is_exact: bool) {
         let shared = self.shared.take().filter(|shared| is_exact || shared.lacks_id());
         let place = self.made.take_if(|made| made.is_unanswered());
-        let Some(registry) =
-            (shared.is_some() || place.is_some()).then(|| Registry::of(&self.proxy.admission)).flatten()
+        let Some(registry) = (shared.is_some() || place.is_some())
+            .then(|| Registry::of(&self.store.services.admission))
+            .flatten()
         else {
             return;
         };
         let tenant = self.tenant.clone();
-        self.proxy.tasks.spawn(async move {
+        self.store.services.tasks.spawn(async move {
             if let Some(shared) = shared {
                 drop(shared.remove(&registry).await);
             }

@@ -27,13 +27,13 @@ use holdfast_client::admission::parts::Refusal;
 use holdfast_client::admission::parts::outage::Outage;
 use holdfast_client::{ReservationId, TenantId};
 use parking_lot::{Mutex, MutexGuard};
-use poll::Hint;
-use record::Record;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::Proxy;
+use self::poll::Hint;
+use self::record::Record;
+use super::store::Store;
 use super::stored::is_about_stored;
 use crate::answer::ErrorAnswer;
 use crate::limits::{BATCH_SETTLE_WAIT, BATCH_TENANT_DOWNLOADS_MAX, RESPONSES_MAX, SETTLE_TIMEOUT};
@@ -161,20 +161,20 @@ pub(super) fn refused(refusal: Refusal) -> ErrorAnswer {
         }
         Refusal::Busy(failure) => ErrorAnswer::limiter_busy(&failure),
         Refusal::Unavailable(outage) => ErrorAnswer::ledger_unavailable(&outage),
-        Refusal::Limit(_) | Refusal::Invalid(_) | Refusal::Repeated(_) => super::failed(),
+        Refusal::Limit(_) | Refusal::Invalid(_) | Refusal::Repeated(_) => ErrorAnswer::failed(),
     }
 }
 
 /// Whether any gateway may still have to settle some work.
 pub(super) async fn is_unsettled(
-    proxy: &Proxy,
+    store: &Store,
     registry: Option<&Registry>,
     (upstream, id): WorkId<'_>,
 ) -> Result<bool, Refusal> {
     if let Some(registry) = registry {
         return Ok(!shared::reservations_of(registry, id).await?.is_empty());
     }
-    Ok(with_id(&proxy.background.running(), upstream, id).next().is_some())
+    Ok(with_id(&store.background.running(), upstream, id).next().is_some())
 }
 
 /// Asks the provider for some work at once, and waits a short time for its settlement. Returns whether it is settled. `response`: the
@@ -183,12 +183,12 @@ pub(super) async fn is_unsettled(
 /// # Errors
 /// The ledger does not say whether another gateway follows the work.
 pub(super) async fn hurry(
-    proxy: &Arc<Proxy>,
+    store: &Arc<Store>,
     tenant: &TenantId,
     (upstream, id): WorkId<'_>,
     response: Option<&Bytes>,
 ) -> Result<bool, Refusal> {
-    let of_registry = take_up_all(proxy, tenant, (upstream, id)).await;
+    let of_registry = take_up_all(store, tenant, (upstream, id)).await;
     let woken = |followed: &Followed| {
         if let Some(response) = response {
             *followed.hint.response.lock() = Some(response.clone());
@@ -197,9 +197,9 @@ pub(super) async fn hurry(
         (followed.reservation, followed.is_settled.clone())
     };
     let (followed, waits): (Vec<_>, Vec<_>) =
-        with_id(&proxy.background.running(), upstream, id).map(woken).unzip();
+        with_id(&store.background.running(), upstream, id).map(woken).unzip();
     let waits = join_all(waits.into_iter().map(until_settled));
-    let is_away = of_registry.is_err() || !proxy.admission.breaker().is_reachable();
+    let is_away = of_registry.is_err() || !store.services.admission.breaker().is_reachable();
     let settled = tokio::time::timeout(if is_away { SETTLE_TIMEOUT } else { BATCH_SETTLE_WAIT }, waits).await;
     let are_followed = of_registry?.into_iter().all(|reservation| followed.contains(&Some(reservation)));
     Ok(are_followed && settled.is_ok_and(|settled| !settled.contains(&false)))
@@ -212,13 +212,13 @@ async fn until_settled(mut is_settled: watch::Receiver<bool>) -> bool {
 
 /// Takes up the tenant's unsettled work with an id from the registry. Returns its reservations.
 async fn take_up_all(
-    proxy: &Arc<Proxy>,
+    store: &Arc<Store>,
     tenant: &TenantId,
     (upstream, id): WorkId<'_>,
 ) -> Result<Vec<ReservationId>, Refusal> {
     let mut unsettled = Vec::new();
     let Some((registry, upstream)) =
-        Registry::for_tenant(&proxy.admission, tenant)?.zip(proxy.upstreams.at(upstream))
+        Registry::for_tenant(&store.services.admission, tenant)?.zip(store.services.upstreams.at(upstream))
     else {
         return Ok(unsettled);
     };
@@ -226,9 +226,10 @@ async fn take_up_all(
         let Some(stored) = shared::read(&registry, tenant, reservation).await? else { continue };
         let record = Record::read(&stored.record).map_err(|why| Refusal::Unavailable(Outage::other(why)))?;
         // A name that this gateway does not know may be an earlier name of this upstream.
-        if proxy.upstreams.named(&record.upstream).is_none_or(|named| named.index == upstream.index) {
+        if store.services.upstreams.named(&record.upstream).is_none_or(|named| named.index == upstream.index)
+        {
             unsettled.push(reservation);
-            adoption::take_up(proxy, &upstream, reservation, stored, &record);
+            adoption::take_up(store, &upstream, reservation, stored, &record);
         }
     }
     Ok(unsettled)
@@ -239,11 +240,11 @@ async fn take_up_all(
 /// # Errors
 /// The work is not settled, or the ledger does not say so.
 pub(super) async fn before_delete(
-    proxy: &Arc<Proxy>,
+    store: &Arc<Store>,
     tenant: &TenantId,
     work: WorkId<'_>,
 ) -> Result<(), ErrorAnswer> {
-    if hurry(proxy, tenant, work, None).await.map_err(refused)? {
+    if hurry(store, tenant, work, None).await.map_err(refused)? {
         return Ok(());
     }
     let detail = "the usage of this batch or response has not been booked yet, so it cannot be deleted; if it still runs, cancel it \
@@ -252,26 +253,26 @@ pub(super) async fn before_delete(
 }
 
 /// Settles a response if a whole answer to a caller says that it has ended. `asked`: the address that the upstream got.
-pub(super) async fn told(proxy: &Arc<Proxy>, tenant: &TenantId, upstream: usize, asked: &Uri, body: &Bytes) {
+pub(super) async fn told(store: &Arc<Store>, tenant: &TenantId, upstream: usize, asked: &Uri, body: &Bytes) {
     if !is_about_stored(asked.path()) {
         return;
     }
     let state = ResponseState::read(body).filter(|state| !state.is_running() && names(asked, &state.id));
     if let Some(state) = state {
-        drop(hurry(proxy, tenant, (upstream, &state.id), Some(body)).await);
+        drop(hurry(store, tenant, (upstream, &state.id), Some(body)).await);
     }
 }
 
 /// Settles a response if a stream to a caller has reported its end.
 pub(super) async fn told_by_stream(
-    proxy: &Arc<Proxy>,
+    store: &Arc<Store>,
     tenant: &TenantId,
     upstream: usize,
     asked: &Uri,
     seen: &Seen,
 ) {
     if let Some(id) = ended_in(asked, seen) {
-        drop(hurry(proxy, tenant, (upstream, id), None).await);
+        drop(hurry(store, tenant, (upstream, id), None).await);
     }
 }
 

@@ -12,7 +12,7 @@ use holdfast_proto::ledger::limits::REGISTRY_VALUE_BYTES_MAX;
 use prost::Message;
 
 use crate::limits::{WORK_GROWTH_BYTES, WORK_KEPT_MS, WORK_LINKS_PAGE, WORK_UNANSWERED_MS};
-use crate::proxy::Proxy;
+use crate::proxy::store::Store;
 use crate::registry::{Registry, key, message, value};
 
 pub(super) const SPACE: &str = "running_work";
@@ -136,17 +136,17 @@ impl SharedWork {
     }
 
     /// Makes the entry before the provider is called. If this gateway is lost now, the entry ends by itself.
-    pub(super) async fn announce(&self, proxy: &Proxy, registry: &Registry) -> Result<(), Refusal> {
-        let ends_at_ms = proxy.admission.ledger_ms() + WORK_UNANSWERED_MS;
+    pub(super) async fn announce(&self, store: &Store, registry: &Registry) -> Result<(), Refusal> {
+        let ends_at_ms = store.services.admission.ledger_ms() + WORK_UNANSWERED_MS;
         registry.put(&self.key(), Some(value(&self.stored, ends_at_ms))).await
     }
 
     /// Makes or renews this gateway's claim, unless another gateway has a fresh one.
-    pub(super) async fn claim(&self, proxy: &Proxy, registry: &Registry) -> Result<Follower, Refusal> {
-        let (key, gateway) = (self.key(), &proxy.config.name);
+    pub(super) async fn claim(&self, store: &Store, registry: &Registry) -> Result<Follower, Refusal> {
+        let (key, gateway) = (self.key(), &store.services.config.name);
         let mut entry = registry.get(&key).await?;
         loop {
-            let now_ms = proxy.admission.ledger_ms();
+            let now_ms = store.services.admission.ledger_ms();
             let ends_at_ms = now_ms + WORK_KEPT_MS;
             // The follower renews after a third of the usage deadline. So half of the deadline is left for an adoption.
             let overdue_at_ms = now_ms + self.usage_deadline_ms / 2;
@@ -162,7 +162,7 @@ impl SharedWork {
                 }
                 Some(_) => {}
                 // Work without an entry may also have begun under earlier rules.
-                None if entry.is_none() && self.is_final(proxy).await => {
+                None if entry.is_none() && self.is_final(store).await => {
                     return Ok(Follower::Nobody);
                 }
                 None => registry.put(&self.link(), Some(value(&(), ends_at_ms))).await?,
@@ -178,10 +178,13 @@ impl SharedWork {
     }
 
     /// Whether nothing is left to book. False also if the ledger does not say.
-    pub(super) async fn is_final(&self, proxy: &Proxy) -> bool {
-        match proxy.operations.is_final(self.reservation).await {
+    pub(super) async fn is_final(&self, store: &Store) -> bool {
+        match store.services.operations.is_final(self.reservation).await {
             Some(is_final) => is_final,
-            None => proxy.operations.is_lost(self.reservation, &self.tenant, &self.id).await == Some(false),
+            None => {
+                store.services.operations.is_lost(self.reservation, &self.tenant, &self.id).await
+                    == Some(false)
+            }
         }
     }
 

@@ -14,8 +14,8 @@ use super::shared::{self, SharedWork, StoredWork};
 use crate::answer::ErrorAnswer;
 use crate::limits::STREAMS_WAIT_MAX;
 use crate::llm::{BACKGROUND_FORM, ResponseState, read_answer};
-use crate::proxy::Proxy;
-use crate::proxy::job::Job;
+use crate::proxy::store::Store;
+use crate::proxy::stored_call::StoredCall;
 use crate::registry::Registry;
 use crate::upstream::{Upstream, collect};
 
@@ -27,7 +27,7 @@ pub(super) fn reports_completion(response: &[u8]) -> bool {
     read_answer(BACKGROUND_FORM, response).usage.is_some_and(|usage| usage.classes.completion() > 0)
 }
 
-impl Job {
+impl StoredCall {
     /// Call this before a caller gets a stream. If it is of a stored response, returns the reservations that now count it as open.
     ///
     /// # Errors
@@ -36,9 +36,9 @@ impl Job {
         &self,
         upstream: &Upstream,
     ) -> Result<Vec<ReservationId>, ErrorAnswer> {
-        let (path, mut open) = (self.head.uri.path(), Vec::new());
+        let (path, mut open) = (self.uri.path(), Vec::new());
         let id = path.rsplit('/').next().unwrap_or_default();
-        if self.head.method != Method::GET || !super::names(&self.head.uri, id) {
+        if self.method != Method::GET || !super::names(&self.uri, id) {
             return Ok(open);
         }
         let noted = self.note_open(id, &mut open).await;
@@ -54,7 +54,7 @@ impl Job {
     }
 
     async fn note_open(&self, id: &str, open: &mut Vec<ReservationId>) -> Result<(), Refusal> {
-        let Some(registry) = Registry::for_tenant(&self.proxy.admission, &self.tenant)? else {
+        let Some(registry) = Registry::for_tenant(&self.store.services.admission, &self.tenant)? else {
             return Ok(());
         };
         for reservation in shared::reservations_of(&registry, id).await? {
@@ -65,11 +65,11 @@ impl Job {
     }
 
     async fn check_not_cancelled(&self, upstream: &Upstream) -> Result<(), ErrorAnswer> {
-        let pairs = self.head.uri.query().unwrap_or_default().split('&');
+        let pairs = self.uri.query().unwrap_or_default().split('&');
         // Azure needs its version.
         let version =
             pairs.filter(|pair| pair.starts_with("api-version=")).map(|pair| format!("?{pair}")).next();
-        let address = format!("{}{}", self.head.uri.path(), version.unwrap_or_default());
+        let address = format!("{}{}", self.uri.path(), version.unwrap_or_default());
         let _slot = poll_slot(upstream, &self.tenant).await;
         let Ok(Some(body)) = get(upstream, &self.tenant, self.api, &address).await else { return Ok(()) };
         let body = collect(body, &upstream.config).await.unwrap_or_default();
@@ -80,7 +80,7 @@ impl Job {
         Err(ErrorAnswer::new(StatusCode::BAD_REQUEST, "response_cancelled", detail))
     }
 
-    /// Call this when a stream has ended. `open`: the result of [`Job::open_stream`].
+    /// Call this when a stream has ended. `open`: the result of [`StoredCall::open_stream`].
     pub(in crate::proxy) async fn close_stream(&self, open: Vec<ReservationId>, tokens: u64) {
         let own = self
             .shared
@@ -92,8 +92,8 @@ impl Job {
             work.received = work.received.saturating_add(tokens);
         };
         for reservation in Vec::from_iter(own.chain(open)) {
-            if let Some(registry) =
-                Registry::of(&self.proxy.admission).filter(|_| self.proxy.admission.breaker().is_reachable())
+            if let Some(registry) = Registry::of(&self.store.services.admission)
+                .filter(|_| self.store.services.admission.breaker().is_reachable())
             {
                 drop(shared::change(&registry, &self.tenant, reservation, close).await);
             }
@@ -103,8 +103,8 @@ impl Job {
 
 impl SharedWork {
     /// Waits until no stream is open, and returns the tokens that callers have received. `None`: a stream's gateway seems lost.
-    pub(super) async fn received(&self, proxy: &Proxy) -> Option<u64> {
-        let Some(registry) = Registry::of(&proxy.admission) else { return Some(0) };
+    pub(super) async fn received(&self, store: &Store) -> Option<u64> {
+        let Some(registry) = Registry::of(&store.services.admission) else { return Some(0) };
         let (began, mut pause) = (Instant::now(), FIRST_PAUSE);
         while began.elapsed() < STREAMS_WAIT_MAX {
             match shared::read(&registry, &self.tenant, self.reservation).await.map(Option::unwrap_or_default)

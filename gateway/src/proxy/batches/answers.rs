@@ -11,23 +11,24 @@ use crate::answer::ErrorAnswer;
 use crate::limits::BATCH_PAGE_MAX;
 use crate::llm::{BATCH_ID_FIELDS, BatchState, Body};
 use crate::proxy::background::{self, RunsAt};
-use crate::proxy::job::Job;
 use crate::proxy::stored::BatchIds;
+use crate::proxy::stored_call::StoredCall;
+use crate::proxy::tally::UsageTally;
 use crate::registry::Registry;
 use crate::upstream::Upstream;
 
-impl Job {
+impl StoredCall {
     /// Keeps room in the tenant's list, if the request makes a batch or a file.
     pub(in crate::proxy) async fn take_place_in_list(&mut self, made: ReservationId) -> Result<(), Refusal> {
-        let Some(call) = self.parsed.batch.as_ref().filter(|call| call.makes_object()) else { return Ok(()) };
-        let Some(registry) = Registry::for_tenant(&self.proxy.admission, &self.tenant)? else {
+        let Some(call) = self.batch.as_ref().filter(|call| call.makes_object()) else { return Ok(()) };
+        let Some(registry) = Registry::for_tenant(&self.store.services.admission, &self.tenant)? else {
             return Ok(());
         };
         let (tenant, place) = (&self.tenant, ObjectEntry::unanswered(call.collection, made));
         if let Err(refusal) = place.write(&registry, tenant).await {
             let Refusal::Busy(_) = refusal else { return Err(refusal) };
             // The tenant's share may be full of objects that it has just deleted.
-            let all = self.proxy.lists.read(Some(&registry), tenant, call.collection, |_| false).await?;
+            let all = self.store.lists.read(Some(&registry), tenant, call.collection, |_| false).await?;
             for entry in all.iter().rev().filter(|entry| entry.object.is_deleted).take(BATCH_PAGE_MAX) {
                 entry.remove(&registry, tenant).await?;
             }
@@ -41,49 +42,52 @@ impl Job {
     pub(in crate::proxy) async fn add_to_list(&mut self) {
         if let (Some(entry), Ok(Some(registry))) = (
             self.made.take_if(|made| !made.is_unanswered()),
-            Registry::for_tenant(&self.proxy.admission, &self.tenant),
+            Registry::for_tenant(&self.store.services.admission, &self.tenant),
         ) {
-            drop(self.proxy.lists.write(&registry, &self.tenant, &entry).await);
+            drop(self.store.lists.write(&registry, &self.tenant, &entry).await);
         }
     }
 
     /// Reads a successful answer, and gives it the tenant's ids.
     ///
     /// # Errors
-    /// As [`Job::protect_output`].
+    /// As [`StoredCall::protect_output`].
     pub(in crate::proxy) async fn told_of_batch(
         &mut self,
         upstream: &Upstream,
+        reservation: Option<ReservationId>,
+        tally: &mut UsageTally,
         body: &mut Bytes,
     ) -> Result<OperationEnd, ErrorAnswer> {
         let mut ending = OperationEnd::used(Amounts::NONE);
-        let Some(call) = self.parsed.batch.take() else { return Ok(ending) };
+        let Some(call) = self.batch.take() else { return Ok(ending) };
         let object = Body::parse(body).ok();
         let id = object.as_ref().and_then(|object| object.read::<String>("id").ok().flatten());
         if let Some(id) = id.as_ref().filter(|_| call.makes_object()) {
-            let unreserved = || ReservationId::from_parts(self.proxy.admission.ledger_ms(), rand::random());
-            let made = self.answering.reservation.unwrap_or_else(unreserved);
-            let entry = self.proxy.lists.note_made(&self.tally, call.collection, made, upstream, id);
+            let unreserved =
+                || ReservationId::from_parts(self.store.services.admission.ledger_ms(), rand::random());
+            let made = reservation.unwrap_or_else(unreserved);
+            let entry = self.store.lists.note_made(tally, call.collection, made, upstream, id);
             self.made = Some(Box::new(entry));
         }
         match &call.action {
             Action::Create(_) => {
-                self.background = id.as_ref().and_then(|id| RunsAt::of(upstream, &self.head.uri, id));
-                self.tally.facts.provider_id = id.filter(|_| self.background.is_some()).unwrap_or_default();
+                self.background = id.as_ref().and_then(|id| RunsAt::of(upstream, &self.uri, id));
+                tally.facts.provider_id = id.filter(|_| self.background.is_some()).unwrap_or_default();
                 // This counts only if the gateway cannot follow the batch.
-                ending = self.tally.unknown();
+                ending = tally.unknown();
             }
             Action::Upload => self.add_to_list().await,
             Action::Delete(id) => drop(self.mark_deleted(call.collection, id, upstream).await),
             Action::Manage(id) => {
                 if BatchState::read(body).is_some_and(|state| state.has_ended()) {
-                    drop(background::hurry(&self.proxy, &self.tenant, (upstream.index, id), None).await);
+                    drop(background::hurry(&self.store, &self.tenant, (upstream.index, id), None).await);
                 }
                 self.protect_output(upstream, body).await?;
             }
             Action::List | Action::Download => {}
         }
-        let mut ids = self.proxy.stored_ids.of_batches(&self.tenant, self.parsed.owner);
+        let mut ids = self.store.ids.of_batches(&self.tenant, self.owner);
         if let Some(object) = object {
             *body = for_tenant(object, &call, &mut ids, upstream.index).to_bytes();
         }
@@ -98,21 +102,21 @@ impl Job {
         let Some(BatchState { id, output_file_id: Some(file), .. }) = BatchState::read(batch) else {
             return Ok(());
         };
-        let (proxy, tenant) = (&self.proxy, &self.tenant);
-        let entry = ObjectEntry::output(proxy, &file, upstream, &id);
+        let (store, tenant) = (&self.store, &self.tenant);
+        let entry = ObjectEntry::output(store, &file, upstream, &id);
         let written = async {
-            let registry = Registry::for_tenant(&proxy.admission, tenant)?;
-            if background::is_unsettled(proxy, registry.as_ref(), (upstream.index, &id)).await? {
+            let registry = Registry::for_tenant(&store.services.admission, tenant)?;
+            if background::is_unsettled(store, registry.as_ref(), (upstream.index, &id)).await? {
                 match &registry {
                     Some(registry) => entry.write(registry, tenant).await?,
-                    None => proxy.lists.note(tenant, entry.clone()),
+                    None => store.lists.note(tenant, entry.clone()),
                 }
             }
             Ok(())
         };
         let written = written.await;
         if matches!(written, Err(Refusal::Unavailable(_))) && !self.needs_ledger {
-            proxy.lists.note(tenant, entry);
+            store.lists.note(tenant, entry);
         }
         self.unless_optional(written)
     }
@@ -124,17 +128,17 @@ impl Job {
         id: &str,
         upstream: &Upstream,
     ) -> Result<(), Refusal> {
-        let (proxy, tenant) = (&self.proxy, &self.tenant);
-        let Some(registry) = Registry::for_tenant(&proxy.admission, tenant)? else { return Ok(()) };
+        let (store, tenant) = (&self.store, &self.tenant);
+        let Some(registry) = Registry::for_tenant(&store.services.admission, tenant)? else { return Ok(()) };
         let is_meant =
             |entry: &ObjectEntry| entry.object.id == id && entry.object.upstream == upstream.config.name;
-        let read = proxy
+        let read = store
             .lists
             .read(Some(&registry), tenant, collection, |all| all.iter().rev().any(is_meant))
             .await?;
         match read.into_iter().find(is_meant) {
-            Some(entry) => entry.deleted(proxy.admission.ledger_ms()).write(&registry, tenant).await,
-            None => ObjectEntry::output(proxy, id, upstream, "").remove(&registry, tenant).await,
+            Some(entry) => entry.deleted(store.services.admission.ledger_ms()).write(&registry, tenant).await,
+            None => ObjectEntry::output(store, id, upstream, "").remove(&registry, tenant).await,
         }
     }
 }

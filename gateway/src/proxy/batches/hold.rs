@@ -5,36 +5,18 @@ use std::collections::BTreeMap;
 use holdfast_client::admission::parts::policy::Policy;
 use holdfast_client::{Amounts, Unit};
 use holdfast_proto::ledger::plan::{Metered, Price};
-use serde::{Deserialize, Serialize};
 
 use super::Asking;
 use super::lines::{Lines, in_line};
 use crate::answer::{ErrorAnswer, shown};
-use crate::llm::{APIS, BATCH_TIER, BatchApi, BatchRequests, Estimate, Form, Medium, PathKind};
+use crate::llm::{BATCH_TIER, BatchRequests, Estimate, PathKind};
+use crate::proxy::batch_hold::BatchHold;
+use crate::proxy::hold::find_prices;
 use crate::proxy::request::ParsedRequest;
 use crate::proxy::{media, prices};
 use crate::upstream::Upstream;
 
-/// What the gateway needs of a batch to settle it. The journal has these fields.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::proxy) struct BatchHold {
-    /// The path at which it was made.
-    path: String,
-    /// How its answers are read.
-    pub(super) form: Form,
-    pub(super) medium: Option<Medium>,
-    /// What is held for all its lines.
-    pub(super) requests: u64,
-    pub(super) tokens: u64,
-    pub(super) micros: u64,
-}
-
 impl BatchHold {
-    /// `None` only for the record of a later release.
-    pub(in crate::proxy) fn batches(&self) -> Option<&'static BatchApi> {
-        APIS.iter().map(|api| api.batches).find(|batches| batches.path == self.path)
-    }
-
     /// Prices the lines. Gives the request its model, its prices and its amounts.
     ///
     /// # Errors
@@ -46,7 +28,7 @@ impl BatchHold {
         asking: &mut Asking<'_>,
     ) -> Result<BatchHold, ErrorAnswer> {
         check_allowed(lines, upstream, asking)?;
-        let Asking { proxy, policy, request, .. } = asking;
+        let Asking { store, policy, request, .. } = asking;
         let real = |name: &String| upstream.config.model_for(name).to_owned();
         let names: Vec<String> =
             lines.models.iter().chain(lines.named.difference(&lines.models)).map(real).collect();
@@ -60,7 +42,7 @@ impl BatchHold {
             let (_, mut line) = lines.read(at).await?;
             line.model = line.model.and_then(|model| real(&model.to_string()).parse().ok());
             line.other_models = line.other_models.iter().map(real).collect();
-            let price = prices::find(policy, request, &mut line, &proxy.config.requests);
+            let price = find_prices(policy, request, &mut line, &store.services.config.requests);
             let price = price.map_err(in_line(at))?;
             if line.media.is_none()
                 && line.body.as_ref().is_some_and(|body| body.names_unseen_content(lines.batches.api))

@@ -14,10 +14,10 @@ use crate::answer::{ErrorAnswer, shown};
 use crate::config::PathRule;
 use crate::limits::{BATCH_LINES_MAX, LARGE_BODY_BYTES, MODELS_PER_REQUEST_MAX};
 use crate::llm::{BatchApi, BatchRequests, Body, elements};
-use crate::proxy::arrival::too_large;
+use crate::proxy::media;
+use crate::proxy::owner::Owner;
 use crate::proxy::request::ParsedRequest;
-use crate::proxy::stored::Owner;
-use crate::proxy::{Proxy, media};
+use crate::proxy::store::Store;
 use crate::upstream::{Home, Upstream};
 
 /// After so many small lines, other tenants get their turn.
@@ -25,7 +25,7 @@ const LINES_PER_TURN: usize = 128;
 
 /// The lines of a batch. They stay text, since parsed lines take many times the memory.
 pub(super) struct Lines<'a> {
-    proxy: &'a Proxy,
+    store: &'a Store,
     pub(super) batches: &'static BatchApi,
     texts: Vec<Bytes>,
     /// The rule of the path that all lines are for.
@@ -48,28 +48,28 @@ fn is_path(rule: &PathRule, url: &str) -> bool {
 
 impl<'a> Lines<'a> {
     pub(super) fn of_file(
-        proxy: &'a Proxy,
+        store: &'a Store,
         batches: &'static BatchApi,
         file: &Bytes,
     ) -> Result<Self, ErrorAnswer> {
         let lines = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file).split(|byte| *byte == b'\n');
         let filled = lines.filter(|line| !line.trim_ascii().is_empty());
-        Lines::of(proxy, batches, filled.map(|line| file.slice_ref(line)))
+        Lines::of(store, batches, filled.map(|line| file.slice_ref(line)))
     }
 
     pub(super) fn of_list(
-        proxy: &'a Proxy,
+        store: &'a Store,
         batches: &'static BatchApi,
         list: &ByteString,
     ) -> Result<Self, ErrorAnswer> {
         if !list.starts_with('[') {
             return Err(ErrorAnswer::invalid("requests must be a list"));
         }
-        Lines::of(proxy, batches, elements(list).map(|line| list.slice_ref(line).into_bytes()))
+        Lines::of(store, batches, elements(list).map(|line| list.slice_ref(line).into_bytes()))
     }
 
     fn of(
-        proxy: &'a Proxy,
+        store: &'a Store,
         batches: &'static BatchApi,
         texts: impl Iterator<Item = Bytes>,
     ) -> Result<Self, ErrorAnswer> {
@@ -78,21 +78,21 @@ impl<'a> Lines<'a> {
             return Err(ErrorAnswer::invalid(&format!("a batch must have 1 to {BATCH_LINES_MAX} requests")));
         };
         // A line is read in one turn.
-        let bytes_max = proxy.config.requests.body_bytes_max;
+        let bytes_max = store.services.config.requests.body_bytes_max;
         if let Some(at) = texts.iter().position(|text| text.len() as u64 > bytes_max) {
-            return Err(in_line(at)(too_large("a line", bytes_max)));
+            return Err(in_line(at)(ErrorAnswer::too_large("a line", bytes_max)));
         }
         let url = Body::of(first.clone()).map_err(ErrorAnswer::from).and_then(|line| url_of(batches, &line));
         let url = url.map_err(in_line(0))?;
         let is_meant =
             |rule: &PathRule| is_path(rule, &url) && rule.is_for_models() && rule.api() == Some(batches.api);
-        let rule = proxy.config.forwarded().into_iter().find(is_meant).ok_or_else(|| {
+        let rule = store.services.config.forwarded().into_iter().find(is_meant).ok_or_else(|| {
             ErrorAnswer::invalid(&format!(
                 "this gateway cannot charge a batch of requests to {:?}",
                 shown(&url)
             ))
         })?;
-        Ok(Lines { proxy, batches, texts, rule, models: BTreeSet::new(), named: BTreeSet::new() })
+        Ok(Lines { store, batches, texts, rule, models: BTreeSet::new(), named: BTreeSet::new() })
     }
 
     pub(super) fn len(&self) -> usize {
@@ -109,7 +109,8 @@ impl<'a> Lines<'a> {
             self.check_endpoint(&url_of(self.batches, &line)?)?;
             let body =
                 line.shared(field).ok_or_else(|| ErrorAnswer::invalid(&format!("{field} is missing")))?;
-            let (bytes, default) = (body.as_bytes().clone(), self.proxy.config.requests.completion_tokens);
+            let (bytes, default) =
+                (body.as_bytes().clone(), self.store.services.config.requests.completion_tokens);
             let body = media::parse(&self.rule, &bytes)?;
             let parsed = media::read(&self.rule, &HeaderMap::new(), (bytes, body, None), default)?;
             let problem = match () {
@@ -151,7 +152,7 @@ impl<'a> Lines<'a> {
         tenant: &TenantId,
         owner: Option<Owner>,
     ) -> Result<Arc<Upstream>, ErrorAnswer> {
-        let (stored, mut home) = (&self.proxy.stored_ids, Home::default());
+        let (stored, mut home) = (&self.store.ids, Home::default());
         let apart = || {
             ErrorAnswer::invalid(
                 "no upstream takes all requests of this batch; make one batch for each provider",
@@ -173,7 +174,7 @@ impl<'a> Lines<'a> {
             self.note_models(&parsed)?;
             self.write(at, line, parsed.body.as_ref());
         }
-        let all = upstreams_for(self.proxy, self.batches, self.models.iter(), home)?;
+        let all = upstreams_for(self.store, self.batches, self.models.iter(), home)?;
         all.iter().find(|upstream| !upstream.is_failing()).or(all.first()).cloned().ok_or_else(apart)
     }
 

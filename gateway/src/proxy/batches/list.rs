@@ -1,11 +1,7 @@
 //! Lists of batches and files. The provider's list has those of all tenants, and does not say whose each is. So the gateway
 //! reads the tenant's ids (`registered.rs`), and asks the provider for these objects.
 
-use axum::http::StatusCode;
-use axum::http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use futures_util::future::try_join_all;
-use holdfast_client::Amounts;
-use holdfast_client::core::OperationEnd;
 use serde_json::{Value, json};
 
 use super::BatchCall;
@@ -14,38 +10,16 @@ use super::registered::{ObjectEntry, StoredObject};
 use crate::answer::ErrorAnswer;
 use crate::limits::BATCH_PAGE_MAX;
 use crate::llm::{Body, abridged};
-use crate::proxy::answering::Last;
 use crate::proxy::background::{get, poll_slot, refused};
-use crate::proxy::exchange::{Caller, stopping};
-use crate::proxy::failure::bad_upstream;
-use crate::proxy::job::Job;
-use crate::proxy::stored::Owner;
+use crate::proxy::owner::Owner;
+use crate::proxy::stored_call::StoredCall;
 use crate::registry::Registry;
 use crate::upstream::collect;
 
-impl Job {
-    /// Answers a request for a list.
-    pub(in crate::proxy) async fn list_objects(
-        &self,
-        call: &BatchCall,
-        mut caller: Caller,
-    ) -> (OperationEnd, Last) {
-        let page = tokio::select! {
-            biased;
-            page = self.page(call) => page,
-            () = caller.closed() => return (OperationEnd::used(Amounts::NONE), Last::Nobody),
-            () = self.proxy.cut.cancelled() => Err(stopping()),
-        };
-        let body = match page {
-            Ok(page) => page.to_string().into(),
-            Err(problem) => return (OperationEnd::unused(), Last::Problem(caller, problem)),
-        };
-        let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
-        (OperationEnd::used(Amounts::NONE), Last::Whole { caller, status: StatusCode::OK, headers, body })
-    }
-
-    async fn page(&self, call: &BatchCall) -> Result<Value, ErrorAnswer> {
-        let query = self.head.uri.query().unwrap_or_default();
+impl StoredCall {
+    /// The response to a request for a list.
+    pub(in crate::proxy) async fn page(&self, call: &BatchCall) -> Result<Value, ErrorAnswer> {
+        let query = self.uri.query().unwrap_or_default();
         let named = |name: &str| query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
         if named("before_id").is_some() {
             return Err(ErrorAnswer::invalid(&format!(
@@ -53,7 +27,7 @@ impl Job {
                 call.batches.cursor
             )));
         }
-        let ids = self.proxy.stored_ids.of_batches(&self.tenant, self.parsed.owner);
+        let ids = self.store.ids.of_batches(&self.tenant, self.owner);
         let after = named(call.batches.cursor).map(|after| ids.find(after)).transpose()?.map(|(own, _)| own);
         let limit = named("limit").and_then(|limit| limit.parse().ok()).unwrap_or(BATCH_PAGE_MAX);
         let (limit, is_ascending) = (limit.clamp(1, BATCH_PAGE_MAX), named("order") == Some("asc"));
@@ -85,15 +59,14 @@ impl Job {
             Some(after) => all.iter().position(|entry| entry.object.id == after).map(|at| at + 1),
             None => Some(0),
         };
-        let is_shown = |object: &StoredObject| {
-            !object.is_deleted && Owner::reaches(self.parsed.owner, object.owner.map(Owner))
-        };
+        let is_shown =
+            |object: &StoredObject| !object.is_deleted && Owner::reaches(self.owner, object.owner.map(Owner));
         let is_enough = |all: &[ObjectEntry]| {
             let left = |at: usize| all[at..].iter().filter(|entry| is_shown(&entry.object)).count();
             !is_ascending && start(all).is_some_and(|at| left(at) >= wanted)
         };
-        let registry = Registry::for_tenant(&self.proxy.admission, &self.tenant).map_err(refused)?;
-        let all = self.proxy.lists.read(registry.as_ref(), &self.tenant, call.collection, is_enough).await;
+        let registry = Registry::for_tenant(&self.store.services.admission, &self.tenant).map_err(refused)?;
+        let all = self.store.lists.read(registry.as_ref(), &self.tenant, call.collection, is_enough).await;
         let mut all = all.map_err(refused)?;
         if is_ascending {
             all.reverse();
@@ -105,8 +78,8 @@ impl Job {
 
     /// An object as the caller sees it. `None` if the provider does not have it any more, or its upstream was removed.
     async fn object(&self, call: &BatchCall, object: &StoredObject) -> Result<Option<Value>, ErrorAnswer> {
-        let Some(upstream) = self.proxy.upstreams.named(&object.upstream) else { return Ok(None) };
-        let failed = |_| bad_upstream("it did not return an object of the list");
+        let Some(upstream) = self.store.services.upstreams.named(&object.upstream) else { return Ok(None) };
+        let failed = |_| ErrorAnswer::bad_upstream("it did not return an object of the list");
         let slot = poll_slot(&upstream, &self.tenant).await;
         let address = format!("{}/{}", call.collection, object.id);
         let Some(body) = get(&upstream, &self.tenant, call.batches.api, &address).await.map_err(failed)?
@@ -116,7 +89,7 @@ impl Job {
         let body = collect(body, &upstream.config).await.map_err(failed)?;
         drop(slot);
         self.protect_output(&upstream, &body).await?;
-        let mut ids = self.proxy.stored_ids.of_batches(&self.tenant, object.owner.map(Owner));
+        let mut ids = self.store.ids.of_batches(&self.tenant, object.owner.map(Owner));
         let shown =
             Body::parse(&body).ok().map(|body| for_tenant(body, call, &mut ids, upstream.index).to_bytes());
         Ok(shown.and_then(|shown| abridged(&shown)))

@@ -20,21 +20,21 @@ use holdfast_client::admission::parts::policy::Policy;
 use holdfast_client::{SentLabels, TenantId};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::Price;
-use lines::Lines;
 
-use super::arrival::arrive;
+use self::lines::Lines;
+use super::aside;
 use super::background::{self, get, refused};
-use super::failure::bad_upstream;
+use super::batch_hold::BatchHold;
+use super::bodies::arrive;
 use super::request::ParsedRequest;
+use super::store::Store;
 use super::stored::BatchIds;
-use super::{Proxy, aside};
 use crate::answer::{ErrorAnswer, shown};
 use crate::config::PathRule;
 use crate::limits::HUGE_BODY_BYTES;
 use crate::llm::{BatchApi, BatchRequests, Body, PathKind};
 use crate::upstream::{Home, Upstream};
 
-pub(super) use hold::BatchHold;
 pub(crate) use registered::complete_lists;
 pub(super) use registered::{Lists, ObjectEntry};
 pub(super) use results::BatchUsage;
@@ -61,7 +61,7 @@ enum Action {
 
 /// Who sends a request, and what the ledger is asked for it.
 pub(super) struct Asking<'a> {
-    pub(super) proxy: &'a Arc<Proxy>,
+    pub(super) store: &'a Arc<Store>,
     pub(super) policy: &'a Arc<Policy>,
     pub(super) labels: &'a SentLabels,
     pub(super) request: &'a mut Request,
@@ -106,19 +106,25 @@ pub(super) async fn prepare(
     head: &mut Parts,
     parsed: &mut ParsedRequest,
     mut asking: Asking<'_>,
-) -> Result<(), ErrorAnswer> {
-    let (proxy, is_batch) = (asking.proxy, collection == batches.path);
+) -> Result<BatchCall, ErrorAnswer> {
+    let (store, is_batch) = (asking.store, collection == batches.path);
     let tenant = &asking.request.tenant.clone();
-    let ids = proxy.stored_ids.of_batches(tenant, parsed.owner);
+    let ids = store.ids.of_batches(tenant, parsed.owner);
     let path = head.uri.path().to_owned();
     let segments: Vec<&str> = path.get(collection.len()..).unwrap_or_default().split('/').skip(1).collect();
     let action = match (head.method.as_str(), &segments[..], is_batch) {
         ("POST", [], false) => {
-            aside::in_turns(proxy, tenant, HUGE_BODY_BYTES, upload(batches, parsed, &mut asking)).await?
+            aside::in_turns(&store.services, tenant, HUGE_BODY_BYTES, upload(batches, parsed, &mut asking))
+                .await?
         }
         ("POST", [], true) => {
-            aside::in_turns(proxy, tenant, HUGE_BODY_BYTES, create(batches, &ids, parsed, &mut asking))
-                .await?
+            aside::in_turns(
+                &store.services,
+                tenant,
+                HUGE_BODY_BYTES,
+                create(batches, &ids, parsed, &mut asking),
+            )
+            .await?
         }
         ("GET", [], _) => Action::List,
         ("GET" | "DELETE", [id], _)
@@ -127,7 +133,7 @@ pub(super) async fn prepare(
             let (own, index) = ids.find(id)?;
             // The ids in the answer stay those of the object's owner, whoever asks.
             parsed.owner = ids.owner_of(id);
-            *asking.upstreams = proxy.upstreams.at(index).into_iter().collect();
+            *asking.upstreams = store.services.upstreams.at(index).into_iter().collect();
             let address =
                 head.uri.path_and_query().map_or("", |address| address.as_str()).replacen(id, own, 1);
             head.uri = address.parse::<Uri>().map_err(|error| ErrorAnswer::invalid(&error.to_string()))?;
@@ -135,10 +141,10 @@ pub(super) async fn prepare(
                 // The results of a batch are deleted with it, or they are a file.
                 let batch = match is_batch {
                     true => Some(own.to_owned()),
-                    false => proxy.lists.batch_of(proxy, tenant, own).await.map_err(refused)?,
+                    false => store.lists.batch_of(store, tenant, own).await.map_err(refused)?,
                 };
                 if let Some(batch) = batch {
-                    background::before_delete(proxy, tenant, (index, &batch)).await?;
+                    background::before_delete(store, tenant, (index, &batch)).await?;
                 }
                 Action::Delete(own.to_owned())
             } else if segments.len() == 2 && head.method == Method::GET {
@@ -152,8 +158,7 @@ pub(super) async fn prepare(
             return Err(ErrorAnswer::new(StatusCode::NOT_FOUND, "not_found", detail));
         }
     };
-    parsed.batch = Some(Box::new(BatchCall { batches, collection, action }));
-    Ok(())
+    Ok(BatchCall { batches, collection, action })
 }
 
 /// A file goes to the upstream of its models, with their names and the ids that this upstream knows.
@@ -168,7 +173,7 @@ async fn upload(
         return Err(ErrorAnswer::invalid("purpose must be batch; this gateway takes no other files"));
     }
     let [file] = upload.files("file").cloned().collect::<Vec<_>>().try_into().map_err(|_| not_multipart())?;
-    let mut lines = Lines::of_file(asking.proxy, batches, &file)?;
+    let mut lines = Lines::of_file(asking.store, batches, &file)?;
     // A file may have hundreds of megabytes, so each copy is freed as soon as the next one is made.
     upload.set_file("file", &Bytes::new());
     drop(file);
@@ -185,7 +190,7 @@ async fn create(
     parsed: &mut ParsedRequest,
     asking: &mut Asking<'_>,
 ) -> Result<Action, ErrorAnswer> {
-    let (proxy, tenant) = (asking.proxy, asking.request.tenant.clone());
+    let (store, tenant) = (asking.store, asking.request.tenant.clone());
     if parsed.upload.is_some() {
         return Err(ErrorAnswer::invalid("send the batch as a JSON object"));
     }
@@ -193,7 +198,7 @@ async fn create(
     let (hold, upstream) = match batches.requests {
         BatchRequests::Inline => {
             let mut lines =
-                Lines::of_list(proxy, batches, &body.shared("requests").cloned().unwrap_or_default())?;
+                Lines::of_list(store, batches, &body.shared("requests").cloned().unwrap_or_default())?;
             let upstream = lines.claim(&tenant, parsed.owner).await?;
             let hold = BatchHold::of(&lines, &upstream, parsed, asking).await?;
             lines.rename_models(&upstream).await?;
@@ -207,11 +212,15 @@ async fn create(
             let id = body.read::<String>("input_file_id")?;
             let id = id.ok_or_else(|| ErrorAnswer::invalid("input_file_id is missing"))?;
             let (own, index) = ids.find(&id)?;
-            let upstream = proxy.upstreams.at(index).ok_or_else(|| bad_upstream("it is not configured"))?;
+            let upstream = store
+                .services
+                .upstreams
+                .at(index)
+                .ok_or_else(|| ErrorAnswer::bad_upstream("it is not configured"))?;
             // Another gateway may have taken the upload, so the lines come from the provider.
             let file = fetch(&upstream, &tenant, batches, &format!("{files}/{own}/content"), &id).await?;
-            let (file, _memory) = arrive(proxy, &tenant, file, true).await?;
-            let mut lines = Lines::of_file(proxy, batches, &file)?;
+            let (file, _memory) = arrive(&store.services, &tenant, file, true).await?;
+            let mut lines = Lines::of_file(store, batches, &file)?;
             lines.survey().await?;
             lines.check_endpoint(&body.read::<String>("endpoint")?.unwrap_or_default())?;
             body.set("input_file_id", &own);
@@ -242,21 +251,21 @@ async fn fetch(
                 why,
                 "the upstream does not return the file of a new batch"
             );
-            Err(bad_upstream("it did not return the file of the batch"))
+            Err(ErrorAnswer::bad_upstream("it did not return the file of the batch"))
         }
     }
 }
 
 /// The upstreams that take all these models, in order.
 fn upstreams_for<'a>(
-    proxy: &Proxy,
+    store: &Store,
     batches: &BatchApi,
     models: impl Iterator<Item = &'a String>,
     home: Home,
 ) -> Result<Vec<Arc<Upstream>>, ErrorAnswer> {
     let mut common: Option<Vec<Arc<Upstream>>> = None;
     for model in models {
-        let taking = proxy.upstreams.for_model(batches.api, model, home)?;
+        let taking = store.services.upstreams.for_model(batches.api, model, home)?;
         let takes = |upstream: &Arc<Upstream>| taking.iter().any(|other| other.index == upstream.index);
         common.get_or_insert_with(|| taking.clone()).retain(takes);
     }

@@ -16,8 +16,8 @@ use crate::limits::{
     BATCH_LIST_IDS_MAX, BATCH_LIST_KEPT_MS, BATCH_LISTS_MAX, DELETED_KEPT_MS, RECONCILE_INTERVAL,
     WORK_KEPT_MS, WORK_UNANSWERED_MS,
 };
+use crate::proxy::store::Store;
 use crate::proxy::tally::UsageTally;
-use crate::proxy::{CurrentProxy, Proxy};
 use crate::registry::{Registry, key, message, value};
 use crate::upstream::Upstream;
 
@@ -66,8 +66,9 @@ impl ObjectEntry {
     }
 
     /// Says which batch has its usage in a file.
-    pub(super) fn output(proxy: &Proxy, file: &str, upstream: &Upstream, batch: &str) -> ObjectEntry {
-        let (name, ends_at_ms) = (format!("{OUTPUTS} {file}"), proxy.admission.ledger_ms() + WORK_KEPT_MS);
+    pub(super) fn output(store: &Store, file: &str, upstream: &Upstream, batch: &str) -> ObjectEntry {
+        let (name, ends_at_ms) =
+            (format!("{OUTPUTS} {file}"), store.services.admission.ledger_ms() + WORK_KEPT_MS);
         ObjectEntry { collection: OUTPUTS, name, ends_at_ms, object: StoredObject::at(upstream, batch) }
     }
 
@@ -206,7 +207,7 @@ impl Lists {
     /// learned its id.
     pub(super) async fn batch_of(
         &self,
-        proxy: &Proxy,
+        store: &Store,
         tenant: &TenantId,
         file: &str,
     ) -> Result<Option<String>, Refusal> {
@@ -214,15 +215,17 @@ impl Lists {
         if let Some(entry) = self.waiting(tenant, OUTPUTS).into_iter().find(|entry| entry.name == name) {
             return Ok(Some(entry.object.id));
         }
-        let Some(registry) = Registry::for_tenant(&proxy.admission, tenant)? else { return Ok(None) };
+        let Some(registry) = Registry::for_tenant(&store.services.admission, tenant)? else {
+            return Ok(None);
+        };
         let entry = registry.get(&key(SPACE, Some(tenant), name)).await?;
         Ok(entry.as_ref().and_then(message::<StoredObject>).map(|object| object.id))
     }
 }
 
 /// Gives the ledger the entries that wait, until the future is dropped.
-pub(crate) async fn complete_lists(current: CurrentProxy) {
-    let (admission, lists) = (Arc::clone(&current.get().admission), Arc::clone(&current.get().lists));
+pub(crate) async fn complete_lists(current: impl Fn() -> Arc<Store>) {
+    let (admission, lists) = (Arc::clone(&current().services.admission), Arc::clone(&current().lists));
     loop {
         Registry::until_available(&admission).await;
         let waiting = lists.0.iter().filter(|(_, waiting)| !waiting.lock().is_empty());

@@ -11,12 +11,12 @@ use http_body_util::BodyExt;
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::BatchHold;
 use crate::config;
 use crate::llm::{
     BATCH_TIER, BatchState, Media, MediaAnswer, Pricing, Usage, answer_in_result, read_named_answer,
 };
 use crate::proxy::aside;
+use crate::proxy::batch_hold::BatchHold;
 use crate::proxy::tally::UsageTally;
 
 /// The usage of the results that were read so far.

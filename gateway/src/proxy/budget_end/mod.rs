@@ -1,22 +1,22 @@
 //! Requests that ask for more than is left: which of them get a shorter answer, and what the others are told about money.
 
-mod free;
+pub(super) mod free;
 
 use axum::http::request::Parts;
-use holdfast_client::admission::parts::Refusal;
 use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::parts::{Grant, Refusal};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::Price;
 use holdfast_proto::ledger::{Amounts, Unit};
 use holdfast_proto::money::short_decimal;
 
-use super::Proxy;
 use super::request::ParsedRequest;
-use crate::answer::{Agent, ErrorAnswer};
+use super::routing::RoutedRequest;
+use super::services::Services;
+use crate::answer::{Agent, ErrorAnswer, Standing};
 use crate::config::PathRule;
 use crate::limits::AGENT_TOKENS_MIN;
-
-pub(super) use free::{costs_nothing, counts_tokens, despite_debt, is_cancel};
+use crate::llm::bound_completion;
 
 /// Whether the provider accepts a limit on the completion at this path. A compaction has none.
 pub(super) fn takes_bound(path: &str) -> bool {
@@ -41,15 +41,30 @@ pub(super) fn set_least(
     }
 }
 
+impl RoutedRequest {
+    /// If fewer tokens were granted than the request asks for, shortens the completion to them.
+    pub(super) fn make_do(&mut self, grant: &Grant, standing: &mut Standing) -> Result<(), ErrorAnswer> {
+        let granted = grant.reserved().filter(|_| !self.asked.request.minimum.is_empty());
+        if let Some(most) =
+            granted.and_then(|granted| self.asked.parsed.granted(granted, self.price.as_deref()))
+            && let Some(body) = &mut self.asked.parsed.body
+        {
+            bound_completion(self.asked.parsed.form, body, most)?;
+            standing.granted(most);
+        }
+        Ok(())
+    }
+}
+
 /// The answer to a refused admission. If a smaller request could be admitted, it says how large this one is.
 pub(super) fn refused(
-    proxy: &Proxy,
+    services: &Services,
     refusal: Refusal,
     request: &Request,
     parsed: &ParsedRequest,
     price: Option<&Price>,
 ) -> ErrorAnswer {
-    let policy = proxy.admission.policy();
+    let policy = services.admission.policy();
     let mut problem = ErrorAnswer::of_refusal(refusal, request, policy.clone());
     let Some(remaining) = problem.remaining() else { return problem };
     let of_money = policy.filter(|_| problem.unit() == Some(Unit::Micros));

@@ -1,22 +1,17 @@
-//! Requests for images, speech, transcripts, ranks and moderations. They take the same steps as a chat. This module reads them,
-//! and books what their answers say.
+//! Requests for images, speech, transcripts, ranks and moderations. They take the same steps as a chat. This module reads them.
 
 mod relay;
 
 use axum::http::HeaderMap;
-use axum::http::header::CONTENT_TYPE;
 use bytes::Bytes;
 use holdfast_client::admission::parts::policy::Policy;
-use holdfast_client::core::OperationEnd;
-use holdfast_proto::ledger::plan::{Bill, Metered, Price};
+use holdfast_proto::ledger::plan::{Metered, Price};
 
-use super::arrival::too_large;
 use super::prices::{Prices, no_price};
 use super::request::ParsedRequest;
-use super::tally::UsageTally;
 use crate::answer::{ErrorAnswer, shown};
 use crate::config::{PathRule, Requests};
-use crate::llm::{Body, BodyError, Estimate, Form, MEDIA_FORM, Media, MediaAnswer, Multipart, PathKind};
+use crate::llm::{Body, BodyError, Estimate, Form, MEDIA_FORM, Media, Multipart, PathKind};
 
 /// Tokens that are held for the model that writes an SVG.
 const AUTHOR: Estimate = Estimate { prompt: 2_000, completion: 8_000, choices: 1 };
@@ -29,7 +24,7 @@ pub(super) async fn unpack(
 ) -> Result<(Bytes, Option<Box<Multipart>>), ErrorAnswer> {
     let upload = Multipart::read(headers, bytes).await?;
     if upload.text_bytes() > bounds.body_bytes_max {
-        return Err(too_large("the text beside the files", bounds.body_bytes_max));
+        return Err(ErrorAnswer::too_large("the text beside the files", bounds.body_bytes_max));
     }
     Ok((upload.fields(), Some(Box::new(upload))))
 }
@@ -108,47 +103,4 @@ pub(super) fn most(media: &Media, price: &Price, prices: &Prices) -> u64 {
     let own = others().chain([price]).map(|price| price.bill(&media.held(Some(price))).cost()).max();
     let written = others().map(|price| price.cost(AUTHOR.classes(AUTHOR.completion), None)).max();
     own.unwrap_or(0).saturating_add(written.filter(|_| media.has_author).unwrap_or(0))
-}
-
-impl UsageTally {
-    /// How a request for a medium has ended, by its whole answer.
-    pub(super) fn ending_of_media(
-        &mut self,
-        media: &Media,
-        headers: &HeaderMap,
-        body: &[u8],
-    ) -> OperationEnd {
-        let mut answer = MediaAnswer::default();
-        let kind = headers.get(CONTENT_TYPE).map(|kind| kind.as_bytes());
-        let is_json = kind.is_some_and(|kind| kind.starts_with(b"application/json"));
-        super::aside::if_large(body.len(), || answer.look(media, body, is_json));
-        self.ending_told(media, &answer)
-    }
-
-    fn ending_told(&mut self, media: &Media, answer: &MediaAnswer) -> OperationEnd {
-        self.facts.named(&answer.names);
-        let (used, estimated) = answer.used(media, self.price.as_deref());
-        let written = answer.author.as_ref().map_or(0, |(_, written)| written.tokens.total());
-        let bill = self.bill_of_media(&used, answer);
-        OperationEnd {
-            actual: self.book(used.tokens.total().saturating_add(written), used.tokens, bill),
-            estimated,
-        }
-    }
-
-    /// The bill of a medium, with that of the second model which the answer names.
-    pub(super) fn bill_of_media(&self, used: &Metered, answer: &MediaAnswer) -> Bill {
-        let mut bill = self.bill(|pricing| pricing.bill_own(used));
-        if let Some((model, written)) = &answer.author {
-            let own = self.price.as_deref().cloned().unwrap_or_default();
-            let priced = self
-                .prices
-                .pricing(self.model.as_ref().map_or("", |own| own.as_str()), &own)
-                .bill_second(model, written);
-            let unpriced =
-                || Price::default().bill(&Metered::default().with("svg_tokens", written.tokens.total()));
-            bill.add(priced.unwrap_or_else(unpriced), model);
-        }
-        self.as_reported(bill, &answer.names)
-    }
 }

@@ -14,10 +14,10 @@ use tokio::sync::mpsc;
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::{ANSWER_PARTS_WAITING, EVENT_BYTES_MAX};
 use crate::llm::{Events, MediaAnswer, Medium, data_of};
-use crate::proxy::answering::{COST, Last};
-use crate::proxy::attempts::{Attempt, Outcome};
-use crate::proxy::exchange::Caller;
+use crate::proxy::answering::{COST, Caller, Last};
 use crate::proxy::job::Job;
+use crate::proxy::outcome::{Attempt, Outcome};
+use crate::proxy::stored_call::StoredCall;
 use crate::upstream::Upstream;
 
 impl Job {
@@ -25,7 +25,7 @@ impl Job {
     pub(in crate::proxy) fn relays(&self, content_type: &[u8]) -> bool {
         let is_text = content_type.starts_with(b"application/json") || content_type.starts_with(b"text/html");
         self.parsed.media.as_ref().is_some_and(|media| media.medium == Medium::Speech && !is_text)
-            || self.parsed.batch.as_ref().is_some_and(|call| call.is_download())
+            || self.stored.as_deref().is_some_and(StoredCall::is_download)
     }
 
     /// Passes an answer on while it arrives, and reads its usage.
@@ -101,13 +101,13 @@ impl Job {
             return Last::Nobody;
         }
         let pause = Duration::from_millis(upstream.config.pause_ms);
-        let unread = Duration::from_millis(self.proxy.config.requests.unread_ms);
+        let unread = Duration::from_millis(self.services.config.requests.unread_ms);
         let is_whole = loop {
             let frame = tokio::select! {
                 biased;
                 frame = lazy_timeout(pause, body.frame()) => frame,
                 () = parts.closed() => break false,
-                () = self.proxy.cut.cancelled() => break false,
+                () = self.services.cut.cancelled() => break false,
             };
             let bytes = match frame {
                 Ok(Some(Ok(frame))) => frame.into_data().unwrap_or_default(),

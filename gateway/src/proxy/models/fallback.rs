@@ -9,12 +9,15 @@ use axum::response::Response;
 
 use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
-use crate::proxy::reading::{Arrived, runs_anywhere};
-use crate::proxy::{Proxy, azure, begin};
+use crate::proxy::azure;
+use crate::proxy::dispatch::begin;
+use crate::proxy::reading::Arrived;
+use crate::proxy::routing::runs_anywhere;
+use crate::proxy::store::Store;
 
 /// A request as it has arrived. It keeps the body and its memory until the response begins.
 pub(in crate::proxy) struct Fallback {
-    proxy: Arc<Proxy>,
+    store: Arc<Store>,
     rule: PathRule,
     arrived: Arrived,
 }
@@ -22,16 +25,16 @@ pub(in crate::proxy) struct Fallback {
 impl Fallback {
     /// `None` if the request cannot fall back. An `Idempotency-Key` stands for one reservation.
     pub(in crate::proxy) fn keep(
-        proxy: &Arc<Proxy>,
+        store: &Arc<Store>,
         rule: &PathRule,
         arrived: &Arrived,
     ) -> Option<Box<Fallback>> {
-        let may_fall_back = !proxy.config.fallbacks.is_empty()
+        let may_fall_back = !store.services.config.fallbacks.is_empty()
             && runs_anywhere(rule)
             && arrived.upload.is_none()
             && !arrived.head.headers.contains_key("idempotency-key");
         may_fall_back.then(|| {
-            Box::new(Fallback { proxy: Arc::clone(proxy), rule: rule.clone(), arrived: copy(arrived) })
+            Box::new(Fallback { store: Arc::clone(store), rule: rule.clone(), arrived: copy(arrived) })
         })
     }
 
@@ -49,7 +52,7 @@ impl Fallback {
         for model in models {
             let mut arrived = copy(&self.arrived);
             azure::choose_model(&mut arrived.head, &model);
-            let answer = match begin(&self.proxy, &self.rule, arrived).await {
+            let answer = match begin(&self.store, &self.rule, arrived).await {
                 Ok(pending) => pending.answer().await,
                 Err(refusal) => {
                     tracing::debug!(model, why = refusal.detail(), "a fallback was refused");

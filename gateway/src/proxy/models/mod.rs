@@ -4,9 +4,9 @@
 //! The body keeps the name that the caller has said until it goes to an upstream. Prices are those of the providers' models.
 
 mod degrade;
-mod fallback;
+pub(super) mod fallback;
 mod list;
-mod notices;
+pub(super) mod notices;
 mod query;
 
 use std::collections::BTreeSet;
@@ -19,26 +19,22 @@ use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ModelName;
 
 use super::azure::deployment_in;
-use super::job::Job;
 use super::request::ParsedRequest;
 use crate::answer::ErrorAnswer;
 use crate::limits::MODELS_PER_REQUEST_MAX;
 use crate::llm::{Body, Form};
 use crate::upstream::{Upstream, model_in_path};
 
-pub(super) use fallback::Fallback;
-pub(super) use notices::Notices;
-
 /// What a request needs to know of its models while it runs.
 pub(super) struct Models {
     /// The name of its model, which may be an alias. `None` if it names none.
-    said: Option<String>,
+    pub(super) said: Option<String>,
     /// The further names in its body that have a price of their own.
-    further: Vec<String>,
-    allowed: Allowed,
-    policy: Arc<Policy>,
+    pub(super) further: Vec<String>,
+    pub(super) allowed: Allowed,
+    pub(super) policy: Arc<Policy>,
     /// The request, if it may ask for a list of models.
-    asker: Option<Box<Request>>,
+    pub(super) asker: Option<Box<Request>>,
 }
 
 impl Models {
@@ -161,21 +157,5 @@ impl Models {
             }
         }
         name_at(upstreams).map_err(|ambiguous| ErrorAnswer::ambiguous_model(&ambiguous))
-    }
-}
-
-impl Job {
-    /// Takes the models that this upstream has for the request, with their prices.
-    pub(super) fn take_models_of(&mut self, upstream: &Upstream) {
-        let Models { said, further, policy, .. } = &self.models;
-        let Some(model) = said.as_deref().map(|said| upstream.config.model_for(said)) else { return };
-        if model != self.model() {
-            self.tally.price = policy.price(model).or(self.tally.price.take());
-            self.parsed.model = model.parse().ok();
-            self.tally.model.clone_from(&self.parsed.model);
-        }
-        let further = further.iter().map(|name| upstream.config.model_for(name));
-        self.tally.prices.others =
-            further.filter_map(|model| Some((model.to_owned(), policy.price(model)?))).collect();
     }
 }

@@ -2,9 +2,10 @@
 
 use holdfast_proto::ledger::ids::TenantId;
 
-use super::tags::{Owner, Tags};
+use super::tags::Tags;
 use super::{StoredIds, absent};
 use crate::answer::ErrorAnswer;
+use crate::proxy::owner::Owner;
 
 /// The ids of one tenant's batches and files.
 pub(in crate::proxy) struct BatchIds(Tags);

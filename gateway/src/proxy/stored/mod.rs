@@ -25,6 +25,7 @@ use serde_json::{Value, json};
 
 use self::scan_ids::{NEW_CONTAINER, RESPONSES, with_ids};
 use self::tags::Tags;
+use super::owner::Owner;
 use super::request::ParsedRequest;
 use crate::answer::ErrorAnswer;
 use crate::config::{GatewayConfig, PathRule, is_version};
@@ -32,7 +33,6 @@ use crate::llm::{Api, Body, Form, IdFields};
 use crate::upstream::{Home, IdSigner};
 
 pub(super) use batches::BatchIds;
-pub(super) use tags::Owner;
 
 /// Characters of an unknown id that an error repeats.
 const SHOWN_CHARS: usize = 128;

@@ -3,10 +3,10 @@
 //! The tag of a user's object begins with a hash of the user, and has a shorter signature. So a request without a user can check it too.
 
 use hmac::{Hmac, Mac};
-use holdfast_proto::ledger::ids::{TenantId, UserId};
-use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
+use holdfast_proto::ledger::ids::TenantId;
+use sha2::Sha256;
 
+use crate::proxy::owner::{OWNER_BYTES, Owner};
 use crate::upstream::IdSigner;
 
 /// The prefix of a tag. It lets the gateway also recognise tags that were made with another secret.
@@ -15,28 +15,8 @@ const MARK: &str = "_hf_";
 /// Characters of a tag: the mark, then 112 bits in hexadecimal digits.
 const TAG_CHARS: usize = 32;
 
-/// Bytes of a tag after its prefix, and how many of them name an owner.
+/// Bytes of a tag after its prefix.
 const TAG_BYTES: usize = (TAG_CHARS - MARK.len()) / 2;
-const OWNER_BYTES: usize = 7;
-
-/// The user that an object belongs to, as a hash. Registry and journal have this number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::proxy) struct Owner(pub(in crate::proxy) u64);
-
-impl Owner {
-    pub(in crate::proxy) fn of(tenant: &TenantId, user: &UserId) -> Owner {
-        Owner::at_start_of(&Sha256::digest(format!("{tenant}\n{user}")))
-    }
-
-    fn at_start_of(bytes: &[u8]) -> Owner {
-        Owner(bytes.iter().take(OWNER_BYTES).fold(0, |number, byte| number << 8 | u64::from(*byte)))
-    }
-
-    /// Whether a caller may use an object. `None` is the whole tenant: such a caller reaches everything, and all reach such an object.
-    pub(in crate::proxy) fn reaches(caller: Option<Owner>, object: Option<Owner>) -> bool {
-        caller.zip(object).is_none_or(|(caller, object)| caller == object)
-    }
-}
 
 /// Makes tags and finds out who made one.
 #[derive(Clone)]

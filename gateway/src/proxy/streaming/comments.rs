@@ -19,7 +19,6 @@ use crate::config::Requests;
 use crate::limits::EVENT_BYTES_MAX;
 use crate::llm::{Api, Form};
 use crate::proxy::answering::UNBUFFERED;
-use crate::proxy::failure::bad_upstream;
 
 /// It has no empty line of its own: some SDKs would make an event of that.
 const KEEP_ALIVE: &[u8] = b": keep-alive\n";
@@ -57,7 +56,7 @@ async fn as_event(response: Response, api: &Api, form: Form) -> String {
     let body = to_bytes(response.into_body(), EVENT_BYTES_MAX).await.unwrap_or_default();
     match crate::llm::abridged::<Value>(&body).filter(|body| body["error"].is_object()) {
         Some(error) => (api.error_event)(error, form, &Value::Null),
-        None => bad_upstream("it did not answer with a stream").event(api, form, &[]),
+        None => ErrorAnswer::bad_upstream("it did not answer with a stream").event(api, form, &[]),
     }
 }
 

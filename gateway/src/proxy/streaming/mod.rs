@@ -14,13 +14,12 @@ use holdfast_https::{Pieces, PooledBody};
 use tokio::sync::mpsc;
 
 use self::passing::{End, Passed};
-use super::answering::{COST, Last, Part};
-use super::attempts::{Attempt, Outcome};
-use super::background::{self, RunsAt};
-use super::exchange::{Caller, stopping};
+use super::answering::{COST, Caller, Last, Part};
 use super::failure::{Failure, broke_off};
 use super::job::Job;
+use super::outcome::{Attempt, Outcome};
 use super::upstream_errors;
+use crate::answer::ErrorAnswer;
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::{ANSWER_PARTS_WAITING, EVENT_BYTES_MAX};
 use crate::llm::{Events, Expected, Form, ProviderError, Seen, Verdict};
@@ -65,7 +64,7 @@ impl Job {
             biased;
             opening = self.hold_back(answer.body_mut(), expected, upstream, began) => opening,
             () = caller.closed(), if !self.outlives_caller(upstream) => return abandoned(),
-            () = self.proxy.cut.cancelled() => Opening::Begun,
+            () = self.services.cut.cancelled() => Opening::Begun,
         };
         let failure = match opening {
             Opening::Begun => None,
@@ -84,8 +83,8 @@ impl Job {
             return Box::pin(self.relay(answer, caller, upstream)).await;
         }
         self.free_body();
-        let open = match self.parsed.form {
-            Form::Plain => Box::pin(self.open_stream(upstream)).await,
+        let open = match (&self.stored, self.parsed.form) {
+            (Some(stored), Form::Plain) => Box::pin(stored.open_stream(upstream)).await,
             _ => Ok(Vec::new()),
         };
         let open = match open {
@@ -97,13 +96,15 @@ impl Job {
         if caller.send(Ok(self.answering.streamed(head.status, &head.headers, waiting))).is_err()
             && !self.outlives_caller(upstream)
         {
-            Box::pin(self.close_stream(open, 0)).await;
+            if let Some(stored) = &self.stored {
+                Box::pin(stored.close_stream(open, 0)).await;
+            }
             return abandoned();
         }
         let passed = self.pass_on(body, &parts, expected, upstream, began).await;
-        if self.parsed.is_background || !open.is_empty() {
+        if let Some(stored) = self.stored.as_ref().filter(|stored| stored.is_background || !open.is_empty()) {
             self.tally.received = passed.seen.completion_estimate();
-            Box::pin(self.close_stream(open, self.tally.received)).await;
+            Box::pin(stored.close_stream(open, self.tally.received)).await;
         }
         match self.failure_of_stream(&passed, expected, upstream) {
             Some(failure) => self.end_without_content(failure, &passed, parts),
@@ -188,15 +189,10 @@ impl Job {
     async fn usage_of(&mut self, passed: &Passed, is_encoded: bool, upstream: &Upstream) -> OperationEnd {
         let (seen, is_in_order) = (&passed.seen, passed.end == End::InOrder);
         (self.tally.first_token, self.unreported) = (passed.first_token, seen.completion_estimate());
+        if let Some(stored) = &mut self.stored {
+            Box::pin(stored.record_stream(self.parsed.form, upstream, seen)).await;
+        }
         let ending = if self.parsed.form == Form::Plain {
-            Box::pin(background::told_by_stream(
-                &self.proxy,
-                &self.tenant,
-                upstream.index,
-                &self.head.uri,
-                seen,
-            ))
-            .await;
             // The request reserved no tokens, so the ledger would refuse token usage.
             OperationEnd::used(Amounts::NONE)
         } else if seen.usage.is_none()
@@ -206,15 +202,16 @@ impl Job {
         } else {
             self.tally.ending_of_stream(seen, is_in_order && (is_encoded || seen.has_unread))
         };
-        if self.parsed.is_background && !seen.is_over {
-            self.background =
-                seen.response.as_deref().and_then(|id| RunsAt::of(upstream, &self.head.uri, id));
-            if self.background.is_none() && !is_in_order {
-                // The provider may still work on the response, and the gateway cannot poll it.
-                return self.tally.unknown();
-            }
+        if self.parsed.is_background && !seen.is_over && !self.is_followed() && !is_in_order {
+            // The provider may still work on the response, and the gateway cannot poll it.
+            return self.tally.unknown();
         }
         ending
+    }
+
+    /// Whether the provider still works on the request, and the gateway will poll it.
+    fn is_followed(&self) -> bool {
+        self.stored.as_ref().is_some_and(|stored| stored.background.is_some())
     }
 
     /// The end of the stream for the caller: the cost, the last events, and an error if the answer is not whole.
@@ -228,8 +225,7 @@ impl Job {
     ) -> Last {
         let Passed { seen, mut rest, end, has_caller, last_event, .. } = passed;
         // A comment, which readers of events skip. It has no empty line of its own: some SDKs would make an event of that.
-        if let Some(cost) = self.tally.cost_text(ending).filter(|_| !is_encoded && self.background.is_none())
-        {
+        if let Some(cost) = self.tally.cost_text(ending).filter(|_| !is_encoded && !self.is_followed()) {
             rest = [format!(": {COST}: {cost}\n").as_bytes(), &rest].concat().into();
         }
         let is_whole = match (end, expected) {
@@ -256,8 +252,8 @@ impl Job {
 
     /// Ends a stream that has content with `rest` and an error event. `before`: the last event of the upstream.
     pub(super) fn cut(&self, parts: mpsc::Sender<Part>, rest: &[u8], before: &[u8]) -> Last {
-        let (problem, code) = if self.proxy.cut.is_cancelled() {
-            (stopping(), stopping().code())
+        let (problem, code) = if self.services.cut.is_cancelled() {
+            (ErrorAnswer::stopping(), ErrorAnswer::stopping().code())
         } else {
             (broke_off(), "broken_off")
         };

@@ -57,7 +57,7 @@ impl Job {
         began: Instant,
     ) -> Passed {
         let pause = Duration::from_millis(upstream.config.pause_ms);
-        let unread = Duration::from_millis(self.proxy.config.requests.unread_ms);
+        let unread = Duration::from_millis(self.services.config.requests.unread_ms);
         let (mut body, mut events, mut seen) = (Coalesced::new(body), Events::default(), Seen::default());
         let (mut rest, mut last_event) = (BytesMut::new(), Bytes::new());
         let (mut first_token, mut left_at, mut has_answer) = (None, None, false);
@@ -75,7 +75,7 @@ impl Job {
                     left_at = Some(Instant::now());
                     continue;
                 }
-                () = self.proxy.cut.cancelled() => break End::Stopping,
+                () = self.services.cut.cancelled() => break End::Stopping,
             };
             let bytes = match frame {
                 Ok(Some(Ok(bytes))) => bytes,
@@ -122,10 +122,10 @@ impl Job {
                 has_answer = true;
                 upstream.answered();
             }
-            if self.shared.as_ref().is_some_and(|shared| shared.lacks_id())
+            if let Some(stored) = self.stored.as_mut().filter(|stored| stored.lacks_id())
                 && let Some(id) = seen.response.as_deref().filter(|_| !seen.is_over)
                 && let Some(runs_at) = RunsAt::of(upstream, &self.head.uri, id)
-                && Box::pin(self.share(&runs_at, true)).await.is_err()
+                && Box::pin(stored.share(&runs_at, &self.tally, true)).await.is_err()
             {
                 // The caller must get no event with the id.
                 events = Events::default();
@@ -136,7 +136,7 @@ impl Job {
                     biased;
                     room = lazy_timeout(unread, parts.reserve()) => room,
                     // A caller that reads slowly must not delay the settlement.
-                    () = self.proxy.cut.cancelled() => {
+                    () = self.services.cut.cancelled() => {
                         part.unsplit(rest);
                         rest = part;
                         break if seen.done { End::InOrder } else { End::Stopping };

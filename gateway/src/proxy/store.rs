@@ -1,0 +1,40 @@
+//! What providers store for tenants: batches, files and responses.
+
+use std::sync::Arc;
+
+use holdfast_ceiling::Ceilings;
+
+use super::background::Background;
+use super::batches::Lists;
+use super::services::Services;
+use super::stored::StoredIds;
+
+/// What the gateway knows of stored objects, and of work that still runs at a provider.
+pub(crate) struct Store {
+    pub(super) services: Arc<Services>,
+    /// Identifies the tenant that created each object.
+    pub(super) ids: StoredIds,
+    pub(super) background: Arc<Background>,
+    pub(super) lists: Arc<Lists>,
+}
+
+impl Store {
+    pub(super) fn new(services: &Arc<Services>, ceilings: &Ceilings) -> Store {
+        Store::assemble(services, Arc::new(Background::new(ceilings)), Arc::default())
+    }
+
+    /// The store after a reload. It follows the same work.
+    pub(super) fn with_services(&self, services: &Arc<Services>) -> Store {
+        Store::assemble(services, Arc::clone(&self.background), Arc::clone(&self.lists))
+    }
+
+    fn assemble(services: &Arc<Services>, background: Arc<Background>, lists: Arc<Lists>) -> Store {
+        let ids = StoredIds::new(services.upstreams.signers.clone()).sharing_files_of(&services.config);
+        Store { services: Arc::clone(services), ids, background, lists }
+    }
+
+    /// Stops following background responses. They stay in the journal.
+    pub(crate) async fn stop_polling(&self) {
+        self.background.stop().await;
+    }
+}
