@@ -22,6 +22,51 @@ const FLOORS: Floors = Floors {
     for_tests: &[],
 };
 
+const PROXY_FLOORS: Floors = Floors {
+    modules: &[
+        &["services"],
+        &["request"],
+        &["usage"],
+        &["stored"],
+        &["relay", "receive"],
+        &["admit"],
+        &["dispatch"],
+        &["state"],
+        &["mod"],
+    ],
+    for_tests: &[],
+};
+
+/// Checks a file as if `proxy/` were a crate. `path` begins inside it.
+fn check_proxy_imports(path: &str, text: &str) -> Vec<String> {
+    let text = text.replace("crate::", "outside::").replace("outside::proxy::", "crate::");
+    let mut wrong = PROXY_FLOORS.check_imports(path, &text);
+    let (code, _) = code_and_tests(&text);
+    if path.starts_with("admit/")
+        && ["crate::", "super::"].iter().any(|root| names_after(&code, root).contains(&"relay"))
+    {
+        wrong.push(format!("{path} imports relay"));
+    }
+    wrong
+}
+
+#[test]
+fn imports_in_the_proxy_point_down() {
+    for (path, text) in sources() {
+        if let Some(path) = path.strip_prefix("proxy/") {
+            assert_eq!(check_proxy_imports(path, &text), [""; 0]);
+        }
+    }
+    for (path, text, wanted) in [
+        ("usage/tally.rs", "use crate::proxy::stored::Store;", "stored"),
+        ("stored/mod.rs", "use super::{services, Proxy};", "Proxy"),
+        ("receive/body.rs", "use super::super::relay::reply;", "relay"),
+        ("admit/models.rs", "use crate::proxy::relay::reply;", "relay"),
+    ] {
+        assert_eq!(check_proxy_imports(path, text), [format!("{path} imports {wanted}")]);
+    }
+}
+
 /// The modules of the providers' APIs in `llm/`.
 fn apis() -> Vec<&'static str> {
     let list =

@@ -61,7 +61,7 @@ const LITELLM_TIMEOUT: &str = "litellm.timeout";
 /// The words before a wait in a message.
 const BEFORE_WAIT: [&str; 3] = ["try again in ", "retry in ", "retry after "];
 
-/// What an error means. `proxy/failure.rs` says what follows from each kind.
+/// What an error means. `proxy/relay/failure.rs` says what follows from each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     /// The request is wrong, or a safety system has blocked it.

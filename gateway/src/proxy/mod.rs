@@ -1,47 +1,27 @@
 //! Forwarded requests: identify the caller, estimate, reserve, wait for a slot, forward, and settle.
+//!
+//! A folder uses only those in later rows. `gateway/FORWARDING.md` follows a chat through them.
+//!
+//! | folder | job |
+//! | --- | --- |
+//! | `dispatch` | the task of a request, its attempts, and its settlement |
+//! | `admit` | models, upstreams and the reservation; it does not use `relay` |
+//! | `receive` | the caller, the path and the body; it does not use `relay` |
+//! | `relay` | one attempt at one upstream, and the reply |
+//! | `stored` | batches, background responses and stored ids |
+//! | `usage` | the hold, the usage and the trail |
+//! | `request` | the parsed request and its prices |
+//! | `services` | what all requests share |
 
-mod answering;
-mod arrival;
-mod aside;
-mod attempts;
-mod azure;
-mod background;
-mod batch_hold;
-mod batches;
-mod bodies;
-mod budget_end;
-mod debt;
+mod admit;
 mod dispatch;
-mod exchange;
-mod facts;
-mod failure;
-mod hold;
-mod idempotency;
-mod identify;
-mod job;
-mod media;
-mod media_usage;
-mod models;
-mod named;
-mod outcome;
-mod outgoing;
-mod owner;
-mod path;
-mod prices;
-mod reading;
-mod replay;
+mod receive;
+mod relay;
 mod request;
-mod reserving;
-mod routing;
 mod services;
-mod settle;
 mod state;
-mod store;
 mod stored;
-mod stored_call;
-mod streaming;
-mod tally;
-mod upstream_errors;
+mod usage;
 
 use std::sync::Arc;
 
@@ -50,28 +30,30 @@ use axum::http::HeaderValue;
 use axum::http::header::USER_AGENT;
 use axum::response::Response;
 
-use self::arrival::receive;
 use self::dispatch::begin;
-use self::identify::identify;
-use self::models::fallback::Fallback;
+use self::dispatch::fallback::Fallback;
+use self::receive::body::receive_body;
+use self::receive::identify::identify;
+use self::receive::path;
+use self::relay::stream;
 use crate::answer::{Agent, ErrorAnswer, Style};
 use crate::config::PathRule;
 use crate::llm::Api;
 use crate::spans;
 
-pub(crate) use azure::make_usual;
-pub(crate) use background::{adopt, resume};
-pub(crate) use batches::complete_lists;
-pub(crate) use path::{right_path, stored_rule};
+pub(crate) use receive::azure::make_usual;
+pub(crate) use receive::path::{right_path, stored_rule};
 pub(crate) use services::Services;
 pub(crate) use state::{CurrentProxy, Proxy};
+pub(crate) use stored::background::{adopt, resume};
+pub(crate) use stored::batches::complete_lists;
 
 /// Answers a request to a forwarded path.
 pub(crate) async fn forward(proxy: Arc<Proxy>, rule: &PathRule, request: Request) -> Response {
     let api = rule.api().unwrap_or_else(|| Api::of_headers(request.headers()));
     let agent = request.headers().get(USER_AGENT).cloned();
     match Box::pin(handle(&proxy, rule, api, request)).await {
-        Ok(response) => streaming::with_comments(response, &proxy.services.config.requests),
+        Ok(response) => stream::with_comments(response, &proxy.services.config.requests),
         Err(problem) => {
             proxy.services.metrics.count(problem.code());
             let (problem, style) =
@@ -94,7 +76,7 @@ async fn handle(
     let receiving = spans::receive();
     // 1. Identify.
     let sender = identify(services, rule, &mut head).await?;
-    let arrived = receive(services, store, rule, api, sender, (head, body)).await?;
+    let arrived = receive_body(services, store, rule, api, sender, (head, body)).await?;
     drop(receiving);
     let fallback = Fallback::keep(store, rule, &arrived);
     Ok(begin(store, rule, arrived).await?.response(services, api, fallback).await)

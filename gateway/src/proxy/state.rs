@@ -6,7 +6,7 @@ use holdfast_ceiling::Ceilings;
 use parking_lot::RwLock;
 
 use super::services::Services;
-use super::store::Store;
+use super::stored::Store;
 use crate::config::{ConfigProblem, GatewayConfig};
 use crate::limits::KEY_FILE_ROUND;
 

@@ -1,0 +1,63 @@
+//! Admits free requests of a caller in debt.
+//!
+//! The ledger admits nothing for a caller that owes tokens or money. But an agent needs these paths to start, and a caller must be
+//! able to cancel what adds to its debt. So the gateway books such a request as a report, if its limits on requests have room.
+//! A cancel passes any limit and any freeze, unless it is repeated often. It is counted only where the limits have room.
+
+use axum::http::request::Parts;
+use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::parts::reports::Origin;
+use holdfast_client::admission::parts::{Grant, Refusal};
+use holdfast_client::{Amounts, Failure, SentLabels, Unit, v1};
+use holdfast_proto::ledger::answer::Reason;
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::plan::{Level, Limit};
+
+use crate::llm::Form;
+use crate::proxy::receive::free_paths::{is_cancel, is_free};
+use crate::proxy::services::Services;
+
+/// Admits a cancel, and a free request that was refused only for a debt in tokens or money. Any other refusal stays.
+pub(super) async fn despite_debt(
+    services: &Services,
+    (head, form): (&Parts, Form),
+    (request, labels): (&Request, &SentLabels),
+    refusal: Refusal,
+) -> Result<Grant, Refusal> {
+    let Some(policy) = services.admission.policy().filter(|_| form == Form::Plain && is_free(services, head))
+    else {
+        return Err(refusal);
+    };
+    let cancels =
+        || is_cancel(services, head) && services.replays.passes_cancel(&request.tenant, head.uri.path());
+    let passes = match &refusal {
+        Refusal::Limit(failure) => count(services, &policy, (request, labels), failure).await || cancels(),
+        Refusal::Busy(_) => cancels(),
+        _ => false,
+    };
+    if passes { Ok(Grant::booked(policy)) } else { Err(refusal) }
+}
+
+/// Books the request if only a debt has refused it, and its limits on requests have room. Returns whether it is booked.
+async fn count(
+    services: &Services,
+    policy: &Policy,
+    (request, labels): (&Request, &SentLabels),
+    failure: &Failure,
+) -> bool {
+    let is_debt = (failure.facts.rejection.as_ref())
+        .is_some_and(|no| no.reason == Reason::Debt && matches!(no.unit, Unit::Tokens | Unit::Micros));
+    let own =
+        policy.counting(request, &failure.facts.quota).filter(|counted| counted.limit.unit == Unit::Requests);
+    let left = own.filter_map(|counted| counted.line.remaining).min();
+    // The ledger does not tell what is left of a shared limit. So only a limit of the caller's own keeps a flood from using it up.
+    let is_shared = |limit: &Limit| limit.unit == Unit::Requests && limit.scope.level == Level::Global;
+    let has_room = left.map_or_else(|| !policy.plan().limits_for(request).any(is_shared), |left| left > 0);
+    if !is_debt || !has_room {
+        return false;
+    }
+    let one = Request { amounts: Amounts::NONE.with(Unit::Requests, 1), ..request.clone() };
+    let details = services.admission.details(v1::UsageDetails::default());
+    let usage = services.reports.usage(one, labels.clone(), None, Origin::MeasuredOverrun, details);
+    services.reports.book_or_wait(usage).await.is_ok()
+}

@@ -1,0 +1,101 @@
+//! Requests that ask for more than is left: which of them get a shorter answer, and what the others are told about money.
+
+use axum::http::request::Parts;
+use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::parts::{Grant, Refusal};
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::plan::Price;
+use holdfast_proto::ledger::{Amounts, Unit};
+use holdfast_proto::money::short_decimal;
+
+use super::RoutedRequest;
+use crate::answer::{Agent, ErrorAnswer, Standing};
+use crate::config::PathRule;
+use crate::limits::AGENT_TOKENS_MIN;
+use crate::llm::bound_completion;
+use crate::proxy::request::parsed::ParsedRequest;
+use crate::proxy::services::Services;
+
+/// Whether the provider accepts a limit on the completion at this path. A compaction has none.
+pub(super) fn takes_bound(path: &str) -> bool {
+    !path.ends_with("/responses/compact")
+}
+
+/// Sets the shortest completion that a request accepts. The first that says one decides: its header, its route, its path, or the
+/// default for agents.
+pub(super) fn set_least(
+    parsed: &mut ParsedRequest,
+    head: &Parts,
+    rule: &PathRule,
+    policy: &Policy,
+    request: &Request,
+) {
+    let of_route = policy.route_for(request).and_then(|route| route.min_tokens);
+    let of_path = Some(rule.min_tokens).filter(|least| *least > 0);
+    let least = of_route.or(of_path).or_else(|| Agent::of(&head.headers).map(|_| AGENT_TOKENS_MIN));
+    parsed.take_at_least(least.unwrap_or(0));
+    if !takes_bound(head.uri.path()) {
+        parsed.least = None;
+    }
+}
+
+impl RoutedRequest {
+    /// If fewer tokens were granted than the request asks for, shortens the completion to them.
+    pub(crate) fn make_do(&mut self, grant: &Grant, standing: &mut Standing) -> Result<(), ErrorAnswer> {
+        let granted = grant.reserved().filter(|_| !self.asked.request.minimum.is_empty());
+        if let Some(most) =
+            granted.and_then(|granted| self.asked.parsed.granted(granted, self.price.as_deref()))
+            && let Some(body) = &mut self.asked.parsed.body
+        {
+            bound_completion(self.asked.parsed.form, body, most)?;
+            standing.granted(most);
+        }
+        Ok(())
+    }
+}
+
+/// The answer to a refused admission. If a smaller request could be admitted, it says how large this one is.
+pub(crate) fn refused(
+    services: &Services,
+    refusal: Refusal,
+    request: &Request,
+    parsed: &ParsedRequest,
+    price: Option<&Price>,
+) -> ErrorAnswer {
+    let policy = services.admission.policy();
+    let mut problem = ErrorAnswer::of_refusal(refusal, request, policy.clone());
+    let Some(remaining) = problem.remaining() else { return problem };
+    let of_money = policy.filter(|_| problem.unit() == Some(Unit::Micros));
+    if let Some(help) = of_money.and_then(|policy| money_help(request, remaining, &policy)) {
+        problem = problem.with_help(&help);
+        if let Some(advice) = parsed.prices.advise_on_guess(parsed.model.as_ref(), price) {
+            problem = problem.with_help(&format!("the price of this model is a guess, so {advice}"));
+        }
+    }
+    problem.with_help(&parsed.size_help(remaining, price))
+}
+
+/// What a refused request may cost and what is left, as text for the caller. `None` if the plan has no currency.
+fn money_help(request: &Request, remaining: Amounts, policy: &Policy) -> Option<String> {
+    let currency = policy.plan().currency.as_deref()?;
+    let most = short_decimal(request.amounts.get(Unit::Micros)?);
+    let mut help = format!("the request may cost {most} {currency}");
+    if let Some(least) = request.minimum.get(Unit::Micros).filter(|least| short_decimal(*least) != most) {
+        help.push_str(&format!(", or {} {currency} with its shortest answer", short_decimal(least)));
+    }
+    if let Some(left) = remaining.get(Unit::Micros) {
+        help.push_str(&format!(", and {} {currency} are left", short_decimal(left)));
+    }
+    Some(help)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn money_is_shown_exactly() {
+        assert_eq!(
+            [0, 10, 2_620_000, 1_500_000].map(super::short_decimal),
+            ["0.00", "0.00001", "2.62", "1.50"]
+        );
+    }
+}

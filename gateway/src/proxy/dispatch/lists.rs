@@ -1,0 +1,177 @@
+//! `GET /v1/models`: one list of the models and aliases of all upstreams that the caller may use.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use axum::http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use axum::http::{Method, StatusCode, Uri};
+use bytes::Bytes;
+use futures_util::future::join_all;
+use holdfast_client::Amounts;
+use holdfast_client::admission::parts::policy::Cost;
+use holdfast_client::core::OperationEnd;
+use holdfast_proto::ledger::command::Request;
+use serde_json::Value;
+
+use super::candidates::AttemptLoop;
+use crate::answer::ErrorAnswer;
+use crate::llm::Api;
+use crate::proxy::relay::reply::{Caller, Last};
+use crate::proxy::stored::batches::BatchCall;
+use crate::proxy::stored::call::StoredCall;
+use crate::upstream::{MODELS_PATH, Upstream, UpstreamSlot, model_in_path};
+
+impl AttemptLoop {
+    /// Whether the request asks for a list that no single upstream has, or for an alias.
+    pub(super) fn lists_models(&self) -> bool {
+        let (upstreams, path) = (&self.job.services.upstreams, self.job.head.uri.path());
+        let is_own_list = || {
+            !upstreams.is_only_one
+                || upstreams.have_aliases()
+                || !self.models.allowed.is_all()
+                || self.lacks_price("")
+        };
+        self.job.head.method == Method::GET
+            && model_in_path(path)
+                .map_or_else(|| path == MODELS_PATH && is_own_list(), |id| upstreams.is_alias(&id))
+    }
+
+    /// Whether the caller would be refused a provider's model because it has no price. An empty name stands for unknown models.
+    fn lacks_price(&self, model: &str) -> bool {
+        let route = if model.contains("embed") { "embeddings" } else { "chat.generate" };
+        let (Some(asker), Ok(route)) = (self.models.asker.as_deref(), route.parse()) else { return false };
+        let request = Request { route, model: model.parse().ok(), ..asker.clone() };
+        self.models.policy.cost(&request, request.model.as_ref(), true) == Cost::Unknown
+    }
+
+    /// Asks all upstreams that speak the caller's API, and joins their lists. Those that do not answer are left out.
+    pub(super) async fn list_models(
+        &mut self,
+        first: UpstreamSlot,
+        mut caller: Caller,
+    ) -> (OperationEnd, Last) {
+        let services = Arc::clone(&self.job.services);
+        let UpstreamSlot { upstream, slot } = first;
+        let mut upstreams = self.candidates.take_all();
+        upstreams.push(upstream);
+        upstreams.sort_by_key(|upstream| services.upstreams.position(upstream));
+        let only = model_in_path(self.job.head.uri.path());
+        if let Some(all) = self.job.api.all_models.or(only.as_ref().map(|_| MODELS_PATH)) {
+            self.job.head.uri = Uri::from_static(all);
+        }
+        let lists = tokio::select! {
+            biased;
+            lists = join_all(upstreams.iter().map(|upstream| self.models_of(upstream))) => lists,
+            () = caller.closed() => return (OperationEnd::used(Amounts::NONE), Last::Nobody),
+            () = services.cut.cancelled() => return (OperationEnd::unused(), Last::Problem(caller, ErrorAnswer::stopping())),
+        };
+        slot.finish(1);
+        let has_list = lists.iter().any(Option::is_some);
+        let lists = upstreams.iter().zip(lists);
+        let mut models: Vec<Value> =
+            lists.flat_map(|(upstream, list)| self.offered(upstream, list.unwrap_or_default())).collect();
+        models.retain(|model| only.as_ref().is_none_or(|only| model["id"] == only.as_str()));
+        if models.is_empty() && (!has_list || only.is_some()) {
+            let problem = ErrorAnswer::bad_upstream("no list of models could be read");
+            return (OperationEnd::unused(), Last::Problem(caller, problem));
+        }
+        let list = if only.is_some() { models.swap_remove(0) } else { joined(self.job.api, models) };
+        let json = HeaderValue::from_static("application/json");
+        let headers = HeaderMap::from_iter([(CONTENT_TYPE, json)]);
+        let body = Bytes::from(list.to_string());
+        (OperationEnd::used(Amounts::NONE), Last::Whole { caller, status: StatusCode::OK, headers, body })
+    }
+
+    /// Answers a request for a list of batches or files.
+    pub(super) async fn list_objects(
+        &self,
+        stored: &StoredCall,
+        call: &BatchCall,
+        mut caller: Caller,
+    ) -> (OperationEnd, Last) {
+        let page = tokio::select! {
+            biased;
+            page = stored.page(call) => page,
+            () = caller.closed() => return (OperationEnd::used(Amounts::NONE), Last::Nobody),
+            () = self.job.services.cut.cancelled() => Err(ErrorAnswer::stopping()),
+        };
+        let body = match page {
+            Ok(page) => page.to_string().into(),
+            Err(problem) => return (OperationEnd::unused(), Last::Problem(caller, problem)),
+        };
+        let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
+        (OperationEnd::used(Amounts::NONE), Last::Whole { caller, status: StatusCode::OK, headers, body })
+    }
+
+    /// The models that an upstream lists. `None` if the upstream returns no list.
+    async fn models_of(&self, upstream: &Upstream) -> Option<Vec<Value>> {
+        let report = |why: &String| {
+            let upstream = upstream.label();
+            tracing::warn!(
+                upstream,
+                why,
+                "the upstream gave no list of its models; the joined list lacks them"
+            );
+        };
+        upstream.models(&self.job.head, &self.job.tenant, self.job.api).await.inspect_err(report).ok()
+    }
+
+    /// What the caller may name at an upstream that lists these models. An alias is described as its model is.
+    fn offered(&self, upstream: &Upstream, mut listed: Vec<Value>) -> Vec<Value> {
+        let config = &upstream.config;
+        // Google lists `models/NAME`, but callers, patterns and prices say `NAME`.
+        for model in &mut listed {
+            let id = model["id"].as_str().filter(|id| !self.job.services.upstreams.serves(upstream, id));
+            if let Some(name) = id.and_then(|id| id.strip_prefix("models/")) {
+                model["id"] = name.into();
+            }
+        }
+        let describe = |(alias, model): (&String, &String)| {
+            let known = listed.iter().find(|listed| listed["id"] == model.as_str());
+            let mut described = known.cloned().unwrap_or_else(self.job.api.unlisted_model);
+            described["id"] = alias.as_str().into();
+            if let Some(shown) = described.get_mut("display_name") {
+                *shown = alias.as_str().into();
+            }
+            described
+        };
+        let aliases: Vec<Value> = config.aliases.iter().map(describe).collect();
+        listed.retain(|model| model["id"].as_str().is_some_and(|id| !config.aliases.contains_key(id)));
+        let is_offered = |id: &str| {
+            self.job.services.upstreams.serves(upstream, id)
+                && self.models.allowed.refusing(id, config.model_for(id)).is_none()
+                && !self.lacks_price(config.model_for(id))
+        };
+        aliases
+            .into_iter()
+            .chain(listed)
+            .filter(|model| model["id"].as_str().is_some_and(is_offered))
+            .collect()
+    }
+}
+
+/// One list in the caller's API. If several upstreams have a model, the first one describes it.
+fn joined(api: &Api, mut models: Vec<Value>) -> Value {
+    let mut known = HashSet::new();
+    models.retain(|model| known.insert(model["id"].clone()));
+    (api.models_body)(models)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::llm::Dialect;
+
+    #[test]
+    fn lists_are_joined_in_the_callers_api() {
+        let owned = |owner: &str| json!({"id": "a", "owned_by": owner});
+        let all = vec![owned("x"), json!({"id": "b"}), owned("y"), json!({"id": "c"})];
+        let data = json!([{"id": "a", "owned_by": "x"}, {"id": "b"}, {"id": "c"}]);
+        assert_eq!(joined(Dialect::OpenAi.apis()[0], all.clone()), json!({"object": "list", "data": data}));
+        let wanted = json!({"first_id": "a", "last_id": "c", "has_more": false, "data": data});
+        assert_eq!(joined(Dialect::Anthropic.apis()[0], all), wanted);
+        assert_eq!(joined(Dialect::Anthropic.apis()[0], Vec::new())["first_id"], Value::Null);
+    }
+}

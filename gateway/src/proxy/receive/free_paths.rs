@@ -1,0 +1,37 @@
+//! Requests that no provider bills: lists of models, counts of tokens, and reading or cancelling a response.
+
+use axum::http::Method;
+use axum::http::request::Parts;
+
+use super::path::maker_of;
+use crate::config::PathRule;
+use crate::llm::PathKind;
+use crate::proxy::services::Services;
+use crate::proxy::stored::batches;
+use crate::upstream::MODELS_PATH;
+
+/// Whether a path takes the body of a request for a model, and only counts its tokens.
+pub(crate) fn counts_tokens(path: &str) -> bool {
+    path.ends_with("/messages/count_tokens") || path.ends_with("/responses/input_tokens")
+}
+
+pub(crate) fn is_free(services: &Services, head: &Parts) -> bool {
+    let path = head.uri.path();
+    let is_about_models =
+        path.strip_prefix(MODELS_PATH).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+    counts_tokens(path)
+        || batches::is_free(&services.config.forwarded(), head)
+        || (is_about_models && head.method == Method::GET)
+        || maker_of(path, &services.config.forwarded()).is_some_and(|(_, method)| method == head.method)
+}
+
+/// Whether a request cancels a batch or a response.
+pub(crate) fn is_cancel(services: &Services, head: &Parts) -> bool {
+    head.method == Method::POST && head.uri.path().ends_with("/cancel") && is_free(services, head)
+}
+
+/// Whether no provider bills a request whose body is not read. An upload costs nothing either, but a caller in debt may not make one.
+pub(crate) fn costs_nothing(services: &Services, head: &Parts, rule: &PathRule) -> bool {
+    let objects = rule.kind().and_then(PathKind::objects);
+    objects.is_some_and(|(batches, collection)| collection != batches.path) || is_free(services, head)
+}

@@ -1,0 +1,98 @@
+//! Who has sent a request: the holder of its credential, or the caller whom a front proxy has authenticated and names in headers.
+
+use std::str::FromStr;
+use std::sync::Arc;
+
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, StatusCode};
+use holdfast_proto::ledger::ids::IdError;
+use holdfast_proto::ledger::labels::KEY;
+use holdfast_proto::people::PERSON_FROZEN;
+
+use super::free_paths::is_cancel;
+use super::labels::{self, only_value};
+use super::parse::Sender;
+use crate::answer::ErrorAnswer;
+use crate::config::PathRule;
+use crate::identity::{Caller, seat};
+use crate::proxy::request::owner::Owner;
+use crate::proxy::services::Services;
+
+pub(crate) async fn identify(
+    services: &Services,
+    rule: &PathRule,
+    head: &mut Parts,
+) -> Result<Sender, ErrorAnswer> {
+    let mut caller = services.credentials.caller(&head.headers, head.extensions.get()).await?;
+    if is_front(services, &caller) {
+        caller = Box::pin(named_caller(services, &caller, &head.headers)).await?;
+    }
+    let Caller::Tenant { tenant, user, names_users, labels, is_frozen, .. } = caller.as_ref() else {
+        let detail = "the credential is not a tenant's; use a tenant's credential (in dev mode: X-Tenant)";
+        return Err(ErrorAnswer::new(StatusCode::FORBIDDEN, "no_tenant", detail));
+    };
+    crate::spans::note_caller(Some(tenant), user.as_ref());
+    crate::spans::note(|span| _ = span.record("holdfast.key", labels.get(KEY)));
+    seat(&mut head.extensions, Some(tenant))?;
+    if *is_frozen && !is_cancel(services, head) {
+        return Err(ErrorAnswer::new(StatusCode::FORBIDDEN, "person_frozen", PERSON_FROZEN));
+    }
+    let owner = match (user, &services.config.requests) {
+        (Some(user), _) => Some(Owner::of(tenant, user)),
+        (None, bounds) if *names_users && bounds.user_header_owns_ids => {
+            labels::user(&head.headers, &bounds.user_header, rule.form, None)?
+                .map(|user| Owner::of(tenant, &services.config.access.spelling().user(user)))
+        }
+        (None, _) => None,
+    };
+    // Gateways of earlier releases may run until rules version 12 is active, and cannot read the tags of users.
+    let owner = owner.filter(|_| services.admission.policy().is_none_or(|policy| policy.has_registry()));
+    Ok(Sender {
+        tenant: tenant.clone(),
+        user: user.clone(),
+        names_users: *names_users,
+        of_credential: labels.clone(),
+        owner,
+    })
+}
+
+/// Whether `requests.front_keys` has the caller's key.
+fn is_front(services: &Services, caller: &Caller) -> bool {
+    let Caller::Tenant { labels, .. } = caller else { return false };
+    services.config.requests.front_keys.iter().any(|name| labels.get(KEY) == Some(name))
+}
+
+/// The caller whom a front proxy names. It has the labels of the proxy's key.
+async fn named_caller(
+    services: &Services,
+    front: &Caller,
+    headers: &HeaderMap,
+) -> Result<Arc<Caller>, ErrorAnswer> {
+    let refused = |detail: &str| ErrorAnswer::new(StatusCode::FORBIDDEN, "no_tenant", detail);
+    let Caller::Tenant { forward_only: true, labels, is_frozen, .. } = front else {
+        return Err(refused("a key in requests.front_keys must be made with --forward-only"));
+    };
+    let tenant = name_in(headers, "x-tenant")?;
+    let tenant = tenant
+        .ok_or_else(|| refused("this key is for a front proxy, which must send the header X-Tenant"))?;
+    let user = services.config.access.spelling().optional(name_in(headers, "x-user")?);
+    let is_frozen = match &user {
+        Some(user) if !is_frozen => services.credentials.is_stopped(&tenant, user).await?,
+        _ => *is_frozen,
+    };
+    // With `names_users`, the caller could name any user in its body.
+    Ok(Arc::new(Caller::Tenant {
+        tenant,
+        user,
+        forward_only: true,
+        names_users: false,
+        labels: labels.clone(),
+        is_frozen,
+    }))
+}
+
+/// Some proxies send an empty header if they have no value.
+fn name_in<T: FromStr<Err = IdError>>(headers: &HeaderMap, header: &str) -> Result<Option<T>, ErrorAnswer> {
+    let name = only_value(headers, header)?.filter(|text| !text.is_empty()).map(str::parse).transpose();
+    name.map_err(|error| ErrorAnswer::invalid(&format!("the header {header} {error}")))
+}

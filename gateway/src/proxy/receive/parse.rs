@@ -1,0 +1,136 @@
+//! Parses a request whose body has arrived: its user, labels, model and ids.
+
+use std::sync::Arc;
+
+use axum::http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use axum::http::request::Parts;
+use bytes::Bytes;
+use holdfast_ceiling::Permit;
+use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::{Amounts, Labels, SentLabels, TenantId};
+use holdfast_proto::ledger::command;
+use holdfast_proto::ledger::ids::UserId;
+
+use super::free_paths::counts_tokens;
+use super::{azure, labels};
+use crate::answer::ErrorAnswer;
+use crate::config::PathRule;
+use crate::llm::{Api, Multipart};
+use crate::proxy::request::media;
+use crate::proxy::request::owner::Owner;
+use crate::proxy::request::parsed::ParsedRequest;
+use crate::proxy::services::Services;
+use crate::proxy::services::idempotency::{Key, fingerprint};
+use crate::proxy::stored::Store;
+use crate::proxy::stored::ids::TenantIds;
+
+/// Who has sent a request, by its credential.
+#[derive(Clone)]
+pub(crate) struct Sender {
+    pub(crate) tenant: TenantId,
+    pub(crate) user: Option<UserId>,
+    /// Whether the request may name its user.
+    pub(super) names_users: bool,
+    pub(crate) of_credential: Labels,
+    pub(crate) owner: Option<Owner>,
+}
+
+/// A request whose body is in memory.
+pub(crate) struct Arrived {
+    pub(crate) head: Parts,
+    pub(crate) api: &'static Api,
+    pub(crate) sender: Sender,
+    pub(crate) ids: Option<TenantIds>,
+    pub(crate) bytes: Bytes,
+    pub(crate) upload: Option<Box<Multipart>>,
+    /// It stays with the body, which is still read after its caller has hung up.
+    pub(crate) memory: Arc<Permit>,
+    pub(crate) policy: Option<Arc<Policy>>,
+}
+
+/// A request that has been read.
+pub(crate) struct Read {
+    pub(crate) head: Parts,
+    pub(crate) api: &'static Api,
+    pub(crate) parsed: ParsedRequest,
+    /// It gets its amounts with the estimate.
+    pub(crate) request: command::Request,
+    pub(crate) labels: SentLabels,
+    pub(crate) policy: Arc<Policy>,
+    pub(crate) key: Option<Key>,
+    /// The digest by which the gateway recognises a repeated request.
+    pub(crate) fingerprint: u128,
+    /// The tags of the tenant's ids, if the request is about objects that the provider stores.
+    pub(crate) ids: Option<TenantIds>,
+    /// The memory that the body takes until it is sent.
+    pub(crate) memory: Arc<Permit>,
+}
+
+impl Arrived {
+    pub(crate) fn parse(
+        self,
+        services: &Services,
+        store: &Store,
+        rule: &PathRule,
+    ) -> Result<Read, ErrorAnswer> {
+        let Arrived { mut head, api, sender, mut ids, bytes, upload, memory, policy } = self;
+        let Sender { tenant, user, names_users, of_credential, owner } = sender;
+        let bytes = azure::with_model(&head, bytes);
+        let named = policy.as_ref().map(|policy| labels::labels(&head.headers, policy.plan())).transpose()?;
+        let labels = SentLabels { named: named.unwrap_or_default(), of_credential };
+        let body = media::parse(rule, &bytes)?;
+        if upload.is_none() && (body.is_some() || is_json_of_curl(&head.headers, &bytes)) {
+            head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        }
+        let user = match user {
+            None if names_users => labels::user(
+                &head.headers,
+                &services.config.requests.user_header,
+                rule.read_as(),
+                body.as_ref(),
+            )?,
+            own => own,
+        };
+        let user = services.config.access.spelling().optional(user);
+        // It may have a person's address, which the provider need not know.
+        if let Some(header) = &services.user_header {
+            head.headers.remove(header);
+        }
+        let user_name = user.as_ref().map_or("", |user| user.as_str());
+        let whose = [tenant.as_str(), user_name, rule.path.as_str()];
+        let key = Key::read(&head, &whose, &labels, &bytes)?;
+        let fingerprint = fingerprint(&head, &whose, &labels, &bytes);
+        let mut parsed = media::read(
+            rule,
+            &head.headers,
+            (bytes, body, upload),
+            services.config.requests.completion_tokens,
+        )?;
+        parsed.owner = owner;
+        crate::spans::note(|span| {
+            span.record("holdfast.user", user.as_ref().map(UserId::as_str));
+            span.record("holdfast.model", parsed.model.as_ref().map(|model| model.as_str()));
+        });
+        store.ids.claim(&mut ids, (&tenant, api), &mut parsed, counts_tokens(head.uri.path()))?;
+        let policy = policy
+            .ok_or_else(|| ErrorAnswer::ledger_unavailable(&services.admission.breaker().why_no_plan()))?;
+        let route = rule.route.parse().map_err(|error| ErrorAnswer::invalid(&format!("route {error}")))?;
+        let request = command::Request {
+            tenant,
+            user,
+            route,
+            model: parsed.model.clone(),
+            region: services.region.clone(),
+            amounts: Amounts::NONE,
+            minimum: Amounts::NONE,
+            hold_ttl_ms: None,
+        };
+        Ok(Read { head, api, parsed, request, labels, policy, key, fingerprint, ids, memory })
+    }
+}
+
+/// Whether a JSON object says that it is a form, as with `curl -d`. Providers would refuse it.
+fn is_json_of_curl(headers: &HeaderMap, body: &[u8]) -> bool {
+    headers.get(CONTENT_TYPE).is_some_and(|kind| kind == "application/x-www-form-urlencoded")
+        && body.trim_ascii_start().starts_with(b"{")
+}

@@ -1,0 +1,290 @@
+//! Makes one attempt at one upstream: sends the request, and judges the response.
+//!
+//! Steps that only some requests take are boxed. Otherwise the task of each request would have room for all of them.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::http::StatusCode;
+use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap};
+use axum::http::request::Parts;
+use axum::response::Response;
+use bytes::Bytes;
+use holdfast_ceiling::Permit;
+use holdfast_client::core::OperationEnd;
+use holdfast_client::{Amounts, TenantId};
+use holdfast_https::{Pieces, PooledBody};
+use tokio::time::timeout;
+
+use super::failure::{Failure, broke_off};
+use super::outcome::{Attempt, Outcome};
+use super::outgoing::Outgoing;
+use super::reply::{Answering, Caller, Last};
+use super::upstream_errors;
+use crate::answer::ErrorAnswer;
+use crate::llm::{Api, Expected, Fault, ProviderError, Verdict, forbidden, is_error, without_account_ids};
+use crate::proxy::request::parsed::ParsedRequest;
+use crate::proxy::services::{Services, readers};
+use crate::proxy::stored::call::StoredCall;
+use crate::proxy::usage::tally::UsageTally;
+use crate::upstream::{NoAnswer, Takes, Upstream, collect};
+
+/// A request that runs upstream.
+pub(crate) struct Job {
+    pub(crate) services: Arc<Services>,
+    pub(crate) head: Parts,
+    pub(crate) parsed: ParsedRequest,
+    pub(crate) tenant: TenantId,
+    /// The API of the request.
+    pub(crate) api: &'static Api,
+    pub(crate) body: Outgoing,
+    /// True if the gateway added the request for usage data to a stream. The caller did not ask for them and must not see them.
+    pub(crate) hides_usage: bool,
+    pub(crate) answering: Answering,
+    /// The memory that the body takes until it is sent.
+    pub(crate) memory: Option<Arc<Permit>>,
+    pub(crate) position: AttemptPosition,
+    /// Whether it does no harm if two upstreams run the request.
+    pub(crate) may_run_twice: bool,
+    /// An estimate of the tokens that a stream has written and not reported.
+    pub(crate) unreported: u64,
+    pub(crate) stored: Option<Box<StoredCall>>,
+    pub(crate) tally: UsageTally,
+}
+
+/// Where an attempt stands among those of its request.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct AttemptPosition {
+    /// Whether another upstream was the first choice.
+    pub(crate) is_fallback: bool,
+    /// Whether an earlier attempt may still run, and so costs the hold.
+    pub(crate) earlier_may_run: bool,
+    /// Whether another upstream can be asked next.
+    pub(crate) has_next: bool,
+    /// Whether the body is still needed, for another upstream or for a retry.
+    pub(crate) may_send_again: bool,
+}
+
+impl Job {
+    /// The model that answers, or an empty text.
+    pub(crate) fn model(&self) -> &str {
+        self.parsed.model.as_ref().map_or("", |model| model.as_str())
+    }
+
+    /// Sends the request to an upstream once, and passes the answer on. `corrected` is set if the upstream refused an earlier
+    /// body. It describes the fields that the upstream supports if it accepts this body.
+    pub(crate) async fn ask(
+        &mut self,
+        upstream: &Upstream,
+        body: Pieces,
+        corrected: Option<Takes>,
+        mut caller: Caller,
+    ) -> Attempt {
+        let services = Arc::clone(&self.services);
+        // Nothing was sent yet, so nothing is charged. Later, the upstream may work on the request.
+        if caller.is_closed() {
+            return Outcome::GivenUp.with((OperationEnd::unused(), Last::Nobody));
+        }
+        if services.cut.is_cancelled() {
+            return Outcome::GivenUp.unused(ErrorAnswer::stopping()).tell(caller);
+        }
+        let began = Instant::now();
+        let first_byte = Duration::from_millis(upstream.config.first_byte_ms);
+        let limit = first_byte.min(self.first_content(upstream));
+        self.tally.provider = upstream.provider.unwrap_or(self.parsed.form.spec().api.name);
+        self.tally.uses_reported_cost = upstream.config.use_reported_cost;
+        self.tally.facts.asks(&upstream.config.name);
+        let sent = tokio::select! {
+            biased;
+            sent = timeout(limit, upstream.send(&self.head, body.clone(), &self.tenant, self.api)) => sent,
+            // The request may still run upstream, and its usage is unknown.
+            () = caller.closed(), if !self.outlives_caller(upstream) => {
+                return Outcome::GivenUp.with((OperationEnd::guessed(Amounts::NONE), Last::Nobody));
+            }
+            () = services.cut.cancelled() => return Outcome::GivenUp.may_run(ErrorAnswer::stopping()).tell(caller),
+        };
+        let answer = match sent {
+            Ok(Ok(answer)) => answer,
+            Ok(Err(NoAnswer::NotSent(why))) => {
+                tracing::warn!(upstream = upstream.label(), why, "the upstream cannot be reached");
+                return Outcome::Failed("unreachable")
+                    .unused(ErrorAnswer::bad_upstream("it cannot be reached"))
+                    .tell(caller);
+            }
+            Ok(Err(NoAnswer::Lost(why))) => {
+                tracing::warn!(upstream = upstream.label(), why, "the upstream did not answer");
+                return Outcome::Failed("lost")
+                    .may_run(ErrorAnswer::bad_upstream("it did not answer"))
+                    .tell(caller);
+            }
+            Ok(Err(NoAnswer::Refused(why))) => {
+                return Outcome::GivenUp.unused(ErrorAnswer::invalid(&why)).tell(caller);
+            }
+            Err(_) if limit < first_byte => return Failure::slow().tell(caller),
+            Err(_) => return Failure { outcome: Outcome::Failed("late"), ..Failure::slow() }.tell(caller),
+        };
+        services.metrics.first_byte_seconds.observe(began.elapsed().as_secs_f64());
+        let status = answer.status();
+        self.tally.facts.answered(status, answer.headers());
+        if !matches!(Fault::of_status(status), Fault::Request | Fault::Forbidden) {
+            return Box::pin(self.failure_of_status(answer, upstream)).await.tell(caller);
+        }
+        self.answering.answered_by(upstream.index);
+        self.answering.advice_on_guess =
+            self.tally.prices.advise_on_guess(self.tally.model.as_ref(), self.tally.price.as_deref());
+        if !status.is_success() {
+            return self.whole(answer, caller, upstream, body).await;
+        }
+        if let Some(takes) = corrected {
+            upstream.learn(self.model(), takes);
+        }
+        let kind = content_type(answer.headers());
+        if kind.starts_with(b"text/event-stream") {
+            return Box::pin(self.stream(answer, caller, upstream, body, began)).await;
+        }
+        if self.relays(kind) {
+            drop(body);
+            return Box::pin(self.relay(answer, caller, upstream)).await;
+        }
+        if !self.position.may_send_again {
+            self.free_body();
+        }
+        self.whole(answer, caller, upstream, body).await
+    }
+
+    /// What an answer with these headers must look like.
+    pub(crate) fn expected(&self, headers: &HeaderMap) -> Expected {
+        match headers.contains_key(CONTENT_ENCODING) {
+            true => Expected::Anything,
+            false => Expected::at(self.head.uri.path(), self.parsed.form),
+        }
+    }
+
+    /// Whether the request goes on if its caller leaves. The gateway can ask for a background response, but only by the id in its answer.
+    pub(super) fn outlives_caller(&self, upstream: &Upstream) -> bool {
+        self.parsed.is_background
+            || (self.parsed.streams
+                && self.parsed.media.is_none()
+                && upstream.config.finish_abandoned_streams)
+    }
+
+    /// Frees the memory of a body that is not sent again.
+    pub(super) fn free_body(&mut self) {
+        (self.body, self.memory) = (Outgoing::default(), None);
+    }
+
+    /// Reads an answer that is not a stream. `sent` is the body of the request.
+    pub(crate) async fn whole(
+        &mut self,
+        answer: Response<PooledBody>,
+        mut caller: Caller,
+        upstream: &Upstream,
+        sent: Pieces,
+    ) -> Attempt {
+        let services = Arc::clone(&self.services);
+        let (head, body) = answer.into_parts();
+        // A provider that refuses a request does not run it. It counts as a request without tokens.
+        let refused = (!head.status.is_success()).then(|| OperationEnd::used(self.tally.zero_tokens()));
+        let cut_short = |outcome: Outcome, problem: ErrorAnswer| match refused {
+            Some(ending) => Failure { outcome, ending, problem, retry_after: None },
+            None => outcome.may_run(problem),
+        };
+        let body = tokio::select! {
+            biased;
+            body = collect(body, &upstream.config) => body,
+            () = caller.closed(), if !self.parsed.is_background => {
+                let ending = refused.unwrap_or(OperationEnd::guessed(Amounts::NONE));
+                return Outcome::GivenUp.with((ending, Last::Nobody));
+            }
+            () = services.cut.cancelled() => return cut_short(Outcome::GivenUp, ErrorAnswer::stopping()).tell(caller),
+        };
+        let mut body = match body {
+            Ok(body) => body,
+            Err(why) => {
+                tracing::warn!(
+                    upstream = upstream.label(),
+                    why,
+                    "an answer of the upstream did not arrive whole"
+                );
+                return cut_short(Outcome::Failed("broken_off"), broke_off()).tell(caller);
+            }
+        };
+        let (mut refused, mut failure) = (refused, None);
+        let (expected, is_forbidden) = (self.expected(&head.headers), head.status == StatusCode::FORBIDDEN);
+        if refused.is_some() {
+            upstream_errors::log(head.status, &body, upstream);
+            failure = self.failure_of_account(head.status, &body, Some(&sent), upstream);
+        } else {
+            let judge = || Verdict::of_body(self.parsed.form, expected, content_type(&head.headers), &body);
+            match readers::if_large(body.len(), judge) {
+                Verdict::Answer => {}
+                Verdict::Nothing => failure = Some(self.failure_without_answer(&body, upstream)),
+                Verdict::Error(error) => {
+                    upstream_errors::log(head.status, &error.said, upstream);
+                    failure = self.failure_of_error(&error, Some(&sent), upstream);
+                    refused = Some(OperationEnd::used(self.tally.zero_tokens()));
+                }
+            }
+        }
+        if let Some(failure) = failure {
+            return failure.tell(caller);
+        }
+        drop(sent);
+        if is_forbidden && !is_error(&body) {
+            return Outcome::Failed("refused")
+                .unused(ErrorAnswer::bad_upstream("it answered 403"))
+                .tell(caller);
+        }
+        let ending = match refused {
+            Some(refused) => refused,
+            None => match self.read_usage(upstream, &head.headers, &mut body).await {
+                Ok(ending) => ending,
+                Err(problem) => return Outcome::GivenUp.unused(problem).tell(caller),
+            },
+        };
+        let is_declined = refused.is_some() && {
+            let error = ProviderError::of(&body);
+            // A fallback may lack a model that the caller's first upstream has.
+            (head.status == StatusCode::NOT_FOUND && self.position.is_fallback)
+                || (is_forbidden && error.fault(Some(head.status)) == Fault::Forbidden)
+                || error.is_among(&upstream.config.failover_errors, head.status)
+        };
+        if is_forbidden {
+            body = forbidden(&body, self.api);
+        } else if refused.is_some() {
+            body = without_account_ids(upstream_errors::without_key(body, upstream));
+        }
+        let last = Last::Whole { caller, status: head.status, headers: head.headers, body };
+        if is_declined {
+            // Another upstream may take the request that this upstream refuses.
+            return Outcome::Declined("refused").with((ending, last));
+        }
+        upstream.answered();
+        Outcome::Answered.with((ending, last))
+    }
+
+    /// How the request has ended, by its successful response.
+    async fn read_usage(
+        &mut self,
+        upstream: &Upstream,
+        headers: &HeaderMap,
+        body: &mut Bytes,
+    ) -> Result<OperationEnd, ErrorAnswer> {
+        if let Some(stored) = &mut self.stored {
+            let reservation = self.answering.reservation;
+            let recording =
+                stored.record_response(self.parsed.form, upstream, reservation, &mut self.tally, body);
+            if let Some(ending) = Box::pin(recording).await? {
+                return Ok(ending);
+            }
+        }
+        Ok(match &self.parsed.media {
+            Some(media) => self.tally.ending_of_media(media, headers, body),
+            None => self.tally.ending_of(body),
+        })
+    }
+}
+
+fn content_type(headers: &HeaderMap) -> &[u8] {
+    headers.get(CONTENT_TYPE).map_or(&[], |value| value.as_bytes())
+}

@@ -1,0 +1,232 @@
+//! The ways in which an attempt fails before any content: what each says about the upstream, what it costs, and what the caller reads.
+
+use std::time::Duration;
+
+use axum::http::{HeaderMap, Response, StatusCode};
+use holdfast_client::Amounts;
+use holdfast_client::core::OperationEnd;
+use holdfast_https::{Pieces, PooledBody};
+use serde::de::IgnoredAny;
+
+use super::attempt::Job;
+use super::outcome::{Attempt, Outcome};
+use super::reply::{Caller, Last};
+use super::upstream_errors;
+use crate::answer::ErrorAnswer;
+use crate::limits::PROVIDER_WAIT_MS_MAX;
+use crate::llm::{AccountError, Fault, ProviderError};
+use crate::upstream::Upstream;
+
+/// An attempt without an answer.
+pub(crate) struct Failure {
+    pub(crate) outcome: Outcome,
+    pub(crate) ending: OperationEnd,
+    pub(crate) problem: ErrorAnswer,
+    /// How long the upstream has asked to wait.
+    pub(crate) retry_after: Option<Duration>,
+}
+
+impl Outcome {
+    /// The request has used nothing.
+    pub(crate) fn unused(self, problem: ErrorAnswer) -> Failure {
+        Failure { outcome: self, ending: OperationEnd::unused(), problem, retry_after: None }
+    }
+
+    /// The request may still run upstream. The held amounts are charged. A retry would run and cost a second time, so the answer tells
+    /// SDKs not to retry automatically.
+    pub(crate) fn may_run(self, problem: ErrorAnswer) -> Failure {
+        Failure {
+            outcome: self,
+            ending: OperationEnd::guessed(Amounts::NONE),
+            problem: problem.with_should_retry(false),
+            retry_after: None,
+        }
+    }
+}
+
+impl Failure {
+    /// No content has come in time. A caller can make a model think for long, so this does not count against the upstream.
+    pub(super) fn slow() -> Failure {
+        let detail = "the upstream took too long to begin its answer; the held amount is charged until the real usage is known";
+        Outcome::Declined("late").may_run(ErrorAnswer::new(
+            StatusCode::GATEWAY_TIMEOUT,
+            "upstream_timeout",
+            detail,
+        ))
+    }
+
+    /// Ends the attempt of a caller that has got nothing yet.
+    pub(crate) fn tell(self, caller: Caller) -> Attempt {
+        Attempt {
+            retry_after: self.retry_after,
+            ..self.outcome.with((self.ending, Last::Problem(caller, self.problem)))
+        }
+    }
+}
+
+/// What an attempt that has failed costs the caller.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Charge {
+    Nothing,
+    /// The request, without tokens.
+    Request,
+    Hold,
+}
+
+/// Whether the caller should try again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Retry {
+    Never,
+    /// After the wait that the provider names, or else after so many ms.
+    After(Option<u64>),
+}
+
+/// What follows from a provider's error. `None`: it is the caller's fault, and the caller gets it as it is.
+///
+/// Another upstream may be asked after each of these. The circuit breaker counts only `Failed`, because a caller can cause `Declined`.
+const fn consequences(fault: Fault) -> Option<(Outcome, Charge, Retry)> {
+    Some(match fault {
+        Fault::Request => return None,
+        Fault::Size => (Outcome::Declined("too_large"), Charge::Request, Retry::Never),
+        Fault::Forbidden | Fault::Unknown => {
+            (Outcome::Declined("refused"), Charge::Nothing, Retry::After(None))
+        }
+        Fault::Account => (Outcome::Failed("refused"), Charge::Nothing, Retry::Never),
+        Fault::RateLimit => (Outcome::Failed("overloaded"), Charge::Nothing, Retry::After(Some(1_000))),
+        Fault::Server => (Outcome::Failed("error"), Charge::Nothing, Retry::After(None)),
+        Fault::Lost => (Outcome::Failed("lost"), Charge::Hold, Retry::Never),
+    })
+}
+
+impl Job {
+    /// The failure for an error. `status`: its own, or that of its response. `headers` are those of a response with that status.
+    fn failure_of(
+        &self,
+        fault: Fault,
+        (status, headers): (StatusCode, &HeaderMap),
+        error: &ProviderError,
+        upstream: &Upstream,
+    ) -> Option<Failure> {
+        let (outcome, charge, retry) = consequences(fault)?;
+        let mut problem = match fault {
+            Fault::Size => ErrorAnswer::invalid(&format!(
+                "the upstream refused the request: {}",
+                upstream_errors::reason(error, upstream)
+            )),
+            Fault::Account if AccountError::of(&error.said, &[]).is_some() => upstream_errors::of_account(),
+            Fault::Forbidden | Fault::Unknown => ErrorAnswer::bad_upstream("it refused the request"),
+            Fault::RateLimit => {
+                let cost = if self.position.earlier_may_run { "" } else { ", and nothing was charged" };
+                let detail =
+                    format!("the upstream is over its own limits; yours have nothing to do with it{cost}");
+                ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "upstream_overloaded", detail)
+            }
+            _ => ErrorAnswer::bad_upstream(&format!("it answered {}", status.as_u16())),
+        };
+        let of_header = upstream_errors::wait_ms(headers);
+        let named_ms = of_header.or_else(|| error.wait_ms()).map(|ms| ms.min(PROVIDER_WAIT_MS_MAX));
+        // Other messages may repeat the caller's words, which must not keep other tenants from the upstream.
+        let for_all_ms = named_ms.filter(|_| of_header.is_some() || fault == Fault::RateLimit);
+        match retry {
+            Retry::After(usual_ms) if headers.get("x-should-retry").is_none_or(|retry| retry != "false") => {
+                problem = named_ms.or(usual_ms).into_iter().fold(problem, ErrorAnswer::with_retry_after);
+            }
+            _ => problem = problem.with_should_retry(false),
+        }
+        let ending = match charge {
+            Charge::Nothing => OperationEnd::unused(),
+            Charge::Request => OperationEnd::used(self.tally.zero_tokens()),
+            Charge::Hold => OperationEnd::guessed(Amounts::NONE),
+        };
+        Some(Failure { outcome, ending, problem, retry_after: for_all_ms.map(Duration::from_millis) })
+    }
+
+    /// The failure for a response whose status does not blame the caller. The caller never gets its body, which goes to the log.
+    pub(super) async fn failure_of_status(
+        &self,
+        answer: Response<PooledBody>,
+        upstream: &Upstream,
+    ) -> Failure {
+        let (head, body) = answer.into_parts();
+        let error = ProviderError::of(&upstream_errors::beginning(body).await);
+        upstream_errors::log(head.status, &error.said, upstream);
+        let fault = match error.fault(Some(head.status)) {
+            Fault::RateLimit | Fault::Server if AccountError::of(&error.said, &[]).is_some() => {
+                Fault::Account
+            }
+            fault => fault,
+        };
+        if fault == Fault::Account {
+            upstream.log_refused_key(&self.tenant, head.status);
+        }
+        let failure = self.failure_of(fault, (head.status, &head.headers), &error, upstream);
+        failure.unwrap_or_else(|| {
+            Outcome::Failed("error").unused(ErrorAnswer::bad_upstream("it refused the request"))
+        })
+    }
+
+    /// The failure if the error `said` is about the platform's account. `sent` is the body of the request, unless it was freed.
+    pub(super) fn failure_of_account(
+        &self,
+        status: StatusCode,
+        said: &[u8],
+        sent: Option<&Pieces>,
+        upstream: &Upstream,
+    ) -> Option<Failure> {
+        let error = match sent {
+            Some(sent) => upstream_errors::about_account(said, &self.head, sent),
+            None => AccountError::of(said, &[]).and(Some(AccountError::Likely)),
+        };
+        Some(match error? {
+            AccountError::Certain => {
+                upstream.log_refused_key(&self.tenant, status);
+                Outcome::Failed("refused").unused(upstream_errors::of_account())
+            }
+            AccountError::Likely => Outcome::Declined("refused").unused(upstream_errors::of_account()),
+            AccountError::Echo => {
+                let detail = "the upstream refused the request, with a text of the request that reads like an error of an account";
+                let ending = OperationEnd::used(self.tally.zero_tokens());
+                Failure {
+                    outcome: Outcome::Answered,
+                    ending,
+                    problem: ErrorAnswer::invalid(detail),
+                    retry_after: None,
+                }
+            }
+        })
+    }
+
+    /// The failure for an error with status 200. `None`: the caller gets the error as it is, like one with status 400.
+    pub(super) fn failure_of_error(
+        &self,
+        error: &ProviderError,
+        sent: Option<&Pieces>,
+        upstream: &Upstream,
+    ) -> Option<Failure> {
+        let status = error.status().unwrap_or(StatusCode::OK);
+        let is_chosen = self.position.has_next && error.is_among(&upstream.config.failover_errors, status);
+        let fault = match error.fault(error.status()) {
+            Fault::Request if is_chosen => Fault::Forbidden,
+            fault => fault,
+        };
+        self.failure_of_account(StatusCode::OK, &error.said, sent, upstream)
+            .or_else(|| self.failure_of(fault, (status, &HeaderMap::new()), error, upstream))
+    }
+
+    /// The failure for a response with status 200 that has ended with neither an answer nor an error.
+    pub(super) fn failure_without_answer(&self, body: &[u8], upstream: &Upstream) -> Failure {
+        tracing::warn!(
+            upstream = upstream.label(),
+            "the upstream sent status 200 without an answer of its API"
+        );
+        let (outcome, problem) =
+            (Outcome::Failed("no_answer"), ErrorAnswer::bad_upstream("its response is no answer"));
+        let is_cut = body.starts_with(b"{") && serde_json::from_slice::<IgnoredAny>(body).is_err();
+        // Remote tools may have run, although the response does not show it.
+        if is_cut || !self.may_run_twice { outcome.may_run(problem) } else { outcome.unused(problem) }
+    }
+}
+
+pub(super) fn broke_off() -> ErrorAnswer {
+    ErrorAnswer::bad_upstream("its answer broke off")
+}

@@ -1,0 +1,130 @@
+//! Passes on answers that are too long to wait for: sound, events with images or text, and the files of batches.
+
+use std::time::Duration;
+
+use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use axum::response::Response;
+use bytes::Bytes;
+use holdfast_client::Amounts;
+use holdfast_client::core::OperationEnd;
+use holdfast_https::PooledBody;
+use http_body_util::BodyExt;
+use tokio::sync::mpsc;
+
+use super::attempt::Job;
+use super::outcome::{Attempt, Outcome};
+use super::reply::{COST, Caller, Last};
+use crate::lazy_timeout::lazy_timeout;
+use crate::limits::{ANSWER_PARTS_WAITING, EVENT_BYTES_MAX};
+use crate::llm::{Events, MediaAnswer, Medium, data_of};
+use crate::proxy::stored::call::StoredCall;
+use crate::upstream::Upstream;
+
+impl Job {
+    /// Whether [`Job::relay`] passes on a successful answer of this type that has no events. Speech that is text may be an error.
+    pub(super) fn relays(&self, content_type: &[u8]) -> bool {
+        let is_text = content_type.starts_with(b"application/json") || content_type.starts_with(b"text/html");
+        self.parsed.media.as_ref().is_some_and(|media| media.medium == Medium::Speech && !is_text)
+            || self.stored.as_deref().is_some_and(StoredCall::is_download)
+    }
+
+    /// Passes an answer on while it arrives, and reads its usage.
+    pub(super) async fn relay(
+        &mut self,
+        answer: Response<PooledBody>,
+        caller: Caller,
+        upstream: &Upstream,
+    ) -> Attempt {
+        upstream.answered();
+        self.free_body();
+        let Some(media) = self.parsed.media.take() else {
+            let last = self.pass_bytes(answer, caller, upstream, |_| {}).await;
+            return Outcome::Answered.with((OperationEnd::used(Amounts::NONE), last));
+        };
+        let kind = answer.headers().get(CONTENT_TYPE);
+        let has_events = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
+        let is_plain = !answer.headers().contains_key(CONTENT_ENCODING);
+        let (mut told, mut events) = (MediaAnswer::default(), Events::default());
+        // Speech that is billed by its characters has a known cost before it begins. Other speech is kept, to measure its length.
+        let before = self.tally.ending_told(&media, &told);
+        let is_known = !before.estimated && !has_events;
+        self.answering.cost = self.tally.cost_text(&before).filter(|_| is_known);
+        let mut sound = (!is_known).then(Vec::new);
+        let look = |bytes: &[u8]| {
+            if has_events {
+                events.push(bytes);
+                while let Some(event) = events.next_event() {
+                    told.look_at_event(&media, &data_of(&event).unwrap_or_default());
+                }
+            } else if let Some(kept) = &mut sound {
+                kept.extend_from_slice(bytes);
+                sound.take_if(|kept| kept.len() > EVENT_BYTES_MAX);
+            }
+        };
+        let mut last = self.pass_bytes(answer, caller, upstream, look).await;
+        let is_whole = matches!(last, Last::Stream { is_whole: true, .. });
+        let unfinished = events.rest();
+        told.look_at_event(&media, &data_of(&unfinished).unwrap_or_default());
+        if let Some(sound) = sound.filter(|_| is_whole && !has_events) {
+            told.look(&media, &sound, false);
+        }
+        let ending = match is_whole || is_known || told.is_complete(&media) {
+            true => self.tally.ending_told(&media, &told),
+            // The provider makes and bills the rest too.
+            false => OperationEnd::guessed(self.tally.spent_as(media.held(self.tally.price.as_deref()))),
+        };
+        if let (Last::Stream { rest, .. }, Some(cost)) = (&mut last, self.tally.cost_text(&ending))
+            && has_events
+            && unfinished.is_empty()
+        {
+            *rest = format!(": {COST}: {cost}\n").into();
+        }
+        // After a part of an event, the caller could not read an error event.
+        let is_cut = !is_whole && has_events && unfinished.is_empty();
+        Outcome::Answered.with(match last {
+            Last::Stream { parts, rest, .. } if is_cut && is_plain => (ending, self.cut(parts, &rest, &[])),
+            last => (ending, last),
+        })
+    }
+
+    /// Passes a body on unchanged, and shows each piece to `look`. The body ends for the caller when the result is delivered.
+    async fn pass_bytes(
+        &self,
+        answer: Response<PooledBody>,
+        caller: Caller,
+        upstream: &Upstream,
+        mut look: impl FnMut(&[u8]),
+    ) -> Last {
+        let (head, mut body) = answer.into_parts();
+        let (parts, waiting) = mpsc::channel(ANSWER_PARTS_WAITING);
+        if caller.send(Ok(self.answering.streamed(head.status, &head.headers, waiting))).is_err() {
+            return Last::Nobody;
+        }
+        let pause = Duration::from_millis(upstream.config.pause_ms);
+        let unread = Duration::from_millis(self.services.config.requests.unread_ms);
+        let is_whole = loop {
+            let frame = tokio::select! {
+                biased;
+                frame = lazy_timeout(pause, body.frame()) => frame,
+                () = parts.closed() => break false,
+                () = self.services.cut.cancelled() => break false,
+            };
+            let bytes = match frame {
+                Ok(Some(Ok(frame))) => frame.into_data().unwrap_or_default(),
+                Ok(None) => break true,
+                Ok(Some(Err(_))) | Err(_) => {
+                    tracing::warn!(
+                        upstream = upstream.label(),
+                        "an answer of the upstream broke off or stalled"
+                    );
+                    break false;
+                }
+            };
+            look(&bytes);
+            if !matches!(lazy_timeout(unread, parts.send(Ok(bytes))).await, Ok(Ok(()))) {
+                break false;
+            }
+        };
+        Last::Stream { parts, rest: Bytes::new(), is_whole }
+    }
+}

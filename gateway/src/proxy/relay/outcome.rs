@@ -1,0 +1,46 @@
+//! How an attempt at one upstream has ended.
+
+use std::time::Duration;
+
+use holdfast_client::core::OperationEnd;
+
+use super::reply::Last;
+
+/// The end of an attempt at one upstream.
+pub(crate) struct Attempt {
+    pub(crate) outcome: Outcome,
+    /// How the operation has ended if there is no other attempt.
+    pub(crate) ending: OperationEnd,
+    /// What the caller still has to get then.
+    pub(crate) last: Last,
+    /// How long the upstream has asked to wait.
+    pub(crate) retry_after: Option<Duration>,
+}
+
+/// What an attempt says about its upstream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    /// The upstream answered the caller. A refusal counts as an answer.
+    Answered,
+    /// The attempt says nothing about the upstream: the caller hung up, the gateway is stopping, or the request cannot be sent.
+    GivenUp,
+    /// The upstream has not served this request, and another one may take it. A caller can cause this, so it is no failure. The string
+    /// is the label in metrics.
+    Declined(&'static str),
+    /// The upstream failed. The string is the label of the failure in metrics.
+    Failed(&'static str),
+}
+
+impl Outcome {
+    pub(crate) fn with(self, (ending, last): (OperationEnd, Last)) -> Attempt {
+        Attempt { outcome: self, ending, last, retry_after: None }
+    }
+
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Outcome::Answered => "answered",
+            Outcome::GivenUp => "given_up",
+            Outcome::Declined(word) | Outcome::Failed(word) => word,
+        }
+    }
+}

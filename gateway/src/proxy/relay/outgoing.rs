@@ -1,0 +1,232 @@
+//! The body that goes upstream, with the fields that the gateway adds to it.
+//!
+//! Not every provider accepts these fields. Some refuse `stream_options`, and some know only one of the two names for the
+//! completion limit. If a provider refuses a field that only the gateway has added, the gateway retries without the field or with
+//! the other name. It remembers the result for this upstream and model. The caller's own fields stay unchanged.
+//!
+//! Some servers ignore the newer name without a word. After one of them has overrun a limit, it gets the limit under both names.
+
+use std::collections::BTreeMap;
+
+use axum::http::StatusCode;
+use bytes::Bytes;
+use holdfast_https::Pieces;
+
+use crate::config::CompletionBound;
+use crate::limits::REFUSAL_BYTES_MAX;
+use crate::llm::{Body, BodyError, Multipart, ask_for_usage};
+use crate::proxy::request::parsed::ParsedRequest;
+use crate::proxy::services::readers;
+use crate::upstream::Takes;
+
+/// The field of [`Takes::stream_options`].
+const STREAM_OPTIONS: &str = "stream_options";
+
+/// The name of the limit that all servers knew before `max_completion_tokens`.
+const OLDER_BOUND: &str = "max_tokens";
+
+/// Fields that the gateway has added.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Added {
+    stream_options: bool,
+    bound: bool,
+    /// The limit under its older name, beside the newer one.
+    second_bound: bool,
+}
+
+/// The body of a request.
+#[derive(Debug, Default)]
+pub(crate) struct Outgoing {
+    /// With the fields of [`Takes::default`]. `None` if it is forwarded unread.
+    body: Option<Body>,
+    /// The body if it is forwarded unread, otherwise empty.
+    bytes: Bytes,
+    /// The files, if `body` has the fields of a multipart body.
+    upload: Option<Box<Multipart>>,
+    added: Added,
+    /// The limit of the completion, if only a server that knows the newer name keeps to it.
+    lone_bound: Option<u64>,
+    /// True if the caller did not ask for the usage of its stream, and must not see it.
+    pub(crate) hides_usage: bool,
+}
+
+impl Outgoing {
+    /// Takes the body out of a request. So its memory can be freed while the answer arrives, which can take minutes.
+    ///
+    /// # Errors
+    /// If `stream_options` is not an object.
+    pub(crate) fn take(parsed: &mut ParsedRequest) -> Result<Outgoing, BodyError> {
+        let Some(mut body) = parsed.body.take() else {
+            return Ok(Outgoing { bytes: std::mem::take(&mut parsed.bytes), ..Outgoing::default() });
+        };
+        let names_options = body.raw(STREAM_OPTIONS).is_some();
+        let hides_usage = parsed.streams && ask_for_usage(parsed.form, &mut body)?;
+        let bound = Takes::default().bound.field();
+        let added = Added {
+            stream_options: hides_usage && !names_options,
+            bound: parsed.form.bound_fields().contains(&bound)
+                && !parsed.is_bounded
+                && body.raw(bound).is_some(),
+            second_bound: false,
+        };
+        let is_lone =
+            parsed.form.bound_fields().contains(&bound) && matches!(body.read_whole(OLDER_BOUND), Ok(None));
+        let lone_bound = body.read_whole(bound).ok().flatten().filter(|_| is_lone);
+        Ok(Outgoing {
+            body: Some(body),
+            bytes: Bytes::new(),
+            upload: parsed.upload.take(),
+            added,
+            lone_bound,
+            hides_usage,
+        })
+    }
+
+    /// The fields that the gateway adds. `ignores_bound`: the upstream has ignored the newer name of the limit.
+    pub(crate) fn added(&self, ignores_bound: bool) -> Added {
+        Added { second_bound: ignores_bound && self.lone_bound.is_some(), ..self.added }
+    }
+
+    /// The limit of each completion, if only a server that knows the newer name keeps to it.
+    pub(crate) fn lone_bound(&self) -> Option<u64> {
+        self.lone_bound
+    }
+
+    /// The bytes for an upstream that accepts the fields in `takes`, with its own models in place of its aliases.
+    pub(crate) fn for_upstream(
+        &self,
+        takes: Takes,
+        added: Added,
+        aliases: &BTreeMap<String, String>,
+    ) -> Pieces {
+        let rename = |body: &mut Body| {
+            !aliases.is_empty() && body.rename_models(|name| aliases.get(name).map(String::as_str))
+        };
+        let Some(mut body) = self.body.clone() else {
+            let mut body = if aliases.is_empty() { None } else { Body::of(self.bytes.clone()).ok() };
+            return body
+                .take_if(rename)
+                .map_or_else(|| self.bytes.clone().into(), |body| Pieces::from_iter(body.pieces()));
+        };
+        self.adapt(&mut body, takes, added);
+        rename(&mut body);
+        match &self.upload {
+            Some(upload) => readers::if_large(upload.bytes(), || upload.write(&body.to_bytes())).into(),
+            None => Pieces::from_iter(body.pieces()),
+        }
+    }
+
+    /// Removes or renames the added fields that an upstream does not accept.
+    fn adapt(&self, body: &mut Body, takes: Takes, added: Added) {
+        let usual = Takes::default();
+        let without_options = self.added.stream_options && !takes.stream_options;
+        let renames_bound = self.added.bound && takes.bound != usual.bound;
+        let second_bound = self.lone_bound.filter(|_| added.second_bound && takes.both_bounds);
+        if without_options {
+            body.remove(STREAM_OPTIONS);
+        }
+        if renames_bound && let Ok(Some(most)) = body.read::<u64>(usual.bound.field()) {
+            body.remove(usual.bound.field());
+            body.set(takes.bound.field(), &most);
+        } else if let Some(most) = second_bound {
+            body.set(OLDER_BOUND, &most);
+        }
+    }
+}
+
+impl Takes {
+    /// Changes what is sent if the upstream has refused a field that the gateway has added, and returns whether it did. Each field
+    /// changes once, so a request is repeated three times at most.
+    pub(crate) fn correct(&mut self, added: &mut Added, status: StatusCode, said: &[u8]) -> bool {
+        // Some servers answer 422 to fields that they do not know.
+        if !matches!(status, StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY) {
+            return false;
+        }
+        let said = &said[..said.len().min(REFUSAL_BYTES_MAX)];
+        let names = |field: &str| said.windows(field.len()).any(|part| part == field.as_bytes());
+        if added.stream_options && self.stream_options && names(STREAM_OPTIONS) {
+            (self.stream_options, added.stream_options) = (false, false);
+            return true;
+        }
+        // A server that names both knows the newer one.
+        if added.second_bound
+            && self.both_bounds
+            && names(OLDER_BOUND)
+            && names(Takes::default().bound.field())
+        {
+            (self.both_bounds, added.second_bound) = (false, false);
+            return true;
+        }
+        if added.bound && names(self.bound.field()) {
+            self.bound = match self.bound {
+                CompletionBound::MaxTokens => CompletionBound::MaxCompletionTokens,
+                CompletionBound::MaxCompletionTokens => CompletionBound::MaxTokens,
+            };
+            added.bound = false;
+            return true;
+        }
+        false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use axum::http::HeaderMap;
+
+    use super::*;
+    use crate::llm::Form;
+    use crate::llm::bound_completion;
+
+    const NOTHING: Takes =
+        Takes { stream_options: false, bound: CompletionBound::MaxTokens, both_bounds: true };
+
+    /// The request after a plan has limited its completion to 50 tokens.
+    fn outgoing(text: &'static str) -> Outgoing {
+        let mut parsed =
+            ParsedRequest::read(Form::Chat, &HeaderMap::new(), Bytes::from_static(text.as_bytes()), 10)
+                .unwrap();
+        bound_completion(Form::Chat, parsed.body.as_mut().unwrap(), 50).unwrap();
+        Outgoing::take(&mut parsed).unwrap()
+    }
+
+    #[test]
+    fn only_what_the_gateway_has_added_is_left_out_or_renamed() {
+        let sent = |text, takes| {
+            String::from_utf8(
+                outgoing(text).for_upstream(takes, Added::default(), &BTreeMap::new()).joined().to_vec(),
+            )
+            .unwrap()
+        };
+        let bare = r#"{"model":"m","stream":true}"#;
+        assert_eq!(
+            sent(bare, Takes::default()),
+            r#"{"max_completion_tokens":50,"model":"m","stream":true,"stream_options":{"include_usage":true}}"#
+        );
+        assert_eq!(sent(bare, NOTHING), r#"{"max_tokens":50,"model":"m","stream":true}"#);
+        // The caller's limit is lowered in the field that the caller used.
+        let own = r#"{"max_completion_tokens":70,"model":"m","stream":true,"stream_options":{"include_usage":true}}"#;
+        assert_eq!(sent(own, NOTHING), own.replace("70", "50"));
+    }
+
+    #[test]
+    fn a_refusal_that_names_a_field_changes_it_once() {
+        let refused = |takes: &mut Takes, added: &mut Added, status, said: &str| {
+            takes.correct(added, StatusCode::from_u16(status).unwrap(), said.as_bytes())
+        };
+        let (mut takes, mut added) =
+            (Takes::default(), outgoing(r#"{"model":"m","stream":true}"#).added(false));
+        assert!(!refused(&mut takes, &mut added, 400, "messages: too short"));
+        assert!(!refused(&mut takes, &mut added, 404, "stream_options"));
+        assert!(refused(&mut takes, &mut added, 400, "Unknown field: stream_options"));
+        assert!(!refused(&mut takes, &mut added, 400, "Unknown field: stream_options"));
+        assert!(refused(&mut takes, &mut added, 422, r#"["body","max_completion_tokens"]"#));
+        assert_eq!(takes, NOTHING);
+        assert!(!refused(&mut takes, &mut added, 400, "use max_completion_tokens instead of max_tokens"));
+
+        let mut own =
+            outgoing(r#"{"max_tokens":9,"model":"m","stream":true,"stream_options":{}}"#).added(false);
+        assert_eq!(own, Added::default());
+        assert!(!refused(&mut Takes::default(), &mut own, 400, "stream_options, max_completion_tokens"));
+    }
+}

@@ -1,0 +1,233 @@
+//! Passes answers on to the caller.
+
+use std::borrow::Cow;
+
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::http::header::{CONTENT_ENCODING, HeaderMap, HeaderName, HeaderValue};
+use axum::response::Response;
+use bytes::Bytes;
+use futures_util::stream;
+use holdfast_client::admission::parts::Execution;
+use holdfast_client::{ReservationId, TenantId};
+use holdfast_proto::ledger::ids::ShardId;
+use holdfast_proto::v1::QuotaLine;
+use serde::de::IgnoredAny;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::answer::{ErrorAnswer, RESERVATION, Standing};
+use crate::proxy::services::idempotency::Key;
+use crate::proxy::services::readers;
+use crate::proxy::services::replays::Replays;
+use crate::proxy::stored::ids::TenantIds;
+use crate::upstream::headers::for_caller;
+
+/// Receives the answer, or the reason why there is none.
+pub(crate) type Caller = oneshot::Sender<Result<Response, ErrorAnswer>>;
+
+/// A part of a body, or an error if the body ends too early.
+pub(crate) type Part = Result<Bytes, std::io::Error>;
+
+/// The header that says what a request has cost.
+pub(super) const COST: &str = "x-holdfast-cost";
+
+/// Makes nginx pass each part of a response on at once.
+pub(super) const UNBUFFERED: (HeaderName, HeaderValue) =
+    (HeaderName::from_static("x-accel-buffering"), HeaderValue::from_static("no"));
+
+/// What the gateway adds to every answer to one request.
+pub(crate) struct Answering {
+    standing: Standing,
+    pub(crate) reservation: Option<ReservationId>,
+    shard: Option<ShardId>,
+    key: Option<Key>,
+    ids: Option<TenantIds>,
+    /// Known when the request has ended.
+    pub(crate) cost: Option<String>,
+    /// Set if the price is a guess: what the caller can do about that.
+    pub(crate) advice_on_guess: Option<&'static str>,
+}
+
+/// What the caller still has to get when the exchange is over.
+pub(crate) enum Last {
+    /// Nothing: the caller has gone.
+    Nobody,
+    /// An error.
+    Problem(Caller, ErrorAnswer),
+    /// The whole answer.
+    Whole { caller: Caller, status: StatusCode, headers: HeaderMap, body: Bytes },
+    /// The end of a stream.
+    Stream { parts: mpsc::Sender<Part>, rest: Bytes, is_whole: bool },
+    /// The end of a stream that has failed, and has an error event. `code` is the outcome.
+    Cut { parts: mpsc::Sender<Part>, rest: Bytes, code: &'static str, has_content: bool },
+}
+
+impl Last {
+    /// The outcome under which the request is counted.
+    pub(crate) fn outcome(&self) -> &'static str {
+        match self {
+            Last::Nobody => "hung_up",
+            Last::Problem(_, problem) => problem.code(),
+            Last::Stream { is_whole: false, parts, .. } | Last::Cut { parts, has_content: true, .. }
+                if parts.is_closed() =>
+            {
+                "hung_up"
+            }
+            Last::Stream { is_whole: false, .. } => "broken_off",
+            Last::Cut { code, .. } => code,
+            Last::Whole { .. } | Last::Stream { .. } => "done",
+        }
+    }
+
+    /// Takes out the caller if it has got nothing yet, so that another upstream can answer it.
+    pub(crate) fn take_caller(&mut self) -> Option<Caller> {
+        match std::mem::replace(self, Last::Nobody) {
+            Last::Problem(caller, _) | Last::Whole { caller, .. } => Some(caller),
+            Last::Nobody | Last::Stream { .. } | Last::Cut { .. } => None,
+        }
+    }
+
+    /// Waits until the caller hangs up.
+    pub(crate) async fn hung_up(&mut self) {
+        if let Last::Problem(caller, _) | Last::Whole { caller, .. } = self {
+            caller.closed().await;
+        }
+    }
+
+    /// The error label: the provider's status if it is not a success, or else any outcome other than `done`.
+    pub(crate) fn error(&self) -> Option<Cow<'static, str>> {
+        match self {
+            Last::Whole { status, .. } if !status.is_success() => Some(status.as_str().to_owned().into()),
+            _ => Some(self.outcome()).filter(|outcome| *outcome != "done").map(Cow::Borrowed),
+        }
+    }
+
+    /// Whether the caller got nothing of an answer.
+    pub(crate) fn is_unanswered(&self) -> bool {
+        matches!(self, Last::Nobody | Last::Problem(..) | Last::Cut { has_content: false, .. })
+    }
+
+    /// Sends the rest of the answer to the caller, who may have disconnected.
+    pub(crate) async fn deliver(self, answering: &Answering, replays: &Replays, tenant: &TenantId) {
+        match self {
+            Last::Nobody => {}
+            Last::Problem(caller, problem) => {
+                drop(caller.send(Err(problem.with_reservation(answering.reservation))));
+            }
+            Last::Whole { caller, status, headers, body } => {
+                let headers = answering.headers(&headers);
+                let body = answering.named(&headers, answering.tagged(body));
+                // The answer is kept for repeated requests, also if the provider refused. Failed requests end as
+                // `Last::Problem` and may be tried again.
+                if let Some(key) = answering.key {
+                    replays.keep(tenant, key, status, &headers, &body);
+                }
+                drop(caller.send(Ok(respond(status, headers, Body::from(body)))));
+            }
+            // The body ends in order: an aborted connection may lose its last bytes.
+            Last::Cut { parts, rest, .. } => drop(parts.send(Ok(rest)).await),
+            Last::Stream { parts, rest, is_whole } => {
+                if !rest.is_empty() {
+                    drop(parts.send(Ok(rest)).await);
+                }
+                if !is_whole {
+                    // Aborts the connection too, so that the caller does not mistake a partial answer for a complete one.
+                    drop(parts.send(Err(std::io::Error::other("the answer broke off"))).await);
+                }
+            }
+        }
+    }
+}
+
+impl Answering {
+    pub(crate) fn new(
+        standing: Standing,
+        counted: &Execution,
+        key: Option<Key>,
+        ids: Option<TenantIds>,
+    ) -> Self {
+        let (reservation, shard) = match counted {
+            Execution::Uncounted(_) => (None, None),
+            Execution::ByLedger(running) => (Some(running.id()), None),
+            Execution::ByShard(run) => (None, Some(run.shard())),
+        };
+        Answering { standing, reservation, shard, key, ids, cost: None, advice_on_guess: None }
+    }
+
+    /// Records which upstream answers, by its index.
+    pub(crate) fn answered_by(&mut self, index: usize) {
+        if let Some(ids) = &mut self.ids {
+            ids.answered_by(index);
+        }
+    }
+
+    /// Marks the ids of stored objects as the tenant's. Takes a whole body or whole events.
+    pub(crate) fn tagged(&self, text: Bytes) -> Bytes {
+        match &self.ids {
+            Some(ids) => readers::if_large(text.len(), || ids.tagged(text)),
+            None => text,
+        }
+    }
+
+    /// Replaces the quota lines with newer ones.
+    pub(crate) fn renew(&mut self, lines: &[QuotaLine]) {
+        self.standing.renewed(lines);
+    }
+
+    fn headers(&self, upstream: &HeaderMap) -> HeaderMap {
+        let mut headers = for_caller(upstream);
+        match self.reservation.and_then(|id| HeaderValue::from_str(&id.to_string()).ok()) {
+            Some(value) => drop(headers.insert(RESERVATION, value)),
+            None => drop(headers.remove(RESERVATION)),
+        }
+        match self.cost.as_deref().and_then(|cost| HeaderValue::from_str(cost).ok()) {
+            Some(value) => drop(headers.insert(COST, value)),
+            None => drop(headers.remove(COST)),
+        }
+        if let Some(Ok(value)) = self.advice_on_guess.map(|advice| format!("guessed; {advice}").parse()) {
+            headers.insert("x-holdfast-price", value);
+        }
+        match self.shard.and_then(|id| HeaderValue::from_str(&id.to_string()).ok()) {
+            // Only the ledger knows what is left of the quota.
+            Some(value) => drop(headers.insert("x-holdfast-shard", value)),
+            None => self.standing.write(&mut headers),
+        }
+        headers
+    }
+
+    /// Adds the shard that admitted the request to an answer that is a JSON object.
+    fn named(&self, headers: &HeaderMap, body: Bytes) -> Bytes {
+        let Some(shard) = self.shard.filter(|_| !headers.contains_key(CONTENT_ENCODING)) else { return body };
+        let start = body.iter().position(|byte| !byte.is_ascii_whitespace()).unwrap_or(0);
+        let is_object = body.get(start) == Some(&b'{') && serde_json::from_slice::<IgnoredAny>(&body).is_ok();
+        if !is_object {
+            return body;
+        }
+        let rest = &body[start + 1..];
+        let is_empty = rest.iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b'}');
+        let mut named = format!("{{\"holdfast\":{{\"shard\":\"{shard}\"}}").into_bytes();
+        named.extend_from_slice(if is_empty { b"" } else { b"," });
+        named.extend_from_slice(rest);
+        named.into()
+    }
+
+    /// Begins a streamed answer. Its parts come through the channel.
+    pub(crate) fn streamed(
+        &self,
+        status: StatusCode,
+        upstream: &HeaderMap,
+        mut parts: mpsc::Receiver<Part>,
+    ) -> Response {
+        let body = Body::from_stream(stream::poll_fn(move |context| parts.poll_recv(context)));
+        let mut headers = self.headers(upstream);
+        headers.extend([UNBUFFERED]);
+        respond(status, headers, body)
+    }
+}
+
+fn respond(status: StatusCode, headers: HeaderMap, body: Body) -> Response {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    *response.headers_mut() = headers;
+    response
+}

@@ -1,0 +1,176 @@
+//! Comment lines in streams of events: keep-alives for proxies that cut a silent connection, or no comments at all.
+//!
+//! This works on the response, apart from the request's own task. So a keep-alive restarts none of the upstream's timeouts.
+
+use std::task::Poll;
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
+use holdfast_client::ReservationId;
+use serde_json::Value;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::answer::{ErrorAnswer, RESERVATION};
+use crate::config::Requests;
+use crate::limits::EVENT_BYTES_MAX;
+use crate::llm::{Api, Form};
+use crate::proxy::relay::reply::UNBUFFERED;
+
+/// It has no empty line of its own: some SDKs would make an event of that.
+const KEEP_ALIVE: &[u8] = b": keep-alive\n";
+
+/// Waits for the response to a request for a stream. If it takes too long, the stream begins without it. The request goes on as
+/// before, so it can still fail over.
+pub(crate) async fn begin_in_time(
+    mut answered: impl Future<Output = Result<Response, ErrorAnswer>> + Send + Unpin + 'static,
+    bounds: &Requests,
+    (api, form): (&'static Api, Form),
+    reservation: Option<ReservationId>,
+) -> Result<Response, ErrorAnswer> {
+    if !bounds.stream_comments || bounds.keep_alive_ms == 0 || bounds.stream_head_ms == 0 {
+        return answered.await;
+    }
+    if let Ok(answer) = timeout(Duration::from_millis(bounds.stream_head_ms), &mut answered).await {
+        return answer;
+    }
+    let rest = async move {
+        let body = match answered.await {
+            Ok(response) if has_events(&response) => response.into_body(),
+            Ok(response) => as_event(response, api, form).await.into(),
+            Err(problem) => problem.event(api, form, &[]).into(),
+        };
+        body.into_data_stream()
+    };
+    let parts = stream::iter([Ok(Bytes::from_static(KEEP_ALIVE))]).chain(rest.flatten_stream());
+    let headers = [(CONTENT_TYPE, "text/event-stream; charset=utf-8"), (CACHE_CONTROL, "no-cache")];
+    let id = reservation.map(|id| [(RESERVATION, id.to_string())]);
+    Ok((headers, [UNBUFFERED], id, Body::from_stream(parts)).into_response())
+}
+
+/// A provider's refusal as the only event of a stream.
+async fn as_event(response: Response, api: &Api, form: Form) -> String {
+    let body = to_bytes(response.into_body(), EVENT_BYTES_MAX).await.unwrap_or_default();
+    match crate::llm::abridged::<Value>(&body).filter(|body| body["error"].is_object()) {
+        Some(error) => (api.error_event)(error, form, &Value::Null),
+        None => ErrorAnswer::bad_upstream("it did not answer with a stream").event(api, form, &[]),
+    }
+}
+
+fn has_events(response: &Response) -> bool {
+    let headers = response.headers();
+    headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"))
+        && !headers.contains_key(CONTENT_ENCODING)
+}
+
+/// Gives a stream of events the comments that the configuration wants. Other responses stay as they are.
+pub(crate) fn with_comments(response: Response, bounds: &Requests) -> Response {
+    match (has_events(&response), bounds.stream_comments, bounds.keep_alive_ms) {
+        (false, ..) | (_, true, 0) => response,
+        (_, true, pause_ms) => response.map(|body| kept_alive(body, Duration::from_millis(pause_ms))),
+        (_, false, _) => {
+            let mut lines = Uncommented::default();
+            response
+                .map(|body| Body::from_stream(body.into_data_stream().map_ok(move |part| lines.pass(&part))))
+        }
+    }
+}
+
+fn kept_alive(body: Body, pause: Duration) -> Body {
+    let (mut parts, mut timer) = (body.into_data_stream(), Box::pin(sleep(pause)));
+    let (mut sent_at, mut is_between_lines) = (Instant::now(), true);
+    Body::from_stream(stream::poll_fn(move |context| {
+        if let Poll::Ready(part) = parts.poll_next_unpin(context) {
+            if let Some(last) = part.as_ref().and_then(|part| part.as_ref().ok()?.last()) {
+                (sent_at, is_between_lines) = (Instant::now(), *last == b'\n');
+            }
+            return Poll::Ready(part);
+        }
+        // The timer is set only when it has run out, since a stream may have thousands of parts.
+        while timer.as_mut().poll(context).is_ready() {
+            let left = pause.saturating_sub(sent_at.elapsed());
+            timer.set(sleep(if left.is_zero() { pause } else { left }));
+            if left.is_zero() && is_between_lines {
+                sent_at = Instant::now();
+                return Poll::Ready(Some(Ok(Bytes::from_static(KEEP_ALIVE))));
+            }
+        }
+        Poll::Pending
+    }))
+}
+
+/// Removes comment lines, and the empty lines that then end no event. Lines end with LF, CR LF or CR.
+#[derive(Default)]
+struct Uncommented {
+    /// The last byte that has arrived.
+    last: Option<u8>,
+    keeps_line: bool,
+    has_fields: bool,
+}
+
+impl Uncommented {
+    fn pass(&mut self, part: &[u8]) -> Bytes {
+        let mut kept = Vec::with_capacity(part.len());
+        for piece in part.split_inclusive(|byte| matches!(byte, b'\r' | b'\n')) {
+            match (self.last, piece[0]) {
+                (Some(b'\r'), b'\n') => {}
+                (None | Some(b'\r' | b'\n'), b':') => self.keeps_line = false,
+                (None | Some(b'\r' | b'\n'), b'\r' | b'\n') => {
+                    self.keeps_line = std::mem::take(&mut self.has_fields)
+                }
+                (None | Some(b'\r' | b'\n'), _) => (self.keeps_line, self.has_fields) = (true, true),
+                _ => {}
+            }
+            if self.keeps_line {
+                kept.extend_from_slice(piece);
+            }
+            self.last = piece.last().copied();
+        }
+        kept.into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use rand::{RngExt, SeedableRng};
+    use rand_chacha::ChaCha8Rng;
+
+    use super::*;
+
+    #[test]
+    fn only_comments_are_removed_however_a_stream_arrives() {
+        let mut random = ChaCha8Rng::seed_from_u64(1);
+        for _ in 0..500 {
+            let end = ["\n", "\r\n", "\r"][random.random_range(0..3)];
+            let (mut sent, mut wanted) = (String::new(), String::new());
+            for _ in 0..5 {
+                let lines = Vec::from_iter(
+                    (0..3).map(|_| [": a", ":", "data: {\":\":1}", "id"][random.random_range(0..4)]),
+                );
+                sent.extend(lines.iter().flat_map(|line| [*line, end]).chain([end]));
+                let fields = Vec::from_iter(lines.into_iter().filter(|line| !line.starts_with(':')));
+                wanted.extend(fields.iter().flat_map(|line| [*line, end]).chain(fields.first().map(|_| end)));
+            }
+            let mut lines = Uncommented::default();
+            let got = Vec::from_iter(
+                sent.as_bytes().chunks(random.random_range(1..9)).flat_map(|part| lines.pass(part)),
+            );
+            assert_eq!(String::from_utf8(got).unwrap(), wanted, "{sent:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn no_keep_alive_lands_within_a_line() {
+        let late = async |text: &'static str| {
+            sleep(Duration::from_millis(30)).await;
+            Ok::<_, std::io::Error>(text)
+        };
+        let body = Body::from_stream(stream::iter(["data: {", "}\n\n", "data: 2\n\n"]).then(late));
+        let text = to_bytes(kept_alive(body, Duration::from_millis(1)), usize::MAX).await.unwrap();
+        assert!(str::from_utf8(&text).unwrap().contains("data: {}\n\n"), "{text:?}");
+    }
+}

@@ -1,0 +1,263 @@
+//! Streamed answers. A stream is held back until it has content, is passed on, and ends so that the caller knows whether it is whole.
+
+mod coalesce;
+mod comments;
+mod passing;
+
+use std::time::{Duration, Instant};
+
+use axum::http::header::CONTENT_ENCODING;
+use axum::response::Response;
+use holdfast_client::Amounts;
+use holdfast_client::core::OperationEnd;
+use holdfast_https::{Pieces, PooledBody};
+use tokio::sync::mpsc;
+
+use self::passing::{End, Passed};
+use super::attempt::Job;
+use super::failure::{Failure, broke_off};
+use super::outcome::{Attempt, Outcome};
+use super::reply::{COST, Caller, Last, Part};
+use super::upstream_errors;
+use crate::answer::ErrorAnswer;
+use crate::lazy_timeout::lazy_timeout;
+use crate::limits::{ANSWER_PARTS_WAITING, EVENT_BYTES_MAX};
+use crate::llm::{Events, Expected, Form, ProviderError, Seen, Verdict};
+use crate::upstream::Upstream;
+
+pub(crate) use comments::{begin_in_time, with_comments};
+
+/// Why a stream is no longer held back.
+enum Opening {
+    /// It has content, or the time for failover is over.
+    Begun,
+    Error(ProviderError),
+    /// Its body has ended or broken off.
+    Ended,
+    /// A timeout has passed.
+    Slow,
+}
+
+impl Job {
+    /// How long the first content may take from the start of an attempt.
+    pub(super) fn first_content(&self, upstream: &Upstream) -> Duration {
+        let applies = self.parsed.streams && self.parsed.media.is_none() && !self.parsed.is_background;
+        Some(upstream.config.first_content_ms)
+            .filter(|ms| applies && *ms > 0)
+            .map_or(Duration::MAX, Duration::from_millis)
+    }
+
+    /// Takes a stream to its end. `sent` is the body of the request, and `began` the start of the attempt.
+    pub(crate) async fn stream(
+        &mut self,
+        mut answer: Response<PooledBody>,
+        mut caller: Caller,
+        upstream: &Upstream,
+        sent: Pieces,
+        began: Instant,
+    ) -> Attempt {
+        let abandoned = || Outcome::GivenUp.with((OperationEnd::guessed(Amounts::NONE), Last::Nobody));
+        // The id of a background response must reach the ledger at once, and the gateway polls for its end.
+        let expected =
+            if self.parsed.is_background { Expected::Anything } else { self.expected(answer.headers()) };
+        let opening = tokio::select! {
+            biased;
+            opening = self.hold_back(answer.body_mut(), expected, upstream, began) => opening,
+            () = caller.closed(), if !self.outlives_caller(upstream) => return abandoned(),
+            () = self.services.cut.cancelled() => Opening::Begun,
+        };
+        let failure = match opening {
+            Opening::Begun => None,
+            Opening::Error(error) => self
+                .failure_of_error(&error, Some(&sent), upstream)
+                .inspect(|_| upstream_errors::log(answer.status(), &error.said, upstream)),
+            // Some servers send an error or a whole answer as it is, without events.
+            Opening::Ended => return self.whole(answer, caller, upstream, sent).await,
+            Opening::Slow => Some(Failure::slow()),
+        };
+        if let Some(failure) = failure {
+            return failure.tell(caller);
+        }
+        drop(sent);
+        if self.parsed.media.is_some() || self.relays(&[]) {
+            return Box::pin(self.relay(answer, caller, upstream)).await;
+        }
+        self.free_body();
+        let open = match (&self.stored, self.parsed.form) {
+            (Some(stored), Form::Plain) => Box::pin(stored.open_stream(upstream)).await,
+            _ => Ok(Vec::new()),
+        };
+        let open = match open {
+            Ok(open) => open,
+            Err(problem) => return Outcome::GivenUp.unused(problem).tell(caller),
+        };
+        let (head, body) = answer.into_parts();
+        let (parts, waiting) = mpsc::channel::<Part>(ANSWER_PARTS_WAITING);
+        if caller.send(Ok(self.answering.streamed(head.status, &head.headers, waiting))).is_err()
+            && !self.outlives_caller(upstream)
+        {
+            if let Some(stored) = &self.stored {
+                Box::pin(stored.close_stream(open, 0)).await;
+            }
+            return abandoned();
+        }
+        let passed = self.pass_on(body, &parts, expected, upstream, began).await;
+        if let Some(stored) = self.stored.as_ref().filter(|stored| stored.is_background || !open.is_empty()) {
+            self.tally.received = passed.seen.completion_estimate();
+            Box::pin(stored.close_stream(open, self.tally.received)).await;
+        }
+        match self.failure_of_stream(&passed, expected, upstream) {
+            Some(failure) => self.end_without_content(failure, &passed, parts),
+            None => {
+                let is_encoded = head.headers.contains_key(CONTENT_ENCODING);
+                let ending = self.usage_of(&passed, is_encoded, upstream).await;
+                Outcome::Answered.with((ending, self.last_part(passed, parts, &ending, expected, is_encoded)))
+            }
+        }
+    }
+
+    /// Waits for the first content. The body keeps all its bytes.
+    async fn hold_back(
+        &self,
+        body: &mut PooledBody,
+        expected: Expected,
+        upstream: &Upstream,
+        began: Instant,
+    ) -> Opening {
+        let (opened, mut events, mut seen, mut kept) =
+            (Instant::now(), Events::default(), Seen::default(), 0);
+        loop {
+            match seen.progress.verdict(expected) {
+                Verdict::Answer => return Opening::Begun,
+                Verdict::Error(error) => return Opening::Error(error),
+                Verdict::Nothing => {}
+            }
+            if let Some(event) = events.next_event() {
+                seen.look(&event);
+                continue;
+            }
+            let hold = Duration::from_millis(upstream.config.hold_back_ms).saturating_sub(opened.elapsed());
+            let patience = self.patience(upstream, began);
+            let is_over = if patience <= hold { Opening::Slow } else { Opening::Begun };
+            if kept >= EVENT_BYTES_MAX || hold.is_zero() {
+                return Opening::Begun;
+            }
+            let Ok(peeked) = lazy_timeout(hold.min(patience), body.peek()).await else { return is_over };
+            let Some(bytes) = peeked else { return Opening::Ended };
+            kept += bytes.len();
+            events.push(&bytes);
+        }
+    }
+
+    /// How long the gateway waits for the next bytes of a stream without content.
+    fn patience(&self, upstream: &Upstream, began: Instant) -> Duration {
+        self.first_content(upstream)
+            .saturating_sub(began.elapsed())
+            .min(Duration::from_millis(upstream.config.pause_ms))
+    }
+
+    /// The failure if a stream has ended without content after it was held back.
+    fn failure_of_stream(&self, passed: &Passed, expected: Expected, upstream: &Upstream) -> Option<Failure> {
+        // The caller has got all events. Those in a foreign format may be of use to it, so they are not free.
+        let expected = if expected == Expected::Api { Expected::NoError } else { expected };
+        match (passed.seen.progress.verdict(expected), passed.end) {
+            (Verdict::Error(error), _) => self.failure_of_error(&error, None, upstream),
+            (Verdict::Answer, _) | (_, End::Abandoned | End::Stopping) => None,
+            (_, End::InOrder) => Some(self.failure_without_answer(&[], upstream)),
+            (_, End::Broken) => Some(Outcome::Failed("broken_off").may_run(broke_off())),
+            (_, End::Silent) => Some(Failure::slow()),
+        }
+    }
+
+    fn end_without_content(
+        &mut self,
+        failure: Failure,
+        passed: &Passed,
+        parts: mpsc::Sender<Part>,
+    ) -> Attempt {
+        let Failure { outcome, ending, problem, .. } = failure;
+        self.tally.facts.status = problem.status().as_u16();
+        let rest = match passed.seen.progress.has_ended() {
+            true => passed.rest.clone(),
+            false => problem.event(self.api, self.parsed.form, &passed.last_event).into(),
+        };
+        let last = Last::Cut { parts, rest, code: problem.code(), has_content: false };
+        outcome.with((ending, if passed.has_caller { last } else { Last::Nobody }))
+    }
+
+    /// How the operation has ended.
+    async fn usage_of(&mut self, passed: &Passed, is_encoded: bool, upstream: &Upstream) -> OperationEnd {
+        let (seen, is_in_order) = (&passed.seen, passed.end == End::InOrder);
+        (self.tally.first_token, self.unreported) = (passed.first_token, seen.completion_estimate());
+        if let Some(stored) = &mut self.stored {
+            Box::pin(stored.record_stream(self.parsed.form, upstream, seen)).await;
+        }
+        let ending = if self.parsed.form == Form::Plain {
+            // The request reserved no tokens, so the ledger would refuse token usage.
+            OperationEnd::used(Amounts::NONE)
+        } else if seen.usage.is_none()
+            && matches!(seen.progress.verdict(Expected::NoError), Verdict::Error(_))
+        {
+            OperationEnd::used(self.tally.zero_tokens())
+        } else {
+            self.tally.ending_of_stream(seen, is_in_order && (is_encoded || seen.has_unread))
+        };
+        if self.parsed.is_background && !seen.is_over && !self.is_followed() && !is_in_order {
+            // The provider may still work on the response, and the gateway cannot poll it.
+            return self.tally.unknown();
+        }
+        ending
+    }
+
+    /// Whether the provider still works on the request, and the gateway will poll it.
+    fn is_followed(&self) -> bool {
+        self.stored.as_ref().is_some_and(|stored| stored.background.is_some())
+    }
+
+    /// The end of the stream for the caller: the cost, the last events, and an error if the answer is not whole.
+    fn last_part(
+        &self,
+        passed: Passed,
+        parts: mpsc::Sender<Part>,
+        ending: &OperationEnd,
+        expected: Expected,
+        is_encoded: bool,
+    ) -> Last {
+        let Passed { seen, mut rest, end, has_caller, last_event, .. } = passed;
+        // A comment, which readers of events skip. It has no empty line of its own: some SDKs would make an event of that.
+        if let Some(cost) = self.tally.cost_text(ending).filter(|_| !is_encoded && !self.is_followed()) {
+            rest = [format!(": {COST}: {cost}\n").as_bytes(), &rest].concat().into();
+        }
+        let is_whole = match (end, expected) {
+            _ if !has_caller => false,
+            (End::InOrder, Expected::Api) => {
+                seen.done || seen.progress.has_ended() || seen.progress.ends_unread()
+            }
+            (End::InOrder, _) => true,
+            (_, expected) => expected == Expected::Api && seen.progress.has_ended(),
+        };
+        // An error event needs a known format, and cannot follow a part of a large event. Without one, the connection is aborted.
+        let takes_event = !is_encoded
+            && !seen.progress.ends_unread()
+            && (end == End::Stopping || expected != Expected::Anything);
+        match has_caller && !is_whole && takes_event {
+            true => self.cut(parts, &rest, &last_event),
+            // The caller has got the provider's own error event.
+            false if is_whole && seen.progress.has_error() => {
+                Last::Cut { parts, rest, code: "broken_off", has_content: true }
+            }
+            false => Last::Stream { parts, rest, is_whole },
+        }
+    }
+
+    /// Ends a stream that has content with `rest` and an error event. `before`: the last event of the upstream.
+    pub(crate) fn cut(&self, parts: mpsc::Sender<Part>, rest: &[u8], before: &[u8]) -> Last {
+        let (problem, code) = if self.services.cut.is_cancelled() {
+            (ErrorAnswer::stopping(), ErrorAnswer::stopping().code())
+        } else {
+            (broke_off(), "broken_off")
+        };
+        let rest = [rest, problem.event(self.api, self.parsed.form, before).as_bytes()].concat().into();
+        Last::Cut { parts, rest, code, has_content: true }
+    }
+}

@@ -1,0 +1,195 @@
+//! Passes a stream on, event by event, and reads on for its usage if the caller leaves.
+
+use std::time::{Duration, Instant};
+
+use axum::http::StatusCode;
+use bytes::{Bytes, BytesMut};
+use holdfast_https::{PooledBody, with_causes};
+use tokio::sync::mpsc;
+
+use super::coalesce::Coalesced;
+use crate::lazy_timeout::lazy_timeout;
+use crate::limits::{DONE_TIMEOUT, USAGE_TIMEOUT};
+use crate::llm::{Events, Expected, Seen, data_of, redacted_event};
+use crate::proxy::relay::attempt::Job;
+use crate::proxy::relay::reply::Part;
+use crate::proxy::relay::upstream_errors::{self, OF_ACCOUNT};
+use crate::proxy::stored::background::RunsAt;
+use crate::upstream::Upstream;
+
+/// Why the gateway has stopped reading a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum End {
+    /// The stream has reported its end, or its body has ended without a fault.
+    InOrder,
+    /// The connection has broken.
+    Broken,
+    /// A timeout has passed.
+    Silent,
+    /// The caller has left.
+    Abandoned,
+    /// The gateway stops.
+    Stopping,
+}
+
+/// The result of passing on a stream.
+pub(super) struct Passed {
+    pub(super) seen: Seen,
+    pub(super) end: End,
+    /// False if the caller has left, or has stopped reading.
+    pub(super) has_caller: bool,
+    /// The end of the stream, kept back until the request is settled.
+    pub(super) rest: Bytes,
+    /// The last event that the caller has got, or nothing.
+    pub(super) last_event: Bytes,
+    /// When the model's first token arrived.
+    pub(super) first_token: Option<Instant>,
+}
+
+impl Job {
+    /// `began`: the start of the attempt.
+    pub(super) async fn pass_on(
+        &mut self,
+        body: PooledBody,
+        parts: &mpsc::Sender<Part>,
+        expected: Expected,
+        upstream: &Upstream,
+        began: Instant,
+    ) -> Passed {
+        let pause = Duration::from_millis(upstream.config.pause_ms);
+        let unread = Duration::from_millis(self.services.config.requests.unread_ms);
+        let (mut body, mut events, mut seen) = (Coalesced::new(body), Events::default(), Seen::default());
+        let (mut rest, mut last_event) = (BytesMut::new(), Bytes::new());
+        let (mut first_token, mut left_at, mut has_answer) = (None, None, false);
+        let end = loop {
+            let patience =
+                if seen.progress.has_answer(expected) { pause } else { self.patience(upstream, began) };
+            let wanted = left_at.map_or(Duration::MAX, |at| self.reads_on_for(&seen, at, upstream));
+            if wanted.is_zero() {
+                break End::Abandoned;
+            }
+            let frame = tokio::select! {
+                biased;
+                frame = lazy_timeout(patience.min(wanted), body.next()) => frame,
+                () = parts.closed(), if left_at.is_none() => {
+                    left_at = Some(Instant::now());
+                    continue;
+                }
+                () = self.services.cut.cancelled() => break End::Stopping,
+            };
+            let bytes = match frame {
+                Ok(Some(Ok(bytes))) => bytes,
+                Ok(None) => break End::InOrder,
+                Ok(Some(Err(error))) => {
+                    tracing::warn!(
+                        upstream = upstream.label(),
+                        error = with_causes(&error),
+                        "a stream of the upstream broke off"
+                    );
+                    break End::Broken;
+                }
+                Err(_) if wanted < patience => break End::Abandoned,
+                Err(_) => {
+                    let limit = if patience < pause { "first_content_ms" } else { "pause_ms" };
+                    tracing::warn!(
+                        upstream = upstream.label(),
+                        limit,
+                        "a stream of the upstream was silent for too long"
+                    );
+                    break End::Silent;
+                }
+            };
+            events.push(&bytes);
+            // Events that arrived together are sent together.
+            let mut part = BytesMut::with_capacity(bytes.len());
+            while let Some(event) = events.next_event() {
+                let shown = seen.look(&event) || !self.hides_usage;
+                let event = hidden(event, upstream);
+                if seen.done {
+                    // The end of the stream is kept back until the request is settled.
+                    rest.extend_from_slice(&event);
+                } else if shown {
+                    part.extend_from_slice(&event);
+                    if !event.starts_with(b":") {
+                        last_event = event;
+                    }
+                }
+            }
+            if first_token.is_none() && seen.has_written {
+                first_token = Some(Instant::now());
+            }
+            if !has_answer && seen.progress.has_answer(expected) {
+                has_answer = true;
+                upstream.answered();
+            }
+            if let Some(stored) = self.stored.as_mut().filter(|stored| stored.lacks_id())
+                && let Some(id) = seen.response.as_deref().filter(|_| !seen.is_over)
+                && let Some(runs_at) = RunsAt::of(upstream, &self.head.uri, id)
+                && Box::pin(stored.share(&runs_at, &self.tally, true)).await.is_err()
+            {
+                // The caller must get no event with the id.
+                events = Events::default();
+                break End::Broken;
+            }
+            if !part.is_empty() && left_at.is_none() {
+                let room = tokio::select! {
+                    biased;
+                    room = lazy_timeout(unread, parts.reserve()) => room,
+                    // A caller that reads slowly must not delay the settlement.
+                    () = self.services.cut.cancelled() => {
+                        part.unsplit(rest);
+                        rest = part;
+                        break if seen.done { End::InOrder } else { End::Stopping };
+                    }
+                };
+                match room {
+                    Ok(Ok(room)) => room.send(Ok(self.answering.tagged(part.freeze()))),
+                    _ => left_at = Some(Instant::now()),
+                }
+            }
+            if seen.done {
+                // The body usually ends right after this. Reading its end allows the connection to be used again.
+                let _ =
+                    lazy_timeout(DONE_TIMEOUT, async { while let Some(Ok(_)) = body.next().await {} }).await;
+                break End::InOrder;
+            }
+        };
+        let unfinished = events.rest();
+        if (expected == Expected::Anything && end != End::Stopping) || seen.progress.ends_unread() {
+            seen.look(&unfinished);
+            rest.extend_from_slice(&hidden(unfinished, upstream));
+        } else if lacks_only_its_end(&unfinished) {
+            seen.look(&unfinished);
+            rest.extend_from_slice(hidden(unfinished, upstream).trim_ascii_end());
+            rest.extend_from_slice(b"\n\n");
+        }
+        let rest = if left_at.is_none() { self.answering.tagged(rest.freeze()) } else { Bytes::new() };
+        Passed { seen, end, has_caller: left_at.is_none(), rest, last_event, first_token }
+    }
+
+    /// How much longer the gateway reads a stream whose caller has left at `left_at`.
+    fn reads_on_for(&self, seen: &Seen, left_at: Instant, upstream: &Upstream) -> Duration {
+        let can_poll = self.parsed.is_background && seen.response.is_some();
+        if self.outlives_caller(upstream) && !can_poll {
+            Duration::MAX
+        } else if seen.progress.may_have_ended() {
+            USAGE_TIMEOUT.saturating_sub(left_at.elapsed())
+        } else {
+            Duration::ZERO
+        }
+    }
+}
+
+/// Whether the last bytes of a stream are an event without its empty line. Half an event would only confuse the caller.
+fn lacks_only_its_end(bytes: &[u8]) -> bool {
+    data_of(bytes).is_some_and(|data| {
+        *data == *b"[DONE]" || serde_json::from_slice::<serde::de::IgnoredAny>(&data).is_ok()
+    })
+}
+
+/// An event without the provider's words about the platform's account.
+fn hidden(event: Bytes, upstream: &Upstream) -> Bytes {
+    let Some(hidden) = redacted_event(&event, OF_ACCOUNT) else { return event };
+    upstream_errors::log(StatusCode::OK, &data_of(&event).unwrap_or_default(), upstream);
+    upstream_errors::without_key(hidden, upstream)
+}

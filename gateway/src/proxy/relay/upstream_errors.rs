@@ -1,0 +1,176 @@
+//! Errors of the upstream: which ones are about the platform's account, and what the log and the caller learn of them.
+
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use bytes::Bytes;
+use holdfast_https::{Pieces, PooledBody};
+use http_body_util::BodyExt;
+use percent_encoding::percent_decode_str;
+use serde_json::Value;
+use tokio::time::{Instant, timeout_at};
+
+use crate::answer::ErrorAnswer;
+use crate::limits::{REFUSAL_BYTES_MAX, REFUSAL_CHARS_MAX, REFUSAL_TIMEOUT, SECRET_KEY_BYTES_MIN};
+use crate::llm::{AccountError, ProviderError, abridged, without_account_ids};
+use crate::proxy::services::readers;
+use crate::upstream::Upstream;
+
+/// What the caller reads instead of an error about the platform's account.
+pub(crate) const OF_ACCOUNT: &str = "the upstream failed: it refuses the key that this gateway uses there, or that account has no \
+                                     quota left; tell the gateway's operator";
+
+/// The answer to such an error. Waiting does not help.
+pub(super) fn of_account() -> ErrorAnswer {
+    ErrorAnswer::new(StatusCode::BAD_GATEWAY, "upstream_failed", OF_ACCOUNT).with_should_retry(false)
+}
+
+/// Whether an answer or the data of an event is an error about the platform's account. `head` and `sent` are the request.
+pub(super) fn about_account(said: &[u8], head: &Parts, sent: &Pieces) -> Option<AccountError> {
+    AccountError::of(said, &[])?;
+    let address: Vec<u8> = percent_decode_str(&head.uri.to_string().replace('+', " ")).collect();
+    let sent = sent.joined();
+    let request: Vec<&[u8]> = [&sent[..], &address[..]]
+        .into_iter()
+        .chain(head.headers.values().map(HeaderValue::as_bytes))
+        .collect();
+    readers::if_large(request.iter().map(|part| part.len()).sum(), || AccountError::of(said, &request))
+}
+
+/// Logs the status and the message of an error.
+pub(super) fn log(status: StatusCode, body: &[u8], upstream: &Upstream) {
+    let said = shown(&message(body), upstream);
+    let (upstream, status) = (upstream.label(), status.as_u16());
+    tracing::warn!(upstream, status, said, "the upstream refused a request or failed");
+}
+
+/// The message of an error, without anything that may be a key or the name of an account.
+pub(crate) fn reason(error: &ProviderError, upstream: &Upstream) -> String {
+    String::from_utf8_lossy(&without_account_ids(shown(&message(&error.said), upstream).into())).into_owned()
+}
+
+/// An error that the caller gets as it is, except for the gateway's key, which a provider may repeat.
+pub(super) fn without_key(said: Bytes, upstream: &Upstream) -> Bytes {
+    std::str::from_utf8(&said)
+        .map_or(said.clone(), |text| upstream.without_key(text, SECRET_KEY_BYTES_MIN).into())
+}
+
+/// The beginning of a body, as far as it arrives in time.
+pub(crate) async fn beginning(mut body: PooledBody) -> Vec<u8> {
+    let until = Instant::now() + REFUSAL_TIMEOUT;
+    let mut read: Vec<u8> = Vec::new();
+    while read.len() < REFUSAL_BYTES_MAX {
+        let Ok(Some(Ok(frame))) = timeout_at(until, body.frame()).await else { break };
+        read.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data));
+    }
+    read
+}
+
+/// The object that describes the error. Some providers put it into a list.
+fn error_of(body: &[u8]) -> Option<Value> {
+    let document: Value = abridged(body)?;
+    let document = document.get(0).unwrap_or(&document);
+    Some(document.get("error").unwrap_or(document).clone())
+}
+
+/// The message of an error, or the text of the body if it has none.
+fn message(body: &[u8]) -> String {
+    let error = error_of(body).unwrap_or_default();
+    let text =
+        error.as_str().or_else(|| error.get("message")?.as_str()).or_else(|| error.get("detail")?.as_str());
+    let body = &body[..body.len().min(REFUSAL_BYTES_MAX)];
+    text.map_or_else(|| String::from_utf8_lossy(body).into_owned(), str::to_owned)
+}
+
+/// The text for the log: bounded, and without anything that may be a key.
+fn shown(text: &str, upstream: &Upstream) -> String {
+    let hidden = without_keys(&upstream.without_key(text, 1));
+    let mut shown: String = hidden.chars().take(REFUSAL_CHARS_MAX).collect();
+    if shown.len() < hidden.len() {
+        shown.push('…');
+    }
+    shown
+}
+
+/// Replaces each word that looks like a key: one with a known prefix, with `**`, or with 16 letters and digits in a row.
+fn without_keys(text: &str) -> String {
+    let is_between = |char: char| !(char.is_ascii_alphanumeric() || "-_*+/=.~".contains(char));
+    let is_key = |word: &str| {
+        let is_long = |run: &str| run.len() >= 16 && run.contains(|char: char| char.is_ascii_digit());
+        ["sk-", "sk_", "gsk_", "hf_", "xai-"].iter().any(|prefix| word.starts_with(prefix))
+            || word.contains("**")
+            || word.split(|char: char| !char.is_ascii_alphanumeric()).any(is_long)
+    };
+    let mut shown = String::with_capacity(text.len());
+    for part in text.split_inclusive(is_between) {
+        let word = part.trim_end_matches(is_between);
+        shown.push_str(if is_key(word) { "…" } else { word });
+        shown.push_str(&part[word.len()..]);
+    }
+    shown
+}
+
+/// How long the upstream asks to wait, ms. A date in the past counts as absent.
+pub(super) fn wait_ms(headers: &HeaderMap) -> Option<u64> {
+    let number = |name: &str| {
+        let number = headers.get(name)?.to_str().ok()?.trim().parse::<f64>().ok()?;
+        (number.is_finite() && number >= 0.0).then_some(number)
+    };
+    let until_date = || {
+        let date = jiff::fmt::rfc2822::parse(headers.get("retry-after")?.to_str().ok()?).ok()?;
+        Some(date.timestamp().duration_since(jiff::Timestamp::now()).as_secs_f64())
+            .filter(|seconds| *seconds > 0.0)
+    };
+    let ms =
+        number("retry-after-ms").or_else(|| Some(number("retry-after").or_else(until_date)? * 1_000.0))?;
+    // A number that is too large becomes the largest one.
+    Some(ms.ceil() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use rand::{RngExt, SeedableRng};
+    use rand_chacha::ChaCha8Rng;
+
+    use super::*;
+    use crate::config;
+
+    fn upstream() -> Upstream {
+        Upstream::new(0, &config::Upstream::default()).unwrap()
+    }
+
+    #[test]
+    fn the_log_has_the_message_and_no_key() {
+        let said = |body: &str| shown(&message(body.as_bytes()), &upstream());
+        assert_eq!(
+            said(r#"{"error":{"message":"The model gpt-4o-mini-2024-07-18 is gone"}}"#),
+            "The model gpt-4o-mini-2024-07-18 is gone"
+        );
+        assert_eq!(said(r#"[{"error":{"message":"in a list","code":429}}]"#), "in a list");
+        assert_eq!(said(r#"{"error":"a word"}"#), "a word");
+        assert_eq!(said(r#"{"detail":"Not Found"}"#), "Not Found");
+        assert_eq!(said("<h1>Bad Gateway</h1>"), "<h1>Bad Gateway</h1>");
+        assert_eq!(said(""), "");
+        let wrong_key = r#"{"error":{"message":"Incorrect API key provided: sk-pr***ab12, see https://a.example/account/api-keys"}}"#;
+        assert_eq!(said(wrong_key), "Incorrect API key provided: …, see https://a.example/account/api-keys");
+        assert_eq!(said(&"long ".repeat(1_000)).chars().count(), REFUSAL_CHARS_MAX + 1);
+    }
+
+    #[test]
+    fn no_random_key_is_shown() {
+        const KEY: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
+        for seed in 0..2_000 {
+            let mut random = ChaCha8Rng::seed_from_u64(seed);
+            let length = random.random_range(20..80_usize);
+            let mut key: String =
+                (0..length).map(|_| char::from(KEY[random.random_range(0..KEY.len())])).collect();
+            key.push_str("00");
+            let around = ["", " ", "\"", "'", ": ", "é", "(", "Bearer "];
+            let (before, after) =
+                (around[random.random_range(0..8_usize)], around[random.random_range(0..7_usize)]);
+            let shown = without_keys(&format!("wrong key{before} {key}{after}"));
+            assert!(!shown.contains(&key[..8]), "seed {seed}: {shown}");
+            assert!(shown.starts_with("wrong key"), "seed {seed}: {shown}");
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! Requests for images, speech, transcripts, ranks and moderations. They take the same steps as a chat. This module reads them.
+
+use axum::http::HeaderMap;
+use bytes::Bytes;
+use holdfast_client::admission::parts::policy::Policy;
+use holdfast_proto::ledger::plan::{Metered, Price};
+
+use super::parsed::ParsedRequest;
+use super::prices::{Prices, no_price};
+use crate::answer::{ErrorAnswer, shown};
+use crate::config::{PathRule, Requests};
+use crate::llm::{Body, BodyError, Estimate, Form, MEDIA_FORM, Media, Multipart, PathKind};
+
+/// Tokens that are held for the model that writes an SVG.
+const AUTHOR: Estimate = Estimate { prompt: 2_000, completion: 8_000, choices: 1 };
+
+/// Replaces a multipart body by the JSON of its fields, so that all further steps can read it. The files wait beside it.
+pub(crate) async fn unpack(
+    headers: &mut HeaderMap,
+    bytes: Bytes,
+    bounds: &Requests,
+) -> Result<(Bytes, Option<Box<Multipart>>), ErrorAnswer> {
+    let upload = Multipart::read(headers, bytes).await?;
+    if upload.text_bytes() > bounds.body_bytes_max {
+        return Err(ErrorAnswer::too_large("the text beside the files", bounds.body_bytes_max));
+    }
+    Ok((upload.fields(), Some(Box::new(upload))))
+}
+
+/// Parses a body, unless its path forwards it unread.
+pub(crate) fn parse(rule: &PathRule, bytes: &Bytes) -> Result<Option<Body>, BodyError> {
+    (rule.read_as() != Form::Plain).then(|| Body::of(bytes.clone())).transpose()
+}
+
+/// Reads a request to any path. `body` is the result of [`parse`].
+pub(crate) fn read(
+    rule: &PathRule,
+    headers: &HeaderMap,
+    (bytes, body, upload): (Bytes, Option<Body>, Option<Box<Multipart>>),
+    completion_default: u64,
+) -> Result<ParsedRequest, ErrorAnswer> {
+    let Some(mut body) = body else { return Ok(ParsedRequest { upload, ..ParsedRequest::unread(bytes) }) };
+    let Some(PathKind::Media(medium)) = rule.kind() else {
+        return Ok(ParsedRequest {
+            upload,
+            ..ParsedRequest::of(rule.form, headers, body, completion_default)?
+        });
+    };
+    // The upstream is told the model too, since its own default may cost more.
+    if let Some(model) = medium.default_model().filter(|_| body.raw("model").is_none()) {
+        body.set("model", &model);
+    }
+    let media = Some(Box::new(Media::read(medium, &body, upload.as_deref())?));
+    Ok(ParsedRequest {
+        media,
+        upload,
+        asked: Metered::default(),
+        other_models: Media::author(&body).into_iter().collect(),
+        prices: Prices::default(),
+        ..ParsedRequest::of(MEDIA_FORM, headers, body, completion_default)?
+    })
+}
+
+/// Estimates the tokens of a request for a medium, which depend on how its model is billed. `price`: `None` if no limit counts money.
+///
+/// # Errors
+/// The price has nothing for what the request certainly uses.
+pub(crate) fn fit_to_price(
+    policy: &Policy,
+    parsed: &mut ParsedRequest,
+    price: Option<&Price>,
+) -> Result<(), ErrorAnswer> {
+    let (Some(media), Some(model)) = (&parsed.media, &parsed.model) else { return Ok(()) };
+    // Without an author, the other models are those that an alias has at further upstreams.
+    let spare = parsed
+        .prices
+        .others
+        .iter()
+        .filter(|_| !media.has_author)
+        .map(|(model, price)| (model.as_str(), &**price));
+    let unpriced = price.and_then(|own| {
+        [(model.as_str(), own)].into_iter().chain(spare).find(|(_, price)| !media.is_priced_by(price))
+    });
+    if let Some((model, _)) = unpriced {
+        let options = media.expected.options.iter().map(|(name, value)| format!(", {name}={}", shown(value)));
+        return Err(no_price(&format!(
+            "what this request uses with the model {:?}{}; it needs one for {}, or for tokens of this kind",
+            shown(model),
+            options.collect::<String>(),
+            [media.medium.pieces(), &["requests"]].concat().join(", ")
+        )));
+    }
+    let tokens = media.held(policy.price(model.as_str()).as_deref()).tokens;
+    parsed.estimate = Estimate { prompt: tokens.prompt(), completion: tokens.completion(), choices: 0 };
+    Ok(())
+}
+
+/// The money that is held for a medium.
+pub(crate) fn most(media: &Media, price: &Price, prices: &Prices) -> u64 {
+    let others = || prices.others.iter().map(|(_, price)| &**price);
+    let own = others().chain([price]).map(|price| price.bill(&media.held(Some(price))).cost()).max();
+    let written = others().map(|price| price.cost(AUTHOR.classes(AUTHOR.completion), None)).max();
+    own.unwrap_or(0).saturating_add(written.filter(|_| media.has_author).unwrap_or(0))
+}

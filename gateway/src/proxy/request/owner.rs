@@ -1,0 +1,27 @@
+//! The user that an object at a provider belongs to.
+
+use holdfast_proto::ledger::ids::{TenantId, UserId};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+/// The length of the hash.
+pub(crate) const OWNER_BYTES: usize = 7;
+
+/// The user that an object belongs to, as a hash. Registry and journal have this number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Owner(pub(crate) u64);
+
+impl Owner {
+    pub(crate) fn of(tenant: &TenantId, user: &UserId) -> Owner {
+        Owner::at_start_of(&Sha256::digest(format!("{tenant}\n{user}")))
+    }
+
+    pub(crate) fn at_start_of(bytes: &[u8]) -> Owner {
+        Owner(bytes.iter().take(OWNER_BYTES).fold(0, |number, byte| number << 8 | u64::from(*byte)))
+    }
+
+    /// Whether a caller may use an object. `None` is the whole tenant: such a caller reaches everything, and all reach such an object.
+    pub(crate) fn reaches(caller: Option<Owner>, object: Option<Owner>) -> bool {
+        caller.zip(object).is_none_or(|(caller, object)| caller == object)
+    }
+}

@@ -1,0 +1,400 @@
+//! The parts of a request that the gateway reads.
+
+use axum::http::{HeaderMap, Method};
+use bytes::Bytes;
+use holdfast_proto::ledger::ids::ModelName;
+use holdfast_proto::ledger::plan::{Metered, Price};
+use holdfast_proto::ledger::{Amounts, Unit};
+
+use super::media;
+use super::owner::Owner;
+use super::prices::Prices;
+use crate::answer::ErrorAnswer;
+use crate::llm::{Asked, Body, Estimate, Form, Media, Multipart, OVERRIDING_BOUND, bound_of, estimate};
+
+/// What a request asks for.
+#[derive(Clone, Debug)]
+pub(crate) struct ParsedRequest {
+    pub(crate) form: Form,
+    /// `None` for bodies that are forwarded unread.
+    pub(crate) body: Option<Body>,
+    /// The body if it is forwarded unread, otherwise empty.
+    pub(crate) bytes: Bytes,
+    /// The model that answers: a plan may replace the one that the caller names. `None` for bodies that are forwarded unread, and
+    /// if a stored prompt names the model.
+    pub(crate) model: Option<ModelName>,
+    /// Whether the caller wants the answer as a stream.
+    pub(crate) streams: bool,
+    /// Whether the provider works on the request after its answer, and after its caller has hung up (`background`).
+    pub(crate) is_background: bool,
+    pub(crate) estimate: Estimate,
+    /// Whether the request limits its completion.
+    pub(crate) is_bounded: bool,
+    /// The fewest tokens per completion that the caller accepts, if it said so.
+    pub(crate) least: Option<u64>,
+    /// The options and quantities that the request may use. The hold pays for them.
+    pub(crate) asked: Metered,
+    /// The further models that may write a part of the answer.
+    pub(crate) other_models: Vec<String>,
+    pub(crate) prices: Prices,
+    /// Set if the request is for a medium.
+    pub(crate) media: Option<Box<Media>>,
+    /// The parts of a multipart body. `body` or `bytes` then has only its fields.
+    pub(crate) upload: Option<Box<Multipart>>,
+    /// The user whose objects at the provider the request makes or uses. `None`: the whole tenant.
+    pub(crate) owner: Option<Owner>,
+}
+
+/// The header for [`ParsedRequest::least`].
+const LEAST: &str = "x-quota-min-tokens";
+
+impl ParsedRequest {
+    /// A request whose body is forwarded unread.
+    pub(crate) fn unread(bytes: Bytes) -> ParsedRequest {
+        ParsedRequest {
+            form: Form::Plain,
+            body: None,
+            bytes,
+            model: None,
+            streams: false,
+            is_background: false,
+            estimate: Estimate::default(),
+            is_bounded: false,
+            least: None,
+            asked: Metered::default(),
+            other_models: Vec::new(),
+            prices: Prices::default(),
+            media: None,
+            upload: None,
+            owner: None,
+        }
+    }
+
+    /// Reads a body.
+    pub(crate) fn of(
+        form: Form,
+        headers: &HeaderMap,
+        mut body: Body,
+        completion_default: u64,
+    ) -> Result<ParsedRequest, ErrorAnswer> {
+        let number =
+            |value: &axum::http::HeaderValue| value.to_str().ok()?.parse::<u64>().ok().filter(|n| *n > 0);
+        let wrong = || ErrorAnswer::invalid("X-Quota-Min-Tokens must be a whole number of at least 1");
+        let least = headers.get(LEAST).map(|value| number(value).ok_or_else(wrong)).transpose()?;
+        let model: Option<String> = body.read("model")?;
+        // A stored prompt may name the model.
+        if model.is_none() && !form.spec().is_stored {
+            return Err(ErrorAnswer::invalid("model is missing"));
+        }
+        let model = model.map(|model| model.parse::<ModelName>()).transpose();
+        let model = model.map_err(|error| ErrorAnswer::invalid(&format!("model {error}")))?;
+        let streams = body.read("stream")?.unwrap_or(false);
+        let is_background = form.spec().is_stored && body.read("background")?.unwrap_or(false);
+        // For Ollama and llama.cpp, -1 means no limit. Other providers would refuse it.
+        for field in form.bound_fields().iter().filter(|_| !form.spec().needs_bound) {
+            if body.raw(field) == Some("-1") {
+                body.remove(field);
+            }
+        }
+        let bound = bound_of(form, &body)?;
+        if bound.is_some() && body.raw(OVERRIDING_BOUND).is_some() {
+            body.remove(OVERRIDING_BOUND);
+        }
+        check_answerable(form, &body, bound)?;
+        let estimate = estimate(form, &body, completion_default)?;
+        // The provider would not accept a smaller limit, so the ledger must not grant less.
+        let least = least.filter(|_| estimate.choices > 0).map(|least| least.max(form.bound_min()));
+        let Asked { most: asked, assumed } = Asked::of(&body);
+        Ok(ParsedRequest {
+            form,
+            asked,
+            other_models: body.other_models(),
+            prices: Prices { assumed, ..Prices::default() },
+            media: None,
+            upload: None,
+            owner: None,
+            body: Some(body),
+            bytes: Bytes::new(),
+            model,
+            streams,
+            is_background,
+            estimate,
+            is_bounded: bound.is_some(),
+            least,
+        })
+    }
+
+    /// Accepts fewer tokens than asked for, but at least `least` per completion. Nothing changes if the request has its own number,
+    /// or if `least` is 0.
+    pub(crate) fn take_at_least(&mut self, least: u64) {
+        if self.least.is_none() && least > 0 && self.estimate.choices > 0 {
+            self.least = Some(least.max(self.form.bound_min()));
+        }
+    }
+
+    /// Whether two upstreams can safely run the request. An upstream that has not answered may still be running it. Models only
+    /// generate output, but providers also call remote tools (MCP), which may have any side effect. An unparsed request is known
+    /// to be safe only if its method is read-only.
+    pub(crate) fn may_run_twice(&self, method: &Method) -> bool {
+        let Some(body) = &self.body else { return method == Method::GET };
+        let names_remote = |tools: &str| tools.contains("\"mcp");
+        // The provider stores which tools such a prompt has.
+        let has_stored_prompt = self.form.spec().is_stored && body.raw("prompt").is_some();
+        !has_stored_prompt
+            && body.raw("mcp_servers").is_none()
+            && !body.raw("tools").is_some_and(names_remote)
+    }
+
+    /// The estimate of a refused request, and what would fit into `remaining`, as text for the caller.
+    pub(crate) fn size_help(&self, remaining: Amounts, price: Option<&Price>) -> String {
+        let Estimate { prompt, completion, choices } = self.estimate;
+        let total = self.estimate.total();
+        let fields = self.form.bound_fields();
+        if self.media.is_some() {
+            return "ask for fewer or smaller pieces".to_owned();
+        }
+        let Some(field) = fields.last().filter(|_| choices > 0) else {
+            return format!("the request was estimated at {total} tokens");
+        };
+        let names = |field: &str| self.body.as_ref().is_some_and(|body| body.raw(field).is_some());
+        let is_bounded = fields.iter().copied().any(names);
+        let why = if is_bounded { String::new() } else { format!(", since it names no {field}") };
+        let estimated = format!(
+            "the request was estimated at {total} tokens: {prompt} for its prompt and {completion} for its answer{why}"
+        );
+        match self.granted(remaining, price) {
+            Some(most) if most > 0 => format!("{estimated}; send {field} of at most {most}"),
+            _ if !is_bounded => format!("{estimated}; send {field} with the length that you need"),
+            _ => estimated,
+        }
+    }
+
+    /// The most that the request may cost with a completion of this length.
+    fn cost(&self, price: &Price, completion: u64) -> u64 {
+        if let Some(media) = &self.media {
+            return media::most(media, price, &self.prices);
+        }
+        let used = Metered { tokens: self.estimate.classes(completion), ..self.asked.clone() };
+        self.prices.pricing("", price).most(&used)
+    }
+
+    /// The amounts to reserve. Without a `price`, no limit counts money.
+    pub(crate) fn amounts(&self, price: Option<&Price>) -> Amounts {
+        let mut amounts = Amounts::NONE;
+        if self.form != Form::Plain {
+            amounts.set(Unit::Tokens, Some(self.estimate.total().max(1)));
+        }
+        amounts.set(Unit::Micros, price.map(|price| self.cost(price, self.estimate.completion)));
+        amounts
+    }
+
+    /// The smallest amounts that the caller accepts. Empty unless it said so.
+    pub(crate) fn minimum(&self, price: Option<&Price>) -> Amounts {
+        let Some(least) = self.least else { return Amounts::NONE };
+        let completion = least.saturating_mul(self.estimate.choices).min(self.estimate.completion);
+        let tokens = self.estimate.prompt.saturating_add(completion).max(1);
+        let mut minimum = Amounts::NONE.with(Unit::Tokens, tokens);
+        minimum.set(Unit::Micros, price.map(|price| self.cost(price, completion)));
+        minimum
+    }
+
+    /// How many tokens each completion may have with the granted amounts. `None` if as many as asked for.
+    pub(crate) fn granted(&self, granted: Amounts, price: Option<&Price>) -> Option<u64> {
+        let Estimate { prompt, completion, choices } = self.estimate;
+        let by_tokens = granted.get(Unit::Tokens).map_or(completion, |tokens| tokens.saturating_sub(prompt));
+        let by_money = granted.get(Unit::Micros).zip(price).map_or(completion, |(micros, price)| {
+            // Searches for the largest completion that the money pays for; the cost grows with its length.
+            let (mut fits, mut too_many) = (0, by_tokens.saturating_add(1));
+            while too_many - fits > 1 {
+                let middle = fits + (too_many - fits) / 2;
+                let cost = self.cost(price, middle);
+                *(if cost <= micros { &mut fits } else { &mut too_many }) = middle;
+            }
+            fits
+        });
+        let total = by_tokens.min(by_money);
+        (total < completion).then(|| total / choices.max(1))
+    }
+}
+
+/// Refuses requests that the provider would refuse. Also refuses deferred requests that the gateway cannot track.
+fn check_answerable(form: Form, body: &Body, bound: Option<u64>) -> Result<(), ErrorAnswer> {
+    let (least, fields) = (form.bound_min(), form.bound_fields());
+    if let (Some(bound), Some(field)) = (bound.filter(|bound| *bound < least), fields.first()) {
+        return Err(ErrorAnswer::invalid(&format!("{field} is {bound}; it must be at least {least}")));
+    }
+    if let Some(field) = form.later_field()
+        && body.read::<bool>(field)? == Some(true)
+    {
+        let detail = format!(
+            "{field} is true, which this gateway does not support: it could not charge what the answer uses later; \
+             leave {field} out, and set stream to true for long answers"
+        );
+        return Err(ErrorAnswer::invalid(&detail));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    impl ParsedRequest {
+        pub(crate) fn read(
+            form: Form,
+            headers: &HeaderMap,
+            bytes: Bytes,
+            completion_default: u64,
+        ) -> Result<ParsedRequest, ErrorAnswer> {
+            match form {
+                Form::Plain => Ok(ParsedRequest::unread(bytes)),
+                _ => ParsedRequest::of(form, headers, Body::of(bytes)?, completion_default),
+            }
+        }
+    }
+
+    #[test]
+    fn what_cannot_be_admitted_is_named() {
+        let headers = HeaderMap::new();
+        let read = |text: &'static str| {
+            ParsedRequest::read(Form::Chat, &headers, Bytes::from_static(text.as_bytes()), 10)
+        };
+        assert!(format!("{:?}", read("{}").unwrap_err()).contains("model is missing"));
+        assert!(
+            format!("{:?}", read(r#"{"model":"a "}"#).unwrap_err()).contains("model has white space at its")
+        );
+        assert!(
+            format!("{:?}", read(r#"{"model":"a","stream":1}"#).unwrap_err()).contains("stream invalid type")
+        );
+        assert!(read(r#"{"model":"a","stream":true}"#).unwrap().streams);
+    }
+
+    #[test]
+    fn what_is_answered_later_is_followed_or_refused_by_name() {
+        let read = |form, text: &str| {
+            let parsed =
+                ParsedRequest::read(form, &HeaderMap::new(), Bytes::copy_from_slice(text.as_bytes()), 10);
+            parsed.map(|parsed| parsed.is_background)
+        };
+        let refused = read(Form::Chat, r#"{"model":"a","deferred":true}"#).unwrap_err();
+        assert!(format!("{refused:?}").contains("deferred is true"), "{refused:?}");
+        assert!(read(Form::Responses, r#"{"model":"a","background":true}"#).unwrap());
+        for harmless in ["false", "null"] {
+            assert!(!read(Form::Chat, &format!(r#"{{"model":"a","deferred":{harmless}}}"#)).unwrap());
+            assert!(!read(Form::Responses, &format!(r#"{{"model":"a","background":{harmless}}}"#)).unwrap());
+        }
+    }
+
+    #[test]
+    fn a_limit_that_the_provider_refuses_is_not_reserved() {
+        let read = |headers: &HeaderMap, most: u64| {
+            let body = format!(r#"{{"model":"a","max_output_tokens":{most}}}"#);
+            ParsedRequest::read(Form::Responses, headers, body.into(), 10)
+        };
+        let mut headers = HeaderMap::new();
+        assert!(format!("{:?}", read(&headers, 15).unwrap_err()).contains("max_output_tokens is 15"));
+        assert!(read(&headers, 16).is_ok());
+        // A caller that accepts a shorter answer is still granted at least the provider's minimum.
+        headers.insert(LEAST, "1".parse().unwrap());
+        let parsed = read(&headers, 100).unwrap();
+        assert_eq!(parsed.minimum(None).get(Unit::Tokens), Some(parsed.estimate.prompt + 16));
+    }
+
+    #[test]
+    fn a_request_runs_twice_only_if_that_does_no_harm() {
+        let twice = |form, method, text: &str| {
+            let parsed =
+                ParsedRequest::read(form, &HeaderMap::new(), Bytes::copy_from_slice(text.as_bytes()), 10);
+            parsed.unwrap().may_run_twice(&method)
+        };
+        assert!(twice(Form::Chat, Method::POST, r#"{"model":"a","tools":[{"type":"function"}]}"#));
+        assert!(!twice(Form::Responses, Method::POST, r#"{"model":"a","tools":[{"type":"mcp"}]}"#));
+        assert!(!twice(Form::Chat, Method::POST, r#"{"model":"a","mcp_servers":[{}]}"#));
+        assert!(!twice(Form::Responses, Method::POST, r#"{"prompt":{"id":"pmpt_1"}}"#));
+        assert!(twice(Form::Completions, Method::POST, r#"{"model":"a","prompt":"b"}"#));
+        assert!(twice(Form::Plain, Method::GET, "") && !twice(Form::Plain, Method::POST, "{}"));
+    }
+
+    #[test]
+    fn what_is_granted_bounds_each_completion() {
+        let mut headers = HeaderMap::new();
+        headers.insert(LEAST, "10".parse().unwrap());
+        let body = Bytes::from_static(br#"{"model":"a","max_tokens":100,"n":2}"#);
+        let parsed = ParsedRequest::read(Form::Chat, &headers, body, 10).unwrap();
+        let prompt = parsed.estimate.prompt;
+        let price = Price { input: 1_000_000, output: 3_000_000, ..Price::default() };
+        let price = Some(&price);
+        let minimum = parsed.minimum(price);
+        assert_eq!(minimum.get(Unit::Tokens), Some(prompt + 20));
+        assert_eq!(minimum.get(Unit::Micros), Some(prompt + 60));
+        let granted = |tokens, micros| {
+            parsed.granted(
+                Amounts::NONE.with(Unit::Tokens, prompt + tokens).with(Unit::Micros, prompt + micros),
+                price,
+            )
+        };
+        assert_eq!(granted(200, 600), None);
+        assert_eq!(granted(50, 600), Some(25));
+        assert_eq!(granted(50, 61), Some(10));
+        assert_eq!(granted(50, 0), Some(0));
+        headers.insert(LEAST, "0".parse().unwrap());
+        assert!(ParsedRequest::read(Form::Chat, &headers, Bytes::from_static(b"{}"), 10).is_err());
+    }
+
+    #[test]
+    fn a_refusal_says_at_how_many_tokens_the_request_was_estimated() {
+        let headers = HeaderMap::new();
+        let read = |form, text: &'static str| {
+            ParsedRequest::read(form, &headers, Bytes::from_static(text.as_bytes()), 4_096).unwrap()
+        };
+        let remaining = Amounts::NONE.with(Unit::Tokens, 2_000);
+        let parsed = read(Form::Chat, r#"{"model":"a"}"#);
+        let prompt = parsed.estimate.prompt;
+        let (estimate, most) = (prompt + 4_096, 2_000 - prompt);
+        let text = parsed.size_help(remaining, None);
+        assert!(text.contains(&format!("estimated at {estimate} tokens")), "{text}");
+        assert!(
+            text.ends_with(&format!("since it names no max_tokens; send max_tokens of at most {most}")),
+            "{text}"
+        );
+        // The remaining quota is unknown or zero.
+        assert!(
+            parsed.size_help(Amounts::NONE, None).ends_with("send max_tokens with the length that you need")
+        );
+        let price = Price { input: 1_000_000, output: 1_000_000, ..Price::default() };
+        let money = Amounts::NONE.with(Unit::Micros, prompt + 50);
+        assert!(parsed.size_help(money, Some(&price)).ends_with("send max_tokens of at most 50"));
+
+        let two = read(Form::Chat, r#"{"model":"a","max_completion_tokens":3000,"n":2}"#);
+        let text = two.size_help(remaining, None);
+        assert!(
+            !text.contains("names no")
+                && text.ends_with(&format!("at most {}", (2_000 - two.estimate.prompt) / 2))
+        );
+        assert!(two.size_help(Amounts::NONE.with(Unit::Tokens, 0), None).ends_with("6000 for its answer"));
+        let responses = read(Form::Responses, r#"{"model":"a"}"#).size_help(remaining, None);
+        assert!(responses.contains("names no max_output_tokens"), "{responses}");
+        assert!(
+            !read(Form::Embeddings, r#"{"model":"a","input":"b"}"#)
+                .size_help(remaining, None)
+                .contains("send")
+        );
+    }
+
+    #[test]
+    fn a_path_may_accept_less_for_its_requests() {
+        let mut headers = HeaderMap::new();
+        let read = |headers: &HeaderMap, least| {
+            let mut parsed =
+                ParsedRequest::read(Form::Chat, headers, Bytes::from_static(br#"{"model":"a"}"#), 100)
+                    .unwrap();
+            parsed.take_at_least(least);
+            parsed.least
+        };
+        assert_eq!((read(&headers, 0), read(&headers, 7)), (None, Some(7)));
+        headers.insert(LEAST, "10".parse().unwrap());
+        assert_eq!((read(&headers, 0), read(&headers, 7)), (Some(10), Some(10)));
+    }
+}

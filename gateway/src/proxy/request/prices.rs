@@ -1,0 +1,70 @@
+//! The prices that one request may have: those of all its models, found before it runs.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use holdfast_client::admission::parts::policy::{Policy, PriceSource, ResolvedModel};
+use holdfast_proto::ledger::ids::ModelName;
+use holdfast_proto::ledger::plan::{Metered, Price};
+
+use crate::answer::{ErrorAnswer, shown};
+use crate::llm::{ModelResolver, Pricing};
+
+/// What a caller can do about a price that is missing or guessed.
+const SET_PRICE: &str = "ask an operator to run `holdfast prices update`, or to add the price to the plan";
+
+/// The same for a guess by another spelling, which no price list of the makers has.
+const SET_PRICE_OF_SPELLING: &str = "if this name costs more or less than the model's usual name, ask an operator to add its price to the plan";
+
+/// What prices a request, besides the price of its own model.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Prices {
+    /// The plan of its admission.
+    pub(crate) policy: Option<Arc<Policy>>,
+    /// The other models that it names.
+    pub(crate) others: Vec<(String, Arc<Price>)>,
+    /// The options and fees that count if the answer does not say otherwise.
+    pub(crate) assumed: Metered,
+}
+
+impl ModelResolver for Prices {
+    fn resolve(&self, model: &str) -> Arc<ResolvedModel> {
+        self.policy.as_ref().map(|policy| policy.resolve(model)).unwrap_or_default()
+    }
+}
+
+impl Prices {
+    pub(crate) fn pricing<'a>(&'a self, model: &'a str, price: &'a Price) -> Pricing<'a> {
+        Pricing { plan: self, model, price, others: &self.others, assumed: &self.assumed }
+    }
+
+    /// What a caller can do about the guessed price of a request's model. `None` if its price is no guess.
+    pub(crate) fn advise_on_guess(
+        &self,
+        model: Option<&ModelName>,
+        price: Option<&Price>,
+    ) -> Option<&'static str> {
+        let model = model.map_or("", ModelName::as_str);
+        self.pricing(model, price?).is_guess().then(|| match &*self.resolve(model) {
+            ResolvedModel { source: PriceSource::Spelling, listed: Some(_), .. } => SET_PRICE_OF_SPELLING,
+            _ => SET_PRICE,
+        })
+    }
+
+    pub(crate) fn currency(&self) -> Option<&str> {
+        self.policy.as_ref()?.plan().currency.as_deref()
+    }
+}
+
+pub(crate) fn no_model(model: Option<&str>) -> ErrorAnswer {
+    let what = model.map_or("unknown models".to_owned(), |model| format!("the model {:?}", shown(model)));
+    no_price(&format!("{what}; choose another model, or {SET_PRICE}"))
+}
+
+pub(crate) fn no_price(what: &str) -> ErrorAnswer {
+    unknown(format!("the plan limits money, but has no price for {what}"))
+}
+
+pub(crate) fn unknown(detail: String) -> ErrorAnswer {
+    ErrorAnswer::new(StatusCode::BAD_REQUEST, "unknown_price", detail)
+}

@@ -1,0 +1,128 @@
+//! What all forwarded requests share.
+
+pub(super) mod bodies;
+pub(super) mod idempotency;
+pub(super) mod readers;
+mod refusal_log;
+pub(super) mod replays;
+
+use std::sync::Arc;
+
+use axum::http::HeaderName;
+use holdfast_ceiling::Ceiling;
+use holdfast_client::Scheduler;
+use holdfast_client::admission::parts::operations::Operations;
+use holdfast_client::admission::parts::policy::ModelSettings;
+use holdfast_client::admission::parts::reports::Reports;
+use holdfast_client::admission::parts::shards::Shards;
+use holdfast_client::admission::parts::traffic::Traffic;
+use holdfast_client::admission::parts::{Accounting, Admission};
+use holdfast_proto::ledger::ids::RegionName;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use self::refusal_log::Notices;
+use self::replays::Replays;
+use crate::config::{ConfigProblem, GatewayConfig};
+use crate::identity::Credentials;
+use crate::metrics::Metrics;
+use crate::upstream::Upstreams;
+
+/// The parts of the gateway that every step of a request may use.
+#[derive(Clone)]
+pub(crate) struct Services {
+    /// The region that serves the requests.
+    pub(super) region: Option<RegionName>,
+    /// The header that names a user. `None` only if the configuration was not checked.
+    pub(super) user_header: Option<HeaderName>,
+    pub(super) credentials: Arc<Credentials>,
+    pub(super) admission: Arc<Admission>,
+    pub(super) operations: Arc<Operations>,
+    pub(super) shards: Arc<Shards>,
+    pub(super) reports: Arc<Reports>,
+    pub(super) traffic: Arc<Traffic>,
+    pub(super) metrics: Arc<Metrics>,
+    /// Turns to read a large body, and turns to read a huge one. Of both there is one for each core.
+    pub(super) readers: [Scheduler; 2],
+    /// The gateway waits for these tasks when it stops.
+    pub(super) tasks: TaskTracker,
+    pub(crate) upstreams: Arc<Upstreams>,
+    model_settings: Arc<ModelSettings>,
+    /// Memory for request bodies that are not forwarded yet.
+    pub(super) body_memory: Ceiling,
+    /// The same for uploads that are larger than other bodies may be.
+    pub(super) upload_memory: Ceiling,
+    pub(super) replays: Arc<Replays>,
+    pub(super) notices: Arc<Notices>,
+    /// Cancelled when the time to stop is over.
+    pub(super) cut: CancellationToken,
+    pub(super) config: Arc<GatewayConfig>,
+}
+
+impl Services {
+    pub(crate) fn new(
+        config: Arc<GatewayConfig>,
+        accounting: &Accounting,
+        metrics: Arc<Metrics>,
+        admission: Arc<Admission>,
+        credentials: Arc<Credentials>,
+        upstreams: Arc<Upstreams>,
+    ) -> Self {
+        let ceilings = &accounting.metrics.ceilings;
+        Services {
+            region: config.region_name(),
+            user_header: config.requests.user_header.parse().ok(),
+            credentials,
+            admission,
+            operations: Arc::clone(&accounting.operations),
+            shards: Arc::clone(&accounting.shards),
+            reports: Arc::clone(&accounting.reports),
+            traffic: Arc::clone(&accounting.traffic),
+            metrics,
+            readers: [(); 2].map(|()| {
+                Scheduler::new(std::thread::available_parallelism().map_or(1, usize::from), usize::MAX)
+            }),
+            tasks: accounting.tasks.clone(),
+            upstreams,
+            model_settings: Arc::new(config.model_settings()),
+            body_memory: ceilings.add("body_bytes", config.requests.bodies_bytes_max),
+            upload_memory: ceilings.add("upload_bytes", config.requests.uploads_bytes_max),
+            replays: Arc::new(Replays::new(ceilings)),
+            notices: Arc::default(),
+            cut: CancellationToken::new(),
+            config,
+        }
+    }
+
+    /// A copy with the upstreams of another configuration.
+    pub(crate) fn with_upstreams_of(&self, other: &GatewayConfig) -> Result<Services, Vec<ConfigProblem>> {
+        let (upstream, upstreams) = (other.upstream.clone(), other.upstreams.clone());
+        let config = GatewayConfig {
+            upstream,
+            upstreams,
+            fallbacks: other.fallbacks.clone(),
+            ..(*self.config).clone()
+        };
+        let problems = config.validate();
+        if !problems.is_empty() {
+            return Err(problems);
+        }
+        let upstreams = self.upstreams.reopen(&config).map_err(|problem| vec![problem])?;
+        Ok(Services {
+            upstreams: Arc::new(upstreams),
+            model_settings: Arc::new(config.model_settings()),
+            config: Arc::new(config),
+            ..self.clone()
+        })
+    }
+
+    /// What its configuration says about models.
+    pub(crate) fn model_settings(&self) -> &Arc<ModelSettings> {
+        &self.model_settings
+    }
+
+    /// Cuts the streams that still run. They are settled.
+    pub(crate) fn cut_streams(&self) {
+        self.cut.cancel();
+    }
+}

@@ -1,0 +1,52 @@
+//! Log lines about refused models.
+
+use std::collections::BTreeSet;
+
+use holdfast_client::admission::parts::log_throttle::LogThrottle;
+use holdfast_proto::ledger::ids::TenantId;
+use parking_lot::Mutex;
+
+use crate::answer::{ErrorAnswer, shown};
+use crate::limits::MODELS_LOGGED_MAX;
+
+/// Logs the first refusal of each model at once, and further ones now and then.
+#[derive(Default)]
+pub(crate) struct Notices {
+    logged: Mutex<BTreeSet<(&'static str, String)>>,
+    throttle: LogThrottle,
+}
+
+impl Notices {
+    pub(crate) fn refused(&self, tenant: &TenantId, model: &str, problem: &ErrorAnswer) {
+        let (code, model) = (problem.code(), shown(model));
+        if self.is_due(code, &model) {
+            let why = problem.detail();
+            tracing::warn!(
+                tenant = tenant.as_str(),
+                model,
+                code,
+                why,
+                "the gateway has refused a request for its model"
+            );
+        }
+    }
+
+    fn is_due(&self, code: &'static str, model: &str) -> bool {
+        let mut logged = self.logged.lock();
+        let is_new = logged.len() < MODELS_LOGGED_MAX && logged.insert((code, model.to_owned()));
+        self.throttle.due(code).is_some() || is_new
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_model_is_logged_but_no_flood_of_them() {
+        let notices = Notices::default();
+        assert_eq!(["a", "b", "a"].map(|model| notices.is_due("unknown_price", model)), [true, true, false]);
+        let lines = (0..10_000).filter(|model| notices.is_due("unknown_price", &model.to_string())).count();
+        assert!(lines <= MODELS_LOGGED_MAX, "{lines}");
+    }
+}

@@ -1,0 +1,127 @@
+//! Takes up work that this process has not begun: from the journal after a restart, and from the registry.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_client::admission::parts::{Execution, Refusal};
+use holdfast_client::{ReservationId, v1};
+
+use super::following::Following;
+use super::record::Record;
+use super::shared::{self, SharedWork, StoredWork};
+use crate::limits::{
+    ADOPTION_PAUSE_MAX, ADOPTION_PAUSE_MIN, ADOPTION_ROUNDS_PER_DEADLINE, RECONCILE_INTERVAL,
+};
+use crate::proxy::stored::Store;
+use crate::registry::{Registry, key, message};
+use crate::upstream::Upstream;
+
+/// Resumes the work from before a restart. Call this before the reconciler starts, or it would settle the work by an estimate.
+pub(crate) fn resume(store: &Arc<Store>) {
+    for (id, bytes) in store.services.operations.list_background() {
+        let resumed = Record::read(&bytes).and_then(|record| {
+            let upstream = store.services.upstreams.named(&record.upstream);
+            let upstream = upstream.ok_or_else(|| {
+                format!("the configuration has no upstream with the name {:?} any more", record.upstream)
+            })?;
+            let (tally, runs_at) = record.resumed(&upstream)?;
+            Ok((tally, runs_at, upstream, record.usage_deadline_ms))
+        });
+        match resumed {
+            Ok((tally, runs_at, upstream, usage_deadline_ms)) => {
+                if let Some(running) = store.services.operations.resume(id, usage_deadline_ms) {
+                    if let Some(batches) = tally.batch.as_ref().and_then(|hold| hold.batches()) {
+                        store.lists.note_made(&tally, batches.path, id, &upstream, &runs_at.id);
+                    }
+                    let shared = Some(SharedWork::of(&running, &tally, &upstream, &runs_at));
+                    Following { counted: Some(Execution::ByLedger(running)), shared, tally, runs_at }
+                        .spawn(store, false);
+                }
+            }
+            Err(why) => tracing::warn!(
+                %id,
+                why,
+                "the gateway cannot ask for a background response of an earlier start, and settles the held amounts as an estimate"
+            ),
+        }
+    }
+}
+
+/// Adopts the work of gateways that have stopped renewing it, until the future is dropped.
+pub(crate) async fn adopt(current: impl Fn() -> Arc<Store>) {
+    Registry::until_available(&current().services.admission).await;
+    let mut is_first = true;
+    loop {
+        let store = current();
+        let round = match Registry::of(&store.services.admission) {
+            Some(registry) => adopt_overdue(&store, &registry, is_first).await.ok(),
+            None => None,
+        };
+        is_first &= round.is_none();
+        // A new plan may have a shorter usage deadline.
+        let began = tokio::time::Instant::now();
+        while began.elapsed() < round.map_or(RECONCILE_INTERVAL, |shortest_ms| pause(&store, shortest_ms)) {
+            tokio::time::sleep(ADOPTION_PAUSE_MIN).await;
+        }
+    }
+}
+
+/// The pause between two rounds. `shortest_ms`: the shortest usage deadline of running work.
+fn pause(store: &Store, shortest_ms: u64) -> Duration {
+    let policy = store.services.admission.policy();
+    let of_routes =
+        policy.iter().flat_map(|policy| &policy.plan().routes).map(|route| route.usage_deadline_ms);
+    let deadline = Duration::from_millis(of_routes.fold(shortest_ms, u64::min));
+    (deadline / ADOPTION_ROUNDS_PER_DEADLINE).clamp(ADOPTION_PAUSE_MIN, ADOPTION_PAUSE_MAX)
+}
+
+/// Reads all running work once, and returns its shortest usage deadline. `is_first`: this gateway may have lost its journal, so it
+/// also takes up the work that it has claimed itself.
+async fn adopt_overdue(store: &Arc<Store>, registry: &Registry, is_first: bool) -> Result<u64, Refusal> {
+    let (mut after, mut shortest_ms) = (Some(key(shared::SPACE, None, String::new())), u64::MAX);
+    while let Some(from) = after {
+        let page = registry.page(from, true, 0).await?;
+        for (reservation, stored) in page.entries.iter().filter_map(work_in) {
+            let (Some(claim), Ok(record)) = (&stored.claim, Record::read(&stored.record)) else { continue };
+            shortest_ms = shortest_ms.min(record.usage_deadline_ms);
+            let is_due = claim.overdue_at_ms <= store.services.admission.ledger_ms()
+                || (is_first && claim.gateway == store.services.config.name);
+            // Another provider would answer that it does not have the work, and the whole hold would be charged.
+            let is_same = |upstream: &Arc<Upstream>| {
+                !record.upstream.is_empty() || upstream.config.address("") == stored.upstream_url
+            };
+            if is_due && let Some(upstream) = store.services.upstreams.named(&record.upstream).filter(is_same)
+            {
+                take_up(store, &upstream, reservation, stored, &record);
+            }
+        }
+        after = page.next;
+    }
+    Ok(shortest_ms)
+}
+
+fn work_in(entry: &v1::RegistryEntry) -> Option<(ReservationId, StoredWork)> {
+    Some((entry.key.as_ref()?.name.parse().ok()?, message(entry)?))
+}
+
+/// Follows work from the registry, unless this gateway does so already or has no room.
+pub(super) fn take_up(
+    store: &Arc<Store>,
+    upstream: &Upstream,
+    reservation: ReservationId,
+    stored: StoredWork,
+    record: &Record,
+) {
+    let Ok((tally, runs_at)) = record.resumed(upstream) else { return };
+    if store.background.check_capacity(&tally.tenant).is_err() {
+        return;
+    }
+    let (tenant, id, usage_deadline_ms) =
+        (tally.tenant.clone(), runs_at.id.clone(), record.usage_deadline_ms);
+    let is_guest = stored.claim.as_ref().is_some_and(|claim| {
+        claim.gateway != store.services.config.name
+            && store.services.admission.ledger_ms() < claim.overdue_at_ms
+    });
+    let shared = Some(SharedWork { tenant, reservation, usage_deadline_ms, id, stored });
+    Following { counted: None, shared, tally, runs_at }.spawn(store, is_guest);
+}

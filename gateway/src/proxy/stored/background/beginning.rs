@@ -1,0 +1,184 @@
+//! The steps of the request that begins a batch or a background response.
+
+use std::sync::Arc;
+
+use axum::http::Method;
+use holdfast_client::ReservationId;
+use holdfast_client::admission::parts::operations::RunningOperation;
+use holdfast_client::admission::parts::{Execution, Refusal};
+
+use super::following::Following;
+use super::poll::{call, poll_slot};
+use super::record::Record;
+use super::shared::{SharedWork, StoredWork};
+use super::{RunsAt, refused};
+use crate::answer::ErrorAnswer;
+use crate::proxy::stored::call::StoredCall;
+use crate::proxy::usage::tally::UsageTally;
+use crate::registry::Registry;
+use crate::upstream::{Upstream, headers};
+
+impl SharedWork {
+    pub(super) fn of(
+        running: &RunningOperation,
+        tally: &UsageTally,
+        upstream: &Upstream,
+        runs_at: &RunsAt,
+    ) -> SharedWork {
+        let (reservation, usage_deadline_ms) = (running.id(), running.usage_deadline_ms());
+        SharedWork::new((reservation, running.name(), usage_deadline_ms), tally, upstream, runs_at)
+    }
+
+    fn new(
+        (reservation, operation, usage_deadline_ms): (ReservationId, &str, u64),
+        tally: &UsageTally,
+        upstream: &Upstream,
+        runs_at: &RunsAt,
+    ) -> SharedWork {
+        let stored = StoredWork {
+            operation: operation.to_owned(),
+            record: Record::of(tally, &upstream.config.name, runs_at, usage_deadline_ms).to_bytes(),
+            upstream_url: upstream.config.address(""),
+            ..StoredWork::default()
+        };
+        SharedWork {
+            tenant: tally.tenant.clone(),
+            reservation,
+            usage_deadline_ms,
+            id: runs_at.id.clone(),
+            stored,
+        }
+    }
+}
+
+impl StoredCall {
+    /// Makes the entries that the request needs in the registry, before the provider is called.
+    ///
+    /// # Errors
+    /// The registry has no room, or the ledger does not answer and the request may not run without it.
+    pub(crate) async fn take_room(
+        &mut self,
+        running: &RunningOperation,
+        upstream: &Upstream,
+        tally: &UsageTally,
+    ) -> Result<(), ErrorAnswer> {
+        let mut taken = self.take_place_in_list(running.id()).await;
+        if self.is_background && taken.is_ok() && Registry::of(&self.store.services.admission).is_some() {
+            // The query of a caller may have a secret.
+            let address = self.uri.path_and_query().and_then(|asked| headers::address(asked).parse().ok());
+            let unnamed =
+                RunsAt { upstream: upstream.index, id: String::new(), address: address.unwrap_or_default() };
+            let shared = SharedWork::of(running, tally, upstream, &unnamed);
+            if !shared.fits() {
+                return Err(ErrorAnswer::invalid(
+                    "the prices and the address of this request are too large for the ledger; use fewer models or a shorter query",
+                ));
+            }
+            taken = self.announce(&shared).await;
+            self.shared = Some(Box::new(shared));
+        }
+        self.unless_optional(taken)
+    }
+
+    async fn announce(&self, shared: &SharedWork) -> Result<(), Refusal> {
+        match Registry::for_tenant(&self.store.services.admission, &self.tenant)? {
+            Some(registry) => shared.announce(&self.store, &registry).await,
+            None => Ok(()),
+        }
+    }
+
+    /// A request that may run without the ledger goes on in an outage. Its entries are written later.
+    pub(crate) fn unless_optional(&self, written: Result<(), Refusal>) -> Result<(), ErrorAnswer> {
+        match written {
+            Err(Refusal::Unavailable(_)) if !self.needs_ledger => Ok(()),
+            written => written.map_err(refused),
+        }
+    }
+
+    /// Gives the ledger what any gateway needs to settle the work. Call this before the caller learns the provider's id.
+    /// `is_streaming`: the caller reads a stream that has not ended.
+    ///
+    /// # Errors
+    /// The ledger does not have it. The caller must not learn the id then, so the work is cancelled.
+    pub(crate) async fn share(
+        &mut self,
+        runs_at: &RunsAt,
+        tally: &UsageTally,
+        is_streaming: bool,
+    ) -> Result<(), ErrorAnswer> {
+        let store = Arc::clone(&self.store);
+        let (Some(shared), Some(upstream), Some(registry)) = (
+            self.shared.as_deref_mut().filter(|shared| shared.lacks_id()),
+            store.services.upstreams.at(runs_at.upstream),
+            Registry::of(&store.services.admission),
+        ) else {
+            return Ok(());
+        };
+        let named = (shared.reservation, shared.stored.operation.as_str(), shared.usage_deadline_ms);
+        *shared = SharedWork::new(named, tally, &upstream, runs_at);
+        shared.stored.open_streams = is_streaming.into();
+        if !self.needs_ledger && !store.services.admission.breaker().is_reachable() {
+            return Ok(());
+        }
+        let claimed = shared.claim(&store, &registry).await.map(drop);
+        let Err(problem) = self.unless_optional(claimed) else { return Ok(()) };
+        tracing::warn!(
+            upstream = upstream.label(),
+            response = runs_at.id,
+            "the ledger has not stored this batch or background response, so the gateway cancels it; what has run is charged"
+        );
+        let _slot = poll_slot(&upstream, &self.tenant).await;
+        drop(call(&upstream, &self.tenant, self.api, Method::POST, &runs_at.cancel_address()).await);
+        Err(problem)
+    }
+
+    /// Begins to follow the work. Returns when it is in the journal and in the registry.
+    ///
+    /// # Errors
+    /// As [`StoredCall::share`]. The gateway follows the work all the same.
+    pub(crate) async fn follow(
+        &mut self,
+        mut counted: Execution,
+        runs_at: RunsAt,
+        tally: &UsageTally,
+    ) -> Result<(), ErrorAnswer> {
+        let (store, mut shared) = (Arc::clone(&self.store), None);
+        if let (Execution::ByLedger(running), Some(upstream)) =
+            (&mut counted, store.services.upstreams.at(runs_at.upstream))
+        {
+            let work = shared.insert(SharedWork::of(running, tally, &upstream, &runs_at));
+            if let Err(error) =
+                store.services.operations.mark_as_background(running, work.stored.record.clone()).await
+            {
+                let id = running.id();
+                tracing::error!(%id, %error, "this background response cannot be written to the journal");
+            }
+        }
+        // The task comes second, or it might settle the work and remove its entry before the entry is complete.
+        let stored = store.services.cut.run_until_cancelled(self.share(&runs_at, tally, false)).await;
+        Following { counted: Some(counted), shared, tally: tally.clone(), runs_at }.spawn(&store, false);
+        stored.unwrap_or_else(|| Err(ErrorAnswer::stopping()))
+    }
+
+    /// Removes the entry of work that has ended with its request. `is_exact`: the ledger has confirmed its real usage. Otherwise an
+    /// entry with the provider's id stays, so that a gateway adopts it and asks the provider.
+    pub(crate) fn unshare(&mut self, is_exact: bool) {
+        let shared = self.shared.take().filter(|shared| is_exact || shared.lacks_id());
+        let place = self.made.take_if(|made| made.is_unanswered());
+        let Some(registry) = (shared.is_some() || place.is_some())
+            .then(|| Registry::of(&self.store.services.admission))
+            .flatten()
+        else {
+            return;
+        };
+        let tenant = self.tenant.clone();
+        self.store.services.tasks.spawn(async move {
+            if let Some(shared) = shared {
+                drop(shared.remove(&registry).await);
+            }
+            if let Some(place) = place {
+                drop(place.remove(&registry, &tenant).await);
+            }
+        });
+    }
+}

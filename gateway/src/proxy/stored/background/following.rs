@@ -1,0 +1,226 @@
+//! The task of one batch or background response: it polls the provider, keeps the reservation open, and settles it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use holdfast_client::admission::parts::Execution;
+use holdfast_client::admission::parts::operations::SharedEnd;
+use holdfast_client::core::OperationEnd;
+use holdfast_client::usage::Details;
+use tokio::sync::watch;
+use tracing::Instrument;
+
+use super::poll::{Found, Hint, Poller};
+use super::shared::{Follower, SharedWork};
+use super::streams::reports_completion;
+use super::{Followed, Key, RunsAt};
+use crate::limits::{
+    BATCH_AGE_MAX, RECONCILE_INTERVAL, RENEWALS_PER_DEADLINE, RESPONSE_AGE_MAX, RESPONSE_ASKED_MIN,
+    RESPONSE_ON_SHARD_MAX, RESPONSE_PAUSE_MAX,
+};
+use crate::proxy::stored::Store;
+use crate::proxy::usage::tally::UsageTally;
+use crate::registry::Registry;
+
+/// Work that this gateway follows.
+pub(super) struct Following {
+    /// `None` if this gateway knows the work only from the registry.
+    pub(super) counted: Option<Execution>,
+    /// `None` on an emergency shard or an open route.
+    pub(super) shared: Option<SharedWork>,
+    pub(super) tally: UsageTally,
+    pub(super) runs_at: RunsAt,
+}
+
+impl Following {
+    /// Spawns the task. `is_guest`: another gateway follows the work, so this gateway asks the provider only once.
+    pub(super) fn spawn(self, store: &Arc<Store>, is_guest: bool) {
+        let RunsAt { upstream: index, id, address } = &self.runs_at;
+        let Some(upstream) = store.services.upstreams.at(*index) else { return };
+        let (tally, background) = (&self.tally, &store.background);
+        let age_max = if tally.batch.is_some() { BATCH_AGE_MAX } else { RESPONSE_AGE_MAX };
+        let poll_timeout = match &self.counted {
+            Some(Execution::ByShard(_)) => RESPONSE_ON_SHARD_MAX,
+            _ => age_max.saturating_sub(tally.began.elapsed()).max(RESPONSE_ASKED_MIN),
+        };
+        let (hint, (tell, is_settled)) = (Arc::<Hint>::default(), watch::channel(false));
+        let reservation = self.shared.as_ref().map(|shared| shared.reservation);
+        let key = (*index, id.clone(), background.last_number.fetch_add(1, Ordering::Relaxed));
+        {
+            let mut running = background.running();
+            let is_known = super::with_id(&running, *index, id).any(|one| one.reservation == reservation);
+            if is_known && self.counted.is_none() {
+                return;
+            }
+            running.insert(key.clone(), Followed { reservation, hint: Arc::clone(&hint), is_settled });
+        }
+        store.services.metrics.background.inc();
+        let listed = Listed { store: Arc::clone(store), key };
+        let permit = background.ceiling.count(Some(&tally.tenant), 1);
+        let poller = Poller {
+            upstream,
+            tenant: tally.tenant.clone(),
+            address: address.clone(),
+            id: id.clone(),
+            began: tally.began,
+            pause: Duration::from_millis(store.services.config.response_pause_ms),
+            poll_timeout,
+            hint,
+            is_guest: AtomicBool::new(is_guest),
+            downloads: background.downloads_of(&tally.tenant),
+            of_batch: tally.batch.is_some().then(|| Box::new(tally.clone())),
+        };
+        // The span of the request must end with the request.
+        let span = crate::spans::of_log(Some(tally.facts.trace_id.as_str()).filter(|id| !id.is_empty()));
+        let task = async move {
+            let (mut following, store, _permit) = (self, &listed.store, permit);
+            let ended = store.background.stop.run_until_cancelled(following.run(store, &poller, &tell)).await;
+            // Only operations that the ledger counts can be resumed. The others end here, so that their shards can be closed.
+            if let (None, Some(Execution::ByLedger(running))) = (ended, following.counted) {
+                running.suspend();
+            }
+        };
+        background.tasks.spawn(task.instrument(span));
+    }
+
+    async fn run(&mut self, store: &Store, poller: &Poller, tell: &watch::Sender<bool>) {
+        let (found, received) = tokio::select! {
+            ended = self.until_ended(store, poller) => ended,
+            () = self.keep(store, &poller.is_guest) => (Found::Settled, 0),
+        };
+        self.tally.received = self.tally.received.max(received);
+        let is_settled = !matches!(found, Found::NotYet);
+        if is_settled {
+            // Boxed, since few of the many tasks are at this step.
+            Box::pin(self.settle(store, found)).await;
+            tell.send_replace(true);
+        }
+        if let Some(Execution::ByLedger(running)) = self.counted.take() {
+            store.services.operations.leave(running).await;
+        }
+        if is_settled
+            && let Some((shared, registry)) =
+                self.shared.as_ref().zip(Registry::of(&store.services.admission))
+        {
+            drop(Box::pin(shared.remove(&registry)).await);
+        }
+    }
+
+    /// How the work has ended. If that does not tell the usage, also the tokens that callers have received.
+    async fn until_ended(&self, store: &Store, poller: &Poller) -> (Found, u64) {
+        let found = poller.until_ended(|| is_final(store, self.shared.as_ref())).await;
+        let lacks_usage = match &found {
+            Found::Response(body) => !reports_completion(body),
+            other => matches!(other, Found::Gone) && self.tally.batch.is_none(),
+        };
+        let Some(shared) = self.shared.as_ref().filter(|_| lacks_usage) else { return (found, 0) };
+        Box::pin(shared.received(store)).await.map_or((Found::Gone, 0), |received| (found, received))
+    }
+
+    /// Renews the claim and the usage deadline. Returns if another gateway has settled the work.
+    async fn keep(&self, store: &Store, is_guest: &AtomicBool) {
+        let Some(shared) = &self.shared else { return std::future::pending().await };
+        let pause = Duration::from_millis(shared.usage_deadline_ms) / RENEWALS_PER_DEADLINE;
+        loop {
+            let registry = Registry::of(&store.services.admission);
+            let claimed = match &registry {
+                Some(registry) => Box::pin(shared.claim(store, registry)).await.ok(),
+                None => Some(Follower::This),
+            };
+            match claimed {
+                Some(Follower::Nobody) => return,
+                Some(follower) => is_guest.store(follower == Follower::Other, Ordering::Relaxed),
+                None => {}
+            }
+            if !is_guest.load(Ordering::Relaxed) {
+                Box::pin(store.services.operations.renew_now(shared.reservation, shared.usage_deadline_ms))
+                    .await;
+            }
+            tokio::select! {
+                () = tokio::time::sleep(if claimed.is_some() { pause } else { pause.min(RESPONSE_PAUSE_MAX) }) => {}
+                () = Registry::until_available(&store.services.admission), if registry.is_none() => {}
+            }
+        }
+    }
+
+    async fn settle(&mut self, store: &Store, found: Found) {
+        let tally = &mut self.tally;
+        // After a restart, other models have the prices of the active plan.
+        tally.prices.policy = tally.prices.policy.take().or_else(|| store.services.admission.policy());
+        let (is_read, end) = match found {
+            Found::Response(body) => (reports_completion(&body), tally.ending_of(&body)),
+            Found::Batch(usage) => (usage.is_read(), usage.ending(tally)),
+            Found::Gone => (false, tally.unknown()),
+            Found::Settled | Found::NotYet => return,
+        };
+        let details = store.services.admission.details(tally.details(&end));
+        let named = self
+            .shared
+            .as_ref()
+            .and_then(|shared| Some((shared.reservation, shared.stored.operation.parse().ok()?)));
+        let Some(named) = named else {
+            tally.add_to_figures(&store.services, &end, None);
+            if let Some(counted) = self.counted.take() {
+                counted.end(&store.services.admission, end, details).await;
+            }
+            return;
+        };
+        if let Some(Execution::ByLedger(running)) = &mut self.counted {
+            store.services.operations.note_end(running, end, &details).await;
+        }
+        match store
+            .services
+            .operations
+            .settle_shared(named, end, &details, is_read && !end.actual.is_empty())
+            .await
+        {
+            SharedEnd::First => tally.add_to_figures(&store.services, &end, None),
+            SharedEnd::Later => {}
+            SharedEnd::Forgotten => self.book_if_lost(store, end, details).await,
+            // The reconciler keeps trying.
+            SharedEnd::Refused => self.counted = None,
+        }
+    }
+
+    /// Books work whose reservation the ledger does not have, unless another gateway has booked it.
+    async fn book_if_lost(&self, store: &Store, end: OperationEnd, details: Details) {
+        let Some(SharedWork { tenant, reservation, id, .. }) = &self.shared else { return };
+        loop {
+            match store.services.operations.is_lost(*reservation, tenant, id).await {
+                Some(true) => break,
+                Some(false) => return,
+                None => tokio::time::sleep(RECONCILE_INTERVAL).await,
+            }
+        }
+        self.tally.add_to_figures(&store.services, &end, None);
+        store
+            .services
+            .reports
+            .book_lost(self.tally.report.as_deref(), tenant, *reservation, &end, details)
+            .await;
+    }
+}
+
+async fn is_final(store: &Store, shared: Option<&SharedWork>) -> bool {
+    // Without the registry, no other gateway knows the work.
+    let may_ask = Registry::of(&store.services.admission).is_some()
+        && store.services.admission.breaker().is_reachable();
+    match shared.filter(|_| may_ask) {
+        Some(shared) => Box::pin(shared.is_final(store)).await,
+        None => false,
+    }
+}
+
+/// Keeps work in the table of [`Background`](super::Background) while its task lives.
+struct Listed {
+    store: Arc<Store>,
+    key: Key,
+}
+
+impl Drop for Listed {
+    fn drop(&mut self) {
+        self.store.background.running().remove(&self.key);
+        self.store.services.metrics.background.dec();
+    }
+}

@@ -1,0 +1,116 @@
+//! What a new batch holds: each of its requests, at the price that its model has in a batch.
+
+use std::collections::BTreeMap;
+
+use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::{Amounts, Unit};
+use holdfast_proto::ledger::plan::{Metered, Price};
+
+use super::Asking;
+use super::lines::{Lines, in_line};
+use crate::answer::{ErrorAnswer, shown};
+use crate::llm::{BATCH_TIER, BatchRequests, Estimate, PathKind};
+use crate::proxy::request::parsed::ParsedRequest;
+use crate::proxy::request::{media, prices};
+use crate::proxy::usage::batch_hold::BatchHold;
+use crate::proxy::usage::hold::find_prices;
+use crate::upstream::Upstream;
+
+impl BatchHold {
+    /// Prices the lines. Gives the request its model, its prices and its amounts.
+    ///
+    /// # Errors
+    /// A model is not allowed or has no price, or the limits tell the models of the batch apart.
+    pub(super) async fn of(
+        lines: &Lines<'_>,
+        upstream: &Upstream,
+        whole: &mut ParsedRequest,
+        asking: &mut Asking<'_>,
+    ) -> Result<BatchHold, ErrorAnswer> {
+        check_allowed(lines, upstream, asking)?;
+        let Asking { store, policy, request, .. } = asking;
+        let real = |name: &String| upstream.config.model_for(name).to_owned();
+        let names: Vec<String> =
+            lines.models.iter().chain(lines.named.difference(&lines.models)).map(real).collect();
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let (first, further) = names.split_at(names.len().min(1));
+        let counted = policy.counted_name(request, first, further).transpose();
+        request.model = counted.map_err(|ambiguous| ErrorAnswer::ambiguous_model(&ambiguous))?;
+
+        let (mut estimate, mut micros, mut others) = (Estimate::default(), 0_u64, BTreeMap::new());
+        for at in 0..lines.len() {
+            let (_, mut line) = lines.read(at).await?;
+            line.model = line.model.and_then(|model| real(&model.to_string()).parse().ok());
+            line.other_models = line.other_models.iter().map(real).collect();
+            let price = find_prices(policy, request, &mut line, &store.services.config.requests);
+            let price = price.map_err(in_line(at))?;
+            if line.media.is_none()
+                && line.body.as_ref().is_some_and(|body| body.names_unseen_content(lines.batches.api))
+            {
+                line.estimate.prompt =
+                    input_max(&line, policy).map_err(in_line(at))?.max(line.estimate.prompt);
+            }
+            micros = micros.saturating_add(price.as_ref().map_or(0, |price| most(&mut line, price)));
+            estimate.prompt = estimate.prompt.saturating_add(line.estimate.prompt);
+            estimate.completion = estimate.completion.saturating_add(line.estimate.completion);
+            let model = line.model.as_ref().map(ToString::to_string).unwrap_or_default();
+            others.extend(
+                policy.price(&model).map(|price| (model, price)).into_iter().chain(line.prices.others),
+            );
+            if at == 0 {
+                (whole.model, *asking.price) = (line.model, price);
+            }
+        }
+        others.remove(whole.model.as_ref().map_or("", |model| model.as_str()));
+        (whole.estimate, whole.prices.others) = (estimate, others.into_iter().collect());
+        let (requests, tokens) = (lines.len() as u64, estimate.total().max(1));
+        request.amounts = Amounts::NONE.with(Unit::Requests, requests).with(Unit::Tokens, tokens);
+        request.amounts.set(Unit::Micros, asking.price.as_ref().map(|_| micros));
+        let medium = if let Some(PathKind::Media(medium)) = lines.rule.kind() { Some(medium) } else { None };
+        let (path, form) = (lines.batches.path.to_owned(), lines.rule.read_as());
+        Ok(BatchHold { path, form, medium, requests, tokens, micros })
+    }
+}
+
+fn check_allowed(lines: &Lines<'_>, upstream: &Upstream, asking: &Asking<'_>) -> Result<(), ErrorAnswer> {
+    let allowed = asking.policy.allowed(asking.request, asking.labels);
+    for name in &lines.named {
+        let Some(list) = allowed.refusing(name, upstream.config.model_for(name)) else { continue };
+        // A file has had the provider's names since its upload.
+        let is_renamed = lines.batches.requests != BatchRequests::Inline;
+        let mut aliases = upstream.config.aliases.iter().filter(|(_, model)| is_renamed && *model == name);
+        if !aliases.any(|(alias, model)| allowed.refusing(alias, model).is_none()) {
+            return Err(ErrorAnswer::model_not_allowed(name, list));
+        }
+    }
+    Ok(())
+}
+
+/// The longest prompt that the models of a line take. A single request may overrun its hold, and the next one is then refused. A
+/// batch would overrun once for each line.
+fn input_max(line: &ParsedRequest, policy: &Policy) -> Result<u64, ErrorAnswer> {
+    let mut models =
+        line.model.iter().map(|model| model.as_str()).chain(line.other_models.iter().map(String::as_str));
+    models.try_fold(0, |longest: u64, model| {
+        let known = policy.price(model).and_then(|price| price.input_max());
+        known.map(|tokens| tokens.max(longest)).ok_or_else(|| {
+            prices::unknown(format!(
+                "the request names stored content or a document by id or URL, and the plan's price of {:?} has no input_max to hold for it; \
+                 put the content into the request, or send it outside a batch",
+                shown(model)
+            ))
+        })
+    })
+}
+
+/// The most that a line may cost.
+fn most(line: &mut ParsedRequest, price: &Price) -> u64 {
+    if let Some(media) = &mut line.media {
+        media.expected.options.insert("service_tier".to_owned(), BATCH_TIER.to_owned());
+        return media::most(media, price, &line.prices);
+    }
+    let used = Metered { tokens: line.estimate.classes(line.estimate.completion), ..line.asked.clone() };
+    let used = used.with_option("service_tier", BATCH_TIER);
+    let others = line.prices.others.iter().map(|(_, price)| &**price);
+    others.chain([price]).map(|price| price.bill(&used).cost()).max().unwrap_or(0)
+}

@@ -1,0 +1,232 @@
+//! The requests of a batch. Each is read as if it had come alone.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::http::HeaderMap;
+use bytes::Bytes;
+use bytestring::ByteString;
+use holdfast_client::TenantId;
+use serde_json::value::RawValue;
+
+use super::upstreams_for;
+use crate::answer::{ErrorAnswer, shown};
+use crate::config::PathRule;
+use crate::limits::{BATCH_LINES_MAX, LARGE_BODY_BYTES, MODELS_PER_REQUEST_MAX};
+use crate::llm::{BatchApi, BatchRequests, Body, elements};
+use crate::proxy::request::media;
+use crate::proxy::request::owner::Owner;
+use crate::proxy::request::parsed::ParsedRequest;
+use crate::proxy::stored::Store;
+use crate::upstream::{Home, Upstream};
+
+/// After so many small lines, other tenants get their turn.
+const LINES_PER_TURN: usize = 128;
+
+/// The lines of a batch. They stay text, since parsed lines take many times the memory.
+pub(super) struct Lines<'a> {
+    store: &'a Store,
+    pub(super) batches: &'static BatchApi,
+    texts: Vec<Bytes>,
+    /// The rule of the path that all lines are for.
+    pub(super) rule: PathRule,
+    /// The models that the lines ask. Known after [`Lines::claim`] or [`Lines::survey`].
+    pub(super) models: BTreeSet<String>,
+    /// The same, with the further models that they name.
+    pub(super) named: BTreeSet<String>,
+}
+
+/// Adds the place to a problem. `at` counts from 0.
+pub(super) fn in_line(at: usize) -> impl Fn(ErrorAnswer) -> ErrorAnswer {
+    move |problem| problem.with_help(&format!("this is request {} of the batch", at + 1))
+}
+
+/// Clients of Azure leave the version out.
+fn is_path(rule: &PathRule, url: &str) -> bool {
+    rule.path == url || rule.path.strip_prefix("/v1") == Some(url)
+}
+
+impl<'a> Lines<'a> {
+    pub(super) fn of_file(
+        store: &'a Store,
+        batches: &'static BatchApi,
+        file: &Bytes,
+    ) -> Result<Self, ErrorAnswer> {
+        let lines = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file).split(|byte| *byte == b'\n');
+        let filled = lines.filter(|line| !line.trim_ascii().is_empty());
+        Lines::of(store, batches, filled.map(|line| file.slice_ref(line)))
+    }
+
+    pub(super) fn of_list(
+        store: &'a Store,
+        batches: &'static BatchApi,
+        list: &ByteString,
+    ) -> Result<Self, ErrorAnswer> {
+        if !list.starts_with('[') {
+            return Err(ErrorAnswer::invalid("requests must be a list"));
+        }
+        Lines::of(store, batches, elements(list).map(|line| list.slice_ref(line).into_bytes()))
+    }
+
+    fn of(
+        store: &'a Store,
+        batches: &'static BatchApi,
+        texts: impl Iterator<Item = Bytes>,
+    ) -> Result<Self, ErrorAnswer> {
+        let texts: Vec<Bytes> = texts.take(BATCH_LINES_MAX + 1).collect();
+        let Some(first) = texts.first().filter(|_| texts.len() <= BATCH_LINES_MAX) else {
+            return Err(ErrorAnswer::invalid(&format!("a batch must have 1 to {BATCH_LINES_MAX} requests")));
+        };
+        // A line is read in one turn.
+        let bytes_max = store.services.config.requests.body_bytes_max;
+        if let Some(at) = texts.iter().position(|text| text.len() as u64 > bytes_max) {
+            return Err(in_line(at)(ErrorAnswer::too_large("a line", bytes_max)));
+        }
+        let url = Body::of(first.clone()).map_err(ErrorAnswer::from).and_then(|line| url_of(batches, &line));
+        let url = url.map_err(in_line(0))?;
+        let is_meant =
+            |rule: &PathRule| is_path(rule, &url) && rule.is_for_models() && rule.api() == Some(batches.api);
+        let rule = store.services.config.forwarded().into_iter().find(is_meant).ok_or_else(|| {
+            ErrorAnswer::invalid(&format!(
+                "this gateway cannot charge a batch of requests to {:?}",
+                shown(&url)
+            ))
+        })?;
+        Ok(Lines { store, batches, texts, rule, models: BTreeSet::new(), named: BTreeSet::new() })
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.texts.len()
+    }
+
+    /// Reads a line: its own members, and its request.
+    pub(super) async fn read(&self, at: usize) -> Result<(Body, ParsedRequest), ErrorAnswer> {
+        if at % LINES_PER_TURN == LINES_PER_TURN - 1 || self.texts[at].len() >= LARGE_BODY_BYTES {
+            tokio::task::yield_now().await;
+        }
+        let read = || {
+            let (line, field) = (Body::of(self.texts[at].clone())?, self.batches.body_field);
+            self.check_endpoint(&url_of(self.batches, &line)?)?;
+            let body =
+                line.shared(field).ok_or_else(|| ErrorAnswer::invalid(&format!("{field} is missing")))?;
+            let (bytes, default) =
+                (body.as_bytes().clone(), self.store.services.config.requests.completion_tokens);
+            let body = media::parse(&self.rule, &bytes)?;
+            let parsed = media::read(&self.rule, &HeaderMap::new(), (bytes, body, None), default)?;
+            let problem = match () {
+                () if parsed.model.is_none() => "model is missing",
+                () if parsed.is_background => "background is true; leave it out in a batch",
+                () if !parsed.prices.assumed.quantities.is_empty() => {
+                    "the answer to this search would not say what it has cost; send it outside a batch"
+                }
+                () => return Ok((line, parsed)),
+            };
+            Err(ErrorAnswer::invalid(problem))
+        };
+        read().map_err(in_line(at))
+    }
+
+    /// Checks that a path is the one of the first line. It decides how the results are read.
+    pub(super) fn check_endpoint(&self, url: &str) -> Result<(), ErrorAnswer> {
+        if is_path(&self.rule, url) {
+            return Ok(());
+        }
+        let (url, own) = (shown(url), &self.rule.path);
+        Err(ErrorAnswer::invalid(&format!(
+            "the batch names the path {url:?}, but its first request is for {own}"
+        )))
+    }
+
+    /// Finds the models of lines that [`Lines::claim`] has written.
+    pub(super) async fn survey(&mut self) -> Result<(), ErrorAnswer> {
+        for at in 0..self.len() {
+            let (_, parsed) = self.read(at).await?;
+            self.note_models(&parsed)?;
+        }
+        Ok(())
+    }
+
+    /// Puts the provider's ids into the lines, and finds their models. Returns the upstream for all of them.
+    pub(super) async fn claim(
+        &mut self,
+        tenant: &TenantId,
+        owner: Option<Owner>,
+    ) -> Result<Arc<Upstream>, ErrorAnswer> {
+        let (stored, mut home) = (&self.store.ids, Home::default());
+        let apart = || {
+            ErrorAnswer::invalid(
+                "no upstream takes all requests of this batch; make one batch for each provider",
+            )
+        };
+        for at in 0..self.len() {
+            let (line, mut parsed) = self.read(at).await?;
+            parsed.owner = owner;
+            let mut ids = stored.of(tenant, owner, parsed.form, &self.rule.path);
+            stored.claim(&mut ids, (tenant, self.batches.api), &mut parsed, false).map_err(in_line(at))?;
+            let own = ids.map(|ids| ids.home).unwrap_or_default();
+            if own.stored_at.zip(home.stored_at).is_some_and(|(own, others)| own != others) {
+                return Err(apart());
+            }
+            home = Home {
+                stored_at: home.stored_at.or(own.stored_at),
+                sealed_at: home.sealed_at.or(own.sealed_at),
+            };
+            self.note_models(&parsed)?;
+            self.write(at, line, parsed.body.as_ref());
+        }
+        let all = upstreams_for(self.store, self.batches, self.models.iter(), home)?;
+        all.iter().find(|upstream| !upstream.is_failing()).or(all.first()).cloned().ok_or_else(apart)
+    }
+
+    /// Puts the upstream's own models in place of its aliases.
+    pub(super) async fn rename_models(&mut self, upstream: &Upstream) -> Result<(), ErrorAnswer> {
+        let aliases = &upstream.config.aliases;
+        if !self.named.iter().any(|name| aliases.contains_key(name)) {
+            return Ok(());
+        }
+        for at in 0..self.len() {
+            let (line, mut parsed) = self.read(at).await?;
+            if let Some(body) = &mut parsed.body {
+                body.rename_models(|name| aliases.get(name).map(String::as_str));
+            }
+            self.write(at, line, parsed.body.as_ref());
+        }
+        Ok(())
+    }
+
+    /// All lines, between a start and an end.
+    pub(super) fn join(self, [start, between, end]: [&[u8]; 3]) -> Vec<u8> {
+        let mut all =
+            Vec::with_capacity(self.texts.iter().map(|text| text.len() + between.len()).sum::<usize>() + 2);
+        for (at, text) in self.texts.into_iter().enumerate() {
+            all.extend_from_slice(if at == 0 { start } else { between });
+            all.extend_from_slice(&text);
+        }
+        all.extend_from_slice(end);
+        all
+    }
+
+    fn note_models(&mut self, parsed: &ParsedRequest) -> Result<(), ErrorAnswer> {
+        self.models.extend(parsed.model.iter().map(ToString::to_string));
+        self.named.extend(parsed.body.iter().flat_map(Body::models));
+        if self.named.len() > MODELS_PER_REQUEST_MAX {
+            let detail = format!("the batch names more than {MODELS_PER_REQUEST_MAX} models; split it");
+            return Err(ErrorAnswer::invalid(&detail));
+        }
+        Ok(())
+    }
+
+    /// Writes a line again. So a member that was there twice has the value that the gateway has read.
+    fn write(&mut self, at: usize, mut line: Body, body: Option<&Body>) {
+        let text = body.map(Body::to_bytes).unwrap_or_default();
+        line.set(self.batches.body_field, &serde_json::from_slice::<&RawValue>(&text).ok());
+        self.texts[at] = line.to_bytes();
+    }
+}
+
+fn url_of(batches: &BatchApi, line: &Body) -> Result<String, ErrorAnswer> {
+    match batches.requests {
+        BatchRequests::Inline => Ok(batches.api.chat_path.to_owned()),
+        BatchRequests::InFile(_) => line.read("url")?.ok_or_else(|| ErrorAnswer::invalid("url is missing")),
+    }
+}

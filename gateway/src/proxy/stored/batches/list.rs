@@ -1,0 +1,97 @@
+//! Lists of batches and files. The provider's list has those of all tenants, and does not say whose each is. So the gateway
+//! reads the tenant's ids (`registered.rs`), and asks the provider for these objects.
+
+use futures_util::future::try_join_all;
+use serde_json::{Value, json};
+
+use super::BatchCall;
+use super::answers::for_tenant;
+use super::registered::{ObjectEntry, StoredObject};
+use crate::answer::ErrorAnswer;
+use crate::limits::BATCH_PAGE_MAX;
+use crate::llm::{Body, abridged};
+use crate::proxy::request::owner::Owner;
+use crate::proxy::stored::background::{get, poll_slot, refused};
+use crate::proxy::stored::call::StoredCall;
+use crate::registry::Registry;
+use crate::upstream::collect;
+
+impl StoredCall {
+    /// The response to a request for a list.
+    pub(crate) async fn page(&self, call: &BatchCall) -> Result<Value, ErrorAnswer> {
+        let query = self.uri.query().unwrap_or_default();
+        let named = |name: &str| query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
+        if named("before_id").is_some() {
+            return Err(ErrorAnswer::invalid(&format!(
+                "before_id is not supported; use {}",
+                call.batches.cursor
+            )));
+        }
+        let ids = self.store.ids.of_batches(&self.tenant, self.owner);
+        let after = named(call.batches.cursor).map(|after| ids.find(after)).transpose()?.map(|(own, _)| own);
+        let limit = named("limit").and_then(|limit| limit.parse().ok()).unwrap_or(BATCH_PAGE_MAX);
+        let (limit, is_ascending) = (limit.clamp(1, BATCH_PAGE_MAX), named("order") == Some("asc"));
+        // All files of a list are for batches.
+        let mut has_more = named("purpose").is_none_or(|purpose| purpose == "batch");
+        let (mut data, mut asked) = (Vec::<Value>::new(), 0);
+        // SDKs take an empty page for the end, and all objects of a page may be gone.
+        while data.is_empty() && has_more {
+            let all = self.objects_after(call, after, is_ascending, asked + limit + 1).await?;
+            let page = all.iter().skip(asked).take(limit);
+            let objects = try_join_all(page.map(|object| self.object(call, object))).await?;
+            data.extend(objects.into_iter().flatten());
+            asked += limit;
+            has_more = all.len() > asked;
+        }
+        let (first, last) = (data.first().map(|one| &one["id"]), data.last().map(|one| &one["id"]));
+        Ok(json!({"object": "list", "first_id": first, "last_id": last, "has_more": has_more, "data": data}))
+    }
+
+    /// The objects that follow an id: at least `wanted` of them, or all.
+    async fn objects_after(
+        &self,
+        call: &BatchCall,
+        after: Option<&str>,
+        is_ascending: bool,
+        wanted: usize,
+    ) -> Result<Vec<StoredObject>, ErrorAnswer> {
+        let start = |all: &[ObjectEntry]| match after {
+            Some(after) => all.iter().position(|entry| entry.object.id == after).map(|at| at + 1),
+            None => Some(0),
+        };
+        let is_shown =
+            |object: &StoredObject| !object.is_deleted && Owner::reaches(self.owner, object.owner.map(Owner));
+        let is_enough = |all: &[ObjectEntry]| {
+            let left = |at: usize| all[at..].iter().filter(|entry| is_shown(&entry.object)).count();
+            !is_ascending && start(all).is_some_and(|at| left(at) >= wanted)
+        };
+        let registry = Registry::for_tenant(&self.store.services.admission, &self.tenant).map_err(refused)?;
+        let all = self.store.lists.read(registry.as_ref(), &self.tenant, call.collection, is_enough).await;
+        let mut all = all.map_err(refused)?;
+        if is_ascending {
+            all.reverse();
+        }
+        // An id that is no longer in the list is older than all others.
+        let start = start(&all).unwrap_or(if is_ascending { 0 } else { all.len() });
+        Ok(all.drain(start..).map(|entry| entry.object).filter(is_shown).collect())
+    }
+
+    /// An object as the caller sees it. `None` if the provider does not have it any more, or its upstream was removed.
+    async fn object(&self, call: &BatchCall, object: &StoredObject) -> Result<Option<Value>, ErrorAnswer> {
+        let Some(upstream) = self.store.services.upstreams.named(&object.upstream) else { return Ok(None) };
+        let failed = |_| ErrorAnswer::bad_upstream("it did not return an object of the list");
+        let slot = poll_slot(&upstream, &self.tenant).await;
+        let address = format!("{}/{}", call.collection, object.id);
+        let Some(body) = get(&upstream, &self.tenant, call.batches.api, &address).await.map_err(failed)?
+        else {
+            return Ok(None);
+        };
+        let body = collect(body, &upstream.config).await.map_err(failed)?;
+        drop(slot);
+        self.protect_output(&upstream, &body).await?;
+        let mut ids = self.store.ids.of_batches(&self.tenant, object.owner.map(Owner));
+        let shown =
+            Body::parse(&body).ok().map(|body| for_tenant(body, call, &mut ids, upstream.index).to_bytes());
+        Ok(shown.and_then(|shown| abridged(&shown)))
+    }
+}

@@ -1,0 +1,484 @@
+//! Ids of what the provider stores: responses, their items, conversations, containers, and messages that a request can continue.
+//!
+//! All tenants use the provider with one key, so the provider would give each of them what another one has stored. Therefore the
+//! gateway adds a tag to these ids in every answer, and accepts only ids with the tag of the tenant that sends them. The tag is an
+//! HMAC of tenant and id. So nothing has to be kept, and all gateways with the same secret agree.
+//!
+//! The tag of a user's object also names the user, so colleagues are kept apart in the same way.
+//!
+//! With several upstreams, the tag also has the name of the one that stores the object. Requests about the object go only there.
+
+mod batches;
+mod items;
+mod scan_ids;
+mod tags;
+
+use std::borrow::Cow;
+
+use axum::http::{StatusCode, Uri};
+use bytes::Bytes;
+use holdfast_proto::ledger::ids::TenantId;
+use holdfast_proto::ledger::plan::pattern_matches;
+use percent_encoding::percent_decode_str;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use self::scan_ids::{NEW_CONTAINER, RESPONSES, with_ids};
+use self::tags::Tags;
+use crate::answer::ErrorAnswer;
+use crate::config::{GatewayConfig, PathRule, is_version};
+use crate::llm::{Api, Body, Form, IdFields};
+use crate::proxy::request::owner::Owner;
+use crate::proxy::request::parsed::ParsedRequest;
+use crate::upstream::{Home, IdSigner};
+
+pub(crate) use batches::BatchIds;
+
+/// Characters of an unknown id that an error repeats.
+const SHOWN_CHARS: usize = 128;
+
+/// Names below `/responses/` that are operations, not ids.
+pub(crate) const OPERATIONS: [&str; 2] = ["input_tokens", "compact"];
+
+/// Knows what each tenant has stored.
+pub(crate) struct StoredIds {
+    tags: Tags,
+    /// The patterns of the ids of files that any tenant may name.
+    shared_files: Vec<String>,
+}
+
+/// The ids of what one tenant has stored.
+#[derive(Clone)]
+pub(crate) struct TenantIds {
+    tags: Tags,
+    pub(crate) home: Home,
+    /// The ids in the answer that get tags.
+    in_answer: Option<&'static IdFields>,
+    /// Whether the body is one of the API for responses and conversations.
+    has_items: bool,
+    /// The provider's id of the response that the address names.
+    response: Option<String>,
+}
+
+impl StoredIds {
+    pub(crate) fn new(signers: Vec<IdSigner>) -> Self {
+        StoredIds { tags: Tags::new(signers), shared_files: Vec::new() }
+    }
+
+    /// If the configuration forwards uploads unread, no file has a tag, so all are shared.
+    pub(crate) fn sharing_files_of(self, config: &GatewayConfig) -> Self {
+        let is_unread = |rule: &PathRule| rule.covers("/v1/files") && rule.kind().is_none();
+        let all = config.forwarded().iter().any(is_unread).then(|| "*".to_owned());
+        StoredIds { shared_files: config.requests.shared_files.iter().cloned().chain(all).collect(), ..self }
+    }
+
+    /// The ids for a request. `None` if its path has nothing to do with stored objects.
+    pub(crate) fn of(
+        &self,
+        tenant: &TenantId,
+        caller: Option<Owner>,
+        form: Form,
+        path: &str,
+    ) -> Option<TenantIds> {
+        if form.spec().is_stored || (form == Form::Plain && is_about_stored(path)) {
+            return Some(TenantIds { has_items: true, ..self.tagging(tenant, caller, Some(&RESPONSES)) });
+        }
+        let is_about_containers = form == Form::Plain && is_below(path, &["containers"]);
+        is_about_containers
+            .then(|| self.tagging(tenant, caller, path.ends_with("/containers").then_some(&NEW_CONTAINER)))
+    }
+
+    fn tagging(
+        &self,
+        tenant: &TenantId,
+        caller: Option<Owner>,
+        in_answer: Option<&'static IdFields>,
+    ) -> TenantIds {
+        TenantIds {
+            tags: self.tags.of(tenant, caller),
+            home: Home::default(),
+            in_answer,
+            has_items: false,
+            response: None,
+        }
+    }
+
+    /// Puts the provider's ids into a request. `ids`: those of its path; set if only its body is about stored objects.
+    /// `counts_tokens`: the body is not read, but is that of a request for a model.
+    ///
+    /// # Errors
+    /// The request continues or quotes an object that the tenant did not make.
+    pub(crate) fn claim(
+        &self,
+        ids: &mut Option<TenantIds>,
+        (tenant, api): (&TenantId, &Api),
+        asked: &mut ParsedRequest,
+        counts_tokens: bool,
+    ) -> Result<(), ErrorAnswer> {
+        let caller = asked.owner;
+        let has_items = ids.as_ref().is_some_and(|ids| ids.has_items);
+        let mut unread = match &asked.body {
+            // A new container may get files. Other bodies of its paths need not be JSON.
+            None if !has_items && ids.is_some() => Body::of(asked.bytes.clone()).ok(),
+            None if (has_items || counts_tokens) && !asked.bytes.is_empty() => {
+                Some(Body::of(asked.bytes.clone())?)
+            }
+            _ => None,
+        };
+        let Some(body) = asked.body.as_mut().or(unread.as_mut()) else { return Ok(()) };
+        if let Some(in_answer) = (asked.form.spec().stored_ids)(body) {
+            *ids = Some(self.tagging(tenant, caller, Some(in_answer)));
+        }
+        let mut is_changed = has_items;
+        for reference in api.references {
+            is_changed |= body.replace_at(reference.place, |id| {
+                // This word asks for a new object.
+                if id == "auto" {
+                    return Ok(None);
+                }
+                let ids = ids.get_or_insert_with(|| self.tagging(tenant, caller, None));
+                if reference.is_hint {
+                    return Ok(Some(ids.tags.find(id).map_or(Value::Null, |(own, _)| own.into())));
+                }
+                let own = ids.provider_id(id).ok_or_else(|| absent(reference.what, id, "not_found"));
+                own.map(|own| Some(own.into()))
+            })?;
+        }
+        is_changed |= body.replace_files(|id| {
+            if tags::split(id).is_none() && self.shared_files.iter().any(|shared| pattern_matches(shared, id))
+            {
+                return Ok(None);
+            }
+            let home = &mut ids.get_or_insert_with(|| self.tagging(tenant, caller, None)).home;
+            let own = self
+                .of_batches(tenant, caller)
+                .find(id)
+                .ok()
+                .filter(|(_, index)| home.stored_at.get_or_insert(*index) == index);
+            own.map(|(own, _)| Some(own.into())).ok_or_else(|| absent("File", id, "not_found"))
+        })?;
+        if let Some(ids) = ids.as_mut().filter(|_| has_items) {
+            ids.claim_body(body)?;
+        }
+        if let Some(body) = unread.filter(|_| is_changed) {
+            asked.bytes = body.to_bytes();
+        }
+        Ok(())
+    }
+}
+
+impl TenantIds {
+    /// Records which upstream answers, by its index.
+    pub(crate) fn answered_by(&mut self, index: usize) {
+        self.tags.answering = index;
+    }
+
+    /// The provider's id of an object that the provider looks up for this request. `None` if the tenant did not make the object, or
+    /// if another upstream stores the other objects of the request.
+    fn provider_id<'a>(&mut self, id: &'a str) -> Option<&'a str> {
+        let (own, index) = self.tags.find(id)?;
+        (*self.home.stored_at.get_or_insert(index) == index).then_some(own)
+    }
+
+    /// The response that the address names: the index of its upstream, and the provider's id.
+    pub(crate) fn response(&self) -> Option<(usize, &str)> {
+        self.home.stored_at.zip(self.response.as_deref())
+    }
+
+    /// Adds tags to the ids in an answer, or in whole events of a stream.
+    pub(crate) fn tagged(&self, text: Bytes) -> Bytes {
+        let tagged = self.in_answer.and_then(|fields| with_ids(&text, fields, |id| self.tags.add_to(id)));
+        tagged.map_or(text, Bytes::from)
+    }
+
+    /// The address with the provider's ids.
+    ///
+    /// # Errors
+    /// The address names an object that the tenant did not create.
+    pub(crate) fn address(&mut self, asked: &Uri) -> Result<Uri, ErrorAnswer> {
+        let (mut path, mut collection) = (Vec::new(), String::new());
+        for segment in asked.path().split('/') {
+            let plain = decoded(segment);
+            let is_operation = collection == "responses" && OPERATIONS.contains(&plain.as_str());
+            if collection.is_empty() || plain.is_empty() || is_operation {
+                path.push(segment);
+                collection = if is_collection(&plain) { plain.to_ascii_lowercase() } else { String::new() };
+                continue;
+            }
+            let own = self.provider_id(&plain);
+            // What the answer says of an object has the owner of that object, whoever asks.
+            self.tags.owner = self.tags.find_owned(&plain).and_then(|(.., owner)| owner);
+            if collection == "responses" {
+                self.response = own.map(str::to_owned);
+            }
+            let own = own.and_then(|own| segment.strip_suffix(plain.get(own.len()..)?));
+            let what = match collection.as_str() {
+                "responses" => "Response",
+                "conversations" => "Conversation",
+                "containers" => "Container",
+                _ => "Item",
+            };
+            path.push(own.ok_or_else(|| absent(what, &plain, "not_found"))?);
+            collection.clear();
+        }
+        let mut address = path.join("/");
+        if let Some(query) = asked.query() {
+            let pairs: Vec<Cow<'_, str>> = query.split('&').map(|pair| self.cursor(pair)).collect();
+            address = format!("{address}?{}", pairs.join("&"));
+        }
+        address.parse().map_err(|error| ErrorAnswer::invalid(&format!("the address is invalid: {error}")))
+    }
+
+    /// Rewrites one query parameter. Lists of items use an item's id as their `after` or `before` cursor.
+    fn cursor<'a>(&self, pair: &'a str) -> Cow<'a, str> {
+        let named = pair.split_once('=').filter(|(name, _)| matches!(*name, "after" | "before"));
+        match named.and_then(|(name, id)| Some((name, self.tags.find(id)?.0))) {
+            Some((name, own)) => Cow::Owned(format!("{name}={own}")),
+            None => Cow::Borrowed(pair),
+        }
+    }
+
+    /// Puts the provider's ids into a request for responses or conversations.
+    fn claim_body(&mut self, body: &mut Body) -> Result<(), ErrorAnswer> {
+        if let Some(id) = body.read::<String>("previous_response_id")? {
+            let own = self.provider_id(&id);
+            let own = own.ok_or_else(|| absent("Previous response", &id, "previous_response_not_found"))?;
+            body.set("previous_response_id", &own);
+        }
+        let is_object = body.raw("conversation").is_some_and(|text| text.starts_with('{'));
+        let conversation = match is_object {
+            true => body.read::<Conversation>("conversation")?.map(|conversation| conversation.id),
+            false => body.read::<String>("conversation")?,
+        };
+        if let Some(id) = conversation {
+            let own = self.provider_id(&id).ok_or_else(|| absent("Conversation", &id, "not_found"))?;
+            body.set("conversation", &if is_object { json!({ "id": own }) } else { json!(own) });
+        }
+        self.claim_items(body, "input")?;
+        self.claim_items(body, "items")
+    }
+}
+
+/// The field `conversation`, if it is an object.
+#[derive(Deserialize)]
+struct Conversation {
+    id: String,
+}
+
+/// The answer about an object that does not exist, or that another tenant made.
+fn absent(what: &str, id: &str, code: &'static str) -> ErrorAnswer {
+    let shown: String = id.chars().take(SHOWN_CHARS).collect();
+    ErrorAnswer::new(StatusCode::NOT_FOUND, code, format!("{what} with id '{shown}' not found."))
+}
+
+/// Whether a path is one of the API for stored objects: `/v1/responses/…`, also without `/v1`, with another version, or below a name
+/// that providers put behind the version.
+pub(crate) fn is_about_stored(path: &str) -> bool {
+    is_below(path, &["responses", "conversations"])
+}
+
+fn is_below(path: &str, collections: &[&str]) -> bool {
+    let segments: Vec<String> =
+        path.split('/').skip(1).map(|segment| decoded(segment).to_ascii_lowercase()).collect();
+    segments.iter().enumerate().any(|(at, segment)| {
+        let begins = at == 0 || {
+            let before = segments[at - 1].as_str();
+            is_version(before) || matches!(before, "openai" | "openapi" | "compat")
+        };
+        begins && collections.contains(&segment.as_str())
+    })
+}
+
+/// Whether the next segment of such a path is an id.
+fn is_collection(segment: &str) -> bool {
+    ["responses", "conversations", "items", "containers"]
+        .iter()
+        .any(|name| segment.eq_ignore_ascii_case(name))
+}
+
+/// A segment of a path, decoded until nothing is encoded any more.
+fn decoded(segment: &str) -> String {
+    let mut now = segment.to_owned();
+    loop {
+        let next = percent_decode_str(&now).decode_utf8_lossy().into_owned();
+        if next == now {
+            return now;
+        }
+        now = next;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn ids_with(secret: Option<&str>, tenant: &str) -> TenantIds {
+        let signer = |(index, name): (usize, &str)| IdSigner {
+            index,
+            name: name.to_owned(),
+            secret: secret.map_or_else(|| rand::random::<[u8; 32]>().to_vec(), |secret| secret.into()),
+        };
+        let all = StoredIds::new(["one", "two"].into_iter().enumerate().map(signer).collect());
+        all.of(&tenant.parse().unwrap(), None, Form::Responses, "/").unwrap()
+    }
+
+    fn ids(tenant: &str) -> TenantIds {
+        ids_with(Some("a secret"), tenant)
+    }
+
+    /// The tagged id that a tenant receives for an object.
+    fn tagged(ids: &TenantIds, id: &str) -> String {
+        ids.tags.add_to(id).unwrap()
+    }
+
+    #[test]
+    fn paths_of_stored_objects_need_a_tag() {
+        let acme = ids("acme");
+        let (response, item) = (tagged(&acme, "resp_1"), tagged(&acme, "msg_1"));
+        let address =
+            |path: &str| ids("acme").address(&path.parse().unwrap()).map(|uri| uri.to_string()).ok();
+        let right =
+            |path: String, wanted: &str| assert_eq!(address(&path).as_deref(), Some(wanted), "{path}");
+        right("/v1/responses".into(), "/v1/responses");
+        right("/v1/responses/input_tokens".into(), "/v1/responses/input_tokens");
+        right(format!("/v1/responses/{response}/cancel?a=1"), "/v1/responses/resp_1/cancel?a=1");
+        right(
+            format!("/v1/responses/{response}/input_items?after={item}"),
+            "/v1/responses/resp_1/input_items?after=msg_1",
+        );
+        right(format!("/v1/conversations/{response}/items/{item}"), "/v1/conversations/resp_1/items/msg_1");
+        for wrong in [
+            "/v1/responses/resp_1".into(),
+            "/v1/%72esponses/resp_1".into(),
+            "/v1/Responses/resp_1".into(),
+            format!("/v1/responses/{response}%2Fcancel"),
+            format!("/v1/conversations/{response}/items/msg_1"),
+            "/v1/conversations/input_tokens".into(),
+        ] {
+            assert_eq!(address(&wrong), None, "{wrong}");
+        }
+        let all = StoredIds::new(Vec::new());
+        let is_about = |path| all.of(&"acme".parse().unwrap(), None, Form::Plain, path).is_some();
+        for path in [
+            "/v1/%72esponses/x",
+            "/v1/conversations",
+            "/openai/responses/x",
+            "/responses/x",
+            "/api/v3/responses/x",
+            "/compat/responses/x",
+        ] {
+            assert!(is_about(path), "{path}");
+        }
+        for path in ["/v1/models/x", "/forms/7/responses/8", "/v1/items/9"] {
+            assert!(!is_about(path), "{path}");
+        }
+    }
+
+    #[test]
+    fn a_request_gets_the_ids_of_the_provider() {
+        let acme = ids("acme");
+        let claim = |value: Value| {
+            let mut body = Body::parse(value.to_string().as_bytes()).unwrap();
+            let claimed = ids("acme").claim_body(&mut body);
+            claimed.map(|()| serde_json::from_slice::<Value>(&body.to_bytes()).unwrap())
+        };
+        let tagged = |id: &str| tagged(&acme, id);
+        let sent = json!({
+            "previous_response_id": tagged("resp_1"),
+            "conversation": {"id": tagged("conv_1")},
+            "metadata": {"id": tagged("resp_1")},
+            "input": [
+                {"type": "item_reference", "id": tagged("msg_1")},
+                {"id": tagged("msg_2")},
+                {"type": "message", "id": "my own", "role": "user", "content": "a"},
+                {"role": "user", "content": [{"type": "input_text", "text": "\"id\":\"x\""}]},
+            ],
+        });
+        let mut wanted = sent.clone();
+        wanted["previous_response_id"] = "resp_1".into();
+        wanted["conversation"]["id"] = "conv_1".into();
+        wanted["input"][0]["id"] = "msg_1".into();
+        wanted["input"][1]["id"] = "msg_2".into();
+        assert_eq!(claim(sent).unwrap(), wanted);
+        assert_eq!(claim(json!({"input": "a", "conversation": tagged("c")})).unwrap()["conversation"], "c");
+        for foreign in [
+            json!({"previous_response_id": "resp_1"}),
+            json!({"conversation": "conv_1"}),
+            json!({"conversation": {"id": "conv_1"}}),
+            json!({"input": [{"type": "item_reference", "id": "msg_1"}]}),
+            json!({"input": [{"id": "msg_1"}]}),
+            json!({"items": [{"type": "reasoning", "id": "rs_1", "summary": []}]}),
+        ] {
+            let refused = claim(foreign.clone()).unwrap_err();
+            assert!(format!("{refused:?}").contains("not found."), "{foreign}");
+        }
+        assert!(claim(json!({"input": [{"type": "item_reference", "id": 7}]})).is_err());
+    }
+
+    #[test]
+    fn a_conversation_goes_on_after_the_secret_has_changed() {
+        let (acme, before) = (ids("acme"), ids_with(None, "acme"));
+        let claim = |item: Value| {
+            let mut body = Body::parse(json!({"input": [item]}).to_string().as_bytes()).unwrap();
+            let claimed = ids("acme").claim_body(&mut body);
+            claimed.map(|()| {
+                serde_json::from_slice::<Value>(&body.to_bytes()).unwrap()["input"][0]["id"].clone()
+            })
+        };
+        let old = tagged(&before, "x_1");
+        for whole in [
+            json!({"type": "message", "role": "assistant", "content": []}),
+            json!({"type": "function_call", "call_id": "call_1", "name": "f", "arguments": "{}"}),
+            json!({"type": "reasoning", "summary": [], "encrypted_content": "gAAAAA"}),
+        ] {
+            // The last id is from before the upgrade.
+            for id in [old.as_str(), &tagged(&acme, "x_1"), "x_1"] {
+                let mut item = whole.clone();
+                item["id"] = json!(id);
+                assert_eq!(claim(item).unwrap(), "x_1", "{whole}");
+            }
+        }
+        // The provider must not find another tenant's reasoning.
+        let open =
+            json!({"type": "reasoning", "id": old, "content": [{"type": "reasoning_text", "text": "a"}]});
+        assert_eq!(claim(open).unwrap(), json!(old));
+        for kind in ["reasoning", "item_reference"] {
+            let empty = json!({"type": kind, "id": old, "content": [], "encrypted_content": null});
+            assert!(claim(empty).is_err(), "{kind}");
+        }
+        let quoted =
+            json!({"type": "item_reference", "id": old, "content": "abc", "encrypted_content": "abc"});
+        assert!(claim(quoted).is_err());
+    }
+
+    #[test]
+    fn a_request_goes_where_its_objects_are() {
+        let mut acme = ids("acme");
+        let first = tagged(&acme, "x_1");
+        acme.answered_by(1);
+        let second = tagged(&acme, "x_1");
+        let claim = |value: Value| {
+            let mut ids = ids("acme");
+            let claimed = ids.claim_body(&mut Body::parse(value.to_string().as_bytes()).unwrap());
+            claimed.is_ok().then_some((ids.home.stored_at, ids.home.sealed_at))
+        };
+        let reference = |id: &str| json!({"type": "item_reference", "id": id});
+        let message = |id: &str| json!({"type": "message", "id": id, "role": "assistant", "content": []});
+        let sealed =
+            |id: &str| json!({"type": "reasoning", "id": id, "summary": [], "encrypted_content": "gAAAAA"});
+        let both = json!({"previous_response_id": second, "input": [message(&first)]});
+        assert_eq!(claim(both), Some((Some(1), None)));
+        assert_eq!(claim(json!({"input": [message(&first), message(&second)]})), Some((None, None)));
+        assert_eq!(claim(json!({"previous_response_id": second, "input": [reference(&first)]})), None);
+        // The last one counts, since an earlier one may be left over from before a change of the model.
+        let input = [sealed(&first), message(&first), sealed(&second), sealed("rs_1"), message(&first)];
+        assert_eq!(claim(json!({"input": input})), Some((None, Some(1))));
+    }
+
+    #[test]
+    fn what_callers_have_written_stays() {
+        let found = json!({"results": [{"attributes": {"id": "7"}}], "arguments": {"id": "8"}}).to_string();
+        assert_eq!(ids("acme").tagged(found.clone().into()), found);
+    }
+}

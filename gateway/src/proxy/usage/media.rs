@@ -1,0 +1,53 @@
+//! Books what the answer to a request for a medium says.
+
+use axum::http::HeaderMap;
+use axum::http::header::CONTENT_TYPE;
+use holdfast_client::core::OperationEnd;
+use holdfast_proto::ledger::plan::{Bill, Metered, Price};
+
+use super::tally::UsageTally;
+use crate::llm::{Media, MediaAnswer};
+use crate::proxy::services::readers;
+
+impl UsageTally {
+    /// How a request for a medium has ended, by its whole answer.
+    pub(crate) fn ending_of_media(
+        &mut self,
+        media: &Media,
+        headers: &HeaderMap,
+        body: &[u8],
+    ) -> OperationEnd {
+        let mut answer = MediaAnswer::default();
+        let kind = headers.get(CONTENT_TYPE).map(|kind| kind.as_bytes());
+        let is_json = kind.is_some_and(|kind| kind.starts_with(b"application/json"));
+        readers::if_large(body.len(), || answer.look(media, body, is_json));
+        self.ending_told(media, &answer)
+    }
+
+    pub(crate) fn ending_told(&mut self, media: &Media, answer: &MediaAnswer) -> OperationEnd {
+        self.facts.named(&answer.names);
+        let (used, estimated) = answer.used(media, self.price.as_deref());
+        let written = answer.author.as_ref().map_or(0, |(_, written)| written.tokens.total());
+        let bill = self.bill_of_media(&used, answer);
+        OperationEnd {
+            actual: self.book(used.tokens.total().saturating_add(written), used.tokens, bill),
+            estimated,
+        }
+    }
+
+    /// The bill of a medium, with that of the second model which the answer names.
+    pub(crate) fn bill_of_media(&self, used: &Metered, answer: &MediaAnswer) -> Bill {
+        let mut bill = self.bill(|pricing| pricing.bill_own(used));
+        if let Some((model, written)) = &answer.author {
+            let own = self.price.as_deref().cloned().unwrap_or_default();
+            let priced = self
+                .prices
+                .pricing(self.model.as_ref().map_or("", |own| own.as_str()), &own)
+                .bill_second(model, written);
+            let unpriced =
+                || Price::default().bill(&Metered::default().with("svg_tokens", written.tokens.total()));
+            bill.add(priced.unwrap_or_else(unpriced), model);
+        }
+        self.as_reported(bill, &answer.names)
+    }
+}

@@ -1,0 +1,317 @@
+//! Computes the usage of a request from the provider's reports or the model's output. Adds the usage to the traffic and the
+//! metrics, and gives the details for the usage record.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Instant;
+
+use holdfast_client::core::OperationEnd;
+use holdfast_client::usage::{Details, billed};
+use holdfast_client::v1;
+use holdfast_proto::ledger::ids::{ModelName, TenantId};
+use holdfast_proto::ledger::plan::{Bill, Metered, Price, TokenClasses};
+use holdfast_proto::ledger::{Amounts, Unit};
+use holdfast_proto::money::decimal;
+use holdfast_proto::usage::GUESSED_PRICE;
+
+use super::batch_hold::BatchHold;
+use super::trail::Facts;
+use crate::llm::{Answer, AnswerNames, Estimate, Form, Pricing, Seen, Usage, read_named_answer};
+use crate::metrics::gen_ai::{Measured, Operation};
+use crate::proxy::request::owner::Owner;
+use crate::proxy::request::parsed::ParsedRequest;
+use crate::proxy::request::prices::Prices;
+use crate::proxy::services::{Services, readers};
+
+/// What is known of a request while it runs.
+#[derive(Clone)]
+pub(crate) struct UsageTally {
+    pub(crate) tenant: TenantId,
+    pub(crate) owner: Option<Owner>,
+    pub(crate) form: Form,
+    /// The model that answers.
+    pub(crate) model: Option<ModelName>,
+    pub(crate) estimate: Estimate,
+    /// Whether the request limits its completion.
+    pub(crate) is_bounded: bool,
+    /// The price of the model, also if no limit counts money.
+    pub(crate) price: Option<Arc<Price>>,
+    /// Whether a limit counts money.
+    pub(crate) counts_money: bool,
+    /// The provider that is asked.
+    pub(crate) provider: &'static str,
+    pub(crate) began: Instant,
+    /// When the first token of a stream came.
+    pub(crate) first_token: Option<Instant>,
+    /// The tokens and the bill, as reported or as seen.
+    pub(crate) used: Option<(TokenClasses, Bill)>,
+    pub(crate) prices: Prices,
+    /// Whether the upstream is set to be paid what it reports.
+    pub(crate) uses_reported_cost: bool,
+    pub(crate) facts: Facts,
+    /// Set if the request makes a batch.
+    pub(crate) batch: Option<Arc<BatchHold>>,
+    /// The estimated tokens that callers have received in the streams of a background response.
+    pub(crate) received: u64,
+    /// For a batch or a background response: a report of its hold, as text. It says who pays if a restore loses the reservation.
+    pub(crate) report: Option<String>,
+}
+
+impl UsageTally {
+    /// `price`: `None` if no limit counts money. `of_model`: the price of the model in that case.
+    pub(crate) fn new(
+        tenant: TenantId,
+        parsed: &ParsedRequest,
+        price: Option<Arc<Price>>,
+        of_model: impl FnOnce() -> Option<Arc<Price>>,
+    ) -> UsageTally {
+        UsageTally {
+            tenant,
+            owner: parsed.owner,
+            // Metrics have no name for the operations of media.
+            form: if parsed.media.is_some() { Form::Plain } else { parsed.form },
+            batch: None,
+            model: parsed.model.clone(),
+            estimate: parsed.estimate,
+            is_bounded: parsed.is_bounded,
+            counts_money: price.is_some(),
+            price: price.or_else(of_model),
+            provider: "",
+            began: Instant::now(),
+            first_token: None,
+            used: None,
+            prices: parsed.prices.clone(),
+            uses_reported_cost: false,
+            facts: Facts::default(),
+            received: 0,
+            report: None,
+        }
+    }
+
+    /// How the operation ended, by its whole answer.
+    pub(crate) fn ending_of(&mut self, body: &[u8]) -> OperationEnd {
+        let (Answer { usage, completion, .. }, names) =
+            readers::if_large(body.len(), || read_named_answer(self.form, body));
+        self.facts.named(&names);
+        let names = &names;
+        let lacks_completion = usage.is_none_or(|usage| usage.classes.completion() == 0);
+        match (usage, completion.max(Some(self.received).filter(|tokens| *tokens > 0 && lacks_completion))) {
+            // A completion of 0 is right if the model has written nothing.
+            (Some(usage), None | Some(0)) => OperationEnd::used(self.spent(usage, names, false)),
+            (Some(usage), Some(completion)) if usage.total > 0 => self.partly(usage, completion, names),
+            (_, Some(completion)) => OperationEnd::guessed(self.seen(completion, names)),
+            // The gateway cannot read the answer, so the held amounts count.
+            (None, None) => OperationEnd::guessed(Amounts::NONE),
+        }
+    }
+
+    /// How the operation ended, by the events of a stream. `is_unread`: the gateway could not read the whole stream.
+    pub(crate) fn ending_of_stream(&mut self, seen: &Seen, is_unread: bool) -> OperationEnd {
+        self.facts.named(&seen.names);
+        let (unreported, names) = (seen.completion_estimate(), &seen.names);
+        match seen.usage {
+            Some(usage) if unreported == 0 => OperationEnd::used(self.spent(usage, names, false)),
+            Some(usage) => self.partly(usage, unreported, names),
+            // The held amounts count.
+            None if is_unread => OperationEnd::guessed(Amounts::NONE),
+            // The stream broke off, ended with an error, or has no usage: what has arrived counts.
+            None => OperationEnd::guessed(self.seen(unreported, names)),
+        }
+    }
+
+    /// How the operation ended if nobody knows its usage: the held amounts count, unless callers have received more.
+    pub(crate) fn unknown(&mut self) -> OperationEnd {
+        if self.received > self.estimate.completion {
+            return OperationEnd::guessed(self.seen(self.received, &AnswerNames::default()));
+        }
+        self.used = None;
+        OperationEnd::guessed(Amounts::NONE)
+    }
+
+    /// The usage of a request that the provider has refused.
+    pub(crate) fn zero_tokens(&self) -> Amounts {
+        let mut amounts = Amounts::NONE.with(Unit::Tokens, 0);
+        amounts.set(Unit::Micros, self.counts_money.then_some(0));
+        // A batch holds a request for each of its lines.
+        amounts.set(Unit::Requests, self.batch.as_ref().map(|_| 1));
+        amounts
+    }
+
+    /// Notes the usage of an answer, and returns it with its cost. `is_cut`: a part of it is an estimate.
+    fn spent(&mut self, usage: Usage, names: &AnswerNames, is_cut: bool) -> Amounts {
+        let bill = self.bill(|pricing| pricing.bill(usage.classes, names, is_cut));
+        let bill = if is_cut { bill } else { self.as_reported(bill, names) };
+        self.book(usage.total.saturating_add(Pricing::tokens_apart(names)), usage.classes, bill)
+    }
+
+    /// The bill with the provider's own cost, if the upstream is set to be paid that.
+    pub(super) fn as_reported(&self, bill: Bill, names: &AnswerNames) -> Bill {
+        let is_paid = self.uses_reported_cost && self.prices.currency() == Some("USD");
+        if is_paid { Pricing::as_reported(bill, names) } else { bill }
+    }
+
+    /// Notes a usage that is no chat's, and returns it with its cost. All its options count.
+    pub(crate) fn spent_as(&mut self, used: Metered) -> Amounts {
+        let bill = self.bill(|pricing| pricing.bill_own(&used));
+        self.book(used.tokens.total(), used.tokens, bill)
+    }
+
+    /// Without a price, the bill only says what was used.
+    pub(crate) fn bill(&self, make: impl FnOnce(Pricing<'_>) -> Bill) -> Bill {
+        let model = self.model.as_ref().map_or("", |model| model.as_str());
+        let Some(price) = &self.price else {
+            let mut bill = make(Prices::default().pricing(model, &Price::default()));
+            bill.items.retain(|item| !item.name.contains('='));
+            bill.items.iter_mut().for_each(|item| item.price = None);
+            return bill;
+        };
+        make(self.prices.pricing(model, price))
+    }
+
+    pub(crate) fn book(&mut self, tokens: u64, classes: TokenClasses, bill: Bill) -> Amounts {
+        let mut amounts = Amounts::NONE.with(Unit::Tokens, tokens);
+        amounts.set(Unit::Micros, self.counts_money.then(|| bill.cost()));
+        self.used = Some((classes, bill));
+        amounts
+    }
+
+    /// The bill that has led to this end. `None`: the held amounts count, or nothing.
+    fn bill_of(&self, end: &OperationEnd) -> Option<&(TokenClasses, Bill)> {
+        let is_booked = |(tokens, bill): &&(TokenClasses, Bill)| match end.actual.get(Unit::Tokens) {
+            Some(0) => {
+                tokens.total() == 0 && end.actual.get(Unit::Micros).is_none_or(|micros| micros == bill.cost())
+            }
+            booked => booked.is_some(),
+        };
+        self.used.as_ref().filter(is_booked)
+    }
+
+    /// What the caller is told of the cost, such as `0.003000 USD`. `None`: the model has no price, or the usage is not known.
+    pub(crate) fn cost_text(&self, end: &OperationEnd) -> Option<String> {
+        let micros = self.price.as_ref().and(self.bill_of(end))?.1.cost();
+        Some(format!("{} {}", decimal(micros.into()), self.prices.currency()?))
+    }
+
+    /// Whether a guessed price has led to this end.
+    pub(crate) fn is_by_guess(&self, end: &OperationEnd) -> bool {
+        self.bill_of(end).is_some_and(|(_, bill)| bill.unpriced().any(|name| name == GUESSED_PRICE))
+    }
+
+    /// The most tokens that the completions may have.
+    fn completion_max(&self) -> u64 {
+        if self.is_bounded { self.estimate.completion } else { u64::MAX }
+    }
+
+    /// The end of a request whose usage was reported only in part. `unreported`: an estimate of the completion's other tokens.
+    fn partly(&mut self, usage: Usage, unreported: u64, names: &AnswerNames) -> OperationEnd {
+        let remaining = self.completion_max().saturating_sub(usage.classes.completion());
+        OperationEnd::guessed(self.spent(usage.and_output(unreported.min(remaining)), names, true))
+    }
+
+    /// The estimated prompt, and an estimate of the completion by what has arrived of it.
+    fn seen(&mut self, completion: u64, names: &AnswerNames) -> Amounts {
+        let completion = completion.min(self.completion_max());
+        let classes = self.estimate.classes(completion);
+        let total = self.estimate.prompt.saturating_add(completion);
+        self.spent(Usage { total, classes }, names, true)
+    }
+
+    /// Counts the request when it has ended, and returns its details. `error`: the gateway's code or the provider's status, if it
+    /// has failed.
+    pub(crate) fn end(
+        &self,
+        services: &Services,
+        end: &OperationEnd,
+        error: Option<Cow<'static, str>>,
+    ) -> Details {
+        self.add_to_figures(services, end, error);
+        services.admission.details(self.details(end))
+    }
+
+    /// Adds the request to the metrics and the traffic.
+    pub(crate) fn add_to_figures(
+        &self,
+        services: &Services,
+        end: &OperationEnd,
+        error: Option<Cow<'static, str>>,
+    ) {
+        self.measure(services, error);
+        self.count(services, end);
+        if let Some((_, bill)) = self.price.as_ref().and(self.bill_of(end)) {
+            services.metrics.unpriced.note(self.model.as_ref().map_or("", |model| model.as_str()), bill);
+        }
+    }
+
+    pub(crate) fn details(&self, end: &OperationEnd) -> v1::UsageDetails {
+        let Facts { upstream, status, provider_id, model, trace_id, price_generation, free_attempts } =
+            self.facts.clone();
+        let items = match self.bill_of(end) {
+            Some((_, bill)) => v1::UsageDetails {
+                price_generation: if self.price.is_some() { price_generation } else { 0 },
+                ..billed(bill)
+            },
+            None => v1::UsageDetails::default(),
+        };
+        let asked = self.model.as_ref().filter(|_| model.is_empty());
+        let model = asked.map_or(model, ToString::to_string);
+        v1::UsageDetails {
+            model,
+            upstream,
+            status: status.into(),
+            provider_id,
+            trace_id,
+            free_attempts,
+            ..items
+        }
+    }
+
+    fn count(&self, services: &Services, end: &OperationEnd) {
+        if end.actual.get(Unit::Requests) == Some(0) {
+            // The request did not run.
+            return;
+        }
+        let (tokens, micros) = match self.bill_of(end) {
+            Some((tokens, bill)) => (*tokens, bill.cost()),
+            // Its usage is not known, so the estimate is charged.
+            None if end.estimated && end.actual.get(Unit::Tokens).is_none() => {
+                let held = self.estimate.classes(self.estimate.completion);
+                (held, self.price.as_ref().map_or(0, |price| price.cost(held, None)))
+            }
+            None => (TokenClasses::default(), 0),
+        };
+        crate::spans::note(|span| {
+            span.record("holdfast.cost", self.price.as_ref().map(|_| micros as f64 / 1e6));
+            span.record("holdfast.currency", self.price.as_ref().and(self.prices.currency()));
+        });
+        let model = self.model.as_ref().map(|model| model.as_str());
+        let listed =
+            self.prices.policy.as_ref().zip(model).and_then(|(policy, model)| policy.listed_name(model));
+        services.traffic.answered(&self.tenant, listed.as_deref().or(model), tokens, micros);
+    }
+
+    fn measure(&self, services: &Services, error: Option<Cow<'static, str>>) {
+        let Some(gen_ai_operation_name) = self.form.spec().operation else { return };
+        let gen_ai = &services.metrics.gen_ai;
+        let is_named = |model: &str| {
+            let upstreams = services.config.used_upstreams().into_iter();
+            let mut names = upstreams.flat_map(|(_, upstream)| &upstream.models);
+            names.any(|name| name == model)
+                || services.admission.policy().is_some_and(|policy| {
+                    policy.plan().prices.as_ref().is_some_and(|prices| prices.models.contains_key(model))
+                })
+        };
+        let label = |model: &str| gen_ai.model(model, error.is_none(), || is_named(model));
+        let operation = Operation {
+            gen_ai_operation_name,
+            gen_ai_provider_name: self.provider,
+            gen_ai_request_model: self
+                .model
+                .as_ref()
+                .map_or_else(|| "".into(), |model| label(model.as_str())),
+        };
+        let tokens = self.used.as_ref().map(|(tokens, _)| (tokens.prompt(), tokens.completion()));
+        let first_token_seconds = self.first_token.map(|at| at.duration_since(self.began).as_secs_f64());
+        let seconds = self.began.elapsed().as_secs_f64();
+        gen_ai.observe(&operation, Measured { seconds, first_token_seconds, tokens, error });
+    }
+}

@@ -1,0 +1,66 @@
+//! What the usage record says of a forwarded request besides its usage: who has answered, and by which ids it can be found.
+
+use axum::http::{HeaderMap, StatusCode};
+use serde::{Deserialize, Serialize};
+
+use crate::llm::AnswerNames;
+
+/// The headers in which providers name a request. The first one that an answer has counts.
+const ID_HEADERS: [&str; 4] = ["request-id", "x-request-id", "apim-request-id", "x-amzn-requestid"];
+
+/// Empty text and 0 mean that the fact is not known. The journal has these fields for a background response.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Facts {
+    /// The upstream that was asked last. If none has answered, the last one that may bill the request.
+    pub(crate) upstream: String,
+    /// The status of its answer. Without an answer, that of the gateway's error.
+    pub(crate) status: u16,
+    /// Its id of the request, or else of the answer.
+    pub(crate) provider_id: String,
+    /// The model that the answer names.
+    pub(crate) model: String,
+    pub(crate) trace_id: String,
+    /// The generation of the plan that the price is from.
+    pub(crate) price_generation: u64,
+    /// Attempts that a provider may bill, and that the caller does not pay for.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(crate) free_attempts: u32,
+}
+
+fn is_zero(count: &u32) -> bool {
+    *count == 0
+}
+
+impl Facts {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Facts::default()
+    }
+
+    /// Begins an attempt, and forgets the one before.
+    pub(crate) fn asks(&mut self, upstream: &str) {
+        (self.upstream, self.status, self.provider_id) = (upstream.to_owned(), 0, String::new());
+    }
+
+    /// Notes the head of an answer.
+    pub(crate) fn answered(&mut self, status: StatusCode, headers: &HeaderMap) {
+        let id = ID_HEADERS.iter().find_map(|name| headers.get(*name)?.to_str().ok());
+        (self.status, self.provider_id) = (status.as_u16(), bounded(id.unwrap_or_default()));
+    }
+
+    /// Notes what the body of an answer calls itself.
+    pub(crate) fn named(&mut self, names: &AnswerNames) {
+        if self.provider_id.is_empty() {
+            self.provider_id = bounded(&names.id);
+        }
+        if !names.model.is_empty() {
+            self.model = bounded(&names.model);
+        }
+    }
+}
+
+/// A text that is too long for a name is none. It might be a part of the answer.
+fn bounded(name: &str) -> String {
+    let fits = name.len() <= holdfast_proto::ledger::limits::TEXT_NAME_BYTES_MAX;
+    if fits { name.to_owned() } else { String::new() }
+}
