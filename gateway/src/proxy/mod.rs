@@ -76,8 +76,8 @@ async fn handle(
     let receiving = spans::receive();
     // 1. Identify.
     let sender = identify(services, rule, &mut head).await?;
-    let arrived = receive_body(services, store, rule, api, sender, (head, body)).await?;
+    let raw = receive_body(services, store, rule, api, sender, (head, body)).await?;
     drop(receiving);
-    let fallback = Fallback::keep(store, rule, &arrived);
-    Ok(begin(store, rule, arrived).await?.response(services, api, fallback).await)
+    let fallback = Fallback::keep(store, rule, &raw);
+    Ok(begin(store, rule, raw).await?.response(services, api, fallback).await)
 }

@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 use self::models::Models;
 use super::receive::free_paths::costs_nothing;
 use super::receive::labels;
-use super::receive::parse::{Arrived, Read};
+use super::receive::parse::{CallerRequest, RawRequest};
 use super::request::parsed::ParsedRequest;
 use super::services::readers;
 use super::stored::Store;
@@ -30,7 +30,7 @@ use crate::upstream::{Target, Upstream, share};
 
 /// A request with its models and upstreams.
 pub(super) struct RoutedRequest {
-    pub(super) asked: Read,
+    pub(super) asked: CallerRequest,
     /// The price of its tokens, after the estimate. `None` if no limit counts money.
     pub(super) price: Option<Arc<Price>>,
     /// The upstreams that it may go to, in order.
@@ -45,31 +45,31 @@ pub(super) struct RoutedRequest {
 pub(super) async fn read_request(
     store: &Arc<Store>,
     rule: &PathRule,
-    arrived: Arrived,
+    raw: RawRequest,
 ) -> Result<RoutedRequest, ErrorAnswer> {
-    let bytes = arrived.bytes.len() + arrived.upload.as_ref().map_or(0, |upload| upload.bytes());
+    let bytes = raw.bytes.len() + raw.upload.as_ref().map_or(0, |upload| upload.bytes());
     if bytes < LARGE_BODY_BYTES {
-        return read_here(store, rule, arrived);
+        return read_here(store, rule, raw);
     }
-    Box::pin(read_elsewhere(Arc::clone(store), rule.clone(), arrived, bytes)).await
+    Box::pin(read_elsewhere(Arc::clone(store), rule.clone(), raw, bytes)).await
 }
 
 async fn read_elsewhere(
     store: Arc<Store>,
     rule: PathRule,
-    arrived: Arrived,
+    raw: RawRequest,
     bytes: usize,
 ) -> Result<RoutedRequest, ErrorAnswer> {
-    let slot = readers::turn(&store.services, &arrived.sender.tenant, bytes).await?;
+    let slot = readers::turn(&store.services, &raw.sender.tenant, bytes).await?;
     let span = Span::current();
-    let read = move || readers::during(slot, || span.in_scope(|| read_here(&store, &rule, arrived)));
+    let read = move || readers::during(slot, || span.in_scope(|| read_here(&store, &rule, raw)));
     tokio::task::spawn_blocking(read).await.map_err(|_| ErrorAnswer::failed())?
 }
 
-fn read_here(store: &Store, rule: &PathRule, arrived: Arrived) -> Result<RoutedRequest, ErrorAnswer> {
+fn read_here(store: &Store, rule: &PathRule, raw: RawRequest) -> Result<RoutedRequest, ErrorAnswer> {
     let services = &store.services;
-    let mut asked = arrived.parse(services, store, rule)?;
-    let Read { head, api, parsed, request, labels, policy, ids, .. } = &mut asked;
+    let mut asked = raw.parse(services, store, rule)?;
+    let CallerRequest { head, api, parsed, request, labels, policy, ids, .. } = &mut asked;
     let home = ids.as_ref().map(|ids| ids.home).unwrap_or_default();
     let target = Target {
         api,
@@ -83,7 +83,7 @@ fn read_here(store: &Store, rule: &PathRule, arrived: Arrived) -> Result<RoutedR
     let models = Models::of(policy, request, labels, parsed);
     models
         .choose(&mut head.uri, parsed, request, &mut upstreams)
-        .inspect_err(|problem| services.notices.refused(&request.tenant, models.said(), problem))?;
+        .inspect_err(|problem| services.refusal_log.refused(&request.tenant, models.said(), problem))?;
     // This comes after the choice, so that the ledger's name for the model does not depend on the conversation.
     let is_shared = services.upstreams.have_weights() && runs_anywhere(rule);
     let conversation = is_shared.then(|| conversation_of(request, labels, parsed));

@@ -13,7 +13,7 @@ use super::{RoutedRequest, shorten};
 use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
 use crate::llm::{estimator_digest, satisfies_estimator};
-use crate::proxy::receive::parse::Read;
+use crate::proxy::receive::parse::CallerRequest;
 use crate::proxy::services::Services;
 use crate::proxy::services::idempotency::Key;
 use crate::proxy::stored::call::StoredCall;
@@ -25,11 +25,11 @@ impl RoutedRequest {
     /// Gives the request its price and its amounts.
     pub(crate) fn estimate(&mut self, services: &Services, rule: &PathRule) -> Result<(), ErrorAnswer> {
         let RoutedRequest { asked, models, price, .. } = self;
-        let Read { head, parsed, request, labels, policy, .. } = asked;
+        let CallerRequest { head, parsed, request, labels, policy, .. } = asked;
         shorten::set_least(parsed, head, rule, policy, request);
         check_estimator(policy, request)?;
         *price = find_prices(policy, request, parsed, &services.config.requests).inspect_err(|problem| {
-            services.notices.refused(&request.tenant, models.said(), problem);
+            services.refusal_log.refused(&request.tenant, models.said(), problem);
             services.traffic.unpriced(request, labels);
         })?;
         (request.amounts, request.minimum) =
@@ -44,7 +44,7 @@ impl RoutedRequest {
         rule: &PathRule,
     ) -> Result<(), ErrorAnswer> {
         let RoutedRequest { asked, price, upstreams, stored, .. } = self;
-        let Read { head, api, parsed, request, labels, policy, ids, .. } = asked;
+        let CallerRequest { head, api, parsed, request, labels, policy, ids, .. } = asked;
         let asking = batches::Asking { store, policy, labels, request, price, upstreams };
         *stored = StoredCall::prepare(rule, api, head, parsed, ids.as_ref(), asking).await?;
         Ok(())
@@ -52,7 +52,7 @@ impl RoutedRequest {
 
     /// A slot at the first upstream, if the ledger may start the request with its admission.
     pub(crate) fn free_slot(&self, services: &Services) -> Option<FreeSlot> {
-        let Read { parsed, request, key, policy, labels, .. } = &self.asked;
+        let CallerRequest { parsed, request, key, policy, labels, .. } = &self.asked;
         let keeps_model =
             |route: &Route| route.degrade.light.models.is_empty() && route.degrade.heavy.models.is_empty();
         // A key may belong to an earlier reservation.
@@ -74,7 +74,7 @@ impl RoutedRequest {
         at_once: bool,
     ) -> Result<Grant, ErrorAnswer> {
         let RoutedRequest { asked, price, stored, .. } = self;
-        let Read { head, parsed, request, labels, key, .. } = asked;
+        let CallerRequest { head, parsed, request, labels, key, .. } = asked;
         let key = key.map(Key::for_admission);
         let options = AdmitOptions {
             may_start: at_once,

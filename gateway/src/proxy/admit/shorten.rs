@@ -41,7 +41,11 @@ pub(super) fn set_least(
 
 impl RoutedRequest {
     /// If fewer tokens were granted than the request asks for, shortens the completion to them.
-    pub(crate) fn make_do(&mut self, grant: &Grant, standing: &mut Standing) -> Result<(), ErrorAnswer> {
+    pub(crate) fn shorten_to_grant(
+        &mut self,
+        grant: &Grant,
+        standing: &mut Standing,
+    ) -> Result<(), ErrorAnswer> {
         let granted = grant.reserved().filter(|_| !self.asked.request.minimum.is_empty());
         if let Some(most) =
             granted.and_then(|granted| self.asked.parsed.granted(granted, self.price.as_deref()))

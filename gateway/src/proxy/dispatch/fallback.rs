@@ -12,26 +12,25 @@ use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
 use crate::proxy::admit::runs_anywhere;
 use crate::proxy::receive::azure;
-use crate::proxy::receive::parse::Arrived;
+use crate::proxy::receive::parse::RawRequest;
 use crate::proxy::stored::Store;
 
 /// A request as it has arrived. It keeps the body and its memory until the response begins.
 pub(crate) struct Fallback {
     store: Arc<Store>,
     rule: PathRule,
-    arrived: Arrived,
+    raw: RawRequest,
 }
 
 impl Fallback {
     /// `None` if the request cannot fall back. An `Idempotency-Key` stands for one reservation.
-    pub(crate) fn keep(store: &Arc<Store>, rule: &PathRule, arrived: &Arrived) -> Option<Box<Fallback>> {
+    pub(crate) fn keep(store: &Arc<Store>, rule: &PathRule, raw: &RawRequest) -> Option<Box<Fallback>> {
         let may_fall_back = !store.services.config.fallbacks.is_empty()
             && runs_anywhere(rule)
-            && arrived.upload.is_none()
-            && !arrived.head.headers.contains_key("idempotency-key");
-        may_fall_back.then(|| {
-            Box::new(Fallback { store: Arc::clone(store), rule: rule.clone(), arrived: copy(arrived) })
-        })
+            && raw.upload.is_none()
+            && !raw.head.headers.contains_key("idempotency-key");
+        may_fall_back
+            .then(|| Box::new(Fallback { store: Arc::clone(store), rule: rule.clone(), raw: copy(raw) }))
     }
 
     /// Waits for the answer of the request's own model, and then asks `models` if it must. A fallback that is refused or fails without a
@@ -46,9 +45,9 @@ impl Fallback {
             answer => return answer,
         };
         for model in models {
-            let mut arrived = copy(&self.arrived);
-            azure::choose_model(&mut arrived.head, &model);
-            let answer = match begin(&self.store, &self.rule, arrived).await {
+            let mut raw = copy(&self.raw);
+            azure::choose_model(&mut raw.head, &model);
+            let answer = match begin(&self.store, &self.rule, raw).await {
                 Ok(pending) => pending.answer().await,
                 Err(refusal) => {
                     tracing::debug!(model, why = refusal.detail(), "a fallback was refused");
@@ -75,9 +74,9 @@ impl Fallback {
     }
 }
 
-fn copy(Arrived { head, api, sender, ids, bytes, memory, policy, .. }: &Arrived) -> Arrived {
+fn copy(RawRequest { head, api, sender, ids, bytes, memory, policy, .. }: &RawRequest) -> RawRequest {
     let (head, sender, ids, bytes) = (head.clone(), sender.clone(), ids.clone(), bytes.clone());
-    Arrived {
+    RawRequest {
         head,
         api,
         sender,

@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::candidates::AttemptLoop;
 use crate::answer::ErrorAnswer;
 use crate::llm::Api;
-use crate::proxy::relay::reply::{Caller, Last};
+use crate::proxy::relay::reply::{Caller, ReplyTail};
 use crate::proxy::stored::batches::BatchCall;
 use crate::proxy::stored::call::StoredCall;
 use crate::upstream::{MODELS_PATH, Upstream, UpstreamSlot, model_in_path};
@@ -24,14 +24,14 @@ use crate::upstream::{MODELS_PATH, Upstream, UpstreamSlot, model_in_path};
 impl AttemptLoop {
     /// Whether the request asks for a list that no single upstream has, or for an alias.
     pub(super) fn lists_models(&self) -> bool {
-        let (upstreams, path) = (&self.job.services.upstreams, self.job.head.uri.path());
+        let (upstreams, path) = (&self.relay.services.upstreams, self.relay.head.uri.path());
         let is_own_list = || {
             !upstreams.is_only_one
                 || upstreams.have_aliases()
                 || !self.models.allowed.is_all()
                 || self.lacks_price("")
         };
-        self.job.head.method == Method::GET
+        self.relay.head.method == Method::GET
             && model_in_path(path)
                 .map_or_else(|| path == MODELS_PATH && is_own_list(), |id| upstreams.is_alias(&id))
     }
@@ -49,21 +49,21 @@ impl AttemptLoop {
         &mut self,
         first: UpstreamSlot,
         mut caller: Caller,
-    ) -> (OperationEnd, Last) {
-        let services = Arc::clone(&self.job.services);
+    ) -> (OperationEnd, ReplyTail) {
+        let services = Arc::clone(&self.relay.services);
         let UpstreamSlot { upstream, slot } = first;
         let mut upstreams = self.candidates.take_all();
         upstreams.push(upstream);
         upstreams.sort_by_key(|upstream| services.upstreams.position(upstream));
-        let only = model_in_path(self.job.head.uri.path());
-        if let Some(all) = self.job.api.all_models.or(only.as_ref().map(|_| MODELS_PATH)) {
-            self.job.head.uri = Uri::from_static(all);
+        let only = model_in_path(self.relay.head.uri.path());
+        if let Some(all) = self.relay.api.all_models.or(only.as_ref().map(|_| MODELS_PATH)) {
+            self.relay.head.uri = Uri::from_static(all);
         }
         let lists = tokio::select! {
             biased;
             lists = join_all(upstreams.iter().map(|upstream| self.models_of(upstream))) => lists,
-            () = caller.closed() => return (OperationEnd::used(Amounts::NONE), Last::Nobody),
-            () = services.cut.cancelled() => return (OperationEnd::unused(), Last::Problem(caller, ErrorAnswer::stopping())),
+            () = caller.closed() => return (OperationEnd::used(Amounts::NONE), ReplyTail::Nobody),
+            () = services.cut.cancelled() => return (OperationEnd::unused(), ReplyTail::Problem(caller, ErrorAnswer::stopping())),
         };
         slot.finish(1);
         let has_list = lists.iter().any(Option::is_some);
@@ -73,13 +73,16 @@ impl AttemptLoop {
         models.retain(|model| only.as_ref().is_none_or(|only| model["id"] == only.as_str()));
         if models.is_empty() && (!has_list || only.is_some()) {
             let problem = ErrorAnswer::bad_upstream("no list of models could be read");
-            return (OperationEnd::unused(), Last::Problem(caller, problem));
+            return (OperationEnd::unused(), ReplyTail::Problem(caller, problem));
         }
-        let list = if only.is_some() { models.swap_remove(0) } else { joined(self.job.api, models) };
+        let list = if only.is_some() { models.swap_remove(0) } else { joined(self.relay.api, models) };
         let json = HeaderValue::from_static("application/json");
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, json)]);
         let body = Bytes::from(list.to_string());
-        (OperationEnd::used(Amounts::NONE), Last::Whole { caller, status: StatusCode::OK, headers, body })
+        (
+            OperationEnd::used(Amounts::NONE),
+            ReplyTail::Whole { caller, status: StatusCode::OK, headers, body },
+        )
     }
 
     /// Answers a request for a list of batches or files.
@@ -88,19 +91,22 @@ impl AttemptLoop {
         stored: &StoredCall,
         call: &BatchCall,
         mut caller: Caller,
-    ) -> (OperationEnd, Last) {
+    ) -> (OperationEnd, ReplyTail) {
         let page = tokio::select! {
             biased;
             page = stored.page(call) => page,
-            () = caller.closed() => return (OperationEnd::used(Amounts::NONE), Last::Nobody),
-            () = self.job.services.cut.cancelled() => Err(ErrorAnswer::stopping()),
+            () = caller.closed() => return (OperationEnd::used(Amounts::NONE), ReplyTail::Nobody),
+            () = self.relay.services.cut.cancelled() => Err(ErrorAnswer::stopping()),
         };
         let body = match page {
             Ok(page) => page.to_string().into(),
-            Err(problem) => return (OperationEnd::unused(), Last::Problem(caller, problem)),
+            Err(problem) => return (OperationEnd::unused(), ReplyTail::Problem(caller, problem)),
         };
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
-        (OperationEnd::used(Amounts::NONE), Last::Whole { caller, status: StatusCode::OK, headers, body })
+        (
+            OperationEnd::used(Amounts::NONE),
+            ReplyTail::Whole { caller, status: StatusCode::OK, headers, body },
+        )
     }
 
     /// The models that an upstream lists. `None` if the upstream returns no list.
@@ -113,7 +119,7 @@ impl AttemptLoop {
                 "the upstream gave no list of its models; the joined list lacks them"
             );
         };
-        upstream.models(&self.job.head, &self.job.tenant, self.job.api).await.inspect_err(report).ok()
+        upstream.models(&self.relay.head, &self.relay.tenant, self.relay.api).await.inspect_err(report).ok()
     }
 
     /// What the caller may name at an upstream that lists these models. An alias is described as its model is.
@@ -121,14 +127,14 @@ impl AttemptLoop {
         let config = &upstream.config;
         // Google lists `models/NAME`, but callers, patterns and prices say `NAME`.
         for model in &mut listed {
-            let id = model["id"].as_str().filter(|id| !self.job.services.upstreams.serves(upstream, id));
+            let id = model["id"].as_str().filter(|id| !self.relay.services.upstreams.serves(upstream, id));
             if let Some(name) = id.and_then(|id| id.strip_prefix("models/")) {
                 model["id"] = name.into();
             }
         }
         let describe = |(alias, model): (&String, &String)| {
             let known = listed.iter().find(|listed| listed["id"] == model.as_str());
-            let mut described = known.cloned().unwrap_or_else(self.job.api.unlisted_model);
+            let mut described = known.cloned().unwrap_or_else(self.relay.api.unlisted_model);
             described["id"] = alias.as_str().into();
             if let Some(shown) = described.get_mut("display_name") {
                 *shown = alias.as_str().into();
@@ -138,7 +144,7 @@ impl AttemptLoop {
         let aliases: Vec<Value> = config.aliases.iter().map(describe).collect();
         listed.retain(|model| model["id"].as_str().is_some_and(|id| !config.aliases.contains_key(id)));
         let is_offered = |id: &str| {
-            self.job.services.upstreams.serves(upstream, id)
+            self.relay.services.upstreams.serves(upstream, id)
                 && self.models.allowed.refusing(id, config.model_for(id)).is_none()
                 && !self.lacks_price(config.model_for(id))
         };

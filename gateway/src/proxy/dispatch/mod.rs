@@ -8,9 +8,9 @@ mod task;
 
 use std::sync::Arc;
 
-use self::task::{Exchange, Pending};
+use self::task::{Dispatch, ResponseHandle};
 use super::admit::read_request;
-use super::receive::parse::Arrived;
+use super::receive::parse::RawRequest;
 use super::services::replays::Begun;
 use super::stored::Store;
 use crate::answer::ErrorAnswer;
@@ -20,14 +20,14 @@ use crate::config::PathRule;
 pub(super) async fn begin(
     store: &Arc<Store>,
     rule: &PathRule,
-    arrived: Arrived,
-) -> Result<Pending, ErrorAnswer> {
+    raw: RawRequest,
+) -> Result<ResponseHandle, ErrorAnswer> {
     let services = &store.services;
-    let mut routed = read_request(store, rule, arrived).await?;
+    let mut routed = read_request(store, rule, raw).await?;
     // 2. Estimate.
     routed.estimate(services, rule)?;
     let in_progress = match routed.asked.key.map(|key| services.replays.begin(key)).transpose()? {
-        Some(Begun::Answered(response)) => return Ok(Pending::repeated(response)),
+        Some(Begun::Answered(response)) => return Ok(ResponseHandle::repeated(response)),
         Some(Begun::Now(in_progress)) => Some(in_progress),
         None => None,
     };
@@ -36,5 +36,5 @@ pub(super) async fn begin(
     let free = routed.free_slot(services);
     let admitted = routed.reserve(services, rule, free.is_some()).await?;
     // 4. Degrade, 5. wait, 6. forward and 7. settle. They go on if the caller hangs up, since what runs has to be settled.
-    Ok(Box::new(Exchange { services: Arc::clone(services), routed, free, admitted, in_progress }).spawn())
+    Ok(Box::new(Dispatch { services: Arc::clone(services), routed, free, admitted, in_progress }).spawn())
 }

@@ -22,10 +22,10 @@ use crate::answer::{ErrorAnswer, Standing, Style};
 use crate::limits::RENEW_PAUSE_MIN;
 use crate::llm::{Api, Form};
 use crate::proxy::admit::RoutedRequest;
-use crate::proxy::receive::parse::Read;
-use crate::proxy::relay::attempt::{AttemptPosition, Job};
-use crate::proxy::relay::outgoing::Outgoing;
-use crate::proxy::relay::reply::{Answering, Caller};
+use crate::proxy::receive::parse::CallerRequest;
+use crate::proxy::relay::attempt::{AttemptPosition, Relay};
+use crate::proxy::relay::outgoing::UpstreamBody;
+use crate::proxy::relay::reply::{Caller, ReplyContext};
 use crate::proxy::relay::stream;
 use crate::proxy::services::Services;
 use crate::proxy::services::replays::InProgress;
@@ -36,7 +36,7 @@ use crate::trace_id::trace_id;
 use crate::upstream::{Candidates, FreeSlot, UpstreamSlot, busy};
 
 /// An admitted request.
-pub(super) struct Exchange {
+pub(super) struct Dispatch {
     pub(super) services: Arc<Services>,
     pub(super) routed: RoutedRequest,
     /// A slot at the first upstream, if the request has got one before its admission.
@@ -48,14 +48,14 @@ pub(super) struct Exchange {
 
 /// A request that has its final body, and a slot upstream.
 struct ReadyRequest {
-    body: Outgoing,
+    body: UpstreamBody,
     may_run_twice: bool,
     candidates: Candidates,
     slot: UpstreamSlot,
 }
 
-/// The answer that an exchange will give.
-pub(crate) struct Pending {
+/// The answer that the task will give.
+pub(crate) struct ResponseHandle {
     answer: oneshot::Receiver<Result<Response, ErrorAnswer>>,
     /// The form of the request, if it asks for a stream.
     stream_of: Option<Form>,
@@ -64,20 +64,20 @@ pub(crate) struct Pending {
     reservation: Option<ReservationId>,
 }
 
-impl Pending {
+impl ResponseHandle {
     /// The answer that an earlier request with the same key has got.
-    pub(super) fn repeated(response: Response) -> Pending {
+    pub(super) fn repeated(response: Response) -> ResponseHandle {
         spans::note_outcome("repeated");
         let (caller, answer) = oneshot::channel();
         drop(caller.send(Ok(response)));
-        Pending { answer, stream_of: None, fallbacks: None, reservation: None }
+        ResponseHandle { answer, stream_of: None, fallbacks: None, reservation: None }
     }
 
     pub(super) fn answer(self) -> impl Future<Output = Result<Response, ErrorAnswer>> + Unpin {
         self.answer.map(|answer| answer.unwrap_or_else(|_| Err(ErrorAnswer::failed())))
     }
 
-    /// Waits for the beginning of the response. The exchange has counted its own errors.
+    /// Waits for the beginning of the response. The task has counted its own errors.
     pub(crate) async fn response(
         mut self,
         services: &Services,
@@ -104,10 +104,10 @@ impl Pending {
     }
 }
 
-impl Exchange {
-    /// Runs the exchange in a task of its own.
-    pub(super) fn spawn(self: Box<Self>) -> Pending {
-        let (services, Read { request, policy, parsed, .. }) =
+impl Dispatch {
+    /// Runs the request in a task of its own.
+    pub(super) fn spawn(self: Box<Self>) -> ResponseHandle {
+        let (services, CallerRequest { request, policy, parsed, .. }) =
             (Arc::clone(&self.services), &self.routed.asked);
         let (slots, stream_of) =
             (services.shards.count_slots(request, policy), parsed.streams.then_some(parsed.form));
@@ -116,7 +116,7 @@ impl Exchange {
         spans::note(|span| _ = span.record("holdfast.reservation", reservation.map(tracing::field::display)));
         let (caller, answer) = oneshot::channel();
         services.tasks.spawn(Box::pin(self.run(caller)).map(|()| drop(slots)).in_current_span());
-        Pending { answer, stream_of, fallbacks, reservation }
+        ResponseHandle { answer, stream_of, fallbacks, reservation }
     }
 
     /// Takes the request from its admission to its end.
@@ -151,21 +151,21 @@ impl Exchange {
                     return not_ready.map(|_| None);
                 }
             };
-        let Exchange { services, routed, admitted, .. } = *self;
+        let Dispatch { services, routed, admitted, .. } = *self;
         let RoutedRequest { asked, models, price, mut stored, .. } = routed;
         if let Some(stored) = &mut stored {
             let is_closed = route.is_none_or(|route| route.on_unavailable == OnUnavailable::Closed);
             stored.needs_ledger |= is_closed && policy.lane(&asked.request) != Some(Lane::Shadow);
         }
         let (running, key_claim) = begin(&services, &asked, admitted).await?;
-        let Read { head, parsed, request, labels, api, key, fingerprint, ids, memory, .. } = asked;
+        let CallerRequest { head, parsed, request, labels, api, key, fingerprint, ids, memory, .. } = asked;
         let of_model = || policy.price(parsed.model.as_ref().map_or("", |model| model.as_str()));
         let mut tally = UsageTally::new(request.tenant.clone(), &parsed, price, of_model);
-        tally.facts.trace_id = trace_id(&head.headers).unwrap_or_default().to_owned();
-        tally.facts.price_generation = policy.generation();
+        tally.trail.trace_id = trace_id(&head.headers).unwrap_or_default().to_owned();
+        tally.trail.price_generation = policy.generation();
         tally.report = parsed.is_background.then(|| services.reports.of_hold(&request, labels));
         tally.batch = stored.as_deref().and_then(StoredCall::batch_hold);
-        let job = Job {
+        let relay = Relay {
             tally,
             services,
             head,
@@ -174,14 +174,14 @@ impl Exchange {
             api,
             hides_usage: body.hides_usage,
             body,
-            answering: Answering::new(standing, &running, key, ids),
+            reply: ReplyContext::new(standing, &running, key, ids),
             memory: Some(memory),
             position: AttemptPosition::default(),
             may_run_twice,
             unreported: 0,
             stored,
         };
-        let attempts = AttemptLoop { job, models, fingerprint, candidates, may_run_at: None, key_claim };
+        let attempts = AttemptLoop { relay, models, fingerprint, candidates, may_run_at: None, key_claim };
         Ok(Some((Box::new(attempts), running, slot)))
     }
 
@@ -192,10 +192,10 @@ impl Exchange {
         route: Option<&Route>,
         caller: &mut Caller,
     ) -> Result<Option<ReadyRequest>, ErrorAnswer> {
-        self.routed.make_do(&self.admitted, standing)?;
+        self.routed.shorten_to_grant(&self.admitted, standing)?;
         self.routed.degrade(&self.services, route, self.admitted.tier())?;
         let may_run_twice = self.routed.asked.parsed.may_run_twice(&self.routed.asked.head.method);
-        let body = Outgoing::take(&mut self.routed.asked.parsed)?;
+        let body = UpstreamBody::take(&mut self.routed.asked.parsed)?;
         let mut candidates = self.candidates(route);
         let slot = match candidates.next_with(self.free.take()) {
             Some(slot) => Some(slot),
@@ -226,7 +226,7 @@ impl Exchange {
         route: Option<&Route>,
         caller: &mut Caller,
     ) -> Option<Result<UpstreamSlot, ErrorAnswer>> {
-        let (Exchange { services, admitted, .. }, _span) = (self, spans::wait());
+        let (Dispatch { services, admitted, .. }, _span) = (self, spans::wait());
         tokio::select! {
             biased;
             slot = candidates.next() => Some(slot),
@@ -240,7 +240,7 @@ impl Exchange {
 /// Starts the reservation or the shard run that admitted the request.
 async fn begin(
     services: &Services,
-    asked: &Read,
+    asked: &CallerRequest,
     grant: Grant,
 ) -> Result<(Execution, KeyClaim), ErrorAnswer> {
     let trace_id = trace_id(&asked.head.headers).unwrap_or_default();

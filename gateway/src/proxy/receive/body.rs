@@ -7,12 +7,12 @@ use axum::http::header::CONTENT_ENCODING;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 
-use super::parse::{Arrived, Sender};
+use super::parse::{RawRequest, Sender};
 use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
 use crate::llm::{Api, Form, Multipart, PathKind};
 use crate::proxy::request::media;
-use crate::proxy::services::bodies::arrive;
+use crate::proxy::services::bodies::read_body;
 use crate::proxy::services::{Services, readers};
 use crate::proxy::stored::Store;
 
@@ -24,7 +24,7 @@ pub(crate) async fn receive_body(
     api: &'static Api,
     sender: Sender,
     (mut head, body): (Parts, Body),
-) -> Result<Arrived, ErrorAnswer> {
+) -> Result<RawRequest, ErrorAnswer> {
     let (tenant, kind) = (&sender.tenant, rule.kind());
     let mut ids = store.ids.of(tenant, sender.owner, rule.form, head.uri.path());
     if let Some(ids) = &mut ids {
@@ -35,7 +35,7 @@ pub(crate) async fn receive_body(
     }
     let is_multipart = kind.is_some() && Multipart::is_announced(&head.headers);
     let (bytes, memory) =
-        arrive(services, tenant, body, is_multipart || kind.and_then(PathKind::objects).is_some()).await?;
+        read_body(services, tenant, body, is_multipart || kind.and_then(PathKind::objects).is_some()).await?;
     let (bytes, upload) = if is_multipart {
         let (length, unpacking) =
             (bytes.len(), media::unpack(&mut head.headers, bytes, &services.config.requests));
@@ -48,7 +48,7 @@ pub(crate) async fn receive_body(
         .awaited_policy()
         .await
         .map(|policy| policy.with_model_settings(services.model_settings()));
-    Ok(Arrived { head, api, sender, ids, bytes, upload, memory: Arc::new(memory), policy })
+    Ok(RawRequest { head, api, sender, ids, bytes, upload, memory: Arc::new(memory), policy })
 }
 
 /// The gateway reads bodies, and cannot read compressed ones.

@@ -36,7 +36,7 @@ pub(crate) struct Sender {
 }
 
 /// A request whose body is in memory.
-pub(crate) struct Arrived {
+pub(crate) struct RawRequest {
     pub(crate) head: Parts,
     pub(crate) api: &'static Api,
     pub(crate) sender: Sender,
@@ -49,7 +49,7 @@ pub(crate) struct Arrived {
 }
 
 /// A request that has been read.
-pub(crate) struct Read {
+pub(crate) struct CallerRequest {
     pub(crate) head: Parts,
     pub(crate) api: &'static Api,
     pub(crate) parsed: ParsedRequest,
@@ -66,14 +66,14 @@ pub(crate) struct Read {
     pub(crate) memory: Arc<Permit>,
 }
 
-impl Arrived {
+impl RawRequest {
     pub(crate) fn parse(
         self,
         services: &Services,
         store: &Store,
         rule: &PathRule,
-    ) -> Result<Read, ErrorAnswer> {
-        let Arrived { mut head, api, sender, mut ids, bytes, upload, memory, policy } = self;
+    ) -> Result<CallerRequest, ErrorAnswer> {
+        let RawRequest { mut head, api, sender, mut ids, bytes, upload, memory, policy } = self;
         let Sender { tenant, user, names_users, of_credential, owner } = sender;
         let bytes = azure::with_model(&head, bytes);
         let named = policy.as_ref().map(|policy| labels::labels(&head.headers, policy.plan())).transpose()?;
@@ -125,7 +125,7 @@ impl Arrived {
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
         };
-        Ok(Read { head, api, parsed, request, labels, policy, key, fingerprint, ids, memory })
+        Ok(CallerRequest { head, api, parsed, request, labels, policy, key, fingerprint, ids, memory })
     }
 }
 

@@ -17,9 +17,9 @@ use holdfast_https::{Pieces, PooledBody};
 use tokio::time::timeout;
 
 use super::failure::{Failure, broke_off};
-use super::outcome::{Attempt, Outcome};
-use super::outgoing::Outgoing;
-use super::reply::{Answering, Caller, Last};
+use super::outcome::{AttemptResult, Outcome};
+use super::outgoing::UpstreamBody;
+use super::reply::{Caller, ReplyContext, ReplyTail};
 use super::upstream_errors;
 use crate::answer::ErrorAnswer;
 use crate::llm::{Api, Expected, Fault, ProviderError, Verdict, forbidden, is_error, without_account_ids};
@@ -30,17 +30,17 @@ use crate::proxy::usage::tally::UsageTally;
 use crate::upstream::{NoAnswer, Takes, Upstream, collect};
 
 /// A request that runs upstream.
-pub(crate) struct Job {
+pub(crate) struct Relay {
     pub(crate) services: Arc<Services>,
     pub(crate) head: Parts,
     pub(crate) parsed: ParsedRequest,
     pub(crate) tenant: TenantId,
     /// The API of the request.
     pub(crate) api: &'static Api,
-    pub(crate) body: Outgoing,
+    pub(crate) body: UpstreamBody,
     /// True if the gateway added the request for usage data to a stream. The caller did not ask for them and must not see them.
     pub(crate) hides_usage: bool,
-    pub(crate) answering: Answering,
+    pub(crate) reply: ReplyContext,
     /// The memory that the body takes until it is sent.
     pub(crate) memory: Option<Arc<Permit>>,
     pub(crate) position: AttemptPosition,
@@ -65,7 +65,7 @@ pub(crate) struct AttemptPosition {
     pub(crate) may_send_again: bool,
 }
 
-impl Job {
+impl Relay {
     /// The model that answers, or an empty text.
     pub(crate) fn model(&self) -> &str {
         self.parsed.model.as_ref().map_or("", |model| model.as_str())
@@ -73,17 +73,17 @@ impl Job {
 
     /// Sends the request to an upstream once, and passes the answer on. `corrected` is set if the upstream refused an earlier
     /// body. It describes the fields that the upstream supports if it accepts this body.
-    pub(crate) async fn ask(
+    pub(crate) async fn send(
         &mut self,
         upstream: &Upstream,
         body: Pieces,
         corrected: Option<Takes>,
         mut caller: Caller,
-    ) -> Attempt {
+    ) -> AttemptResult {
         let services = Arc::clone(&self.services);
         // Nothing was sent yet, so nothing is charged. Later, the upstream may work on the request.
         if caller.is_closed() {
-            return Outcome::GivenUp.with((OperationEnd::unused(), Last::Nobody));
+            return Outcome::GivenUp.with((OperationEnd::unused(), ReplyTail::Nobody));
         }
         if services.cut.is_cancelled() {
             return Outcome::GivenUp.unused(ErrorAnswer::stopping()).tell(caller);
@@ -93,13 +93,13 @@ impl Job {
         let limit = first_byte.min(self.first_content(upstream));
         self.tally.provider = upstream.provider.unwrap_or(self.parsed.form.spec().api.name);
         self.tally.uses_reported_cost = upstream.config.use_reported_cost;
-        self.tally.facts.asks(&upstream.config.name);
+        self.tally.trail.asks(&upstream.config.name);
         let sent = tokio::select! {
             biased;
             sent = timeout(limit, upstream.send(&self.head, body.clone(), &self.tenant, self.api)) => sent,
             // The request may still run upstream, and its usage is unknown.
             () = caller.closed(), if !self.outlives_caller(upstream) => {
-                return Outcome::GivenUp.with((OperationEnd::guessed(Amounts::NONE), Last::Nobody));
+                return Outcome::GivenUp.with((OperationEnd::guessed(Amounts::NONE), ReplyTail::Nobody));
             }
             () = services.cut.cancelled() => return Outcome::GivenUp.may_run(ErrorAnswer::stopping()).tell(caller),
         };
@@ -125,15 +125,15 @@ impl Job {
         };
         services.metrics.first_byte_seconds.observe(began.elapsed().as_secs_f64());
         let status = answer.status();
-        self.tally.facts.answered(status, answer.headers());
+        self.tally.trail.answered(status, answer.headers());
         if !matches!(Fault::of_status(status), Fault::Request | Fault::Forbidden) {
             return Box::pin(self.failure_of_status(answer, upstream)).await.tell(caller);
         }
-        self.answering.answered_by(upstream.index);
-        self.answering.advice_on_guess =
+        self.reply.answered_by(upstream.index);
+        self.reply.advice_on_guess =
             self.tally.prices.advise_on_guess(self.tally.model.as_ref(), self.tally.price.as_deref());
         if !status.is_success() {
-            return self.whole(answer, caller, upstream, body).await;
+            return self.read_response(answer, caller, upstream, body).await;
         }
         if let Some(takes) = corrected {
             upstream.learn(self.model(), takes);
@@ -149,7 +149,7 @@ impl Job {
         if !self.position.may_send_again {
             self.free_body();
         }
-        self.whole(answer, caller, upstream, body).await
+        self.read_response(answer, caller, upstream, body).await
     }
 
     /// What an answer with these headers must look like.
@@ -170,17 +170,17 @@ impl Job {
 
     /// Frees the memory of a body that is not sent again.
     pub(super) fn free_body(&mut self) {
-        (self.body, self.memory) = (Outgoing::default(), None);
+        (self.body, self.memory) = (UpstreamBody::default(), None);
     }
 
     /// Reads an answer that is not a stream. `sent` is the body of the request.
-    pub(crate) async fn whole(
+    pub(crate) async fn read_response(
         &mut self,
         answer: Response<PooledBody>,
         mut caller: Caller,
         upstream: &Upstream,
         sent: Pieces,
-    ) -> Attempt {
+    ) -> AttemptResult {
         let services = Arc::clone(&self.services);
         let (head, body) = answer.into_parts();
         // A provider that refuses a request does not run it. It counts as a request without tokens.
@@ -194,7 +194,7 @@ impl Job {
             body = collect(body, &upstream.config) => body,
             () = caller.closed(), if !self.parsed.is_background => {
                 let ending = refused.unwrap_or(OperationEnd::guessed(Amounts::NONE));
-                return Outcome::GivenUp.with((ending, Last::Nobody));
+                return Outcome::GivenUp.with((ending, ReplyTail::Nobody));
             }
             () = services.cut.cancelled() => return cut_short(Outcome::GivenUp, ErrorAnswer::stopping()).tell(caller),
         };
@@ -254,7 +254,7 @@ impl Job {
         } else if refused.is_some() {
             body = without_account_ids(upstream_errors::without_key(body, upstream));
         }
-        let last = Last::Whole { caller, status: head.status, headers: head.headers, body };
+        let last = ReplyTail::Whole { caller, status: head.status, headers: head.headers, body };
         if is_declined {
             // Another upstream may take the request that this upstream refuses.
             return Outcome::Declined("refused").with((ending, last));
@@ -271,7 +271,7 @@ impl Job {
         body: &mut Bytes,
     ) -> Result<OperationEnd, ErrorAnswer> {
         if let Some(stored) = &mut self.stored {
-            let reservation = self.answering.reservation;
+            let reservation = self.reply.reservation;
             let recording =
                 stored.record_response(self.parsed.form, upstream, reservation, &mut self.tally, body);
             if let Some(ending) = Box::pin(recording).await? {

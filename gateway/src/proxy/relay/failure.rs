@@ -8,9 +8,9 @@ use holdfast_client::core::OperationEnd;
 use holdfast_https::{Pieces, PooledBody};
 use serde::de::IgnoredAny;
 
-use super::attempt::Job;
-use super::outcome::{Attempt, Outcome};
-use super::reply::{Caller, Last};
+use super::attempt::Relay;
+use super::outcome::{AttemptResult, Outcome};
+use super::reply::{Caller, ReplyTail};
 use super::upstream_errors;
 use crate::answer::ErrorAnswer;
 use crate::limits::PROVIDER_WAIT_MS_MAX;
@@ -56,10 +56,10 @@ impl Failure {
     }
 
     /// Ends the attempt of a caller that has got nothing yet.
-    pub(crate) fn tell(self, caller: Caller) -> Attempt {
-        Attempt {
+    pub(crate) fn tell(self, caller: Caller) -> AttemptResult {
+        AttemptResult {
             retry_after: self.retry_after,
-            ..self.outcome.with((self.ending, Last::Problem(caller, self.problem)))
+            ..self.outcome.with((self.ending, ReplyTail::Problem(caller, self.problem)))
         }
     }
 }
@@ -98,7 +98,7 @@ const fn consequences(fault: Fault) -> Option<(Outcome, Charge, Retry)> {
     })
 }
 
-impl Job {
+impl Relay {
     /// The failure for an error. `status`: its own, or that of its response. `headers` are those of a response with that status.
     fn failure_of(
         &self,

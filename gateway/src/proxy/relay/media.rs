@@ -11,17 +11,17 @@ use holdfast_https::PooledBody;
 use http_body_util::BodyExt;
 use tokio::sync::mpsc;
 
-use super::attempt::Job;
-use super::outcome::{Attempt, Outcome};
-use super::reply::{COST, Caller, Last};
+use super::attempt::Relay;
+use super::outcome::{AttemptResult, Outcome};
+use super::reply::{COST, Caller, ReplyTail};
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::{ANSWER_PARTS_WAITING, EVENT_BYTES_MAX};
 use crate::llm::{Events, MediaAnswer, Medium, data_of};
 use crate::proxy::stored::call::StoredCall;
 use crate::upstream::Upstream;
 
-impl Job {
-    /// Whether [`Job::relay`] passes on a successful answer of this type that has no events. Speech that is text may be an error.
+impl Relay {
+    /// Whether [`Relay::relay`] passes on a successful answer of this type that has no events. Speech that is text may be an error.
     pub(super) fn relays(&self, content_type: &[u8]) -> bool {
         let is_text = content_type.starts_with(b"application/json") || content_type.starts_with(b"text/html");
         self.parsed.media.as_ref().is_some_and(|media| media.medium == Medium::Speech && !is_text)
@@ -34,7 +34,7 @@ impl Job {
         answer: Response<PooledBody>,
         caller: Caller,
         upstream: &Upstream,
-    ) -> Attempt {
+    ) -> AttemptResult {
         upstream.answered();
         self.free_body();
         let Some(media) = self.parsed.media.take() else {
@@ -48,7 +48,7 @@ impl Job {
         // Speech that is billed by its characters has a known cost before it begins. Other speech is kept, to measure its length.
         let before = self.tally.ending_told(&media, &told);
         let is_known = !before.estimated && !has_events;
-        self.answering.cost = self.tally.cost_text(&before).filter(|_| is_known);
+        self.reply.cost = self.tally.cost_text(&before).filter(|_| is_known);
         let mut sound = (!is_known).then(Vec::new);
         let look = |bytes: &[u8]| {
             if has_events {
@@ -62,7 +62,7 @@ impl Job {
             }
         };
         let mut last = self.pass_bytes(answer, caller, upstream, look).await;
-        let is_whole = matches!(last, Last::Stream { is_whole: true, .. });
+        let is_whole = matches!(last, ReplyTail::Stream { is_whole: true, .. });
         let unfinished = events.rest();
         told.look_at_event(&media, &data_of(&unfinished).unwrap_or_default());
         if let Some(sound) = sound.filter(|_| is_whole && !has_events) {
@@ -73,7 +73,7 @@ impl Job {
             // The provider makes and bills the rest too.
             false => OperationEnd::guessed(self.tally.spent_as(media.held(self.tally.price.as_deref()))),
         };
-        if let (Last::Stream { rest, .. }, Some(cost)) = (&mut last, self.tally.cost_text(&ending))
+        if let (ReplyTail::Stream { rest, .. }, Some(cost)) = (&mut last, self.tally.cost_text(&ending))
             && has_events
             && unfinished.is_empty()
         {
@@ -82,7 +82,9 @@ impl Job {
         // After a part of an event, the caller could not read an error event.
         let is_cut = !is_whole && has_events && unfinished.is_empty();
         Outcome::Answered.with(match last {
-            Last::Stream { parts, rest, .. } if is_cut && is_plain => (ending, self.cut(parts, &rest, &[])),
+            ReplyTail::Stream { parts, rest, .. } if is_cut && is_plain => {
+                (ending, self.cut(parts, &rest, &[]))
+            }
             last => (ending, last),
         })
     }
@@ -94,11 +96,11 @@ impl Job {
         caller: Caller,
         upstream: &Upstream,
         mut look: impl FnMut(&[u8]),
-    ) -> Last {
+    ) -> ReplyTail {
         let (head, mut body) = answer.into_parts();
         let (parts, waiting) = mpsc::channel(ANSWER_PARTS_WAITING);
-        if caller.send(Ok(self.answering.streamed(head.status, &head.headers, waiting))).is_err() {
-            return Last::Nobody;
+        if caller.send(Ok(self.reply.streamed(head.status, &head.headers, waiting))).is_err() {
+            return ReplyTail::Nobody;
         }
         let pause = Duration::from_millis(upstream.config.pause_ms);
         let unread = Duration::from_millis(self.services.config.requests.unread_ms);
@@ -125,6 +127,6 @@ impl Job {
                 break false;
             }
         };
-        Last::Stream { parts, rest: Bytes::new(), is_whole }
+        ReplyTail::Stream { parts, rest: Bytes::new(), is_whole }
     }
 }

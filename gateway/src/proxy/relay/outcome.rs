@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use holdfast_client::core::OperationEnd;
 
-use super::reply::Last;
+use super::reply::ReplyTail;
 
 /// The end of an attempt at one upstream.
-pub(crate) struct Attempt {
+pub(crate) struct AttemptResult {
     pub(crate) outcome: Outcome,
     /// How the operation has ended if there is no other attempt.
     pub(crate) ending: OperationEnd,
     /// What the caller still has to get then.
-    pub(crate) last: Last,
+    pub(crate) last: ReplyTail,
     /// How long the upstream has asked to wait.
     pub(crate) retry_after: Option<Duration>,
 }
@@ -32,8 +32,8 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
-    pub(crate) fn with(self, (ending, last): (OperationEnd, Last)) -> Attempt {
-        Attempt { outcome: self, ending, last, retry_after: None }
+    pub(crate) fn with(self, (ending, last): (OperationEnd, ReplyTail)) -> AttemptResult {
+        AttemptResult { outcome: self, ending, last, retry_after: None }
     }
 
     pub(crate) fn label(self) -> &'static str {

@@ -36,7 +36,7 @@ pub(crate) struct Added {
 
 /// The body of a request.
 #[derive(Debug, Default)]
-pub(crate) struct Outgoing {
+pub(crate) struct UpstreamBody {
     /// With the fields of [`Takes::default`]. `None` if it is forwarded unread.
     body: Option<Body>,
     /// The body if it is forwarded unread, otherwise empty.
@@ -50,14 +50,14 @@ pub(crate) struct Outgoing {
     pub(crate) hides_usage: bool,
 }
 
-impl Outgoing {
+impl UpstreamBody {
     /// Takes the body out of a request. So its memory can be freed while the answer arrives, which can take minutes.
     ///
     /// # Errors
     /// If `stream_options` is not an object.
-    pub(crate) fn take(parsed: &mut ParsedRequest) -> Result<Outgoing, BodyError> {
+    pub(crate) fn take(parsed: &mut ParsedRequest) -> Result<UpstreamBody, BodyError> {
         let Some(mut body) = parsed.body.take() else {
-            return Ok(Outgoing { bytes: std::mem::take(&mut parsed.bytes), ..Outgoing::default() });
+            return Ok(UpstreamBody { bytes: std::mem::take(&mut parsed.bytes), ..UpstreamBody::default() });
         };
         let names_options = body.raw(STREAM_OPTIONS).is_some();
         let hides_usage = parsed.streams && ask_for_usage(parsed.form, &mut body)?;
@@ -72,7 +72,7 @@ impl Outgoing {
         let is_lone =
             parsed.form.bound_fields().contains(&bound) && matches!(body.read_whole(OLDER_BOUND), Ok(None));
         let lone_bound = body.read_whole(bound).ok().flatten().filter(|_| is_lone);
-        Ok(Outgoing {
+        Ok(UpstreamBody {
             body: Some(body),
             bytes: Bytes::new(),
             upload: parsed.upload.take(),
@@ -182,12 +182,12 @@ mod tests {
         Takes { stream_options: false, bound: CompletionBound::MaxTokens, both_bounds: true };
 
     /// The request after a plan has limited its completion to 50 tokens.
-    fn outgoing(text: &'static str) -> Outgoing {
+    fn outgoing(text: &'static str) -> UpstreamBody {
         let mut parsed =
             ParsedRequest::read(Form::Chat, &HeaderMap::new(), Bytes::from_static(text.as_bytes()), 10)
                 .unwrap();
         bound_completion(Form::Chat, parsed.body.as_mut().unwrap(), 50).unwrap();
-        Outgoing::take(&mut parsed).unwrap()
+        UpstreamBody::take(&mut parsed).unwrap()
     }
 
     #[test]

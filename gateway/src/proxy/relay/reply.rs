@@ -36,7 +36,7 @@ pub(super) const UNBUFFERED: (HeaderName, HeaderValue) =
     (HeaderName::from_static("x-accel-buffering"), HeaderValue::from_static("no"));
 
 /// What the gateway adds to every answer to one request.
-pub(crate) struct Answering {
+pub(crate) struct ReplyContext {
     standing: Standing,
     pub(crate) reservation: Option<ReservationId>,
     shard: Option<ShardId>,
@@ -48,8 +48,8 @@ pub(crate) struct Answering {
     pub(crate) advice_on_guess: Option<&'static str>,
 }
 
-/// What the caller still has to get when the exchange is over.
-pub(crate) enum Last {
+/// What the caller still has to get when the attempts are over.
+pub(crate) enum ReplyTail {
     /// Nothing: the caller has gone.
     Nobody,
     /// An error.
@@ -62,34 +62,35 @@ pub(crate) enum Last {
     Cut { parts: mpsc::Sender<Part>, rest: Bytes, code: &'static str, has_content: bool },
 }
 
-impl Last {
+impl ReplyTail {
     /// The outcome under which the request is counted.
     pub(crate) fn outcome(&self) -> &'static str {
         match self {
-            Last::Nobody => "hung_up",
-            Last::Problem(_, problem) => problem.code(),
-            Last::Stream { is_whole: false, parts, .. } | Last::Cut { parts, has_content: true, .. }
+            ReplyTail::Nobody => "hung_up",
+            ReplyTail::Problem(_, problem) => problem.code(),
+            ReplyTail::Stream { is_whole: false, parts, .. }
+            | ReplyTail::Cut { parts, has_content: true, .. }
                 if parts.is_closed() =>
             {
                 "hung_up"
             }
-            Last::Stream { is_whole: false, .. } => "broken_off",
-            Last::Cut { code, .. } => code,
-            Last::Whole { .. } | Last::Stream { .. } => "done",
+            ReplyTail::Stream { is_whole: false, .. } => "broken_off",
+            ReplyTail::Cut { code, .. } => code,
+            ReplyTail::Whole { .. } | ReplyTail::Stream { .. } => "done",
         }
     }
 
     /// Takes out the caller if it has got nothing yet, so that another upstream can answer it.
     pub(crate) fn take_caller(&mut self) -> Option<Caller> {
-        match std::mem::replace(self, Last::Nobody) {
-            Last::Problem(caller, _) | Last::Whole { caller, .. } => Some(caller),
-            Last::Nobody | Last::Stream { .. } | Last::Cut { .. } => None,
+        match std::mem::replace(self, ReplyTail::Nobody) {
+            ReplyTail::Problem(caller, _) | ReplyTail::Whole { caller, .. } => Some(caller),
+            ReplyTail::Nobody | ReplyTail::Stream { .. } | ReplyTail::Cut { .. } => None,
         }
     }
 
     /// Waits until the caller hangs up.
     pub(crate) async fn hung_up(&mut self) {
-        if let Last::Problem(caller, _) | Last::Whole { caller, .. } = self {
+        if let ReplyTail::Problem(caller, _) | ReplyTail::Whole { caller, .. } = self {
             caller.closed().await;
         }
     }
@@ -97,36 +98,38 @@ impl Last {
     /// The error label: the provider's status if it is not a success, or else any outcome other than `done`.
     pub(crate) fn error(&self) -> Option<Cow<'static, str>> {
         match self {
-            Last::Whole { status, .. } if !status.is_success() => Some(status.as_str().to_owned().into()),
+            ReplyTail::Whole { status, .. } if !status.is_success() => {
+                Some(status.as_str().to_owned().into())
+            }
             _ => Some(self.outcome()).filter(|outcome| *outcome != "done").map(Cow::Borrowed),
         }
     }
 
     /// Whether the caller got nothing of an answer.
     pub(crate) fn is_unanswered(&self) -> bool {
-        matches!(self, Last::Nobody | Last::Problem(..) | Last::Cut { has_content: false, .. })
+        matches!(self, ReplyTail::Nobody | ReplyTail::Problem(..) | ReplyTail::Cut { has_content: false, .. })
     }
 
     /// Sends the rest of the answer to the caller, who may have disconnected.
-    pub(crate) async fn deliver(self, answering: &Answering, replays: &Replays, tenant: &TenantId) {
+    pub(crate) async fn deliver(self, reply: &ReplyContext, replays: &Replays, tenant: &TenantId) {
         match self {
-            Last::Nobody => {}
-            Last::Problem(caller, problem) => {
-                drop(caller.send(Err(problem.with_reservation(answering.reservation))));
+            ReplyTail::Nobody => {}
+            ReplyTail::Problem(caller, problem) => {
+                drop(caller.send(Err(problem.with_reservation(reply.reservation))));
             }
-            Last::Whole { caller, status, headers, body } => {
-                let headers = answering.headers(&headers);
-                let body = answering.named(&headers, answering.tagged(body));
+            ReplyTail::Whole { caller, status, headers, body } => {
+                let headers = reply.headers(&headers);
+                let body = reply.named(&headers, reply.tagged(body));
                 // The answer is kept for repeated requests, also if the provider refused. Failed requests end as
-                // `Last::Problem` and may be tried again.
-                if let Some(key) = answering.key {
+                // `ReplyTail::Problem` and may be tried again.
+                if let Some(key) = reply.key {
                     replays.keep(tenant, key, status, &headers, &body);
                 }
                 drop(caller.send(Ok(respond(status, headers, Body::from(body)))));
             }
             // The body ends in order: an aborted connection may lose its last bytes.
-            Last::Cut { parts, rest, .. } => drop(parts.send(Ok(rest)).await),
-            Last::Stream { parts, rest, is_whole } => {
+            ReplyTail::Cut { parts, rest, .. } => drop(parts.send(Ok(rest)).await),
+            ReplyTail::Stream { parts, rest, is_whole } => {
                 if !rest.is_empty() {
                     drop(parts.send(Ok(rest)).await);
                 }
@@ -139,7 +142,7 @@ impl Last {
     }
 }
 
-impl Answering {
+impl ReplyContext {
     pub(crate) fn new(
         standing: Standing,
         counted: &Execution,
@@ -151,7 +154,7 @@ impl Answering {
             Execution::ByLedger(running) => (Some(running.id()), None),
             Execution::ByShard(run) => (None, Some(run.shard())),
         };
-        Answering { standing, reservation, shard, key, ids, cost: None, advice_on_guess: None }
+        ReplyContext { standing, reservation, shard, key, ids, cost: None, advice_on_guess: None }
     }
 
     /// Records which upstream answers, by its index.

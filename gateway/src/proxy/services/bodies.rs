@@ -21,7 +21,7 @@ use crate::lazy_timeout::lazy_timeout;
 use crate::limits::{BODY_ROOM_FACTOR, UPLOAD_BYTES_PER_MS_MIN};
 
 /// Reads the whole body. The permit is for the memory of the bytes that have arrived, not for the announced length.
-pub(crate) async fn arrive(
+pub(crate) async fn read_body(
     services: &Services,
     tenant: &TenantId,
     mut body: Body,

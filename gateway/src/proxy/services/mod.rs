@@ -21,7 +21,7 @@ use holdfast_proto::ledger::ids::RegionName;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use self::refusal_log::Notices;
+use self::refusal_log::RefusalLog;
 use self::replays::Replays;
 use crate::config::{ConfigProblem, GatewayConfig};
 use crate::identity::Credentials;
@@ -53,7 +53,7 @@ pub(crate) struct Services {
     /// The same for uploads that are larger than other bodies may be.
     pub(super) upload_memory: Ceiling,
     pub(super) replays: Arc<Replays>,
-    pub(super) notices: Arc<Notices>,
+    pub(super) refusal_log: Arc<RefusalLog>,
     /// Cancelled when the time to stop is over.
     pub(super) cut: CancellationToken,
     pub(super) config: Arc<GatewayConfig>,
@@ -88,7 +88,7 @@ impl Services {
             body_memory: ceilings.add("body_bytes", config.requests.bodies_bytes_max),
             upload_memory: ceilings.add("upload_bytes", config.requests.uploads_bytes_max),
             replays: Arc::new(Replays::new(ceilings)),
-            notices: Arc::default(),
+            refusal_log: Arc::default(),
             cut: CancellationToken::new(),
             config,
         }

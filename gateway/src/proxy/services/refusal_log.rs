@@ -11,12 +11,12 @@ use crate::limits::MODELS_LOGGED_MAX;
 
 /// Logs the first refusal of each model at once, and further ones now and then.
 #[derive(Default)]
-pub(crate) struct Notices {
+pub(crate) struct RefusalLog {
     logged: Mutex<BTreeSet<(&'static str, String)>>,
     throttle: LogThrottle,
 }
 
-impl Notices {
+impl RefusalLog {
     pub(crate) fn refused(&self, tenant: &TenantId, model: &str, problem: &ErrorAnswer) {
         let (code, model) = (problem.code(), shown(model));
         if self.is_due(code, &model) {
@@ -44,9 +44,13 @@ mod tests {
 
     #[test]
     fn each_model_is_logged_but_no_flood_of_them() {
-        let notices = Notices::default();
-        assert_eq!(["a", "b", "a"].map(|model| notices.is_due("unknown_price", model)), [true, true, false]);
-        let lines = (0..10_000).filter(|model| notices.is_due("unknown_price", &model.to_string())).count();
+        let refusal_log = RefusalLog::default();
+        assert_eq!(
+            ["a", "b", "a"].map(|model| refusal_log.is_due("unknown_price", model)),
+            [true, true, false]
+        );
+        let lines =
+            (0..10_000).filter(|model| refusal_log.is_due("unknown_price", &model.to_string())).count();
         assert!(lines <= MODELS_LOGGED_MAX, "{lines}");
     }
 }

@@ -9,7 +9,7 @@ use holdfast_client::core::OperationEnd;
 use holdfast_client::{Amounts, ReservationId, TenantId};
 
 use super::Store;
-use super::background::{self, RunsAt, SharedWork};
+use super::background::{self, SharedWork, WorkLocation};
 use super::batches::{self, Asking, BatchCall, ObjectEntry};
 use super::ids::TenantIds;
 use crate::answer::ErrorAnswer;
@@ -36,7 +36,7 @@ pub(crate) struct StoredCall {
     /// Whether the request fails if the ledger does not answer.
     pub(crate) needs_ledger: bool,
     /// Set if the provider has answered and still works on the request.
-    pub(crate) background: Option<RunsAt>,
+    pub(crate) background: Option<WorkLocation>,
     /// The entry of a batch or a background response in the registry.
     pub(super) shared: Option<Box<SharedWork>>,
     /// The batch or file that the request has made, until the registry has it. Before that, the room that is kept for it.
@@ -112,14 +112,14 @@ impl StoredCall {
         body: &mut Bytes,
     ) -> Result<Option<OperationEnd>, ErrorAnswer> {
         if self.is_about_batches() {
-            return self.told_of_batch(upstream, reservation, tally, body).await.map(Some);
+            return self.record_batch_response(upstream, reservation, tally, body).await.map(Some);
         }
         if form == Form::Plain {
             background::told(&self.store, &self.tenant, upstream.index, &self.uri, body).await;
             return Ok(Some(OperationEnd::used(Amounts::NONE)));
         }
         let running = ResponseState::read(body).filter(ResponseState::is_running);
-        self.background = running.and_then(|state| RunsAt::of(upstream, &self.uri, &state.id));
+        self.background = running.and_then(|state| WorkLocation::of(upstream, &self.uri, &state.id));
         Ok(None)
     }
 
@@ -129,7 +129,8 @@ impl StoredCall {
             background::told_by_stream(&self.store, &self.tenant, upstream.index, &self.uri, seen).await;
         }
         if self.is_background && !seen.is_over {
-            self.background = seen.response.as_deref().and_then(|id| RunsAt::of(upstream, &self.uri, id));
+            self.background =
+                seen.response.as_deref().and_then(|id| WorkLocation::of(upstream, &self.uri, id));
         }
     }
 }

@@ -25,7 +25,7 @@ impl UsageTally {
     }
 
     pub(crate) fn ending_told(&mut self, media: &Media, answer: &MediaAnswer) -> OperationEnd {
-        self.facts.named(&answer.names);
+        self.trail.named(&answer.names);
         let (used, estimated) = answer.used(media, self.price.as_deref());
         let written = answer.author.as_ref().map_or(0, |(_, written)| written.tokens.total());
         let bill = self.bill_of_media(&used, answer);

@@ -15,7 +15,7 @@ use holdfast_proto::money::decimal;
 use holdfast_proto::usage::GUESSED_PRICE;
 
 use super::batch_hold::BatchHold;
-use super::trail::Facts;
+use super::trail::Trail;
 use crate::llm::{Answer, AnswerNames, Estimate, Form, Pricing, Seen, Usage, read_named_answer};
 use crate::metrics::gen_ai::{Measured, Operation};
 use crate::proxy::request::owner::Owner;
@@ -48,7 +48,7 @@ pub(crate) struct UsageTally {
     pub(crate) prices: Prices,
     /// Whether the upstream is set to be paid what it reports.
     pub(crate) uses_reported_cost: bool,
-    pub(crate) facts: Facts,
+    pub(crate) trail: Trail,
     /// Set if the request makes a batch.
     pub(crate) batch: Option<Arc<BatchHold>>,
     /// The estimated tokens that callers have received in the streams of a background response.
@@ -82,7 +82,7 @@ impl UsageTally {
             used: None,
             prices: parsed.prices.clone(),
             uses_reported_cost: false,
-            facts: Facts::default(),
+            trail: Trail::default(),
             received: 0,
             report: None,
         }
@@ -92,7 +92,7 @@ impl UsageTally {
     pub(crate) fn ending_of(&mut self, body: &[u8]) -> OperationEnd {
         let (Answer { usage, completion, .. }, names) =
             readers::if_large(body.len(), || read_named_answer(self.form, body));
-        self.facts.named(&names);
+        self.trail.named(&names);
         let names = &names;
         let lacks_completion = usage.is_none_or(|usage| usage.classes.completion() == 0);
         match (usage, completion.max(Some(self.received).filter(|tokens| *tokens > 0 && lacks_completion))) {
@@ -107,7 +107,7 @@ impl UsageTally {
 
     /// How the operation ended, by the events of a stream. `is_unread`: the gateway could not read the whole stream.
     pub(crate) fn ending_of_stream(&mut self, seen: &Seen, is_unread: bool) -> OperationEnd {
-        self.facts.named(&seen.names);
+        self.trail.named(&seen.names);
         let (unreported, names) = (seen.completion_estimate(), &seen.names);
         match seen.usage {
             Some(usage) if unreported == 0 => OperationEnd::used(self.spent(usage, names, false)),
@@ -243,8 +243,8 @@ impl UsageTally {
     }
 
     pub(crate) fn details(&self, end: &OperationEnd) -> v1::UsageDetails {
-        let Facts { upstream, status, provider_id, model, trace_id, price_generation, free_attempts } =
-            self.facts.clone();
+        let Trail { upstream, status, provider_id, model, trace_id, price_generation, free_attempts } =
+            self.trail.clone();
         let items = match self.bill_of(end) {
             Some((_, bill)) => v1::UsageDetails {
                 price_generation: if self.price.is_some() { price_generation } else { 0 },

@@ -11,7 +11,7 @@ const ID_HEADERS: [&str; 4] = ["request-id", "x-request-id", "apim-request-id", 
 /// Empty text and 0 mean that the fact is not known. The journal has these fields for a background response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Facts {
+pub(crate) struct Trail {
     /// The upstream that was asked last. If none has answered, the last one that may bill the request.
     pub(crate) upstream: String,
     /// The status of its answer. Without an answer, that of the gateway's error.
@@ -32,9 +32,9 @@ fn is_zero(count: &u32) -> bool {
     *count == 0
 }
 
-impl Facts {
+impl Trail {
     pub(crate) fn is_empty(&self) -> bool {
-        *self == Facts::default()
+        *self == Trail::default()
     }
 
     /// Begins an attempt, and forgets the one before.

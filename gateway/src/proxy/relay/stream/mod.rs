@@ -14,10 +14,10 @@ use holdfast_https::{Pieces, PooledBody};
 use tokio::sync::mpsc;
 
 use self::passing::{End, Passed};
-use super::attempt::Job;
+use super::attempt::Relay;
 use super::failure::{Failure, broke_off};
-use super::outcome::{Attempt, Outcome};
-use super::reply::{COST, Caller, Last, Part};
+use super::outcome::{AttemptResult, Outcome};
+use super::reply::{COST, Caller, Part, ReplyTail};
 use super::upstream_errors;
 use crate::answer::ErrorAnswer;
 use crate::lazy_timeout::lazy_timeout;
@@ -38,7 +38,7 @@ enum Opening {
     Slow,
 }
 
-impl Job {
+impl Relay {
     /// How long the first content may take from the start of an attempt.
     pub(super) fn first_content(&self, upstream: &Upstream) -> Duration {
         let applies = self.parsed.streams && self.parsed.media.is_none() && !self.parsed.is_background;
@@ -55,8 +55,8 @@ impl Job {
         upstream: &Upstream,
         sent: Pieces,
         began: Instant,
-    ) -> Attempt {
-        let abandoned = || Outcome::GivenUp.with((OperationEnd::guessed(Amounts::NONE), Last::Nobody));
+    ) -> AttemptResult {
+        let abandoned = || Outcome::GivenUp.with((OperationEnd::guessed(Amounts::NONE), ReplyTail::Nobody));
         // The id of a background response must reach the ledger at once, and the gateway polls for its end.
         let expected =
             if self.parsed.is_background { Expected::Anything } else { self.expected(answer.headers()) };
@@ -72,7 +72,7 @@ impl Job {
                 .failure_of_error(&error, Some(&sent), upstream)
                 .inspect(|_| upstream_errors::log(answer.status(), &error.said, upstream)),
             // Some servers send an error or a whole answer as it is, without events.
-            Opening::Ended => return self.whole(answer, caller, upstream, sent).await,
+            Opening::Ended => return self.read_response(answer, caller, upstream, sent).await,
             Opening::Slow => Some(Failure::slow()),
         };
         if let Some(failure) = failure {
@@ -93,7 +93,7 @@ impl Job {
         };
         let (head, body) = answer.into_parts();
         let (parts, waiting) = mpsc::channel::<Part>(ANSWER_PARTS_WAITING);
-        if caller.send(Ok(self.answering.streamed(head.status, &head.headers, waiting))).is_err()
+        if caller.send(Ok(self.reply.streamed(head.status, &head.headers, waiting))).is_err()
             && !self.outlives_caller(upstream)
         {
             if let Some(stored) = &self.stored {
@@ -174,15 +174,15 @@ impl Job {
         failure: Failure,
         passed: &Passed,
         parts: mpsc::Sender<Part>,
-    ) -> Attempt {
+    ) -> AttemptResult {
         let Failure { outcome, ending, problem, .. } = failure;
-        self.tally.facts.status = problem.status().as_u16();
+        self.tally.trail.status = problem.status().as_u16();
         let rest = match passed.seen.progress.has_ended() {
             true => passed.rest.clone(),
             false => problem.event(self.api, self.parsed.form, &passed.last_event).into(),
         };
-        let last = Last::Cut { parts, rest, code: problem.code(), has_content: false };
-        outcome.with((ending, if passed.has_caller { last } else { Last::Nobody }))
+        let last = ReplyTail::Cut { parts, rest, code: problem.code(), has_content: false };
+        outcome.with((ending, if passed.has_caller { last } else { ReplyTail::Nobody }))
     }
 
     /// How the operation has ended.
@@ -222,7 +222,7 @@ impl Job {
         ending: &OperationEnd,
         expected: Expected,
         is_encoded: bool,
-    ) -> Last {
+    ) -> ReplyTail {
         let Passed { seen, mut rest, end, has_caller, last_event, .. } = passed;
         // A comment, which readers of events skip. It has no empty line of its own: some SDKs would make an event of that.
         if let Some(cost) = self.tally.cost_text(ending).filter(|_| !is_encoded && !self.is_followed()) {
@@ -244,20 +244,20 @@ impl Job {
             true => self.cut(parts, &rest, &last_event),
             // The caller has got the provider's own error event.
             false if is_whole && seen.progress.has_error() => {
-                Last::Cut { parts, rest, code: "broken_off", has_content: true }
+                ReplyTail::Cut { parts, rest, code: "broken_off", has_content: true }
             }
-            false => Last::Stream { parts, rest, is_whole },
+            false => ReplyTail::Stream { parts, rest, is_whole },
         }
     }
 
     /// Ends a stream that has content with `rest` and an error event. `before`: the last event of the upstream.
-    pub(crate) fn cut(&self, parts: mpsc::Sender<Part>, rest: &[u8], before: &[u8]) -> Last {
+    pub(crate) fn cut(&self, parts: mpsc::Sender<Part>, rest: &[u8], before: &[u8]) -> ReplyTail {
         let (problem, code) = if self.services.cut.is_cancelled() {
             (ErrorAnswer::stopping(), ErrorAnswer::stopping().code())
         } else {
             (broke_off(), "broken_off")
         };
         let rest = [rest, problem.event(self.api, self.parsed.form, before).as_bytes()].concat().into();
-        Last::Cut { parts, rest, code, has_content: true }
+        ReplyTail::Cut { parts, rest, code, has_content: true }
     }
 }

@@ -11,10 +11,10 @@ use super::coalesce::Coalesced;
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::{DONE_TIMEOUT, USAGE_TIMEOUT};
 use crate::llm::{Events, Expected, Seen, data_of, redacted_event};
-use crate::proxy::relay::attempt::Job;
+use crate::proxy::relay::attempt::Relay;
 use crate::proxy::relay::reply::Part;
 use crate::proxy::relay::upstream_errors::{self, OF_ACCOUNT};
-use crate::proxy::stored::background::RunsAt;
+use crate::proxy::stored::background::WorkLocation;
 use crate::upstream::Upstream;
 
 /// Why the gateway has stopped reading a stream.
@@ -46,7 +46,7 @@ pub(super) struct Passed {
     pub(super) first_token: Option<Instant>,
 }
 
-impl Job {
+impl Relay {
     /// `began`: the start of the attempt.
     pub(super) async fn pass_on(
         &mut self,
@@ -124,8 +124,8 @@ impl Job {
             }
             if let Some(stored) = self.stored.as_mut().filter(|stored| stored.lacks_id())
                 && let Some(id) = seen.response.as_deref().filter(|_| !seen.is_over)
-                && let Some(runs_at) = RunsAt::of(upstream, &self.head.uri, id)
-                && Box::pin(stored.share(&runs_at, &self.tally, true)).await.is_err()
+                && let Some(location) = WorkLocation::of(upstream, &self.head.uri, id)
+                && Box::pin(stored.share(&location, &self.tally, true)).await.is_err()
             {
                 // The caller must get no event with the id.
                 events = Events::default();
@@ -143,7 +143,7 @@ impl Job {
                     }
                 };
                 match room {
-                    Ok(Ok(room)) => room.send(Ok(self.answering.tagged(part.freeze()))),
+                    Ok(Ok(room)) => room.send(Ok(self.reply.tagged(part.freeze()))),
                     _ => left_at = Some(Instant::now()),
                 }
             }
@@ -163,7 +163,7 @@ impl Job {
             rest.extend_from_slice(hidden(unfinished, upstream).trim_ascii_end());
             rest.extend_from_slice(b"\n\n");
         }
-        let rest = if left_at.is_none() { self.answering.tagged(rest.freeze()) } else { Bytes::new() };
+        let rest = if left_at.is_none() { self.reply.tagged(rest.freeze()) } else { Bytes::new() };
         Passed { seen, end, has_caller: left_at.is_none(), rest, last_event, first_token }
     }
 

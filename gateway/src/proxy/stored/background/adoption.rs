@@ -24,17 +24,17 @@ pub(crate) fn resume(store: &Arc<Store>) {
             let upstream = upstream.ok_or_else(|| {
                 format!("the configuration has no upstream with the name {:?} any more", record.upstream)
             })?;
-            let (tally, runs_at) = record.resumed(&upstream)?;
-            Ok((tally, runs_at, upstream, record.usage_deadline_ms))
+            let (tally, location) = record.resumed(&upstream)?;
+            Ok((tally, location, upstream, record.usage_deadline_ms))
         });
         match resumed {
-            Ok((tally, runs_at, upstream, usage_deadline_ms)) => {
+            Ok((tally, location, upstream, usage_deadline_ms)) => {
                 if let Some(running) = store.services.operations.resume(id, usage_deadline_ms) {
                     if let Some(batches) = tally.batch.as_ref().and_then(|hold| hold.batches()) {
-                        store.lists.note_made(&tally, batches.path, id, &upstream, &runs_at.id);
+                        store.lists.note_made(&tally, batches.path, id, &upstream, &location.id);
                     }
-                    let shared = Some(SharedWork::of(&running, &tally, &upstream, &runs_at));
-                    Following { counted: Some(Execution::ByLedger(running)), shared, tally, runs_at }
+                    let shared = Some(SharedWork::of(&running, &tally, &upstream, &location));
+                    Following { counted: Some(Execution::ByLedger(running)), shared, tally, location }
                         .spawn(store, false);
                 }
             }
@@ -112,16 +112,16 @@ pub(super) fn take_up(
     stored: StoredWork,
     record: &Record,
 ) {
-    let Ok((tally, runs_at)) = record.resumed(upstream) else { return };
+    let Ok((tally, location)) = record.resumed(upstream) else { return };
     if store.background.check_capacity(&tally.tenant).is_err() {
         return;
     }
     let (tenant, id, usage_deadline_ms) =
-        (tally.tenant.clone(), runs_at.id.clone(), record.usage_deadline_ms);
+        (tally.tenant.clone(), location.id.clone(), record.usage_deadline_ms);
     let is_guest = stored.claim.as_ref().is_some_and(|claim| {
         claim.gateway != store.services.config.name
             && store.services.admission.ledger_ms() < claim.overdue_at_ms
     });
     let shared = Some(SharedWork { tenant, reservation, usage_deadline_ms, id, stored });
-    Following { counted: None, shared, tally, runs_at }.spawn(store, is_guest);
+    Following { counted: None, shared, tally, location }.spawn(store, is_guest);
 }

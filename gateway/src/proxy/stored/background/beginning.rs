@@ -11,7 +11,7 @@ use super::following::Following;
 use super::poll::{call, poll_slot};
 use super::record::Record;
 use super::shared::{SharedWork, StoredWork};
-use super::{RunsAt, refused};
+use super::{WorkLocation, refused};
 use crate::answer::ErrorAnswer;
 use crate::proxy::stored::call::StoredCall;
 use crate::proxy::usage::tally::UsageTally;
@@ -23,21 +23,21 @@ impl SharedWork {
         running: &RunningOperation,
         tally: &UsageTally,
         upstream: &Upstream,
-        runs_at: &RunsAt,
+        location: &WorkLocation,
     ) -> SharedWork {
         let (reservation, usage_deadline_ms) = (running.id(), running.usage_deadline_ms());
-        SharedWork::new((reservation, running.name(), usage_deadline_ms), tally, upstream, runs_at)
+        SharedWork::new((reservation, running.name(), usage_deadline_ms), tally, upstream, location)
     }
 
     fn new(
         (reservation, operation, usage_deadline_ms): (ReservationId, &str, u64),
         tally: &UsageTally,
         upstream: &Upstream,
-        runs_at: &RunsAt,
+        location: &WorkLocation,
     ) -> SharedWork {
         let stored = StoredWork {
             operation: operation.to_owned(),
-            record: Record::of(tally, &upstream.config.name, runs_at, usage_deadline_ms).to_bytes(),
+            record: Record::of(tally, &upstream.config.name, location, usage_deadline_ms).to_bytes(),
             upstream_url: upstream.config.address(""),
             ..StoredWork::default()
         };
@@ -45,7 +45,7 @@ impl SharedWork {
             tenant: tally.tenant.clone(),
             reservation,
             usage_deadline_ms,
-            id: runs_at.id.clone(),
+            id: location.id.clone(),
             stored,
         }
     }
@@ -66,8 +66,11 @@ impl StoredCall {
         if self.is_background && taken.is_ok() && Registry::of(&self.store.services.admission).is_some() {
             // The query of a caller may have a secret.
             let address = self.uri.path_and_query().and_then(|asked| headers::address(asked).parse().ok());
-            let unnamed =
-                RunsAt { upstream: upstream.index, id: String::new(), address: address.unwrap_or_default() };
+            let unnamed = WorkLocation {
+                upstream: upstream.index,
+                id: String::new(),
+                address: address.unwrap_or_default(),
+            };
             let shared = SharedWork::of(running, tally, upstream, &unnamed);
             if !shared.fits() {
                 return Err(ErrorAnswer::invalid(
@@ -102,20 +105,20 @@ impl StoredCall {
     /// The ledger does not have it. The caller must not learn the id then, so the work is cancelled.
     pub(crate) async fn share(
         &mut self,
-        runs_at: &RunsAt,
+        location: &WorkLocation,
         tally: &UsageTally,
         is_streaming: bool,
     ) -> Result<(), ErrorAnswer> {
         let store = Arc::clone(&self.store);
         let (Some(shared), Some(upstream), Some(registry)) = (
             self.shared.as_deref_mut().filter(|shared| shared.lacks_id()),
-            store.services.upstreams.at(runs_at.upstream),
+            store.services.upstreams.at(location.upstream),
             Registry::of(&store.services.admission),
         ) else {
             return Ok(());
         };
         let named = (shared.reservation, shared.stored.operation.as_str(), shared.usage_deadline_ms);
-        *shared = SharedWork::new(named, tally, &upstream, runs_at);
+        *shared = SharedWork::new(named, tally, &upstream, location);
         shared.stored.open_streams = is_streaming.into();
         if !self.needs_ledger && !store.services.admission.breaker().is_reachable() {
             return Ok(());
@@ -124,11 +127,11 @@ impl StoredCall {
         let Err(problem) = self.unless_optional(claimed) else { return Ok(()) };
         tracing::warn!(
             upstream = upstream.label(),
-            response = runs_at.id,
+            response = location.id,
             "the ledger has not stored this batch or background response, so the gateway cancels it; what has run is charged"
         );
         let _slot = poll_slot(&upstream, &self.tenant).await;
-        drop(call(&upstream, &self.tenant, self.api, Method::POST, &runs_at.cancel_address()).await);
+        drop(call(&upstream, &self.tenant, self.api, Method::POST, &location.cancel_address()).await);
         Err(problem)
     }
 
@@ -139,14 +142,14 @@ impl StoredCall {
     pub(crate) async fn follow(
         &mut self,
         mut counted: Execution,
-        runs_at: RunsAt,
+        location: WorkLocation,
         tally: &UsageTally,
     ) -> Result<(), ErrorAnswer> {
         let (store, mut shared) = (Arc::clone(&self.store), None);
         if let (Execution::ByLedger(running), Some(upstream)) =
-            (&mut counted, store.services.upstreams.at(runs_at.upstream))
+            (&mut counted, store.services.upstreams.at(location.upstream))
         {
-            let work = shared.insert(SharedWork::of(running, tally, &upstream, &runs_at));
+            let work = shared.insert(SharedWork::of(running, tally, &upstream, &location));
             if let Err(error) =
                 store.services.operations.mark_as_background(running, work.stored.record.clone()).await
             {
@@ -155,8 +158,8 @@ impl StoredCall {
             }
         }
         // The task comes second, or it might settle the work and remove its entry before the entry is complete.
-        let stored = store.services.cut.run_until_cancelled(self.share(&runs_at, tally, false)).await;
-        Following { counted: Some(counted), shared, tally: tally.clone(), runs_at }.spawn(&store, false);
+        let stored = store.services.cut.run_until_cancelled(self.share(&location, tally, false)).await;
+        Following { counted: Some(counted), shared, tally: tally.clone(), location }.spawn(&store, false);
         stored.unwrap_or_else(|| Err(ErrorAnswer::stopping()))
     }
 

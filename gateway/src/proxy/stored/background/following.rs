@@ -14,7 +14,7 @@ use tracing::Instrument;
 use super::poll::{Found, Hint, Poller};
 use super::shared::{Follower, SharedWork};
 use super::streams::reports_completion;
-use super::{Followed, Key, RunsAt};
+use super::{Followed, Key, WorkLocation};
 use crate::limits::{
     BATCH_AGE_MAX, RECONCILE_INTERVAL, RENEWALS_PER_DEADLINE, RESPONSE_AGE_MAX, RESPONSE_ASKED_MIN,
     RESPONSE_ON_SHARD_MAX, RESPONSE_PAUSE_MAX,
@@ -30,13 +30,13 @@ pub(super) struct Following {
     /// `None` on an emergency shard or an open route.
     pub(super) shared: Option<SharedWork>,
     pub(super) tally: UsageTally,
-    pub(super) runs_at: RunsAt,
+    pub(super) location: WorkLocation,
 }
 
 impl Following {
     /// Spawns the task. `is_guest`: another gateway follows the work, so this gateway asks the provider only once.
     pub(super) fn spawn(self, store: &Arc<Store>, is_guest: bool) {
-        let RunsAt { upstream: index, id, address } = &self.runs_at;
+        let WorkLocation { upstream: index, id, address } = &self.location;
         let Some(upstream) = store.services.upstreams.at(*index) else { return };
         let (tally, background) = (&self.tally, &store.background);
         let age_max = if tally.batch.is_some() { BATCH_AGE_MAX } else { RESPONSE_AGE_MAX };
@@ -72,7 +72,7 @@ impl Following {
             of_batch: tally.batch.is_some().then(|| Box::new(tally.clone())),
         };
         // The span of the request must end with the request.
-        let span = crate::spans::of_log(Some(tally.facts.trace_id.as_str()).filter(|id| !id.is_empty()));
+        let span = crate::spans::of_log(Some(tally.trail.trace_id.as_str()).filter(|id| !id.is_empty()));
         let task = async move {
             let (mut following, store, _permit) = (self, &listed.store, permit);
             let ended = store.background.stop.run_until_cancelled(following.run(store, &poller, &tell)).await;

@@ -62,7 +62,7 @@ type Key = (usize, String, u64);
 type WorkId<'a> = (usize, &'a str);
 
 /// Where a response runs.
-pub(crate) struct RunsAt {
+pub(crate) struct WorkLocation {
     /// The index of the upstream.
     upstream: usize,
     /// The provider's id.
@@ -79,9 +79,9 @@ struct Followed {
     is_settled: watch::Receiver<bool>,
 }
 
-impl RunsAt {
+impl WorkLocation {
     /// `asked`: the address of the request that has made the response. `None` if the id cannot be a part of an address.
-    pub(crate) fn of(upstream: &Upstream, asked: &Uri, id: &str) -> Option<RunsAt> {
+    pub(crate) fn of(upstream: &Upstream, asked: &Uri, id: &str) -> Option<WorkLocation> {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.' | b':');
         let is_id = id.starts_with(|first: char| first.is_ascii_alphanumeric()) && id.bytes().all(is_plain);
         if !is_id {
@@ -91,7 +91,7 @@ impl RunsAt {
         let (path, query) = asked.split_once('?').unwrap_or((&*asked, ""));
         let mark = if query.is_empty() { "" } else { "?" };
         let address = format!("{path}/{id}{mark}{query}").parse().ok()?;
-        Some(RunsAt { upstream: upstream.index, id: id.to_owned(), address })
+        Some(WorkLocation { upstream: upstream.index, id: id.to_owned(), address })
     }
 
     fn cancel_address(&self) -> String {
@@ -338,7 +338,8 @@ mod tests {
     fn the_gateway_asks_where_the_response_was_made() {
         let upstream = Upstream::new(3, &crate::config::Upstream::default()).unwrap();
         let address = |asked: &str, id: &str| {
-            RunsAt::of(&upstream, &asked.parse().unwrap(), id).map(|runs_at| runs_at.address.to_string())
+            WorkLocation::of(&upstream, &asked.parse().unwrap(), id)
+                .map(|location| location.address.to_string())
         };
         let plain = Some("/v1/responses/resp_1".to_owned());
         assert_eq!(address("/v1/responses", "resp_1"), plain);

@@ -10,14 +10,14 @@ use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::plan::Metered;
 use serde::{Deserialize, Serialize};
 
-use super::RunsAt;
+use super::WorkLocation;
 use super::price::StoredPrice;
 use crate::llm::{BACKGROUND_FORM, Estimate, Form};
 use crate::proxy::request::owner::Owner;
 use crate::proxy::request::prices::Prices;
 use crate::proxy::usage::batch_hold::BatchHold;
 use crate::proxy::usage::tally::UsageTally;
-use crate::proxy::usage::trail::Facts;
+use crate::proxy::usage::trail::Trail;
 use crate::unix_ms;
 use crate::upstream::Upstream;
 
@@ -45,8 +45,8 @@ pub(super) struct Record {
     price: Option<StoredPrice>,
     /// Whether a limit counts money.
     counts_money: bool,
-    #[serde(default, skip_serializing_if = "Facts::is_empty")]
-    facts: Facts,
+    #[serde(default, skip_serializing_if = "Trail::is_empty")]
+    facts: Trail,
     /// The options that the request has asked for.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     options: BTreeMap<String, String>,
@@ -65,12 +65,17 @@ pub(super) struct Record {
 }
 
 impl Record {
-    pub(super) fn of(tally: &UsageTally, upstream: &str, runs_at: &RunsAt, usage_deadline_ms: u64) -> Record {
+    pub(super) fn of(
+        tally: &UsageTally,
+        upstream: &str,
+        location: &WorkLocation,
+        usage_deadline_ms: u64,
+    ) -> Record {
         let age_ms = u64::try_from(tally.began.elapsed().as_millis()).unwrap_or(u64::MAX);
         Record {
             upstream: upstream.to_owned(),
-            id: runs_at.id.clone(),
-            address: runs_at.address.to_string(),
+            id: location.id.clone(),
+            address: location.address.to_string(),
             usage_deadline_ms,
             began_ms: unix_ms().saturating_sub(age_ms),
             tenant: tally.tenant.to_string(),
@@ -80,7 +85,7 @@ impl Record {
             is_bounded: tally.is_bounded,
             price: tally.price.as_deref().map(StoredPrice::of),
             counts_money: tally.counts_money,
-            facts: tally.facts.clone(),
+            facts: tally.trail.clone(),
             options: tally.prices.assumed.options.clone(),
             others: tally
                 .prices
@@ -105,7 +110,7 @@ impl Record {
     }
 
     /// Restores the values from which [`Record::of`] built this record.
-    pub(super) fn resumed(&self, upstream: &Upstream) -> Result<(UsageTally, RunsAt), String> {
+    pub(super) fn resumed(&self, upstream: &Upstream) -> Result<(UsageTally, WorkLocation), String> {
         let wrong = |what: &str| format!("its record has an invalid {what}");
         let age = Duration::from_millis(unix_ms().saturating_sub(self.began_ms));
         let model = self.model.as_ref().map(|model| model.parse::<ModelName>()).transpose();
@@ -133,12 +138,12 @@ impl Record {
                 ..Prices::default()
             },
             uses_reported_cost: upstream.config.use_reported_cost,
-            facts: self.facts.clone(),
+            trail: self.facts.clone(),
             received: self.received.map_or(0, u64::from),
             report: self.report.clone(),
         };
         let address = self.address.parse().map_err(|_| wrong("address"))?;
-        Ok((tally, RunsAt { upstream: upstream.index, id: self.id.clone(), address }))
+        Ok((tally, WorkLocation { upstream: upstream.index, id: self.id.clone(), address }))
     }
 }
 
@@ -164,7 +169,7 @@ mod tests {
             is_bounded: false,
             price: Some(price),
             counts_money: true,
-            facts: Facts::default(),
+            facts: Trail::default(),
             options: BTreeMap::new(),
             others: BTreeMap::new(),
             batch: None,
@@ -191,12 +196,12 @@ mod tests {
     fn the_next_start_has_the_same_prices_and_estimates() {
         let upstream =
             Upstream::new(0, &config::Upstream { name: "openai".into(), ..Default::default() }).unwrap();
-        let (tally, runs_at) = record().resumed(&upstream).unwrap();
-        let again = Record::of(&tally, "openai", &runs_at, 900_000);
+        let (tally, location) = record().resumed(&upstream).unwrap();
+        let again = Record::of(&tally, "openai", &location, 900_000);
         assert_eq!(Record { began_ms: 258, ..again }, record());
-        let facts = Facts { trace_id: "ab".into(), price_generation: 7, ..Facts::default() };
+        let facts = Trail { trace_id: "ab".into(), price_generation: 7, ..Trail::default() };
         let stored = Record { facts: facts.clone(), ..record() }.to_bytes();
-        assert_eq!(Record::read(&stored).unwrap().resumed(&upstream).unwrap().0.facts, facts);
+        assert_eq!(Record::read(&stored).unwrap().resumed(&upstream).unwrap().0.trail, facts);
         let wrong = Record { tenant: "a\nb".into(), ..record() };
         assert!(wrong.resumed(&upstream).is_err_and(|why| why.contains("invalid tenant")));
     }

@@ -10,7 +10,7 @@ use super::{Action, BatchCall};
 use crate::answer::ErrorAnswer;
 use crate::limits::BATCH_PAGE_MAX;
 use crate::llm::{BATCH_ID_FIELDS, BatchState, Body};
-use crate::proxy::stored::background::{self, RunsAt};
+use crate::proxy::stored::background::{self, WorkLocation};
 use crate::proxy::stored::call::StoredCall;
 use crate::proxy::stored::ids::BatchIds;
 use crate::proxy::usage::tally::UsageTally;
@@ -52,7 +52,7 @@ impl StoredCall {
     ///
     /// # Errors
     /// As [`StoredCall::protect_output`].
-    pub(crate) async fn told_of_batch(
+    pub(crate) async fn record_batch_response(
         &mut self,
         upstream: &Upstream,
         reservation: Option<ReservationId>,
@@ -72,8 +72,8 @@ impl StoredCall {
         }
         match &call.action {
             Action::Create(_) => {
-                self.background = id.as_ref().and_then(|id| RunsAt::of(upstream, &self.uri, id));
-                tally.facts.provider_id = id.filter(|_| self.background.is_some()).unwrap_or_default();
+                self.background = id.as_ref().and_then(|id| WorkLocation::of(upstream, &self.uri, id));
+                tally.trail.provider_id = id.filter(|_| self.background.is_some()).unwrap_or_default();
                 // This counts only if the gateway cannot follow the batch.
                 ending = tally.unknown();
             }

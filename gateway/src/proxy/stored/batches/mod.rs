@@ -30,7 +30,7 @@ use crate::config::PathRule;
 use crate::limits::HUGE_BODY_BYTES;
 use crate::llm::{BatchApi, BatchRequests, Body, PathKind};
 use crate::proxy::request::parsed::ParsedRequest;
-use crate::proxy::services::bodies::arrive;
+use crate::proxy::services::bodies::read_body;
 use crate::proxy::services::readers;
 use crate::proxy::usage::batch_hold::BatchHold;
 use crate::upstream::{Home, Upstream};
@@ -219,7 +219,7 @@ async fn create(
                 .ok_or_else(|| ErrorAnswer::bad_upstream("it is not configured"))?;
             // Another gateway may have taken the upload, so the lines come from the provider.
             let file = fetch(&upstream, &tenant, batches, &format!("{files}/{own}/content"), &id).await?;
-            let (file, _memory) = arrive(&store.services, &tenant, file, true).await?;
+            let (file, _memory) = read_body(&store.services, &tenant, file, true).await?;
             let mut lines = Lines::of_file(store, batches, &file)?;
             lines.survey().await?;
             lines.check_endpoint(&body.read::<String>("endpoint")?.unwrap_or_default())?;
