@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use futures_util::{Stream, TryStreamExt};
-use holdfast_client::{Amounts, Client, ClientBuilder, Limiter, LimiterOptions, Request, Usage};
+use holdfast_client::{Amounts, Client, ClientBuilder, Limiter, LimiterOptions, Meter, Request, Usage};
 use http_body_util::BodyExt;
 use hyper_util::client::legacy::{self, connect::HttpConnector};
 use serde_json::{Value, json};
@@ -30,12 +30,11 @@ async fn chat(
     let admitted = admitted.map_err(|error| app.limiter.refusal(&error, &headers).into_response())?;
     let meter = admitted.meter();
     chat.model = meter.degrade().model.clone().unwrap_or(chat.model);
-    chat.max_tokens = chat.max_tokens.min(meter.degrade().max_tokens.unwrap_or(u64::MAX));
-    let chunks = app.ask_provider(&chat).await.map_err(|usage| {
-        meter.record(usage);
-        StatusCode::BAD_GATEWAY.into_response()
-    })?;
-    // The request is settled when the stream drops the meter. A caller who leaves before the usage has come pays the hold.
+    chat.max_tokens = chat.max_tokens.min(meter.degrade().max_tokens.unwrap_or(u64::MAX)).max(1);
+    // A caller who leaves before the usage has come pays this. The request is settled when the stream drops the meter.
+    meter.record(Usage::new(&chat.model, chat.prompt_tokens(), chat.max_tokens).estimated());
+    let chunks =
+        app.ask_provider(&chat, &meter).await.ok_or_else(|| StatusCode::BAD_GATEWAY.into_response())?;
     let body = Body::from_stream(chunks.map_ok(move |(bytes, usage)| {
         if let Some(usage) = usage {
             meter.record(usage);
@@ -131,28 +130,34 @@ impl Chat {
 }
 
 impl App {
-    /// The chunks of the provider's response, each with the usage that it completes. The error is what a failed chat pays.
+    /// The chunks of the provider's response, each with the usage that it completes. `None` if it does not serve the chat.
     async fn ask_provider(
         &self,
         chat: &Chat,
-    ) -> Result<impl Stream<Item = Result<(Bytes, Option<Usage>), impl Error + use<>>> + use<>, Usage> {
+        meter: &Meter,
+    ) -> Option<impl Stream<Item = Result<(Bytes, Option<Usage>), impl Error + use<>>> + use<>> {
         let mut body = json!(chat);
         if chat.stream {
             body["stream_options"] = json!({"include_usage": true});
         }
         let request = http::Request::post(format!("{}/v1/chat/completions", self.provider))
             .header("content-type", "application/json");
-        let no_tokens = || Usage::from(Amounts::NONE);
-        let request = request.body(Body::from(body.to_string())).map_err(|_| no_tokens())?;
-        let response = match self.http.request(request).await {
+        let response = match self.http.request(request.body(Body::from(body.to_string())).ok()?).await {
             Ok(response) if response.status().is_success() => response,
-            // The provider may still work on the chat, so it pays its hold.
-            Err(error) if !error.is_connect() => return Err(no_tokens().estimated()),
-            _ => return Err(no_tokens()),
+            // The provider may still work on the chat, so the estimate stays.
+            Err(error) if !error.is_connect() => return None,
+            failed => {
+                eprintln!(
+                    "the provider has not served a chat: {:?}",
+                    failed.map(|response| response.status())
+                );
+                meter.used(Amounts::NONE);
+                return None;
+            }
         };
         let is_stream = chat.stream;
         let mut unread = Vec::new();
-        Ok(response.into_data_stream().map_ok(move |bytes| {
+        Some(response.into_data_stream().map_ok(move |bytes| {
             unread.extend_from_slice(&bytes);
             let usage = if is_stream { take_events(&mut unread) } else { read_usage(&unread) };
             (bytes, usage)
@@ -167,8 +172,13 @@ fn take_events(unread: &mut Vec<u8>) -> Option<Usage> {
     lines.rsplit(|byte| *byte == b'\n').find_map(|line| read_usage(line.strip_prefix(b"data:")?))
 }
 
+/// The final usage. Some servers also report it in the middle of a stream, or report zeros.
 fn read_usage(document: &[u8]) -> Option<Usage> {
     let document: Value = serde_json::from_slice(document).ok()?;
+    let is_running = document["choices"].get(0).is_some_and(|choice| choice["finish_reason"].is_null());
+    if is_running || document["usage"]["prompt_tokens"] == 0 {
+        return None;
+    }
     let count = |path: &str| document["usage"].pointer(path)?.as_u64();
     let usage = Usage::new(
         document["model"].as_str().unwrap_or_default(),
@@ -176,6 +186,7 @@ fn read_usage(document: &[u8]) -> Option<Usage> {
         count("/completion_tokens")?,
     );
     let cached = count("/prompt_tokens_details/cached_tokens").unwrap_or(0);
+    let written = count("/prompt_tokens_details/cache_write_tokens").unwrap_or(0);
     let reasoning = count("/completion_tokens_details/reasoning_tokens").unwrap_or(0);
-    Some(usage.class("cached", cached).class("reasoning", reasoning))
+    Some(usage.class("cached", cached).class("cache_write", written).class("reasoning", reasoning))
 }

@@ -100,3 +100,16 @@ async fn each_entry_point_counts_requests_that_state_no_money() {
     }
     assert!(gateway.get("/metrics", &[]).await.text.contains("money_unstated_total 3\n"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_degraded_chat_that_hangs_up_at_the_example_pays_its_degraded_maximum() {
+    let route = "    degrade: { heavy: { model: { large: small }, max_tokens: 20 } }\n";
+    let world = World::new(&plan(route, &PRICED.replace(", reasoning: 12 EUR", ""))).await;
+    let mut example = example::make_router(&open(&world).await, world.config("a", |_| {}).upstream.url);
+    let body = json!({"model": "large", "max_tokens": 98_000, "stream": true, "messages": [{"role": "user", "content": "a"}], "metadata": {"stand_in_stall_after": 3}});
+    let request = hyper::Request::post("/v1/chat/completions")
+        .header("x-tenant", "acme")
+        .header("content-type", "application/json");
+    assert_eq!(example.call(request.body(body.to_string()).unwrap()).await.unwrap().status(), 200);
+    assert_eq!([world.used("acme", "tokens").await, world.used("acme", "money").await], [30, 9]);
+}
