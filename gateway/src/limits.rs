@@ -165,6 +165,12 @@ pub(crate) const UPSTREAM_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Such waits that the gateway remembers for an upstream. Each request searches them.
 pub(crate) const UPSTREAM_WAITS_MAX: usize = 64;
 
+/// An upstream with a weight keeps its conversations up to this multiple of its share of the open requests.
+pub(crate) const SHARE_FACTOR_MAX: f64 = 1.25;
+
+/// It may have this many requests more, so that chance moves no conversation at a low load.
+pub(crate) const SHARE_EXCESS_MAX: f64 = 8.0;
+
 /// The wait before a retry if the upstream names none, ms. It is random, so that failed requests do not return together.
 pub(crate) const RETRY_WAIT_MS: std::ops::Range<u64> = 250..500;
 

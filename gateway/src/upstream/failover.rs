@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use holdfast_client::{KeptSlot, Slot, Turn};
 use holdfast_proto::ledger::ids::ModelName;
 
-use super::Upstream;
+use super::{Assignment, Upstream};
 use crate::answer::ErrorAnswer;
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::RETRY_WAIT_MS;
@@ -22,6 +22,8 @@ pub(crate) struct Candidates {
     model: Option<ModelName>,
     /// The indexes of the upstreams that have had their retry.
     retried: Vec<usize>,
+    /// Set if upstreams share the load. It moves with the request.
+    assignment: Option<Assignment>,
 }
 
 /// An upstream with a slot for the request.
@@ -39,7 +41,7 @@ pub(crate) struct FreeSlot {
 impl FreeSlot {
     /// `None` if the request would have to wait, or if the upstream keeps failing or has asked such requests to wait.
     pub(crate) fn at(upstream: &Arc<Upstream>, model: &str, tokens: u64) -> Option<FreeSlot> {
-        if upstream.is_failing() || upstream.waits.holds(model, tokens, Instant::now()) {
+        if upstream.is_resting(model, tokens, Instant::now()) {
             return None;
         }
         Some(FreeSlot { slot: upstream.scheduler.keep_slot()?, upstream: Arc::clone(upstream) })
@@ -47,13 +49,19 @@ impl FreeSlot {
 }
 
 impl Candidates {
-    pub(crate) fn new(upstreams: Vec<Arc<Upstream>>, turn: Turn, model: Option<ModelName>) -> Candidates {
+    pub(crate) fn new(
+        upstreams: Vec<Arc<Upstream>>,
+        turn: Turn,
+        model: Option<ModelName>,
+        assignment: Option<Assignment>,
+    ) -> Candidates {
         Candidates {
             first: upstreams.first().map(|first| first.index),
             left: upstreams.into(),
             turn,
             model,
             retried: Vec::new(),
+            assignment,
         }
     }
 
@@ -120,6 +128,7 @@ impl Candidates {
     pub(crate) async fn next(&mut self) -> Result<UpstreamSlot, ErrorAnswer> {
         let mut why = "no other one is left";
         while let Some(upstream) = self.pick() {
+            self.assignment = self.assignment.take().map(|_| Assignment::new(&upstream));
             let turn_timeout = Duration::from_millis(upstream.config.turn_ms);
             match lazy_timeout(turn_timeout, upstream.scheduler.turn(self.turn.clone())).await {
                 Ok(Ok(slot)) => return Ok(UpstreamSlot { upstream, slot }),

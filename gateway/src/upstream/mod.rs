@@ -12,7 +12,7 @@ mod sharing;
 mod waits;
 
 use std::borrow::Cow;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -42,7 +42,7 @@ use crate::metrics::gen_ai::provider_at;
 pub(crate) use answers::collect;
 pub(crate) use failover::{Candidates, FreeSlot, UpstreamSlot, busy};
 pub(crate) use selection::{Home, IdSigner, MODELS_PATH, Target, Upstreams, model_in_path};
-pub(crate) use sharing::share;
+pub(crate) use sharing::{Assignment, share};
 
 /// An upstream that requests can be sent to.
 pub(crate) struct Upstream {
@@ -68,6 +68,8 @@ pub(crate) struct Upstream {
     /// `None` for the only upstream, which is always asked.
     breaker: Option<Mutex<Breaker>>,
     waits: Waits,
+    /// The number of its [`Assignment`]s.
+    assigned: AtomicU32,
     /// For each resource, such as `chat`, the form of path that has worked: the gateway's own, or that of an SDK.
     path_forms: Cache<String, Option<Sdk>>,
     started: Instant,
@@ -123,6 +125,7 @@ impl Upstream {
             keys: Keys::read(config)?,
             learned: Cache::new(UPSTREAM_MODELS_LEARNED_MAX),
             ignores_bound: AtomicBool::new(false),
+            assigned: AtomicU32::new(0),
             breaker: None,
             waits: Waits::default(),
             path_forms: Cache::new(UPSTREAM_MODELS_LEARNED_MAX),
@@ -284,6 +287,11 @@ impl Upstream {
     /// Whether this upstream keeps failing. Unlike [`Upstream::is_well`], this never begins a trial.
     pub(crate) fn is_failing(&self) -> bool {
         self.breaker().is_some_and(|breaker| breaker.is_open())
+    }
+
+    /// Whether it keeps failing, or has asked such a request to wait.
+    fn is_resting(&self, model: &str, tokens: u64, now: Instant) -> bool {
+        self.is_failing() || self.waits.holds(model, tokens, now)
     }
 
     /// Records that this upstream has answered.

@@ -2,21 +2,81 @@
 //! upstream that fails or is removed moves only its own conversations.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Upstream;
+use crate::limits::{SHARE_EXCESS_MAX, SHARE_FACTOR_MAX};
 
-/// Orders the upstreams with a weight for a conversation, those with a free slot first. The others keep their places in the list.
-pub(crate) fn share(upstreams: &mut [Arc<Upstream>], conversation: u64) {
-    let places = Vec::from_iter((0..upstreams.len()).filter(|at| upstreams[*at].config.weight > 0));
-    let mut ranked = Vec::from_iter(places.iter().map(|at| {
-        let upstream = &upstreams[*at];
-        let is_full = upstream.scheduler.running() >= upstream.config.slots as usize;
-        (is_full, distance(&upstream.config.name, upstream.config.weight, conversation), Arc::clone(upstream))
+/// Counts a request as load of an upstream, until it is dropped. It begins before the admission, so that a burst is spread too.
+pub(crate) struct Assignment(Arc<Upstream>);
+
+impl Assignment {
+    pub(super) fn new(upstream: &Arc<Upstream>) -> Assignment {
+        upstream.assigned.fetch_add(1, Ordering::Relaxed);
+        Assignment(Arc::clone(upstream))
+    }
+}
+
+impl Drop for Assignment {
+    fn drop(&mut self) {
+        self.0.assigned.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// What decides the place of an upstream for one request.
+struct UpstreamState {
+    weight: u32,
+    distance: f64,
+    assigned: u32,
+    is_full: bool,
+    /// It keeps failing, or has asked for a wait. It has no share then, but keeps its place, so that it gets its trial.
+    is_resting: bool,
+}
+
+/// Orders the upstreams for a request of a conversation, and assigns the request to the first one that is not resting.
+pub(crate) fn share(
+    upstreams: &mut Vec<Arc<Upstream>>,
+    conversation: u64,
+    model: &str,
+    tokens: u64,
+) -> Option<Assignment> {
+    let now = Instant::now();
+    let states = Vec::from_iter(upstreams.iter().map(|upstream| UpstreamState {
+        weight: upstream.config.weight,
+        distance: distance(&upstream.config.name, upstream.config.weight, conversation),
+        assigned: upstream.assigned.load(Ordering::Relaxed),
+        is_full: upstream.scheduler.running() >= upstream.config.slots as usize,
+        is_resting: upstream.is_resting(model, tokens, now),
     }));
-    ranked.sort_by(|one, other| one.0.cmp(&other.0).then(one.1.total_cmp(&other.1)));
-    places.into_iter().zip(ranked).for_each(|(at, (.., upstream))| upstreams[at] = upstream);
+    let order = order(&states);
+    let assignment =
+        order.iter().find(|at| !states[**at].is_resting).map(|at| Assignment::new(&upstreams[*at]));
+    *upstreams = order.into_iter().map(|at| Arc::clone(&upstreams[at])).collect();
+    assignment
+}
+
+/// The indexes in their new order. Upstreams without a weight keep their places. Of the others, full and overloaded ones come last.
+fn order(states: &[UpstreamState]) -> Vec<usize> {
+    let serving = || states.iter().filter(|state| state.weight > 0 && !state.is_resting);
+    let all_weight: f64 = serving().map(|state| f64::from(state.weight)).sum();
+    let all_assigned: f64 = serving().map(|state| f64::from(state.assigned)).sum();
+    let crowding = |state: &UpstreamState| {
+        let share = all_assigned * f64::from(state.weight) / all_weight.max(1.0);
+        (state.is_full, f64::from(state.assigned) >= share * SHARE_FACTOR_MAX + SHARE_EXCESS_MAX)
+    };
+    let mut ranked = Vec::from_iter(states.iter().enumerate().filter(|(_, state)| state.weight > 0));
+    ranked.sort_by(|(_, one), (_, other)| {
+        crowding(one).cmp(&crowding(other)).then(one.distance.total_cmp(&other.distance))
+    });
+    let mut ranked = ranked.into_iter().map(|(at, _)| at);
+    states
+        .iter()
+        .enumerate()
+        .filter_map(|(at, state)| if state.weight > 0 { ranked.next() } else { Some(at) })
+        .collect()
 }
 
 /// An exponentially distributed number with the weight as its rate. So an upstream has the smallest one in proportion to its weight.
@@ -24,4 +84,38 @@ fn distance(name: &str, weight: u32, conversation: u64) -> f64 {
     let uniform =
         ((xxh3_64_with_seed(name.as_bytes(), conversation) >> 11) + 1) as f64 / (1_u64 << 53) as f64;
     -uniform.ln() / f64::from(weight)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Upstreams by weight and load. The conversation prefers the first one.
+    fn states(all: &[(u32, u32)]) -> Vec<UpstreamState> {
+        all.iter()
+            .zip(0..)
+            .map(|(&(weight, assigned), at)| UpstreamState {
+                weight,
+                distance: f64::from(at),
+                assigned,
+                is_full: false,
+                is_resting: false,
+            })
+            .collect()
+    }
+
+    #[test]
+    fn an_upstream_over_its_share_goes_behind_its_peers() {
+        assert_eq!(order(&states(&[(1, 21), (1, 0)])), [0, 1]);
+        assert_eq!(order(&states(&[(1, 22), (0, 0), (1, 0)])), [2, 1, 0]);
+        assert_eq!(order(&states(&[(3, 300), (1, 100)])), [0, 1]);
+    }
+
+    #[test]
+    fn a_resting_upstream_has_no_share() {
+        let mut all = states(&[(1, 110), (1, 0), (1, 90)]);
+        assert_eq!(order(&all), [1, 2, 0]);
+        all[1].is_resting = true;
+        assert_eq!(order(&all), [0, 1, 2]);
+    }
 }

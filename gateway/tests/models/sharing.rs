@@ -77,7 +77,8 @@ async fn servers(gateway: &RunningGateway, count: usize, is_later: bool) -> Vec<
             if is_later { later } else { json!([system, {"role": "user", "content": marked}]) },
         )
     };
-    stream::iter(0..count).map(turn).buffered(32).collect().await
+    // With more at once, a server may be over its share, and pass conversations on.
+    stream::iter(0..count).map(turn).buffered(8).collect().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -208,4 +209,38 @@ fn a_fallback_that_cannot_work_is_an_error_of_the_configuration() {
             GatewayConfig { upstreams: upstreams.clone(), fallbacks, ..GatewayConfig::default() }.validate();
         assert!(problems.len() == 1 && problems[0].to_string().contains(wanted), "{problems:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_of_requests_that_begin_alike_is_spread() {
+    let world = World::new(PLAN).await;
+    let all_have_arrived = Arc::new(tokio::sync::Barrier::new(60));
+    let mut upstreams = Vec::new();
+    for name in ["a", "b", "c"] {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let barrier = Arc::clone(&all_have_arrived);
+        let router: axum::Router = axum::Router::new().fallback(async move |body: String| {
+            if body.contains("burst") {
+                barrier.wait().await;
+            }
+            axum::Json(json!({"id": name, "choices": [{"finish_reason": "stop"}]}))
+        });
+        tokio::spawn(async move { axum::serve(listener, router).await });
+        upstreams.push(Upstream { name: name.into(), url, weight: 1, ..Upstream::default() });
+    }
+    let gateway = world.gateway("a", with(&Vec::from_iter(&upstreams))).await;
+    let ask = |question: &str| {
+        let messages =
+            json!([{"role": "user", "content": "An example"}, {"role": "user", "content": question}]);
+        server_of(&gateway, &[("x-tenant", "acme")], messages)
+    };
+    let home = ask("before").await;
+    let burst = futures_util::future::join_all((0..60).map(|_| ask("burst"))).await;
+    let at_home = burst.iter().filter(|server| **server == home).count();
+    assert!((20..=45).contains(&at_home), "{at_home}");
+    crate::cluster::eventually("the conversation is back", async || {
+        (ask("after").await == home).then_some(())
+    })
+    .await;
 }

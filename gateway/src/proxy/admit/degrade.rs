@@ -40,7 +40,7 @@ impl RoutedRequest {
         let found = services.upstreams.for_model(self.asked.api, cheaper, home).and_then(|mut upstreams| {
             self.models.keep_allowed(&mut upstreams, std::iter::once(cheaper)).map(|()| upstreams)
         });
-        let Ok(mut upstreams) = found else {
+        let Ok(upstreams) = found else {
             tracing::warn!(
                 model = cheaper,
                 "the plan degrades a request to a model that no upstream takes for it, or that its caller may not use; the request \
@@ -49,9 +49,9 @@ impl RoutedRequest {
             return Ok(());
         };
         body.set("model", &cheaper);
-        self.conversation.inspect(|conversation| crate::upstream::share(&mut upstreams, *conversation));
         // Each attempt takes the price of its upstream's model.
         (self.upstreams, self.models.said) = (upstreams, Some(cheaper.to_owned()));
+        self.share_load();
         Ok(())
     }
 }

@@ -26,7 +26,7 @@ use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
 use crate::limits::LARGE_BODY_BYTES;
 use crate::llm::{Form, PathKind, add_opening};
-use crate::upstream::{Target, Upstream, share};
+use crate::upstream::{Assignment, Target, Upstream, share};
 
 /// A request with its models and upstreams.
 pub(super) struct RoutedRequest {
@@ -38,7 +38,18 @@ pub(super) struct RoutedRequest {
     pub(super) models: Models,
     /// The digest of its conversation, if upstreams share conversations.
     pub(super) conversation: Option<u64>,
+    pub(crate) assignment: Option<Assignment>,
     pub(super) stored: Option<Box<StoredCall>>,
+}
+
+impl RoutedRequest {
+    /// Orders its upstreams by their weights and their load.
+    fn share_load(&mut self) {
+        let Some(conversation) = self.conversation else { return };
+        let parsed = &self.asked.parsed;
+        let model = parsed.model.as_ref().map_or("", |model| model.as_str());
+        self.assignment = share(&mut self.upstreams, conversation, model, parsed.estimate.total().max(1));
+    }
 }
 
 /// Parses a request, and chooses where it goes. A large body is read on another thread, so that small requests do not wait for it.
@@ -87,11 +98,13 @@ fn read_here(store: &Store, rule: &PathRule, raw: RawRequest) -> Result<RoutedRe
     // This comes after the choice, so that the ledger's name for the model does not depend on the conversation.
     let is_shared = services.upstreams.have_weights() && runs_anywhere(rule);
     let conversation = is_shared.then(|| conversation_of(request, labels, parsed));
-    conversation.inspect(|conversation| share(&mut upstreams, *conversation));
     if rule.read_as() == Form::Plain && costs_nothing(services, head, rule) {
         *labels = labels::without_new_values(std::mem::take(labels), policy.plan());
     }
-    Ok(RoutedRequest { asked, price: None, upstreams, models, conversation, stored: None })
+    let mut routed =
+        RoutedRequest { asked, price: None, upstreams, models, conversation, assignment: None, stored: None };
+    routed.share_load();
+    Ok(routed)
 }
 
 /// Whether any upstream of its model can answer a request to this path. Batches and files belong to one upstream.

@@ -216,6 +216,7 @@ impl Dispatch {
             std::mem::take(&mut self.routed.upstreams),
             turn,
             self.routed.asked.parsed.model.clone(),
+            self.routed.assignment.take(),
         )
     }
 
