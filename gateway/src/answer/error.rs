@@ -113,9 +113,9 @@ impl ErrorAnswer {
     pub(crate) fn no_path(asked: &str, right: Option<&str>) -> Self {
         let help = match right {
             Some(right) => format!("the right path is {right}"),
-            // In this case the Azure client already has the right endpoint.
-            None if asked.starts_with("/openai/") => {
-                "it forwards only the paths that its operator has configured".to_owned()
+            // The client has the right base URL.
+            None if asked.starts_with("/v1/") || asked.starts_with("/openai/") => {
+                "to forward it, an operator adds a [[paths]] entry to gateway.toml".to_owned()
             }
             None => "check the base URL of your client: it ends in /v1".to_owned(),
         };

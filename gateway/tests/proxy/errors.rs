@@ -75,6 +75,12 @@ async fn a_wrong_path_is_answered_with_the_right_one() {
         let wanted = format!("this gateway has no path {path}; the right path is /v1/chat/completions");
         assert_eq!(error["message"], wanted);
     }
+    for (path, help) in
+        [("/v1/alpha/search", "[[paths]]"), ("/openai/v1/x", "[[paths]]"), ("/alpha/search", "base URL")]
+    {
+        let answer = gateway.post(path, &[("x-tenant", "acme")], &json!({})).await;
+        assert!(answer.status == 404 && answer.text.contains(help), "{}", answer.text);
+    }
     let wrong = gateway.get("/v1/chat/completions", &[("x-tenant", "acme")]).await;
     assert_eq!((wrong.status.as_u16(), &wrong.headers["allow"]), (405, &"POST".parse().unwrap()));
     assert!(wrong.document()["error"]["message"].as_str().unwrap().contains("GET"), "{}", wrong.text);
