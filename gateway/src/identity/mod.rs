@@ -185,7 +185,7 @@ impl Credentials {
     ) -> Result<Arc<Caller>, ErrorAnswer> {
         if let Some(secret) = self.secret(headers) {
             return match self.verifier_of(secret) {
-                Some(_) => Box::pin(self.visitor_with(secret)).await?.payer(),
+                Some(_) => Box::pin(self.visitor_by_headers(secret, headers)).await?.payer(),
                 None => self.by_secret(secret).await,
             };
         }
@@ -236,10 +236,12 @@ impl Credentials {
         }))
     }
 
-    /// The secret of a credential in a request. SDKs always send some key. In dev mode, a key that is not one of ours is ignored.
+    /// The secret of a credential in a request. `Authorization` comes first, unless only another header has a secret that looks like ours.
+    ///
+    /// SDKs always send some key. In dev mode, a key that is not one of ours is ignored.
     pub(crate) fn secret<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
-        let is_ours = |secret: &str| secret.starts_with("hf_") || self.verifier_of(secret).is_some();
-        secret(headers).filter(|secret| !self.dev_identity || is_ours(secret))
+        let is_ours = |secret: &&str| secret.starts_with(KEY_PREFIX) || self.verifier_of(secret).is_some();
+        secrets(headers).find(is_ours).or_else(|| secrets(headers).next().filter(|_| !self.dev_identity))
     }
 
     /// The holder of a key.
@@ -369,10 +371,13 @@ fn key_headers() -> impl Iterator<Item = &'static str> {
     ["api-key"].into_iter().chain(APIS.iter().filter_map(|api| api.key_header))
 }
 
-/// The secret that the caller has sent. `Authorization` takes precedence over [`key_headers`].
-fn secret(headers: &HeaderMap) -> Option<&str> {
-    let bare = || key_headers().find_map(|name| headers.get(name)?.to_str().ok()).map(str::trim);
-    bearer(headers).or_else(bare)
+/// How the keys begin that Holdfast makes.
+const KEY_PREFIX: &str = "hf_";
+
+/// The secrets that the caller has sent: that of `Authorization`, then those of [`key_headers`].
+fn secrets(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    let bare = key_headers().filter_map(|name| headers.get(name)?.to_str().ok()).map(str::trim);
+    bearer(headers).into_iter().chain(bare)
 }
 
 fn bearer(headers: &HeaderMap) -> Option<&str> {

@@ -39,11 +39,24 @@ impl Credentials {
         peer: Option<&Peer>,
     ) -> Result<Visitor, ErrorAnswer> {
         if let Some(secret) = self.secret(headers) {
-            return self.visitor_with(secret).await;
+            return self.visitor_by_headers(secret, headers).await;
         }
         let caller = self.caller(headers, peer).await?;
         let proof = if self.dev_identity && caller.tenant().is_none() { Proof::None } else { Proof::Local };
         Ok(Visitor::of_caller(caller, proof))
+    }
+
+    /// The holder of a request's secret. If that is a token which is refused, a key beside it counts: some apps add a token of their own.
+    pub(super) async fn visitor_by_headers(
+        &self,
+        secret: &str,
+        headers: &HeaderMap,
+    ) -> Result<Visitor, ErrorAnswer> {
+        let key = super::secrets(headers).find(|other| other.starts_with(super::KEY_PREFIX));
+        match self.verifier_of(secret).zip(key) {
+            Some((verifier, key)) if verifier.verify(secret).await.is_err() => self.visitor_with(key).await,
+            _ => self.visitor_with(secret).await,
+        }
     }
 
     /// The holder of a key, a token or a session.

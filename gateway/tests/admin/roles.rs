@@ -368,3 +368,15 @@ async fn every_operation_admits_only_its_roles_in_their_reach_on_a_closed_cluste
 async fn every_operation_admits_only_its_roles_in_their_reach_on_an_open_cluster() {
     ask_everything(AccessMode::Open).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_counts_beside_a_foreign_token_but_not_beside_ours() {
+    let company = Company::new().await;
+    let foreign = super::Provider::start().await.token(json!({"sub": "ada", "tenant": "acme"}));
+    let me = async |token: &str, key: &str| {
+        company.send(token, "GET /api/me", &[("x-api-key", key)], &Value::Null).await
+    };
+    assert_eq!(me(&foreign, OPERATOR).await.document()["may"], me("", OPERATOR).await.document()["may"]);
+    assert_eq!(me(&foreign, "none").await.status, 401);
+    assert!(me(&company.member("acme", "ada"), OPERATOR).await.text.contains("ada"));
+}

@@ -161,6 +161,11 @@ async fn a_secret_is_read_from_any_usual_header_and_never_goes_upstream() {
         assert_eq!((arrived.query.as_str(), arrived.headers["x-client"].as_str()), ("api-version=1", "kept"));
         assert!(!format!("{:?}", arrived.headers).contains("secret"), "{name}: {:?}", arrived.headers);
     }
+    let both = [("authorization", "Bearer foreign-secret"), ("api-key", "secret"), ("x-api-key", secret)];
+    assert_eq!(gateway.post(path, &both, &crate::client::chat(json!({"max_tokens": 50}))).await.status, 200);
+    assert!(!format!("{:?}", world.seen.requests().pop().unwrap().headers).contains("foreign-secret"));
+    let two_keys = [("authorization", "Bearer hf_k9_nothing"), ("x-api-key", secret)];
+    assert_eq!(gateway.post(path, &two_keys, &json!({})).await.status, 401);
     let wrong = gateway.post("/v1/chat/completions", &[("api-key", "hf_k9_nothing")], &json!({})).await;
     assert_eq!(wrong.status, 401);
 }
