@@ -480,7 +480,7 @@ mod tests {
         assert_eq!(body["detail"], body["error"]["message"]);
         assert_eq!(body["detail"], "this gateway has no path //v1/x\"; the right path is /v1/x");
         let help = |asked: &str| ErrorAnswer::no_path(asked, None).detail;
-        assert!(help("/v1/files").contains("check the base URL"));
-        assert!(help("/openai/files").contains("only the paths that its operator has configured"));
+        assert!(help("/files").contains("check the base URL"));
+        assert!(help("/openai/files").contains("an operator adds a [[paths]] entry"));
     }
 }
