@@ -116,3 +116,38 @@ test("the overview has a team without a department, a model without a price, and
   assert.equal(await olga.find("combobox", "Model").inputValue(), "brand-new");
   for (const person of [olga, ada, lena]) await person.leaves();
 });
+
+test("a request that falls back is listed once, with both models and its attempts", async (context) => {
+  const model = "<b>large</b>";
+  const own = await startClosedCluster({ failingModel: model, settings: `fallbacks = { "${model}" = ["small"] }` });
+  context.after(own.stop);
+  const { secret } = await own.holdfast("key", "create", "app", "--tenant", "web");
+  assert.equal((await chat(own.gateway, secret, 100, { model })).status, 200);
+  const olga = await Person.at(browser, own.gateway);
+  await olga.knocks();
+  await olga.signsInAs("olga");
+  await olga.arrives("Overview");
+  const rowsOf = (title) => olga.find("table", title).locator("tbody tr");
+  const opensOnlyRow = async () => {
+    assert.equal(await rowsOf("Requests").count(), 1);
+    await rowsOf("Requests").getByRole("link").first().click();
+    await olga.arrives("Request");
+  };
+
+  await olga.awaits("requests", "Requests", `${model} → small`);
+  await olga.sees("fallback", rowsOf("Requests"));
+  await opensOnlyRow();
+  const attempts = (await rowsOf("Attempts").allInnerTexts()).map((row) => row.trim().split(/\s+/).slice(0, 4));
+  assert.deepEqual(attempts, [[model, "failing", "error", "500"], ["small", "healthy", "answered", "200"]]);
+  await olga.inspects("a request with attempts");
+
+  await olga.awaits("overview", "Overview", /1\sattempt in the last hour ended with 500/);
+  for (const filter of ["upstream=failing", "status=500"]) {
+    await olga.awaits(`requests?${filter}`, "Requests", "passed on");
+    assert.equal(await rowsOf("Requests").locator(".bad").count(), 0);
+  }
+  await opensOnlyRow();
+  await olga.sees("This attempt was passed on");
+  await olga.awaits(`requests?search=${olga.page.url().split("id=")[1]}`, "Requests", "passed on");
+  await olga.leaves();
+});

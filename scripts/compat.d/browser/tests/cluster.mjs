@@ -52,8 +52,9 @@ function start(options, log, environment = {}) {
 /**
  * Three nodes and a gateway that need a credential for every call, a stand-in for a model, and the provider.
  * `url` is the gateway's address behind a proxy, and `settings` are further lines of its configuration. `identity` is for the provider.
+ * `failingModel` gets an upstream of its own, which always answers with 500.
  */
-export async function startClosedCluster({ url, settings = "", identity, gatewayCount = 1 } = {}) {
+export async function startClosedCluster({ url, settings = "", identity, gatewayCount = 1, failingModel } = {}) {
   const folder = mkdtempSync(join(WORK, "closed-"));
   const [gateways, upstream, admin] = [[], await freeAddress(), randomUUID()];
   while (gateways.length < gatewayCount) gateways.push(`http://${await freeAddress()}`);
@@ -64,6 +65,15 @@ export async function startClosedCluster({ url, settings = "", identity, gateway
   const endpoints = members.map(({ client }) => client);
 
   const parts = [start(["stand-in", "--listen", upstream], join(folder, "upstream.log"))];
+  let upstreams = `upstream = { url = "http://${upstream}", dialect = "both" }`;
+  if (failingModel) {
+    const failing = await freeAddress();
+    parts.push(start(["stand-in", "--listen", failing, "--orders", '{"stand_in_status": 500}'], join(folder, "failing.log")));
+    upstreams = `upstreams = [
+      { name = "failing", url = "http://${failing}", models = ["${failingModel}"] },
+      { name = "healthy", url = "http://${upstream}", other_models = true },
+    ]`;
+  }
   const configured = (name, command, text, environment) => {
     const file = join(folder, `${name}.toml`);
     writeFileSync(file, `data_dir = "${join(folder, name)}"\n${text}\n${provider.settings}`);
@@ -95,7 +105,7 @@ export async function startClosedCluster({ url, settings = "", identity, gateway
     const text = `endpoints = ${JSON.stringify(endpoints)}
       access.mode = "closed"
       ledger.token_env = "LEDGER_TOKEN"
-      upstream = { url = "http://${upstream}", dialect = "both" }
+      ${upstreams}
       ${settings}`;
     const { secret } = await holdfast("key", "create", "gateway", "--gateway");
     for (const [at, own] of gateways.entries()) {

@@ -36,7 +36,8 @@
 
 /**
  * @typedef {"id" | "key" | "model" | "answered_model" | "route" | "region" | "gateway" | "upstream" | "provider_id" | "trace_id"
- *   | "started_at" | "ended_at" | "cost" | "currency" | "source" | "lane" | "actor" | "reason" | "limit" | "text"} RowText
+ *   | "started_at" | "ended_at" | "cost" | "currency" | "source" | "lane" | "actor" | "reason" | "limit" | "text"
+ *   | "asked_model" | "marks"} RowText
  */
 
 /** @typedef {{ provider: boolean, dev: boolean, demo: boolean }} Ways The ways to sign in, from /console/config. */

@@ -87,7 +87,7 @@ function lately(path, spanMs, query) {
 }
 
 /**
- * A request that has failed at the provider has used nothing, so it is in no report.
+ * An attempt that has failed at the provider has used nothing, so it is in no report. A fallback may still have answered its request.
  * @returns {Promise<Items>}
  */
 async function upstreams() {
@@ -110,7 +110,7 @@ async function upstreams() {
     if (Date.parse(failed[0].at) < (served.get(upstream) ?? 0) - RECOVERED_MS) return [];
     const status = [...new Set(failed.map((row) => String(row.status)))];
     const text = h("a", { href: addressOf("requests", { upstream, status }) }, "The provider ", upstream && [name(upstream), " "], "fails");
-    const many = `${rows.length === FAILURES_MAX ? "At least " : ""}${counted(failed.length, "request")}`;
+    const many = `${rows.length === FAILURES_MAX ? "At least " : ""}${counted(failed.length, "attempt")}`;
     const advice = status.includes("401") ? " Check the provider’s key." : "";
     return [{ tone: "bad", text, detail: `${many} in the last hour ended with ${status.join(" or ")}.${advice}` }];
   });

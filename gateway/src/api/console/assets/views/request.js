@@ -14,12 +14,13 @@ import { facts, table } from "../parts/table.js";
 import { count, exactMoney, price } from "../text/amounts.js";
 import { capital, name, pairs, whoInTenant, whoLink, whoText } from "../text/names.js";
 import { time } from "../text/times.js";
-import { outcome } from "./requests.js";
+import { isPassedOn, outcome } from "./requests.js";
 
 /** @import { Calculation } from "../../generated/answers.js" */
 /** @import { Amount, Row, Subject } from "../app/types.js" */
 
-/** @typedef {Row & { arithmetic?: Calculation, legs?: (Subject & { unit: string, change: Amount })[] }} WholeRow */
+/** @typedef {{ upstream: string, model: string, outcome: string, status: Amount, duration_ms: Amount }} Attempt */
+/** @typedef {Row & { arithmetic?: Calculation, attempts?: Attempt[], legs?: (Subject & { unit: string, change: Amount })[] }} WholeRow */
 
 /** The item by which a gateway marks a price that is a guess. */
 const GUESSED = "price=guessed";
@@ -51,6 +52,20 @@ function priceTable({ lines, sum: all, factors, cost }, currency) {
   ]);
 }
 
+/** @param {number} ms */
+const duration = (ms) => (ms < 1000 ? `${ms} ms` : `${(ms / 1000).toFixed(1)} s`);
+
+/** @param {Attempt[]} attempts */
+function attemptTable(attempts) {
+  return table("Attempts", attempts, [
+    { title: "Model", cell: ({ model }) => name(model) },
+    { title: "Upstream", cell: ({ upstream }) => name(upstream) },
+    { title: "Outcome", cell: (attempt) => name(attempt.outcome.replaceAll("_", " ")) },
+    { title: "Status", kind: "number minor", cell: ({ status }) => Number(status) > 0 && String(status) },
+    { title: "Took", kind: "number minor", cell: ({ duration_ms }) => duration(Number(duration_ms)) },
+  ]);
+}
+
 /** @param {WholeRow} row */
 function details(row) {
   const { tenant, user, key } = row;
@@ -58,8 +73,9 @@ function details(row) {
     ["Who", tenant && whoInTenant({ tenant, user })],
     ["Key", key && whoLink({ tenant, labels: { key } }, key)],
     ["Labels", pairs(row.labels).length > 0 && joined(pairs(row.labels).map(name))],
-    ["Model asked for", name(row.model)],
-    ["Model that answered", name(row.answered_model)],
+    ["Model asked for", name(row.asked_model ?? row.model)],
+    ["Counted as", row.asked_model && name(row.model)],
+    [isPassedOn(row) ? "Model tried" : "Model that answered", name(row.answered_model)],
     ["Route", name(row.route)],
     ["Region", name(row.region)],
     ["Upstream", name(row.upstream)],
@@ -101,16 +117,18 @@ function show(rows) {
   const isBooked = whole.kind !== "adjustment" && whole.kind !== "shard" && whole.source !== undefined;
   const reverse = isBooked && may("reverseRequest") && button("Refund", () => reverseRequest(whole.id ?? "", currency !== undefined));
   return [
+    isPassedOn(whole) && h("p", { class: "soft" }, "This attempt was passed on. If another model ran the request, that has its own row."),
     tiles([
       currency !== undefined && { title: "Cost", figure: exactMoney(added("micros"), currency), note: isEstimate ? "estimated" : isGuess && "guessed" },
       { title: "Tokens", figure: count(added("tokens")) },
-      tookMs !== undefined && { title: "Took", figure: tookMs < 1000 ? `${tookMs} ms` : `${(tookMs / 1000).toFixed(1)} s` },
+      tookMs !== undefined && { title: "Took", figure: duration(tookMs) },
       { title: "Booked", figure: time(rows[0].at, "minute"), note: [whole.status !== undefined && "Status ", outcome(whole)] },
     ]),
     columns(
       card("How the price comes about", whole.arithmetic ? stack(isGuess && guessedPrice(whole.model), priceTable(whole.arithmetic, currency), rounding) : noPrice),
       card("Details", details(whole), reverse),
     ),
+    whole.attempts && card("Attempts", attemptTable(whole.attempts)),
     legs.length > 0 && card("Booked on these limits", booked),
   ];
 }

@@ -23,12 +23,43 @@ import { withUnit } from "../text/units.js";
 /** @import { Range } from "../panels/range.js" */
 
 const WITHOUT_USAGE = "kind!=event,statement,beginning,refusals,release,expiry,adjustment";
+const NOT_PASSED_ON = "marks!=passed_on";
 
 /** @param {Row} row */
-export function outcome({ kind, status }) {
+const marksOf = ({ marks }) => marks?.split(" ") ?? [];
+
+/**
+ * Whether the request has gone on without this row's reservation.
+ * @param {Row} row
+ */
+export const isPassedOn = (row) => marksOf(row).includes("passed_on");
+
+/** @param {Row} row */
+export function outcome(row) {
+  const { kind, status } = row;
   const other = kind !== "settlement" && badge(kind.replace("_", " "));
-  const code = status !== undefined && (Number(status) >= 400 ? badge(String(status), "bad") : soft(String(status)));
-  return joined([code, other], " ");
+  const hasFailed = Number(status) >= 400 && !isPassedOn(row);
+  const code = status !== undefined && (hasFailed ? badge(String(status), "bad") : soft(String(status)));
+  return joined([code, other, ...marksOf(row).map((mark) => badge(name(mark.replaceAll("_", " "))))], " ");
+}
+
+/**
+ * The model that was asked for, and the one that got the request instead. A dated name in the answer is no other model.
+ * @param {Row} row
+ */
+function models({ asked_model, model, answered_model }) {
+  const asked = asked_model ?? model;
+  const used = answered_model ?? model;
+  const isSame = used === asked || used?.replace(/-\d{4}-?\d\d-?\d\d$/, "") === asked;
+  return joined([name(asked), !isSame && name(used)], " → ");
+}
+
+/**
+ * Whether the filters ask what a provider has done, or name marks themselves.
+ * @param {Filters} filters
+ */
+function asksForAttempts({ upstream, status, where }) {
+  return upstream.length > 0 || status.length > 0 || where.some((condition) => /^(upstream|status|marks|id)[!<>]?=/.test(condition));
 }
 
 /** @param {Row[]} rows */
@@ -39,7 +70,7 @@ function rowTable(rows) {
     { title: "Time", cell: when },
     { title: "Who", kind: "quiet", cell: (row) => row.tenant && whoInTenant({ tenant: row.tenant, user: row.user }) },
     { title: "Key", kind: "minor", cell: (row) => soft(name(row.key)) },
-    { title: "Model", kind: "minor", cell: (row) => name(row.model ?? row.text ?? row.limit) },
+    { title: "Model", kind: "minor", cell: (row) => (row.model ? models(row) : name(row.text ?? row.limit)) },
     { title: "Status", kind: "minor", cell: outcome },
     { title: "Tokens", kind: me.currency ? "number minor" : "number", cell: ({ tokens }) => tokens !== undefined && count(tokens) },
     me.currency !== null && { title: "Cost", kind: "number", cell: ({ cost, currency }) => cost && price(cost, currency, 6) },
@@ -94,6 +125,8 @@ export function requests(parameters) {
   const search = parameters.get("search") ?? "";
   const isAll = parameters.get("rows") === "all" || chosen.kind.length > 0;
   const filters = isAll ? chosen : { ...chosen, where: [...chosen.where, WITHOUT_USAGE] };
+  // Sums and exports keep the rows that were passed on, since such a row can have a cost.
+  const listed = isAll || asksForAttempts(chosen) ? filters : { ...filters, where: [...filters.where, NOT_PASSED_ON] };
 
   const box = input(search, { type: "search", placeholder: "Id of a request, trace or provider", "aria-label": "Search by id" });
   const finder = form(
@@ -110,7 +143,7 @@ export function requests(parameters) {
   const advice = "Remove a filter, or choose other dates. A request appears here when it ends.";
   const none = () => (search ? unknown : empty(`No requests ${coveredSince() ?? "on these days"}`, advice));
   // Whoever has an id may not know its day.
-  const query = search ? { search } : { ...rangeQuery(range), ...selection(filters) };
+  const query = search ? { search } : { ...rangeQuery(range), ...selection(listed) };
   const rows = paged("usage/rows", query, (/** @type {Row[]} */ all) => (all.length > 0 ? rowTable(all) : none()));
   const kinds = menu(
     "Rows",
