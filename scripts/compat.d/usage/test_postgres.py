@@ -153,7 +153,8 @@ def as_of_0_3_0(database: Database, table: str) -> None:
     """Leaves the table as release 0.3.0 wrote it: without view and newer columns, and with an adjustment as cost."""
     database.export(table)
     database.sql(f"""DROP VIEW {table}_bill, {table}_twice; UPDATE {table} SET cost = adjusted / 1000000 WHERE adjusted_unit = 'micros';
-                     ALTER TABLE {table} DROP adjusted, DROP adjusted_unit, DROP free_attempts""")
+                     ALTER TABLE {table} DROP adjusted, DROP adjusted_unit, DROP free_attempts,
+                                         DROP asked_model, DROP attempts, DROP marks""")
 
 
 def test_the_view_mends_a_table_that_has_adjustments_as_cost(database: Database) -> None:
