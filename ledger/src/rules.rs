@@ -107,6 +107,9 @@ pub const LISTED_NAMES: u32 = 14;
 /// The version since which an expired shard returns its slots after twice the usage deadline.
 pub const SHARD_SLOTS: u32 = 14;
 
+/// The version since which the details of a request have its asked model, its attempts and its marks.
+pub const TRAILS: u32 = 14;
+
 /// What every use of the usage record needs.
 pub static RECORD_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("the usage record") };
 

@@ -542,6 +542,31 @@ pub struct UsageDetails {
     /// Attempts that the provider may bill, and that the caller does not pay for.
     #[prost(uint32, tag = "30")]
     pub free_attempts: u32,
+    /// The model that the caller has asked for. Empty if the request is counted under that name.
+    #[prost(string, tag = "31")]
+    pub asked_model: ::prost::alloc::string::String,
+    /// The attempts of the request so far, at most 8. Empty if the first one was answered.
+    #[prost(message, repeated, tag = "32")]
+    pub attempts: ::prost::alloc::vec::Vec<UsageAttempt>,
+    /// At most 8 words for what has happened to the request, such as `fallback`.
+    #[prost(string, repeated, tag = "33")]
+    pub marks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// One try to get an answer. It never has a provider's message.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UsageAttempt {
+    #[prost(string, tag = "1")]
+    pub upstream: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub model: ::prost::alloc::string::String,
+    /// `answered`, or a word for the failure.
+    #[prost(string, tag = "3")]
+    pub outcome: ::prost::alloc::string::String,
+    /// The HTTP status of the provider's response. 0: there was none.
+    #[prost(uint32, tag = "4")]
+    pub status: u32,
+    #[prost(uint64, tag = "5")]
+    pub duration_ms: u64,
 }
 /// A quantity with its price.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

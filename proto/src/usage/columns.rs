@@ -65,7 +65,7 @@ pub enum ColumnType {
     Time,
     /// Money, as a number of millionths.
     Money,
-    /// The text of a JSON object.
+    /// The text of a JSON object or list.
     Json,
 }
 
@@ -191,6 +191,30 @@ fn fees(details: &v1::UsageDetails) -> Value<'_> {
     object(details.fees.iter().map(|fee| (&fee.name, fee.quantity.into())))
 }
 
+fn attempts(details: &v1::UsageDetails) -> Value<'_> {
+    if details.attempts.is_empty() {
+        return Value::None;
+    }
+    let documents = details.attempts.iter().map(|attempt| {
+        serde_json::json!({
+            "upstream": attempt.upstream,
+            "model": attempt.model,
+            "outcome": attempt.outcome,
+            "status": attempt.status,
+            "duration_ms": attempt.duration_ms,
+        })
+    });
+    Value::Text(serde_json::Value::from_iter(documents).to_string().into())
+}
+
+/// The column whose text is a list of words. A filter compares each word.
+pub(super) const MARKS: &str = "marks";
+
+fn marks(details: &v1::UsageDetails) -> Value<'_> {
+    let words = details.marks.join(" ");
+    if words.is_empty() { Value::None } else { Value::Text(words.into()) }
+}
+
 /// How many fees have no price, if a plan has priced the row.
 fn unpriced(details: &v1::UsageDetails) -> Value<'_> {
     let fees = details.fees.iter().filter(|fee| fee.price.is_none() && details.price_generation > 0);
@@ -283,6 +307,9 @@ pub const COLUMNS: &[Column] = &[
         adjusted(row).map_or(Value::None, |(of, _)| Value::Text(unit(of as i32).into()))
     }),
     single("free_attempts", Number, |row| detail(row, |details| number(details.free_attempts.into()))),
+    single("asked_model", Text, |row| detail(row, |details| text(&details.asked_model))),
+    single("attempts", Json, |row| detail(row, attempts)),
+    single(MARKS, Text, |row| detail(row, marks)),
 ];
 
 /// A column or a label.

@@ -15,6 +15,9 @@ const TEXT_BYTES_MAX: usize = 256;
 /// The most fees, and the most factors.
 const ITEMS_MAX: usize = 32;
 
+/// The most attempts, and the most marks.
+const TRAIL_MAX: usize = 8;
+
 /// Each text with the name of its field.
 fn texts(wire: &mut v1::UsageDetails) -> impl Iterator<Item = (&'static str, &mut String)> {
     let v1::UsageDetails {
@@ -29,6 +32,9 @@ fn texts(wire: &mut v1::UsageDetails) -> impl Iterator<Item = (&'static str, &mu
         provider_id,
         trace_id,
         free_attempts: _,
+        asked_model,
+        attempts,
+        marks,
     } = wire;
     [
         ("gateway", gateway),
@@ -36,15 +42,20 @@ fn texts(wire: &mut v1::UsageDetails) -> impl Iterator<Item = (&'static str, &mu
         ("upstream", upstream),
         ("provider_id", provider_id),
         ("trace_id", trace_id),
+        ("asked_model", asked_model),
     ]
     .into_iter()
     .chain(tokens.iter_mut().map(|item| ("tokens", &mut item.name)))
     .chain(fees.iter_mut().map(|item| ("fees", &mut item.name)))
     .chain(factors.iter_mut().map(|factor| ("factors", &mut factor.name)))
+    .chain(marks.iter_mut().map(|mark| ("marks", mark)))
+    .chain(attempts.iter_mut().flat_map(|attempt| {
+        [&mut attempt.upstream, &mut attempt.model, &mut attempt.outcome].map(|text| ("attempts", text))
+    }))
 }
 
 /// The details that a member accepts, as close to these as possible. Text is cut and loses its control characters. What is still too
-/// much is dropped, the fees first.
+/// much is dropped, the attempts first.
 pub fn details(mut wire: v1::UsageDetails) -> Details {
     for (_, text) in texts(&mut wire) {
         text.retain(|letter| !letter.is_control());
@@ -58,8 +69,16 @@ pub fn details(mut wire: v1::UsageDetails) -> Details {
     if wire.status > STATUS_MAX {
         wire.status = 0;
     }
+    wire.marks.truncate(TRAIL_MAX);
+    if wire.attempts.len() > TRAIL_MAX {
+        // The last attempt says how the request has ended.
+        wire.attempts.drain(TRAIL_MAX - 1..wire.attempts.len() - 1);
+    }
     while wire.encoded_len() > DETAILS_BYTES_MAX
-        && (wire.fees.pop().is_some() || wire.factors.pop().is_some())
+        && (wire.attempts.pop().is_some()
+            || wire.fees.pop().is_some()
+            || wire.factors.pop().is_some()
+            || wire.marks.pop().is_some())
     {}
     Details::new(&wire.encode_to_vec()).unwrap_or_default()
 }
@@ -96,9 +115,14 @@ fn checked(mut wire: v1::UsageDetails) -> Result<Details, FieldError> {
             return wrong("tokens", format!("has the class {} twice", item.name));
         }
     }
-    for (field, count) in [("fees", wire.fees.len()), ("factors", wire.factors.len())] {
-        if count > ITEMS_MAX {
-            return wrong(field, format!("are {count}; at most {ITEMS_MAX} are allowed"));
+    for (field, count, most) in [
+        ("fees", wire.fees.len(), ITEMS_MAX),
+        ("factors", wire.factors.len(), ITEMS_MAX),
+        ("attempts", wire.attempts.len(), TRAIL_MAX),
+        ("marks", wire.marks.len(), TRAIL_MAX),
+    ] {
+        if count > most {
+            return wrong(field, format!("are {count}; at most {most} are allowed"));
         }
     }
     if wire.status > STATUS_MAX {
@@ -179,4 +203,27 @@ pub fn cost_of(details: &v1::UsageDetails) -> Option<u64> {
         |item: &v1::UsageItem| BillItem { name: "".into(), quantity: item.quantity, price: item.price };
     let factors = details.factors.iter().map(|factor| (String::new(), factor.percent)).collect();
     Some(Bill { items: all().map(item).collect(), factors }.cost())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attempts_are_bounded_and_never_push_out_a_fee() {
+        let with_attempts = |model: &str| {
+            let attempt = |status| v1::UsageAttempt { model: model.into(), status, ..Default::default() };
+            let wire = v1::UsageDetails {
+                attempts: (1..=20).map(attempt).collect(),
+                fees: vec![v1::UsageItem::default()],
+                ..Default::default()
+            };
+            assert!(check_details(&wire).is_err());
+            let kept = v1::UsageDetails::of(&details(wire)).unwrap_or_default();
+            assert!(check_details(&kept).is_ok() && kept.fees.len() == 1);
+            Vec::from_iter(kept.attempts.iter().map(|attempt| attempt.status))
+        };
+        assert_eq!(with_attempts("short\n"), [1, 2, 3, 4, 5, 6, 7, 20]);
+        assert_eq!(with_attempts(&"long".repeat(100)), [1, 2, 3, 4, 5, 6, 7]);
+    }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use holdfast_ledger::ids::{TenantId, UserId};
 use jiff::Timestamp;
 
+use super::columns::MARKS;
 use super::{ColumnType, Field, Value, kind_name};
 use crate::field::FieldError;
 use crate::money::read_decimal;
@@ -72,10 +73,19 @@ impl Condition {
         Ok(Condition { field, test, values })
     }
 
+    fn lists(&self, value: &Value<'_>) -> bool {
+        match (&self.field, value) {
+            (Field::Column(column), Value::Text(words)) if column.name == MARKS => {
+                words.split(' ').any(|word| self.values.contains(&Value::Text(word.into())))
+            }
+            _ => self.values.contains(value),
+        }
+    }
+
     fn holds(&self, row: &v1::UsageRow) -> bool {
         match (self.test, self.field.value(row), &self.values[0]) {
-            (Test::Is, value, _) => self.values.contains(&value),
-            (Test::IsNot, value, _) => !self.values.contains(&value),
+            (Test::Is, value, _) => self.lists(&value),
+            (Test::IsNot, value, _) => !self.lists(&value),
             (Test::AtLeast, Value::Number(value), Value::Number(bound)) => value >= *bound,
             (Test::AtMost, Value::Number(value), Value::Number(bound)) => value <= *bound,
             _ => false,

@@ -53,6 +53,13 @@ fn schemas_of_members() -> Json {
             (ColumnType::Number, _) => of("integer"),
             (ColumnType::Json, "labels") => by_name("string"),
             (ColumnType::Json, "fees") => by_name("integer"),
+            (ColumnType::Json, "attempts") => list(object(json!({
+                "upstream": of("string"),
+                "model": of("string"),
+                "outcome": of("string"),
+                "status": of("integer"),
+                "duration_ms": of("integer"),
+            }))),
             (ColumnType::Json, _) => of("object"),
             (ColumnType::Text | ColumnType::Time | ColumnType::Money, _) => of("string"),
         };

@@ -659,7 +659,9 @@ export type RequestRow = {
   adjusted_unit?: string;
   answered_model?: string;
   arithmetic?: Calculation;
+  asked_model?: string;
   at?: string;
+  attempts?: Array<{ duration_ms?: Count; model?: string; outcome?: string; status?: Count; upstream?: string; }>;
   audio_input_tokens?: Count;
   audio_output_tokens?: Count;
   cache_write_hour_tokens?: Count;
@@ -681,6 +683,7 @@ export type RequestRow = {
   lane?: string;
   legs?: Array<{ balance?: Count; change?: Count | string; epoch_start?: string; generation?: Count; labels?: { [name: string]: string }; limit?: string; model?: string; region?: string; route?: string; tenant?: string; unit?: string; user?: string; }>;
   limit?: string;
+  marks?: string;
   micros?: Count;
   model?: string;
   number: Count;
@@ -951,7 +954,9 @@ export type UsageRow = {
   adjusted?: Count | string;
   adjusted_unit?: string;
   answered_model?: string;
+  asked_model?: string;
   at?: string;
+  attempts?: Array<{ duration_ms?: Count; model?: string; outcome?: string; status?: Count; upstream?: string; }>;
   audio_input_tokens?: Count;
   audio_output_tokens?: Count;
   cache_write_hour_tokens?: Count;
@@ -973,6 +978,7 @@ export type UsageRow = {
   lane?: string;
   legs?: Array<{ balance?: Count; change?: Count | string; epoch_start?: string; generation?: Count; labels?: { [name: string]: string }; limit?: string; model?: string; region?: string; route?: string; tenant?: string; unit?: string; user?: string; }>;
   limit?: string;
+  marks?: string;
   micros?: Count | string;
   model?: string;
   number: Count;

@@ -13,7 +13,7 @@ mod turns;
 use std::sync::Arc;
 
 use futures_util::stream::BoxStream;
-use holdfast_ledger::rules::ONE_BILL;
+use holdfast_ledger::rules::{ONE_BILL, TRAILS};
 use holdfast_ledger::usage::AddRuns;
 use holdfast_ledger::{Answer, Command};
 use holdfast_proto::{ErrorReason, Failure, v1};
@@ -169,9 +169,18 @@ fn keep_known(details: &mut v1::UsageDetails, rules_version: u32) {
         provider_id: _,
         trace_id: _,
         free_attempts,
+        asked_model,
+        attempts,
+        marks,
     } = details;
     for v1::UsageItem { name: _, quantity: _, price: _ } in tokens.iter().chain(&*fees) {}
     for v1::UsageFactor { name: _, percent: _ } in &*factors {}
+    for v1::UsageAttempt { upstream: _, model: _, outcome: _, status: _, duration_ms: _ } in &*attempts {}
+    if rules_version < TRAILS {
+        asked_model.clear();
+        attempts.clear();
+        marks.clear();
+    }
     if rules_version < ONE_BILL {
         *free_attempts = 0;
     }
