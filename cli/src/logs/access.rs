@@ -99,6 +99,8 @@ impl Stages {
             user = said("holdfast.user"),
             key = own("holdfast.key"),
             model = said("holdfast.model"),
+            answered_model = own("holdfast.answered_model"),
+            marks = own("holdfast.marks"),
             limit = said("holdfast.limit"),
             reservation = said("holdfast.reservation"),
             upstream = of_attempt("holdfast.upstream").and_then(Json::as_str),

@@ -51,8 +51,6 @@ pub struct ErrorAnswer {
     reservation: Option<Box<str>>,
     /// Further members of the problem document. They replace those of the same name.
     members: Option<Box<Map<String, Value>>>,
-    /// Whether no upstream has served the request and nothing was charged, so that another model may be asked.
-    pub(crate) is_unserved: bool,
     /// Set if the ledger has not answered.
     pub(crate) outage: Option<OutageCause>,
 }
@@ -89,7 +87,7 @@ impl ErrorAnswer {
             refusal: None,
             reservation: None,
             members: None,
-            is_unserved: false,
+
             outage: None,
         }
     }
@@ -342,6 +340,11 @@ impl ErrorAnswer {
     pub(crate) fn event(&self, api: &Api, form: Form, before: &[u8]) -> String {
         let before = data_of(before).and_then(|data| crate::llm::abridged(&data));
         (api.error_event)((api.error_body)(self.object(api)), form, &before.unwrap_or_default())
+    }
+
+    /// Why the ledger has refused the request.
+    pub(crate) fn refusal_reason(&self) -> Option<Reason> {
+        self.rejection().map(|no| no.reason)
     }
 
     fn rejection(&self) -> Option<&Rejection> {

@@ -28,6 +28,8 @@ pub(crate) struct Metrics {
     pub(crate) requests: Family<Outcome, Counter>,
     /// Attempts at each of several upstreams, by outcome.
     pub(crate) attempts: Family<Attempt, Counter>,
+    /// Requests that a fallback has answered.
+    pub(crate) fallbacks: Family<Fallback, Counter>,
     /// Answers to Envoy, by outcome.
     pub(crate) decisions: Family<Outcome, Counter>,
     /// Requests of Envoy that name nobody or are invalid, by reason.
@@ -68,6 +70,13 @@ pub(crate) struct Metrics {
 pub(crate) struct Outcome {
     /// `done`, or the code of the problem.
     pub(crate) outcome: &'static str,
+}
+
+/// Two names from the setting `fallbacks`.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub(crate) struct Fallback {
+    pub(crate) from: String,
+    pub(crate) to: String,
 }
 
 /// The outcome of an attempt at an upstream. The configuration has the names of all upstreams.
@@ -116,6 +125,7 @@ impl Metrics {
             admission: Arc::new(AdmissionMetrics::new(ceilings)),
             requests: Family::default(),
             attempts: Family::default(),
+            fallbacks: Family::default(),
             decisions: Family::default(),
             envoy_invalid: Family::default(),
             // 1 ms to 4 min, doubling.
@@ -145,6 +155,7 @@ impl Metrics {
         r.register("requests", "Requests for forwarded paths, by outcome", self.requests.clone());
         let attempts = "Attempts at each of several upstreams, by upstream and outcome";
         r.register("upstream_attempts", attempts, self.attempts.clone());
+        r.register("fallbacks", "Requests that a fallback model has answered", self.fallbacks.clone());
         r.register("envoy_decisions", "Answers to Envoy, by outcome", self.decisions.clone());
         let invalid = "Requests of Envoy that name nobody or are invalid, by reason";
         r.register("envoy_invalid", invalid, self.envoy_invalid.clone());

@@ -31,7 +31,6 @@ use axum::http::header::USER_AGENT;
 use axum::response::Response;
 
 use self::dispatch::begin;
-use self::dispatch::fallback::Fallback;
 use self::receive::body::receive_body;
 use self::receive::identify::identify;
 use self::receive::path;
@@ -78,6 +77,5 @@ async fn handle(
     let sender = identify(services, rule, &mut head).await?;
     let raw = receive_body(services, store, rule, api, sender, (head, body)).await?;
     drop(receiving);
-    let fallback = Fallback::keep(store, rule, &raw);
-    Ok(begin(store, rule, raw).await?.response(services, api, fallback).await)
+    Ok(begin(store, rule, raw).await?.response(services, api).await)
 }

@@ -2,13 +2,13 @@
 //! gateway has learned about it. [`Upstreams`] chooses among them.
 
 mod answers;
-mod failover;
 pub(crate) mod headers;
 mod keys;
 mod opening;
 mod sdk_paths;
 mod selection;
 mod sharing;
+mod slots;
 mod waits;
 
 use std::borrow::Cow;
@@ -40,9 +40,9 @@ use crate::llm::Api;
 use crate::metrics::gen_ai::provider_at;
 
 pub(crate) use answers::collect;
-pub(crate) use failover::{Candidates, FreeSlot, UpstreamSlot, busy};
 pub(crate) use selection::{Home, IdSigner, MODELS_PATH, Target, Upstreams, model_in_path};
-pub(crate) use sharing::{Assignment, share};
+pub(crate) use sharing::{Assignment, UpstreamState, order_by_weight};
+pub(crate) use slots::{FreeSlot, busy};
 
 /// An upstream that requests can be sent to.
 pub(crate) struct Upstream {
@@ -279,19 +279,27 @@ impl Upstream {
         }
     }
 
-    /// Whether this upstream should get requests that others can also serve. False while it keeps failing.
-    pub(crate) fn is_well(&self) -> bool {
-        self.breaker().is_none_or(|mut breaker| breaker.lets_through(self.now_ms()))
+    /// Call this before a request is sent. If the breaker's trial is due, this request makes it, and the upstream rests for all others.
+    pub(crate) fn claim_trial(&self) {
+        if let Some(mut breaker) = self.breaker().filter(|breaker| breaker.is_open()) {
+            breaker.lets_through(self.now_ms());
+        }
     }
 
-    /// Whether this upstream keeps failing. Unlike [`Upstream::is_well`], this never begins a trial.
+    /// Whether this upstream keeps failing.
     pub(crate) fn is_failing(&self) -> bool {
         self.breaker().is_some_and(|breaker| breaker.is_open())
     }
 
-    /// Whether it keeps failing, or has asked such a request to wait.
-    fn is_resting(&self, model: &str, tokens: u64, now: Instant) -> bool {
-        self.is_failing() || self.waits.holds(model, tokens, now)
+    /// Whether it keeps failing and no trial is due, or has asked such a request to wait.
+    pub(crate) fn is_resting(&self, model: &str, tokens: u64) -> bool {
+        self.breaker().is_some_and(|breaker| breaker.would_block(self.now_ms()))
+            || self.waits.holds(model, tokens, Instant::now())
+    }
+
+    /// Keeps requests for a model away. `tokens`: the size of the refused request, or 0 if its size does not matter.
+    pub(crate) fn rest(&self, model: &str, tokens: u64, wait: Duration) {
+        self.waits.add(model, tokens, wait, Instant::now());
     }
 
     /// Records that this upstream has answered.

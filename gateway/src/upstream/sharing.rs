@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -14,7 +13,7 @@ use crate::limits::{SHARE_EXCESS_MAX, SHARE_FACTOR_MAX};
 pub(crate) struct Assignment(Arc<Upstream>);
 
 impl Assignment {
-    pub(super) fn new(upstream: &Arc<Upstream>) -> Assignment {
+    pub(crate) fn new(upstream: &Arc<Upstream>) -> Assignment {
         upstream.assigned.fetch_add(1, Ordering::Relaxed);
         Assignment(Arc::clone(upstream))
     }
@@ -27,8 +26,8 @@ impl Drop for Assignment {
 }
 
 /// What decides the place of an upstream for one request.
-struct UpstreamState {
-    weight: u32,
+pub(crate) struct UpstreamState {
+    pub(crate) weight: u32,
     distance: f64,
     assigned: u32,
     is_full: bool,
@@ -36,30 +35,20 @@ struct UpstreamState {
     is_resting: bool,
 }
 
-/// Orders the upstreams for a request of a conversation, and assigns the request to the first one that is not resting.
-pub(crate) fn share(
-    upstreams: &mut Vec<Arc<Upstream>>,
-    conversation: u64,
-    model: &str,
-    tokens: u64,
-) -> Option<Assignment> {
-    let now = Instant::now();
-    let states = Vec::from_iter(upstreams.iter().map(|upstream| UpstreamState {
-        weight: upstream.config.weight,
-        distance: distance(&upstream.config.name, upstream.config.weight, conversation),
-        assigned: upstream.assigned.load(Ordering::Relaxed),
-        is_full: upstream.scheduler.running() >= upstream.config.slots as usize,
-        is_resting: upstream.is_resting(model, tokens, now),
-    }));
-    let order = order(&states);
-    let assignment =
-        order.iter().find(|at| !states[**at].is_resting).map(|at| Assignment::new(&upstreams[*at]));
-    *upstreams = order.into_iter().map(|at| Arc::clone(&upstreams[at])).collect();
-    assignment
+impl UpstreamState {
+    pub(crate) fn new(upstream: &Upstream, conversation: u64, is_resting: bool) -> UpstreamState {
+        UpstreamState {
+            weight: upstream.config.weight,
+            distance: distance(&upstream.config.name, upstream.config.weight, conversation),
+            assigned: upstream.assigned.load(Ordering::Relaxed),
+            is_full: upstream.scheduler.running() >= upstream.config.slots as usize,
+            is_resting,
+        }
+    }
 }
 
 /// The indexes in their new order. Upstreams without a weight keep their places. Of the others, full and overloaded ones come last.
-fn order(states: &[UpstreamState]) -> Vec<usize> {
+pub(crate) fn order_by_weight(states: &[UpstreamState]) -> Vec<usize> {
     let serving = || states.iter().filter(|state| state.weight > 0 && !state.is_resting);
     let all_weight: f64 = serving().map(|state| f64::from(state.weight)).sum();
     let all_assigned: f64 = serving().map(|state| f64::from(state.assigned)).sum();
@@ -106,16 +95,16 @@ mod tests {
 
     #[test]
     fn an_upstream_over_its_share_goes_behind_its_peers() {
-        assert_eq!(order(&states(&[(1, 21), (1, 0)])), [0, 1]);
-        assert_eq!(order(&states(&[(1, 22), (0, 0), (1, 0)])), [2, 1, 0]);
-        assert_eq!(order(&states(&[(3, 300), (1, 100)])), [0, 1]);
+        assert_eq!(order_by_weight(&states(&[(1, 21), (1, 0)])), [0, 1]);
+        assert_eq!(order_by_weight(&states(&[(1, 22), (0, 0), (1, 0)])), [2, 1, 0]);
+        assert_eq!(order_by_weight(&states(&[(3, 300), (1, 100)])), [0, 1]);
     }
 
     #[test]
     fn a_resting_upstream_has_no_share() {
         let mut all = states(&[(1, 110), (1, 0), (1, 90)]);
-        assert_eq!(order(&all), [1, 2, 0]);
+        assert_eq!(order_by_weight(&all), [1, 2, 0]);
         all[1].is_resting = true;
-        assert_eq!(order(&all), [0, 1, 2]);
+        assert_eq!(order_by_weight(&all), [0, 1, 2]);
     }
 }

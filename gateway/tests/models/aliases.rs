@@ -55,14 +55,20 @@ async fn each_upstream_gets_its_own_model_and_is_paid_by_its_price() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_hold_pays_for_the_dearest_model_behind_a_name() {
+async fn the_hold_pays_for_the_dearest_model_under_its_reservation() {
     let little = MONEY.replace("100 EUR", "5000");
     let world = World::new(&priced(&plan("", &little), &[("big", 1), ("huge", 100)])).await;
     let provider = Provider::answering(json!({})).await;
     let upstreams = vec![provider.named("a", &[("smart", "big")]), provider.named("b", &[("smart", "huge")])];
     let gateway = gateway(&world, "a", upstreams).await;
-    refusal(&ask(&gateway, "acme", "smart").await, 429, "insufficient_quota");
-    answered(&ask(&gateway, "acme", "big").await);
+    refusal(&ask_with_key(&gateway, "k").await, 429, "insufficient_quota");
+    answered(&ask(&gateway, "acme", "smart").await);
+}
+
+/// Such a request has one reservation for all models of its alias.
+async fn ask_with_key(gateway: &crate::world::RunningGateway, key: &str) -> crate::client::Answer {
+    let body = json!({"model": "smart", "max_tokens": 100, "messages": []});
+    gateway.post("/v1/chat/completions", &[("x-tenant", "acme"), ("idempotency-key", key)], &body).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -123,12 +129,17 @@ async fn a_request_never_runs_past_a_limit_that_its_name_does_not_fit() {
     let text = refusal(&ask(&gateway, "acme", "fast").await, 400, "ambiguous_model");
     assert!(text.contains("add \"tiny\" to the models of the limit of-fast"), "{text}");
 
-    // The spare one is asked only when the first is known to fail, and then under its own limit.
+    // With a key, the spare one is asked only when the first is known to fail, and then under its own limit.
     let mut statuses = Vec::new();
-    for _ in 0..8 {
-        statuses.push(ask(&gateway, "acme", "smart").await.status.as_u16());
+    for number in 0..8 {
+        let answer = if number == 0 {
+            ask(&gateway, "acme", "smart").await
+        } else {
+            ask_with_key(&gateway, &number.to_string()).await
+        };
+        statuses.push(answer.status.as_u16());
     }
-    assert_eq!(statuses, [502, 502, 502, 502, 502, 200, 200, 429]);
+    assert_eq!(statuses, [200, 502, 502, 502, 502, 200, 429, 429]);
     assert_eq!((spare.count(), world.used("acme", "of-huge").await), (2, 2));
 }
 

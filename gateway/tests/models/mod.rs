@@ -3,6 +3,7 @@
 mod agents;
 mod aliases;
 mod allowed;
+mod fallbacks;
 mod foreign;
 mod sharing;
 mod spellings;

@@ -179,8 +179,8 @@ async fn a_fallback_is_admitted_like_any_request_and_paid_once() {
     assert_eq!(told(&acme).await, "503", "the first error, and no fallback of the fallback");
     assert_eq!(world.used("acme", "money").await, 20 + 2 * 200);
     of_spare.store(200, Ordering::SeqCst);
-    // The first may have run and is charged. The second is the caller's fault.
-    for (status, wanted) in [(504, "502"), (400, "400")] {
+    // A timeout falls back too. The caller's own fault does not.
+    for (status, wanted) in [(504, "200 spare"), (400, "400")] {
         of_main.store(status, Ordering::SeqCst);
         assert_eq!(told(&acme).await, wanted);
     }

@@ -59,6 +59,11 @@ impl Breaker {
         self.failed(now_ms)
     }
 
+    /// Whether [`Breaker::lets_through`] would refuse a call. This begins no trial.
+    pub fn would_block(&self, now_ms: u64) -> bool {
+        matches!(self.state, BreakerState::Open(until_ms) | BreakerState::Trying(until_ms) if now_ms < until_ms)
+    }
+
     /// Whether the breaker blocks calls.
     pub fn is_open(&self) -> bool {
         self.state != BreakerState::Closed
@@ -76,6 +81,7 @@ mod tests {
         assert!(!breaker.answered(), "an answer between failures ends the row");
         assert!(!breaker.failed(2) && !breaker.failed(3) && breaker.failed(4));
         assert!(!breaker.lets_through(103));
+        assert!(breaker.would_block(103) && !breaker.would_block(104));
         assert!(breaker.lets_through(104), "one call tries");
         assert!(!breaker.lets_through(105), "and no other");
         assert!(!breaker.failed(110), "it was open already");

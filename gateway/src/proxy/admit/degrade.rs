@@ -1,57 +1,60 @@
 //! Rewrites a request to a cheaper one, if the plan says so for the tier of its admission.
 
-use holdfast_client::Tier;
+use std::sync::Arc;
+
+use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::plan::{Rewrite, Route};
 
 use super::RoutedRequest;
+use super::candidates::Group;
+use super::reserve::{GroupRequest, Hold};
 use super::shorten::takes_bound;
 use crate::answer::ErrorAnswer;
 use crate::llm::degrade;
-use crate::proxy::services::Services;
+use crate::upstream::Upstream;
 
 impl RoutedRequest {
-    pub(crate) fn degrade(
-        &mut self,
-        services: &Services,
-        route: Option<&Route>,
-        tier: Tier,
-    ) -> Result<(), ErrorAnswer> {
-        let Some(rewrite) = route.and_then(|route| route.degrade.at(tier)) else {
-            return Ok(());
-        };
-        let Some(body) = &mut self.asked.parsed.body else { return Ok(()) };
+    /// A cheaper model replaces the candidates of the hold. Returns whether the request has changed.
+    pub(crate) fn degrade(&mut self, hold: &mut Hold, route: Option<&Route>) -> Result<bool, ErrorAnswer> {
+        let GroupRequest { group, parsed, .. } = &mut hold.own;
+        let rewrite = route.and_then(|route| route.degrade.at(hold.grant.tier()));
+        let Some((rewrite, body)) = rewrite.zip(parsed.body.as_mut()) else { return Ok(false) };
         let max_tokens = rewrite.max_tokens.filter(|_| takes_bound(self.asked.head.uri.path()));
+        let before = body.clone();
         degrade(
-            self.asked.parsed.form,
+            parsed.form,
             body,
             &Rewrite { models: Vec::new(), max_tokens, without: rewrite.without.clone() },
         )?;
+        if let Some((cheaper, upstreams)) = self.find_cheaper(group, rewrite) {
+            body.set("model", &cheaper.as_str());
+            self.candidates.replace(group, upstreams, Some(cheaper));
+        }
+        Ok(before.fields().chain(body.fields()).any(|field| before.raw(field) != body.raw(field)))
+    }
 
-        let Some(said) = self.models.said.as_deref() else { return Ok(()) };
-        let policy = &self.models.policy;
-        let behind = self.upstreams.iter().map(|upstream| upstream.config.model_for(said));
-        let Some(cheaper) =
-            behind.flat_map(|model| policy.names_of(model)).find_map(|name| rewrite.model(name))
-        else {
-            return Ok(());
-        };
-        let (cheaper, home) =
-            (cheaper.as_str(), self.asked.ids.as_ref().map(|ids| ids.home).unwrap_or_default());
-        let found = services.upstreams.for_model(self.asked.api, cheaper, home).and_then(|mut upstreams| {
-            self.models.keep_allowed(&mut upstreams, std::iter::once(cheaper)).map(|()| upstreams)
+    fn find_cheaper<'a>(
+        &self,
+        group: &Group,
+        rewrite: &'a Rewrite,
+    ) -> Option<(&'a ModelName, Vec<Arc<Upstream>>)> {
+        let own = self.candidates.in_group(group).filter(|own| group.name.is_some() && own.cheaper.is_none());
+        let cheaper = own
+            .flat_map(|own| self.asked.policy.names_of(own.model()))
+            .find_map(|name| rewrite.model(name))?;
+        let serving =
+            self.store.services.upstreams.for_model(self.asked.api, cheaper.as_str(), self.asked.home());
+        let allowed = serving.and_then(|mut upstreams| {
+            self.models.keep_allowed(&mut upstreams, std::iter::once(cheaper.as_str())).map(|()| upstreams)
         });
-        let Ok(upstreams) = found else {
+        let Ok(upstreams) = allowed else {
             tracing::warn!(
-                model = cheaper,
+                model = cheaper.as_str(),
                 "the plan degrades a request to a model that no upstream takes for it, or that its caller may not use; the request \
                  keeps its own"
             );
-            return Ok(());
+            return None;
         };
-        body.set("model", &cheaper);
-        // Each attempt takes the price of its upstream's model.
-        (self.upstreams, self.models.said) = (upstreams, Some(cheaper.to_owned()));
-        self.share_load();
-        Ok(())
+        Some((cheaper, upstreams))
     }
 }

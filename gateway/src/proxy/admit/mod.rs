@@ -1,19 +1,21 @@
 //! Chooses the models and upstreams of a request, and reserves for it.
 
+pub(super) mod candidates;
 mod debt;
 mod degrade;
 pub(super) mod models;
-mod reserve;
+pub(super) mod reserve;
 mod shorten;
 
 use std::sync::Arc;
 
 use holdfast_client::SentLabels;
+use holdfast_client::admission::parts::Refusal;
 use holdfast_proto::ledger::command;
-use holdfast_proto::ledger::plan::Price;
 use tracing::Span;
 use xxhash_rust::xxh3::Xxh3Default;
 
+use self::candidates::{Candidates, OrderKeys};
 use self::models::Models;
 use super::receive::free_paths::costs_nothing;
 use super::receive::labels;
@@ -21,35 +23,22 @@ use super::receive::parse::{CallerRequest, RawRequest};
 use super::request::parsed::ParsedRequest;
 use super::services::readers;
 use super::stored::Store;
-use super::stored::call::StoredCall;
 use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
 use crate::limits::LARGE_BODY_BYTES;
 use crate::llm::{Form, PathKind, add_opening};
-use crate::upstream::{Assignment, Target, Upstream, share};
+use crate::upstream::Target;
 
-/// A request with its models and upstreams.
+/// A request with the upstreams and models that may answer it.
 pub(super) struct RoutedRequest {
+    pub(super) store: Arc<Store>,
     pub(super) asked: CallerRequest,
-    /// The price of its tokens, after the estimate. `None` if no limit counts money.
-    pub(super) price: Option<Arc<Price>>,
-    /// The upstreams that it may go to, in order.
-    pub(super) upstreams: Vec<Arc<Upstream>>,
     pub(super) models: Models,
-    /// The digest of its conversation, if upstreams share conversations.
-    pub(super) conversation: Option<u64>,
-    pub(crate) assignment: Option<Assignment>,
-    pub(super) stored: Option<Box<StoredCall>>,
-}
-
-impl RoutedRequest {
-    /// Orders its upstreams by their weights and their load.
-    fn share_load(&mut self) {
-        let Some(conversation) = self.conversation else { return };
-        let parsed = &self.asked.parsed;
-        let model = parsed.model.as_ref().map_or("", |model| model.as_str());
-        self.assignment = share(&mut self.upstreams, conversation, model, parsed.estimate.total().max(1));
-    }
+    pub(super) candidates: Candidates,
+    path_kind: Option<PathKind>,
+    path_min_tokens: u64,
+    /// Set if the last admission was refused. That is counted only if it ends the request.
+    refused: Option<Box<(Refusal, command::Request)>>,
 }
 
 /// Parses a request, and chooses where it goes. A large body is read on another thread, so that small requests do not wait for it.
@@ -77,38 +66,46 @@ async fn read_elsewhere(
     tokio::task::spawn_blocking(read).await.map_err(|_| ErrorAnswer::failed())?
 }
 
-fn read_here(store: &Store, rule: &PathRule, raw: RawRequest) -> Result<RoutedRequest, ErrorAnswer> {
+fn read_here(store: &Arc<Store>, rule: &PathRule, raw: RawRequest) -> Result<RoutedRequest, ErrorAnswer> {
     let services = &store.services;
     let mut asked = raw.parse(services, store, rule)?;
-    let CallerRequest { head, api, parsed, request, labels, policy, ids, .. } = &mut asked;
-    let home = ids.as_ref().map(|ids| ids.home).unwrap_or_default();
     let target = Target {
-        api,
-        path: head.uri.path(),
-        form: parsed.form,
-        model: parsed.model.as_ref(),
-        body: &parsed.bytes,
-        home,
+        api: asked.api,
+        path: asked.head.uri.path(),
+        form: asked.parsed.form,
+        model: asked.parsed.model.as_ref(),
+        body: &asked.parsed.bytes,
+        home: asked.home(),
     };
-    let mut upstreams = services.upstreams.for_request(&services.config, target)?;
-    let models = Models::of(policy, request, labels, parsed);
-    models
-        .choose(&mut head.uri, parsed, request, &mut upstreams)
-        .inspect_err(|problem| services.refusal_log.refused(&request.tenant, models.said(), problem))?;
-    // This comes after the choice, so that the ledger's name for the model does not depend on the conversation.
+    let upstreams = services.upstreams.for_request(&services.config, target)?;
     let is_shared = services.upstreams.have_weights() && runs_anywhere(rule);
-    let conversation = is_shared.then(|| conversation_of(request, labels, parsed));
-    if rule.read_as() == Form::Plain && costs_nothing(services, head, rule) {
-        *labels = labels::without_new_values(std::mem::take(labels), policy.plan());
+    let keys = OrderKeys {
+        sealed_at: asked.home().sealed_at,
+        conversation: is_shared.then(|| conversation_of(&asked.request, &asked.labels, &asked.parsed)),
+        // An `Idempotency-Key` stands for one reservation.
+        may_change_model: runs_anywhere(rule) && asked.parsed.upload.is_none() && asked.key.is_none(),
+        tokens: asked.parsed.estimate.total().max(1),
+    };
+    let models = Models::new(&asked);
+    let listed = models
+        .list_candidates(services, &mut asked, upstreams, keys.may_change_model)
+        .inspect_err(|problem| services.refusal_log.refused(&asked.request.tenant, asked.model(), problem))?;
+    if rule.read_as() == Form::Plain && costs_nothing(services, &asked.head, rule) {
+        asked.labels = labels::without_new_values(std::mem::take(&mut asked.labels), asked.policy.plan());
     }
-    let mut routed =
-        RoutedRequest { asked, price: None, upstreams, models, conversation, assignment: None, stored: None };
-    routed.share_load();
-    Ok(routed)
+    Ok(RoutedRequest {
+        store: Arc::clone(store),
+        asked,
+        models,
+        candidates: Candidates::new(listed, keys),
+        path_kind: rule.kind(),
+        path_min_tokens: rule.min_tokens,
+        refused: None,
+    })
 }
 
 /// Whether any upstream of its model can answer a request to this path. Batches and files belong to one upstream.
-pub(super) fn runs_anywhere(rule: &PathRule) -> bool {
+fn runs_anywhere(rule: &PathRule) -> bool {
     rule.read_as() != Form::Plain && rule.kind().and_then(PathKind::objects).is_none()
 }
 

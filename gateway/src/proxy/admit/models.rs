@@ -3,107 +3,129 @@
 //!
 //! The body keeps the name that the caller has said until it goes to an upstream. Prices are those of the providers' models.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use axum::http::Uri;
-use holdfast_client::SentLabels;
-use holdfast_client::admission::parts::policy::{Allowed, Policy};
-use holdfast_proto::ledger::command::Request;
+use holdfast_client::admission::parts::policy::Allowed;
 use holdfast_proto::ledger::ids::ModelName;
 
+use super::candidates::{Candidate, Group};
 use crate::answer::ErrorAnswer;
 use crate::limits::MODELS_PER_REQUEST_MAX;
 use crate::llm::{Body, Form};
 use crate::proxy::receive::azure::deployment_in;
+use crate::proxy::receive::parse::CallerRequest;
 use crate::proxy::receive::query;
-use crate::proxy::request::parsed::ParsedRequest;
+use crate::proxy::services::Services;
 use crate::upstream::{Upstream, model_in_path};
 
 /// What a request needs to know of its models while it runs.
 pub(crate) struct Models {
-    /// The name of its model, which may be an alias. `None` if it names none.
-    pub(crate) said: Option<String>,
     /// The further names in its body that have a price of their own.
     pub(crate) further: Vec<String>,
     pub(crate) allowed: Allowed,
-    pub(crate) policy: Arc<Policy>,
-    /// The request, if it may ask for a list of models.
-    pub(crate) asker: Option<Box<Request>>,
 }
 
 impl Models {
-    pub(crate) fn of(
-        policy: &Arc<Policy>,
-        request: &Request,
-        labels: &SentLabels,
-        parsed: &ParsedRequest,
-    ) -> Models {
-        let said = request.model.as_ref().map(ToString::to_string);
+    pub(super) fn new(asked: &CallerRequest) -> Models {
         Models {
-            said,
-            further: parsed.other_models.clone(),
-            allowed: policy.allowed(request, labels),
-            policy: Arc::clone(policy),
-            asker: (parsed.form == Form::Plain).then(|| Box::new(request.clone())),
+            further: asked.parsed.other_models.clone(),
+            allowed: asked.policy.allowed(&asked.request, &asked.labels),
         }
     }
 
-    /// The name of the request's model, or an empty text.
-    pub(crate) fn said(&self) -> &str {
-        self.said.as_deref().unwrap_or_default()
-    }
-
-    /// Keeps the upstreams whose models the caller may use. Gives `request` the name under which it is counted, and `parsed` all
-    /// the providers' models that may answer, so that the hold pays for the dearest.
+    /// The candidates that the caller may use: those of the asked name at `upstreams`, then those of each fallback. Without
+    /// `may_change_model`, all have one counted name, and there is no fallback.
     ///
     /// # Errors
-    /// No upstream is left.
-    pub(crate) fn choose(
+    /// The asked name has none.
+    pub(super) fn list_candidates(
         &self,
-        address: &mut Uri,
-        parsed: &mut ParsedRequest,
-        request: &mut Request,
-        upstreams: &mut Vec<Arc<Upstream>>,
+        services: &Services,
+        asked: &mut CallerRequest,
+        mut upstreams: Vec<Arc<Upstream>>,
+        may_change_model: bool,
+    ) -> Result<Vec<Candidate>, ErrorAnswer> {
+        let is_parsed = asked.parsed.form != Form::Plain;
+        let in_query = query::models(&asked.head.uri);
+        self.keep_allowed(&mut upstreams, in_query.iter().map(String::as_str))?;
+        if is_parsed && !in_query.is_empty() {
+            asked.head.uri = query::without_models(&asked.head.uri, &in_query, asked.model())?;
+        }
+        let others = self.list_other_names(asked)?;
+        let mut group = Group { rank: 0, name: asked.request.model.clone(), counted: None };
+        if !may_change_model {
+            let own = is_parsed.then(|| asked.model());
+            self.keep_allowed(&mut upstreams, own.into_iter().chain(others.iter().map(String::as_str)))?;
+            if is_parsed {
+                group.counted = find_common_name(asked, &others, &mut upstreams)?;
+            }
+            return Ok(upstreams
+                .into_iter()
+                .map(|upstream| Candidate::new(upstream, group.clone()))
+                .collect());
+        }
+        let mut all = Vec::with_capacity(upstreams.len());
+        self.add_candidates(&mut all, asked, &group, &others, upstreams)?;
+        for (fallback, rank) in services.config.fallbacks.get(asked.model()).into_iter().flatten().zip(1..) {
+            let Ok(name) = fallback.parse() else { continue };
+            let group = Group { rank, name: Some(name), counted: None };
+            let upstreams = services.upstreams.for_model(asked.api, fallback, asked.home());
+            if let Err(why) = upstreams
+                .and_then(|upstreams| self.add_candidates(&mut all, asked, &group, &others, upstreams))
+            {
+                tracing::debug!(fallback, why = why.detail(), "a fallback is left out");
+            }
+        }
+        Ok(all)
+    }
+
+    /// Adds the candidates of one name, each with its own counted name.
+    fn add_candidates(
+        &self,
+        all: &mut Vec<Candidate>,
+        asked: &CallerRequest,
+        group: &Group,
+        others: &[String],
+        mut upstreams: Vec<Arc<Upstream>>,
     ) -> Result<(), ErrorAnswer> {
-        let in_query = query::models(address);
-        self.keep_allowed(upstreams, in_query.iter().map(String::as_str))?;
-        if parsed.form != Form::Plain && !in_query.is_empty() {
-            *address = query::without_models(address, &in_query, self.said())?;
+        // Without a model, a stored prompt chooses one.
+        let name = group.name.as_ref().map_or("", ModelName::as_str);
+        self.keep_allowed(&mut upstreams, std::iter::once(name).chain(others.iter().map(String::as_str)))?;
+        for (at, upstream) in upstreams.into_iter().enumerate() {
+            let counted = match find_counted_name(asked, name, others, std::slice::from_ref(&upstream)) {
+                Ok(counted) => counted,
+                Err(ambiguous) if at == 0 => return Err(ambiguous),
+                Err(_) => continue,
+            };
+            let candidate = Candidate::new(upstream, Group { counted, ..group.clone() });
+            if !all.iter().any(|earlier| earlier.is_same_as(&candidate)) {
+                all.push(candidate);
+            }
         }
-        if self.allowed.is_all() && !self.policy.looks_at_models() {
-            // Freezes, routes and reports still need the counted name.
-            self.policy
-                .rename_model(request)
-                .map_err(|ambiguous| ErrorAnswer::ambiguous_model(&ambiguous))?;
-            return Ok(());
+        Ok(())
+    }
+
+    /// The names that the body and the path have beside the request's model. Empty if the plan does not care about them.
+    fn list_other_names(&self, asked: &CallerRequest) -> Result<Vec<String>, ErrorAnswer> {
+        if self.allowed.is_all() && !asked.policy.looks_at_models() {
+            return Ok(Vec::new());
         }
-        let mut names = match &parsed.body {
+        let mut names = match &asked.parsed.body {
             Some(body) => body.models(),
             None if self.allowed.is_all() => Vec::new(),
-            None => Body::of(parsed.bytes.clone()).map(|body| body.models()).unwrap_or_default(),
+            None => Body::of(asked.parsed.bytes.clone()).map(|body| body.models()).unwrap_or_default(),
         };
-        names.extend(model_in_path(address.path()).or_else(|| deployment_in(address.path())));
-        names.retain(|name| Some(name) != self.said.as_ref());
-        if names.len() > MODELS_PER_REQUEST_MAX {
+        let path = asked.head.uri.path();
+        names.extend(model_in_path(path).or_else(|| deployment_in(path)));
+        let is_other = |name: &String| asked.request.model.is_none() || name != asked.model();
+        if names.iter().filter(|name| is_other(name)).count() > MODELS_PER_REQUEST_MAX {
             return Err(ErrorAnswer::invalid(&format!(
                 "the request names more than {MODELS_PER_REQUEST_MAX} further models; name fewer"
             )));
         }
-        // Without a model, a stored prompt chooses one.
-        let own = (parsed.form != Form::Plain).then(|| self.said());
-        self.keep_allowed(upstreams, own.into_iter().chain(names.iter().map(String::as_str)))?;
-        if parsed.form != Form::Plain {
-            request.model = self.counted_name(request, &names, upstreams)?;
-            let first = upstreams.first().map_or(self.said(), |first| first.config.model_for(self.said()));
-            let at_each = |name| upstreams.iter().map(move |upstream| upstream.config.model_for(name));
-            let spare = at_each(self.said()).filter(|model| *model != first);
-            let others: BTreeSet<&str> =
-                self.further.iter().flat_map(|name| at_each(name)).chain(spare).collect();
-            (parsed.model, parsed.other_models) =
-                (first.parse().ok(), others.into_iter().map(str::to_owned).collect());
-        }
-        Ok(())
+        // If the body names the asked model twice, that model may still answer in a fallback.
+        names.retain(|name| is_other(name) || self.further.contains(name));
+        Ok(names)
     }
 
     /// Keeps the upstreams at which the caller may use all these names.
@@ -124,33 +146,42 @@ impl Models {
             None => Ok(()),
         }
     }
+}
 
-    /// The name for the ledger. If no name fits the limits of all upstreams' models, keeps only the first upstream that works, and
-    /// those that fit with it.
-    fn counted_name(
-        &self,
-        request: &Request,
-        further: &[String],
-        upstreams: &mut Vec<Arc<Upstream>>,
-    ) -> Result<Option<ModelName>, ErrorAnswer> {
-        let name_at = |upstreams: &[Arc<Upstream>]| {
-            let at_each = |name| upstreams.iter().map(move |upstream| upstream.config.model_for(name));
-            let own: Vec<&str> = at_each(self.said()).collect();
-            let further: Vec<&str> = further.iter().flat_map(|name| at_each(name.as_str())).collect();
-            self.policy.counted_name(request, &own, &further).transpose()
-        };
-        if let Ok(name) = name_at(upstreams) {
-            return Ok(name);
-        }
-        let first = upstreams.iter().position(|upstream| upstream.is_well()).unwrap_or(0);
-        let mut others = std::mem::take(upstreams);
-        upstreams.extend((first < others.len()).then(|| others.remove(first)));
-        for other in others {
-            upstreams.push(other);
-            if name_at(upstreams).is_err() {
-                upstreams.pop();
-            }
-        }
-        name_at(upstreams).map_err(|ambiguous| ErrorAnswer::ambiguous_model(&ambiguous))
+/// The name for the ledger, if the models behind `name` at these upstreams may answer.
+fn find_counted_name(
+    asked: &CallerRequest,
+    name: &str,
+    others: &[String],
+    upstreams: &[Arc<Upstream>],
+) -> Result<Option<ModelName>, ErrorAnswer> {
+    let at_each = |name| upstreams.iter().map(move |upstream| upstream.config.model_for(name));
+    let own: Vec<&str> = at_each(name).collect();
+    let further: Vec<&str> = others.iter().flat_map(|name| at_each(name.as_str())).collect();
+    let counted = asked.policy.counted_name(&asked.request, &own, &further);
+    counted.transpose().map_err(|ambiguous| ErrorAnswer::ambiguous_model(&ambiguous))
+}
+
+/// One counted name for all upstreams. If no name fits the limits of all their models, keeps only the first upstream that works, and
+/// those that fit with it.
+fn find_common_name(
+    asked: &CallerRequest,
+    others: &[String],
+    upstreams: &mut Vec<Arc<Upstream>>,
+) -> Result<Option<ModelName>, ErrorAnswer> {
+    let name_at = |upstreams: &[Arc<Upstream>]| find_counted_name(asked, asked.model(), others, upstreams);
+    if let Ok(name) = name_at(upstreams) {
+        return Ok(name);
     }
+    let works = |upstream: &Arc<Upstream>| !upstream.is_resting(upstream.config.model_for(asked.model()), 0);
+    let first = upstreams.iter().position(works).unwrap_or(0);
+    let mut rest = std::mem::take(upstreams);
+    upstreams.extend((first < rest.len()).then(|| rest.remove(first)));
+    for other in rest {
+        upstreams.push(other);
+        if name_at(upstreams).is_err() {
+            upstreams.pop();
+        }
+    }
+    name_at(upstreams)
 }

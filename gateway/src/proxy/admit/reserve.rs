@@ -1,80 +1,127 @@
-//! Estimates a request that has been read, and reserves for it.
+//! Estimates a request for one group of candidates, and reserves for it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
+use bytes::Bytes;
 use holdfast_client::admission::parts::policy::Policy;
 use holdfast_client::admission::parts::{AdmitOptions, Grant, Owner, WithoutLedger};
 use holdfast_proto::ledger::command;
-use holdfast_proto::ledger::plan::Route;
+use holdfast_proto::ledger::plan::{Price, Route};
 
+use super::candidates::{Candidate, Group};
 use super::debt::despite_debt;
 use super::{RoutedRequest, shorten};
 use crate::answer::ErrorAnswer;
-use crate::config::PathRule;
 use crate::llm::{estimator_digest, satisfies_estimator};
 use crate::proxy::receive::parse::CallerRequest;
-use crate::proxy::services::Services;
+use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::services::idempotency::Key;
+use crate::proxy::stored::batches;
 use crate::proxy::stored::call::StoredCall;
-use crate::proxy::stored::{Store, batches};
 use crate::proxy::usage::hold::find_prices;
 use crate::upstream::FreeSlot;
 
+/// The request as one group of candidates gets it. It has its own copy of the body, which its admission may shorten.
+pub(crate) struct GroupRequest {
+    pub(crate) group: Group,
+    pub(crate) request: command::Request,
+    pub(crate) parsed: ParsedRequest,
+    /// `None` if no limit counts money.
+    pub(crate) price: Option<Arc<Price>>,
+    pub(crate) stored: Option<Box<StoredCall>>,
+}
+
+/// An admitted request that is not running yet.
+pub(crate) struct Hold {
+    pub(crate) own: GroupRequest,
+    pub(crate) grant: Grant,
+    /// A slot at the first upstream, if the request has got one before its admission.
+    pub(crate) free: Option<FreeSlot>,
+}
+
 impl RoutedRequest {
-    /// Gives the request its price and its amounts.
-    pub(crate) fn estimate(&mut self, services: &Services, rule: &PathRule) -> Result<(), ErrorAnswer> {
-        let RoutedRequest { asked, models, price, .. } = self;
-        let CallerRequest { head, parsed, request, labels, policy, .. } = asked;
-        shorten::set_least(parsed, head, rule, policy, request);
-        check_estimator(policy, request)?;
-        *price = find_prices(policy, request, parsed, &services.config.requests).inspect_err(|problem| {
-            services.refusal_log.refused(&request.tenant, models.said(), problem);
-            services.traffic.unpriced(request, labels);
-        })?;
-        (request.amounts, request.minimum) =
-            (parsed.amounts(price.as_deref()), parsed.minimum(price.as_deref()));
-        Ok(())
+    /// Computes the amounts for the group of `first`. They cover its dearest candidate.
+    pub(crate) async fn estimate(&mut self, first: &Candidate) -> Result<GroupRequest, ErrorAnswer> {
+        let mut parsed = self.copy_for(first);
+        let store = &self.store;
+        let services = &store.services;
+        let CallerRequest { head, api, request, labels, policy, ids, .. } = &mut self.asked;
+        let mut request = command::Request { model: first.group.counted.clone(), ..request.clone() };
+        shorten::set_least(&mut parsed, head, self.path_min_tokens, policy, &request);
+        check_estimator(policy, &request)?;
+        let mut price =
+            find_prices(policy, &request, &mut parsed, &services.config.requests).inspect_err(|problem| {
+                services.refusal_log.refused(&request.tenant, first.name(), problem);
+                services.traffic.unpriced(&request, labels);
+            })?;
+        request.amounts = parsed.amounts(price.as_deref());
+        request.minimum = parsed.minimum(price.as_deref());
+
+        let mut upstreams = None;
+        let asking = batches::Asking {
+            store,
+            policy,
+            labels,
+            request: &mut request,
+            price: &mut price,
+            upstreams: &mut upstreams,
+        };
+        let stored =
+            StoredCall::prepare(self.path_kind, api, head, &mut parsed, ids.as_ref(), asking).await?;
+        if let Some(upstreams) = upstreams {
+            self.candidates.replace(&first.group, upstreams, None);
+        }
+        Ok(GroupRequest { group: first.group.clone(), request, parsed, price, stored })
     }
 
-    /// See [`StoredCall::prepare`].
-    pub(crate) async fn prepare_stored_work(
-        &mut self,
-        store: &Arc<Store>,
-        rule: &PathRule,
-    ) -> Result<(), ErrorAnswer> {
-        let RoutedRequest { asked, price, upstreams, stored, .. } = self;
-        let CallerRequest { head, api, parsed, request, labels, policy, ids, .. } = asked;
-        let asking = batches::Asking { store, policy, labels, request, price, upstreams };
-        *stored = StoredCall::prepare(rule, api, head, parsed, ids.as_ref(), asking).await?;
-        Ok(())
+    /// The parsed request with the models of a group. The last group takes the original.
+    fn copy_for(&mut self, first: &Candidate) -> ParsedRequest {
+        let mut parsed = if self.candidates.iter().all(|candidate| candidate.group == first.group) {
+            std::mem::replace(&mut self.asked.parsed, ParsedRequest::unread(Bytes::new()))
+        } else {
+            self.asked.parsed.clone()
+        };
+        if first.name() != self.asked.model() {
+            parsed.ask_for(first.name());
+        }
+        if first.model() != self.asked.model() {
+            parsed.model = first.model().parse().ok();
+        }
+        let mut others = BTreeSet::new();
+        for candidate in self.candidates.in_group(&first.group) {
+            others.extend(Some(candidate.model()).filter(|model| *model != first.model()));
+            others.extend(self.models.further.iter().map(|name| candidate.upstream.config.model_for(name)));
+        }
+        parsed.other_models = others.into_iter().map(str::to_owned).collect();
+        parsed
     }
 
     /// A slot at the first upstream, if the ledger may start the request with its admission.
-    pub(crate) fn free_slot(&self, services: &Services) -> Option<FreeSlot> {
-        let CallerRequest { parsed, request, key, policy, labels, .. } = &self.asked;
+    pub(crate) fn take_free_slot(&self, own: &GroupRequest, first: &Candidate) -> Option<FreeSlot> {
+        let services = &self.store.services;
+        let CallerRequest { key, policy, labels, .. } = &self.asked;
         let keeps_model =
             |route: &Route| route.degrade.light.models.is_empty() && route.degrade.heavy.models.is_empty();
         // A key may belong to an earlier reservation.
         let may_start = key.is_none()
             // Lists of batches and files are sorted by the ids of their reservations, and the id of a spare operation is a little older.
-            && !self.stored.as_deref().is_some_and(StoredCall::is_about_batches)
+            && !own.stored.as_deref().is_some_and(StoredCall::is_about_batches)
             // A cheaper model may have another upstream, where the request has to wait.
-            && (services.upstreams.is_only_one || policy.route_for(request).is_some_and(keeps_model))
-            && services.admission.expects_to_admit(request, labels);
-        let model = parsed.model.as_ref().map_or("", |model| model.as_str());
-        FreeSlot::at(self.upstreams.first().filter(|_| may_start)?, model, parsed.estimate.total().max(1))
+            && (services.upstreams.is_only_one || policy.route_for(&own.request).is_some_and(keeps_model))
+            && services.admission.expects_to_admit(&own.request, labels);
+        if !may_start {
+            return None;
+        }
+        FreeSlot::at(&first.upstream, first.model(), own.parsed.estimate.total().max(1))
     }
 
     /// Reserves the amounts. With `at_once`, the ledger starts the reservation too.
-    pub(crate) async fn reserve(
-        &mut self,
-        services: &Services,
-        rule: &PathRule,
-        at_once: bool,
-    ) -> Result<Grant, ErrorAnswer> {
-        let RoutedRequest { asked, price, stored, .. } = self;
-        let CallerRequest { head, parsed, request, labels, key, .. } = asked;
+    pub(crate) async fn reserve(&mut self, own: &GroupRequest, at_once: bool) -> Result<Grant, ErrorAnswer> {
+        let services = &self.store.services;
+        let GroupRequest { request, parsed, price, stored, .. } = own;
+        let CallerRequest { head, labels, key, .. } = &self.asked;
         let key = key.map(Key::for_admission);
         let options = AdmitOptions {
             may_start: at_once,
@@ -88,14 +135,22 @@ impl RoutedRequest {
             may_pass_refusal: true,
             ..AdmitOptions::default()
         };
+        self.refused = None;
         let refusal = match services.admission.admit(request, labels, options).await {
             Ok(admitted) => return Ok(admitted),
             Err(refusal) => refusal,
         };
-        Box::pin(despite_debt(services, (head, rule.read_as()), (request, labels), refusal))
+        Box::pin(despite_debt(services, (head, parsed.form), (request, labels), refusal))
             .await
-            .inspect_err(|refusal| services.admission.count_refusal(refusal, request, labels))
+            .inspect_err(|refusal| self.refused = Some(Box::new((refusal.clone(), request.clone()))))
             .map_err(|refusal| shorten::refused(services, refusal, request, parsed, price.as_deref()))
+    }
+
+    /// Counts the last admission for the reports on traffic, if it was refused.
+    pub(crate) fn count_refusal(&mut self) {
+        if let Some((refusal, request)) = self.refused.take().as_deref() {
+            self.store.services.admission.count_refusal(refusal, request, &self.asked.labels);
+        }
     }
 }
 

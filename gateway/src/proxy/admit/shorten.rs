@@ -1,16 +1,15 @@
 //! Requests that ask for more than is left: which of them get a shorter answer, and what the others are told about money.
 
 use axum::http::request::Parts;
+use holdfast_client::admission::parts::Refusal;
 use holdfast_client::admission::parts::policy::Policy;
-use holdfast_client::admission::parts::{Grant, Refusal};
+use holdfast_client::{Amounts, Unit};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::Price;
-use holdfast_proto::ledger::{Amounts, Unit};
 use holdfast_proto::money::short_decimal;
 
-use super::RoutedRequest;
-use crate::answer::{Agent, ErrorAnswer, Standing};
-use crate::config::PathRule;
+use super::reserve::{GroupRequest, Hold};
+use crate::answer::{Agent, ErrorAnswer};
 use crate::limits::AGENT_TOKENS_MIN;
 use crate::llm::bound_completion;
 use crate::proxy::request::parsed::ParsedRequest;
@@ -26,12 +25,12 @@ pub(super) fn takes_bound(path: &str) -> bool {
 pub(super) fn set_least(
     parsed: &mut ParsedRequest,
     head: &Parts,
-    rule: &PathRule,
+    path_min_tokens: u64,
     policy: &Policy,
     request: &Request,
 ) {
     let of_route = policy.route_for(request).and_then(|route| route.min_tokens);
-    let of_path = Some(rule.min_tokens).filter(|least| *least > 0);
+    let of_path = Some(path_min_tokens).filter(|least| *least > 0);
     let least = of_route.or(of_path).or_else(|| Agent::of(&head.headers).map(|_| AGENT_TOKENS_MIN));
     parsed.take_at_least(least.unwrap_or(0));
     if !takes_bound(head.uri.path()) {
@@ -39,22 +38,15 @@ pub(super) fn set_least(
     }
 }
 
-impl RoutedRequest {
-    /// If fewer tokens were granted than the request asks for, shortens the completion to them.
-    pub(crate) fn shorten_to_grant(
-        &mut self,
-        grant: &Grant,
-        standing: &mut Standing,
-    ) -> Result<(), ErrorAnswer> {
-        let granted = grant.reserved().filter(|_| !self.asked.request.minimum.is_empty());
-        if let Some(most) =
-            granted.and_then(|granted| self.asked.parsed.granted(granted, self.price.as_deref()))
-            && let Some(body) = &mut self.asked.parsed.body
-        {
-            bound_completion(self.asked.parsed.form, body, most)?;
-            standing.granted(most);
-        }
-        Ok(())
+impl Hold {
+    /// If fewer tokens were granted than the request asks for, shortens the completion to them, and returns them.
+    pub(crate) fn shorten_to_grant(&mut self) -> Result<Option<u64>, ErrorAnswer> {
+        let GroupRequest { request, parsed, price, .. } = &mut self.own;
+        let granted = self.grant.reserved().filter(|_| !request.minimum.is_empty());
+        let most = granted.and_then(|granted| parsed.granted(granted, price.as_deref()));
+        let Some((most, body)) = most.zip(parsed.body.as_mut()) else { return Ok(None) };
+        bound_completion(parsed.form, body, most)?;
+        Ok(Some(most))
     }
 }
 

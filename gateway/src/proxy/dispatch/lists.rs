@@ -13,25 +13,52 @@ use holdfast_client::core::OperationEnd;
 use holdfast_proto::ledger::command::Request;
 use serde_json::Value;
 
-use super::candidates::AttemptLoop;
+use super::Dispatch;
+use super::start::{AttemptPermit, Run};
 use crate::answer::ErrorAnswer;
 use crate::llm::Api;
 use crate::proxy::relay::reply::{Caller, ReplyTail};
 use crate::proxy::stored::batches::BatchCall;
 use crate::proxy::stored::call::StoredCall;
-use crate::upstream::{MODELS_PATH, Upstream, UpstreamSlot, model_in_path};
+use crate::upstream::{MODELS_PATH, Upstream, model_in_path};
 
-impl AttemptLoop {
+impl Run {
+    fn object_list(&self) -> Option<(&StoredCall, &BatchCall)> {
+        let stored = self.stored.as_deref()?;
+        Some((stored, stored.batch.as_ref().filter(|call| call.is_list())?))
+    }
+}
+
+impl Dispatch {
+    /// Whether the gateway itself makes the response, which is a list.
+    pub(super) fn asks_for_list(&self, run: &Run) -> bool {
+        self.lists_models() || run.object_list().is_some()
+    }
+
+    pub(super) async fn answer_with_list(
+        &mut self,
+        run: &mut Run,
+        permit: AttemptPermit,
+        caller: Caller,
+    ) -> ReplyTail {
+        let (ending, last) = match run.object_list() {
+            Some((stored, call)) => self.list_objects(stored, call, caller).await,
+            None => self.list_models(permit, caller).await,
+        };
+        run.ending = ending;
+        last
+    }
+
     /// Whether the request asks for a list that no single upstream has, or for an alias.
-    pub(super) fn lists_models(&self) -> bool {
-        let (upstreams, path) = (&self.relay.services.upstreams, self.relay.head.uri.path());
+    fn lists_models(&self) -> bool {
+        let (upstreams, path) = (&self.services.upstreams, self.routed.asked.head.uri.path());
         let is_own_list = || {
             !upstreams.is_only_one
                 || upstreams.have_aliases()
-                || !self.models.allowed.is_all()
+                || !self.routed.models.allowed.is_all()
                 || self.lacks_price("")
         };
-        self.relay.head.method == Method::GET
+        self.routed.asked.head.method == Method::GET
             && model_in_path(path)
                 .map_or_else(|| path == MODELS_PATH && is_own_list(), |id| upstreams.is_alias(&id))
     }
@@ -39,25 +66,21 @@ impl AttemptLoop {
     /// Whether the caller would be refused a provider's model because it has no price. An empty name stands for unknown models.
     fn lacks_price(&self, model: &str) -> bool {
         let route = if model.contains("embed") { "embeddings" } else { "chat.generate" };
-        let (Some(asker), Ok(route)) = (self.models.asker.as_deref(), route.parse()) else { return false };
-        let request = Request { route, model: model.parse().ok(), ..asker.clone() };
-        self.models.policy.cost(&request, request.model.as_ref(), true) == Cost::Unknown
+        let Ok(route) = route.parse() else { return false };
+        let request = Request { route, model: model.parse().ok(), ..self.routed.asked.request.clone() };
+        self.routed.asked.policy.cost(&request, request.model.as_ref(), true) == Cost::Unknown
     }
 
     /// Asks all upstreams that speak the caller's API, and joins their lists. Those that do not answer are left out.
-    pub(super) async fn list_models(
-        &mut self,
-        first: UpstreamSlot,
-        mut caller: Caller,
-    ) -> (OperationEnd, ReplyTail) {
-        let services = Arc::clone(&self.relay.services);
-        let UpstreamSlot { upstream, slot } = first;
-        let mut upstreams = self.candidates.take_all();
-        upstreams.push(upstream);
+    async fn list_models(&mut self, first: AttemptPermit, mut caller: Caller) -> (OperationEnd, ReplyTail) {
+        let services = Arc::clone(&self.services);
+        let AttemptPermit { candidate, slot } = first;
+        let candidates = self.routed.candidates.take_all().into_iter().chain([candidate]);
+        let mut upstreams = Vec::from_iter(candidates.map(|candidate| candidate.upstream));
         upstreams.sort_by_key(|upstream| services.upstreams.position(upstream));
-        let only = model_in_path(self.relay.head.uri.path());
-        if let Some(all) = self.relay.api.all_models.or(only.as_ref().map(|_| MODELS_PATH)) {
-            self.relay.head.uri = Uri::from_static(all);
+        let only = model_in_path(self.routed.asked.head.uri.path());
+        if let Some(all) = self.routed.asked.api.all_models.or(only.as_ref().map(|_| MODELS_PATH)) {
+            self.routed.asked.head.uri = Uri::from_static(all);
         }
         let lists = tokio::select! {
             biased;
@@ -75,7 +98,7 @@ impl AttemptLoop {
             let problem = ErrorAnswer::bad_upstream("no list of models could be read");
             return (OperationEnd::unused(), ReplyTail::Problem(caller, problem));
         }
-        let list = if only.is_some() { models.swap_remove(0) } else { joined(self.relay.api, models) };
+        let list = if only.is_some() { models.swap_remove(0) } else { joined(self.routed.asked.api, models) };
         let json = HeaderValue::from_static("application/json");
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, json)]);
         let body = Bytes::from(list.to_string());
@@ -86,7 +109,7 @@ impl AttemptLoop {
     }
 
     /// Answers a request for a list of batches or files.
-    pub(super) async fn list_objects(
+    async fn list_objects(
         &self,
         stored: &StoredCall,
         call: &BatchCall,
@@ -96,7 +119,7 @@ impl AttemptLoop {
             biased;
             page = stored.page(call) => page,
             () = caller.closed() => return (OperationEnd::used(Amounts::NONE), ReplyTail::Nobody),
-            () = self.relay.services.cut.cancelled() => Err(ErrorAnswer::stopping()),
+            () = self.services.cut.cancelled() => Err(ErrorAnswer::stopping()),
         };
         let body = match page {
             Ok(page) => page.to_string().into(),
@@ -119,7 +142,11 @@ impl AttemptLoop {
                 "the upstream gave no list of its models; the joined list lacks them"
             );
         };
-        upstream.models(&self.relay.head, &self.relay.tenant, self.relay.api).await.inspect_err(report).ok()
+        upstream
+            .models(&self.routed.asked.head, &self.routed.asked.request.tenant, self.routed.asked.api)
+            .await
+            .inspect_err(report)
+            .ok()
     }
 
     /// What the caller may name at an upstream that lists these models. An alias is described as its model is.
@@ -127,14 +154,14 @@ impl AttemptLoop {
         let config = &upstream.config;
         // Google lists `models/NAME`, but callers, patterns and prices say `NAME`.
         for model in &mut listed {
-            let id = model["id"].as_str().filter(|id| !self.relay.services.upstreams.serves(upstream, id));
+            let id = model["id"].as_str().filter(|id| !self.services.upstreams.serves(upstream, id));
             if let Some(name) = id.and_then(|id| id.strip_prefix("models/")) {
                 model["id"] = name.into();
             }
         }
         let describe = |(alias, model): (&String, &String)| {
             let known = listed.iter().find(|listed| listed["id"] == model.as_str());
-            let mut described = known.cloned().unwrap_or_else(self.relay.api.unlisted_model);
+            let mut described = known.cloned().unwrap_or_else(self.routed.asked.api.unlisted_model);
             described["id"] = alias.as_str().into();
             if let Some(shown) = described.get_mut("display_name") {
                 *shown = alias.as_str().into();
@@ -144,8 +171,8 @@ impl AttemptLoop {
         let aliases: Vec<Value> = config.aliases.iter().map(describe).collect();
         listed.retain(|model| model["id"].as_str().is_some_and(|id| !config.aliases.contains_key(id)));
         let is_offered = |id: &str| {
-            self.relay.services.upstreams.serves(upstream, id)
-                && self.models.allowed.refusing(id, config.model_for(id)).is_none()
+            self.services.upstreams.serves(upstream, id)
+                && self.routed.models.allowed.refusing(id, config.model_for(id)).is_none()
                 && !self.lacks_price(config.model_for(id))
         };
         aliases

@@ -1,36 +1,60 @@
-//! Runs the attempts of a started request, and settles it.
-
-use std::sync::Arc;
-use std::time::Instant;
+//! Settles a request, and then sends the last part of its response.
 
 use axum::http::header::HeaderMap;
+use holdfast_client::Amounts;
 use holdfast_client::admission::parts::Execution;
-use holdfast_client::admission::parts::operations::RunningOperation;
 use holdfast_client::core::OperationEnd;
+use holdfast_proto::ledger::ids::ModelName;
 
-use super::candidates::AttemptLoop;
-use crate::proxy::relay::reply::{Caller, ReplyTail};
-use crate::upstream::UpstreamSlot;
+use super::Dispatch;
+use super::payer::Booking;
+use super::start::Run;
+use crate::metrics::Fallback;
+use crate::proxy::relay::reply::ReplyTail;
+use crate::proxy::usage::trail::Mark;
+use crate::spans;
 
-impl AttemptLoop {
-    /// Runs the request to its end, also if the caller hangs up.
-    pub(super) async fn run(&mut self, counted: Execution, slot: UpstreamSlot, caller: Caller) {
-        let services = Arc::clone(&self.relay.services);
-        let began = Instant::now();
-        services.metrics.running.inc();
-        let (mut ending, mut last) = match &counted {
-            Execution::Uncounted(_) | Execution::ByShard(_) => self.forward(slot, caller).await,
-            Execution::ByLedger(running) => tokio::select! {
-                ended = self.forward_with_room(running, slot, caller) => ended,
-                never = counted.renew(&services.admission) => match never {},
-            },
-        };
-        services.metrics.running.dec();
-        if let Some(stored) = &mut self.relay.stored
+impl Run {
+    pub(super) fn note_error(&mut self, last: &ReplyTail) {
+        self.error = last.error();
+        if let (ReplyTail::Problem(_, problem), 0 | 200) = (last, self.tally.trail.status) {
+            self.tally.trail.status = problem.status().as_u16();
+        }
+    }
+
+    /// Fixes the cost of a run without an answer. Its hold pays for one attempt that may still run.
+    pub(super) fn end_unanswered(&mut self) {
+        self.reply.fallback = None;
+        if let Some(upstream) = self.may_run_at.take() {
+            self.tally.trail.free_attempts -= 1;
+            self.tally.trail.upstream = upstream;
+            self.ending = OperationEnd::guessed(Amounts::NONE);
+        }
+    }
+}
+
+impl Dispatch {
+    pub(super) async fn settle_answer(
+        &mut self,
+        mut run: Box<Run>,
+        execution: Execution,
+        mut last: ReplyTail,
+    ) {
+        self.release_payer().await;
+        if let Some(fallback) = run.group.fallback() {
+            let names = Fallback { from: self.routed.asked.model().to_owned(), to: fallback.to_owned() };
+            self.services.metrics.fallbacks.get_or_create(&names).inc();
+        }
+        spans::note(|span| {
+            let named = Some(run.tally.trail.model.as_str()).filter(|name| !name.is_empty());
+            span.record("holdfast.answered_model", named.or(run.tally.model.as_ref().map(ModelName::as_str)));
+        });
+        if let Some(stored) = &mut run.stored
             && let Some(location) = stored.background.take()
         {
-            services.replays.has_answer(self.fingerprint);
-            match Box::pin(stored.follow(counted, location, &self.relay.tally)).await {
+            self.services.replays.has_answer(self.routed.asked.fingerprint);
+            run.tally.trail.attempts.clone_from(&self.attempts);
+            match Box::pin(stored.follow(execution, location, &run.tally)).await {
                 Ok(()) => Box::pin(stored.add_to_list()).await,
                 Err(problem) => {
                     last = last
@@ -38,58 +62,69 @@ impl AttemptLoop {
                         .map_or(ReplyTail::Nobody, |caller| ReplyTail::Problem(caller, problem))
                 }
             }
-            services.metrics.count(last.outcome());
-            return last.deliver(&self.relay.reply, &services.replays, &self.relay.tenant).await;
+            self.count_request(&run, &last);
+            return last.deliver(&run.reply, &self.services.replays, &run.turn.tenant).await;
         }
-        services.metrics.count(last.outcome());
-        if !last.is_unanswered() {
-            services.replays.has_answer(self.fingerprint);
-        } else if ending.estimated
-            // The provider bills each attempt that its caller abandons, so only the upstream's failures can be free.
-            && !matches!(last, ReplyTail::Nobody)
-            && services.replays.left_unanswered(
-                &self.relay.tenant,
-                self.fingerprint,
-                began,
-                is_retry(&self.relay.head.headers),
-            )
-        {
-            // This request was already charged with the amounts that an earlier attempt held.
-            ending = OperationEnd::guessed(self.relay.tally.zero_tokens());
-            self.relay.tally.trail.free_attempts += 1;
-        }
-        if let (ReplyTail::Problem(_, problem), 0 | 200) = (&last, self.relay.tally.trail.status) {
-            self.relay.tally.trail.status = problem.status().as_u16();
-        }
-        if let (ReplyTail::Problem(_, problem), true) = (&mut last, ending == OperationEnd::unused()) {
-            problem.is_unserved = problem.code().starts_with("upstream_");
-        }
-        self.relay.reply.cost = self.relay.tally.cost_text(&ending);
-        self.relay.reply.advice_on_guess.take_if(|_| !self.relay.tally.is_by_guess(&ending));
-        let details = self.relay.tally.end(&services, &ending, last.error());
-        std::mem::take(&mut self.key_claim).end(&ending);
-        // Settles before the last part goes to the caller, so that a quota call right after the answer includes this request.
-        let quota = counted.end(&services.admission, ending, details).await;
-        if let Some(stored) = &mut self.relay.stored {
-            stored.unshare(quota.is_some() && !ending.estimated);
-        }
-        self.relay.reply.renew(&quota.unwrap_or_default());
-        last.deliver(&self.relay.reply, &services.replays, &self.relay.tenant).await;
+        self.settle(run, Booking::Open(execution), last).await;
     }
 
-    /// As [`AttemptLoop::forward`]. A request that stores something at the provider first gets its room in the registry.
-    async fn forward_with_room(
-        &mut self,
-        running: &RunningOperation,
-        slot: UpstreamSlot,
-        caller: Caller,
-    ) -> (OperationEnd, ReplyTail) {
-        if let Some(stored) = &mut self.relay.stored
-            && let Err(problem) = Box::pin(stored.take_room(running, &slot.upstream, &self.relay.tally)).await
+    /// Ends the reservation that pays for the request.
+    pub(super) async fn settle(&mut self, mut run: Box<Run>, booking: Booking, last: ReplyTail) {
+        let replays = &self.services.replays;
+        let asked = &self.routed.asked;
+        if !last.is_unanswered() {
+            replays.has_answer(asked.fingerprint);
+        } else if run.ending.estimated
+            // The provider bills each attempt that its caller abandons, so only the upstream's failures can be free.
+            && !matches!(last, ReplyTail::Nobody)
+            && replays.left_unanswered(&run.turn.tenant, asked.fingerprint, run.tally.began, is_retry(&asked.head.headers))
         {
-            return (OperationEnd::unused(), ReplyTail::Problem(caller, problem));
+            // This request was already charged with the amounts that an earlier attempt held.
+            run.ending = OperationEnd::guessed(run.tally.zero_tokens());
+            run.tally.trail.free_attempts += 1;
         }
-        self.forward(slot, caller).await
+        if last.outcome() == "hung_up" {
+            run.tally.trail.mark(Mark::CallerLeft);
+        }
+        run.note_error(&last);
+        self.count_request(&run, &last);
+        run.reply.cost = run.tally.cost_text(&run.ending);
+        run.reply.advice_on_guess.take_if(|_| !run.tally.is_by_guess(&run.ending));
+        // Settles before the last part goes to the caller, so that a quota call right after the answer includes this request.
+        self.book(&mut run, booking).await;
+        last.deliver(&run.reply, &self.services.replays, &run.turn.tenant).await;
+    }
+
+    /// Tells the ledger how a run has ended.
+    pub(super) async fn book(&mut self, run: &mut Run, booking: Booking) {
+        run.tally.trail.attempts.clone_from(&self.attempts);
+        let details = run.tally.end(&self.services, &run.ending, run.error.take());
+        std::mem::take(&mut run.key_claim).end(&run.ending);
+        let quota = match booking {
+            Booking::Open(execution) => execution.end(&self.services.admission, run.ending, details).await,
+            Booking::Estimate(estimate) => {
+                Box::pin(estimate.correct(&self.services, run.ending, details)).await;
+                None
+            }
+        };
+        if let Some(stored) = &mut run.stored {
+            stored.unshare(quota.is_some() && !run.ending.estimated);
+        }
+        run.reply.renew(&quota.unwrap_or_default());
+    }
+
+    fn count_request(&self, run: &Run, last: &ReplyTail) {
+        self.count_outcome(last);
+        spans::note(|span| {
+            let marks = &run.tally.trail.marks;
+            span.record("holdfast.marks", (!marks.is_empty()).then(|| marks.join(" ")));
+            span.record("holdfast.reservation", run.reply.reservation.map(tracing::field::display));
+        });
+    }
+
+    pub(super) fn count_outcome(&self, last: &ReplyTail) {
+        self.services.metrics.count(last.outcome());
+        spans::note(|span| _ = span.record("holdfast.attempts", i64::from(self.sent)));
     }
 }
 

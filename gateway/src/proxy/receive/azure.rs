@@ -51,11 +51,6 @@ pub(crate) fn deployment_in(path: &str) -> Option<String> {
     Some(path.split_once("/openai/deployments/")?.1.split('/').next()?.to_owned())
 }
 
-/// Makes a request one for this model, whatever its path and its body say.
-pub(crate) fn choose_model(head: &mut Parts, model: &str) {
-    head.extensions.insert(Deployment(model.to_owned()));
-}
-
 /// The body of a request with its deployment as the model. A body that is not a JSON object, such as an upload, stays as it is.
 pub(super) fn with_model(head: &Parts, bytes: Bytes) -> Bytes {
     let Some(Deployment(name)) = head.extensions.get() else { return bytes };

@@ -1,7 +1,5 @@
 //! Receives the body of a request, and unpacks an upload.
 
-use std::sync::Arc;
-
 use axum::body::Body;
 use axum::http::header::CONTENT_ENCODING;
 use axum::http::request::Parts;
@@ -48,7 +46,7 @@ pub(crate) async fn receive_body(
         .awaited_policy()
         .await
         .map(|policy| policy.with_model_settings(services.model_settings()));
-    Ok(RawRequest { head, api, sender, ids, bytes, upload, memory: Arc::new(memory), policy })
+    Ok(RawRequest { head, api, sender, ids, bytes, upload, memory, policy })
 }
 
 /// The gateway reads bodies, and cannot read compressed ones.

@@ -23,9 +23,9 @@ use crate::proxy::services::Services;
 use crate::proxy::services::idempotency::{Key, fingerprint};
 use crate::proxy::stored::Store;
 use crate::proxy::stored::ids::TenantIds;
+use crate::upstream::Home;
 
 /// Who has sent a request, by its credential.
-#[derive(Clone)]
 pub(crate) struct Sender {
     pub(crate) tenant: TenantId,
     pub(crate) user: Option<UserId>,
@@ -44,7 +44,7 @@ pub(crate) struct RawRequest {
     pub(crate) bytes: Bytes,
     pub(crate) upload: Option<Box<Multipart>>,
     /// It stays with the body, which is still read after its caller has hung up.
-    pub(crate) memory: Arc<Permit>,
+    pub(crate) memory: Permit,
     pub(crate) policy: Option<Arc<Policy>>,
 }
 
@@ -53,7 +53,7 @@ pub(crate) struct CallerRequest {
     pub(crate) head: Parts,
     pub(crate) api: &'static Api,
     pub(crate) parsed: ParsedRequest,
-    /// It gets its amounts with the estimate.
+    /// It has the asked model, and no amounts.
     pub(crate) request: command::Request,
     pub(crate) labels: SentLabels,
     pub(crate) policy: Arc<Policy>,
@@ -63,7 +63,18 @@ pub(crate) struct CallerRequest {
     /// The tags of the tenant's ids, if the request is about objects that the provider stores.
     pub(crate) ids: Option<TenantIds>,
     /// The memory that the body takes until it is sent.
-    pub(crate) memory: Arc<Permit>,
+    pub(crate) memory: Option<Permit>,
+}
+
+impl CallerRequest {
+    /// The name that the caller has asked for, or an empty text.
+    pub(crate) fn model(&self) -> &str {
+        self.request.model.as_ref().map_or("", |model| model.as_str())
+    }
+
+    pub(crate) fn home(&self) -> Home {
+        self.ids.as_ref().map(|ids| ids.home).unwrap_or_default()
+    }
 }
 
 impl RawRequest {
@@ -125,7 +136,18 @@ impl RawRequest {
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
         };
-        Ok(CallerRequest { head, api, parsed, request, labels, policy, key, fingerprint, ids, memory })
+        Ok(CallerRequest {
+            head,
+            api,
+            parsed,
+            request,
+            labels,
+            policy,
+            key,
+            fingerprint,
+            ids,
+            memory: Some(memory),
+        })
     }
 }
 

@@ -2,7 +2,6 @@
 //!
 //! Steps that only some requests take are boxed. Otherwise the task of each request would have room for all of them.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
@@ -22,41 +21,47 @@ use super::outgoing::UpstreamBody;
 use super::reply::{Caller, ReplyContext, ReplyTail};
 use super::upstream_errors;
 use crate::answer::ErrorAnswer;
-use crate::llm::{Api, Expected, Fault, ProviderError, Verdict, forbidden, is_error, without_account_ids};
+use crate::llm::{
+    Api, Body, Expected, Fault, ProviderError, Verdict, forbidden, is_error, without_account_ids,
+};
 use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::services::{Services, readers};
 use crate::proxy::stored::call::StoredCall;
 use crate::proxy::usage::tally::UsageTally;
 use crate::upstream::{NoAnswer, Takes, Upstream, collect};
 
-/// A request that runs upstream.
-pub(crate) struct Relay {
-    pub(crate) services: Arc<Services>,
-    pub(crate) head: Parts,
-    pub(crate) parsed: ParsedRequest,
-    pub(crate) tenant: TenantId,
+/// What one attempt uses of its request.
+pub(crate) struct Relay<'a> {
+    pub(crate) services: &'a Services,
+    pub(crate) head: &'a Parts,
+    pub(crate) parsed: &'a mut ParsedRequest,
+    pub(crate) tenant: &'a TenantId,
     /// The API of the request.
     pub(crate) api: &'static Api,
-    pub(crate) body: UpstreamBody,
+    pub(crate) body: &'a mut UpstreamBody,
+    /// The caller's own body, if it is kept for other models.
+    pub(crate) original: &'a mut Option<Body>,
     /// True if the gateway added the request for usage data to a stream. The caller did not ask for them and must not see them.
     pub(crate) hides_usage: bool,
-    pub(crate) reply: ReplyContext,
+    pub(crate) reply: &'a mut ReplyContext,
     /// The memory that the body takes until it is sent.
-    pub(crate) memory: Option<Arc<Permit>>,
+    pub(crate) memory: &'a mut Option<Permit>,
     pub(crate) position: AttemptPosition,
     /// Whether it does no harm if two upstreams run the request.
     pub(crate) may_run_twice: bool,
     /// An estimate of the tokens that a stream has written and not reported.
     pub(crate) unreported: u64,
-    pub(crate) stored: Option<Box<StoredCall>>,
-    pub(crate) tally: UsageTally,
+    pub(crate) stored: Option<&'a mut StoredCall>,
+    pub(crate) tally: &'a mut UsageTally,
 }
 
 /// Where an attempt stands among those of its request.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct AttemptPosition {
     /// Whether another upstream was the first choice.
-    pub(crate) is_fallback: bool,
+    pub(crate) is_spare_upstream: bool,
+    /// Whether another name was the first choice. A request that this model rejects may be right for another one.
+    pub(crate) is_spare_model: bool,
     /// Whether an earlier attempt may still run, and so costs the hold.
     pub(crate) earlier_may_run: bool,
     /// Whether another upstream can be asked next.
@@ -65,7 +70,7 @@ pub(crate) struct AttemptPosition {
     pub(crate) may_send_again: bool,
 }
 
-impl Relay {
+impl Relay<'_> {
     /// The model that answers, or an empty text.
     pub(crate) fn model(&self) -> &str {
         self.parsed.model.as_ref().map_or("", |model| model.as_str())
@@ -80,7 +85,7 @@ impl Relay {
         corrected: Option<Takes>,
         mut caller: Caller,
     ) -> AttemptResult {
-        let services = Arc::clone(&self.services);
+        let services = self.services;
         // Nothing was sent yet, so nothing is charged. Later, the upstream may work on the request.
         if caller.is_closed() {
             return Outcome::GivenUp.with((OperationEnd::unused(), ReplyTail::Nobody));
@@ -96,7 +101,7 @@ impl Relay {
         self.tally.trail.asks(&upstream.config.name);
         let sent = tokio::select! {
             biased;
-            sent = timeout(limit, upstream.send(&self.head, body.clone(), &self.tenant, self.api)) => sent,
+            sent = timeout(limit, upstream.send(self.head, body.clone(), self.tenant, self.api)) => sent,
             // The request may still run upstream, and its usage is unknown.
             () = caller.closed(), if !self.outlives_caller(upstream) => {
                 return Outcome::GivenUp.with((OperationEnd::guessed(Amounts::NONE), ReplyTail::Nobody));
@@ -170,7 +175,9 @@ impl Relay {
 
     /// Frees the memory of a body that is not sent again.
     pub(super) fn free_body(&mut self) {
-        (self.body, self.memory) = (UpstreamBody::default(), None);
+        *self.body = UpstreamBody::default();
+        *self.original = None;
+        *self.memory = None;
     }
 
     /// Reads an answer that is not a stream. `sent` is the body of the request.
@@ -181,7 +188,7 @@ impl Relay {
         upstream: &Upstream,
         sent: Pieces,
     ) -> AttemptResult {
-        let services = Arc::clone(&self.services);
+        let services = self.services;
         let (head, body) = answer.into_parts();
         // A provider that refuses a request does not run it. It counts as a request without tokens.
         let refused = (!head.status.is_success()).then(|| OperationEnd::used(self.tally.zero_tokens()));
@@ -244,8 +251,9 @@ impl Relay {
         };
         let is_declined = refused.is_some() && {
             let error = ProviderError::of(&body);
-            // A fallback may lack a model that the caller's first upstream has.
-            (head.status == StatusCode::NOT_FOUND && self.position.is_fallback)
+            // A spare may lack a model that the caller's first upstream has.
+            (head.status == StatusCode::NOT_FOUND && self.position.is_spare_upstream)
+                || self.position.is_spare_model
                 || (is_forbidden && error.fault(Some(head.status)) == Fault::Forbidden)
                 || error.is_among(&upstream.config.failover_errors, head.status)
         };
@@ -272,8 +280,7 @@ impl Relay {
     ) -> Result<OperationEnd, ErrorAnswer> {
         if let Some(stored) = &mut self.stored {
             let reservation = self.reply.reservation;
-            let recording =
-                stored.record_response(self.parsed.form, upstream, reservation, &mut self.tally, body);
+            let recording = stored.record_response(self.parsed.form, upstream, reservation, self.tally, body);
             if let Some(ending) = Box::pin(recording).await? {
                 return Ok(ending);
             }

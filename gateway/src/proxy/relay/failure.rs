@@ -98,7 +98,7 @@ const fn consequences(fault: Fault) -> Option<(Outcome, Charge, Retry)> {
     })
 }
 
-impl Relay {
+impl Relay<'_> {
     /// The failure for an error. `status`: its own, or that of its response. `headers` are those of a response with that status.
     fn failure_of(
         &self,
@@ -157,7 +157,7 @@ impl Relay {
             fault => fault,
         };
         if fault == Fault::Account {
-            upstream.log_refused_key(&self.tenant, head.status);
+            upstream.log_refused_key(self.tenant, head.status);
         }
         let failure = self.failure_of(fault, (head.status, &head.headers), &error, upstream);
         failure.unwrap_or_else(|| {
@@ -174,12 +174,12 @@ impl Relay {
         upstream: &Upstream,
     ) -> Option<Failure> {
         let error = match sent {
-            Some(sent) => upstream_errors::about_account(said, &self.head, sent),
+            Some(sent) => upstream_errors::about_account(said, self.head, sent),
             None => AccountError::of(said, &[]).and(Some(AccountError::Likely)),
         };
         Some(match error? {
             AccountError::Certain => {
-                upstream.log_refused_key(&self.tenant, status);
+                upstream.log_refused_key(self.tenant, status);
                 Outcome::Failed("refused").unused(upstream_errors::of_account())
             }
             AccountError::Likely => Outcome::Declined("refused").unused(upstream_errors::of_account()),
@@ -204,7 +204,8 @@ impl Relay {
         upstream: &Upstream,
     ) -> Option<Failure> {
         let status = error.status().unwrap_or(StatusCode::OK);
-        let is_chosen = self.position.has_next && error.is_among(&upstream.config.failover_errors, status);
+        let is_chosen = self.position.is_spare_model
+            || (self.position.has_next && error.is_among(&upstream.config.failover_errors, status));
         let fault = match error.fault(error.status()) {
             Fault::Request if is_chosen => Fault::Forbidden,
             fault => fault,

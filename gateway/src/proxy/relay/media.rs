@@ -20,7 +20,7 @@ use crate::llm::{Events, MediaAnswer, Medium, data_of};
 use crate::proxy::stored::call::StoredCall;
 use crate::upstream::Upstream;
 
-impl Relay {
+impl Relay<'_> {
     /// Whether [`Relay::relay`] passes on a successful answer of this type that has no events. Speech that is text may be an error.
     pub(super) fn relays(&self, content_type: &[u8]) -> bool {
         let is_text = content_type.starts_with(b"application/json") || content_type.starts_with(b"text/html");

@@ -46,6 +46,8 @@ pub(crate) struct ReplyContext {
     pub(crate) cost: Option<String>,
     /// Set if the price is a guess: what the caller can do about that.
     pub(crate) advice_on_guess: Option<&'static str>,
+    /// The name of the fallback that answers.
+    pub(crate) fallback: Option<HeaderValue>,
 }
 
 /// What the caller still has to get when the attempts are over.
@@ -80,18 +82,11 @@ impl ReplyTail {
         }
     }
 
-    /// Takes out the caller if it has got nothing yet, so that another upstream can answer it.
+    /// Takes out the caller if it has got nothing yet.
     pub(crate) fn take_caller(&mut self) -> Option<Caller> {
         match std::mem::replace(self, ReplyTail::Nobody) {
             ReplyTail::Problem(caller, _) | ReplyTail::Whole { caller, .. } => Some(caller),
             ReplyTail::Nobody | ReplyTail::Stream { .. } | ReplyTail::Cut { .. } => None,
-        }
-    }
-
-    /// Waits until the caller hangs up.
-    pub(crate) async fn hung_up(&mut self) {
-        if let ReplyTail::Problem(caller, _) | ReplyTail::Whole { caller, .. } = self {
-            caller.closed().await;
         }
     }
 
@@ -154,7 +149,16 @@ impl ReplyContext {
             Execution::ByLedger(running) => (Some(running.id()), None),
             Execution::ByShard(run) => (None, Some(run.shard())),
         };
-        ReplyContext { standing, reservation, shard, key, ids, cost: None, advice_on_guess: None }
+        ReplyContext {
+            standing,
+            reservation,
+            shard,
+            key,
+            ids,
+            cost: None,
+            advice_on_guess: None,
+            fallback: None,
+        }
     }
 
     /// Records which upstream answers, by its index.
@@ -189,6 +193,9 @@ impl ReplyContext {
         }
         if let Some(Ok(value)) = self.advice_on_guess.map(|advice| format!("guessed; {advice}").parse()) {
             headers.insert("x-holdfast-price", value);
+        }
+        if let Some(name) = &self.fallback {
+            headers.insert("x-holdfast-fallback", name.clone());
         }
         match self.shard.and_then(|id| HeaderValue::from_str(&id.to_string()).ok()) {
             // Only the ledger knows what is left of the quota.

@@ -124,6 +124,18 @@ impl ParsedRequest {
         })
     }
 
+    /// Puts another model into the body.
+    pub(crate) fn ask_for(&mut self, name: &str) {
+        let Some(body) = &mut self.body else { return };
+        body.set("model", &name);
+        // A suffix of the name may order a web search.
+        if self.media.is_none() {
+            let Asked { most, assumed } = Asked::of(body);
+            self.asked = most;
+            self.prices.assumed = assumed;
+        }
+    }
+
     /// Accepts fewer tokens than asked for, but at least `least` per completion. Nothing changes if the request has its own number,
     /// or if `least` is 0.
     pub(crate) fn take_at_least(&mut self, least: u64) {

@@ -13,7 +13,6 @@ use super::background::{self, SharedWork, WorkLocation};
 use super::batches::{self, Asking, BatchCall, ObjectEntry};
 use super::ids::TenantIds;
 use crate::answer::ErrorAnswer;
-use crate::config::PathRule;
 use crate::llm::{Api, Form, PathKind, ResponseState, Seen};
 use crate::proxy::request::owner::Owner;
 use crate::proxy::request::parsed::ParsedRequest;
@@ -46,7 +45,7 @@ pub(crate) struct StoredCall {
 impl StoredCall {
     /// Does what such a request needs before its admission. A batch gets the amounts of its lines here. `None` for other requests.
     pub(crate) async fn prepare(
-        rule: &PathRule,
+        kind: Option<PathKind>,
         api: &'static Api,
         head: &mut Parts,
         parsed: &mut ParsedRequest,
@@ -58,7 +57,7 @@ impl StoredCall {
         }
         let store = asking.store;
         let tenant = asking.request.tenant.clone();
-        let batch = match rule.kind().and_then(PathKind::objects) {
+        let batch = match kind.and_then(PathKind::objects) {
             Some(objects) => Some(Box::pin(batches::prepare(objects, head, parsed, asking)).await?),
             None => None,
         };

@@ -243,8 +243,18 @@ impl UsageTally {
     }
 
     pub(crate) fn details(&self, end: &OperationEnd) -> v1::UsageDetails {
-        let Trail { upstream, status, provider_id, model, trace_id, price_generation, free_attempts } =
-            self.trail.clone();
+        let Trail {
+            upstream,
+            status,
+            provider_id,
+            model,
+            trace_id,
+            price_generation,
+            free_attempts,
+            asked_model,
+            marks,
+            attempts,
+        } = self.trail.clone();
         let items = match self.bill_of(end) {
             Some((_, bill)) => v1::UsageDetails {
                 price_generation: if self.price.is_some() { price_generation } else { 0 },
@@ -261,6 +271,9 @@ impl UsageTally {
             provider_id,
             trace_id,
             free_attempts,
+            asked_model,
+            attempts,
+            marks,
             ..items
         }
     }

@@ -1,6 +1,8 @@
-//! What the usage record says of a forwarded request besides its usage: who has answered, and by which ids it can be found.
+//! What the usage record says of a forwarded request besides its usage: what was asked for and tried, who has answered, and
+//! by which ids it can be found.
 
 use axum::http::{HeaderMap, StatusCode};
+use holdfast_client::v1;
 use serde::{Deserialize, Serialize};
 
 use crate::llm::AnswerNames;
@@ -26,6 +28,25 @@ pub(crate) struct Trail {
     /// Attempts that a provider may bill, and that the caller does not pay for.
     #[serde(skip_serializing_if = "is_zero")]
     pub(crate) free_attempts: u32,
+    /// The model that the caller has named, if the request is counted under another name.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) asked_model: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) marks: Vec<String>,
+    /// Those of the whole request, unless the first one was answered. They are not stored, since an entry of the registry is small.
+    #[serde(skip)]
+    pub(crate) attempts: Vec<v1::UsageAttempt>,
+}
+
+/// Something unusual that has happened to a request.
+#[derive(Clone, Copy)]
+pub(crate) enum Mark {
+    Fallback,
+    Degraded,
+    Shortened,
+    CallerLeft,
+    /// The request has gone on without this reservation.
+    PassedOn,
 }
 
 fn is_zero(count: &u32) -> bool {
@@ -35,6 +56,19 @@ fn is_zero(count: &u32) -> bool {
 impl Trail {
     pub(crate) fn is_empty(&self) -> bool {
         *self == Trail::default()
+    }
+
+    pub(crate) fn mark(&mut self, mark: Mark) {
+        let word = match mark {
+            Mark::Fallback => "fallback",
+            Mark::Degraded => "degraded",
+            Mark::Shortened => "shortened",
+            Mark::CallerLeft => "caller_left",
+            Mark::PassedOn => "passed_on",
+        };
+        if !self.marks.iter().any(|known| known == word) {
+            self.marks.push(word.to_owned());
+        }
     }
 
     /// Begins an attempt, and forgets the one before.

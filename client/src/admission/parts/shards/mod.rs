@@ -32,6 +32,7 @@ use self::close::ClosedShard;
 pub use self::journal::ShardJournal;
 pub use self::run::{ShardRun, ShardStartError};
 use self::slots::Slots;
+pub use self::slots::SlotsInUse;
 use crate::admission::parts::AdmissionSettings;
 use crate::admission::parts::journal::Entry;
 use crate::admission::parts::ledger_breaker::LedgerBreaker;

@@ -38,7 +38,7 @@ enum Opening {
     Slow,
 }
 
-impl Relay {
+impl Relay<'_> {
     /// How long the first content may take from the start of an attempt.
     pub(super) fn first_content(&self, upstream: &Upstream) -> Duration {
         let applies = self.parsed.streams && self.parsed.media.is_none() && !self.parsed.is_background;

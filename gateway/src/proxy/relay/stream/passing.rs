@@ -46,7 +46,7 @@ pub(super) struct Passed {
     pub(super) first_token: Option<Instant>,
 }
 
-impl Relay {
+impl Relay<'_> {
     /// `began`: the start of the attempt.
     pub(super) async fn pass_on(
         &mut self,
@@ -125,7 +125,7 @@ impl Relay {
             if let Some(stored) = self.stored.as_mut().filter(|stored| stored.lacks_id())
                 && let Some(id) = seen.response.as_deref().filter(|_| !seen.is_over)
                 && let Some(location) = WorkLocation::of(upstream, &self.head.uri, id)
-                && Box::pin(stored.share(&location, &self.tally, true)).await.is_err()
+                && Box::pin(stored.share(&location, self.tally, true)).await.is_err()
             {
                 // The caller must get no event with the id.
                 events = Events::default();

@@ -67,7 +67,8 @@ pub(crate) struct Asking<'a> {
     pub(crate) request: &'a mut Request,
     /// `None` if no limit counts money.
     pub(crate) price: &'a mut Option<Arc<Price>>,
-    pub(crate) upstreams: &'a mut Vec<Arc<Upstream>>,
+    /// Set if the request must go to other upstreams than those of its path.
+    pub(crate) upstreams: &'a mut Option<Vec<Arc<Upstream>>>,
 }
 
 impl BatchCall {
@@ -133,7 +134,7 @@ pub(crate) async fn prepare(
             let (own, index) = ids.find(id)?;
             // The ids in the answer stay those of the object's owner, whoever asks.
             parsed.owner = ids.owner_of(id);
-            *asking.upstreams = store.services.upstreams.at(index).into_iter().collect();
+            *asking.upstreams = Some(Vec::from_iter(store.services.upstreams.at(index)));
             let address =
                 head.uri.path_and_query().map_or("", |address| address.as_str()).replacen(id, own, 1);
             head.uri = address.parse::<Uri>().map_err(|error| ErrorAnswer::invalid(&error.to_string()))?;
@@ -180,7 +181,7 @@ async fn upload(
     let upstream = lines.claim(&asking.request.tenant, parsed.owner).await?;
     lines.rename_models(&upstream).await?;
     upload.set_file("file", &lines.join([b"", b"\n", b"\n"]).into());
-    (parsed.bytes, *asking.upstreams) = (upload.write(&parsed.bytes), vec![upstream]);
+    (parsed.bytes, *asking.upstreams) = (upload.write(&parsed.bytes), Some(vec![upstream]));
     Ok(Action::Upload)
 }
 
@@ -227,7 +228,7 @@ async fn create(
             (BatchHold::of(&lines, &upstream, parsed, asking).await?, upstream)
         }
     };
-    (parsed.bytes, parsed.is_background, *asking.upstreams) = (body.to_bytes(), true, vec![upstream]);
+    (parsed.bytes, parsed.is_background, *asking.upstreams) = (body.to_bytes(), true, Some(vec![upstream]));
     Ok(Action::Create(Arc::new(hold)))
 }
 

@@ -1,0 +1,200 @@
+//! The one list of upstreams and models that may answer a request. Its order has these keys:
+//!
+//! 1. The upstream that has encrypted the request's reasoning is first.
+//! 2. Resting candidates are last. They are still tried.
+//! 3. The asked name comes before its fallbacks.
+//! 4. Within a name, the weights decide, and else the order of the configuration.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_proto::ledger::ids::ModelName;
+
+use crate::limits::RETRY_WAIT_MS;
+use crate::upstream::{Assignment, Upstream, UpstreamState, order_by_weight};
+
+/// What all candidates under one reservation have in common.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Group {
+    /// 0 for the asked name, 1 for its first fallback, and so on.
+    pub(crate) rank: usize,
+    /// The asked name or the fallback's. It may be an alias.
+    pub(crate) name: Option<ModelName>,
+    /// The name under which the ledger counts the request.
+    pub(crate) counted: Option<ModelName>,
+}
+
+impl Group {
+    pub(crate) fn fallback(&self) -> Option<&str> {
+        self.name.as_ref().filter(|_| self.rank > 0).map(ModelName::as_str)
+    }
+}
+
+/// One model at one upstream.
+#[derive(Clone)]
+pub(crate) struct Candidate {
+    pub(crate) upstream: Arc<Upstream>,
+    pub(crate) group: Group,
+    /// The name that the plan has degraded the request to.
+    pub(crate) cheaper: Option<ModelName>,
+    /// Whether it would be first if no candidate were resting.
+    pub(crate) is_preferred: bool,
+    has_retried: bool,
+}
+
+impl Candidate {
+    pub(super) fn new(upstream: Arc<Upstream>, group: Group) -> Candidate {
+        Candidate { upstream, group, cheaper: None, is_preferred: false, has_retried: false }
+    }
+
+    /// The name in the body, before the upstream's aliases apply. Empty if the request names no model.
+    pub(crate) fn name(&self) -> &str {
+        self.cheaper.as_ref().or(self.group.name.as_ref()).map_or("", ModelName::as_str)
+    }
+
+    /// The provider's name of the model.
+    pub(crate) fn model(&self) -> &str {
+        self.upstream.config.model_for(self.name())
+    }
+
+    pub(crate) fn may_retry(&self) -> bool {
+        self.upstream.config.retry_wait_ms_max > 0 && !self.has_retried
+    }
+
+    pub(super) fn is_same_as(&self, other: &Candidate) -> bool {
+        self.upstream.index == other.upstream.index && self.model() == other.model()
+    }
+}
+
+/// What the order needs to know of the request.
+#[derive(Clone, Copy)]
+pub(super) struct OrderKeys {
+    /// The index of the upstream that has encrypted a part of it.
+    pub(super) sealed_at: Option<usize>,
+    /// The digest of its conversation, if weights apply.
+    pub(super) conversation: Option<u64>,
+    /// Whether weights may give it to another model than the first one.
+    pub(super) may_change_model: bool,
+    pub(super) tokens: u64,
+}
+
+impl OrderKeys {
+    fn is_foreign(&self, candidate: &Candidate) -> bool {
+        self.sealed_at != Some(candidate.upstream.index)
+    }
+
+    fn is_resting(&self, candidate: &Candidate) -> bool {
+        candidate.upstream.is_resting(candidate.model(), self.tokens)
+    }
+
+    /// Orders the candidates of one name by their weights and their load.
+    fn share(&self, peers: &mut [Candidate]) {
+        let Some(conversation) = self.conversation else { return };
+        let states = Vec::from_iter(peers.iter().map(|peer| {
+            let mut state = UpstreamState::new(&peer.upstream, conversation, self.is_resting(peer));
+            if !self.may_change_model && peer.model() != peers[0].model() {
+                state.weight = 0;
+            }
+            state
+        }));
+        let mut ordered = Vec::from_iter(order_by_weight(&states).into_iter().map(|at| peers[at].clone()));
+        peers.swap_with_slice(&mut ordered);
+    }
+}
+
+/// The candidates that were not tried yet, in order.
+pub(crate) struct Candidates {
+    left: Vec<Candidate>,
+    keys: OrderKeys,
+    /// The rank of the preferred candidate.
+    primary_rank: usize,
+    /// Set if upstreams share the load. It moves with the request.
+    assignment: Option<Assignment>,
+}
+
+impl Candidates {
+    /// `left` is in the order of the configuration.
+    pub(super) fn new(mut left: Vec<Candidate>, keys: OrderKeys) -> Candidates {
+        left.chunk_by_mut(|one, other| one.group.rank == other.group.rank)
+            .for_each(|peers| keys.share(peers));
+        left.sort_by_key(|candidate| keys.is_foreign(candidate));
+        if let Some(first) = left.first_mut() {
+            first.is_preferred = true;
+        }
+        let primary_rank = left.first().map_or(0, |first| first.group.rank);
+        Candidates { left, keys, primary_rank, assignment: None }
+    }
+
+    /// The candidate to try next. One that has begun to rest is postponed.
+    pub(crate) fn choose_next(&mut self) -> Option<&Candidate> {
+        let keys = self.keys;
+        self.left.sort_by_cached_key(|candidate| (keys.is_foreign(candidate), keys.is_resting(candidate)));
+        let next = self.left.first()?;
+        self.assignment = keys.conversation.map(|_| Assignment::new(&next.upstream));
+        Some(next)
+    }
+
+    /// Takes the next candidate, unless it needs another reservation.
+    pub(crate) fn take_next(&mut self, group: &Group) -> Option<Candidate> {
+        self.choose_next().filter(|next| next.group == *group)?.upstream.claim_trial();
+        Some(self.left.remove(0))
+    }
+
+    pub(crate) fn take_all(&mut self) -> Vec<Candidate> {
+        std::mem::take(&mut self.left)
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.left.clear();
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.left.is_empty()
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Candidate> {
+        self.left.iter()
+    }
+
+    pub(super) fn in_group(&self, group: &Group) -> impl Iterator<Item = &Candidate> {
+        self.iter().filter(move |candidate| candidate.group == *group)
+    }
+
+    /// Whether the request is meant for this name: the asked one, or the fallback whose conversation it continues.
+    pub(crate) fn is_primary(&self, group: &Group) -> bool {
+        group.rank == self.primary_rank
+    }
+
+    pub(crate) fn skip(&mut self, group: &Group) {
+        self.left.retain(|candidate| candidate.group != *group);
+    }
+
+    /// Gives the first group other upstreams, and perhaps a cheaper model.
+    pub(super) fn replace(
+        &mut self,
+        group: &Group,
+        upstreams: Vec<Arc<Upstream>>,
+        cheaper: Option<&ModelName>,
+    ) {
+        let at =
+            |upstream| Candidate { cheaper: cheaper.cloned(), ..Candidate::new(upstream, group.clone()) };
+        let mut new = Vec::from_iter(upstreams.into_iter().map(at));
+        self.keys.share(&mut new);
+        if let Some(first) = new.first_mut() {
+            first.is_preferred = self.in_group(group).any(|old| old.is_preferred);
+        }
+        self.left.retain(|old| old.group != *group && !new.iter().any(|new| new.is_same_as(old)));
+        self.left.splice(..0, new);
+    }
+
+    /// Puts a candidate first again, if it has a retry left and the wait fits. Returns the wait. `asked`: its `Retry-After`.
+    pub(crate) fn retry(&mut self, failed: Candidate, asked: Option<Duration>) -> Option<Duration> {
+        let most = Duration::from_millis(failed.upstream.config.retry_wait_ms_max);
+        let wait =
+            asked.unwrap_or_else(|| Duration::from_millis(rand::random_range(RETRY_WAIT_MS)).min(most));
+        (failed.may_retry() && wait <= most && !failed.upstream.is_failing()).then(|| {
+            self.left.insert(0, Candidate { has_retried: true, ..failed });
+            wait
+        })
+    }
+}

@@ -1,0 +1,107 @@
+//! Chooses the error that the caller gets if no candidate answers.
+
+use axum::http::StatusCode;
+use axum::http::header::HeaderMap;
+use bytes::Bytes;
+
+use crate::answer::ErrorAnswer;
+use crate::proxy::relay::reply::{Caller, ReplyTail};
+use crate::upstream::busy;
+
+/// An error that no caller has got yet.
+pub(super) enum ErrorReply {
+    Own(ErrorAnswer),
+    OfProvider { status: StatusCode, headers: HeaderMap, body: Bytes },
+}
+
+/// How far a candidate has come.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    Admission,
+    Slot,
+    Attempt,
+}
+
+/// What an attempt's error means for a retry by the caller.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ErrorKind {
+    /// A retry may help.
+    Transient,
+    Permanent,
+    /// The request may have run, so a retry would cost twice.
+    Charged,
+}
+
+struct RankedError {
+    /// Whether it is about the model that the request is meant for, and its stage.
+    rank: (bool, Stage),
+    kind: ErrorKind,
+    reply: ErrorReply,
+}
+
+/// The last error of the highest rank.
+#[derive(Default)]
+pub(super) struct ErrorChoice {
+    best: Option<Box<RankedError>>,
+    has_failure: bool,
+}
+
+impl ErrorChoice {
+    /// Whether an upstream has failed, or had no slot.
+    pub(super) fn has_failure(&self) -> bool {
+        self.has_failure
+    }
+
+    pub(super) fn add_refusal(&mut self, is_primary: bool, problem: ErrorAnswer) {
+        self.add(RankedError {
+            rank: (is_primary, Stage::Admission),
+            kind: ErrorKind::Permanent,
+            reply: ErrorReply::Own(problem),
+        });
+    }
+
+    pub(super) fn add_busy(&mut self, is_primary: bool, problem: ErrorAnswer) {
+        self.add(RankedError {
+            rank: (is_primary, Stage::Slot),
+            kind: ErrorKind::Transient,
+            reply: ErrorReply::Own(problem),
+        });
+    }
+
+    /// Returns whether this error is chosen.
+    pub(super) fn add_attempt(&mut self, is_primary: bool, kind: ErrorKind, reply: ErrorReply) -> bool {
+        self.add(RankedError { rank: (is_primary, Stage::Attempt), kind, reply })
+    }
+
+    fn add(&mut self, new: RankedError) -> bool {
+        self.has_failure |= new.rank.1 > Stage::Admission;
+        let is_better = self.best.as_ref().is_none_or(|best| {
+            // Without a spare, the caller would have been told to try again. A spare that cannot help must not take that away.
+            let hides_retry = best.kind == ErrorKind::Transient && new.kind == ErrorKind::Permanent;
+            new.rank > best.rank || (new.rank == best.rank && !hides_retry)
+        });
+        if is_better {
+            self.best = Some(Box::new(new));
+        }
+        is_better
+    }
+
+    /// The error of a request that was never sent.
+    pub(super) fn take_problem(&mut self) -> ErrorAnswer {
+        match self.best.take().map(|best| best.reply) {
+            Some(ErrorReply::Own(problem)) => problem,
+            _ => busy("no other one is left"),
+        }
+    }
+
+    pub(super) fn reply_to(&mut self, caller: Caller) -> ReplyTail {
+        match self.best.take().map(|best| best.reply) {
+            Some(ErrorReply::Own(problem)) => ReplyTail::Problem(caller, problem),
+            Some(ErrorReply::OfProvider { status, headers, body }) => {
+                ReplyTail::Whole { caller, status, headers, body }
+            }
+            None if caller.is_closed() => ReplyTail::Nobody,
+            None => ReplyTail::Problem(caller, self.take_problem()),
+        }
+    }
+}

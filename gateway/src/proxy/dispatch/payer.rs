@@ -1,0 +1,164 @@
+//! Decides which reservation pays if a request has several.
+//!
+//! If the attempts at a model have cost nothing, its reservation ends before the next one begins. Otherwise it stays open as the
+//! *payer*. It becomes free when another model answers, and pays if none does.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use holdfast_client::admission::parts::Execution;
+use holdfast_client::core::OperationEnd;
+use holdfast_client::usage::Details;
+use holdfast_client::{Amounts, ReservationId};
+use holdfast_proto::ledger::ids::OperationId;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::Dispatch;
+use super::start::Run;
+use crate::limits::SETTLE_TIMEOUT;
+use crate::proxy::relay::outgoing::UpstreamBody;
+use crate::proxy::relay::reply::{Caller, ReplyTail};
+use crate::proxy::services::Services;
+use crate::proxy::usage::trail::Mark;
+
+pub(super) struct Payer {
+    run: Box<Run>,
+    booking: Booking,
+    /// Renews the usage deadline of an open reservation.
+    renewal: Option<AbortOnDropHandle<Infallible>>,
+}
+
+/// What the ledger knows of a run.
+pub(super) enum Booking {
+    Open(Execution),
+    Estimate(Box<EarlyEstimate>),
+}
+
+/// A payer that was settled as an estimate, to make room for the next reservation.
+pub(super) struct EarlyEstimate {
+    ids: (ReservationId, OperationId),
+    actual: Amounts,
+}
+
+impl EarlyEstimate {
+    /// Replaces the estimate, if the run has ended otherwise. If the ledger is slow, this goes on in the background.
+    pub(super) async fn correct(self, services: &Arc<Services>, ending: OperationEnd, details: Details) {
+        if ending.actual == self.actual {
+            return;
+        }
+        let shared = Arc::clone(services);
+        let task = services.tasks.spawn(async move {
+            let id = self.ids.0;
+            let correction = shared.operations.settle_shared(self.ids, ending, &details, true);
+            if shared.cut.run_until_cancelled(correction).await.is_none() {
+                tracing::warn!(%id, "the gateway stops before it could make this attempt free; refund the reservation");
+            }
+        });
+        drop(tokio::time::timeout(SETTLE_TIMEOUT, task).await);
+    }
+}
+
+/// Orders the ends without an answer: nothing, a request without tokens, a hold.
+fn rank_charge(ending: OperationEnd) -> (bool, bool) {
+    (ending.estimated, ending != OperationEnd::unused())
+}
+
+impl Dispatch {
+    pub(super) fn payer_may_have_run(&self) -> bool {
+        self.payer.as_ref().is_some_and(|payer| payer.run.ending.estimated)
+    }
+
+    /// Leaves a run without an answer, since the request goes on to another model.
+    pub(super) async fn pass_on(&mut self, mut run: Box<Run>, execution: Execution) {
+        run.end_unanswered();
+        let so_far = self.payer.as_ref().map_or(OperationEnd::unused(), |payer| payer.run.ending);
+        if rank_charge(run.ending) <= rank_charge(so_far) {
+            run.tally.trail.mark(Mark::PassedOn);
+            return self.end_free(run, Booking::Open(execution)).await;
+        }
+        self.release_payer().await;
+        run.body = UpstreamBody::default();
+        let renewal = self.spawn_renewal(&execution);
+        self.payer = Some(Box::new(Payer { run, booking: Booking::Open(execution), renewal }));
+    }
+
+    fn spawn_renewal(&self, execution: &Execution) -> Option<AbortOnDropHandle<Infallible>> {
+        let Execution::ByLedger(running) = execution else { return None };
+        let id = running.id();
+        let deadline_ms = running.usage_deadline_ms();
+        let operations = Arc::clone(&self.services.operations);
+        Some(AbortOnDropHandle::new(tokio::spawn(async move { operations.renew(id, deadline_ms).await })))
+    }
+
+    /// Ends the payer without a charge.
+    pub(super) async fn release_payer(&mut self) {
+        if let Some(mut payer) = self.payer.take() {
+            payer.run.tally.trail.mark(Mark::PassedOn);
+            Box::pin(self.end_free(payer.run, payer.booking)).await;
+        }
+    }
+
+    async fn end_free(&mut self, mut run: Box<Run>, booking: Booking) {
+        run.tally.trail.free_attempts += u32::from(run.ending.estimated);
+        run.ending = OperationEnd::unused();
+        self.book(&mut run, booking).await;
+    }
+
+    /// Settles an open payer as an estimate, which frees its slot. Returns whether there was one.
+    pub(super) async fn settle_payer_early(&mut self) -> bool {
+        let Some(payer) = &mut self.payer else { return false };
+        let Booking::Open(Execution::ByLedger(running)) = &payer.booking else { return false };
+        let Ok(operation) = running.name().parse() else { return false };
+        let ending = OperationEnd::guessed(payer.run.ending.actual);
+        let estimate = Box::new(EarlyEstimate { ids: (running.id(), operation), actual: ending.actual });
+        let mut tally = payer.run.tally.clone();
+        tally.trail.mark(Mark::PassedOn);
+        tally.trail.attempts.clone_from(&self.attempts);
+        payer.renewal = None;
+        if let Booking::Open(execution) = std::mem::replace(&mut payer.booking, Booking::Estimate(estimate)) {
+            let admission = &self.services.admission;
+            execution.end(admission, ending, admission.details(tally.details(&ending))).await;
+        }
+        true
+    }
+
+    /// Ends a request whose last run has no answer.
+    pub(super) async fn settle_failure(&mut self, mut run: Box<Run>, execution: Execution, last: ReplyTail) {
+        run.end_unanswered();
+        let Some(payer) =
+            self.payer.take_if(|payer| rank_charge(payer.run.ending) >= rank_charge(run.ending))
+        else {
+            self.release_payer().await;
+            return self.charge(run, Booking::Open(execution), last).await;
+        };
+        // One row of the request stays without this mark. An early estimate has it already.
+        if matches!(payer.booking, Booking::Open(_)) {
+            run.tally.trail.mark(Mark::PassedOn);
+        }
+        self.end_free(run, Booking::Open(execution)).await;
+        self.charge(payer.run, payer.booking, last).await;
+    }
+
+    /// Ends a request that cannot start another run.
+    pub(super) async fn give_up(&mut self, caller: Caller) {
+        let last = self.error.reply_to(caller);
+        if let Some(payer) = self.payer.take() {
+            return self.charge(payer.run, payer.booking, last).await;
+        }
+        self.count_outcome(&last);
+        // A provider's own response costs a request, so it always has a payer.
+        if let ReplyTail::Problem(caller, problem) = last {
+            drop(caller.send(Err(problem)));
+        }
+    }
+
+    async fn charge(&mut self, run: Box<Run>, booking: Booking, last: ReplyTail) {
+        let last = match last {
+            ReplyTail::Problem(caller, problem) if run.ending.estimated => {
+                ReplyTail::Problem(caller, problem.with_should_retry(false))
+            }
+            last => last,
+        };
+        self.settle(run, booking, last).await;
+    }
+}

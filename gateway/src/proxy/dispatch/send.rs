@@ -1,0 +1,165 @@
+//! Sends a request to one candidate, and notes the attempt in the trail, the metrics and a span.
+
+use std::time::Instant;
+
+use holdfast_client::{Slot, Unit, v1};
+use tracing::Span;
+
+use super::Dispatch;
+use super::start::Run;
+use crate::proxy::admit::candidates::Candidate;
+use crate::proxy::relay::attempt::{AttemptPosition, Relay};
+use crate::proxy::relay::outcome::{AttemptResult, Outcome};
+use crate::proxy::relay::outgoing::{Added, UpstreamBody};
+use crate::proxy::relay::reply::{Caller, ReplyTail};
+use crate::proxy::usage::tally::UsageTally;
+use crate::spans;
+use crate::upstream::{Takes, Upstream};
+
+impl Dispatch {
+    pub(super) async fn send(
+        &mut self,
+        run: &mut Run,
+        candidate: &Candidate,
+        slot: Slot,
+        caller: Caller,
+    ) -> AttemptResult {
+        let upstream = &candidate.upstream;
+        let span = spans::attempt(&upstream.config.name);
+        let began = Instant::now();
+        self.take_prices(run, candidate);
+        let mut relay = self.open_relay(run, candidate);
+        let result = send_adapted(&mut relay, upstream, caller).await;
+        if !span.is_disabled() {
+            describe(&relay, &span, began, result.outcome, &result.last);
+        }
+        slot.finish(result.ending.actual.get(Unit::Tokens).unwrap_or(run.turn.cost).max(1));
+        if let Some(name) = upstream.label() {
+            self.services.metrics.count_attempt(name, result.outcome.label());
+        }
+        self.sent += 1;
+        if result.outcome != Outcome::Answered || !self.attempts.is_empty() {
+            self.note_attempt(candidate, result.outcome.label(), run.tally.trail.status, began);
+        }
+        result
+    }
+
+    pub(super) fn note_attempt(&mut self, candidate: &Candidate, outcome: &str, status: u16, began: Instant) {
+        self.attempts.push(v1::UsageAttempt {
+            upstream: candidate.upstream.config.name.clone(),
+            model: candidate.model().to_owned(),
+            outcome: outcome.to_owned(),
+            status: status.into(),
+            duration_ms: u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX),
+        });
+    }
+
+    /// Takes the models that this candidate has for the request, with their prices.
+    fn take_prices(&self, run: &mut Run, candidate: &Candidate) {
+        let policy = &self.routed.asked.policy;
+        // A batch has the models of its lines.
+        let Some(before) = run.parsed.model.as_ref().filter(|_| run.group.name.is_some()) else { return };
+        let model = candidate.model();
+        if model != before.as_str() {
+            run.tally.price = policy.price(model).or(run.tally.price.take());
+            run.parsed.model = model.parse().ok();
+            run.tally.model.clone_from(&run.parsed.model);
+        }
+        let further = self.routed.models.further.iter().map(|name| candidate.upstream.config.model_for(name));
+        run.tally.prices.others =
+            further.filter_map(|model| Some((model.to_owned(), policy.price(model)?))).collect();
+    }
+
+    fn open_relay<'a>(&'a mut self, run: &'a mut Run, candidate: &Candidate) -> Relay<'a> {
+        let has_next = !self.routed.candidates.is_empty();
+        let position = AttemptPosition {
+            is_spare_upstream: !candidate.is_preferred,
+            is_spare_model: !self.routed.candidates.is_primary(&run.group),
+            earlier_may_run: self.may_have_run(run),
+            has_next,
+            may_send_again: has_next || candidate.may_retry(),
+        };
+        let asked = &mut self.routed.asked;
+        Relay {
+            services: &self.services,
+            head: &asked.head,
+            parsed: &mut run.parsed,
+            tenant: &run.turn.tenant,
+            api: asked.api,
+            hides_usage: run.body.hides_usage,
+            body: &mut run.body,
+            original: &mut asked.parsed.body,
+            reply: &mut run.reply,
+            memory: &mut asked.memory,
+            position,
+            may_run_twice: run.may_run_twice,
+            unreported: 0,
+            stored: run.stored.as_deref_mut(),
+            tally: &mut run.tally,
+        }
+    }
+}
+
+/// Sends the request to one upstream. Repeats it if the upstream refuses a field that only the gateway has added: nothing has
+/// run then, so this is still one attempt.
+async fn send_adapted(relay: &mut Relay<'_>, upstream: &Upstream, mut caller: Caller) -> AttemptResult {
+    let lone_bound = relay.body.lone_bound();
+    let mut added = relay.body.added(upstream.ignores_bound());
+    // Most requests have no such field.
+    let has_added = added != Added::default();
+    let mut takes = if has_added { upstream.takes_for(relay.model()) } else { Takes::default() };
+    let mut corrected = None;
+    loop {
+        let body = relay.body.for_upstream(takes, added, &upstream.config.aliases);
+        if !relay.position.may_send_again && added == Added::default() {
+            // The body is not sent again, so its memory is freed right after sending.
+            *relay.body = UpstreamBody::default();
+        }
+        let attempt = relay.send(upstream, body, corrected, caller).await;
+        match attempt.last {
+            ReplyTail::Whole { caller: waiting, status, body, .. }
+                if takes.correct(&mut added, status, &body) =>
+            {
+                (caller, corrected) = (waiting, Some(takes));
+            }
+            _ => {
+                if lone_bound.is_some_and(|bound| has_overrun(relay, bound)) {
+                    upstream.has_ignored_bound(relay.model());
+                }
+                return attempt;
+            }
+        }
+    }
+}
+
+/// Fills the span of the attempt that has just ended.
+fn describe(relay: &Relay<'_>, span: &Span, began: Instant, outcome: Outcome, last: &ReplyTail) {
+    let UsageTally { form, provider, trail, used, first_token, .. } = &*relay.tally;
+    let said = |text| Some(text).filter(|text: &&str| !text.is_empty());
+    span.record("holdfast.outcome", outcome.label());
+    span.record("holdfast.provider_id", said(&trail.provider_id));
+    span.record("http.response.status_code", (trail.status != 0).then_some(i64::from(trail.status)));
+    if let Some(error) = last.error().filter(|_| last.outcome() != "hung_up") {
+        span.record("error.type", &*error).record("otel.status_code", "error");
+    }
+    if let Some(operation) = form.spec().operation {
+        span.record("otel.name", format!("{operation} {}", relay.model()).trim_end());
+        span.record("gen_ai.operation.name", operation);
+    }
+    span.record("gen_ai.provider.name", said(provider));
+    span.record("gen_ai.request.model", said(relay.model()));
+    span.record("gen_ai.response.model", said(&trail.model));
+    let first_token = first_token.map(|at| at.saturating_duration_since(began).as_secs_f64());
+    span.record("gen_ai.response.time_to_first_chunk", first_token);
+    if let Some((tokens, _)) = used {
+        span.record("gen_ai.usage.input_tokens", i64::try_from(tokens.prompt()).ok());
+        span.record("gen_ai.usage.output_tokens", i64::try_from(tokens.completion()).ok());
+    }
+}
+
+/// Whether the completions were clearly longer than their limit. What a stream has not reported is only an estimate.
+fn has_overrun(relay: &Relay<'_>, bound: u64) -> bool {
+    let most = bound.saturating_mul(relay.parsed.estimate.choices);
+    let reported = relay.tally.used.as_ref().map_or(0, |(tokens, _)| tokens.completion());
+    reported.max(relay.unreported / 2) > most.saturating_add(most / 16).saturating_add(8)
+}

@@ -1,0 +1,263 @@
+//! Starts an admitted request: makes its body, waits for a slot at an upstream, and starts its reservation.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::http::StatusCode;
+use holdfast_client::admission::parts::journal::JournalError;
+use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::parts::shards::SlotsInUse;
+use holdfast_client::admission::parts::{Backing, Execution, Grant, KeyClaim, StartError};
+use holdfast_client::core::OperationEnd;
+use holdfast_client::{CallError, Slot, Turn};
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::plan::{OnUnavailable, Price, Route};
+use holdfast_proto::ledger::record::Lane;
+
+use super::Dispatch;
+use crate::answer::{ErrorAnswer, Standing, Style};
+use crate::limits::RENEW_PAUSE_MIN;
+use crate::proxy::admit::candidates::{Candidate, Group};
+use crate::proxy::admit::reserve::{GroupRequest, Hold};
+use crate::proxy::receive::parse::CallerRequest;
+use crate::proxy::relay::outgoing::UpstreamBody;
+use crate::proxy::relay::reply::{Caller, ReplyContext};
+use crate::proxy::request::parsed::ParsedRequest;
+use crate::proxy::services::Services;
+use crate::proxy::stored::call::StoredCall;
+use crate::proxy::usage::tally::UsageTally;
+use crate::proxy::usage::trail::Mark;
+use crate::spans;
+use crate::trace_id::trace_id;
+use crate::upstream::{FreeSlot, busy};
+
+/// The request under one started reservation.
+pub(super) struct Run {
+    pub(super) group: Group,
+    /// What the schedulers of the upstreams need.
+    pub(super) turn: Turn,
+    pub(super) parsed: ParsedRequest,
+    pub(super) body: UpstreamBody,
+    pub(super) may_run_twice: bool,
+    pub(super) tally: UsageTally,
+    pub(super) reply: ReplyContext,
+    pub(super) stored: Option<Box<StoredCall>>,
+    pub(super) key_claim: KeyClaim,
+    /// What it costs if it ends now.
+    pub(super) ending: OperationEnd,
+    /// The label of its last error in metrics.
+    pub(super) error: Option<Cow<'static, str>>,
+    /// The last upstream that may still work on an attempt that has no answer.
+    pub(super) may_run_at: Option<String>,
+    _slots: Option<SlotsInUse>,
+}
+
+/// The right to make one attempt.
+pub(super) struct AttemptPermit {
+    pub(super) candidate: Candidate,
+    pub(super) slot: Slot,
+}
+
+/// The body for the upstreams of one reservation.
+struct FinalBody {
+    body: UpstreamBody,
+    may_run_twice: bool,
+    /// The tokens that the completion was shortened to.
+    granted: Option<u64>,
+    is_degraded: bool,
+}
+
+impl Dispatch {
+    /// `None`: the request does not run under this hold, and the hold has ended.
+    pub(super) async fn start(
+        &mut self,
+        mut hold: Box<Hold>,
+        caller: &mut Caller,
+    ) -> Option<(Box<Run>, Execution, AttemptPermit)> {
+        let policy = Arc::clone(&hold.grant.policy);
+        let request = &hold.own.request;
+        let slots = self.services.shards.count_slots(request, &policy);
+        // `None` if a newer plan has the route and this gateway does not know that plan yet.
+        let route = policy.route_for(request);
+        let mut standing =
+            Standing::after(&hold.grant, request).in_style(Style::Api(hold.own.parsed.form.spec().api));
+        let turn = Turn {
+            tenant: request.tenant.clone(),
+            weight: policy.weight(&request.tenant),
+            priority: route.map_or(0, |route| route.priority),
+            cost: hold.own.parsed.estimate.total().max(1),
+        };
+        let Some((body, permit)) = self.prepare(&mut hold, route, &turn, caller).await else {
+            drop(hold.free);
+            Box::pin(hold.grant.cancel()).await;
+            return None;
+        };
+        let FinalBody { body, may_run_twice, granted, is_degraded } = body;
+        let GroupRequest { group, request, parsed, price, mut stored } = hold.own;
+        if let Some(stored) = &mut stored {
+            let is_closed = route.is_none_or(|route| route.on_unavailable == OnUnavailable::Closed);
+            stored.needs_ledger |= is_closed && policy.lane(&request) != Some(Lane::Shadow);
+        }
+        let begun = begin(&self.services, &self.routed.asked, &request, hold.grant).await;
+        let (execution, key_claim) = begun.map_err(|refusal| self.skip_refused(&group, refusal)).ok()?;
+
+        let mut tally = self.open_tally(&request, &parsed, price, &policy);
+        tally.batch = stored.as_deref().and_then(StoredCall::batch_hold);
+        if group.fallback().is_some() {
+            tally.trail.mark(Mark::Fallback);
+        }
+        if is_degraded || permit.candidate.cheaper.is_some() {
+            tally.trail.mark(Mark::Degraded);
+        }
+        if let Some(tokens) = granted {
+            standing.granted(tokens);
+            tally.trail.mark(Mark::Shortened);
+        }
+        let mut reply =
+            ReplyContext::new(standing, &execution, self.routed.asked.key, self.routed.asked.ids.clone());
+        reply.fallback = group.fallback().and_then(|name| name.parse().ok());
+        let run = Box::new(Run {
+            group,
+            turn,
+            parsed,
+            body,
+            may_run_twice,
+            tally,
+            reply,
+            stored,
+            key_claim,
+            ending: OperationEnd::unused(),
+            error: None,
+            may_run_at: None,
+            _slots: slots,
+        });
+        Some((run, execution, permit))
+    }
+
+    /// Makes the body and gets the first slot. The hold is renewed meanwhile.
+    async fn prepare(
+        &mut self,
+        hold: &mut Hold,
+        route: Option<&Route>,
+        turn: &Turn,
+        caller: &mut Caller,
+    ) -> Option<(FinalBody, AttemptPermit)> {
+        let body = self
+            .make_body(hold, route)
+            .map_err(|problem| self.skip_refused(&hold.own.group, problem))
+            .ok()?;
+        let group = &hold.own.group;
+        tokio::select! {
+            biased;
+            permit = self.acquire(group, turn, hold.free.take(), caller) => return Some((body, permit?)),
+            () = keep(&mut hold.grant.backing, route) => {}
+        }
+        self.routed.candidates.skip(group);
+        self.error
+            .add_busy(self.routed.candidates.is_primary(group), busy("the hold ended before its turn came"));
+        None
+    }
+
+    fn make_body(&mut self, hold: &mut Hold, route: Option<&Route>) -> Result<FinalBody, ErrorAnswer> {
+        let granted = hold.shorten_to_grant()?;
+        let is_degraded = self.routed.degrade(hold, route)?;
+        let may_run_twice = hold.own.parsed.may_run_twice(&self.routed.asked.head.method);
+        Ok(FinalBody { body: UpstreamBody::take(&mut hold.own.parsed)?, may_run_twice, granted, is_degraded })
+    }
+
+    fn open_tally(
+        &self,
+        request: &Request,
+        parsed: &ParsedRequest,
+        price: Option<Arc<Price>>,
+        policy: &Policy,
+    ) -> UsageTally {
+        let asked = &self.routed.asked;
+        let of_model = || policy.price(parsed.model.as_ref().map_or("", |model| model.as_str()));
+        let mut tally = UsageTally::new(request.tenant.clone(), parsed, price, of_model);
+        tally.trail.trace_id = trace_id(&asked.head.headers).unwrap_or_default().to_owned();
+        tally.trail.price_generation = policy.generation();
+        if request.model != asked.request.model {
+            tally.trail.asked_model = asked.model().to_owned();
+        }
+        tally.report =
+            parsed.is_background.then(|| self.services.reports.of_hold(request, asked.labels.clone()));
+        tally
+    }
+
+    /// Waits for a slot at the next candidate that has one in time. `None`: no candidate of this group is next.
+    pub(super) async fn acquire(
+        &mut self,
+        group: &Group,
+        turn: &Turn,
+        mut free: Option<FreeSlot>,
+        caller: &mut Caller,
+    ) -> Option<AttemptPermit> {
+        loop {
+            let candidate = self.routed.candidates.take_next(group)?;
+            if let Some(slot) = free.take().and_then(|free| free.start(&candidate.upstream, turn)) {
+                return Some(AttemptPermit { candidate, slot });
+            }
+            let began = Instant::now();
+            let slot = Box::pin(self.wait(candidate.upstream.wait_for_slot(turn), caller)).await?;
+            match slot {
+                Ok(slot) => return Some(AttemptPermit { candidate, slot }),
+                Err(problem) => self.error.add_busy(self.routed.candidates.is_primary(group), problem),
+            }
+            self.note_attempt(&candidate, "busy", 0, began);
+        }
+    }
+
+    /// Waits for an event. If the caller hangs up or the gateway stops first, no further candidate is tried.
+    pub(super) async fn wait<T>(&mut self, event: impl Future<Output = T>, caller: &mut Caller) -> Option<T> {
+        let _span = spans::wait();
+        tokio::select! {
+            biased;
+            () = caller.closed() => {}
+            () = self.services.cut.cancelled() => self.error.add_busy(true, ErrorAnswer::stopping()),
+            result = event => return Some(result),
+        }
+        self.routed.candidates.clear();
+        None
+    }
+}
+
+/// Starts the reservation or the shard run that admitted the request.
+async fn begin(
+    services: &Services,
+    asked: &CallerRequest,
+    request: &Request,
+    grant: Grant,
+) -> Result<(Execution, KeyClaim), ErrorAnswer> {
+    let trace_id = trace_id(&asked.head.headers).unwrap_or_default();
+    services.admission.begin(grant, request, &asked.labels, trace_id).await.map_err(|why| match why {
+        StartError::Refused(refusal) => {
+            ErrorAnswer::of_refusal(refusal, request, services.admission.policy())
+        }
+        StartError::Name(error) => ErrorAnswer::invalid(&format!("operation {error}")),
+        StartError::Journal(error) => journal_failed(&error),
+    })
+}
+
+/// Renews a hold until the future is dropped. Returns if the ledger refuses a renewal.
+async fn keep(backing: &mut Backing, route: Option<&Route>) {
+    let (Backing::Reserved(reservation), Some(route)) = (backing, route) else {
+        return std::future::pending().await;
+    };
+    let hold_ttl = Duration::from_millis(route.hold_ttl_ms);
+    loop {
+        tokio::time::sleep((reservation.hold_left() / 2).max(RENEW_PAUSE_MIN)).await;
+        let renewed = Box::pin(reservation.renew(hold_ttl)).await.map_err(CallError::without_access);
+        if let Err(CallError::Rejected(_) | CallError::Invalid(_)) = renewed {
+            return;
+        }
+    }
+}
+
+/// The answer if the journal cannot be written. A request that is not in the journal must not run.
+fn journal_failed(error: &JournalError) -> ErrorAnswer {
+    tracing::error!(%error, "the journal cannot be written, so the gateway refuses the request and is about to stop");
+    let detail = "this gateway cannot keep its journal and is about to stop";
+    ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "gateway_failed", detail)
+}

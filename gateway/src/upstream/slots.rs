@@ -1,0 +1,50 @@
+//! The slots that bound the requests of this gateway at one upstream.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::http::StatusCode;
+use holdfast_client::{KeptSlot, Slot, Turn};
+
+use super::Upstream;
+use crate::answer::ErrorAnswer;
+use crate::lazy_timeout::lazy_timeout;
+
+/// A slot that a request has taken before its admission. If the request is refused, its tenant is charged nothing.
+pub(crate) struct FreeSlot {
+    upstream: Arc<Upstream>,
+    slot: KeptSlot,
+}
+
+impl FreeSlot {
+    /// `None` if the request would have to wait, or if the upstream keeps failing or has asked such requests to wait.
+    pub(crate) fn at(upstream: &Arc<Upstream>, model: &str, tokens: u64) -> Option<FreeSlot> {
+        if upstream.is_failing() || upstream.waits.holds(model, tokens, Instant::now()) {
+            return None;
+        }
+        Some(FreeSlot { slot: upstream.scheduler.keep_slot()?, upstream: Arc::clone(upstream) })
+    }
+
+    /// Uses the slot, if it belongs to this upstream.
+    pub(crate) fn start(self, upstream: &Arc<Upstream>, turn: &Turn) -> Option<Slot> {
+        Arc::ptr_eq(upstream, &self.upstream).then(|| self.slot.start(turn))
+    }
+}
+
+impl Upstream {
+    pub(crate) async fn wait_for_slot(&self, turn: &Turn) -> Result<Slot, ErrorAnswer> {
+        match lazy_timeout(Duration::from_millis(self.config.turn_ms), self.scheduler.turn(turn.clone()))
+            .await
+        {
+            Ok(Ok(slot)) => Ok(slot),
+            Ok(Err(_)) => Err(busy("too many requests wait for it")),
+            Err(_) => Err(busy("this request waited too long for its turn")),
+        }
+    }
+}
+
+/// The answer if a request got no slot.
+pub(crate) fn busy(why: &str) -> ErrorAnswer {
+    let detail = format!("the upstream is busy: {why}; nothing was charged");
+    ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "upstream_busy", detail).with_retry_after(1_000)
+}
