@@ -247,6 +247,31 @@ async fn each_model_of_an_alias_has_its_own_cost_and_its_own_freeze() {
     assert!(rows(&gateway, "model=spare", at_b).await.iter().all(|row| row["upstream"] == "b"));
     freeze(&world, "spare").await;
     assert_eq!([count_at_b(false).await, count_at_b(true).await], [0, 0]);
+    crate::cluster::eventually("a request with a key does not fail over to the frozen model", async || {
+        let body = json!({"model": "smart", "messages": [], "metadata": {"a": "500"}});
+        let key = rand::random::<u64>().to_string();
+        let answer = gateway
+            .post("/v1/chat/completions", &[("x-tenant", "acme"), ("idempotency-key", &key)], &body)
+            .await;
+        (answer.status == 502).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_is_not_degraded_to_a_frozen_model() {
+    let plan = PLAN
+        .replace("'*' } }]", "'*' }, degrade: { light: { model: { main: spare } } } }]")
+        .replace("unit: requests,", "unit: requests, ladder: { alert: 1%, degrade: 99% },");
+    let world = World::new(&plan).await;
+    let gateway = start(&world, &["main", "spare"], |_| {}).await;
+    let answers = async |upstream: &str| {
+        (ask(&gateway, "acme", json!({})).await.document()["id"] == upstream).then_some(())
+    };
+    crate::cluster::eventually("it is degraded", async || answers("b").await).await;
+    rows(&gateway, "where=marks=degraded", 1).await;
+    freeze(&world, "spare").await;
+    crate::cluster::eventually("it keeps its model", async || answers("a").await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -273,7 +298,7 @@ async fn whatever_fails_or_refuses_every_reservation_ends_and_one_pays_at_most()
         let paid = paid(&world, &tenant).await;
         assert!(allowed.contains(&paid), "{tenant} {orders}: {paid:?} for {}", answer.text);
     };
-    stream::iter(0..300).for_each_concurrent(4, |seed| check(seed)).await;
+    stream::iter(0..300).for_each_concurrent(4, check).await;
     world.audit().await;
 }
 

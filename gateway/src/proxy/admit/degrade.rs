@@ -7,6 +7,7 @@ use holdfast_proto::ledger::plan::{Rewrite, Route};
 
 use super::RoutedRequest;
 use super::candidates::Group;
+use super::models::is_frozen;
 use super::reserve::{GroupRequest, Hold};
 use super::shorten::takes_bound;
 use crate::answer::ErrorAnswer;
@@ -47,7 +48,7 @@ impl RoutedRequest {
         let allowed = serving.and_then(|mut upstreams| {
             self.models.keep_allowed(&mut upstreams, std::iter::once(cheaper.as_str())).map(|()| upstreams)
         });
-        let Ok(upstreams) = allowed else {
+        let Ok(mut upstreams) = allowed else {
             tracing::warn!(
                 model = cheaper.as_str(),
                 "the plan degrades a request to a model that no upstream takes for it, or that its caller may not use; the request \
@@ -55,6 +56,8 @@ impl RoutedRequest {
             );
             return None;
         };
-        Some((cheaper, upstreams))
+        upstreams
+            .retain(|upstream| !is_frozen(&self.store.services, &self.asked, upstream, cheaper.as_str()));
+        (!upstreams.is_empty()).then_some((cheaper, upstreams))
     }
 }

@@ -57,6 +57,10 @@ impl Models {
             let own = is_parsed.then(|| asked.model());
             self.keep_allowed(&mut upstreams, own.into_iter().chain(others.iter().map(String::as_str)))?;
             if is_parsed {
+                // If all are frozen, the ledger refuses the request.
+                if !upstreams.iter().all(|upstream| is_frozen(services, asked, upstream, asked.model())) {
+                    upstreams.retain(|upstream| !is_frozen(services, asked, upstream, asked.model()));
+                }
                 group.counted = find_common_name(asked, &others, &mut upstreams)?;
             }
             return Ok(upstreams
@@ -146,6 +150,11 @@ impl Models {
             None => Ok(()),
         }
     }
+}
+
+/// For a model that would run under the reservation of another one, so that the ledger cannot check it.
+pub(super) fn is_frozen(services: &Services, asked: &CallerRequest, upstream: &Upstream, name: &str) -> bool {
+    services.admission.is_model_frozen(&asked.request, &asked.labels, upstream.config.model_for(name))
 }
 
 /// The name for the ledger, if the models behind `name` at these upstreams may answer.

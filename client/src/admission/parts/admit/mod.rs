@@ -61,6 +61,11 @@ impl Admission {
         )
     }
 
+    /// Whether a provider's model is frozen for the caller of a request, as far as this process knows.
+    pub fn is_model_frozen(&self, request: &Request, labels: &SentLabels, model: &str) -> bool {
+        self.policy().is_some_and(|policy| self.freezes.covers_model(request, labels, model, &policy))
+    }
+
     fn require_policy(&self) -> Result<Arc<Policy>, Refusal> {
         self.policy().ok_or_else(|| Refusal::Unavailable(self.breaker.why_no_plan()))
     }

@@ -1,4 +1,4 @@
-//! The active freezes, for requests that run without the ledger.
+//! The active freezes, for requests that run without the ledger, and for models that run under the reservation of another one.
 //!
 //! A task of their own reads them, so that a node which is busy with searches keeps no gateway from its plan.
 
@@ -44,6 +44,22 @@ struct Outdated {
 impl Freezes {
     pub(crate) fn new(count: Gauge) -> Freezes {
         Freezes { by_tenant: RwLock::default(), outdated: Mutex::default(), changed: Notify::new(), count }
+    }
+
+    /// Whether a freeze names a provider's model for this caller.
+    pub(crate) fn covers_model(
+        &self,
+        request: &Request,
+        labels: &SentLabels,
+        model: &str,
+        policy: &Policy,
+    ) -> bool {
+        if !self.by_tenant.read().contains_key(&request.tenant) {
+            return false;
+        }
+        let covers =
+            |model| self.find_rejection(&Request { model, ..request.clone() }, labels, policy).is_some();
+        covers(policy.counted_name(request, &[model], &[]).and_then(Result::ok)) && !covers(None)
     }
 
     /// The refusal of a request, if a freeze covers it.
@@ -105,7 +121,7 @@ impl Freezes {
         }
     }
 
-    /// Reads what is outdated, as long as any route lets requests run without the ledger.
+    /// Reads what is outdated, as long as the plan or an alias needs that.
     pub(super) async fn follow(
         &self,
         client: &Client,
@@ -114,7 +130,15 @@ impl Freezes {
     ) -> Infallible {
         let mut check_at = Instant::now();
         loop {
-            drop(policy.wait_for(|policy| policy.as_deref().is_some_and(needs_freezes)).await);
+            drop(
+                policy
+                    .wait_for(|policy| {
+                        policy
+                            .as_deref()
+                            .is_some_and(|policy| needs_freezes(policy) || replaces_models(policy))
+                    })
+                    .await,
+            );
             let mut due = std::mem::take(&mut *self.outdated.lock());
             if Instant::now() >= check_at {
                 due.all_tenants = true;
@@ -185,4 +209,11 @@ async fn read_freezes(
         }
         after = page.next;
     }
+}
+
+/// Whether a request may run with a model that the ledger has not been asked about.
+fn replaces_models(policy: &Policy) -> bool {
+    let mut rewrites =
+        policy.plan().routes.iter().flat_map(|route| [&route.degrade.light, &route.degrade.heavy]);
+    policy.model_settings.has_aliases() || rewrites.any(|rewrite| !rewrite.models.is_empty())
 }
