@@ -212,3 +212,11 @@ def refusal(status: int, reason: str, **facts: object) -> Document:
         "status": status,
         "body": {"title": "", "status": status, "reason": reason, "detail": reason, **facts},
     }
+
+
+PLACE = "01JZ0000000000000000000000"
+BUSY = refusal(503, "NO_LEADER", effect="none", retry_after_ms=1000)
+
+
+def in_line(*, pause_ms: int = 1, waiting_ms: int = 60_000) -> Document:
+    return refusal(429, "REJECTED", place=PLACE, waiting_ms=waiting_ms, retry_after_ms=pause_ms)

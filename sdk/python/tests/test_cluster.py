@@ -281,3 +281,57 @@ def test_nothing_is_counted_twice_or_forgotten_when_the_leader_dies(cluster: Clu
         for caller in callers:
             caller.result()
     assert cluster.used("acme-threads") == {"tokens": sum(settled), "requests": len(settled)}
+
+
+WAIT_PLAN = """
+schema: admissionBudget.v1
+routes:
+  - name: all
+    match: { route: "*" }
+limits:
+  tokens: { scope: tenant, unit: tokens, period: { limit: 1_000_000, every: lifetime } }
+  paced: { scope: tenant, match: { route: paced }, unit: tokens, bucket: { amount: 100, per: 1s, burst: 10 }, wait_max: 2m }
+  single: { scope: tenant, match: { route: single }, unit: slots, concurrency: 1, wait_max: 2m }
+"""
+
+
+@pytest.fixture(scope="module")
+def paced_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    if not PROGRAM:
+        pytest.skip("HOLDFAST_BIN does not name a program")
+    with running_cluster(tmp_path_factory.mktemp("paced"), WAIT_PLAN) as running:
+        yield running
+
+
+def test_threads_that_wait_lose_nothing(paced_cluster: Cluster) -> None:
+    def work(client: holdfast.Client) -> None:
+        with client.reserve("threads", "paced", tokens=10, wait=DEADLINE_S) as reservation:
+            reservation.settle(tokens=10)
+
+    with holdfast.Client(paced_cluster.url, deadline=DEADLINE_S) as client, ThreadPoolExecutor(4) as threads:
+        list(threads.map(work, [client] * 12))
+    assert paced_cluster.used("threads")["tokens"] == 120
+
+
+def test_tasks_that_wait_lose_nothing(paced_cluster: Cluster) -> None:
+    async def work(client: holdfast.AsyncClient, key: str) -> None:
+        async with client.reserve("tasks", "paced", tokens=10, key=key, wait=DEADLINE_S) as reservation:
+            await reservation.settle(tokens=10)
+
+    async def run() -> None:
+        async with holdfast.AsyncClient(paced_cluster.url, deadline=DEADLINE_S) as client:
+            await asyncio.gather(*(work(client, f"job-{number}") for number in range(12)))
+
+    asyncio.run(run())
+    assert paced_cluster.used("tasks")["tokens"] == 120
+
+
+def test_a_wait_that_ends_is_an_ordinary_refusal(paced_cluster: Cluster) -> None:
+    client = holdfast.Client(paced_cluster.url, deadline=DEADLINE_S)
+    with client, client.reserve("late", "single"), pytest.raises(holdfast.Rejected) as caught:
+        client.reserve("late", "single", wait=0.5)
+    assert caught.value.limit == "single"
+    assert caught.value.has_waited
+    assert (caught.value.retry_after or 0) >= 1
+    assert "place" not in caught.value.problem
+    assert paced_cluster.held("late") == 0

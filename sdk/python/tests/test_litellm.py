@@ -11,7 +11,7 @@ from typing import Any
 import httpx
 import pytest
 from conftest import PATIENCE_S, until
-from gateway import Gateway, refusal
+from gateway import BUSY, Gateway, in_line, refusal
 from litellm_proxy import Provider, admitted, chat, running_proxy
 
 import holdfast
@@ -203,3 +203,24 @@ def test_a_degraded_request_gets_the_bound_of_the_plan(
 ) -> None:
     degrade(asked, call_type, {"model": "not-served", "max_tokens": 8, "without": ["tools"]})
     assert asked == wanted
+
+
+def test_an_open_callback_passes_nobody_who_has_waited(monkeypatch: pytest.MonkeyPatch) -> None:
+    from fastapi import HTTPException  # noqa: PLC0415
+
+    from holdfast import litellm as ours  # noqa: PLC0415
+
+    monkeypatch.setattr(ours, "prices", lambda *_: (0.0, 0.0))
+    gateway = Gateway()
+    gateway.answers = [in_line(waiting_ms=20), BUSY]
+    gateway.repeats = True
+    key = SimpleNamespace(team_id="web", user_id="ada", key_alias="ci", api_key="")
+
+    async def run() -> None:
+        async with holdfast.AsyncClient(gateway.url) as client:
+            callback = ours.Callback(client=client, wait=60, open=True)
+            await callback.async_pre_call_hook(key, None, chat("usual")["json"], "acompletion")
+
+    with pytest.raises(HTTPException, match="503"):
+        asyncio.run(run())
+    gateway.close()

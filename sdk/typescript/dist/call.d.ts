@@ -1,4 +1,5 @@
 import { type Answer, type Http, type Request } from "./http.js";
+import { type Wait } from "./wait.js";
 export interface Call extends Request {
     /** A `reserve` that is refused gives up its id first if an earlier attempt has no answer. A `read` has no effect. */
     kind: "reserve" | "change" | "read";
@@ -11,10 +12,12 @@ export declare class Deadline {
     #private;
     readonly attemptMs: number;
     constructor(ms: number);
+    /** Gives the next ask of a wait the whole time. */
+    restart(): void;
     get leftMs(): number;
 }
 /**
  * Sends a call until the gateway decides it. An attempt without an answer may still take effect, so the answer to a later one
- * is not always the outcome of the call.
+ * is not always the outcome of the call. Once `wait` has a place, the attempts go on for the time of that place.
  */
-export declare function submit(http: Http, call: Call, deadline: Deadline): Promise<Answer>;
+export declare function submit(http: Http, call: Call, deadline: Deadline, wait?: Wait): Promise<Answer>;

@@ -1,5 +1,7 @@
+import { sleep } from "./abort.js";
 import { Invalid, Rejected, Unavailable, Unknown } from "./errors.js";
 import { attempt, isRejection, reasonOf, retryAfterMs } from "./http.js";
+import { OUTAGE_PAUSE_MS } from "./wait.js";
 /** Pauses between attempts: they double, and half of each is random. */
 const PAUSE_FIRST_MS = 20;
 const PAUSE_MAX_MS = 500;
@@ -22,10 +24,16 @@ export function hasEnded(state) {
 /** How long a call may take. */
 export class Deadline {
     attemptMs;
-    #endsAt;
+    #ms;
+    #endsAt = 0;
     constructor(ms) {
         this.attemptMs = ms * ATTEMPT_SHARE;
-        this.#endsAt = performance.now() + ms;
+        this.#ms = ms;
+        this.restart();
+    }
+    /** Gives the next ask of a wait the whole time. */
+    restart() {
+        this.#endsAt = performance.now() + this.#ms;
     }
     get leftMs() {
         return this.#endsAt - performance.now();
@@ -33,12 +41,14 @@ export class Deadline {
 }
 /**
  * Sends a call until the gateway decides it. An attempt without an answer may still take effect, so the answer to a later one
- * is not always the outcome of the call.
+ * is not always the outcome of the call. Once `wait` has a place, the attempts go on for the time of that place.
  */
-export async function submit(http, call, deadline) {
+export async function submit(http, call, deadline, wait) {
     let unanswered = false;
     for (let failures = 0;; failures++) {
-        const reply = await attempt(http, call, Math.max(Math.min(deadline.attemptMs, deadline.leftMs), 1));
+        // The ledger does not compare the fields of a wait, so they may differ between the attempts of one id.
+        const request = wait && call.kind === "reserve" && call.body ? { ...call, body: wait.addTo(call.body) } : call;
+        const reply = await attempt(http, request, Math.max(Math.min(deadline.attemptMs, deadline.leftMs), 1));
         if (reply.kind === "done")
             return reply.answer;
         if (call.plainBody !== undefined && reply.why.startsWith(NO_DETAILS)) {
@@ -48,12 +58,13 @@ export async function submit(http, call, deadline) {
         const facts = factsOf(call.id, reply);
         if (reply.kind === "refused") {
             const refusal = isRejection(reply.answer) ? new Rejected(reply.why, facts) : new Invalid(reply.why, facts);
+            wait?.note(refusal);
             if (!unanswered || FINAL[call.kind].includes(refusal.reason ?? ""))
                 throw refusal;
             if (call.kind !== "reserve") {
                 throw new Unknown(`an earlier attempt has no answer, and the last one was refused: ${reply.why}`, facts);
             }
-            if (await isClosed(http, refusal, deadline))
+            if (await isClosed(http, refusal, deadline, wait))
                 throw refusal;
         }
         if (reply.kind === "lost" && call.kind !== "read")
@@ -61,25 +72,37 @@ export async function submit(http, call, deadline) {
         // A value of a label may take a day to end.
         if (!unanswered && facts.problem?.["ceiling"] === "label_values")
             throw new Unavailable(reply.why, facts);
+        const failure = unanswered ? new Unknown(reply.why, facts) : new Unavailable(reply.why, facts);
+        if (wait?.place !== undefined && reply.kind !== "refused") {
+            const { leftMs, signal } = wait;
+            if (leftMs <= 0)
+                throw failure;
+            await sleep(Math.min(OUTAGE_PAUSE_MS, leftMs), signal);
+            if (signal?.aborted)
+                throw failure;
+            deadline.restart();
+            continue;
+        }
         // A refusal says when there is capacity again. That does not matter to a reserve that was admitted.
         const waitMs = reply.kind === "refused" ? 0 : (facts.retryAfterMs ?? 0);
         const pauseMs = Math.max(pause(failures), waitMs);
         // An attempt that is cut off by the deadline would make a certain outcome unknown.
         const neededMs = unanswered ? 0 : deadline.attemptMs;
-        if (pauseMs + neededMs >= deadline.leftMs) {
-            throw unanswered ? new Unknown(reply.why, facts) : new Unavailable(reply.why, facts);
-        }
-        await new Promise((resume) => setTimeout(resume, pauseMs));
+        if (pauseMs + neededMs >= deadline.leftMs)
+            throw failure;
+        await sleep(pauseMs, wait?.signal);
+        if (wait?.signal?.aborted)
+            throw failure;
     }
 }
 /**
  * Releases the id of a refused reserve, so that earlier attempts cannot hold anything. Returns false if one of them was
  * admitted and started meanwhile: the same reserve then gets its receipt.
  */
-async function isClosed(http, refusal, deadline) {
+async function isClosed(http, refusal, deadline, wait) {
     const id = refusal.id ?? "";
     try {
-        await submit(http, { kind: "change", id, method: "POST", path: `/v1/reservations/${id}/release`, body: "{}" }, deadline);
+        await submit(http, { kind: "change", id, method: "POST", path: `/v1/reservations/${id}/release`, body: "{}" }, deadline, wait);
         return true;
     }
     catch (error) {

@@ -47,6 +47,10 @@ export interface ReserveOptions extends Subject, StartOptions {
     id?: string;
     /** Adds to `reservation.receipt.quota` what the tenant, the user and the labels have left. */
     quota?: boolean;
+    /** How long the request may wait for a limit with `wait_max`. It cannot be used with `id`. */
+    waitMs?: number | undefined;
+    /** Ends the reserve and its wait at once, with the signal's reason. It has no effect on work that has begun. */
+    signal?: AbortSignal | undefined;
 }
 type Work<T> = (reservation: Reservation) => Promise<T> | T;
 /** Reserves, starts and settles capacity at a gateway. */

@@ -1,12 +1,14 @@
+import { sleep, untilEndOrAbort } from "./abort.js";
 import { amountsDocument } from "./amounts.js";
 import { Background } from "./background.js";
 import { Deadline, hasEnded, submit } from "./call.js";
-import { Invalid, Unknown } from "./errors.js";
+import { HoldfastError, Invalid, Unknown } from "./errors.js";
 import { Gateways } from "./gateways.js";
 import { labelsDocument } from "./labels.js";
 import { Reservation, startOf } from "./reservation.js";
 import { isUlid, ulid } from "./ulid.js";
 import { detailsDocument, queryOf } from "./usage.js";
+import { checkedWaitMs, OUTAGE_PAUSE_MS, Wait } from "./wait.js";
 /** Refusals of an id that the client has made. Nothing is held under it, so the client makes another one. */
 const NEW_ID_HELPS = ["ID_IN_FUTURE", "ID_TOO_OLD", "WRONG_STATE"];
 const NEW_ID_TRIES = 3;
@@ -98,7 +100,11 @@ export class Client {
         return Date.now() + this.#aheadMs;
     }
     async #reserve(tenant, route, amounts, options) {
-        const { start = true, minimum, key, quota } = options;
+        const { start = true, minimum, key, signal } = options;
+        if (options.waitMs !== undefined && options.id !== undefined) {
+            throw new Invalid("waitMs cannot be used with id, since each ask needs a new id; use key instead", { reason: "INVALID" });
+        }
+        signal?.throwIfAborted();
         const body = JSON.stringify({
             route,
             amounts: amountsDocument("amounts", amounts),
@@ -108,12 +114,46 @@ export class Client {
             key,
             start: start ? startOf(options) : undefined,
         });
+        const decision = this.#askUntilDecided(body, options, new Wait(checkedWaitMs(options.waitMs), signal));
+        await untilEndOrAbort(decision, signal);
+        if (!signal?.aborted)
+            return decision;
+        this.background.run(this.#abandon(decision, options));
+        throw signal.reason;
+    }
+    /** An ask that is under way at an abort may still be admitted. One that fails has cleaned up by itself. */
+    async #abandon(decision, options) {
+        const reservation = await decision.catch(() => undefined);
+        if (!reservation || reservation.isRepeated)
+            return;
+        const { id } = reservation.detach();
+        if (options.id === undefined)
+            this.background.endLater(id, () => this.cancel(id));
+    }
+    async #askUntilDecided(body, options, wait) {
+        for (;;) {
+            try {
+                return await this.#ask(body, options, wait);
+            }
+            catch (error) {
+                if (!(error instanceof HoldfastError))
+                    throw error;
+                error.hasWaited = wait.place !== undefined;
+                if (!wait.continuesAfter(error))
+                    throw error;
+                await sleep(error.retryAfterMs ?? OUTAGE_PAUSE_MS, wait.signal);
+                wait.signal?.throwIfAborted();
+            }
+        }
+    }
+    async #ask(body, options, wait) {
+        const { start = true, quota } = options;
         const deadline = new Deadline(this.#deadlineMs);
         for (let tries = 1;; tries++) {
             const id = checked(options.id ?? this.#newId());
             const path = `/v1/reservations/${id}${quota ? "?quota=true" : ""}`;
             try {
-                let receipt = await this.#submit({ kind: "reserve", id, method: "PUT", path, body }, deadline);
+                let receipt = await this.#submit({ kind: "reserve", id, method: "PUT", path, body }, deadline, wait);
                 if (hasEnded(receipt.state)) {
                     const facts = { id: receipt.id, reason: "WRONG_STATE", problem: receipt };
                     throw new Invalid(`the reservation ${receipt.id} has ended: ${receipt.state}`, facts);
@@ -157,8 +197,8 @@ export class Client {
     async #read(path, answerHas) {
         return (await this.#submit({ kind: "read", id: "", method: "GET", path, answerHas }));
     }
-    async #submit(call, deadline = new Deadline(this.#deadlineMs)) {
-        const answer = await submit(this.#http, call, deadline);
+    async #submit(call, deadline = new Deadline(this.#deadlineMs), wait) {
+        const answer = await submit(this.#http, call, deadline, wait);
         return answer.document;
     }
     #newId() {

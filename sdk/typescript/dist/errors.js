@@ -12,6 +12,8 @@ export class HoldfastError extends Error {
     problem;
     /** The headers of the gateway's answer. */
     headers;
+    /** Whether a limit had told this reserve to wait. Then do not let its work pass, even in an outage. */
+    hasWaited = false;
     constructor(message, facts = {}) {
         super(message);
         this.id = facts.id;

@@ -28,6 +28,8 @@ export interface BudgetOptions<Req, Res> {
     used?: (req: Req, res: Res) => Maybe<Amounts | undefined>;
     /** True: requests pass uncounted while the ledger cannot be reached. Otherwise they are refused with 503. */
     open?: boolean;
+    /** How long a request may wait for a limit with `wait_max`. Once it waits, `open` does not apply to it. */
+    waitMs?: number | undefined;
 }
 /** The reservation of a request, for handlers that settle it by themselves. Undefined if the request passed uncounted. */
 export declare function reservationOf(req: object): Reservation | undefined;

@@ -1,4 +1,5 @@
 import { Invalid, Rejected, Unavailable, Unknown } from "./errors.js";
+import { checkedWaitMs } from "./wait.js";
 /** Headers of the gateway that the caller gets. */
 const PASSED_ON = /^(retry-after|ratelimit|ratelimit-policy|x-should-retry|x-(quota|ratelimit|holdfast)-.*)$/;
 const reservations = new WeakMap();
@@ -11,11 +12,14 @@ export function reservationOf(req) {
  * headers. If a limit refuses, the caller gets 429 with the headers of the gateway.
  */
 export function budget(client, options) {
+    const waitMs = checkedWaitMs(options.waitMs);
     return async (req, res, next) => {
+        const abort = waitMs > 0 ? new AbortController() : undefined;
         let reservation;
         let isClosed = false;
         res.once("close", () => {
             isClosed = true;
+            abort?.abort();
             if (reservation)
                 client.background.run(settle(client, reservation, options, req, res));
         });
@@ -27,15 +31,17 @@ export function budget(client, options) {
                 options.labels?.(req),
                 options.amounts?.(req),
             ]);
-            reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels, quota: true });
+            reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels, quota: true, waitMs, signal: abort?.signal });
         }
         catch (error) {
+            if (abort?.signal.aborted && error === abort.signal.reason)
+                return;
             const isOutOfReach = error instanceof Unavailable || error instanceof Unknown;
             // Names and amounts come from the caller. The gateway answers an invalid one with 400, unless the client finds it first.
             const isWrong = error instanceof Invalid && (error.httpStatus ?? (error.reason === "INVALID" && 400)) === 400;
             const isRefused = error instanceof Rejected || isWrong;
             // A caller reaches this ceiling by sending ever new labels, and must not go uncounted for it.
-            if (isOutOfReach && options.open && error.problem["ceiling"] !== "label_values")
+            if (isOutOfReach && options.open && !error.hasWaited && error.problem["ceiling"] !== "label_values")
                 next();
             else if (isOutOfReach || isRefused)
                 refuse(res, error);

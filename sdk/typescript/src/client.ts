@@ -1,7 +1,8 @@
+import { sleep, untilEndOrAbort } from "./abort.js";
 import { amountsDocument, type Amounts } from "./amounts.js";
 import { Background } from "./background.js";
 import { Deadline, hasEnded, submit, type Call } from "./call.js";
-import { Invalid, Unknown, type HoldfastError } from "./errors.js";
+import { HoldfastError, Invalid, Unknown } from "./errors.js";
 import { Gateways } from "./gateways.js";
 import type { Http } from "./http.js";
 import { labelsDocument, type Labels } from "./labels.js";
@@ -9,6 +10,7 @@ import type { Receipt } from "./receipt.js";
 import { Reservation, startOf } from "./reservation.js";
 import { isUlid, ulid } from "./ulid.js";
 import { detailsDocument, queryOf, type Details, type UsageQuery, type UsageReport, type UsageRows } from "./usage.js";
+import { checkedWaitMs, OUTAGE_PAUSE_MS, Wait } from "./wait.js";
 
 export interface ClientOptions {
   /** From `holdfast key create`. The variable HOLDFAST_API_KEY unless set. */
@@ -57,6 +59,10 @@ export interface ReserveOptions extends Subject, StartOptions {
   id?: string;
   /** Adds to `reservation.receipt.quota` what the tenant, the user and the labels have left. */
   quota?: boolean;
+  /** How long the request may wait for a limit with `wait_max`. It cannot be used with `id`. */
+  waitMs?: number | undefined;
+  /** Ends the reserve and its wait at once, with the signal's reason. It has no effect on work that has begun. */
+  signal?: AbortSignal | undefined;
 }
 
 type Work<T> = (reservation: Reservation) => Promise<T> | T;
@@ -178,7 +184,11 @@ export class Client {
   }
 
   async #reserve(tenant: string | null, route: string, amounts: Amounts, options: ReserveOptions): Promise<Reservation> {
-    const { start = true, minimum, key, quota } = options;
+    const { start = true, minimum, key, signal } = options;
+    if (options.waitMs !== undefined && options.id !== undefined) {
+      throw new Invalid("waitMs cannot be used with id, since each ask needs a new id; use key instead", { reason: "INVALID" });
+    }
+    signal?.throwIfAborted();
     const body = JSON.stringify({
       route,
       amounts: amountsDocument("amounts", amounts),
@@ -188,12 +198,43 @@ export class Client {
       key,
       start: start ? startOf(options) : undefined,
     });
+    const decision = this.#askUntilDecided(body, options, new Wait(checkedWaitMs(options.waitMs), signal));
+    await untilEndOrAbort(decision, signal);
+    if (!signal?.aborted) return decision;
+    this.background.run(this.#abandon(decision, options));
+    throw signal.reason;
+  }
+
+  /** An ask that is under way at an abort may still be admitted. One that fails has cleaned up by itself. */
+  async #abandon(decision: Promise<Reservation>, options: ReserveOptions): Promise<void> {
+    const reservation = await decision.catch(() => undefined);
+    if (!reservation || reservation.isRepeated) return;
+    const { id } = reservation.detach();
+    if (options.id === undefined) this.background.endLater(id, () => this.cancel(id));
+  }
+
+  async #askUntilDecided(body: string, options: ReserveOptions, wait: Wait): Promise<Reservation> {
+    for (;;) {
+      try {
+        return await this.#ask(body, options, wait);
+      } catch (error) {
+        if (!(error instanceof HoldfastError)) throw error;
+        error.hasWaited = wait.place !== undefined;
+        if (!wait.continuesAfter(error)) throw error;
+        await sleep(error.retryAfterMs ?? OUTAGE_PAUSE_MS, wait.signal);
+        wait.signal?.throwIfAborted();
+      }
+    }
+  }
+
+  async #ask(body: string, options: ReserveOptions, wait: Wait): Promise<Reservation> {
+    const { start = true, quota } = options;
     const deadline = new Deadline(this.#deadlineMs);
     for (let tries = 1; ; tries++) {
       const id = checked(options.id ?? this.#newId());
       const path = `/v1/reservations/${id}${quota ? "?quota=true" : ""}`;
       try {
-        let receipt = await this.#submit({ kind: "reserve", id, method: "PUT", path, body }, deadline);
+        let receipt = await this.#submit({ kind: "reserve", id, method: "PUT", path, body }, deadline, wait);
         if (hasEnded(receipt.state)) {
           const facts = { id: receipt.id, reason: "WRONG_STATE", problem: receipt };
           throw new Invalid(`the reservation ${receipt.id} has ended: ${receipt.state}`, facts);
@@ -236,8 +277,8 @@ export class Client {
     return (await this.#submit({ kind: "read", id: "", method: "GET", path, answerHas })) as T;
   }
 
-  async #submit(call: Call, deadline = new Deadline(this.#deadlineMs)): Promise<Receipt> {
-    const answer = await submit(this.#http, call, deadline);
+  async #submit(call: Call, deadline = new Deadline(this.#deadlineMs), wait?: Wait): Promise<Receipt> {
+    const answer = await submit(this.#http, call, deadline, wait);
     return answer.document as unknown as Receipt;
   }
 

@@ -22,6 +22,8 @@ export abstract class HoldfastError extends Error {
   readonly problem: Readonly<Record<string, unknown>>;
   /** The headers of the gateway's answer. */
   readonly headers: Headers;
+  /** Whether a limit had told this reserve to wait. Then do not let its work pass, even in an outage. */
+  hasWaited = false;
 
   constructor(message: string, facts: Facts = {}) {
     super(message);

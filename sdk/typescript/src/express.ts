@@ -3,6 +3,7 @@ import type { Client } from "./client.js";
 import { Invalid, Rejected, Unavailable, Unknown, type HoldfastError } from "./errors.js";
 import type { Labels } from "./labels.js";
 import type { Reservation } from "./reservation.js";
+import { checkedWaitMs } from "./wait.js";
 
 /** What the middleware needs of a response of Express or of Node.js. */
 export interface ServerResponse {
@@ -32,6 +33,8 @@ export interface BudgetOptions<Req, Res> {
   used?: (req: Req, res: Res) => Maybe<Amounts | undefined>;
   /** True: requests pass uncounted while the ledger cannot be reached. Otherwise they are refused with 503. */
   open?: boolean;
+  /** How long a request may wait for a limit with `wait_max`. Once it waits, `open` does not apply to it. */
+  waitMs?: number | undefined;
 }
 
 /** Headers of the gateway that the caller gets. */
@@ -52,11 +55,14 @@ export function budget<Req extends object, Res extends ServerResponse>(
   client: Client,
   options: BudgetOptions<Req, Res>,
 ): (req: Req, res: Res, next: (error?: unknown) => void) => Promise<void> {
+  const waitMs = checkedWaitMs(options.waitMs);
   return async (req, res, next) => {
+    const abort = waitMs > 0 ? new AbortController() : undefined;
     let reservation: Reservation | undefined;
     let isClosed = false;
     res.once("close", () => {
       isClosed = true;
+      abort?.abort();
       if (reservation) client.background.run(settle(client, reservation, options, req, res));
     });
     try {
@@ -67,14 +73,15 @@ export function budget<Req extends object, Res extends ServerResponse>(
         options.labels?.(req),
         options.amounts?.(req),
       ]);
-      reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels, quota: true });
+      reservation = await client.reserve(tenant, route, amounts ?? {}, { user, labels, quota: true, waitMs, signal: abort?.signal });
     } catch (error) {
+      if (abort?.signal.aborted && error === abort.signal.reason) return;
       const isOutOfReach = error instanceof Unavailable || error instanceof Unknown;
       // Names and amounts come from the caller. The gateway answers an invalid one with 400, unless the client finds it first.
       const isWrong = error instanceof Invalid && (error.httpStatus ?? (error.reason === "INVALID" && 400)) === 400;
       const isRefused = error instanceof Rejected || isWrong;
       // A caller reaches this ceiling by sending ever new labels, and must not go uncounted for it.
-      if (isOutOfReach && options.open && error.problem["ceiling"] !== "label_values") next();
+      if (isOutOfReach && options.open && !error.hasWaited && error.problem["ceiling"] !== "label_values") next();
       else if (isOutOfReach || isRefused) refuse(res, error);
       else next(error);
       return;

@@ -91,3 +91,32 @@ async function killLeader(found) {
   assert.equal(admitted, ADMITTED);
   assert.deepEqual(await found.balances("beta"), { requests: { used: ADMITTED, held: 0 }, tokens: { used, held: 0 } });
 }
+
+const waitPlan = `
+schema: admissionBudget.v1
+routes:
+  - name: all
+    match: { route: "*" }
+limits:
+  tokens: { scope: tenant, unit: tokens, period: { limit: 1_000_000, every: lifetime } }
+  paced: { scope: tenant, match: { route: paced }, unit: tokens, bucket: { amount: 100, per: 1s, burst: 10 }, wait_max: 2m }
+  single: { scope: tenant, match: { route: single }, unit: slots, concurrency: 1, wait_max: 2m }
+`;
+
+test("waiting at a real cluster", async (t) => {
+  const found = await cluster(t, waitPlan);
+  if (!found) return;
+  const client = new Client(found.url, { deadlineMs: 600_000 });
+  await t.test("workers that wait lose nothing", async () => {
+    const work = () => client.reserve("acme", "paced", { tokens: 10 }, { waitMs: Infinity }, (held) => held.settle({ tokens: 10 }));
+    await Promise.all(Array.from({ length: 12 }, work));
+    assert.deepEqual((await found.balances("acme")).tokens, { used: 120, held: 0 });
+  });
+  await t.test("a wait that ends is an ordinary refusal", async () => {
+    const second = () => client.reserve("late", "single", {}, { waitMs: 500 }).catch((error) => error);
+    const refusal = await client.reserve("late", "single", {}, second);
+    assert.deepEqual([refusal.name, refusal.limit, refusal.hasWaited, refusal.problem.place], ["Rejected", "single", true, undefined]);
+    assert.ok(refusal.retryAfterMs >= 1_000);
+  });
+  await client.close();
+});

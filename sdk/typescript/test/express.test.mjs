@@ -1,12 +1,12 @@
 // The middleware in a server of Express.
 import assert from "node:assert/strict";
-import { once } from "node:events";
+import { EventEmitter, once } from "node:events";
 import { get } from "node:http";
 import { test } from "node:test";
 import express from "express";
 import { Client } from "holdfast";
 import { budget, reservationOf } from "holdfast/express";
-import { busy, gateway, lost, patient, problem, receipt, rejected } from "./gateway.mjs";
+import { busy, gateway, inLine, lost, patient, problem, receipt, rejected } from "./gateway.mjs";
 
 /** A server whose handler is behind the middleware, in front of a gateway that answers as a test says. */
 async function world(t, { answer, options, handler = (_req, res) => res.json({ text: "hello" }) }) {
@@ -162,4 +162,25 @@ test("an invalid name is the caller's error, and other errors are the program's"
   const found = await world(t, { answer: () => problem(401, "UNAUTHENTICATED") });
   assert.equal((await fetch(found.address)).status, 500);
   assert.equal(found.errors[0].name, "Invalid");
+});
+
+test("an open middleware passes nobody uncounted who has waited", async (t) => {
+  for (const [first, later, status] of [[busy, busy, 200], [inLine(), undefined, 200], [inLine({ waiting_ms: 20 }), busy, 503]]) {
+    const answer = (_request, number) => (number === 1 ? first : later);
+    const found = await world(t, { answer, options: { waitMs: 60_000, open: true } });
+    assert.equal((await fetch(found.address)).status, status);
+    await found.client.close();
+  }
+});
+
+test("the wait ends when the caller leaves", { timeout: 30_000 }, async (t) => {
+  const res = new EventEmitter();
+  const { url, steps } = await gateway(t, () => {
+    res.emit("close");
+    return inLine({ retry_after_ms: 60_000 });
+  });
+  const client = new Client(url);
+  await budget(client, { tenant: () => "acme", route: () => "chat", waitMs: 60_000, open: true })({}, res, assert.fail);
+  await client.close();
+  assert.deepEqual(steps(), ["reserve"]);
 });

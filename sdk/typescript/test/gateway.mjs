@@ -18,6 +18,8 @@ export function usual({ id, step, body }) {
 /** An error as the API has it. */
 export const problem = (status, reason, more = {}) => [status, { status, reason, detail: `${reason} for a test`, ...more }];
 export const rejected = problem(429, "REJECTED", { limit: "tokens-month", level: "tenant", unit: "tokens", remaining: 5 });
+export const PLACE = "01JZ0000000000000000000000";
+export const inLine = (more) => problem(429, "REJECTED", { place: PLACE, waiting_ms: 60_000, retry_after_ms: 1, ...more });
 export const busy = problem(503, "NO_LEADER", { effect: "none" });
 export const timedOut = problem(504, "TIMED_OUT", { effect: "unknown" });
 /** The connection ends without an answer. */

@@ -54,6 +54,7 @@ class AsyncClient:
         key: str | None = None,
         id: str | None = None,
         quota: bool = False,
+        wait: float | None = None,
         **amounts: int,
     ) -> Reserve:
         """As `Client.reserve`, for `async with`. With `await`, the program ends the reservation by itself."""
@@ -75,6 +76,7 @@ class AsyncClient:
             key=key,
             id=id,
             quota=quota,
+            wait=wait,
         )
         return Reserve(self, reserving)
 

@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeVar, Union
 
 from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown, is_outage
+from ._wait import OUTAGE_PAUSE_S, Wait
 
 Receipt = dict[str, Any]
 """The gateway's answer, in the form of `holdfast reserve --json`."""
@@ -99,7 +100,12 @@ class Deadline:
 
     def __init__(self, seconds: float) -> None:
         self.attempt = seconds * ATTEMPT_SHARE
-        self._ends_at = time.monotonic() + seconds
+        self._seconds = seconds
+        self.restart()
+
+    def restart(self) -> None:
+        """Gives the next ask of a wait the whole time."""
+        self._ends_at = time.monotonic() + self._seconds
 
     @property
     def left(self) -> float:
@@ -107,54 +113,75 @@ class Deadline:
         return self._ends_at - time.monotonic()
 
 
-def submit(request: Request, deadline: Deadline) -> Steps[Receipt]:
+def submit(request: Request, deadline: Deadline, wait: Wait | None = None) -> Steps[Receipt]:
     """Sends a request until the gateway decides it.
 
     An attempt without an answer may still take effect, so the answer to a later one is not always the outcome of the call.
+    Once `wait` has a place, the attempts go on for the time of that place.
     """
     unanswered = False
     pause = PAUSE_FIRST_S
     while True:
-        reply = yield Send(request, max(min(deadline.attempt, deadline.left), 0.001))
+        reply = yield Send(_with_wait(request, wait), max(min(deadline.attempt, deadline.left), 0.001))
         outcome = _judge(request, reply)
         if not isinstance(outcome, HoldfastError):
             return outcome
         if request.plain_body is not None and str(outcome).startswith(NO_DETAILS):
             request = replace(request, body=request.plain_body, plain_body=None)
             continue
-        wait = 0.0
+        if wait is not None:
+            wait.note(outcome)
+        seconds = 0.0
         if isinstance(outcome, (Rejected, Invalid)):
-            if not unanswered or outcome.reason in FINAL[request.kind]:
-                raise outcome
-            if request.kind != "reserve":
-                raise _unknown(
-                    f"an earlier attempt has no answer, and the last one was refused: {outcome}", outcome
-                )
-            if (yield from _gives_up_id(outcome, deadline)):
+            if not unanswered or (yield from _covers_earlier_attempts(request, outcome, deadline, wait)):
                 raise outcome
             # An earlier attempt was admitted after all. The same reserve gets its receipt.
         elif isinstance(outcome, Unavailable) and not unanswered and not is_outage(outcome):
             # A value of a label may take a day to end.
             raise outcome
         else:
-            wait = outcome.retry_after or 0.0
+            seconds = outcome.retry_after or 0.0
             if isinstance(outcome, Unknown) and request.kind != "read":
                 unanswered = True
-        wait = max(wait, pause * random.uniform(0.5, 1))
+            if wait is not None and wait.place is not None:
+                left = wait.left
+                if left <= 0:
+                    raise _as(Unknown if unanswered else Unavailable, str(outcome), outcome)
+                yield Pause(min(OUTAGE_PAUSE_S, left))
+                deadline.restart()
+                continue
+        seconds = max(seconds, pause * random.uniform(0.5, 1))
         pause = min(pause * 2, PAUSE_MAX_S)
         # An attempt that the deadline cuts off would make a certain outcome unknown.
-        if wait + (0 if unanswered else deadline.attempt) >= deadline.left:
+        if seconds + (0 if unanswered else deadline.attempt) >= deadline.left:
             raise _unknown(str(outcome), outcome) if unanswered else _as(Unavailable, str(outcome), outcome)
-        yield Pause(wait)
+        yield Pause(seconds)
 
 
-def _gives_up_id(refusal: HoldfastError, deadline: Deadline) -> Steps[bool]:
+def _with_wait(request: Request, wait: Wait | None) -> Request:
+    """The ledger does not compare these fields, so they may differ between the attempts of one id."""
+    fields = wait.fields() if wait is not None and request.kind == "reserve" else {}
+    return replace(request, body=encode({**_object(request.body or b""), **fields})) if fields else request
+
+
+def _covers_earlier_attempts(
+    request: Request, refusal: HoldfastError, deadline: Deadline, wait: Wait | None
+) -> Steps[bool]:
+    """Whether a refusal is the outcome of a call that also has an attempt without an answer."""
+    if refusal.reason in FINAL[request.kind]:
+        return True
+    if request.kind != "reserve":
+        raise _unknown(f"an earlier attempt has no answer, and the last one was refused: {refusal}", refusal)
+    return (yield from _gives_up_id(refusal, deadline, wait))
+
+
+def _gives_up_id(refusal: HoldfastError, deadline: Deadline, wait: Wait | None) -> Steps[bool]:
     """Releases the id of a refused reserve, so that earlier attempts cannot hold anything.
 
     Returns False if one of them was started meanwhile.
     """
     try:
-        yield from submit(post(refusal.id or "", "release", {}), deadline)
+        yield from submit(post(refusal.id or "", "release", {}), deadline, wait)
     except Invalid as error:
         if error.reason == "WRONG_STATE":
             return error.state in ENDED

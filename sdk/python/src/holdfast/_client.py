@@ -60,6 +60,7 @@ class Client:
         key: str | None = None,
         id: str | None = None,
         quota: bool = False,
+        wait: float | None = None,
         **amounts: int,
     ) -> Reservation:
         """Reserves the amounts on every limit that applies, or on none, for work that begins at once.
@@ -77,6 +78,7 @@ class Client:
         - `id` is a ULID, for callers that remember it and repeat the request after a crash. Otherwise the client makes one, and
           gives it up by itself if the outcome stays unknown.
         - `quota` adds to the receipt what the tenant, the user and the labels have left.
+        - `wait` is how many seconds the request may wait for a limit with `wait_max`. It cannot be used with `id`.
         """
         reserving = Reserving(
             self._clock,
@@ -96,6 +98,7 @@ class Client:
             key=key,
             id=id,
             quota=quota,
+            wait=wait,
         )
         try:
             receipt = self._run(reserving.steps(Deadline(self._seconds)))

@@ -9,6 +9,9 @@ from typing import Any
 class HoldfastError(Exception):
     """A call failed. The four kinds differ in what may have happened in the ledger, so handle each one."""
 
+    has_waited: bool = False
+    """Whether a limit had told this reserve to wait. Then do not let its work pass, even in an outage."""
+
     def __init__(
         self,
         message: str,
@@ -94,3 +97,8 @@ class Unknown(HoldfastError):
 def is_outage(error: HoldfastError) -> bool:
     """Whether the limits could not be checked, for a reason that the caller did not make by sending ever new labels."""
     return isinstance(error, (Unavailable, Unknown)) and error.problem.get("ceiling") != "label_values"
+
+
+def may_fail_open(error: HoldfastError) -> bool:
+    """Whether `open=True` lets the request pass. One that has waited is known to be over a limit."""
+    return is_outage(error) and not error.has_waited

@@ -15,6 +15,7 @@ from ._calls import (
     ENDED,
     NOTHING,
     Deadline,
+    Pause,
     Receipt,
     Request,
     Steps,
@@ -25,7 +26,8 @@ from ._calls import (
     post,
     submit,
 )
-from ._errors import Invalid
+from ._errors import HoldfastError, Invalid, Rejected
+from ._wait import OUTAGE_PAUSE_S, Wait, checked_wait
 
 AMOUNT_MAX = 2**64 - 1
 DIGITS = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
@@ -156,8 +158,16 @@ class Reserving:
         hold_ttl: float | None = None,
         usage_deadline: float | None = None,
         quota: bool = False,
+        wait: float | None = None,
         **names: str | None,
     ) -> None:
+        if wait is not None and id is not None:
+            raise Invalid(
+                "wait cannot be used with id, since each ask needs a new id; use key instead",
+                reason="INVALID",
+            )
+        self._wait_seconds = checked_wait(wait)
+        self._is_between_asks = False
         self._clock = clock
         self._query = "?quota=true" if quota else ""
         self._start = start_of(operation, usage_deadline) if start else None
@@ -183,7 +193,29 @@ class Reserving:
 
     def steps(self, deadline: Deadline) -> Steps[Receipt]:
         """The receipt of the reservation."""
-        receipt = yield from self._reserve(deadline)
+        wait = Wait(self._wait_seconds)
+        try:
+            receipt = yield from self._ask_until_decided(deadline, wait)
+            return (yield from self._take_over(receipt, deadline))
+        except HoldfastError as error:
+            error.has_waited = wait.place is not None
+            raise
+
+    def _ask_until_decided(self, deadline: Deadline, wait: Wait) -> Steps[Receipt]:
+        while True:
+            try:
+                return (yield from self._reserve(deadline, wait))
+            except Rejected as refusal:
+                if not wait.continues_after(refusal):
+                    raise
+                pause = Pause(refusal.retry_after or OUTAGE_PAUSE_S)
+            self._is_between_asks = True
+            yield pause
+            self.id = self._clock.new_id()
+            self._is_between_asks = False
+            deadline.restart()
+
+    def _take_over(self, receipt: Receipt, deadline: Deadline) -> Steps[Receipt]:
         state = receipt.get("state")
         if state in ENDED or state == "EXPIRING":
             message = f"the reservation {receipt['id']} has ended: {state}"
@@ -199,6 +231,9 @@ class Reserving:
 
     def give_up(self, seconds: float) -> Steps[None]:
         """Ends what a reserve without an outcome may hold. Each call may take so many seconds."""
+        if self._is_between_asks:
+            # Nothing is held, and the place lapses by itself.
+            return
         if self._found is None:
             yield from cancel(self.id, seconds)
             return
@@ -208,13 +243,13 @@ class Reserving:
         if receipt.get("operation") == self.id and receipt.get("state") not in ENDED:
             yield from submit(post(self._found, "settle", {"used": NOTHING}), Deadline(seconds))
 
-    def _reserve(self, deadline: Deadline) -> Steps[Receipt]:
+    def _reserve(self, deadline: Deadline, wait: Wait) -> Steps[Receipt]:
         for tries in range(NEW_ID_TRIES):
             request = Request(
                 "reserve", self.id, "PUT", f"/v1/reservations/{self.id}{self._query}", self._body
             )
             try:
-                return (yield from submit(request, deadline))
+                return (yield from submit(request, deadline, wait))
             except Invalid as error:
                 is_about_time = error.reason in ("ID_IN_FUTURE", "ID_TOO_OLD")
                 if self.is_chosen or not is_about_time or tries + 1 == NEW_ID_TRIES:

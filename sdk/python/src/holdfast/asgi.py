@@ -8,15 +8,20 @@ gets the quota headers. A refused request gets the gateway's 429, with its heade
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import json
 from collections.abc import Awaitable, Callable, Mapping, MutableMapping
+from contextlib import closing, suppress
 from typing import Any, TypeVar, Union
 
-from ._async_client import AsyncClient, AsyncReservation
-from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown, is_outage
+from ._asgi_inbox import Inbox
+from ._async_client import AsyncClient, AsyncReservation, Reserve
+from ._calls import cancel
+from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown, may_fail_open
 from ._held import log
 from ._requests import Labels
+from ._wait import checked_wait
 
 T = TypeVar("T")
 Scope = MutableMapping[str, Any]
@@ -59,6 +64,7 @@ class Limits:
     - `user`, `labels`, `route` and `amounts` say more about the request. By default there is no user and no label, the route is
       `http`, and the request counts as one.
     - `open=True` lets requests pass uncounted while the limits cannot be checked. Otherwise they get 503.
+    - `wait` is how many seconds a request may wait for a limit with `wait_max`. Once it waits, `open` does not apply to it.
     - `client` is an `AsyncClient`. By default the middleware makes one from HOLDFAST_URL and HOLDFAST_API_KEY.
 
     The application finds the reservation in `request.state.holdfast`, and says there what it has used: `use(tokens=212)`.
@@ -75,12 +81,14 @@ class Limits:
         route: Of[str] = lambda _: "http",
         amounts: Of[Mapping[str, int]] = lambda _: {},
         open: bool = False,
+        wait: float | None = None,
         client: AsyncClient | None = None,
     ) -> None:
         self._app = app
         self._tenant, self._user, self._route, self._amounts = tenant, user, route, amounts
         self._labels = labels
         self._open = open
+        self._wait = checked_wait(wait) or None
         self._client = client or AsyncClient()
         self._is_own = client is None
 
@@ -92,18 +100,25 @@ class Limits:
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return
+        with closing(Inbox(receive)) as inbox:
+            await self._serve(scope, inbox, send)
+
+    async def _serve(self, scope: Scope, inbox: Inbox, send: Send) -> None:
         try:
-            reservation = await self._reserve(scope)
+            reservation = await self._reserve(scope, inbox)
         except HoldfastError as error:
             await _refuse(error, send)
+            return
+        if reservation is None:
             return
         async with reservation:
             scope.setdefault("state", {})["holdfast"] = reservation
             if isinstance(reservation, AsyncReservation):
                 send = _adding(reservation.headers, send)
-            await self._app(scope, receive, send)
+            await self._app(scope, inbox.receive, send)
 
-    async def _reserve(self, scope: Scope) -> AsyncReservation | Uncounted:
+    async def _reserve(self, scope: Scope, inbox: Inbox) -> AsyncReservation | Uncounted | None:
+        """None if the caller has left during a wait."""
         tenant = await _value(self._tenant(scope))
         if tenant is None:
             return Uncounted()
@@ -111,12 +126,32 @@ class Limits:
         labels = await _value(self._labels(scope))
         amounts: dict[str, Any] = {**await _value(self._amounts(scope))}
         try:
-            return await self._client.reserve(tenant, route, user=user, labels=labels, quota=True, **amounts)
+            reserve = self._client.reserve(
+                tenant, route, user=user, labels=labels, quota=True, wait=self._wait, **amounts
+            )
+            return await (self._while_connected(reserve, inbox) if self._wait else reserve)
         except HoldfastError as error:
-            if not (self._open and is_outage(error)):
+            if not (self._open and may_fail_open(error)):
                 raise
             log.warning("a request of %s passes uncounted: %s", tenant, error)
             return Uncounted()
+
+    async def _while_connected(self, reserve: Reserve, inbox: Inbox) -> AsyncReservation | None:
+        task = asyncio.ensure_future(reserve)
+        has_left = True
+        try:
+            has_left = await inbox.disconnects_during(task)
+        finally:
+            if has_left:
+                task.cancel()
+                self._client._begin(self._abandon(task), "a request whose caller has left")
+        return None if has_left else task.result()
+
+    async def _abandon(self, task: asyncio.Future[AsyncReservation]) -> None:
+        """The request may have been admitted just before its task was cancelled."""
+        with suppress(HoldfastError, asyncio.CancelledError):
+            id = (await task).id
+            self._client._end_later(id, lambda: cancel(id, self._client._seconds))
 
     def _closing(self, send: Send) -> Send:
         async def close_and_send(message: Message) -> None:

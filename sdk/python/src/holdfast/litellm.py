@@ -25,7 +25,7 @@ from litellm.integrations.custom_logger import CustomLogger
 
 from ._async_client import AsyncClient, AsyncReservation, Reserve
 from ._calls import NOTHING
-from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown, is_outage
+from ._errors import HoldfastError, Invalid, Rejected, Unavailable, Unknown, may_fail_open
 from ._held import log
 from ._litellm_degrade import BOUNDS as BOUNDS  # noqa: PLC0414
 from ._litellm_degrade import degrade
@@ -35,6 +35,7 @@ from ._litellm_names import tenant_of as tenant_of  # noqa: PLC0414
 from ._litellm_names import user_of as user_of  # noqa: PLC0414
 from ._litellm_reports import JOBS, Recent, book, book_job, job_of, key_of
 from ._requests import Labels
+from ._wait import checked_wait
 from .asgi import told
 
 GRACE_S = 30.0
@@ -92,6 +93,7 @@ class Callback(CustomLogger):
     - `labels` gets that and the request. Labels that the plan does not declare have no effect.
     - `currency_per_usd` converts LiteLLM's costs if the plan's currency is not USD.
     - `open=True` lets requests pass while the limits cannot be checked, and books their cost later. Otherwise they get 503.
+    - `wait` is how many seconds a request may wait for a limit with `wait_max`. Once it waits, `open` does not apply to it.
     - `client` is an `AsyncClient`. By default the callback makes one from HOLDFAST_URL and HOLDFAST_API_KEY.
     """
 
@@ -103,6 +105,7 @@ class Callback(CustomLogger):
         labels: Callable[[Any, Mapping[str, Any]], Labels] = labels_of,
         currency_per_usd: float = 1.0,
         open: bool = False,
+        wait: float | None = None,
         client: AsyncClient | None = None,
     ) -> None:
         super().__init__()
@@ -110,6 +113,7 @@ class Callback(CustomLogger):
         self._labels = labels
         self._sends_labels_at = time.monotonic()
         self._open = open
+        self._wait = checked_wait(wait) or None
         self._client = client
         # By the id that LiteLLM gives a request. Callers may choose it, so that several have the same.
         self._calls: dict[str, list[_Call]] = {}
@@ -152,11 +156,12 @@ class Callback(CustomLogger):
                 # A spent budget admits 0. That is right only for a model whose tokens are free.
                 micros=max(self._micros(usd), int(route == call_type)),
                 quota=True,
+                wait=self._wait,
             )
             try:
                 reservation = await self._enter(reserve, labels)
             except HoldfastError as error:
-                if not (self._open and is_outage(error)):
+                if not (self._open and may_fail_open(error)):
                     raise refusal(error) from error
                 log.warning("a request for the model %s passes without a reservation: %s", model, error)
                 continue
