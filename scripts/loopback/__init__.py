@@ -1,4 +1,4 @@
-"""A cluster of processes on loopback, for the scripts in this folder."""
+"""A cluster of processes on loopback, for the benchmarks and other scripts."""
 
 import contextlib
 import json
@@ -12,7 +12,7 @@ import urllib.request
 from collections.abc import Iterator
 from typing import Any
 
-ROOT = pathlib.Path(__file__).resolve().parent.parent
+ROOT = pathlib.Path(__file__).resolve().parents[2]
 TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
 PORTS = ("client", "peer", "http")
 WARM_UP_S = 2  # of `holdfast bench`
