@@ -13,6 +13,7 @@ pub(super) const ASSETS: &[(&str, &str)] = embedded![
     "actions/groups.js",
     "actions/keys.js",
     "actions/people.js",
+    "actions/rates.js",
     "actions/teams.js",
     "app/address.js",
     "app/api.js",

@@ -17,7 +17,7 @@ import { keepDraft } from "./draft.js";
  * @param {string} title
  * @param {import("../parts/dom.js").Child} content
  */
-function tell(title, content) {
+export function tell(title, content) {
   openDialog(title, (close) => [content, h("div", { class: "row end" }, button("Close", close))], true);
 }
 
@@ -25,7 +25,7 @@ function tell(title, content) {
  * For `catch`. The view is read again, and then shows what the other person has changed.
  * @param {unknown} error
  */
-function ifOvertaken(error) {
+export function ifOvertaken(error) {
   if (!(error instanceof Problem && error.status === 412)) throw error;
   return "Somebody else has changed the plan meanwhile. Nothing was applied.";
 }

@@ -4,6 +4,7 @@ import { removeAmount } from "../actions/amounts.js";
 import { freeze } from "../actions/freezes.js";
 import { changeGroups } from "../actions/groups.js";
 import { createKeyFor } from "../actions/keys.js";
+import { setRate } from "../actions/rates.js";
 import { addressOf, remember } from "../app/address.js";
 import { absent, get, page } from "../app/api.js";
 import { isOperator, labelNames, manages, may, mayChange, me, oversees } from "../app/session.js";
@@ -65,7 +66,8 @@ function limitsCard(who, key) {
     const cut = quota.next && h("small", {}, "There are more limits. “holdfast quota” shows all of them.");
     return [freezeNotes(quota.freezes ?? []), lines.length > 0 ? limitBars(lines) : none, amounts, cut];
   });
-  return card("Limits", content);
+  const team = !who.user && pairs(who.labels ?? {}).length === 0 && who.tenant;
+  return card("Limits", content, team && me.plan && isOperator() && button("Set rate", () => setRate(team)));
 }
 
 /**

@@ -1,0 +1,190 @@
+// A team's tokens and requests per minute. The plan's limits are unlimited, and a team's rate is an override. So other teams stay
+// free, and the plan does not grow with the number of teams.
+
+import { toQuery } from "../app/address.js";
+import { Problem, get, page, send } from "../app/api.js";
+import { followPlan, me } from "../app/session.js";
+import { callout } from "../parts/blocks.js";
+import { field, input } from "../parts/controls.js";
+import { ask } from "../parts/dialog.js";
+import { h } from "../parts/dom.js";
+import { problemBox } from "../parts/loading.js";
+import { ifOvertaken, tell } from "../plan/publish.js";
+import { capital } from "../text/names.js";
+import { withUnit } from "../text/units.js";
+
+/** @import { Cluster, EditedPlan, Plan, PlanCheck, PlanDiff, SubjectAmount } from "../../generated/answers.js" */
+
+/**
+ * @typedef {object} Rate
+ * @property {string} unit
+ * @property {string} limit
+ * @property {boolean} isInPlan
+ * @property {SubjectAmount | undefined} override
+ */
+
+const UNITS = ["tokens", "requests"];
+
+/** The routes that call a model. A batch is left out: it reserves all its lines at once, and would never fit. */
+const ROUTES = ["chat.generate", "embeddings", "images", "audio.*", "rerank", "moderations"];
+
+/** The first rules version with `wait_max`. */
+const RULES_VERSION_MIN = 14;
+const WAIT_S_DEFAULT = 30;
+const WAIT_S_MAX = 600;
+
+/**
+ * @param {string} document
+ * @param {string[]} path Below `limits`.
+ * @param {Record<string, string | string[] | Record<string, string>>} set
+ */
+async function editLimits(document, path, set) {
+  /** @type {EditedPlan} */
+  const edited = await send("POST", "plan/edit", { document, path: ["limits", ...path], set });
+  return edited.document;
+}
+
+/**
+ * The API does not show a bucket's interval. It is a minute if writing that into the plan changes nothing.
+ * @param {Plan} plan
+ * @param {string} limit
+ */
+async function isPerMinute(plan, limit) {
+  const document = await editLimits(plan.document, [limit, "bucket"], { per: "1m" });
+  if (document === plan.document) return true;
+  /** @type {PlanDiff} */
+  const difference = await send("POST", "plan/diff", { document });
+  return difference.same;
+}
+
+/**
+ * @param {Plan} plan
+ * @param {string} tenant
+ * @param {string} unit
+ * @returns {Promise<Rate>}
+ */
+async function readRate(plan, tenant, unit) {
+  const limit = `team-${unit}-per-minute`;
+  const known = me.plan?.limits.find(({ id }) => id === limit);
+  if (!known) return { unit, limit, isInPlan: false, override: undefined };
+  if (known.scope !== "tenant" || known.unit !== unit || known.total || !(await isPerMinute(plan, limit))) {
+    throw new Problem(409, { detail: `the limit ${limit} does not count a tenant’s ${unit} per minute; correct or rename it in the plan` });
+  }
+  /** @type {import("../app/api.js").Page<SubjectAmount>} */
+  const { entries } = await page("amounts", { tenant, limit });
+  return { unit, limit, isInPlan: true, override: entries.find(({ subject }) => subject.tenant === tenant && subject.limit === limit) };
+}
+
+/**
+ * Adds the limits to the plan, and gives the warnings about them.
+ * @param {Plan} plan
+ * @param {Rate[]} rates
+ * @param {number} waitS
+ */
+async function addLimits({ document, etag }, rates, waitS) {
+  for (const { limit, unit } of rates) {
+    document = await editLimits(document, [limit], { scope: "tenant", unit, bucket: { amount: "unlimited", per: "1m" } });
+    if (waitS > 0) document = await editLimits(document, [limit], { wait_max: `${waitS}s` });
+    document = await editLimits(document, [limit, "match"], { route: ROUTES });
+  }
+  /** @type {PlanCheck} */
+  const { warnings } = await send("POST", "plan/check", { document });
+  await followPlan(await send("PUT", "plan", { document }, { "If-Match": etag }));
+  // If setting an amount fails, the next try must not publish again.
+  for (const rate of rates) rate.isInPlan = true;
+  return warnings.filter(({ path }) => rates.some(({ limit }) => path === `limits.${limit}`)).map(({ path, problem }) => `${path} ${problem}`);
+}
+
+/**
+ * @param {string} tenant
+ * @param {Rate} rate
+ */
+function rateField(tenant, { unit, limit, override }) {
+  let saved = String(override?.amount ?? "");
+  const box = input(saved, { inputmode: "numeric", pattern: " *([1-9]\\d{0,14})? *", title: "A whole number above 0, such as 60000" });
+  const read = () => box.value.trim();
+  const burst = override?.burst;
+  const hint = burst !== undefined && `The burst stays ${withUnit(burst, unit)}.`;
+  /** Gives the gateway's warning, if it has one. */
+  const save = async () => {
+    const amount = read();
+    if (amount === saved) return undefined;
+    /** @type {{ warning?: string }} */
+    const answer = amount
+      ? await send("PUT", "amounts", { subject: { limit, tenant }, amount, burst })
+      : await send("DELETE", `amounts${toQuery({ limit, tenant })}`);
+    saved = amount;
+    return answer.warning;
+  };
+  return { element: field(`${capital(unit)} per minute`, box, hint), read, isChanged: () => read() !== saved, save };
+}
+
+/**
+ * @param {string} title
+ * @param {string} tenant
+ * @param {Plan} plan
+ * @param {Rate[]} rates
+ */
+function askForRates(title, tenant, plan, rates) {
+  const fields = rates.map((rate) => rateField(tenant, rate));
+  const wait = input(String(WAIT_S_DEFAULT), { type: "number", min: 0, max: WAIT_S_MAX, required: true });
+  const missing = () => rates.filter(({ isInPlan }) => !isInPlan);
+  const act = async () => {
+    if (!fields.some((one) => one.isChanged())) return "Nothing was changed.";
+    const hasRate = fields.some((one) => one.read());
+    const warnings = hasRate && missing().length > 0 ? await addLimits(plan, missing(), Number(wait.value)) : [];
+    for (const one of fields) {
+      const warning = await one.save();
+      if (warning) warnings.push(warning);
+    }
+    return [`The rate of ${tenant} is ${hasRate ? "set" : "removed"}.`, ...warnings.map((warning) => `But ${warning}.`)].join(" ");
+  };
+  const added = missing().map(({ limit }) => limit);
+  const content = [
+    h("p", { class: "soft" }, "All keys and members of the team share this rate. Batches do not count. To remove a rate, empty its field."),
+    h(
+      "div",
+      { class: "fields" },
+      fields.map(({ element }) => element),
+    ),
+    added.length > 0
+      ? [
+          field("Longest wait (seconds)", wait, "A request over the rate waits up to this long, then gets 429. This applies to all teams with a rate."),
+          callout("", `This adds ${added.join(" and ")} to the plan. Other teams stay unlimited.`),
+        ]
+      : h("small", {}, "In the plan, ", h("code", {}, "wait_max"), " says how long a request over the rate may wait."),
+  ];
+  ask({ title, content, confirm: "Save rate", act: () => act().catch(ifOvertaken) });
+}
+
+/** Why the cluster cannot take a limit with `wait_max`. If its rules version is not known, the ledger decides. */
+async function oldRulesNote() {
+  /** @type {Cluster} */
+  const { rules_version: version } = await get("cluster");
+  if (version === null || Number(version) >= RULES_VERSION_MIN) return undefined;
+  return callout(
+    "warn",
+    h("b", {}, `Waiting for a rate needs rules version ${RULES_VERSION_MIN}, and this cluster has version ${version}.`),
+    h("span", {}, "Upgrade all nodes and gateways, then run ", h("code", {}, "holdfast upgrade finish"), "."),
+  );
+}
+
+/** @param {string} tenant */
+export async function setRate(tenant) {
+  const title = `Rate of ${tenant}`;
+  try {
+    /** @type {Plan} */
+    const plan = await get("plan");
+    await followPlan(plan);
+    // With an older list of limits, the form could overwrite one that somebody has just added.
+    if (Number(me.plan?.generation) < Number(plan.generation)) {
+      throw new Problem(503, { detail: "this gateway does not have the newest plan yet" });
+    }
+    const rates = await Promise.all(UNITS.map((unit) => readRate(plan, tenant, unit)));
+    const note = rates.some(({ isInPlan }) => !isInPlan) && (await oldRulesNote());
+    if (note) return tell(title, note);
+    askForRates(title, tenant, plan, rates);
+  } catch (error) {
+    tell(title, problemBox(error));
+  }
+}
