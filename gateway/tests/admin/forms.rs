@@ -25,6 +25,10 @@ async fn an_edit_changes_one_place_and_stores_nothing() {
     let edited = edit(200, json!(["limits", "team", "ladder"]), json!({"notify": ["50%", "99%"]})).await;
     let ladder = "100 EUR, every: lifetime }, ladder: { notify: [50%, 99%] } }";
     assert_eq!(edited["document"], before.replace("100 EUR, every: lifetime } }", ladder));
+    let rate = json!({"scope": "tenant", "unit": "tokens", "bucket": {"amount": "unlimited", "per": "1m"}});
+    let edited = edit(200, json!(["limits", "added"]), rate).await;
+    let added = "added: { bucket: { amount: unlimited, per: 1m }, scope: tenant, unit: tokens }";
+    assert!(edited["document"].as_str().unwrap().contains(added), "{edited}");
     // A value stays one value.
     for text in ["cheap", "1 EUR, output: 0 EUR", "1 EUR }\nid_window: 1h #"] {
         let refused = edit(422, json!(["prices", "models", "large"]), json!({"input": text})).await;

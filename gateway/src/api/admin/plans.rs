@@ -18,7 +18,7 @@ use super::effect::{Stopped, effect};
 use super::fields::optional_name;
 use super::problem::{Answer, Problem, if_there};
 use super::reply::Tagged;
-use crate::review::edit::{with_entries, write_value};
+use crate::review::edit::{with_entries, write_value, write_word};
 use crate::review::{Review, problems};
 
 documents! {
@@ -97,10 +97,11 @@ pub(super) struct PlanEdit {
 }
 
 #[derive(Deserialize, JsonSchema)]
-#[serde(untagged, expecting = "each value of `set` must be a text or a list of texts")]
+#[serde(untagged, expecting = "each value of `set` must be a text, or a list or mapping of texts")]
 enum Written {
     Text(String),
     List(Vec<String>),
+    Mapping(BTreeMap<String, String>),
 }
 
 /// No plan has a deeper mapping.
@@ -115,6 +116,10 @@ pub(super) async fn edit(_: &Call, PlanEdit { document, path, set }: PlanEdit) -
         Written::Text(text) => write_value(&text),
         Written::List(all) => {
             format!("[{}]", Vec::from_iter(all.iter().map(|one| write_value(one))).join(", "))
+        }
+        Written::Mapping(all) => {
+            let entries = all.iter().map(|(key, text)| format!("{}: {}", write_word(key), write_value(text)));
+            format!("{{ {} }}", Vec::from_iter(entries).join(", "))
         }
     };
     let mut values = set.into_iter().map(|(key, value)| (key, write(value))).collect();
