@@ -10,6 +10,7 @@ use holdfast_proto::convert::answers::{Decided, Done};
 use holdfast_proto::fast::Want;
 use holdfast_proto::ledger::Details;
 use holdfast_proto::ledger::cache::prefetch;
+use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::command::{Release, Sender};
 use holdfast_proto::ledger::ids::{OperationId, TenantId};
 use holdfast_proto::ledger::{ReservationId, SentLabels};
@@ -50,6 +51,8 @@ pub struct Client {
     pub(crate) labels: SentLabels,
     /// See [`Client::with_details`].
     pub(crate) details: Details,
+    /// What its reserves say beside their request.
+    pub(crate) reserve_options: Option<Arc<ReserveOptions>>,
 }
 
 /// The state that the handles of a client share. The background task holds only the [`Core`], so the task ends when the last
@@ -109,6 +112,7 @@ impl Client {
             sender: None,
             labels: SentLabels::NONE,
             details: Details::NONE,
+            reserve_options: None,
         }
     }
 
@@ -232,6 +236,10 @@ impl Client {
     /// does not use by itself. Make sure that the list is of the right cluster.
     pub fn learn_members(&self, list: holdfast_proto::v1::ListMembersResponse) {
         self.core().router.learn(list);
+    }
+
+    pub(crate) fn with_reserve_options(self, reserve_options: Option<Arc<ReserveOptions>>) -> Client {
+        Client { reserve_options, ..self }
     }
 
     pub(crate) fn core(&self) -> &Arc<Core> {
@@ -497,7 +505,9 @@ impl Core {
         let labels = if is_release { SentLabels::NONE } else { ask.labels.clone() };
         let has_row = matches!(*command, Command::Settle(_) | Command::Correct(_));
         let details = if has_row { ask.details.clone() } else { Details::NONE };
-        let queued = asked.peer.submit(Submission { command, want, start, by, labels, details, time, reply });
+        let options = if matches!(*command, Command::Reserve(_)) { ask.options.clone() } else { None };
+        let queued =
+            asked.peer.submit(Submission { command, want, start, by, labels, details, options, time, reply });
         SentAttempt::To { asked, ending: queued.map(|()| ending), is_release }
     }
 

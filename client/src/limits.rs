@@ -76,17 +76,10 @@ pub const MEMBERS_MAX: usize = 64;
 /// publishers may work concurrently.
 pub const TENANT_CHANGE_TRIES_MAX: u32 = 64;
 
-/// Largest queue of a scheduler. A waiting request takes less than a kilobyte.
-pub const TURNS_WAITING_MAX: usize = 65_536;
+/// The pause of a waiting request while the ledger does not answer. A new leader then has its lines within a second.
+pub(crate) const WAIT_OUTAGE_PAUSE_MS: u64 = 250;
 
-/// Limits the advantage of priority. A request of priority p is due after 1 / (p + 1) of its normal time, but never after less
-/// than 1 / `PRIORITY_LEAD_MAX` of it. Priority 1 gives a half, 2 a third, 7 and more an eighth. Also, a tenant's oldest request
-/// gets at least one of this many consecutive starts of that tenant.
-pub const PRIORITY_LEAD_MAX: u32 = 8;
-
-/// Tenants without any request that a scheduler remembers because they have had more than their share. Past this number, it
-/// forgets the one with the smallest excess.
-pub const TENANTS_AHEAD_MAX: usize = 4_096;
+pub use holdfast_fair::limits::{PRIORITY_LEAD_MAX, TENANTS_AHEAD_MAX, TURNS_WAITING_MAX};
 
 /// A gateway stops using a shard this long before it expires, ms. Clocks may run at different speeds, and requests may be on
 /// their way to an executor.
@@ -126,7 +119,6 @@ pub const SUBJECTS_WATCHED_MAX: usize = 8 * SHARDS_MAX;
 /// How many places with a recent refusal by a limit a gateway remembers.
 pub const PLACES_SHORT_MAX: usize = 8 * SHARDS_MAX;
 
-const _: () = assert!(PRIORITY_LEAD_MAX >= 1);
 const _: () = assert!(BATCH_FULL_COMMANDS <= BATCH_COMMANDS_MAX);
 const _: () = assert!(BATCH_FULL_COMMANDS <= IN_FLIGHT_COMMANDS_MAX);
 const _: () = assert!(BACKOFF_FIRST_MS <= BACKOFF_MAX_MS);

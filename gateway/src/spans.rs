@@ -99,6 +99,11 @@ pub(crate) fn wait() -> Span {
     info_span!(target: TARGET, "wait")
 }
 
+/// The wait in the line of a limit.
+pub(crate) fn wait_for_limit(limit: Option<&str>) -> Span {
+    info_span!(target: TARGET, "wait", holdfast.limit = limit)
+}
+
 /// One attempt at one upstream.
 pub(crate) fn attempt(upstream: &str) -> Span {
     info_span!(

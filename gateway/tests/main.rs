@@ -4,6 +4,7 @@
 mod admin;
 mod admission;
 mod api;
+mod capacity;
 mod client;
 #[path = "../../node/tests/api/cluster.rs"]
 #[allow(dead_code)]

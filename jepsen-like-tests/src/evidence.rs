@@ -43,6 +43,28 @@ pub struct FinalUsage {
     pub held: u64,
 }
 
+/// One answer that has told a request to wait. Times are in ms.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WaitAnswer {
+    /// The id of the reserve.
+    pub id: String,
+    /// The time that was left by the caller's wish and by `wait_max`.
+    pub allowed_ms: u64,
+    /// The time that the answer has left it.
+    pub left_ms: u64,
+    /// The pause in the answer.
+    pub pause_ms: u64,
+}
+
+/// What the waiting clients have seen.
+#[derive(Clone, Debug, Default)]
+pub struct Waits {
+    /// Every answer with a place.
+    pub answers: Vec<WaitAnswer>,
+    /// The places of each node, some seconds after the last ask.
+    pub places_left: Vec<(u64, u64)>,
+}
+
 /// The evidence of one run.
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
@@ -58,6 +80,8 @@ pub struct Evidence {
     pub usage: Vec<FinalUsage>,
     /// The usage record of each node; empty if the cluster has none.
     pub records: Vec<NodeRecord>,
+    /// Empty if no client has waited.
+    pub waits: Waits,
     /// Other problems: a panic in a log, a node that did not restart, nodes that did not reach the same state.
     pub mishaps: Vec<String>,
 }

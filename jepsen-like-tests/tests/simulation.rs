@@ -153,3 +153,10 @@ fn a_restarted_leader_that_asks_for_votes_at_once_is_caught() {
 fn reads_by_lease_are_caught() {
     assert_is_found(Mutant::LeaseRead);
 }
+
+#[test]
+fn clients_wait_in_line_under_faults() {
+    let run = simulate(&short(101));
+    assert_passes(&run);
+    assert!(!run.evidence.waits.answers.is_empty());
+}

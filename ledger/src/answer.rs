@@ -5,6 +5,7 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use crate::adjust::AdjustmentReceipt;
+use crate::capacity::LineRefusal;
 use crate::dispute::Excess;
 use crate::ids::{ActorName, IdempotencyKey, LimitId, OperationId, ReservationId};
 use crate::labels::{Labels, LineageId};
@@ -458,6 +459,8 @@ pub enum Refusal {
         /// The balance that refused.
         lineage: Arc<LineageId>,
     },
+    /// The request has to wait for a limit, or has waited in vain.
+    InLine(Box<LineRefusal>),
 }
 
 impl Refusal {
@@ -465,6 +468,7 @@ impl Refusal {
     pub fn rejection(&self) -> Option<&Rejection> {
         match self {
             Refusal::Rejected(rejection) | Refusal::RejectedFor { rejection, .. } => Some(rejection),
+            Refusal::InLine(line) => line.refusal.rejection(),
             _ => None,
         }
     }

@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 
 // `Command`, and the commands that are declared beside what they do.
 pub use crate::apply::*;
+use crate::capacity::ReserveOptions;
 use crate::credential::{Credential, KeyOptions};
 use crate::ids::{
     ActorName, CredentialId, IdempotencyKey, LimitId, ModelName, OperationId, RegionName, ReservationId,
@@ -59,13 +60,14 @@ impl Command {
         };
         match (sender.filter(matters).cloned(), self) {
             (None, command) => command,
-            (by, Command::Sent { labels, details, command, .. }) => {
-                Command::Sent { by, labels, details, command }
+            (by, Command::Sent { labels, details, options, command, .. }) => {
+                Command::Sent { by, labels, details, options, command }
             }
             (by, command) => Command::Sent {
                 by,
                 labels: SentLabels::NONE,
                 details: Details::NONE,
+                options: None,
                 command: Box::new(command),
             },
         }
@@ -76,9 +78,17 @@ impl Command {
     #[must_use]
     pub fn with_labels(self, labels: SentLabels) -> Command {
         match self {
-            Command::Sent { by, details, command, .. } => Command::Sent { by, labels, details, command },
+            Command::Sent { by, details, options, command, .. } => {
+                Command::Sent { by, labels, details, options, command }
+            }
             command if labels.is_empty() => command,
-            command => Command::Sent { by: None, labels, details: Details::NONE, command: Box::new(command) },
+            command => Command::Sent {
+                by: None,
+                labels,
+                details: Details::NONE,
+                options: None,
+                command: Box::new(command),
+            },
         }
     }
 
@@ -87,12 +97,43 @@ impl Command {
     #[must_use]
     pub fn with_details(self, details: Details) -> Command {
         match self {
-            Command::Sent { by, labels, command, .. } => Command::Sent { by, labels, details, command },
-            command if details.is_empty() => command,
-            command => {
-                Command::Sent { by: None, labels: SentLabels::NONE, details, command: Box::new(command) }
+            Command::Sent { by, labels, options, command, .. } => {
+                Command::Sent { by, labels, details, options, command }
             }
+            command if details.is_empty() => command,
+            command => Command::Sent {
+                by: None,
+                labels: SentLabels::NONE,
+                details,
+                options: None,
+                command: Box::new(command),
+            },
         }
+    }
+
+    /// The command with these options in place of its own. They count for a reserve.
+    #[inline]
+    #[must_use]
+    pub fn with_options(self, options: Option<Arc<ReserveOptions>>) -> Command {
+        match self {
+            Command::Sent { by, labels, details, command, .. } => {
+                Command::Sent { by, labels, details, options, command }
+            }
+            command if options.is_none() => command,
+            command => Command::Sent {
+                by: None,
+                labels: SentLabels::NONE,
+                details: Details::NONE,
+                options,
+                command: Box::new(command),
+            },
+        }
+    }
+
+    /// The options that are sent with the command.
+    #[inline]
+    pub fn options(&self) -> &ReserveOptions {
+        if let Command::Sent { options: Some(options), .. } = self { options } else { ReserveOptions::none() }
     }
 
     /// The bytes of the details that are sent with the command.

@@ -243,6 +243,12 @@ name!(
     check_id
 );
 
+name!(
+    /// The name of an upstream in the configuration of the gateways.
+    UpstreamName,
+    check_text
+);
+
 macro_rules! ulid {
     ($(#[$doc:meta])* $type:ident) => {
         $(#[$doc])*

@@ -15,6 +15,7 @@ pub mod adjust;
 pub mod answer;
 pub mod book;
 pub mod cache;
+pub mod capacity;
 pub mod command;
 pub mod credential;
 pub mod dispute;

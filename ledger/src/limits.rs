@@ -449,6 +449,12 @@ pub const VIOLATIONS_SHOWN_MAX: usize = 100;
 /// The most bytes of the details of one row.
 pub const DETAILS_BYTES_MAX: usize = 2_048;
 
+/// The largest `wait_max` of a limit: 10 minutes, after which the SDKs of providers give up.
+pub const WAIT_MS_MAX: u64 = 600_000;
+
+/// The largest weight of a class of tokens in `counts`.
+pub const TOKEN_WEIGHT_MAX: u64 = 1_000;
+
 /// The most runs in one command.
 pub const RUNS_PER_PAGE_MAX: usize = 128;
 

@@ -110,6 +110,9 @@ pub const SHARD_SLOTS: u32 = 14;
 /// The version since which the details of a request have its asked model, its attempts and its marks.
 pub const TRAILS: u32 = 14;
 
+/// The version that brought `wait_max`, the limits of upstreams, and reserves that a rate does not shorten.
+pub const CAPACITY: u32 = 14;
+
 /// What every use of the usage record needs.
 pub static RECORD_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("the usage record") };
 

@@ -7,6 +7,7 @@ mod golden_runner;
 mod many_plans_and_limits;
 mod names;
 mod new_cluster;
+mod plan_capacity;
 mod plan_format;
 mod plan_fuzz;
 mod plan_labels;

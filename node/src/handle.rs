@@ -1,8 +1,11 @@
 //! The handle to a running node.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use holdfast_ceiling::Ceilings;
+use holdfast_ledger::ids::LimitId;
 use holdfast_ledger::rules::RULES_VERSION_FIRST;
 use holdfast_ledger::{Book, Command, Refusal, ReservationId};
 use openraft_rt::{AsyncRuntime, Instant, Mutex as _};
@@ -10,7 +13,7 @@ use openraft_rt::{AsyncRuntime, Instant, Mutex as _};
 use crate::clock::ClockFault;
 use crate::guards::disk_space::DiskUsage;
 use crate::limits::raft::{HAND_OVER_POLL, HAND_OVER_WAIT, RULES_WAIT};
-use crate::metrics::counters::RaftCounters;
+use crate::metrics::counters::{LineFigures, RaftCounters};
 use crate::peers::heard::{Attendance, NoLeader};
 use crate::peers::transport::Peer;
 use crate::propose::{Decision, LeaderAt, ProposeError, Proposer, Refused};
@@ -99,11 +102,27 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         if let Some((_, refused)) = self.refuse_too_new(commands, deadline).await?.into_iter().next() {
             return Err(ProposeError::Refused(Box::new(refused)));
         }
-        self.inner.proposer.propose_new(commands, new_ids, deadline).await
+        let mut applied = self.inner.proposer.propose_new(commands, new_ids, deadline).await?;
+        let lines = &self.inner.proposer.refuser().lines;
+        if lines.need_answers(commands, &applied.answers) {
+            let now_ms = self.now_ms();
+            self.replica().read(|book| lines.note_answers(book, commands, &mut applied.answers, now_ms));
+        }
+        Ok(applied)
+    }
+
+    /// The requests that wait at this node, and those that have waited, by limit.
+    pub fn line_figures(&self) -> BTreeMap<LimitId, LineFigures> {
+        self.inner.proposer.refuser().lines.figures(self.now_ms())
+    }
+
+    /// Gives the places in lines the share and the metrics of these ceilings.
+    pub(crate) fn count_places_in(&self, ceilings: &Ceilings) {
+        self.inner.proposer.refuser().lines.count_places_in(ceilings);
     }
 
     /// As [`NodeHandle::propose`], but refuses some commands without a log entry: first attempts of reserves that the
-    /// applied book refuses, and commands that need a later rules version.
+    /// applied book refuses, reserves that a line stops, and commands that need a later rules version.
     pub async fn decide(&self, commands: &[Command], deadline: R::Instant) -> Decision {
         let refused = match self.refuse_too_new(commands, deadline).await {
             Ok(refused) if refused.is_empty() => self.refuse(commands, deadline).await,

@@ -33,6 +33,7 @@ fn head(random: &mut Random, command: &Command) -> Head {
         start,
         by: random.maybe(Random::sender),
         details: Default::default(),
+        options: None,
     }
 }
 
@@ -168,6 +169,7 @@ fn by_generated_code(wire: v1::FastCommand) -> Option<Command> {
             idempotency_key,
             labels,
             credential_labels,
+            options: None,
         }),
         Kind::Start => Wire::Start(v1::StartRequest { id, operation }),
         Kind::Settle => Wire::Settle(v1::SettleRequest { id, operation, actual, estimated, details: None }),
@@ -364,4 +366,28 @@ fn the_detail_depends_on_the_command() {
     assert_eq!([of(&settle), of(&correct)], [Detail::Unnamed; 2]);
     assert_eq!([of(&plain), of(&keyed)], [Detail::Changes, Detail::Whole]);
     assert_eq!(Detail::of(Want { receipt: true, ..Want::default() }, &settle), Detail::Whole);
+}
+
+#[test]
+fn the_options_of_a_reserve_arrive_and_the_log_has_no_wait() {
+    use holdfast_ledger::capacity::{ReserveOptions, Wait};
+    use holdfast_proto::log::{decode_entry, encode_entry};
+
+    let request = Some(v1::Request { tenant: "acme".into(), route: "chat".into(), ..Default::default() });
+    let wire =
+        v1::ReserveRequest { id: ReservationId(1).to_string(), attempt: 1, request, ..Default::default() };
+    let command = Command::Reserve((&wire).try_into().unwrap());
+    let wait = Some(Wait { left_ms: 5, place: Some(ReservationId(2)) });
+    for (upstream, full_rate) in [(None, false), (None, true), ("azure".parse().ok(), false)] {
+        let options = ReserveOptions { wait, upstream, full_rate };
+        let head = Head { options: options.clone().into_shared(), ..Head::default() };
+        let mut bytes = Vec::new();
+        holdfast_proto::fast::put_command(&mut bytes, &head, by_ref(&command));
+        let sent = v1::FastRequest::decode(&bytes[..]).unwrap().commands.remove(0);
+        assert_eq!(holdfast_proto::fast::read_command(&sent.encode_to_vec()).unwrap().head, head);
+
+        let entry = encode_entry(1, &[], [&command.clone().with_options(head.options)]);
+        let logged = command.clone().with_options(ReserveOptions { wait: None, ..options }.into_shared());
+        assert_eq!(decode_entry(entry, 1, 1).unwrap().1, [logged]);
+    }
 }

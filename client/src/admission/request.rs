@@ -1,6 +1,7 @@
 //! A request of a [`Limiter`](super::Limiter): its checks before the admission, and its prices.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use holdfast_proto::figures::add_cost;
 use holdfast_proto::ledger::command;
@@ -22,6 +23,7 @@ pub(super) struct CheckedRequest {
     pub(super) model: Option<ModelName>,
     /// Set after [`Request::estimate`].
     priced_input: Option<u64>,
+    pub(super) wait: Duration,
 }
 
 /// An admitted request, with the plan of its admission.
@@ -45,6 +47,7 @@ impl CheckedRequest {
             labels,
             key: stated.key(),
             priced_input: stated.priced_input,
+            wait: stated.wait,
         })
     }
 }

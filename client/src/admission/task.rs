@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use holdfast_proto::figures::wait_ms;
+use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::command;
 use holdfast_proto::v1::QuotaLine;
 use tokio::sync::oneshot;
@@ -13,7 +14,7 @@ use super::Admitted;
 use super::limiter::LimiterState;
 use super::parts::outage::Outage;
 use super::parts::policy::Policy;
-use super::parts::{AdmitOptions, Execution, Grant, Owner, Refusal, StartError};
+use super::parts::{AdmissionWaiter, AdmitOptions, Execution, Grant, Owner, Refusal, StartError};
 use super::request::{CheckedRequest, RequestContext};
 use crate::core::OperationEnd;
 use crate::metering::{Ending, Hold, MeterReader, RunningRequest, Terms};
@@ -34,9 +35,9 @@ impl LimiterState {
     pub(super) async fn run(
         self: Arc<Self>,
         mut checked: CheckedRequest,
-        answer: oneshot::Sender<Result<Admitted, CallError>>,
+        mut answer: oneshot::Sender<Result<Admitted, CallError>>,
     ) {
-        let grant = match self.reserve(&mut checked).await {
+        let grant = match self.reserve(&mut checked, &mut answer).await {
             Ok(grant) => grant,
             Err(error) => return drop(answer.send(Err(error))),
         };
@@ -82,7 +83,11 @@ impl LimiterState {
         }
     }
 
-    async fn reserve(&self, checked: &mut CheckedRequest) -> Result<Grant, CallError> {
+    async fn reserve(
+        &self,
+        checked: &mut CheckedRequest,
+        caller: &mut oneshot::Sender<Result<Admitted, CallError>>,
+    ) -> Result<Grant, CallError> {
         if self.closing.is_cancelled() {
             return Err(closed());
         }
@@ -91,15 +96,28 @@ impl LimiterState {
         };
         self.prepare(checked, &policy)?;
         let CheckedRequest { request, labels, key, .. } = &*checked;
-        let options = AdmitOptions {
-            may_start: true,
-            owner: Owner::Process { key: key.as_ref() },
-            ..AdmitOptions::default()
-        };
-        self.admission
-            .admit(request, labels, options)
-            .await
-            .map_err(|refusal| convert_refusal(refusal, request, &policy))
+        let mut waiter = AdmissionWaiter::new(checked.wait);
+        loop {
+            let reserve = ReserveOptions { wait: waiter.ask(), ..ReserveOptions::default() }.into_shared();
+            let options = AdmitOptions {
+                may_start: true,
+                owner: Owner::Process { key: key.as_ref() },
+                reserve: reserve.as_ref(),
+                ..AdmitOptions::default()
+            };
+            let refusal = match self.admission.admit(request, labels, options).await {
+                Ok(grant) => return Ok(grant),
+                Err(refusal) => refusal,
+            };
+            let Some(pause) = waiter.pause_after(&refusal) else {
+                return Err(convert_refusal(refusal, request, &policy));
+            };
+            tokio::select! {
+                () = tokio::time::sleep(pause) => {}
+                () = self.closing.cancelled() => return Err(closed()),
+                () = caller.closed() => return Err(closed()),
+            }
+        }
     }
 
     /// Renews the request until it ends, or until the limiter is closed.

@@ -1,9 +1,11 @@
 //! Reserving: ids, the ledger's time, and reservations that are started at once.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast_proto::convert::answers::{Decided, Done};
 use holdfast_proto::ledger::ReservationId;
+use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::command::{self, Reserve, Start};
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::{ErrorReason, FieldError};
@@ -11,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::client::Client;
 use crate::command::Command;
+use crate::core::Waiter;
 use crate::error::CallError;
 use crate::reserve::abandoned::Undo;
 use crate::reserve::brief::Brief;
@@ -32,6 +35,9 @@ impl Client {
     /// - *Unavailable*: no member could be asked in time. Nothing is held.
     /// - *Unknown*: it may be held. Pass the error to [`Client::resolve`], or [`Client::release`] the id.
     pub async fn reserve(&self, request: Request) -> Result<Reservation, CallError> {
+        if !request.wait.is_zero() {
+            return Box::pin(self.reserve_in_line(&request, None)).await;
+        }
         self.reserve_with(&request, None).await
     }
 
@@ -52,9 +58,54 @@ impl Client {
         request: Request,
         operation: impl AsRef<str>,
     ) -> Result<Reservation, CallError> {
-        let began = Instant::now();
         let operation: OperationId = name("operation", operation.as_ref())?;
-        let reservation = self.reserve_with(&request, Some(&operation)).await?;
+        if !request.wait.is_zero() {
+            return Box::pin(self.reserve_in_line(&request, Some(operation))).await;
+        }
+        self.reserve_and_start(&request, operation).await
+    }
+
+    /// Asks until the request is admitted, or refused for good.
+    async fn reserve_in_line(
+        &self,
+        request: &Request,
+        start: Option<OperationId>,
+    ) -> Result<Reservation, CallError> {
+        if request.has_id() {
+            return Err(FieldError::new(
+                "wait",
+                "needs a new id for each ask; use an idempotency key in place of the id",
+            )
+            .into());
+        }
+        let now_ms = || self.core().now_ms();
+        let mut waiter = Waiter::until(
+            now_ms().saturating_add(u64::try_from(request.wait.as_millis()).unwrap_or(u64::MAX)),
+        );
+        loop {
+            let options = ReserveOptions { wait: waiter.ask(now_ms()), ..ReserveOptions::default() };
+            let client = self.clone().with_reserve_options(options.into_shared());
+            let answer = match &start {
+                Some(operation) => client.reserve_and_start(request, operation.clone()).await,
+                None => client.reserve_with(request, None).await,
+            };
+            let pause_ms = match &answer {
+                Err(CallError::Rejected(failure)) => waiter.on_refusal(failure, now_ms()),
+                Err(CallError::Unavailable(_)) => waiter.on_outage(now_ms()),
+                _ => None,
+            };
+            let Some(pause_ms) = pause_ms else { return answer };
+            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+        }
+    }
+
+    async fn reserve_and_start(
+        &self,
+        request: &Request,
+        operation: OperationId,
+    ) -> Result<Reservation, CallError> {
+        let began = Instant::now();
+        let reservation = self.reserve_with(request, Some(&operation)).await?;
         if !reservation.is_new() || reservation.receipt().operation.as_ref() == Some(&operation) {
             return Ok(reservation);
         }

@@ -25,6 +25,7 @@ pub struct Request {
     pub(crate) priced_input: Option<u64>,
     idempotency_key: Option<String>,
     hold_ttl: Option<Duration>,
+    pub(crate) wait: Duration,
     labels: Vec<(String, String)>,
     credential_labels: Vec<(String, String)>,
 }
@@ -131,6 +132,16 @@ impl Request {
         self
     }
 
+    /// Waits up to this long for limits that have `wait_max`, instead of being refused at once. The shorter of both times counts. The
+    /// client's deadline applies to each ask, not to the whole wait.
+    ///
+    /// Each ask needs a new id, so the request is *invalid* with [`Request::id`].
+    #[must_use]
+    pub fn wait(mut self, wait: Duration) -> Self {
+        self.wait = wait;
+        self
+    }
+
     /// The amounts that must fit.
     pub(crate) fn amounts_least(&self) -> Amounts {
         self.minimum.iter().fold(self.amounts, |all, (unit, least)| all.with(unit, least))
@@ -193,6 +204,7 @@ impl From<command::Request> for Request {
             priced_input: None,
             idempotency_key: None,
             hold_ttl: request.hold_ttl_ms.map(Duration::from_millis),
+            wait: Duration::ZERO,
             labels: Vec::new(),
             credential_labels: Vec::new(),
         }

@@ -1,7 +1,10 @@
 //! Selects the data that a call requests in its answer.
 
+use std::sync::Arc;
+
 use holdfast_proto::convert::answers::Decided;
 use holdfast_proto::fast::{FastAnswer, FastDone, Heard, read_answer};
+use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::command::Sender;
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::ledger::{Details, ReservationId, SentLabels};
@@ -24,6 +27,8 @@ pub(crate) struct Ask<T> {
     pub(crate) labels: SentLabels,
     /// For a settlement or a correction: its details.
     pub(crate) details: Details,
+    /// For a reserve: its options.
+    pub(crate) options: Option<Arc<ReserveOptions>>,
     /// Reads an answer about the reservation. `None` if the answer lacks something.
     take: fn(FastAnswer, ReservationId) -> Option<T>,
 }
@@ -37,6 +42,7 @@ impl Ask<Decided> {
             by: None,
             labels: SentLabels::NONE,
             details: Details::NONE,
+            options: None,
             take: FastAnswer::into_decided,
         }
     }
@@ -51,6 +57,7 @@ impl Ask<FastAnswer> {
             by: None,
             labels: SentLabels::NONE,
             details: Details::NONE,
+            options: None,
             take: |answer, _| Some(answer),
         }
     }
@@ -65,6 +72,7 @@ impl Ask<Brief> {
             by: None,
             labels: SentLabels::NONE,
             details: Details::NONE,
+            options: None,
             take: |answer, id| Some(Brief::new(id, answer)),
         }
     }
@@ -74,7 +82,13 @@ impl<T> Ask<T> {
     /// Adds the sender and the details of a handle, and its labels unless there are some already.
     pub(crate) fn by(self, client: &Client) -> Self {
         let labels = if self.labels.is_empty() { client.labels.clone() } else { self.labels };
-        Ask { by: client.sender.clone(), labels, details: client.details.clone(), ..self }
+        Ask {
+            by: client.sender.clone(),
+            labels,
+            details: client.details.clone(),
+            options: client.reserve_options.clone(),
+            ..self
+        }
     }
 
     pub(crate) fn with_labels(self, labels: SentLabels) -> Self {

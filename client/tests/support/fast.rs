@@ -48,6 +48,7 @@ fn batched(command: v1::FastCommand) -> (v1::BatchCommand, String) {
         Kind::Reserve => Wire::Reserve(v1::ReserveRequest {
             credential_labels: command.credential_labels,
             labels: command.labels,
+            options: command.options,
             id,
             attempt,
             request,

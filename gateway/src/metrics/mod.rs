@@ -36,6 +36,8 @@ pub(crate) struct Metrics {
     pub(crate) envoy_invalid: Family<Reason, Counter>,
     /// Time from asking the upstream to the first byte of its answer.
     pub(crate) first_byte_seconds: Histogram,
+    /// Time in the line of a limit.
+    pub(crate) wait_seconds: Histogram,
     /// How far this machine's clock is ahead of the ledger's. Set when the page is read.
     pub(crate) clock_ahead_seconds: Gauge<f64, AtomicU64>,
     pub(crate) ledger_tunnels: Counter,
@@ -130,6 +132,8 @@ impl Metrics {
             envoy_invalid: Family::default(),
             // 1 ms to 4 min, doubling.
             first_byte_seconds: Histogram::new(exponential_buckets(0.001, 2.0, 19)),
+            // 10 ms to 11 min, doubling.
+            wait_seconds: Histogram::new(exponential_buckets(0.01, 2.0, 17)),
             clock_ahead_seconds: Gauge::default(),
             ledger_tunnels: Counter::default(),
             certificates: Family::default(),
@@ -161,6 +165,12 @@ impl Metrics {
         r.register("envoy_invalid", invalid, self.envoy_invalid.clone());
         let first_byte = "Time from asking the upstream to the first byte of its answer";
         r.register_with_unit("first_byte", first_byte, Unit::Seconds, self.first_byte_seconds.clone());
+        r.register_with_unit(
+            "wait",
+            "Time that requests have waited for a limit",
+            Unit::Seconds,
+            self.wait_seconds.clone(),
+        );
         let clock = "How far this machine's clock is ahead of the ledger's; negative if it is behind";
         r.register_with_unit("clock_ahead", clock, Unit::Seconds, self.clock_ahead_seconds.clone());
         let tunnels = "Tunnels through a follower that were opened because the leader was out of reach";

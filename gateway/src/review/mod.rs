@@ -12,12 +12,13 @@ mod price_edits;
 mod requests;
 mod shards;
 mod shared;
+mod upstreams;
 
 use std::collections::BTreeMap;
 
 use holdfast_proto::ledger::Unit;
 use holdfast_proto::ledger::limits::LEGS_MAX;
-use holdfast_proto::ledger::plan::{Limit, Match, Plan, PlanError};
+use holdfast_proto::ledger::plan::{Limit, Match, Plan, PlanError, PlanExtension};
 use holdfast_proto::ledger::rules::NEIGHBOURS;
 use holdfast_yaml::{Limits, Node, read_strict};
 
@@ -62,13 +63,18 @@ pub fn with_lookalikes(document: &str, problems: Vec<PlanError>) -> Vec<PlanErro
 pub struct Review {
     root: Node,
     plan: Plan,
+    extension: PlanExtension,
 }
 
 impl Review {
     /// `None`: the document is not a valid plan.
     pub fn of(document: &str) -> Option<Review> {
         let plan = Plan::parse(document).ok()?;
-        Some(Review { root: read_strict(document, Limits::NONE).ok()?, plan })
+        Some(Review {
+            root: read_strict(document, Limits::NONE).ok()?,
+            extension: PlanExtension::read(&plan, document),
+            plan,
+        })
     }
 
     /// Routes that can never admit a request, because earlier ones take all that they match.
@@ -122,6 +128,10 @@ impl Review {
             found.extend(self.without_shards(at));
         }
         for limit in &self.plan.limits {
+            if limit.is_upstream_limit() {
+                found.extend(self.counted_differently(limit));
+                continue;
+            }
             found.extend(self.unused(limit));
             found.extend(self.blocked_by_batches(limit));
             found.extend(self.unprotected(limit));

@@ -39,7 +39,7 @@ use crate::identity::{Credentials, OwnCertificates};
 use crate::limits::END_DEADLINE;
 use crate::metrics::{Build, Metrics};
 use crate::proxy::{self, CurrentProxy, Proxy, Services};
-use crate::upstream::Upstreams;
+use crate::upstream::{Upstreams, warn_of_unused_limits};
 
 pub use control::{Readiness, Reloader};
 pub use error::{JournalError, ServeError};
@@ -172,6 +172,7 @@ impl Gateway {
             (certificates.clone(), upstreams.subscribe()),
             leaving.clone(),
         ));
+        accounting.spawn_until_stop(warn_of_unused_limits(admission.latest(), upstreams.subscribe()).boxed());
         let services = Services::new(
             config.clone(),
             &accounting,
@@ -288,6 +289,7 @@ fn addresses_of(config: &GatewayConfig) -> String {
 /// Waits for running requests, but only for a limited time. Open connections accept no new requests.
 async fn drain(config: &GatewayConfig, tasks: &TaskTracker, proxy: &Proxy, connections: GracefulShutdown) {
     tracing::info!("the gateway is stopping and waits for running requests");
+    proxy.services.draining.cancel();
     tasks.close();
     let mut over = std::pin::pin!(async { tokio::join!(connections.shutdown(), tasks.wait()) });
     if timeout(Duration::from_millis(config.requests.drain_ms), &mut over).await.is_err() {

@@ -30,12 +30,13 @@ const OWN_HEADERS: [HeaderName; 14] = [
 ];
 
 /// Prefixes of headers that concern only caller and gateway, or only gateway and provider. Each API adds its own.
-const PRIVATE_PREFIXES: [&str; 9] = [
+const PRIVATE_PREFIXES: [&str; 10] = [
     // Orders for an nginx in front of the gateway.
     "x-accel-",
     "x-tenant",
     "x-user",
     LABELS_HEADER,
+    "x-holdfast-wait-",
     "x-ratelimit-",
     "ratelimit",
     "x-quota-",

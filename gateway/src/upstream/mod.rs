@@ -5,6 +5,7 @@ mod answers;
 pub(crate) mod headers;
 mod keys;
 mod opening;
+mod quotas;
 mod sdk_paths;
 mod selection;
 mod sharing;
@@ -40,6 +41,7 @@ use crate::llm::Api;
 use crate::metrics::gen_ai::provider_at;
 
 pub(crate) use answers::collect;
+pub(crate) use quotas::warn_of_unused_limits;
 pub(crate) use selection::{Home, IdSigner, MODELS_PATH, Target, Upstreams, model_in_path};
 pub(crate) use sharing::{Assignment, UpstreamState, order_by_weight};
 pub(crate) use slots::{FreeSlot, busy};

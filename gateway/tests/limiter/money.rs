@@ -61,8 +61,8 @@ async fn the_example_and_the_gateway_book_the_same_for_the_same_chats() {
             row.as_object_mut().unwrap().retain(|name, _| {
                 ["model", "token", "price", "cost", "source"].iter().any(|part| name.contains(part))
                     && !name.contains("held")
-// Only the gateway keeps a trail.
-&& name != "asked_model"
+                    // Only the gateway keeps a trail.
+                    && name != "asked_model"
             });
         }
         rows

@@ -19,6 +19,7 @@
 //! | [`error_codes`] | an undocumented error, or one that contradicts the outcome |
 //! | [`no_effect`] | an effect of a call that was reported to have none |
 //! | [`unknown_ends`] | unknown usage of gateways that does not end in time |
+//! | [`waits`] | a wait past its time, or a place in a line that outlives its caller |
 
 pub mod digests;
 pub mod equation;
@@ -37,6 +38,7 @@ pub mod same_command;
 pub mod stale_read;
 pub mod totals;
 pub mod unknown_ends;
+pub mod waits;
 
 use crate::evidence::Evidence;
 
@@ -116,6 +118,7 @@ pub fn judge(evidence: &Evidence) -> Vec<Finding> {
     findings.extend(record::check(&evidence.operations, &evidence.applied, &evidence.records));
     findings.extend(equation::check(&evidence.audits));
     findings.extend(error_codes::check(&evidence.operations));
+    findings.extend(waits::check(&evidence.waits));
     let (replayed, found) = replay::check(&evidence.operations, &evidence.applied);
     findings.extend(found);
     if let Some(replayed) = replayed {
@@ -133,7 +136,7 @@ pub fn judge(evidence: &Evidence) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::evidence::{FinalUsage, LeaderSeen};
+    use crate::evidence::{FinalUsage, LeaderSeen, Waits};
     use crate::fixture::{self, Story};
     use crate::history::{Call, FrozenSubject, Operation, Outcome};
 
@@ -202,6 +205,13 @@ mod tests {
             ("totals", Evidence { operations, usage, ..Evidence::default() }),
             ("replay", told(&lost)),
             ("no_effect", told(&has_effect)),
+            (
+                "waits",
+                Evidence {
+                    waits: Waits { places_left: vec![(1, 1)], ..Waits::default() },
+                    ..Evidence::default()
+                },
+            ),
             ("mishaps", Evidence { mishaps: vec!["a node ended".to_owned()], ..Evidence::default() }),
         ]
     }

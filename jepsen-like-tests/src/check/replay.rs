@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use holdfast_ledger::answer::Answer;
 use holdfast_ledger::command::Command;
+use holdfast_ledger::plan::PlanExtension;
 use holdfast_ledger::{Book, ReservationId};
 use holdfast_proto::Failure;
 
@@ -129,7 +130,15 @@ impl Replay<'_> {
     }
 
     fn compare(&mut self, operation: &Operation, answer: &Answer) {
-        let expected = Answered::of(answer);
+        let mut expected = Answered::of(answer);
+        // A line replaces the book's time to wait by its own.
+        if let (Some(Answered::Refused(expected)), Some(Answered::Refused(refused))) =
+            (&mut expected, &operation.answered)
+            && expected != refused
+            && self.has_line(refused)
+        {
+            expected.retry_after_ms = refused.retry_after_ms;
+        }
         let fits = match operation.outcome {
             Outcome::Ok => !matches!(expected, Some(Answered::Refused(_))),
             Outcome::Rejected => matches!(expected, Some(Answered::Refused(_))),
@@ -143,6 +152,13 @@ impl Replay<'_> {
                 operation.answered
             ));
         }
+    }
+
+    fn has_line(&self, refused: &RefusalFacts) -> bool {
+        let limit = refused.limit.as_ref().and_then(|limit| limit.parse().ok());
+        self.replayed.book.plan().zip(limit).is_some_and(|(active, limit)| {
+            PlanExtension::read(&active.plan, &active.document).wait_max_ms(&limit).is_some()
+        })
     }
 
     /// Checks an answer whose revision belongs to another command: a read, or a refusal from applied state. `at_end`: the revision
@@ -181,7 +197,19 @@ impl Replay<'_> {
             _ => None,
         };
         let expected = expected.as_ref().map(RefusalFacts::from);
-        if expected.as_ref() != Some(refused) {
+        // Only a limit with `wait_max` may refuse what the book would admit, or name another time.
+        let is_by_line = || {
+            at_end
+                && self.has_line(refused)
+                && match &expected {
+                    None => refused.line,
+                    Some(expected) => {
+                        RefusalFacts { retry_after_ms: refused.retry_after_ms, ..expected.clone() }
+                            == *refused
+                    }
+                }
+        };
+        if expected.as_ref() != Some(refused) && !is_by_line() {
             self.findings.violation(format!(
                 "{}: refused from applied state with {refused:?}, replay gives {expected:?}",
                 operation.describe()

@@ -150,6 +150,9 @@ pub struct RefusalFacts {
     /// Set if the call was refused from applied state, without a log entry: the instant of the decision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unlogged_at_ms: Option<u64>,
+    /// Whether the limit had enough, but other requests were waiting for it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub line: bool,
 }
 
 impl Answered {
@@ -242,6 +245,7 @@ impl ReceiptFacts {
 impl From<&Failure> for RefusalFacts {
     fn from(failure: &Failure) -> Self {
         RefusalFacts {
+            line: failure.is_behind_line(),
             reason: failure.reason.as_str().to_owned(),
             state: failure.facts.state.map(|state| state.as_str().to_owned()),
             limit: failure.facts.rejection.as_ref().map(|rejection| rejection.limit.to_string()),

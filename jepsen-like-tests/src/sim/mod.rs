@@ -24,6 +24,7 @@ mod recorder;
 mod run;
 mod scenario;
 mod trace;
+mod waiting;
 mod world;
 
 pub use client::{CLIENTS_FROM, SimClient};

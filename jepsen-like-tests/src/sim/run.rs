@@ -15,11 +15,12 @@ use super::faults::FaultLog;
 use super::lasting::{LastingFault, serves_despite};
 use super::liveness::serves_again;
 use super::nemesis::{Strength, attack};
+use super::waiting::{WAITING_CLIENTS, WaitingClient, add_line, count_places_left};
 use super::world::{Mutant, World, WorldOptions};
 use super::{Sim, trace};
 use crate::check::{self, Finding};
 use crate::drive::{Recorder, call_once, drive};
-use crate::evidence::{Evidence, FinalUsage};
+use crate::evidence::{Evidence, FinalUsage, Waits};
 use crate::history::{Call, Outcome};
 use crate::recovery::recovery_ms;
 use crate::summary::{Percentiles, Summary, Verdict, outcome_counts};
@@ -124,7 +125,10 @@ async fn run(options: SimOptions) -> (Evidence, FaultLog) {
     let recorder = Recorder::default();
     let shape = PlanShape { hold_ttl_ms: 4_000, usage_deadline_ms: 8_000, slots_per_tenant: 2 };
     let mut operator = test_client(&world, seed, OPERATOR);
-    let publish = Call::Publish { document: document(shape) };
+    // Half of the runs have a line.
+    let has_line = seed % 2 == 1;
+    let plan = if has_line { add_line(&document(shape)) } else { document(shape) };
+    let publish = Call::Publish { document: plan.clone() };
     call_once(OPERATOR, &mut operator, &recorder, String::new(), publish).await;
 
     let winding_down = Arc::new(AtomicBool::new(false));
@@ -143,6 +147,19 @@ async fn run(options: SimOptions) -> (Evidence, FaultLog) {
             move || end.load(Ordering::Relaxed),
         )));
     }
+    let waiting = Vec::from_iter(
+        (options.clients..options.clients + WAITING_CLIENTS).filter(|_| has_line).map(|number| {
+            let rng = seed::stream(seed, "waiting", number.into());
+            let client = WaitingClient {
+                number,
+                client: test_client(&world, seed, number),
+                rng,
+                recorder: recorder.clone(),
+            };
+            let down = winding_down.clone();
+            Sim::spawn(client.run(move || down.load(Ordering::Relaxed)))
+        }),
+    );
     let strength = Strength::draw(&mut rng);
     let until_us = world.now_us() + options.seconds * 1_000_000;
     let faults = attack(&world, seed::stream(seed, "faults", 0), strength, until_us).await;
@@ -165,7 +182,7 @@ async fn run(options: SimOptions) -> (Evidence, FaultLog) {
         world.ensure_up(node).await;
     }
     if let Some(fault) = options.lasting
-        && let Err(problem) = outlast(fault, &world, &recorder, &document(shape), seed).await
+        && let Err(problem) = outlast(fault, &world, &recorder, &plan, seed).await
     {
         world.mishap(problem);
     }
@@ -175,9 +192,19 @@ async fn run(options: SimOptions) -> (Evidence, FaultLog) {
             world.mishap(format!("client {client} could not finish its calls after all faults had ended"));
         }
     }
+    let mut waits = Waits::default();
+    for task in waiting {
+        match Sim::timeout(TIMEOUT, task).await {
+            Ok(Ok(answers)) => waits.answers.extend(answers),
+            _ => world.mishap("a waiting client could not finish after all faults had ended"),
+        }
+    }
+    if has_line {
+        waits.places_left = count_places_left(&world).await;
+    }
     over.store(true, Ordering::Relaxed);
     read_everything(&world, &mut operator, &recorder).await;
-    (collect(&world, &recorder).await, faults)
+    (Evidence { waits, ..collect(&world, &recorder).await }, faults)
 }
 
 /// Waits until the cluster is healthy, checks it under a lasting fault, and then heals it.
@@ -250,6 +277,7 @@ async fn collect(world: &World, recorder: &Recorder) -> Evidence {
         audits: world.audits(),
         usage: usage(world),
         records,
+        waits: Waits::default(),
         mishaps,
     }
 }

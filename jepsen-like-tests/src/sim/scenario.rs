@@ -86,6 +86,7 @@ impl Scenario {
         }
         let records = world.records().await;
         check::judge(&Evidence {
+            waits: Default::default(),
             operations: self.recorder.read(<[Operation]>::to_vec),
             applied: world.applied(),
             leaders: world.leaders_seen(),

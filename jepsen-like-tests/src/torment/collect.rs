@@ -72,7 +72,7 @@ pub(crate) async fn collect(
         }
     }
     let leaders = cluster.leaders_seen().to_vec();
-    Evidence { operations, applied, leaders, audits, usage, records, mishaps }
+    Evidence { operations, applied, leaders, audits, usage, records, mishaps, ..Evidence::default() }
 }
 
 /// The end of a node's log.

@@ -7,5 +7,6 @@ mod plan;
 pub mod processes;
 mod session;
 
+pub(crate) use plan::ROUTE;
 pub use plan::{PlanShape, document, limit_names, tenant_names};
 pub use session::{Mix, Session};

@@ -23,7 +23,7 @@ pub fn tenant_names(count: u32) -> Vec<String> {
 }
 
 /// The route of every request.
-pub(super) const ROUTE: &str = "chat.generate";
+pub(crate) const ROUTE: &str = "chat.generate";
 
 /// Most tokens of a reservation.
 pub(super) const TOKENS_MAX: u64 = 10_000;

@@ -5,6 +5,7 @@
 use crate::adjust::Adjust;
 use crate::answer::{Answer, Refusal, State};
 use crate::book::{Book, BookReservation, Found, Uncovered};
+use crate::capacity::ReserveOptions;
 use crate::command::{
     AdvanceWebhook, Correct, Freeze, PublishPlan, Release, RemoveCredential, Renew, Report, ReportUnknown,
     Reserve, ResolveUnknown, RollBack, Sender, SetCredential, SetKey, SetTenant, SetWebhook, Settle, Start,
@@ -70,7 +71,7 @@ table::commands! {
     |book, it|
     /// Hold amounts on every limit that applies, or on none.
     Reserve(Reserve) {
-        apply: book.apply_reserve(it, SentLabels::none(), false),
+        apply: book.apply_reserve(it, SentLabels::none(), ReserveOptions::none(), false),
         needs: None,
         actor: None,
         reservation: it.id,

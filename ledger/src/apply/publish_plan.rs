@@ -23,7 +23,7 @@ pub(super) struct Successor {
 impl Book {
     pub(super) fn apply_publish_plan(&mut self, publish: &PublishPlan) -> Result<Answer, Refusal> {
         let generation = self.header.generation;
-        if self.plan().is_some_and(|published| published.plan == publish.plan) {
+        if self.generations.plan().is_some_and(|active| active.means(&publish.plan, &publish.document)) {
             return Ok(Answer::Published { generation, changed: false });
         }
         self.check_generation(publish.expected_generation)?;

@@ -8,8 +8,10 @@ use crate::answer::{Extras, Hold, Refusal, State, Tier};
 use crate::apply::{Applied, invalid};
 use crate::book::judge;
 use crate::book::{
-    Ask, Book, BookReservation, Ceiling, Counted, Found, Kept, Legs, Path, PathLeg, Uncovered, can_share,
+    Ask, Book, BookReservation, Ceiling, Counted, Found, Kept, Legs, Path, PathLeg, Uncovered,
+    amounts_at_full_rate, can_share,
 };
+use crate::capacity::ReserveOptions;
 use crate::command::{Request, Reserve};
 use crate::exact::Exact;
 use crate::ids::TenantId;
@@ -45,6 +47,7 @@ impl Book {
         &mut self,
         reserve: &Reserve,
         labels: &SentLabels,
+        options: &ReserveOptions,
         by_gateway: bool,
     ) -> Result<Applied, Refusal> {
         let labelled;
@@ -63,10 +66,14 @@ impl Book {
         self.check_fresh(reserve.id)?;
         self.check_ceiling(Ceiling::OpenReservations, Some(&reserve.request.tenant))?;
         self.check_ceiling(Ceiling::Reservations, Some(&reserve.request.tenant))?;
+        if let Some(upstream) = &options.upstream {
+            let mut path = Path::at_upstream(&self.generations, &reserve.request, upstream, by_gateway)?;
+            return self.reserve_on(&mut path, reserve, options, by_gateway);
+        }
         let (place, mut path) = self.derived.paths.lend(&self.generations, &reserve.request, labels)?;
         let answer = match path.lane {
-            Lane::Enforced => self.reserve_on(&mut path, reserve, by_gateway),
-            Lane::Shadow => self.reserve_in_shadow(&mut path, reserve, by_gateway),
+            Lane::Enforced => self.reserve_on(&mut path, reserve, options, by_gateway),
+            Lane::Shadow => self.reserve_in_shadow(&mut path, reserve, options, by_gateway),
         };
         self.derived.paths.give_back(place, path);
         answer
@@ -141,18 +148,19 @@ impl Book {
         &mut self,
         path: &mut Path,
         reserve: &Reserve,
+        options: &ReserveOptions,
         by_gateway: bool,
     ) -> Result<Applied, Refusal> {
         let plan = &self.generations.plan().ok_or_else(no_plan)?.published.plan;
         let route = &plan.routes[path.route];
-        let asked = check_request(&reserve.request, route)?;
+        let asked = path.check_request(&reserve.request, route)?;
         path.check_labels()?;
         let hold_ttl_ms = reserve.request.hold_ttl_ms.unwrap_or(route.hold_ttl_ms);
         let grace_ms = plan.expiring_grace_ms;
         self.check_accounts_earlier(Lane::Enforced)?;
         self.check_legs(path)?;
         let unopened = self.touch_path(path, &asked)?;
-        let granted = self.grant(path, &asked, &reserve.request, &unopened);
+        let granted = self.grant(path, &asked, &reserve.request, options, &unopened);
         let (amounts, tier) =
             granted.inspect_err(|_| self.note_refusal(path, &reserve.request.amounts_least()))?;
         self.check_new_accounts(&unopened)?;
@@ -296,10 +304,16 @@ impl Book {
         path: &Path,
         asked: &Amounts,
         request: &Request,
+        options: &ReserveOptions,
         unopened: &Unopened,
     ) -> Result<(Amounts, Tier), Refusal> {
         if request.minimum.is_empty() {
             return Ok((*asked, self.judge_path(path, asked, unopened)?));
+        }
+        if options.full_rate {
+            let granted =
+                amounts_at_full_rate(request, self.asks(path, asked, unopened).map(|ask| ask.lineage));
+            return Ok((granted, self.judge_path(path, &granted, unopened)?));
         }
         self.judge_path(path, &request.amounts_least(), unopened)?;
         let granted = self.most_that_fits(path, asked, &request.minimum, unopened);
@@ -336,7 +350,7 @@ impl Book {
 
     /// The freeze that applies to requests on a path.
     pub(crate) fn freeze_on(&self, path: &Path) -> Option<&Freeze> {
-        if self.freezes.is_empty() {
+        if self.freezes.is_empty() || path.upstream.is_some() {
             return None;
         }
         let subject = &path.subject;
@@ -381,7 +395,7 @@ impl Book {
             return Arc::clone(same);
         }
         let named = match self.is_recording() {
-            true => Named::new(path.model.as_ref(), path.region.as_ref()),
+            true => Named::new(path.model.as_ref(), path.region.as_ref()).at_upstream(path.upstream.as_ref()),
             false => Named::default(),
         };
         let hold = self.find_or_make_hold(&path.subject, &path.labels, named, path.lane, places);

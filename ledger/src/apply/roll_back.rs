@@ -15,7 +15,7 @@ impl Book {
     /// forced, even if the restored plan lacks a limit that has holds.
     pub(super) fn apply_roll_back(&mut self, roll_back: &RollBack) -> Result<Answer, Refusal> {
         let generation = self.header.generation;
-        let in_force = self.plan().ok_or_else(no_plan)?;
+        let in_force = self.generations.plan().ok_or_else(no_plan)?;
         let known = self.plan_at(roll_back.to).filter(|_| roll_back.to <= generation);
         let Some(target) = known else {
             return Err(invalid(
@@ -23,7 +23,7 @@ impl Book {
                 format!("the plan of generation {} is not kept", roll_back.to),
             ));
         };
-        if target.plan == in_force.plan {
+        if in_force.means(&target.plan, &target.document) {
             return Ok(Answer::Published { generation, changed: false });
         }
         self.check_generation(roll_back.expected_generation)?;

@@ -3,6 +3,7 @@
 use crate::answer::Refusal;
 use crate::apply::Applied;
 use crate::book::{Book, Found};
+use crate::capacity::ReserveOptions;
 use crate::command::{Command, Sender};
 use crate::labels::SentLabels;
 use crate::rules::NEIGHBOURS;
@@ -12,6 +13,7 @@ impl Book {
         &mut self,
         by: Option<&Sender>,
         labels: &SentLabels,
+        options: Option<&ReserveOptions>,
         command: &Command,
     ) -> Result<Applied, Refusal> {
         // Members of an earlier release read neither the sender nor the labels of a credential. So the leader can propose them under
@@ -19,9 +21,10 @@ impl Book {
         if self.header.rules_version < NEIGHBOURS {
             return self.dispatch(command);
         }
+        let options = options.unwrap_or(ReserveOptions::none());
         let by_gateway = by == Some(&Sender::Gateway);
         match (by, command) {
-            (_, Command::Reserve(reserve)) => self.apply_reserve(reserve, labels, by_gateway),
+            (_, Command::Reserve(reserve)) => self.apply_reserve(reserve, labels, options, by_gateway),
             (_, Command::Report(report)) => self.apply_report(report, labels, by),
             (Some(Sender::Caller(_)), _) if self.names_a_gateways(command) => Err(Refusal::RunByGateway),
             (Some(Sender::Caller(tenant)), Command::Release(release)) => {

@@ -6,6 +6,7 @@ use crate::answer::{Refusal, Tier};
 use crate::apply::Applied;
 use crate::apply::reserve::{Admission, check_form, no_plan, over_reservation_max};
 use crate::book::{Book, Legs, Path};
+use crate::capacity::ReserveOptions;
 use crate::command::{Request, Reserve};
 use crate::record::Lane;
 use crate::shadow::{ShadowDecision, Undecided};
@@ -18,6 +19,7 @@ impl Book {
         &mut self,
         path: &mut Path,
         reserve: &Reserve,
+        options: &ReserveOptions,
         by_gateway: bool,
     ) -> Result<Applied, Refusal> {
         let plan = &self.generations.plan().ok_or_else(no_plan)?.published.plan;
@@ -27,7 +29,7 @@ impl Book {
         let grace_ms = plan.expiring_grace_ms;
         let held = match over_reservation_max(&asked, route) {
             Some(_) => Err(ShadowDecision::Undecided(Undecided::ReservationMax)),
-            None => self.hold_in_shadow(path, &asked, &reserve.request),
+            None => self.hold_in_shadow(path, &asked, &reserve.request, options),
         };
         let (decision, legs) = match held {
             Ok((tier, legs)) => (ShadowDecision::Admitted { tier }, legs),
@@ -48,13 +50,14 @@ impl Book {
         path: &mut Path,
         asked: &Amounts,
         request: &Request,
+        options: &ReserveOptions,
     ) -> Result<(Tier, Legs), ShadowDecision> {
         let is_full = |_| ShadowDecision::Undecided(Undecided::AccountsMax);
         self.check_accounts_earlier(Lane::Shadow).map_err(is_full)?;
         self.check_legs(path).map_err(|_| ShadowDecision::Undecided(Undecided::LegsMax))?;
         let unopened =
             self.touch_path(path, asked).map_err(|_| ShadowDecision::Undecided(Undecided::EpochBounds))?;
-        let (amounts, tier) = self.grant(path, asked, request, &unopened).map_err(|refusal| {
+        let (amounts, tier) = self.grant(path, asked, request, options, &unopened).map_err(|refusal| {
             refusal
                 .rejection()
                 .cloned()

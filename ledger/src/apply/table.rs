@@ -41,6 +41,8 @@ macro_rules! commands {
                 labels: SentLabels,
                 /// What the sender knows of the request, for the row of the usage record.
                 details: Details,
+                /// What a reserve says beside its request.
+                options: Option<std::sync::Arc<ReserveOptions>>,
                 /// The command.
                 command: Box<Command>,
             },
@@ -89,6 +91,7 @@ macro_rules! commands {
             pub(crate) fn need_for_kind(&self) -> Option<Need> {
                 match self {
                     $(Command::$name($it) => $needs,)*
+                    Command::Sent { options: Some(options), .. } if options.matter_to_book() => ReserveOptions::need(),
                     Command::Sent { labels, .. } if !labels.named.is_empty() => Some(LABELS_NEED.clone()),
                     Command::Sent { command, .. } => command.need_for_kind(),
                     Command::Tick | Command::RaiseRules { .. } => None,
@@ -101,9 +104,9 @@ macro_rules! commands {
                 let $book = self;
                 match command {
                     $(Command::$name($it) => $apply.map(Applied::from),)*
-                    Command::Sent { by, labels, details, command } => {
+                    Command::Sent { by, labels, details, options, command } => {
                         $book.derived.details = details.clone();
-                        let applied = $book.apply_sent(by.as_ref(), labels, command);
+                        let applied = $book.apply_sent(by.as_ref(), labels, options.as_deref(), command);
                         $book.derived.details = Details::NONE;
                         applied
                     }

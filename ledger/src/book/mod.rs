@@ -120,7 +120,7 @@ pub(crate) use neighbours::{Breach, Ceiling, Kept};
 pub(crate) use plans::calendars::Uncovered;
 pub(crate) use plans::generations::fits;
 pub(crate) use plans::versions::Version;
-pub(crate) use reservations::judge::{Ask, judge, tier_with};
+pub(crate) use reservations::judge::{Ask, amounts_at_full_rate, judge, tier_with};
 pub(crate) use reservations::paths::{Path, PathLeg};
 pub(crate) use reservations::row::{BookReservation, Legs, can_share};
 pub(crate) use reservations::shadow::Counted;

@@ -117,6 +117,10 @@ impl Book {
         receipt: Arc<Receipt>,
         before: (Amounts, Excess),
     ) {
+        // The tenant's own reservation has the row of this request.
+        if row.hold.named.upstream().is_some() {
+            return;
+        }
         let after = (receipt.used().unwrap_or_default(), row.excess());
         let spent = |(used, excess): &(Amounts, Excess), level: Level, unit: Unit| {
             amount(used, unit).minus(excess.on(level, unit).into())

@@ -10,9 +10,9 @@ use super::price::INPUT_MAX;
 use crate::exact::Exact;
 use crate::ids::{Quoted, is_within_id};
 use crate::plan::{
-    Audience, Ceilings, Label, LabelSource, Ladder, Limit, Match, ModelList, Override, Overrides, Plan,
-    Price, PriceBook, Rate, Rewrite, Rollout, RolloutBy, Route, Rule, Shape, TOKENS_PER_PRICE, TenantRecord,
-    UnknownPrice,
+    Audience, Ceilings, Label, LabelSource, Ladder, Limit, LimitExtension, Match, ModelList, Override,
+    Overrides, Plan, PlanExtension, Price, PriceBook, Rate, Rewrite, Rollout, RolloutBy, Route, Rule, Shape,
+    TOKENS_PER_PRICE, TenantRecord, TokenWeights, UnknownPrice,
 };
 use crate::unit::Amounts;
 
@@ -46,7 +46,18 @@ type Facts = BTreeMap<String, String>;
 impl Plan {
     /// What `other` changes compared to this plan, sorted by path. Empty exactly if the plans are equal.
     pub fn diff(&self, other: &Plan) -> Vec<Change> {
-        let (before, after) = (self.facts(), other.facts());
+        self.diff_extended(&PlanExtension::default(), other, &PlanExtension::default())
+    }
+
+    /// As [`Plan::diff`], for all keys of both documents.
+    pub fn diff_extended(
+        &self,
+        extension: &PlanExtension,
+        other: &Plan,
+        other_extension: &PlanExtension,
+    ) -> Vec<Change> {
+        let before = self.facts(extension);
+        let after = other.facts(other_extension);
         let mut changes = Vec::new();
         for (thing, old) in &before {
             match after.get(thing) {
@@ -63,7 +74,7 @@ impl Plan {
         changes
     }
 
-    fn facts(&self) -> BTreeMap<String, Facts> {
+    fn facts(&self, extension: &PlanExtension) -> BTreeMap<String, Facts> {
         let mut things = BTreeMap::new();
         let mut whole = Facts::new();
         put(&mut whole, "currency", self.currency.as_ref());
@@ -85,6 +96,15 @@ impl Plan {
         things
             .extend(self.routes.iter().map(|route| (format!("routes.{:?}", route.name), route_facts(route))));
         things.extend(self.limits.iter().map(|limit| (format!("limits.{}", limit.id), limit_facts(limit))));
+        for (id, LimitExtension { wait_max_ms, upstreams, counts }) in &extension.limits {
+            let facts = things.entry(format!("limits.{id}")).or_default();
+            put(facts, "wait_max", wait_max_ms.map(|ms| format!("{ms} ms")));
+            put(facts, "counts", Some(counts).filter(|counts| **counts != TokenWeights::default()));
+            if !upstreams.is_empty() {
+                facts.remove("match.route");
+                put_patterns(facts, "match.upstream", upstreams);
+            }
+        }
         for (name, ModelList { audience, users, models }) in &self.allowed_models {
             let mut facts = Facts::new();
             put_audience(&mut facts, audience);

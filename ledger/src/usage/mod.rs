@@ -14,7 +14,7 @@ use crate::command::Request;
 use crate::event::{Event, Statement};
 use crate::ids::{
     ActorName, GatewayName, LimitId, ModelName, RegionName, ReservationId, RouteName, ShardId, TenantId,
-    UserId,
+    UpstreamName, UserId,
 };
 use crate::labels::{Labels, LineageId, MODEL, REGION, dimensions_of};
 use crate::limits::DETAILS_BYTES_MAX;
@@ -52,7 +52,10 @@ impl fmt::Debug for Details {
     }
 }
 
-/// The model and the region that a request names.
+/// The key of the upstream in [`Named`]. It sorts after those of the model and the region.
+const UPSTREAM: &str = "\u{4}";
+
+/// The model and the region that a request names, and the upstream of an attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Named(pub(crate) Labels);
 
@@ -60,6 +63,19 @@ impl Named {
     /// They take one shared text.
     pub fn new(model: Option<&ModelName>, region: Option<&RegionName>) -> Named {
         Named(dimensions_of(None, model, region, Labels::none()))
+    }
+
+    /// Adds the upstream, if the reservation is for an attempt there.
+    #[must_use]
+    pub fn at_upstream(self, upstream: Option<&UpstreamName>) -> Named {
+        let Some(upstream) = upstream else { return self };
+        Named(Labels::of_sorted(self.0.iter().chain([(UPSTREAM, upstream.as_str())])))
+    }
+
+    /// Set if the reservation counts only against the limits of this upstream.
+    #[inline]
+    pub fn upstream(&self) -> Option<&str> {
+        if self.0.is_empty() { None } else { self.0.get(UPSTREAM) }
     }
 
     /// The model.

@@ -5,6 +5,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use holdfast_ledger::answer::{Answer, Refusal};
+use holdfast_ledger::capacity::ReserveOptions;
 use holdfast_ledger::command::{
     AdvanceWebhook, Command, Correct, EntryHeader, EpochBounds, Freeze, PublishPlan, Release,
     RemoveCredential, Renew, Report, ReportUnknown, Request, Reserve, ResolveUnknown, RollBack, Sender,
@@ -284,12 +285,10 @@ impl Run {
             rules_version: None,
         };
         // The other replica previews the command first. The preview must match the answer and change nothing.
-        let is_previewed = !matches!(command, Command::Sent { by: Some(_), .. });
+        let is_previewed = !matches!(command, Command::Sent { by: Some(_), options: None, .. });
         let previewed = match command.plain() {
-            Command::Reserve(reserve)
-                if is_previewed && header.epoch_bounds.is_empty() && !self.timers_due() =>
-            {
-                Some(self.twin.preview_with(reserve, command.labels(), self.now_ms))
+            Command::Reserve(_) if is_previewed && header.epoch_bounds.is_empty() && !self.timers_due() => {
+                Some(self.twin.preview_command(command, self.now_ms).map(|(refusal, _)| refusal))
             }
             _ => None,
         };
@@ -401,15 +400,23 @@ impl Run {
         }
     }
 
-    /// `from=gateway`, `from=operator`, or `from=TENANT` for a caller, names the sender.
+    /// `from=gateway`, `from=operator`, or `from=TENANT` for a caller, names the sender. `upstream=NAME` and `rate=full` are options of a reserve.
     fn command(&mut self, words: &Words, document: &[String]) -> Command {
         let sender = words.option("from").map(|name| match name {
             "gateway" => Sender::Gateway,
             "operator" => Sender::Operator("ops".parse().unwrap()),
             tenant => Sender::Caller(tenant.parse().unwrap()),
         });
+        let options = ReserveOptions {
+            wait: None,
+            upstream: words.option("upstream").map(|name| name.parse().unwrap()),
+            full_rate: words.option("rate") == Some("full"),
+        };
         labels::command(words).unwrap_or_else(|| {
-            self.plain_command(words, document).with_labels(labels::sent(words)).sent_by(sender.as_ref())
+            self.plain_command(words, document)
+                .with_labels(labels::sent(words))
+                .with_options(options.into_shared())
+                .sent_by(sender.as_ref())
         })
     }
 

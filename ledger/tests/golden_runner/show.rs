@@ -166,6 +166,7 @@ pub fn shadow_counts(counts: &ShadowCounts) -> String {
 
 pub fn refusal(refusal: &Refusal) -> String {
     match refusal {
+        Refusal::InLine(_) => unreachable!("only a leader has lines"),
         Refusal::Invalid { field, problem } => format!("invalid {field}: {problem}"),
         Refusal::Conflict { state } => format!("conflict: {}", state.as_str()),
         Refusal::WrongState { state } => format!("wrong state: {}", state.as_str()),

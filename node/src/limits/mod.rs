@@ -1,5 +1,6 @@
 //! The node's limits, each with its reason.
 
+pub(crate) mod line;
 pub mod raft;
 
 use std::time::Duration;

@@ -14,6 +14,20 @@ pub struct Histogram {
     sum: AtomicU64,
 }
 
+/// The lines of one limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LineFigures {
+    /// The places that they have now.
+    pub places: u64,
+    /// Waits that have ended with an admission.
+    pub admitted: u64,
+    /// Waits that have ended with a refusal.
+    pub refused: u64,
+    /// Waits whose caller did not ask again.
+    pub lapsed: u64,
+}
+
 /// A histogram's state at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HistogramSnapshot {

@@ -188,6 +188,11 @@ impl Metrics {
     /// Counts the answer to a command of a client.
     pub fn count_answer(&self, kind: Kind, answer: &Answer) {
         match answer {
+            // Only the last refusal of a waiting request counts.
+            Answer::Refused(Refusal::InLine(line)) if line.waiting.is_some() => {}
+            Answer::Refused(Refusal::InLine(line)) => {
+                self.count_answer(kind, &Answer::Refused(line.refusal.clone()))
+            }
             Answer::Refused(refusal) => {
                 self.commands[usize::from(kind.0)][1].inc();
                 match refusal {

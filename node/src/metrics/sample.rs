@@ -1,9 +1,11 @@
 //! The values that are read from the node for each request for metrics.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use holdfast_ceiling::Figure;
 use holdfast_ledger::answer::State;
+use holdfast_ledger::ids::LimitId;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, NoLabelSet};
@@ -12,7 +14,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Unit;
 
-use crate::metrics::counters::{CounterSnapshot, HistogramSnapshot};
+use crate::metrics::counters::{CounterSnapshot, HistogramSnapshot, LineFigures};
 
 /// The node's values at one moment. Times are in ms.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,6 +51,8 @@ pub struct Sample {
     pub queue_depth: u64,
     /// What is bounded, and how much of it is used.
     pub ceilings: Vec<Figure>,
+    /// The lines of waiting requests, by limit.
+    pub lines: BTreeMap<LimitId, LineFigures>,
     /// Open reservations by state.
     pub open: Vec<(State, u64)>,
     /// Ended reservations and tombstones that the book remembers.
@@ -249,7 +253,36 @@ impl Page<'_> {
         )
     }
 
+    fn lines(&mut self, lines: &BTreeMap<LimitId, LineFigures>) -> fmt::Result {
+        let mut family = self.encoder.encode_descriptor(
+            "line_places",
+            "Requests that wait for a limit",
+            None,
+            MetricType::Gauge,
+        )?;
+        for (limit, figures) in lines {
+            ConstGauge::new(figures.places as i64)
+                .encode(family.encode_family(&[("limit", limit.as_str())])?)?;
+        }
+        let mut family = self.encoder.encode_descriptor(
+            "waits",
+            "Ended waits, by limit and result",
+            None,
+            MetricType::Counter,
+        )?;
+        for (limit, figures) in lines {
+            for (result, count) in
+                [("admitted", figures.admitted), ("refused", figures.refused), ("lapsed", figures.lapsed)]
+            {
+                ConstCounter::new(count)
+                    .encode(family.encode_family(&[("limit", limit.as_str()), ("result", result)])?)?;
+            }
+        }
+        Ok(())
+    }
+
     fn counters(&mut self, s: &Sample) -> fmt::Result {
+        self.lines(&s.lines)?;
         let c = &s.counters;
         self.counter("leader_changes", "Changes of leader that the node saw", c.leader_changes)?;
         self.counter(

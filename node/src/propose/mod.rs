@@ -10,6 +10,7 @@
 mod batcher;
 mod bounds;
 mod encode;
+mod line;
 mod queue;
 mod refuse;
 

@@ -3,7 +3,7 @@
 //!
 //! This module never admits a request. It refuses one only if all of these hold:
 //!
-//! - It is the caller's first attempt. A later attempt may overtake an earlier one.
+//! - It is the caller's first attempt. A later attempt may overtake an earlier one. Only a [line](super::line) refuses those too.
 //! - No proposal with the same id is under way on this node.
 //! - The book contains everything that was acknowledged before the call. For that the caller of [`Refuser::refuse`]
 //!   waits for a quorum round, which all waiting readers share.
@@ -18,10 +18,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use hashbrown::HashMap;
 use holdfast_ledger::answer::Refusal;
 use holdfast_ledger::command::{Request, Reserve};
+use holdfast_ledger::ids::UpstreamName;
 use holdfast_ledger::plan::Level;
 use holdfast_ledger::{Answer, Book, Command, ReservationId};
 use parking_lot::Mutex;
 
+use super::line::Lines;
 use crate::limits::raft::{REFUSING_SCOPES_MAX, RELENT_AFTER};
 
 /// A refusal without a log entry.
@@ -36,8 +38,9 @@ pub struct Refused {
 }
 
 /// The recent refusals and the reserves under way on one node.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Refuser {
+    pub(crate) lines: Lines,
     /// Ids of proposed reserves without an answer, with the number of proposals of each.
     under_way: Mutex<HashMap<ReservationId, u32>>,
     /// Hashes of scopes that refused a request recently, each with the number of admissible requests until it is
@@ -48,7 +51,6 @@ pub(crate) struct Refuser {
 }
 
 /// Marks the reserves of one proposal as under way until it is dropped.
-#[derive(Debug)]
 pub(crate) struct ReservesUnderWay {
     refuser: Arc<Refuser>,
     ids: Vec<ReservationId>,
@@ -69,34 +71,39 @@ impl Refuser {
     pub(crate) fn note(&self, commands: &[Command], answers: &[Answer]) {
         for (command, answer) in commands.iter().zip(answers) {
             if let (Some(reserve), Answer::Refused(refusal)) = (reserve_of(command), answer) {
-                self.suspect(&reserve.request, refusal);
+                self.suspect(Subject::new(command, reserve), refusal);
             }
         }
     }
 
-    fn suspect(&self, request: &Request, refusal: &Refusal) {
+    fn suspect(&self, subject: Subject<'_>, refusal: &Refusal) {
         let Some(level) = level_of(refusal) else { return };
         let mut scopes = self.scopes.lock();
         if scopes.len() >= REFUSING_SCOPES_MAX {
             // The next refusal of a scope adds it again.
             scopes.clear();
         }
-        scopes.insert(scope(level, request), RELENT_AFTER);
+        scopes.insert(scope(level, subject), RELENT_AFTER);
         self.refusing.store(scopes.len(), Ordering::Release);
     }
 
-    /// Positions of the commands that the book may refuse.
+    /// Positions of the commands that the book or a line may refuse.
     pub(crate) fn suspects(&self, commands: &[Command]) -> Vec<usize> {
+        let at_lines = self.lines.suspects(commands);
         if self.refusing.load(Ordering::Acquire) == 0 {
-            return Vec::new();
+            return at_lines;
         }
         let scopes = self.scopes.lock();
         let is_suspect = |command: &Command| {
             reserve_of(command).is_some_and(|reserve| {
-                reserve.attempt == 1 && scopes_of(&reserve.request).any(|scope| scopes.contains_key(&scope))
+                reserve.attempt == 1
+                    && scopes_of(Subject::new(command, reserve)).any(|scope| scopes.contains_key(&scope))
             })
         };
-        let places = commands.iter().enumerate().filter(|(_, command)| is_suspect(command));
+        let places = commands
+            .iter()
+            .enumerate()
+            .filter(|(at, command)| is_suspect(command) || at_lines.binary_search(at).is_ok());
         places.map(|(place, _)| place).collect()
     }
 
@@ -116,25 +123,34 @@ impl Refuser {
             if self.under_way.lock().contains_key(&reserve.id) {
                 continue;
             }
-            match book.preview_news(reserve, commands[*place].labels(), at_ms) {
+            let command = &commands[*place];
+            if let Some(refusal) = self.lines.refuse(book, command, at_ms) {
+                refused.push((*place, Refused { refusal, revision, at_ms }));
+                continue;
+            }
+            if reserve.attempt != 1 {
+                continue;
+            }
+            let subject = Subject::new(command, reserve);
+            match book.preview_command(command, at_ms) {
                 // A log entry may carry the epoch bounds that the book lacks. A full book must show in the log.
                 Some((Refusal::Overloaded { .. } | Refusal::OverShare { .. }, _)) => {}
                 // The first refusal of a budget has an event, also if another limit has marked the scope.
                 Some((_, true)) => {}
                 Some((refusal, false)) => {
-                    self.suspect(&reserve.request, &refusal);
+                    self.suspect(subject, &refusal);
                     refused.push((*place, Refused { refusal, revision, at_ms }));
                 }
-                None => self.relent(&reserve.request),
+                None => self.relent(subject),
             }
         }
         refused
     }
 
     /// Counts an admissible request. After [`RELENT_AFTER`] of them a scope is removed.
-    fn relent(&self, request: &Request) {
+    fn relent(&self, subject: Subject<'_>) {
         let mut scopes = self.scopes.lock();
-        for scope in scopes_of(request) {
+        for scope in scopes_of(subject) {
             if let Some(left) = scopes.get_mut(&scope) {
                 *left -= 1;
                 if *left == 0 {
@@ -192,15 +208,28 @@ fn level_of(refusal: &Refusal) -> Option<Level> {
     }
 }
 
-fn scopes_of(request: &Request) -> impl Iterator<Item = u64> + '_ {
-    [Level::Global, Level::Tenant, Level::User].into_iter().map(move |level| scope(level, request))
+/// What decides the scopes of a reserve. A full upstream says nothing about other reserves.
+#[derive(Clone, Copy)]
+struct Subject<'a> {
+    request: &'a Request,
+    upstream: Option<&'a UpstreamName>,
+}
+
+impl<'a> Subject<'a> {
+    fn new(command: &'a Command, reserve: &'a Reserve) -> Self {
+        Subject { request: &reserve.request, upstream: command.options().upstream.as_ref() }
+    }
+}
+
+fn scopes_of(subject: Subject<'_>) -> impl Iterator<Item = u64> + '_ {
+    [Level::Global, Level::Tenant, Level::User].into_iter().map(move |level| scope(level, subject))
 }
 
 /// The hash of the scope that a refusal at this level is about. If two scopes have the same hash, some checks find
 /// nothing.
-fn scope(level: Level, request: &Request) -> u64 {
+fn scope(level: Level, Subject { request, upstream }: Subject<'_>) -> u64 {
     let mut hash = DefaultHasher::new();
-    (level as u8).hash(&mut hash);
+    (level as u8, upstream).hash(&mut hash);
     if level >= Level::Tenant {
         request.tenant.hash(&mut hash);
     }

@@ -103,6 +103,7 @@ impl StatusSource for NodeStatusSource {
             snapshot_index: status.snapshot_index.unwrap_or(0),
             revision: status.revision,
             generation: status.generation,
+            lines: self.cx.node.line_figures(),
             ceilings: of_ledger.chain(self.cx.shares.all.figures()).collect(),
             queue_depth: status.queued_commands as u64,
             open: vec![

@@ -163,6 +163,8 @@ impl Running {
                  close it (access.mode)"
             );
         }
+        let shares = Shares::new(&config.queue);
+        node.count_places_in(&shares.all);
         let cx = Arc::new(Context {
             node: node.clone(),
             node_id: config.node_id,
@@ -177,7 +179,7 @@ impl Running {
             readers: Readers::new(Arc::clone(&index)),
             reversal_window_ms: config.usage.reversal_window_ms,
             events,
-            shares: Shares::new(&config.queue),
+            shares,
             gateways: Arc::default(),
             tunnels: crate::api::Tunnels::default(),
             deliveries: Arc::default(),

@@ -73,6 +73,7 @@ async fn a_malformed_reserve_names_its_field() {
         assert_invalid(ledger.reserve(changed(change)).await, field);
     }
     let nothing = v1::ReserveRequest {
+        options: None,
         credential_labels: Default::default(),
         labels: Default::default(),
         id: id(),

@@ -32,6 +32,7 @@ pub fn id() -> String {
 /// A reserve of tokens for a tenant on the sample plan's first route.
 pub fn reserve(id: &str, tenant: &str, tokens: u64) -> v1::ReserveRequest {
     v1::ReserveRequest {
+        options: None,
         credential_labels: Default::default(),
         labels: Default::default(),
         id: id.into(),

@@ -20,9 +20,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("proto", &["ledger"]),
     ("proto/codegen", &[]),
     ("support/ceiling", &["proto"]),
+    ("support/fair", &["ledger"]),
     ("support/oidc", &["config", "https", "proto"]),
-    ("client", &["ceiling", "open-files", "proto", "tls"]),
-    ("node", &["ceiling", "config", "https", "ledger", "oidc", "open-files", "proto", "tls"]),
+    ("client", &["ceiling", "fair", "open-files", "proto", "tls"]),
+    ("node", &["ceiling", "config", "fair", "https", "ledger", "oidc", "open-files", "proto", "tls"]),
     ("gateway/stand-in", &[]),
     (
         "gateway",

@@ -1,6 +1,9 @@
 //! The commands of the public `Ledger` service.
 
+use std::sync::Arc;
+
 use holdfast_ledger::Command;
+use holdfast_ledger::capacity::{ReserveOptions, Wait};
 use holdfast_ledger::command::{
     Correct, Release, Renew, Report, ReportUnknown, Request, Reserve, Sender, Settle, Start,
 };
@@ -32,7 +35,7 @@ encode! {
         id, attempt, request, key as idempotency_key;
         // The member that receives the call computes the digest.
         ledger_only { request_digest }
-        encode { labels: Vec::new(), credential_labels: Vec::new() }
+        encode { labels: Vec::new(), credential_labels: Vec::new(), options: None }
     }
 }
 
@@ -111,9 +114,36 @@ impl TryFrom<&Wire> for Command {
     }
 }
 
-/// Decodes a reserve with its labels.
+impl From<&ReserveOptions> for v1::ReserveOptions {
+    fn from(ReserveOptions { wait, upstream, full_rate }: &ReserveOptions) -> Self {
+        let Wait { left_ms, place } = wait.unwrap_or_default();
+        v1::ReserveOptions {
+            wait_ms: left_ms,
+            place: place.map(|id| id.to_string()),
+            upstream: upstream.as_ref().map(ToString::to_string),
+            full_rate: *full_rate,
+        }
+    }
+}
+
+pub(crate) fn decode_options(
+    wire: Option<&v1::ReserveOptions>,
+) -> Result<Option<Arc<ReserveOptions>>, FieldError> {
+    let Some(wire) = wire else { return Ok(None) };
+    let wait = Wait { left_ms: wire.wait_ms, place: optional_name("options.place", wire.place.as_deref())? };
+    let options = ReserveOptions {
+        wait: (wait != Wait::default()).then_some(wait),
+        upstream: optional_name("options.upstream", wire.upstream.as_deref())?,
+        full_rate: wire.full_rate,
+    };
+    Ok(options.into_shared())
+}
+
+/// Decodes a reserve with its labels and its options.
 pub fn decode_reserve(wire: &v1::ReserveRequest) -> Result<Command, FieldError> {
-    Ok(Command::Reserve(wire.try_into()?).with_labels(decode_sent(&wire.labels, &wire.credential_labels)?))
+    Ok(Command::Reserve(wire.try_into()?)
+        .with_options(decode_options(wire.options.as_ref())?)
+        .with_labels(decode_sent(&wire.labels, &wire.credential_labels)?))
 }
 
 /// Decodes a settlement with its details.

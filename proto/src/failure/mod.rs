@@ -1,6 +1,7 @@
 //! A failed call with its reason and facts. They are the same in a gRPC status ([`Failure::to_status`]) and in a stream
 //! ([`v1::Failure`]).
 
+mod line;
 mod message;
 mod refusal;
 mod status;

@@ -119,6 +119,7 @@ that it has, or try again when one has ended"
                 );
                 Failure { message, ..Failure::over_share("label_values") }.with_metadata("label", label)
             }
+            Refusal::InLine(line) => Failure::from_line(line),
             Refusal::Rejected(rejection) => rejection.into(),
             Refusal::RejectedFor { rejection, lineage } => rejected_for(rejection, lineage),
         }

@@ -1,13 +1,17 @@
 //! Commands: `FastCommand`.
 
+use std::sync::Arc;
+
+use holdfast_ledger::capacity::ReserveOptions;
 use holdfast_ledger::command::{
     Correct, Release, Renew, ReportUnknown, Request, Reserve, Sender, Settle, Start,
 };
 use holdfast_ledger::ids::OperationId;
 use holdfast_ledger::limits::LABELS_PER_PLAN_MAX;
 use holdfast_ledger::{Amounts, Command, Details, Labels, ReservationId, SentLabels};
+use prost::Message;
 
-use crate::convert::commands::{check_attempt, check_request, decode_sender, encode_sender};
+use crate::convert::commands::{check_attempt, check_request, decode_options, decode_sender, encode_sender};
 use crate::convert::labels::put_labels;
 use crate::field::{FieldError, InField, fixed, required};
 use crate::raw_fields::{
@@ -15,6 +19,7 @@ use crate::raw_fields::{
     read_name,
 };
 use crate::usage::read_details;
+use crate::v1;
 use crate::v1::batch_command::Command as Wire;
 
 /// What a command says besides its content.
@@ -34,6 +39,8 @@ pub struct Head {
     pub labels: SentLabels,
     /// For a settlement or a correction: its details.
     pub details: Details,
+    /// For a reserve: its options.
+    pub options: Option<Arc<ReserveOptions>>,
 }
 
 /// What an answer should have.
@@ -180,6 +187,9 @@ pub fn put_command(out: &mut Vec<u8>, head: &Head, command: CommandRef<'_>) {
         if !head.details.is_empty() {
             put_bytes(out, 19, head.details.as_bytes());
         }
+        if let Some(options) = head.options.as_deref() {
+            put_bytes(out, 20, &v1::ReserveOptions::from(options).encode_to_vec());
+        }
     });
 }
 
@@ -216,6 +226,7 @@ struct Fragments<'a> {
     actual: Option<&'a [u8]>,
     request: Option<&'a [u8]>,
     details: Option<&'a [u8]>,
+    options: Option<&'a [u8]>,
     attempt: u64,
     key: Option<&'a [u8]>,
     estimated: bool,
@@ -257,7 +268,8 @@ pub fn read_command(bytes: &[u8]) -> Result<DecodedCommand, FieldError> {
             (17, Value::Bytes(bytes)) => add_label(&mut named, bytes)?,
             (18, Value::Bytes(bytes)) => add_label(&mut of_credential, bytes)?,
             (19, Value::Bytes(bytes)) if found.details.is_none() => found.details = Some(bytes),
-            (1..=19, _) => return Err(Malformed.into()),
+            (20, Value::Bytes(bytes)) if found.options.is_none() => found.options = Some(bytes),
+            (1..=20, _) => return Err(Malformed.into()),
             _ => {}
         }
     }
@@ -283,6 +295,12 @@ pub fn read_command(bytes: &[u8]) -> Result<DecodedCommand, FieldError> {
                     Err(error.inside(if found.kind == kind::SETTLE { "settle" } else { "correct" }));
                 return Ok(DecodedCommand { head, command });
             }
+        }
+    }
+    if let (Some(options), kind::RESERVE) = (found.options, found.kind) {
+        match decode_options(Some(&v1::ReserveOptions::decode(options).map_err(|_| Malformed)?)) {
+            Ok(options) => head.options = options,
+            Err(error) => return Ok(DecodedCommand { head, command: Err(error.inside("reserve")) }),
         }
     }
     let command = match found.kind {

@@ -608,6 +608,24 @@ pub struct NamedRefusals {
     #[prost(uint64, tag = "7")]
     pub requests: u64,
 }
+/// What a reserve says beside its request. It is no part of the request's digest.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReserveOptions {
+    /// How much longer the caller would wait for limits with `wait_max`. The answer still comes at once. If a refusal has `waiting` in
+    /// its metadata, ask again after `retry_after_ms`, with a new id and with `place`.
+    #[prost(uint64, tag = "1")]
+    pub wait_ms: u64,
+    /// The metadata `place` of that refusal.
+    #[prost(string, optional, tag = "2")]
+    pub place: ::core::option::Option<::prost::alloc::string::String>,
+    /// Reserves for one attempt at this upstream, on its limits alone. Only with `by_gateway`. Since rules version 14.
+    #[prost(string, optional, tag = "3")]
+    pub upstream: ::core::option::Option<::prost::alloc::string::String>,
+    /// With a `minimum`: a bucket or a concurrency limit refuses instead of granting less, unless the amount could never fit it. Since
+    /// rules version 14.
+    #[prost(bool, tag = "4")]
+    pub full_rate: bool,
+}
 /// The units that limits count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -1807,6 +1825,8 @@ pub struct ReserveRequest {
     /// member adds them by itself.
     #[prost(message, repeated, tag = "7")]
     pub credential_labels: ::prost::alloc::vec::Vec<Label>,
+    #[prost(message, optional, tag = "8")]
+    pub options: ::core::option::Option<ReserveOptions>,
 }
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3056,6 +3076,9 @@ pub struct FastCommand {
     /// SETTLE, CORRECT
     #[prost(message, optional, tag = "19")]
     pub details: ::core::option::Option<UsageDetails>,
+    /// RESERVE
+    #[prost(message, optional, tag = "20")]
+    pub options: ::core::option::Option<ReserveOptions>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FastResponse {
@@ -17763,6 +17786,9 @@ pub struct LogCommand {
     /// The operator who sends a report. Without effect before rules version 11.
     #[prost(string, optional, tag = "22")]
     pub operator: ::core::option::Option<::prost::alloc::string::String>,
+    /// Since rules version 14. Never with `wait_ms` or `place`.
+    #[prost(message, optional, tag = "23")]
+    pub options: ::core::option::Option<ReserveOptions>,
     #[prost(
         oneof = "log_command::Command",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 26, 30, 31, 40, 41, 42, 43, 50, 55, 60, 61, 63, 70, 71, 80, 90, 91, 92"
@@ -18732,6 +18758,9 @@ pub struct StoredReservation {
     pub model: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(string, optional, tag = "33")]
     pub region: ::core::option::Option<::prost::alloc::string::String>,
+    /// Since rules version 14.
+    #[prost(string, optional, tag = "34")]
+    pub upstream: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredLeg {

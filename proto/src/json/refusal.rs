@@ -14,6 +14,10 @@ documents! {
         reason: &'static str = "REJECTED",
         /// `null`: the limit is shared with other tenants, or has no amount
         remaining: Option<u64> = remaining,
+        /// Set if the request waits in line. Ask again after `retry_after_ms`, with a new id and this `place`
+        place?: Option<String> = failure.waiting().map(|waiting| waiting.place.to_string()),
+        /// With `place`: how much longer the request can wait
+        waiting_ms?: Option<u64> = failure.waiting().map(|waiting| waiting.left_ms),
     }
 
     /// Which limit has refused, and when to come back. After a freeze no limit is named, since none has refused

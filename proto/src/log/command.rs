@@ -13,7 +13,7 @@ use holdfast_ledger::plan::{Plan, PlanError};
 use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::usage::AddRuns;
 
-use crate::convert::commands::{decode_sender, encode_sender};
+use crate::convert::commands::{decode_options, decode_sender, encode_sender};
 use crate::convert::labels::{decode_sent, encode_labels};
 use crate::field::{FieldError, name, required};
 use crate::table::{Decode, Encode, convert, encode, nested, variants};
@@ -82,6 +82,9 @@ impl From<&Command> for v1::LogCommand {
             labels: encode_labels(&command.labels().named),
             credential_labels: encode_labels(&command.labels().of_credential),
             details: Bytes::copy_from_slice(command.details()),
+            options: Some(command.options())
+                .filter(|options| options.matter_to_book())
+                .map(|options| v1::ReserveOptions { wait_ms: 0, place: None, ..options.into() }),
         }
     }
 }
@@ -95,10 +98,11 @@ impl TryFrom<&v1::LogCommand> for Command {
         let by = by.or(Option::<ActorName>::from_wire("operator", &wire.operator)?.map(Sender::Operator));
         let labels = decode_sent(&wire.labels, &wire.credential_labels)?;
         let details = decode_details(&wire.details)?;
-        Ok(if by.is_none() && labels.is_empty() && details.is_empty() {
+        let options = decode_options(wire.options.as_ref())?;
+        Ok(if by.is_none() && options.is_none() && labels.is_empty() && details.is_empty() {
             command
         } else {
-            Command::Sent { by, labels, details, command: Box::new(command) }
+            Command::Sent { by, labels, details, options, command: Box::new(command) }
         })
     }
 }

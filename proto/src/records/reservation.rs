@@ -26,6 +26,7 @@ convert! {
             route: subject.route.to_wire(),
             model: named.model().map(str::to_owned),
             region: named.region().map(str::to_owned),
+            upstream: named.upstream().map(str::to_owned),
             legs: legs.iter().copied().map(Into::into).collect(),
         }
         decode {
@@ -33,7 +34,8 @@ convert! {
             named: Named::new(
                 optional_name("model", model.as_deref())?.as_ref(),
                 optional_name("region", region.as_deref())?.as_ref(),
-            ),
+            )
+            .at_upstream(optional_name("upstream", upstream.as_deref())?.as_ref()),
             legs: legs.iter().copied().map(Into::into).collect(),
         }
     }
@@ -92,7 +94,7 @@ pub(super) fn put(out: &mut Vec<u8>, slot: u32, row: &ReservationRow) {
         message::encode(30, &v1::ShadowDecision::from(shadow), out);
     }
     put_labels(out, 31, &row.labels);
-    for (field, name) in [(32, row.named.model()), (33, row.named.region())] {
+    for (field, name) in [(32, row.named.model()), (33, row.named.region()), (34, row.named.upstream())] {
         name.iter().for_each(|name| put_bytes(out, field, name.as_bytes()));
     }
 }

@@ -47,15 +47,33 @@ pub struct Args {
     /// The reservation's id, a ULID; repeat a command with the same id to get the same receipt [default: a new id]
     #[arg(long)]
     id: Option<ReservationId>,
+    /// How long to wait for limits that have wait_max, for example 30s [default: do not wait]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms, conflicts_with = "id")]
+    wait: Option<u64>,
 }
 
 /// Reserves and shows the receipt.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let client = calls::client(settings)?;
-    let id = reservation::id_or_new(&client, args.id).await;
+    // A waiting request has a new id for each ask.
+    let id = match args.wait {
+        Some(_) => None,
+        None => Some(reservation::id_or_new(&client, args.id).await),
+    };
     let labels = args.labels.of_request(&client).await?;
     let request = request(&client, id, args).await?;
-    match client.with_labels(labels).reserve(request).await {
+    let labelled = client.with_labels(labels);
+    let mut reserving = std::pin::pin!(labelled.reserve(request));
+    let answer = match tokio::time::timeout(Duration::from_secs(1), &mut reserving).await {
+        Ok(answer) => answer,
+        Err(_) => {
+            if id.is_none() {
+                eprintln!("waiting for capacity");
+            }
+            reserving.await
+        }
+    };
+    match answer {
         Ok(reservation) => {
             let revision = reservation.revision();
             // The reservation must not be released when this program ends: the user ends it by its id.
@@ -65,8 +83,12 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     }
 }
 
-async fn request(client: &Client, id: ReservationId, args: Args) -> Outcome<Request> {
-    let mut request = Request::new(args.tenant, args.route).id(id);
+async fn request(client: &Client, id: Option<ReservationId>, args: Args) -> Outcome<Request> {
+    let mut request =
+        Request::new(args.tenant, args.route).wait(Duration::from_millis(args.wait.unwrap_or(0)));
+    if let Some(id) = id {
+        request = request.id(id);
+    }
     for (unit, amount) in money::typed(client, &args.amounts).await?.iter() {
         request = request.amount(unit, amount);
     }
@@ -92,7 +114,9 @@ async fn request(client: &Client, id: ReservationId, args: Args) -> Outcome<Requ
 }
 
 /// If the outcome is unknown, the advice names the id. The caller can look up the outcome with this id.
-fn failure(id: ReservationId, error: CallError) -> Failure {
+fn failure(id: Option<ReservationId>, error: CallError) -> Failure {
+    let last_id = if let CallError::Unknown(unknown) = &error { unknown.id() } else { None };
+    let Some(id) = id.or(last_id) else { return calls::failure("reserve", error) };
     let unknown = matches!(error, CallError::Unknown(_));
     let failure = calls::failure(&format!("reserve {id}"), error);
     match unknown {

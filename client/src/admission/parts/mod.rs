@@ -48,8 +48,8 @@ use crate::Client;
 pub use crate::reserve::keys::{Repetition, RequestKey};
 pub use accounting::Accounting;
 pub use admit::{
-    AdmitOptions, AtOnce, Backing, CallerReserve, Execution, Grant, KeyClaim, OutageDetector, Owner, Refusal,
-    StartError, WithoutLedger,
+    AdmissionWaiter, AdmitOptions, AtOnce, Backing, CallerReserve, Execution, Grant, KeyClaim,
+    OutageDetector, Owner, Refusal, StartError, WithoutLedger,
 };
 pub use settings::{AdmissionSettings, BreakerSettings, operation_id};
 

@@ -19,6 +19,7 @@ use bytes::Bytes;
 use holdfast_proto::fast::{FastAnswer, Head, Want};
 use holdfast_proto::ledger::Details;
 use holdfast_proto::ledger::SentLabels;
+use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::command::Sender;
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::ledger::limits::{COMMANDS_PER_ENTRY_MAX, LABEL_BYTES_PER_COST};
@@ -49,6 +50,7 @@ pub(crate) struct Submission {
     pub(crate) by: Option<Sender>,
     pub(crate) labels: SentLabels,
     pub(crate) details: Details,
+    pub(crate) options: Option<Arc<ReserveOptions>>,
     pub(crate) time: Time,
     pub(crate) reply: oneshot::Sender<Ending>,
 }
@@ -263,7 +265,7 @@ impl Link {
         let count = self.window.take(fitting.count());
         let now = Instant::now();
         let mut message = NextMessage::new(wire, count);
-        for Submission { command, want, start, by, labels, details, time, reply } in
+        for Submission { command, want, start, by, labels, details, options, time, reply } in
             self.waiting.drain(..count)
         {
             if time.deadline <= now {
@@ -285,6 +287,7 @@ impl Link {
                 by,
                 labels,
                 details,
+                options,
             };
             message.push(&head, command);
         }

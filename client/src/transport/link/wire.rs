@@ -94,6 +94,7 @@ impl NextMessage {
                 let mut command = v1::batch_command::Command::from(command);
                 match &mut command {
                     v1::batch_command::Command::Reserve(reserve) => {
+                        reserve.options = head.options.as_deref().map(Into::into);
                         reserve.labels = encode_labels(&head.labels.named);
                         reserve.credential_labels = encode_labels(&head.labels.of_credential);
                     }

@@ -273,10 +273,20 @@ impl Asker<'_> {
             });
             let own = own.map(|line| (self.tenant.clone(), line));
             *fullest = own.chain(fullest.take()).max_by_key(|(_, line)| line.ratio_ppm);
-            let Some(refusal) = refusal_in(&answer) else { return Ok(None) };
+            let Some(refusal) = refusal_in(&answer).filter(|refusal| !self.would_wait(refusal)) else {
+                return Ok(None);
+            };
             first = first.or_else(|| Some(self.block(&answer, refusal)));
         }
         Ok(first)
+    }
+
+    /// A full rate with `wait_max` delays requests, and blocks nobody.
+    fn would_wait(&self, refusal: &Failure) -> bool {
+        refusal.facts.rejection.as_ref().is_some_and(|no| {
+            let wait_max_ms = self.policy.extension().wait_max_ms(&no.limit);
+            no.retry_after_ms.zip(wait_max_ms).is_some_and(|(needed_ms, most_ms)| needed_ms <= most_ms)
+        })
     }
 
     async fn explain(

@@ -35,6 +35,10 @@ pub(super) struct NewReservation {
     pub(super) hold_ttl_ms: Option<u64>,
     /// The tenant's own name for the request: repeated under another id, it gets the first reservation
     pub(super) key: Option<Id<IdempotencyKey>>,
+    /// How much longer the caller would wait for limits with `wait_max`. The answer still comes at once: see `place` in the refusal
+    pub(super) wait_ms: Option<u64>,
+    /// The `place` of the last refusal, if the request is waiting
+    pub(super) place: Option<String>,
     /// Also starts the reservation
     pub(super) start: Option<Begin>,
 }

@@ -10,6 +10,7 @@ use holdfast_client::admission::parts::{
 use holdfast_client::{Done, Failure, SentLabels};
 use holdfast_proto::json::{self, object};
 use holdfast_proto::ledger::answer::Reason;
+use holdfast_proto::ledger::capacity::{ReserveOptions, Wait};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{ModelName, RegionName, RouteName, TenantId, UserId};
 
@@ -52,7 +53,16 @@ pub(super) async fn reserve(InPath(id): InPath, call: Call) -> Result<Response, 
         key: asked.key.as_ref(),
         operation: asked.operation.as_ref(),
     };
+    let place = body
+        .place
+        .map(|place| place.parse())
+        .transpose()
+        .map_err(|_| invalid("place must be the place of an earlier refusal"))?;
+    let wait =
+        Some(Wait { left_ms: body.wait_ms.unwrap_or(0), place }).filter(|wait| *wait != Wait::default());
+    let reserve = ReserveOptions { wait, ..ReserveOptions::default() }.into_shared();
     let options = AdmitOptions {
+        reserve: reserve.as_ref(),
         owner: Owner::Caller(&caller),
         without_ledger: if call.is_new_id(id, &policy) {
             WithoutLedger::OnShard

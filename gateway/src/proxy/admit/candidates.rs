@@ -40,11 +40,13 @@ pub(crate) struct Candidate {
     /// Whether it would be first if no candidate were resting.
     pub(crate) is_preferred: bool,
     has_retried: bool,
+    /// Whether the quota of its provider has refused the request.
+    was_full: bool,
 }
 
 impl Candidate {
     pub(super) fn new(upstream: Arc<Upstream>, group: Group) -> Candidate {
-        Candidate { upstream, group, cheaper: None, is_preferred: false, has_retried: false }
+        Candidate { upstream, group, cheaper: None, is_preferred: false, has_retried: false, was_full: false }
     }
 
     /// The name in the body, before the upstream's aliases apply. Empty if the request names no model.
@@ -140,8 +142,28 @@ impl Candidates {
         Some(self.left.remove(0))
     }
 
+    /// Whether a request can spill over to the next candidate: it has the same name, works, and is not known to be full.
+    pub(crate) fn has_spare(&self, group: &Group) -> bool {
+        self.left.first().is_some_and(|next| {
+            next.group.rank == group.rank
+                && (next.group == *group || !next.was_full)
+                && !self.keys.is_resting(next)
+        })
+    }
+
+    /// Puts candidates whose quota is full behind the others of their name.
+    pub(crate) fn postpone_full(&mut self, group: &Group, full: Vec<Candidate>) {
+        let at = self.left.iter().take_while(|other| other.group.rank == group.rank).count();
+        self.left.splice(at..at, full.into_iter().map(|candidate| Candidate { was_full: true, ..candidate }));
+    }
+
     pub(crate) fn take_all(&mut self) -> Vec<Candidate> {
         std::mem::take(&mut self.left)
+    }
+
+    /// A request that waits for its tenant's limit is no load of an upstream.
+    pub(crate) fn unassign(&mut self) {
+        self.assignment = None;
     }
 
     pub(crate) fn clear(&mut self) {

@@ -4,19 +4,22 @@ pub(super) mod candidates;
 mod debt;
 mod degrade;
 pub(super) mod models;
+pub(super) mod quota;
 pub(super) mod reserve;
 mod shorten;
+pub(super) mod waiting;
 
 use std::sync::Arc;
 
 use holdfast_client::SentLabels;
-use holdfast_client::admission::parts::Refusal;
+use holdfast_client::admission::parts::{AdmissionWaiter, Refusal};
 use holdfast_proto::ledger::command;
 use tracing::Span;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use self::candidates::{Candidates, OrderKeys};
 use self::models::Models;
+use self::waiting::read_waiter;
 use super::receive::free_paths::costs_nothing;
 use super::receive::labels;
 use super::receive::parse::{CallerRequest, RawRequest};
@@ -35,6 +38,8 @@ pub(super) struct RoutedRequest {
     pub(super) asked: CallerRequest,
     pub(super) models: Models,
     pub(super) candidates: Candidates,
+    /// Each admission begins with a copy of it. `None` if the request never waits.
+    pub(super) waiter: Option<AdmissionWaiter>,
     path_kind: Option<PathKind>,
     path_min_tokens: u64,
     /// Set if the last admission was refused. That is counted only if it ends the request.
@@ -95,6 +100,7 @@ fn read_here(store: &Arc<Store>, rule: &PathRule, raw: RawRequest) -> Result<Rou
     }
     Ok(RoutedRequest {
         store: Arc::clone(store),
+        waiter: read_waiter(services, &asked)?,
         asked,
         models,
         candidates: Candidates::new(listed, keys),

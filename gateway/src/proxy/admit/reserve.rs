@@ -6,12 +6,15 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use bytes::Bytes;
 use holdfast_client::admission::parts::policy::Policy;
-use holdfast_client::admission::parts::{AdmitOptions, Grant, Owner, WithoutLedger};
+use holdfast_client::admission::parts::{AdmissionWaiter, AdmitOptions, Grant, Owner, WithoutLedger};
+use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::plan::{Price, Route};
 
 use super::candidates::{Candidate, Group};
 use super::debt::despite_debt;
+use super::quota::limits_on;
+use super::waiting::{NotAdmitted, Pause};
 use super::{RoutedRequest, shorten};
 use crate::answer::ErrorAnswer;
 use crate::llm::{estimator_digest, satisfies_estimator};
@@ -110,6 +113,8 @@ impl RoutedRequest {
             && !own.stored.as_deref().is_some_and(StoredCall::is_about_batches)
             // A cheaper model may have another upstream, where the request has to wait.
             && (services.upstreams.is_only_one || policy.route_for(&own.request).is_some_and(keeps_model))
+            // It may have to wait for the quota of the provider.
+            && limits_on(policy, first).next().is_none()
             && services.admission.expects_to_admit(&own.request, labels);
         if !may_start {
             return None;
@@ -117,13 +122,25 @@ impl RoutedRequest {
         FreeSlot::at(&first.upstream, first.model(), own.parsed.estimate.total().max(1))
     }
 
-    /// Reserves the amounts. With `at_once`, the ledger starts the reservation too.
-    pub(crate) async fn reserve(&mut self, own: &GroupRequest, at_once: bool) -> Result<Grant, ErrorAnswer> {
+    /// Asks once for the amounts. With `at_once`, the ledger starts the reservation too.
+    pub(crate) async fn reserve(
+        &mut self,
+        own: &GroupRequest,
+        at_once: bool,
+        waiter: &mut Option<AdmissionWaiter>,
+    ) -> Result<Grant, NotAdmitted> {
         let services = &self.store.services;
         let GroupRequest { request, parsed, price, stored, .. } = own;
-        let CallerRequest { head, labels, key, .. } = &self.asked;
+        let CallerRequest { head, labels, key, policy, .. } = &self.asked;
         let key = key.map(Key::for_admission);
+        let reserve = ReserveOptions {
+            wait: waiter.and_then(|waiter| waiter.ask()),
+            upstream: None,
+            full_rate: !request.minimum.is_empty() && policy.has_full_rate(),
+        }
+        .into_shared();
         let options = AdmitOptions {
+            reserve: reserve.as_ref(),
             may_start: at_once,
             owner: Owner::Process { key: key.as_ref() },
             // A batch runs too long for an emergency shard or an open route.
@@ -140,10 +157,14 @@ impl RoutedRequest {
             Ok(admitted) => return Ok(admitted),
             Err(refusal) => refusal,
         };
+        if let Some(pause) = Pause::after(&refusal, waiter) {
+            return Err(NotAdmitted::Waiting(pause));
+        }
         Box::pin(despite_debt(services, (head, parsed.form), (request, labels), refusal))
             .await
             .inspect_err(|refusal| self.refused = Some(Box::new((refusal.clone(), request.clone()))))
             .map_err(|refusal| shorten::refused(services, refusal, request, parsed, price.as_deref()))
+            .map_err(NotAdmitted::Refused)
     }
 
     /// Counts the last admission for the reports on traffic, if it was refused.

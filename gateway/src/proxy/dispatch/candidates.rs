@@ -11,8 +11,9 @@ use holdfast_client::Turn;
 use holdfast_client::admission::parts::Execution;
 
 use super::Dispatch;
+use super::acquire::{AttemptNeeds, AttemptPermit};
 use super::errors::{ErrorKind, ErrorReply};
-use super::start::{AttemptPermit, Run};
+use super::start::Run;
 use crate::proxy::admit::candidates::Candidate;
 use crate::proxy::admit::reserve::Hold;
 use crate::proxy::relay::outcome::{AttemptResult, Outcome};
@@ -51,7 +52,7 @@ impl Dispatch {
                 };
                 Box::pin(self.pass_on(run, execution)).await;
             }
-            match Box::pin(self.admit_next()).await {
+            match Box::pin(self.admit_next(Some(&mut caller))).await {
                 Some(next) => hold = next,
                 None => return Box::pin(self.give_up(caller)).await,
             }
@@ -78,6 +79,9 @@ impl Dispatch {
         }
         loop {
             let result = self.send(run, &permit.candidate, permit.slot, caller).await;
+            if let Some(quota) = permit.quota.filter(|_| result.was_sent()) {
+                quota.settle(&result.ending, &run.tally);
+            }
             if result.outcome == Outcome::Answered {
                 run.ending = result.ending;
                 return RunEnd::Answer(result.last);
@@ -86,7 +90,8 @@ impl Dispatch {
                 ControlFlow::Continue(caller) => caller,
                 ControlFlow::Break(last) => return RunEnd::Failure(last),
             };
-            permit = match self.acquire(&run.group, &run.turn, None, &mut caller).await {
+            let needs = AttemptNeeds { group: &run.group, turn: &run.turn, quota: run.quota.as_deref() };
+            permit = match self.acquire(needs, None, &mut caller).await {
                 Some(next) => next,
                 None if self.routed.candidates.is_empty() => {
                     return RunEnd::Failure(self.error.reply_to(caller));

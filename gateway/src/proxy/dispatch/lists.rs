@@ -14,7 +14,8 @@ use holdfast_proto::ledger::command::Request;
 use serde_json::Value;
 
 use super::Dispatch;
-use super::start::{AttemptPermit, Run};
+use super::acquire::AttemptPermit;
+use super::start::Run;
 use crate::answer::ErrorAnswer;
 use crate::llm::Api;
 use crate::proxy::relay::reply::{Caller, ReplyTail};
@@ -74,7 +75,7 @@ impl Dispatch {
     /// Asks all upstreams that speak the caller's API, and joins their lists. Those that do not answer are left out.
     async fn list_models(&mut self, first: AttemptPermit, mut caller: Caller) -> (OperationEnd, ReplyTail) {
         let services = Arc::clone(&self.services);
-        let AttemptPermit { candidate, slot } = first;
+        let AttemptPermit { candidate, slot, .. } = first;
         let candidates = self.routed.candidates.take_all().into_iter().chain([candidate]);
         let mut upstreams = Vec::from_iter(candidates.map(|candidate| candidate.upstream));
         upstreams.sort_by_key(|upstream| services.upstreams.position(upstream));

@@ -1,5 +1,6 @@
 //! Takes a request from its body to its settlement.
 
+mod acquire;
 mod candidates;
 mod errors;
 mod lists;
@@ -8,6 +9,7 @@ mod send;
 mod settle;
 mod start;
 mod task;
+mod waiting;
 
 use std::sync::Arc;
 
@@ -19,8 +21,10 @@ use self::payer::Payer;
 use self::task::ResponseHandle;
 use super::admit::candidates::{Candidate, Group};
 use super::admit::reserve::Hold;
+use super::admit::waiting::NotAdmitted;
 use super::admit::{RoutedRequest, read_request};
 use super::receive::parse::RawRequest;
+use super::relay::reply::Caller;
 use super::services::Services;
 use super::services::replays::{Begun, InProgress};
 use super::stored::Store;
@@ -55,7 +59,7 @@ pub(super) async fn begin(
         Some(Begun::Now(in_progress)) => Some(in_progress),
         None => None,
     };
-    let mut dispatch = Box::new(Dispatch {
+    let dispatch = Box::new(Dispatch {
         services,
         routed,
         error: ErrorChoice::default(),
@@ -64,20 +68,27 @@ pub(super) async fn begin(
         sent: 0,
         _in_progress: in_progress,
     });
-    // 2. Estimate, and 3. reserve.
-    match dispatch.admit_next().await {
-        // 4. Degrade, 5. wait, 6. forward and 7. settle. They go on if the caller hangs up, since what runs has to be settled.
-        Some(hold) => Ok(dispatch.spawn(hold)),
-        None => Err(dispatch.error.take_problem()),
+    if dispatch.routed.waiter.is_some() && dispatch.routed.asked.parsed.streams {
+        return Box::pin(dispatch.admit_stream()).await;
     }
+    dispatch.admit_and_spawn().await
 }
 
 impl Dispatch {
+    async fn admit_and_spawn(mut self: Box<Self>) -> Result<ResponseHandle, ErrorAnswer> {
+        // 2. Estimate, and 3. reserve.
+        match self.admit_next(None).await {
+            // 4. Degrade, 5. wait, 6. forward and 7. settle. They go on if the caller hangs up, since what runs has to be settled.
+            Some(hold) => Ok(self.spawn(hold)),
+            None => Err(self.error.take_problem()),
+        }
+    }
+
     /// Reserves for the next candidate that the ledger admits. `None`: no candidate is left.
-    async fn admit_next(&mut self) -> Option<Box<Hold>> {
+    async fn admit_next(&mut self, mut caller: Option<&mut Caller>) -> Option<Box<Hold>> {
         while let Some(first) = self.routed.candidates.choose_next().cloned() {
-            match self.admit(&first).await {
-                Ok(hold) => return Some(hold),
+            match self.admit(&first, caller.as_deref_mut()).await {
+                Ok(hold) => return hold,
                 Err(refusal) => self.skip_refused(&first.group, refusal),
             }
         }
@@ -85,18 +96,32 @@ impl Dispatch {
         None
     }
 
-    async fn admit(&mut self, first: &Candidate) -> Result<Box<Hold>, ErrorAnswer> {
+    /// Asks until the ledger admits the request or refuses it for good. `None`: the request has ended while it waited.
+    async fn admit(
+        &mut self,
+        first: &Candidate,
+        mut caller: Option<&mut Caller>,
+    ) -> Result<Option<Box<Hold>>, ErrorAnswer> {
         let own = self.routed.estimate(first).await?;
+        let mut waiter = self.routed.waiter.filter(|_| self.routed.asked.policy.may_wait(&own.request));
+        let mut wait = None;
         loop {
             let free = self.routed.take_free_slot(&own, first);
-            let refusal = match self.routed.reserve(&own, free.is_some()).await {
-                Ok(grant) => return Ok(Box::new(Hold { own, grant, free })),
-                Err(refusal) => refusal,
+            let not_admitted = match self.routed.reserve(&own, free.is_some(), &mut waiter).await {
+                Ok(grant) => return Ok(Some(Box::new(Hold { own, grant, free }))),
+                Err(not_admitted) => not_admitted,
             };
             drop(free);
-            // The request's own earlier reservation may be in the way.
-            if refusal.refusal_reason() != Some(Reason::Held) || !Box::pin(self.settle_payer_early()).await {
-                return Err(refusal);
+            if not_admitted.may_be_by_own_hold() && Box::pin(self.settle_payer_early()).await {
+                continue;
+            }
+            let pause = match not_admitted {
+                NotAdmitted::Refused(refusal) => return Err(refusal),
+                NotAdmitted::Waiting(pause) => pause,
+            };
+            self.routed.candidates.unassign();
+            if Box::pin(self.pause(pause, &mut wait, caller.as_deref_mut())).await.is_none() {
+                return Ok(None);
             }
         }
     }

@@ -78,16 +78,12 @@ impl Dispatch {
         }
         self.release_payer().await;
         run.body = UpstreamBody::default();
-        let renewal = self.spawn_renewal(&execution);
+        let renewal = if let Execution::ByLedger(running) = &execution {
+            Some(self.services.spawn_renewal(running))
+        } else {
+            None
+        };
         self.payer = Some(Box::new(Payer { run, booking: Booking::Open(execution), renewal }));
-    }
-
-    fn spawn_renewal(&self, execution: &Execution) -> Option<AbortOnDropHandle<Infallible>> {
-        let Execution::ByLedger(running) = execution else { return None };
-        let id = running.id();
-        let deadline_ms = running.usage_deadline_ms();
-        let operations = Arc::clone(&self.services.operations);
-        Some(AbortOnDropHandle::new(tokio::spawn(async move { operations.renew(id, deadline_ms).await })))
     }
 
     /// Ends the payer without a charge.

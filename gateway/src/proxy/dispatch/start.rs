@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::http::StatusCode;
 use holdfast_client::admission::parts::journal::JournalError;
@@ -10,15 +10,17 @@ use holdfast_client::admission::parts::policy::Policy;
 use holdfast_client::admission::parts::shards::SlotsInUse;
 use holdfast_client::admission::parts::{Backing, Execution, Grant, KeyClaim, StartError};
 use holdfast_client::core::OperationEnd;
-use holdfast_client::{CallError, Slot, Turn};
+use holdfast_client::{CallError, Turn};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::{OnUnavailable, Price, Route};
 use holdfast_proto::ledger::record::Lane;
 
 use super::Dispatch;
+use super::acquire::{AttemptNeeds, AttemptPermit};
 use crate::answer::{ErrorAnswer, Standing, Style};
 use crate::limits::RENEW_PAUSE_MIN;
-use crate::proxy::admit::candidates::{Candidate, Group};
+use crate::proxy::admit::candidates::Group;
+use crate::proxy::admit::quota::QuotaRequest;
 use crate::proxy::admit::reserve::{GroupRequest, Hold};
 use crate::proxy::receive::parse::CallerRequest;
 use crate::proxy::relay::outgoing::UpstreamBody;
@@ -28,15 +30,15 @@ use crate::proxy::services::Services;
 use crate::proxy::stored::call::StoredCall;
 use crate::proxy::usage::tally::UsageTally;
 use crate::proxy::usage::trail::Mark;
-use crate::spans;
 use crate::trace_id::trace_id;
-use crate::upstream::{FreeSlot, busy};
+use crate::upstream::busy;
 
 /// The request under one started reservation.
 pub(super) struct Run {
     pub(super) group: Group,
     /// What the schedulers of the upstreams need.
     pub(super) turn: Turn,
+    pub(super) quota: Option<Box<QuotaRequest>>,
     pub(super) parsed: ParsedRequest,
     pub(super) body: UpstreamBody,
     pub(super) may_run_twice: bool,
@@ -53,12 +55,6 @@ pub(super) struct Run {
     _slots: Option<SlotsInUse>,
 }
 
-/// The right to make one attempt.
-pub(super) struct AttemptPermit {
-    pub(super) candidate: Candidate,
-    pub(super) slot: Slot,
-}
-
 /// The body for the upstreams of one reservation.
 struct FinalBody {
     body: UpstreamBody,
@@ -66,6 +62,7 @@ struct FinalBody {
     /// The tokens that the completion was shortened to.
     granted: Option<u64>,
     is_degraded: bool,
+    quota: Option<Box<QuotaRequest>>,
 }
 
 impl Dispatch {
@@ -93,7 +90,7 @@ impl Dispatch {
             Box::pin(hold.grant.cancel()).await;
             return None;
         };
-        let FinalBody { body, may_run_twice, granted, is_degraded } = body;
+        let FinalBody { body, may_run_twice, granted, is_degraded, quota } = body;
         let GroupRequest { group, request, parsed, price, mut stored } = hold.own;
         if let Some(stored) = &mut stored {
             let is_closed = route.is_none_or(|route| route.on_unavailable == OnUnavailable::Closed);
@@ -120,6 +117,7 @@ impl Dispatch {
         let run = Box::new(Run {
             group,
             turn,
+            quota,
             parsed,
             body,
             may_run_twice,
@@ -148,9 +146,10 @@ impl Dispatch {
             .map_err(|problem| self.skip_refused(&hold.own.group, problem))
             .ok()?;
         let group = &hold.own.group;
+        let needs = AttemptNeeds { group, turn, quota: body.quota.as_deref() };
         tokio::select! {
             biased;
-            permit = self.acquire(group, turn, hold.free.take(), caller) => return Some((body, permit?)),
+            permit = self.acquire(needs, hold.free.take(), caller) => return Some((body, permit?)),
             () = keep(&mut hold.grant.backing, route) => {}
         }
         self.routed.candidates.skip(group);
@@ -163,7 +162,13 @@ impl Dispatch {
         let granted = hold.shorten_to_grant()?;
         let is_degraded = self.routed.degrade(hold, route)?;
         let may_run_twice = hold.own.parsed.may_run_twice(&self.routed.asked.head.method);
-        Ok(FinalBody { body: UpstreamBody::take(&mut hold.own.parsed)?, may_run_twice, granted, is_degraded })
+        Ok(FinalBody {
+            quota: QuotaRequest::new(&self.services, hold),
+            body: UpstreamBody::take(&mut hold.own.parsed)?,
+            may_run_twice,
+            granted,
+            is_degraded,
+        })
     }
 
     fn open_tally(
@@ -184,42 +189,6 @@ impl Dispatch {
         tally.report =
             parsed.is_background.then(|| self.services.reports.of_hold(request, asked.labels.clone()));
         tally
-    }
-
-    /// Waits for a slot at the next candidate that has one in time. `None`: no candidate of this group is next.
-    pub(super) async fn acquire(
-        &mut self,
-        group: &Group,
-        turn: &Turn,
-        mut free: Option<FreeSlot>,
-        caller: &mut Caller,
-    ) -> Option<AttemptPermit> {
-        loop {
-            let candidate = self.routed.candidates.take_next(group)?;
-            if let Some(slot) = free.take().and_then(|free| free.start(&candidate.upstream, turn)) {
-                return Some(AttemptPermit { candidate, slot });
-            }
-            let began = Instant::now();
-            let slot = Box::pin(self.wait(candidate.upstream.wait_for_slot(turn), caller)).await?;
-            match slot {
-                Ok(slot) => return Some(AttemptPermit { candidate, slot }),
-                Err(problem) => self.error.add_busy(self.routed.candidates.is_primary(group), problem),
-            }
-            self.note_attempt(&candidate, "busy", 0, began);
-        }
-    }
-
-    /// Waits for an event. If the caller hangs up or the gateway stops first, no further candidate is tried.
-    pub(super) async fn wait<T>(&mut self, event: impl Future<Output = T>, caller: &mut Caller) -> Option<T> {
-        let _span = spans::wait();
-        tokio::select! {
-            biased;
-            () = caller.closed() => {}
-            () = self.services.cut.cancelled() => self.error.add_busy(true, ErrorAnswer::stopping()),
-            result = event => return Some(result),
-        }
-        self.routed.candidates.clear();
-        None
     }
 }
 

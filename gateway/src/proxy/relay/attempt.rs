@@ -112,7 +112,7 @@ impl Relay<'_> {
             Ok(Ok(answer)) => answer,
             Ok(Err(NoAnswer::NotSent(why))) => {
                 tracing::warn!(upstream = upstream.label(), why, "the upstream cannot be reached");
-                return Outcome::Failed("unreachable")
+                return Outcome::UNREACHABLE
                     .unused(ErrorAnswer::bad_upstream("it cannot be reached"))
                     .tell(caller);
             }

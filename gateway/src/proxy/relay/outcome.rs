@@ -17,6 +17,14 @@ pub(crate) struct AttemptResult {
     pub(crate) retry_after: Option<Duration>,
 }
 
+impl AttemptResult {
+    /// Whether the request may have reached the provider.
+    pub(crate) fn was_sent(&self) -> bool {
+        self.ending != OperationEnd::unused()
+            || !matches!(self.outcome, Outcome::GivenUp | Outcome::UNREACHABLE)
+    }
+}
+
 /// What an attempt says about its upstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
@@ -32,6 +40,8 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
+    pub(super) const UNREACHABLE: Outcome = Outcome::Failed("unreachable");
+
     pub(crate) fn with(self, (ending, last): (OperationEnd, ReplyTail)) -> AttemptResult {
         AttemptResult { outcome: self, ending, last, retry_after: None }
     }

@@ -6,12 +6,13 @@ pub(super) mod readers;
 mod refusal_log;
 pub(super) mod replays;
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::http::HeaderName;
 use holdfast_ceiling::Ceiling;
 use holdfast_client::Scheduler;
-use holdfast_client::admission::parts::operations::Operations;
+use holdfast_client::admission::parts::operations::{Operations, RunningOperation};
 use holdfast_client::admission::parts::policy::ModelSettings;
 use holdfast_client::admission::parts::reports::Reports;
 use holdfast_client::admission::parts::shards::Shards;
@@ -19,7 +20,7 @@ use holdfast_client::admission::parts::traffic::Traffic;
 use holdfast_client::admission::parts::{Accounting, Admission};
 use holdfast_proto::ledger::ids::RegionName;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use self::refusal_log::RefusalLog;
 use self::replays::Replays;
@@ -54,6 +55,8 @@ pub(crate) struct Services {
     pub(super) upload_memory: Ceiling,
     pub(super) replays: Arc<Replays>,
     pub(super) refusal_log: Arc<RefusalLog>,
+    /// Cancelled when the gateway takes no new requests. Those that wait for a limit are then sent away.
+    pub(crate) draining: CancellationToken,
     /// Cancelled when the time to stop is over.
     pub(super) cut: CancellationToken,
     pub(super) config: Arc<GatewayConfig>,
@@ -89,9 +92,18 @@ impl Services {
             upload_memory: ceilings.add("upload_bytes", config.requests.uploads_bytes_max),
             replays: Arc::new(Replays::new(ceilings)),
             refusal_log: Arc::default(),
+            draining: CancellationToken::new(),
             cut: CancellationToken::new(),
             config,
         }
+    }
+
+    /// Renews the usage deadline of an operation until the handle is dropped.
+    pub(super) fn spawn_renewal(&self, running: &RunningOperation) -> AbortOnDropHandle<Infallible> {
+        let id = running.id();
+        let deadline_ms = running.usage_deadline_ms();
+        let operations = Arc::clone(&self.operations);
+        AbortOnDropHandle::new(tokio::spawn(async move { operations.renew(id, deadline_ms).await }))
     }
 
     /// A copy with the upstreams of another configuration.

@@ -35,6 +35,7 @@ pub(super) fn word(answer: &Answer, revision: u64) -> &'static str {
 
 fn refused(refusal: &Refusal) -> &'static str {
     match refusal {
+        Refusal::InLine(_) => unreachable!("only a leader has lines"),
         Refusal::Invalid { .. } => "invalid",
         Refusal::TooManyValues { .. } => "too many values",
         Refusal::Conflict { .. } => "conflict",

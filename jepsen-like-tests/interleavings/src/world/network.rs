@@ -309,7 +309,7 @@ fn asked(request: &Request) -> String {
 /// A short description of a command.
 pub fn words(command: &Command) -> String {
     match command {
-        Command::Sent { by, labels, command, details: _ } if !labels.is_empty() => {
+        Command::Sent { by, labels, command, .. } if !labels.is_empty() => {
             let plain = words(&command.as_ref().clone().sent_by(by.as_ref()));
             format!("{plain} [{}; of the credential: {}]", labels.named, labels.of_credential)
         }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use holdfast_client::core::{self, Advice, Kind, Reply, Routes, Step, Verdict};
 use holdfast_ledger::answer::{Answer, Refusal};
+use holdfast_ledger::capacity::{ReserveOptions, Wait};
 use holdfast_ledger::command::{Command, PublishPlan};
 use holdfast_ledger::ids::ActorName;
 use holdfast_ledger::{Plan, ReservationId};
@@ -52,6 +53,10 @@ pub struct SimClient {
     lookout: SimLookout,
     rng: ChaCha8Rng,
     timeout_ms: u64,
+    /// What its reserves carry.
+    pub(super) wait: Option<Wait>,
+    /// The refusal of its last call.
+    pub(super) refusal: Option<Failure>,
 }
 
 enum Request {
@@ -65,7 +70,7 @@ impl SimClient {
         let members = world.nodes().into_iter().map(client_address_of).collect();
         let routes = Routes::new(members, rng.random());
         let lookout = SimLookout::new(world.clone(), CLIENTS_FROM + u64::from(client));
-        SimClient { world, routes, lookout, rng, timeout_ms }
+        SimClient { world, routes, lookout, rng, timeout_ms, wait: None, refusal: None }
     }
 
     /// A client that starts at one member, and follows its hints to the leader.
@@ -76,7 +81,7 @@ impl SimClient {
         }
     }
 
-    fn request(id: &str, call: &Call, attempt: u32) -> Result<Request, Failure> {
+    fn request(&self, id: &str, call: &Call, attempt: u32) -> Result<Request, Failure> {
         let invalid = |problem: String| Failure::new(ErrorReason::Invalid, problem);
         match call {
             Call::Get => Ok(Request::Read(id.parse().ok())),
@@ -89,7 +94,11 @@ impl SimClient {
                 Ok(Request::Command(Box::new(Command::PublishPlan(publish))))
             }
             _ => match command_of(id, call, attempt).map_err(|error| invalid(error.to_string()))? {
-                Some(command) => Ok(Request::Command(Box::new(command.into()))),
+                Some(command) => {
+                    let wait = self.wait.filter(|_| matches!(call, Call::Reserve { .. }));
+                    let options = ReserveOptions { wait, ..ReserveOptions::default() }.into_shared();
+                    Ok(Request::Command(Box::new(Command::from(command).with_options(options))))
+                }
                 None => Err(invalid("not a command".into())),
             },
         }
@@ -255,14 +264,18 @@ impl TestClient for SimClient {
         let mut payload = None;
         loop {
             let request = match &step {
-                Step::Send { attempt } => Self::request(id, call, *attempt),
-                Step::Close => Self::request(id, &Call::Release, 1),
+                Step::Send { attempt } => self.request(id, call, *attempt),
+                Step::Close => self.request(id, &Call::Release, 1),
                 Step::Pause { ms } => {
                     Sim::sleep(Duration::from_millis(*ms)).await;
                     step = state.resume(self.now_ms());
                     continue;
                 }
-                Step::End(verdict) => return ended(verdict.clone(), payload),
+                Step::End(verdict) => {
+                    self.refusal =
+                        if let Verdict::Rejected(failure) = verdict { Some(failure.clone()) } else { None };
+                    return ended(verdict.clone(), payload);
+                }
             };
             let asked = self.routes.pick().to_owned();
             let (reply, answer) = match request {

@@ -7,7 +7,7 @@ use crate::book::accounts::lineage::Sink;
 use crate::book::plans::calendars::Uncovered;
 use crate::book::store::derived::Found;
 use crate::book::{Book, BookReservation, Counted, Legs};
-use crate::event::Effect;
+use crate::event::{Effect, EventKind};
 use crate::exact::{Exact, ExactSum};
 use crate::ids::{IdempotencyKey, ReservationId, TenantId};
 use crate::record::{ClosedAccount, Leg, Lineage};
@@ -82,9 +82,21 @@ impl Book {
         }
         if !self.derived.sink.events.is_empty() {
             for kind in std::mem::take(&mut self.derived.sink.events) {
-                self.push_event(kind);
+                if !self.is_debt_of_upstream(&kind) {
+                    self.push_event(kind);
+                }
             }
         }
+    }
+
+    /// A provider's quota is in debt all the time, since answers may weigh more than their holds.
+    fn is_debt_of_upstream(&self, event: &EventKind) -> bool {
+        let (EventKind::Indebted { lineage, .. } | EventKind::Repaid { lineage }) = event else {
+            return false;
+        };
+        self.plan()
+            .and_then(|active| active.plan.limit(&lineage.limit))
+            .is_some_and(|limit| limit.is_upstream_limit())
     }
 
     /// The amounts that open reservations of the current epoch hold on earlier accounts of a lineage.

@@ -43,7 +43,7 @@ impl Book {
     fn route_that_bounds(&self, row: &BookReservation) -> Option<&Route> {
         let is_operators =
             row.extras.as_ref().is_some_and(|extras| extras.reported && extras.resolved_by.is_some());
-        self.route_of(row).filter(|_| !is_operators)
+        self.route_of(row).filter(|_| !is_operators && row.hold.named.upstream().is_none())
     }
 
     /// The breach that booking `actual` would be. The lineages must be touched. `before`: the usage that a correction replaces.

@@ -13,7 +13,7 @@ use crate::exact::Exact;
 use crate::ids::{RouteName, TenantId};
 use crate::labels::{AmountSource, AmountVersion, LineageId, ROUTE, TenantLabels};
 use crate::limits::PLANS_KEPT_MIN;
-use crate::plan::{Level, Limit, Origin, Override, Plan, Route, Rule, Shape, TenantRecord};
+use crate::plan::{Level, Limit, Origin, Override, Plan, PlanExtension, Route, Rule, Shape, TenantRecord};
 use crate::query::{PublishedPlan, TenantVersion};
 use crate::record::LimitKind;
 
@@ -21,6 +21,7 @@ use crate::record::LimitKind;
 #[derive(Clone, Debug)]
 pub(crate) struct PlanVersion {
     pub(crate) published: PublishedPlan,
+    pub(crate) extension: PlanExtension,
     routes: BTreeMap<RouteName, usize>,
     /// `None`: the plan before it is not known.
     pub(crate) unchanged: Option<Unchanged>,
@@ -31,7 +32,13 @@ impl PlanVersion {
         let routes = published.plan.routes.iter().enumerate();
         let routes = routes.map(|(place, route)| (route.name.clone(), place)).collect();
         let unchanged = before.map(|before| Unchanged::between(before, &published.plan));
-        PlanVersion { published, routes, unchanged }
+        let extension = PlanExtension::read(&published.plan, &published.document);
+        PlanVersion { published, extension, routes, unchanged }
+    }
+
+    /// Whether another document means the same. `plan` was parsed from it.
+    pub(crate) fn means(&self, plan: &Plan, document: &str) -> bool {
+        *self.published.plan == *plan && self.extension == PlanExtension::read(plan, document)
     }
 
     pub(crate) fn route(&self, name: &RouteName) -> Option<&Route> {

@@ -3,25 +3,43 @@
 use std::sync::Arc;
 
 use crate::answer::{Refusal, State, Tier};
-use crate::apply::reserve::{check_form, check_request, no_plan};
+use crate::apply::reserve::{check_form, no_plan};
 use crate::book::plans::generations::source_under;
-use crate::book::{Ask, Book, Found, Path, judge};
-use crate::command::{Request, Reserve};
+use crate::book::{Ask, Book, Found, Path, amounts_at_full_rate, judge};
+use crate::capacity::ReserveOptions;
+use crate::command::{Command, Request, Reserve, Sender};
 use crate::labels::{ExplainedLimit, Explanation, LineageId, SentLabels};
 use crate::plan::{Level, Limit, Plan};
 use crate::record::{Lane, Lineage};
 use crate::rules::need_of_labels;
 
 /// A lineage of a path at an instant.
-struct Projected {
-    lineage: Lineage,
-    amount: Option<u64>,
-    held_before: u128,
+pub(super) struct Projected {
+    pub(super) lineage: Lineage,
+    pub(super) amount: Option<u64>,
+    pub(super) held_before: u128,
 }
 
 impl Projected {
-    fn ask(&self) -> Ask<'_> {
+    pub(super) fn ask(&self) -> Ask<'_> {
         Ask { lineage: &self.lineage, amount: self.amount, held_before: self.held_before }
+    }
+}
+
+/// A reserve with all that is sent beside it.
+#[derive(Clone, Copy)]
+pub(super) struct SentReserve<'a> {
+    pub(super) reserve: &'a Reserve,
+    labels: &'a SentLabels,
+    options: &'a ReserveOptions,
+    by_gateway: bool,
+}
+
+impl SentReserve<'_> {
+    pub(super) fn from_command(command: &Command) -> Option<SentReserve<'_>> {
+        let Command::Reserve(reserve) = command.plain() else { return None };
+        let by_gateway = matches!(command, Command::Sent { by: Some(Sender::Gateway), .. });
+        Some(SentReserve { reserve, labels: command.labels(), options: command.options(), by_gateway })
     }
 }
 
@@ -43,21 +61,30 @@ impl Book {
         labels: &SentLabels,
         at_ms: u64,
     ) -> Option<(Refusal, bool)> {
+        self.preview_sent(
+            SentReserve { reserve, labels, options: ReserveOptions::none(), by_gateway: false },
+            at_ms,
+        )
+    }
+
+    /// As [`Book::preview_news`], for a reserve with its sender and its options. `None` for other commands.
+    pub fn preview_command(&self, command: &Command, at_ms: u64) -> Option<(Refusal, bool)> {
+        self.preview_sent(SentReserve::from_command(command)?, at_ms)
+    }
+
+    fn preview_sent(&self, sent: SentReserve<'_>, at_ms: u64) -> Option<(Refusal, bool)> {
+        let SentReserve { reserve, labels, .. } = sent;
         let in_force = self.header.rules_version;
         let need = reserve.request.need_beyond(in_force).or_else(|| need_of_labels(labels, in_force));
         if let Some(need) = need {
             return Some((Refusal::NeedsRules { need, in_force }, false));
         }
-        self.try_preview(reserve, labels, at_ms.max(self.header.clock_ms))
+        self.try_preview(sent, at_ms.max(self.header.clock_ms))
             .unwrap_or_else(|refusal| Some((refusal, false)))
     }
 
-    fn try_preview(
-        &self,
-        reserve: &Reserve,
-        labels: &SentLabels,
-        now_ms: u64,
-    ) -> Result<Option<(Refusal, bool)>, Refusal> {
+    fn try_preview(&self, sent: SentReserve<'_>, now_ms: u64) -> Result<Option<(Refusal, bool)>, Refusal> {
+        let SentReserve { reserve, labels, .. } = sent;
         if let Some(found) = self.find_reserved(reserve) {
             return match found {
                 Found::Tombstone(_) => Err(Refusal::WrongState { state: State::Released }),
@@ -70,21 +97,39 @@ impl Book {
                 }
             };
         }
-        self.check_fresh_at(reserve.id, now_ms)?;
-        let plan = &self.plan().ok_or_else(no_plan)?.plan;
-        let path = Path::of(&self.generations, &reserve.request, labels)?;
-        if path.lane == Lane::Shadow {
-            return check_form(&reserve.request, &plan.routes[path.route]).map(|_| None);
-        }
-        self.check_on(plan, &path, &reserve.request)?;
-        let projected = self.project_path(plan, &path, &reserve.request, now_ms)?;
+        let Some((path, projected)) = self.project_new(sent, now_ms)? else { return Ok(None) };
         let is_news = || projected.iter().any(|of| self.news_of(&of.ask(), &path, now_ms).is_some());
         Ok(self.judge_projected(&path, &projected, now_ms).err().map(|refusal| (refusal, is_news())))
     }
 
+    /// The lineages of a reserve that the book does not know, with the amounts that must fit. `None` in the shadow lane.
+    pub(super) fn project_new(
+        &self,
+        sent: SentReserve<'_>,
+        now_ms: u64,
+    ) -> Result<Option<(Path, Vec<Projected>)>, Refusal> {
+        let request = &sent.reserve.request;
+        self.check_fresh_at(sent.reserve.id, now_ms)?;
+        let plan = &self.plan().ok_or_else(no_plan)?.plan;
+        let path = match &sent.options.upstream {
+            Some(upstream) => Path::at_upstream(&self.generations, request, upstream, sent.by_gateway)?,
+            None => Path::of(&self.generations, request, sent.labels)?,
+        };
+        if path.lane == Lane::Shadow {
+            return check_form(request, &plan.routes[path.route]).map(|_| None);
+        }
+        self.check_on(plan, &path, request)?;
+        let mut projected = self.project_path(plan, &path, request, now_ms)?;
+        if sent.options.full_rate {
+            let amounts = amounts_at_full_rate(request, projected.iter().map(|one| &one.lineage));
+            projected.iter_mut().for_each(|one| one.amount = amounts.get(one.lineage.unit));
+        }
+        Ok(Some((path, projected)))
+    }
+
     /// What the enforced lane checks before it looks at a balance.
     fn check_on(&self, plan: &Plan, path: &Path, request: &Request) -> Result<(), Refusal> {
-        check_request(request, &plan.routes[path.route])?;
+        path.check_request(request, &plan.routes[path.route])?;
         path.check_labels()?;
         self.check_legs(path)
     }
@@ -106,7 +151,12 @@ impl Book {
         Ok(projected)
     }
 
-    fn judge_projected(&self, path: &Path, projected: &[Projected], now_ms: u64) -> Result<Tier, Refusal> {
+    pub(super) fn judge_projected(
+        &self,
+        path: &Path,
+        projected: &[Projected],
+        now_ms: u64,
+    ) -> Result<Tier, Refusal> {
         let asks = projected.iter().map(Projected::ask);
         judge(asks, self.freeze_on(path), now_ms, self.header.generation, &self.calendars)
     }
@@ -161,6 +211,9 @@ impl Book {
 
     /// Why a limit does not apply to a request; `None`: it applies.
     fn why_not(&self, plan: &Plan, limit: &Limit, request: &Request, path: &Path) -> Option<String> {
+        if limit.is_upstream_limit() {
+            return Some("it counts attempts at an upstream".to_owned());
+        }
         if !limit.matches.matches(request) {
             return Some("it matches another route, model or region".to_owned());
         }

@@ -1,6 +1,7 @@
 //! Reads of the book. They project the book to an instant and change nothing.
 
 mod decision;
+mod demand;
 mod pages;
 mod quota;
 mod search;

@@ -4,12 +4,13 @@ use crate::answer::{Reason, Refusal, Rejection, Tier};
 use crate::book::accounts::lineage::Sink;
 use crate::book::accounts::lineage::roll::carried_after;
 use crate::book::plans::calendars::Calendars;
+use crate::command::Request;
 use crate::exact::Exact;
 use crate::ids::LimitId;
 use crate::limits::{BOOSTS_PER_LINEAGE_MAX, LIMITS_PER_PLAN_MAX, SLOT_RETRY_MS};
 use crate::plan::{Ladder, Level, Rule};
 use crate::record::{Freeze, FreezeCause, LimitKind, Lineage};
-use crate::unit::Unit;
+use crate::unit::{Amounts, Unit};
 
 /// What is asked of one lineage.
 #[derive(Clone, Copy, Debug)]
@@ -74,10 +75,14 @@ pub(crate) fn judge<'a>(
         reset_at_ms: no.reset_at_ms,
         retry_after_ms: retry_at_ms.map(|at| at.saturating_sub(now_ms)),
     };
-    Err(match lineage.key.has_labels() {
+    Err(refuse_for(lineage, rejection))
+}
+
+pub(crate) fn refuse_for(lineage: &Lineage, rejection: Rejection) -> Refusal {
+    match lineage.key.has_labels() {
         true => Refusal::RejectedFor { rejection, lineage: std::sync::Arc::clone(&lineage.key) },
         false => Refusal::Rejected(rejection),
-    })
+    }
 }
 
 /// Whether an amount that fits now may no longer fit later, even if nothing happens. A boost may end, or the running epoch may
@@ -175,8 +180,27 @@ pub(crate) fn why_refused(ask: &Ask<'_>) -> Option<Reason> {
     })
 }
 
+/// What a request must get if it refuses to be shortened by a rate: see [`crate::capacity::ReserveOptions::full_rate`].
+pub(crate) fn amounts_at_full_rate<'a>(
+    request: &Request,
+    lineages: impl Iterator<Item = &'a Lineage>,
+) -> Amounts {
+    let mut amounts = request.amounts_asked();
+    for lineage in lineages.filter(|lineage| !lineage.is_unlimited()) {
+        let Some((wanted, least)) = amounts.get(lineage.unit).zip(request.minimum.get(lineage.unit)) else {
+            continue;
+        };
+        let most = match lineage.kind {
+            LimitKind::Total => lineage.most_now(wanted),
+            _ => u64::try_from(most_ever(lineage)).unwrap_or(u64::MAX),
+        };
+        amounts.set(lineage.unit, Some(wanted.min(most).max(least)));
+    }
+    amounts
+}
+
 /// The most that a limit can ever give at once.
-fn most_ever(lineage: &Lineage) -> u128 {
+pub(crate) fn most_ever(lineage: &Lineage) -> u128 {
     if let Some(bucket) = lineage.bucket() {
         return u128::from(bucket.burst);
     }

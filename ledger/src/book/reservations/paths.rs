@@ -8,19 +8,19 @@ use smallvec::SmallVec;
 
 use crate::answer::{Hold, Refusal};
 use crate::apply::invalid;
-use crate::apply::reserve::{no_plan, no_route};
+use crate::apply::reserve::{check_form, check_request, no_plan, no_route};
 use crate::book::accounts::names::LineageNames;
 use crate::book::plans::generations::Generations;
 use crate::book::store::index_hash::{hash_more, hash_names};
 use crate::cache::prefetch;
 use crate::command::Request;
 use crate::exact::Exact;
-use crate::ids::{ModelName, RegionName, RouteName, UserId};
+use crate::ids::{ModelName, RegionName, RouteName, UpstreamName, UserId};
 use crate::labels::{Labels, SentLabels, dimensions_of};
 use crate::limits::{PATHS_AGE_MS_MAX, PATHS_MAX, PATHS_SWEPT_MAX};
-use crate::plan::{LabelSource, Level, Limit};
+use crate::plan::{LabelSource, Level, Limit, Route};
 use crate::record::{Lane, Subject};
-use crate::unit::Unit;
+use crate::unit::{Amounts, Unit};
 
 /// A leg of a path.
 #[derive(Clone, Copy, Debug)]
@@ -51,6 +51,8 @@ pub(crate) struct Path {
     pub(crate) subject: Arc<Subject>,
     pub(crate) model: Option<ModelName>,
     pub(crate) region: Option<RegionName>,
+    /// Set for an attempt at an upstream. Such paths are not cached.
+    pub(crate) upstream: Option<UpstreamName>,
     /// The labels that the request is sent with.
     sent: SentLabels,
     /// Those that count, and those of its tenant.
@@ -109,6 +111,7 @@ impl Path {
             subject,
             model,
             region,
+            upstream: None,
             sent,
             labels,
             dimensions,
@@ -117,6 +120,63 @@ impl Path {
             legs,
             last: None,
         })
+    }
+
+    /// The path of one attempt at an upstream. It has only the limits of that upstream.
+    pub(crate) fn at_upstream(
+        generations: &Generations,
+        request: &Request,
+        upstream: &UpstreamName,
+        by_gateway: bool,
+    ) -> Result<Path, Refusal> {
+        if !by_gateway {
+            return Err(invalid(
+                "upstream",
+                "can be named only by a gateway, for a request that it runs itself",
+            ));
+        }
+        let active = generations.plan().ok_or_else(no_plan)?;
+        let plan = &active.published.plan;
+        let route = plan
+            .routes
+            .iter()
+            .position(|route| route.name == request.route)
+            .ok_or_else(|| no_route(request))?;
+        let limits = active.extension.upstream_limits(
+            plan,
+            upstream.as_str(),
+            request.model.as_ref().map(ModelName::as_str),
+        );
+        let legs = limits.filter_map(|(limit, _)| {
+            let place = plan.limits.binary_search_by(|known| known.id.cmp(&limit.id)).ok()?;
+            Some(PathLeg { limit: place, found: None, unit: limit.unit })
+        });
+        Ok(Path {
+            edition: 0,
+            asked: request.route.clone(),
+            route,
+            subject: Arc::new(Subject {
+                tenant: request.tenant.clone(),
+                user: request.user.clone(),
+                route: request.route.clone(),
+            }),
+            model: request.model.clone(),
+            region: None,
+            upstream: Some(upstream.clone()),
+            sent: SentLabels::NONE,
+            labels: Labels::NONE,
+            dimensions: dimensions_of(None, request.model.as_ref(), None, Labels::none()),
+            incomplete: None,
+            lane: Lane::Enforced,
+            legs: legs.collect(),
+            last: None,
+        })
+    }
+
+    /// Checks a request against its route, whose maximums do not bind an attempt at an upstream. Returns what is asked.
+    #[inline]
+    pub(crate) fn check_request(&self, request: &Request, route: &Route) -> Result<Amounts, Refusal> {
+        if self.upstream.is_some() { check_form(request, route) } else { check_request(request, route) }
     }
 
     /// Refuses a request that lacks a required label, or has a value that the plan does not allow.

@@ -87,6 +87,10 @@ impl Book {
     }
 
     fn settle_as_held_ms(&self, row: &BookReservation) -> Option<u64> {
+        // Nobody pays for a provider's quota, so no operator has to decide.
+        if row.hold.named.upstream().is_some() {
+            return Some(row.unknown_at_ms);
+        }
         Some(row.unknown_at_ms.saturating_add(self.route_of(row)?.settle_unknown_after_ms?))
     }
 

@@ -18,7 +18,7 @@ use crate::limits::{
     EXPIRING_GRACE_MS_MAX, ID_WINDOW_MS, ID_WINDOW_MS_MAX, ID_WINDOW_MS_MIN, STATEMENTS_KEPT_MS,
     STATEMENTS_KEPT_MS_MIN, TIERS_PER_PLAN_MAX, WEIGHT_MAX,
 };
-use crate::plan::{Ceilings, Limit, Overrides, Plan};
+use crate::plan::{Ceilings, Limit, Overrides, Plan, PlanExtension};
 use crate::rules::{NEIGHBOURS, STATEMENTS_KEPT};
 
 const KEYS: [&str; 15] = [
@@ -40,7 +40,12 @@ const KEYS: [&str; 15] = [
 ];
 
 /// Reads a plan. The caller may use the result only if there are no problems.
-pub(super) fn read_plan(root: &PlanNode<'_>, problems: &mut Problems, zones: &ZoneData<'_>) -> Plan {
+pub(super) fn read_plan(
+    root: &PlanNode<'_>,
+    problems: &mut Problems,
+    zones: &ZoneData<'_>,
+    extension: &mut PlanExtension,
+) -> Plan {
     let fields = root.fields(problems, &KEYS);
     read_schema(&fields, problems, PLAN_SCHEMA, true);
     let currency = fields.get("currency").and_then(|place| read_currency(place, problems));
@@ -51,7 +56,7 @@ pub(super) fn read_plan(root: &PlanNode<'_>, problems: &mut Problems, zones: &Zo
         .map(|place| read_labels(place, problems))
         .unwrap_or_default();
     let declared = match fields.require(problems, "limits") {
-        Some(place) => read_limits(place, problems, currency_text, zones, &labels),
+        Some(place) => read_limits(place, problems, currency_text, zones, &labels, extension),
         None => BTreeMap::new(),
     };
     let routes = match fields.require(problems, "routes") {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::ZoneData;
+use super::capacity::{check_upstream_limit, read_extension};
 use super::labels::Declared;
 use super::matching::read_limit_match;
 use super::reader::{Fields, PlanNode, Problems, shorten};
@@ -11,12 +12,24 @@ use super::scalars::{read_amount, read_percent, read_word};
 use crate::ids::LimitId;
 use crate::labels::KEY;
 use crate::limits::{LIMITS_PER_PLAN_MAX, NOTIFY_THRESHOLDS_MAX};
-use crate::plan::{LabelSource, Ladder, Level, Limit, Notify, Period, Scope, Shape};
+use crate::plan::{
+    LabelSource, Ladder, Level, Limit, LimitExtension, Notify, Period, PlanExtension, Scope, Shape,
+};
 use crate::rules::{NEIGHBOURS, Need};
 use crate::unit::Unit;
 
-const KEYS: [&str; 8] =
-    ["unit", "scope", "match", "bucket", "period", "concurrency", "ladder", "overdraft_max"];
+const KEYS: [&str; 10] = [
+    "unit",
+    "scope",
+    "match",
+    "bucket",
+    "period",
+    "concurrency",
+    "ladder",
+    "overdraft_max",
+    "wait_max",
+    "counts",
+];
 
 /// Reads the mapping of limits. `None`: the limit is declared but has an error, which is reported there.
 pub(super) fn read_limits(
@@ -25,6 +38,7 @@ pub(super) fn read_limits(
     currency: Option<&str>,
     zones: &ZoneData<'_>,
     declared: &Declared,
+    extension: &mut PlanExtension,
 ) -> BTreeMap<LimitId, Option<Limit>> {
     let mut limits = BTreeMap::new();
     let entries = place.entries(problems, "a mapping from limit ids to limits");
@@ -36,7 +50,11 @@ pub(super) fn read_limits(
     for (entry, place) in entries {
         match entry.key.parse::<LimitId>() {
             Ok(id) => {
-                let limit = read_limit(&place, problems, id.clone(), currency, zones, declared);
+                let (limit, more) =
+                    read_limit(&place, problems, id.clone(), currency, zones, declared).unzip();
+                if let Some(more) = more.filter(|more| *more != LimitExtension::default()) {
+                    extension.limits.insert(id.clone(), more);
+                }
                 limits.insert(id, limit);
             }
             Err(error) => {
@@ -54,17 +72,18 @@ fn read_limit(
     currency: Option<&str>,
     zones: &ZoneData<'_>,
     declared: &Declared,
-) -> Option<Limit> {
+) -> Option<(Limit, LimitExtension)> {
     let fields = place.fields(problems, &KEYS);
     let words = Unit::ALL.map(Unit::as_str);
     let unit = fields.require(problems, "unit").and_then(|place| read_word(place, problems, &words));
     let unit = unit.and_then(|word| word.parse::<Unit>().ok());
     let scope = fields.require(problems, "scope").and_then(|place| read_scope(place, problems, declared));
-    let (matches, audience) =
+    let (matches, audience, upstreams) =
         fields.get("match").map(|place| read_limit_match(place, problems, declared)).unwrap_or_default();
     if unit == Some(Unit::Micros) && currency.is_none() {
         place.complain(problems, "counts money (micros), but the plan has no \"currency\"");
     }
+    let extension = read_extension(&fields, problems, upstreams, unit);
     let rule = read_rule(&fields, problems, unit, currency, zones);
     let shape = rule.as_ref().map(|(shape, _)| shape);
     let ladder = read_ladder(&fields, problems, shape);
@@ -74,7 +93,12 @@ fn read_limit(
     };
     let (shape, rule) = rule?;
     let (scope, labels) = scope?;
-    Some(Limit { id, unit: unit?, scope, matches, labels, audience, shape, rule, ladder, overdraft_max })
+    let limit =
+        Limit { id, unit: unit?, scope, matches, labels, audience, shape, rule, ladder, overdraft_max };
+    if limit.is_upstream_limit() {
+        check_upstream_limit(&fields, problems, &limit);
+    }
+    Some((limit, extension))
 }
 
 /// `global`, `tenant`, `tenant+user` or a label from the tenant, each with any of `+route`, `+model`, `+region` and further labels;

@@ -5,23 +5,34 @@ use super::reader::{Fields, PlanNode, Problems, shorten};
 use crate::ids::{check_beginning, check_text, is_within_id};
 use crate::labels::KEY;
 use crate::limits::{NAME_BYTES_MAX, PATTERNS_PER_MATCH_MAX};
+use crate::plan::extension::NO_ROUTE;
 use crate::plan::{Audience, Match};
-use crate::rules::{NEIGHBOURS, Need};
+use crate::rules::{CAPACITY, NEIGHBOURS, Need};
 
 /// Reads `{route: …, model: …, region: …}`; each a pattern or a list of them.
 pub(super) fn read_match(place: &PlanNode<'_>, problems: &mut Problems) -> Match {
     read_parts(&place.fields(problems, &["route", "model", "region"]), problems)
 }
 
-/// Reads the match of a limit, which may also have `tenant`, `tier` and `labels`.
+/// Reads the match of a limit, which may also have `tenant`, `tier` and `labels`. Also returns the patterns of `upstream`.
 pub(super) fn read_limit_match(
     place: &PlanNode<'_>,
     problems: &mut Problems,
     declared: &Declared,
-) -> (Match, Audience) {
-    let fields = place.fields(problems, &["route", "model", "region", "tenant", "tier", "labels"]);
+) -> (Match, Audience, Vec<String>) {
+    let fields =
+        place.fields(problems, &["route", "model", "region", "tenant", "tier", "labels", "upstream"]);
     let audience = read_audience(&fields, problems, declared);
-    (read_parts(&fields, problems), audience)
+    let mut matches = read_parts(&fields, problems);
+    let Some(upstream) = fields.get_since(problems, "upstream", CAPACITY) else {
+        return (matches, audience, Vec::new());
+    };
+    for other in ["route", "region", "tenant", "tier", "labels"].into_iter().filter_map(|key| fields.get(key))
+    {
+        other.complain(problems, "cannot stand beside upstream; only model can");
+    }
+    matches.route = vec![NO_ROUTE.to_owned()];
+    (matches, audience, read_patterns(upstream, problems))
 }
 
 /// Reads `tenant`, `tier` and `labels` of a match.

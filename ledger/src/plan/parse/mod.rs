@@ -5,9 +5,11 @@
 
 use crate::ids::LimitId;
 use crate::labels::Labels;
-use crate::plan::{Limit, Override, Plan, PlanError, TenantRecord};
+use crate::plan::{Limit, Override, Plan, PlanError, PlanExtension, TenantRecord};
+use crate::rules::CAPACITY;
 use crate::unit::Unit;
 
+mod capacity;
 mod document;
 mod gateway;
 mod labels;
@@ -45,7 +47,8 @@ impl Plan {
     pub fn parse_with_zones(document: &str, exists: &dyn Fn(&str) -> bool) -> Result<Plan, Vec<PlanError>> {
         let root = read_tree(document).map_err(|error| vec![error])?;
         let mut problems = Problems::default();
-        let plan = document::read_plan(&PlanNode::root(&root), &mut problems, exists);
+        let plan =
+            document::read_plan(&PlanNode::root(&root), &mut problems, exists, &mut PlanExtension::default());
         if problems.is_empty() { Ok(plan) } else { Err(problems.into_errors()) }
     }
 
@@ -65,6 +68,19 @@ impl Plan {
     pub fn no_limit(&self, id: &LimitId) -> String {
         let hint = did_you_mean(id.as_str(), self.limits.iter().map(|limit| limit.id.as_str()));
         format!("the active plan has no limit {id}{hint}")
+    }
+}
+
+impl PlanExtension {
+    /// Reads the rest of the document that `plan` was parsed from. This costs nothing if the document has none of these keys.
+    pub fn read(plan: &Plan, document: &str) -> PlanExtension {
+        let mut extension = PlanExtension::default();
+        if plan.needs.0.as_ref().is_some_and(|need| need.rules_version >= CAPACITY)
+            && let Ok(root) = read_tree(document)
+        {
+            document::read_plan(&PlanNode::root(&root), &mut Problems::default(), &|_| true, &mut extension);
+        }
+        extension
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use holdfast_ledger::Command;
 use holdfast_ledger::command::{PublishPlan, RollBack, SetTenant};
 use holdfast_ledger::ids::TenantId;
+use holdfast_ledger::plan::PlanExtension;
 use holdfast_ledger::plan::{Plan, Route, Rule};
 use holdfast_ledger::query::{PublishedPlan, TenantVersion};
 use holdfast_proto::convert::answers::encode_published;
@@ -242,8 +243,8 @@ impl PlansService {
         let at = deadline::of_call(request.metadata(), self.cx.bounds.deadline)?;
         let wire = request.into_inner();
         self.cx.point(wire.stale, at).await?;
-        let from = self.side("from", wire.from)?;
-        let to = self.side("to", wire.to)?;
+        let (from, from_extension) = self.side("from", wire.from)?;
+        let (to, to_extension) = self.side("to", wire.to)?;
         let in_force = self.cx.replica().read(|book| {
             let is_in_force = book.plan().is_some_and(|published| published.plan == from);
             is_in_force.then(|| (book.losses(&to), book.set_by_commands()))
@@ -264,13 +265,13 @@ impl PlansService {
         // There may be millions of amounts, which take too long for a thread that serves other calls.
         let hidden = tokio::task::spawn_blocking(move || set.map(|set| set.hide(&plans.0, &plans.1))).await;
         let hidden = hidden.map_err(|error| failures::node_failed(error.to_string()))?.unwrap_or_default();
-        let changes = from.diff(&to).into_iter();
+        let changes = from.diff_extended(&from_extension, &to, &to_extension).into_iter();
         let changes: Vec<_> = changes
             .map(|change| v1::PlanChange { path: change.path, before: change.before, after: change.after })
             .collect();
         let losses = losses.iter().flatten().map(v1::LimitLoss::from).collect();
         Ok(v1::DiffPlansResponse {
-            same_content: from == to,
+            same_content: from == to && from_extension == to_extension,
             changes,
             losses,
             hidden_amounts: hidden.amounts.iter().map(Into::into).collect(),
@@ -360,14 +361,19 @@ impl PlansService {
         })
     }
 
-    fn side(&self, field: &str, side: Option<v1::PlanRef>) -> Result<Arc<Plan>, Failure> {
+    fn side(&self, field: &str, side: Option<v1::PlanRef>) -> Result<(Arc<Plan>, PlanExtension), Failure> {
         match side.and_then(|side| side.plan) {
             None => Err(FieldError::missing(field).into()),
-            Some(v1::plan_ref::Plan::Generation(generation)) => Ok(self.published(generation).1?.plan),
+            Some(v1::plan_ref::Plan::Generation(generation)) => {
+                let published = self.published(generation).1?;
+                let extension = PlanExtension::read(&published.plan, &published.document);
+                Ok((published.plan, extension))
+            }
             Some(v1::plan_ref::Plan::Document(document)) => {
-                decode_document(&format!("{field}.document"), &document)
-                    .map(Arc::new)
-                    .map_err(Failure::invalid)
+                let plan =
+                    decode_document(&format!("{field}.document"), &document).map_err(Failure::invalid)?;
+                let extension = PlanExtension::read(&plan, &document);
+                Ok((Arc::new(plan), extension))
             }
         }
     }

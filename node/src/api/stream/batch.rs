@@ -189,6 +189,9 @@ impl<W: Wire> Batch<W> {
             if !head.details.is_empty() {
                 command = command.map(|command| command.with_details(std::mem::take(&mut head.details)));
             }
+            if head.options.is_some() {
+                command = command.map(|command| command.with_options(head.options.take()));
+            }
             let checked = match &mut command {
                 _ if count > BATCH_COMMANDS_MAX => Err(too_many_commands(count).into()),
                 Ok(command) => self.check(command, lapsed.as_ref()),

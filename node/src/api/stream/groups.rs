@@ -57,7 +57,7 @@ impl CommandGroup {
     }
 
     pub(crate) fn add(&mut self, head: Head, command: Command, hidden: Option<Hidden>) {
-        let Head { correlation, deadline_ms: _, want, start, by, labels: _, details: _ } = head;
+        let Head { correlation, deadline_ms: _, want, start, by, labels: _, details: _, options: _ } = head;
         self.slots.push(AnswerSlot {
             correlation,
             kind: Kind::of(&command),

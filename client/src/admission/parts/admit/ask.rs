@@ -17,7 +17,8 @@ impl Admission {
         if let Some(cause) = options.hurried.and_then(|detector| detector.outage()) {
             return Err(Refusal::Unavailable(cause.into()));
         }
-        let span = spans::reserve(request);
+        // A long wait has hundreds of asks.
+        let span = if options.has_place() { tracing::Span::none() } else { spans::reserve(request) };
         let deadline = options.deadline.unwrap_or(self.breaker.deadline);
         let answer = match options.owner {
             Owner::Caller(caller) => Box::pin(self.reserve_for_caller(candidate, caller, deadline)).await,
@@ -28,6 +29,11 @@ impl Admission {
             Owner::Process { .. } => Box::pin(self.reserve_only(candidate, deadline)).await,
         };
         spans::decided(&span, &answer);
+        if options.is_at_upstream()
+            || matches!(&answer, Err(Refusal::Limit(failure)) if failure.waiting().is_some())
+        {
+            return answer;
+        }
         if let Ok(backing) = &answer {
             self.shards.yield_to_budgets(request, backing.quota(), policy);
         }
@@ -78,8 +84,12 @@ impl Admission {
     ) -> Result<Backing, Refusal> {
         let _permit = self.breaker.enter(Some(&candidate.request.tenant))?;
         let began = Instant::now();
-        let client =
-            caller.client.with_quotas().with_deadline(deadline).with_labels(candidate.labels.clone());
+        let client = caller
+            .client
+            .with_quotas()
+            .with_deadline(deadline)
+            .with_labels(candidate.labels.clone())
+            .with_reserve_options(candidate.options.reserve.cloned());
         let reserve = Reserve {
             id: caller.id,
             attempt: 0,
@@ -92,7 +102,10 @@ impl Admission {
     }
 
     pub(super) fn client_for(&self, candidate: &Candidate<'_>, deadline: Duration) -> Client {
-        self.client.with_deadline(deadline).with_labels(candidate.labels.clone())
+        self.client
+            .with_deadline(deadline)
+            .with_labels(candidate.labels.clone())
+            .with_reserve_options(candidate.options.reserve.cloned())
     }
 
     /// Records the outcome of one reserve, and says what it means.

@@ -7,6 +7,7 @@ mod execution;
 mod options;
 mod outcome;
 mod used_keys;
+mod waiting;
 mod without_ledger;
 
 use std::sync::{Arc, LazyLock};
@@ -20,6 +21,7 @@ pub use self::options::{AdmitOptions, CallerReserve, OutageDetector, Owner, With
 pub use self::outcome::{Backing, Grant, Refusal};
 pub use self::used_keys::KeyClaim;
 pub(super) use self::used_keys::UsedKeys;
+pub use self::waiting::AdmissionWaiter;
 use super::Admission;
 use super::log_throttle::LogThrottle;
 use super::policy::Policy;
@@ -39,8 +41,12 @@ impl Admission {
         &self,
         request: &Request,
         labels: &SentLabels,
-        options: AdmitOptions<'_>,
+        mut options: AdmitOptions<'_>,
     ) -> Result<Grant, Refusal> {
+        // Its limit is known to be full, so an outage must not let it pass.
+        if options.has_place() {
+            options.without_ledger = WithoutLedger::Never;
+        }
         let candidate = Candidate { request, labels, options, policy: self.require_policy()? };
         self.keys.check_unknown_to_ledger(&candidate)?;
         let answer = self.ask(&candidate).await;
@@ -79,7 +85,9 @@ impl Admission {
             self.count_refusal(refusal, request, labels);
         }
         let backing = backing?;
-        self.check_stated_money(request, &candidate.policy);
+        if !options.is_at_upstream() {
+            self.check_stated_money(request, &candidate.policy);
+        }
         Ok(Grant {
             claim: self.keys.claim(&candidate, backing.id())?,
             backing,
@@ -92,6 +100,7 @@ impl Admission {
     /// Counts a refusal that the caller gets. Call it only with [`AdmitOptions::may_pass_refusal`].
     pub fn count_refusal(&self, refusal: &Refusal, request: &Request, labels: &SentLabels) {
         if let Refusal::Limit(no) = refusal
+            && no.waiting().is_none()
             && let Some(rejection) = &no.facts.rejection
         {
             self.traffic.refused(request, labels, rejection);

@@ -1,7 +1,9 @@
 //! All that differs between the entry points.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::ids::{IdempotencyKey, OperationId};
 
 use crate::admission::parts::RequestKey;
@@ -21,6 +23,20 @@ pub struct AdmitOptions<'a> {
     pub hurried: Option<&'a dyn OutageDetector>,
     /// Whether the entry point may let a refused request pass. It then counts the refusals that stay.
     pub may_pass_refusal: bool,
+    /// What the reserve says beside its request. One admission is one ask: the entry point repeats it while the request waits.
+    pub reserve: Option<&'a Arc<ReserveOptions>>,
+}
+
+impl AdmitOptions<'_> {
+    /// Whether the ledger has told the request to wait.
+    pub(super) fn has_place(&self) -> bool {
+        self.reserve.and_then(|options| options.wait?.place).is_some()
+    }
+
+    /// Whether it is an attempt at an upstream, which says nothing about the tenant's own limits.
+    pub(super) fn is_at_upstream(&self) -> bool {
+        self.reserve.is_some_and(|options| options.upstream.is_some())
+    }
 }
 
 /// Who ends the reservation.

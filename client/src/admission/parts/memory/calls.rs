@@ -115,7 +115,7 @@ impl ClockedBook {
     }
 
     fn decide(&mut self, DecodedCommand { head, command }: DecodedCommand) -> Result<Reply, Failure> {
-        let command = command?.with_labels(head.labels).with_details(head.details);
+        let command = command?.with_labels(head.labels).with_details(head.details).with_options(head.options);
         let detail = Detail::of(head.want, &command);
         let command = command.sent_by(head.by.as_ref());
         let new_id = command.reservation().filter(|id| !self.book.knows(*id));

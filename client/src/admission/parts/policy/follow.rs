@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
 use holdfast_proto::ledger::plan::Plan;
+use holdfast_proto::ledger::plan::PlanExtension;
 use holdfast_proto::people::PERSON_EVENT;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -278,12 +279,23 @@ async fn read_plan(
     let published = client.plan(None).await.map_err(|error| error.to_string())?;
     // After the plan: a new cluster gets its rules with its first command.
     let rules_version = rules_version(client).await?;
-    let of = |generation: u64, plan: Plan, unreadable: Option<UnreadablePlan>, records: TenantRecords| {
-        Policy { generation, unreadable, records, ..Policy::for_plan(Arc::new(plan), rules_version) }
+    let of = |generation: u64,
+              plan: Plan,
+              document: &str,
+              unreadable: Option<UnreadablePlan>,
+              records: TenantRecords| {
+        let extension = Arc::new(PlanExtension::read(&plan, document));
+        Policy {
+            generation,
+            extension,
+            unreadable,
+            records,
+            ..Policy::for_plan(Arc::new(plan), rules_version)
+        }
     };
     let generation = published.head.as_ref().map_or(0, |head| head.generation);
     let problem = match parse(&published.document, supports) {
-        Ok(plan) => return Ok(of(generation, plan, None, records)),
+        Ok(plan) => return Ok(of(generation, plan, &published.document, None, records)),
         Err(problem) => problem,
     };
     let unreadable = Some(UnreadablePlan { generation, problem: problem.clone() });
@@ -295,7 +307,7 @@ async fn read_plan(
         let document =
             client.plan(Some(earlier.generation)).await.map_err(|error| error.to_string())?.document;
         if let Ok(plan) = parse(&document, supports) {
-            return Ok(of(earlier.generation, plan, unreadable, records));
+            return Ok(of(earlier.generation, plan, &document, unreadable, records));
         }
     }
     Err(format!("this gateway can read none of the plans that the ledger keeps; the active plan: {problem}"))

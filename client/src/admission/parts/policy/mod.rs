@@ -15,11 +15,11 @@ use std::sync::Arc;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{LimitId, ModelName, RouteName, TenantId};
 use holdfast_proto::ledger::plan::{
-    Audience, Emergency, LabelSource, Level, Limit, OnUnavailable, Plan, Price, Rollout, Route, Rule,
-    TenantRecord,
+    Audience, Emergency, LabelSource, Level, Limit, OnUnavailable, Plan, PlanExtension, Price, Rollout,
+    Route, Rule, TenantRecord,
 };
 use holdfast_proto::ledger::record::{Lane, LineageKey};
-use holdfast_proto::ledger::rules::{RECORD_NEED, REGISTRY};
+use holdfast_proto::ledger::rules::{CAPACITY, RECORD_NEED, REGISTRY};
 use holdfast_proto::ledger::shard::ShardSubject;
 use holdfast_proto::ledger::{SentLabels, Unit};
 use holdfast_proto::v1::QuotaLine;
@@ -47,6 +47,7 @@ pub struct Policy {
     /// The generation of the plan.
     generation: u64,
     plan: Arc<Plan>,
+    extension: Arc<PlanExtension>,
     /// By name, since the price book may have thousands of entries to compare. They depend on `plan` and `model_settings`.
     resolved_models: Arc<Cache<String, Arc<ResolvedModel>>>,
     model_settings: Arc<ModelSettings>,
@@ -85,6 +86,7 @@ impl Policy {
         Policy {
             generation: 1,
             plan,
+            extension: Arc::default(),
             resolved_models: empty_cache(),
             model_settings: Arc::default(),
             unreadable: None,
@@ -127,6 +129,21 @@ impl Policy {
     /// Whether the cluster keeps a usage record. It does from rules version 10 on.
     pub fn has_record(&self) -> bool {
         self.rules_version >= RECORD_NEED.rules_version
+    }
+
+    /// What the document of the plan says about waiting and about upstreams.
+    pub fn extension(&self) -> &PlanExtension {
+        &self.extension
+    }
+
+    /// Whether a limit with `wait_max` may count a request.
+    pub fn may_wait(&self, request: &Request) -> bool {
+        self.plan.limits_for(request).any(|limit| self.extension.wait_max_ms(&limit.id).is_some())
+    }
+
+    /// Whether the ledger knows the option `full_rate` of a reserve.
+    pub fn has_full_rate(&self) -> bool {
+        self.rules_version >= CAPACITY
     }
 
     /// Whether the cluster has the registry.

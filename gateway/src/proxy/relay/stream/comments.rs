@@ -23,6 +23,12 @@ use crate::proxy::relay::reply::UNBUFFERED;
 /// It has no empty line of its own: some SDKs would make an event of that.
 const KEEP_ALIVE: &[u8] = b": keep-alive\n";
 
+/// The time after which a stream begins without its response. `None`: never.
+pub(crate) fn head_time(bounds: &Requests) -> Option<Duration> {
+    (bounds.stream_comments && bounds.keep_alive_ms > 0 && bounds.stream_head_ms > 0)
+        .then(|| Duration::from_millis(bounds.stream_head_ms))
+}
+
 /// Waits for the response to a request for a stream. If it takes too long, the stream begins without it. The request goes on as
 /// before, so it can still fail over.
 pub(crate) async fn begin_in_time(
@@ -30,11 +36,10 @@ pub(crate) async fn begin_in_time(
     bounds: &Requests,
     (api, form): (&'static Api, Form),
     reservation: Option<ReservationId>,
+    waited: Duration,
 ) -> Result<Response, ErrorAnswer> {
-    if !bounds.stream_comments || bounds.keep_alive_ms == 0 || bounds.stream_head_ms == 0 {
-        return answered.await;
-    }
-    if let Ok(answer) = timeout(Duration::from_millis(bounds.stream_head_ms), &mut answered).await {
+    let Some(head_time) = head_time(bounds) else { return answered.await };
+    if let Ok(answer) = timeout(head_time.saturating_sub(waited), &mut answered).await {
         return answer;
     }
     let rest = async move {

@@ -25,7 +25,7 @@ use crate::limits::{ANSWER_PARTS_WAITING, EVENT_BYTES_MAX};
 use crate::llm::{Events, Expected, Form, ProviderError, Seen, Verdict};
 use crate::upstream::Upstream;
 
-pub(crate) use comments::{begin_in_time, with_comments};
+pub(crate) use comments::{begin_in_time, head_time, with_comments};
 
 /// Why a stream is no longer held back.
 enum Opening {

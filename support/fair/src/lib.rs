@@ -13,14 +13,15 @@
 //! charged in full: priority makes it start earlier and gives no larger share. And the charge is corrected once the real cost
 //! is known. The resulting bounds, with their proofs, are in client/FAIRNESS.md.
 
+pub mod limits;
 mod line;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use holdfast_proto::ledger::ids::TenantId;
-use holdfast_proto::ledger::limits::WEIGHT_MAX;
+use holdfast_ledger::ids::{TenantId, UserId};
+use holdfast_ledger::limits::WEIGHT_MAX;
 
 use self::line::{Line, Wanted};
 use crate::limits::{PRIORITY_LEAD_MAX, TENANTS_AHEAD_MAX, TURNS_WAITING_MAX};
@@ -55,7 +56,7 @@ type Share = u128;
 type DueTime = (Share, Ticket);
 
 /// The requests that wait for a slot, and those that have one. Every call takes O(log n).
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct FairQueue {
     slots: usize,
     queue_max: usize,
@@ -74,14 +75,14 @@ pub struct FairQueue {
 }
 
 /// The charge to a tenant for a request that starts.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Charge {
     tenant: TenantId,
     weight: u32,
     share: Share,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Tenant {
     weight: u32,
     charged: Share,
@@ -116,6 +117,11 @@ impl FairQueue {
     /// Hahne, IEEE/ACM Transactions on Networking 6(2), 1998). Otherwise one tenant could fill the queue, and all others would
     /// be refused.
     pub fn arrive(&mut self, turn: Turn) -> Result<Ticket, QueueFull> {
+        self.arrive_as(turn, None)
+    }
+
+    /// As [`FairQueue::arrive`]. Within one tenant and priority, users take turns.
+    pub fn arrive_as(&mut self, turn: Turn, user: Option<UserId>) -> Result<Ticket, QueueFull> {
         let room = self.queue_max.saturating_sub(self.waiting.len());
         let its_own = self.tenants.get(&turn.tenant).map_or(0, |tenant| tenant.line.len());
         if its_own >= room {
@@ -130,31 +136,35 @@ impl FairQueue {
             tenant.waits_since = self.clock;
         }
         tenant.weight = turn.weight.clamp(1, WEIGHT_MAX);
-        tenant.line.push(ticket, Wanted { priority: turn.priority, cost: turn.cost.max(1) });
+        tenant.line.push(ticket, Wanted { priority: turn.priority, cost: turn.cost.max(1) }, user);
         self.waiting.insert(ticket, turn.tenant.clone());
         self.place(&turn.tenant);
         Ok(ticket)
     }
 
     /// If a slot is free and no request waits, does the same as [`FairQueue::arrive`] and [`FairQueue::start_next`], with less work.
-    pub(crate) fn start_at_once(&mut self, turn: &Turn) -> Option<Ticket> {
+    #[doc(hidden)]
+    pub fn start_at_once(&mut self, turn: &Turn) -> Option<Ticket> {
         self.keep_slot().then(|| self.start_in_kept(turn))
     }
 
     /// Keeps a free slot, if no request waits. Charges nobody, so a request that is then refused has no effect on the order.
-    pub(crate) fn keep_slot(&mut self) -> bool {
+    #[doc(hidden)]
+    pub fn keep_slot(&mut self) -> bool {
         let is_free = self.waiting.is_empty() && self.running.len() + self.kept < self.slots;
         self.kept += usize::from(is_free);
         is_free
     }
 
     /// Frees a slot that was kept.
-    pub(crate) fn free_kept(&mut self) {
+    #[doc(hidden)]
+    pub fn free_kept(&mut self) {
         self.kept -= 1;
     }
 
     /// Starts a request in a slot that was kept for it. All requests that wait have come later.
-    pub(crate) fn start_in_kept(&mut self, turn: &Turn) -> Ticket {
+    #[doc(hidden)]
+    pub fn start_in_kept(&mut self, turn: &Turn) -> Ticket {
         self.free_kept();
         let ticket = Ticket(self.tickets);
         self.tickets += 1;
@@ -179,6 +189,11 @@ impl FairQueue {
         }
         self.forget();
         ticket
+    }
+
+    /// The request whose turn is next.
+    pub fn peek(&self) -> Option<Ticket> {
+        self.due.keys().next().map(|(_, ticket)| *ticket)
     }
 
     /// Gives a free slot to the request whose turn it is. `None` if no slot is free or no request waits.

@@ -291,3 +291,14 @@ fn a_kept_slot_is_taken_and_costs_only_if_it_is_used() {
         assert_eq!([run_next(&mut queue, 1), run_next(&mut queue, 1)], if is_used { [b, a] } else { [a, b] });
     }
 }
+
+#[test]
+fn the_users_of_a_tenant_take_turns() {
+    let mut queue = FairQueue::new(1, 100);
+    let tickets = ["job", "job", "job", "ann", "ann", "bob"]
+        .map(|user| queue.arrive_as(turn("acme", 1, 0, 1), user.parse().ok()).unwrap());
+    for at in [0, 3, 5, 1, 4, 2] {
+        assert_eq!(queue.peek(), Some(tickets[at]));
+        assert_eq!(run_next(&mut queue, 1), tickets[at]);
+    }
+}

@@ -1,0 +1,49 @@
+//! A request that waits for a limit: what each ask says, and when the next one is due.
+//!
+//! Every ask is an ordinary reserve with a new id. So waiting never looks like a ledger that does not answer.
+
+use holdfast_proto::Failure;
+use holdfast_proto::ledger::ReservationId;
+use holdfast_proto::ledger::capacity::Wait;
+
+use crate::limits::WAIT_OUTAGE_PAUSE_MS;
+
+/// The state of one waiting request.
+#[derive(Clone, Copy, Debug)]
+pub struct Waiter {
+    ends_at_ms: u64,
+    /// Its place, and when the line will refuse it.
+    place: Option<(ReservationId, u64)>,
+}
+
+impl Waiter {
+    /// A request whose caller waits until this time at most.
+    pub fn until(ends_at_ms: u64) -> Waiter {
+        Waiter { ends_at_ms, place: None }
+    }
+
+    /// Makes the next ask the last one, which ends the place.
+    pub fn give_up(&mut self) {
+        self.ends_at_ms = 0;
+    }
+
+    /// What the next reserve carries. `None`: it is one that does not wait.
+    pub fn ask(&self, now_ms: u64) -> Option<Wait> {
+        let wait =
+            Wait { left_ms: self.ends_at_ms.saturating_sub(now_ms), place: self.place.map(|(id, _)| id) };
+        (wait != Wait::default()).then_some(wait)
+    }
+
+    /// The pause before the next ask, ms. `None`: the refusal is final.
+    pub fn on_refusal(&mut self, failure: &Failure, now_ms: u64) -> Option<u64> {
+        let waiting = failure.waiting()?;
+        self.place = Some((waiting.place, now_ms.saturating_add(waiting.left_ms).min(self.ends_at_ms)));
+        Some(waiting.pause_ms.min(self.ends_at_ms.saturating_sub(now_ms)))
+    }
+
+    /// The pause after an ask that the ledger has not decided, ms. `None`: the request has no place, or its time is over.
+    pub fn on_outage(&self, now_ms: u64) -> Option<u64> {
+        let (_, until_ms) = self.place?;
+        (now_ms < until_ms).then(|| WAIT_OUTAGE_PAUSE_MS.min(until_ms - now_ms))
+    }
+}

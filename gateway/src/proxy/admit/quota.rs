@@ -1,0 +1,208 @@
+//! The quotas of providers. If the plan has limits for an upstream, each attempt there has a reservation of its own.
+//!
+//! The tenant's reservation cannot do this job: the upstream and the model may change after it, and a provider weighs tokens its own way.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use holdfast_client::admission::parts::operations::RunningOperation;
+use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::parts::{AdmissionWaiter, AdmitOptions, Execution, Refusal, WithoutLedger};
+use holdfast_client::core::OperationEnd;
+use holdfast_client::usage::Details;
+use holdfast_client::{Amounts, SentLabels, Unit};
+use holdfast_proto::ledger::capacity::ReserveOptions;
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::ids::RouteName;
+use holdfast_proto::ledger::plan::{Limit, LimitExtension, TokenWeights};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::candidates::Candidate;
+use super::reserve::{GroupRequest, Hold};
+use super::waiting::{NotAdmitted, Pause};
+use crate::llm::{Estimate, bound_of};
+use crate::proxy::services::Services;
+use crate::proxy::usage::tally::UsageTally;
+use crate::upstream::busy;
+
+/// What the attempts under one reservation ask of their upstreams.
+pub(crate) struct QuotaRequest {
+    services: Arc<Services>,
+    policy: Arc<Policy>,
+    /// The tenant's own request. Its tenant, user and route decide the order in a line.
+    request: Request,
+    route: RouteName,
+    estimate: Estimate,
+}
+
+/// The reservation of one attempt. It is settled when it is dropped.
+pub(crate) struct QuotaHold {
+    services: Arc<Services>,
+    running: Option<Box<RunningOperation>>,
+    weights: Vec<TokenWeights>,
+    held_tokens: u64,
+    max_tokens: u64,
+    ending: OperationEnd,
+    _renewal: AbortOnDropHandle<Infallible>,
+}
+
+/// The limits of the plan on a candidate.
+pub(super) fn limits_on<'a>(
+    policy: &'a Policy,
+    candidate: &'a Candidate,
+) -> impl Iterator<Item = (&'a Limit, &'a LimitExtension)> {
+    policy.extension().upstream_limits(
+        policy.plan(),
+        &candidate.upstream.config.name,
+        Some(candidate.model()),
+    )
+}
+
+impl QuotaRequest {
+    /// `None` if no quota counts the request. Call it when the body is final.
+    pub(crate) fn new(services: &Arc<Services>, hold: &Hold) -> Option<Box<QuotaRequest>> {
+        let policy = &hold.grant.policy;
+        let GroupRequest { request, parsed, .. } = &hold.own;
+        let has_quotas = policy.extension().limits.values().any(|limit| !limit.upstreams.is_empty());
+        let body = parsed.body.as_ref().filter(|_| has_quotas && hold.grant.backing.id().is_some())?;
+        let mut estimate = parsed.estimate;
+        // The admission may have shortened the completion.
+        if let Ok(Some(bound)) = bound_of(parsed.form, body)
+            && estimate.choices > 0
+        {
+            estimate.completion = estimate.completion.min(bound.saturating_mul(estimate.choices));
+        }
+        Some(Box::new(QuotaRequest {
+            services: Arc::clone(services),
+            policy: Arc::clone(policy),
+            request: request.clone(),
+            route: policy.route_for(request)?.name.clone(),
+            estimate,
+        }))
+    }
+
+    /// A tenant with its own provider key has its own quota.
+    pub(crate) fn counts_at(&self, candidate: &Candidate) -> bool {
+        limits_on(&self.policy, candidate).next().is_some()
+            && !candidate.upstream.has_key_of(&self.request.tenant)
+    }
+
+    pub(crate) fn may_wait_at(&self, candidate: &Candidate) -> bool {
+        limits_on(&self.policy, candidate).any(|(_, more)| more.wait_max_ms.is_some())
+    }
+
+    /// Asks once. `None`: the attempt runs uncounted, since the ledger has admitted the request and is now away.
+    /// `is_last_resort`: no other upstream has room, so the reports on traffic count a refusal.
+    pub(crate) async fn reserve(
+        &self,
+        candidate: &Candidate,
+        waiter: &mut Option<AdmissionWaiter>,
+        is_last_resort: bool,
+    ) -> Result<Option<Box<QuotaHold>>, NotAdmitted> {
+        let Ok(upstream) = candidate.upstream.config.name.parse() else { return Ok(None) };
+        let wait = waiter.and_then(|waiter| waiter.ask());
+        let refusal = match self
+            .ask(candidate, ReserveOptions { wait, upstream: Some(upstream), full_rate: true })
+            .await
+        {
+            Ok(hold) => return Ok(hold),
+            Err(refusal) => refusal,
+        };
+        if let Some(pause) = Pause::after(&refusal, waiter) {
+            return Err(NotAdmitted::Waiting(pause));
+        }
+        if is_last_resort {
+            self.services.admission.count_refusal(&refusal, &self.request, SentLabels::none());
+        }
+        let why = match &refusal {
+            // The plan may just have lost the route.
+            Refusal::Unavailable(_) | Refusal::Invalid(_) if wait.is_none_or(|wait| wait.place.is_none()) => {
+                return Ok(None);
+            }
+            Refusal::Limit(failure) if let Some(no) = &failure.facts.rejection => {
+                format!("its quota {} is used up for now", no.limit)
+            }
+            _ => "its quota could not be reserved".to_owned(),
+        };
+        Err(NotAdmitted::Refused(busy(&why)))
+    }
+
+    async fn ask(
+        &self,
+        candidate: &Candidate,
+        options: ReserveOptions,
+    ) -> Result<Option<Box<QuotaHold>>, Refusal> {
+        let of_tokens = limits_on(&self.policy, candidate).filter(|(limit, _)| limit.unit == Unit::Tokens);
+        let weights = Vec::from_iter(of_tokens.map(|(_, more)| more.counts));
+        let most = self.estimate.classes(self.estimate.completion);
+        let tokens =
+            weights.iter().map(|weights| weights.at_most_one().weigh(most, 0)).max().unwrap_or(0).max(1);
+        let request = Request {
+            route: self.route.clone(),
+            model: candidate.model().parse().ok(),
+            region: None,
+            amounts: Amounts::NONE.with(Unit::Tokens, tokens),
+            // So the ledger cuts a larger amount to the burst.
+            minimum: Amounts::NONE.with(Unit::Tokens, 1),
+            ..self.request.clone()
+        };
+        let reserve = Arc::new(options);
+        let options = AdmitOptions {
+            may_start: true,
+            without_ledger: WithoutLedger::Never,
+            may_pass_refusal: true,
+            reserve: Some(&reserve),
+            ..AdmitOptions::default()
+        };
+        let admission = &self.services.admission;
+        let grant = admission.admit(&request, SentLabels::none(), options).await?;
+        let held_tokens = grant.reserved().and_then(|held| held.get(Unit::Tokens)).unwrap_or(tokens);
+        // If the start fails, the quota has had room all the same.
+        let Ok((Execution::ByLedger(running), _)) =
+            admission.begin(grant, &self.request, SentLabels::none(), "").await
+        else {
+            return Ok(None);
+        };
+        Ok(Some(Box::new(QuotaHold {
+            services: Arc::clone(&self.services),
+            _renewal: self.services.spawn_renewal(&running),
+            running: Some(running),
+            weights,
+            held_tokens,
+            // Otherwise one caller could put the quota into any debt with a number that costs nothing.
+            max_tokens: self.estimate.completion.min(held_tokens),
+            ending: OperationEnd::unused(),
+        })))
+    }
+}
+
+impl QuotaHold {
+    /// Settles an attempt that has reached the provider. `ending`: what the tenant pays for it.
+    pub(crate) fn settle(mut self: Box<Self>, ending: &OperationEnd, tally: &UsageTally) {
+        let tokens = match &tally.used {
+            // The provider has not said what it counts.
+            _ if ending.estimated || *ending == OperationEnd::unused() => self.held_tokens,
+            Some((used, _)) => {
+                self.weights.iter().map(|weights| weights.weigh(*used, self.max_tokens)).max().unwrap_or(0)
+            }
+            // It has rejected the request. If that booked tokens, invalid requests could drain the quota for free.
+            None => 0,
+        };
+        self.ending = OperationEnd::used(Amounts::NONE.with(Unit::Tokens, tokens));
+    }
+}
+
+impl Drop for QuotaHold {
+    fn drop(&mut self) {
+        // Without a runtime, the journal keeps the operation for the next start.
+        let Some((running, runtime)) = self.running.take().zip(tokio::runtime::Handle::try_current().ok())
+        else {
+            return;
+        };
+        let operations = Arc::clone(&self.services.operations);
+        let ending = self.ending;
+        self.services
+            .tasks
+            .spawn_on(async move { operations.end(running, ending, Details::NONE).await }, &runtime);
+    }
+}

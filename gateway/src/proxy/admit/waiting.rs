@@ -1,0 +1,67 @@
+//! How long a forwarded request may wait for limits.
+
+use std::time::Duration;
+
+use holdfast_client::admission::parts::{AdmissionWaiter, Refusal};
+use holdfast_client::{Rejection, Unit};
+use holdfast_proto::ledger::answer::Reason;
+
+use crate::answer::ErrorAnswer;
+use crate::proxy::receive::free_paths::is_cancel;
+use crate::proxy::receive::parse::CallerRequest;
+use crate::proxy::services::Services;
+
+/// With this header, a caller waits less than the plan allows.
+const WAIT_HEADER: &str = "x-holdfast-wait-ms";
+
+/// Why one ask has not admitted a request.
+pub(crate) enum NotAdmitted {
+    Refused(ErrorAnswer),
+    Waiting(Pause),
+}
+
+impl NotAdmitted {
+    /// Whether it may help to settle an earlier reservation of the same request.
+    pub(crate) fn may_be_by_own_hold(&self) -> bool {
+        match self {
+            NotAdmitted::Refused(refusal) => refusal.refusal_reason() == Some(Reason::Held),
+            NotAdmitted::Waiting(pause) => pause.rejection.as_ref().is_some_and(|no| no.unit == Unit::Slots),
+        }
+    }
+}
+
+/// The time until the next ask.
+pub(crate) struct Pause {
+    pub(crate) length: Duration,
+    /// `None` if the ledger has not answered.
+    pub(crate) rejection: Option<Rejection>,
+}
+
+impl Pause {
+    /// `None`: the refusal is final.
+    pub(super) fn after(refusal: &Refusal, waiter: &mut Option<AdmissionWaiter>) -> Option<Pause> {
+        let length = waiter.as_mut()?.pause_after(refusal)?;
+        let rejection =
+            if let Refusal::Limit(failure) = refusal { failure.facts.rejection.clone() } else { None };
+        Some(Pause { length, rejection })
+    }
+}
+
+/// The one deadline for all waits of a request. `None` if it never waits.
+pub(super) fn read_waiter(
+    services: &Services,
+    asked: &CallerRequest,
+) -> Result<Option<AdmissionWaiter>, ErrorAnswer> {
+    let longest_ms = asked.policy.extension().limits.values().filter_map(|limit| limit.wait_max_ms).max();
+    // A cancel must not wait for the work that it would end.
+    let Some(longest_ms) = longest_ms.filter(|_| !is_cancel(services, &asked.head)) else { return Ok(None) };
+    let own_ms = match asked.head.headers.get(WAIT_HEADER) {
+        None => longest_ms,
+        Some(value) => value.to_str().ok().and_then(|text| text.trim().parse().ok()).ok_or_else(|| {
+            ErrorAnswer::invalid(
+                "X-Holdfast-Wait-Ms must be a whole number of milliseconds; 0 means not to wait",
+            )
+        })?,
+    };
+    Ok(Some(AdmissionWaiter::new(Duration::from_millis(longest_ms.min(own_ms)))))
+}

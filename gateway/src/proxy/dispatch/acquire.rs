@@ -1,0 +1,140 @@
+//! Gets the right to make one attempt: room in the quota of a provider, and then a slot at its upstream.
+//!
+//! If a quota is full, the request spills over to the next upstream. It waits only if all are full.
+
+use std::time::Instant;
+
+use holdfast_client::admission::parts::AdmissionWaiter;
+use holdfast_client::{Slot, Turn};
+
+use super::Dispatch;
+use crate::answer::ErrorAnswer;
+use crate::proxy::admit::candidates::{Candidate, Group};
+use crate::proxy::admit::quota::{QuotaHold, QuotaRequest};
+use crate::proxy::admit::waiting::NotAdmitted;
+use crate::proxy::relay::reply::Caller;
+use crate::upstream::FreeSlot;
+
+/// What each attempt under one reservation needs.
+#[derive(Clone, Copy)]
+pub(super) struct AttemptNeeds<'a> {
+    pub(super) group: &'a Group,
+    pub(super) turn: &'a Turn,
+    pub(super) quota: Option<&'a QuotaRequest>,
+}
+
+/// The right to make one attempt.
+pub(super) struct AttemptPermit {
+    pub(super) candidate: Candidate,
+    pub(super) slot: Slot,
+    pub(super) quota: Option<Box<QuotaHold>>,
+}
+
+/// A candidate whose provider has room. Without a hold, no quota counts the attempt.
+type WithRoom = (Candidate, Option<Box<QuotaHold>>);
+
+impl Dispatch {
+    /// `None`: no candidate of this group is next.
+    pub(super) async fn acquire(
+        &mut self,
+        needs: AttemptNeeds<'_>,
+        mut free: Option<FreeSlot>,
+        caller: &mut Caller,
+    ) -> Option<AttemptPermit> {
+        let AttemptNeeds { group, turn, .. } = needs;
+        loop {
+            let next = self.routed.candidates.take_next(group)?;
+            let (candidate, quota) = match needs.quota.filter(|quota| quota.counts_at(&next)) {
+                None => (next, None),
+                Some(quota) => {
+                    free = None;
+                    let Some(found) = Box::pin(self.find_room(next, quota, caller)).await else { continue };
+                    found
+                }
+            };
+            if let Some(slot) = free.take().and_then(|free| free.start(&candidate.upstream, turn)) {
+                return Some(AttemptPermit { candidate, slot, quota });
+            }
+            let began = Instant::now();
+            let slot = Box::pin(self.wait(candidate.upstream.wait_for_slot(turn), caller)).await?;
+            match slot {
+                Ok(slot) => return Some(AttemptPermit { candidate, slot, quota }),
+                Err(problem) => self.note_busy(&candidate, problem, began),
+            }
+        }
+    }
+
+    /// Asks `first` and its spares without waiting, and waits if all are full.
+    async fn find_room(
+        &mut self,
+        first: Candidate,
+        quota: &QuotaRequest,
+        caller: &mut Caller,
+    ) -> Option<WithRoom> {
+        let group = first.group.clone();
+        if !self.routed.candidates.has_spare(&group) {
+            return self.wait_for_room(vec![first], quota, caller).await;
+        }
+        let mut full = Vec::new();
+        let mut next = Some(first);
+        let found = loop {
+            // The next spare is another model of an alias, and needs its own admission.
+            let Some(candidate) = next else { break None };
+            if !quota.counts_at(&candidate) {
+                break Some((candidate, None));
+            }
+            match quota.reserve(&candidate, &mut None, false).await {
+                Ok(hold) => break Some((candidate, hold)),
+                Err(_) => full.push(candidate),
+            }
+            if !self.routed.candidates.has_spare(&group) {
+                return self.wait_for_room(full, quota, caller).await;
+            }
+            next = self.routed.candidates.take_next(&group);
+        };
+        self.routed.candidates.postpone_full(&group, full);
+        found
+    }
+
+    /// Waits in the line of the first candidate that has one. With each ask, also tries one of the others.
+    async fn wait_for_room(
+        &mut self,
+        mut full: Vec<Candidate>,
+        quota: &QuotaRequest,
+        caller: &mut Caller,
+    ) -> Option<WithRoom> {
+        let began = Instant::now();
+        let in_line = full.iter().position(|candidate| quota.may_wait_at(candidate)).unwrap_or(0);
+        let mut others = (0..full.len()).filter(|at| *at != in_line).cycle();
+        let mut waiter = self.routed.waiter;
+        let mut wait = None;
+        let (at, hold) = loop {
+            let pause = match quota.reserve(&full[in_line], &mut waiter, true).await {
+                Ok(hold) => break (in_line, hold),
+                Err(NotAdmitted::Waiting(pause)) => pause,
+                Err(NotAdmitted::Refused(problem)) => {
+                    full.iter().for_each(|candidate| self.note_busy(candidate, problem.clone(), began));
+                    return None;
+                }
+            };
+            // In an outage, the other one would run uncounted.
+            if let Some(other) = others.next()
+                && let Ok(Some(hold)) = quota.reserve(&full[other], &mut None, false).await
+            {
+                // Until its place lapses, the line would set capacity aside for it.
+                waiter.iter_mut().for_each(AdmissionWaiter::give_up);
+                drop(quota.reserve(&full[in_line], &mut waiter, false).await);
+                break (other, Some(hold));
+            }
+            self.pause(pause, &mut wait, Some(caller)).await?;
+        };
+        let candidate = full.remove(at);
+        self.routed.candidates.postpone_full(&candidate.group, full);
+        Some((candidate, hold))
+    }
+
+    fn note_busy(&mut self, candidate: &Candidate, problem: ErrorAnswer, began: Instant) {
+        self.error.add_busy(self.routed.candidates.is_primary(&candidate.group), problem);
+        self.note_attempt(candidate, "busy", 0, began);
+    }
+}

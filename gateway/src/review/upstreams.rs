@@ -1,0 +1,35 @@
+//! Limits that describe the quotas of providers.
+
+use holdfast_proto::ledger::plan::{Limit, PlanError, pattern_matches};
+use holdfast_proto::ledger::unit::Unit;
+
+use super::Review;
+
+impl Review {
+    /// A reservation has one amount of tokens, so two limits on one attempt cannot weigh them differently.
+    pub(super) fn counted_differently(&self, limit: &Limit) -> Option<PlanError> {
+        let own = self.extension.limits.get(&limit.id).filter(|_| limit.unit == Unit::Tokens)?;
+        let (other, _) = self.extension.limits.range(..limit.id.clone()).find(|(id, more)| {
+            let is_rival = |other: &Limit| {
+                other.is_upstream_limit()
+                    && other.unit == Unit::Tokens
+                    && overlap(&other.matches.model, &limit.matches.model)
+            };
+            more.counts != own.counts
+                && overlap(&more.upstreams, &own.upstreams)
+                && self.plan.limit(id).is_some_and(is_rival)
+        })?;
+        let problem = format!(
+            "counts tokens differently from {other}, so both get the larger amount. Give them the same `counts`"
+        );
+        Some(self.at_limit(limit, &[], problem))
+    }
+}
+
+/// Whether some name fits both lists of patterns. An empty list fits all names.
+fn overlap(one: &[String], other: &[String]) -> bool {
+    let covers = |wide: &str, narrow: &str| pattern_matches(wide, narrow.trim_end_matches('*'));
+    one.is_empty()
+        || other.is_empty()
+        || one.iter().any(|a| other.iter().any(|b| covers(a, b) || covers(b, a)))
+}

@@ -1,0 +1,41 @@
+//! Finds limits of the plan that name no upstream of this gateway.
+
+use std::sync::Arc;
+
+use holdfast_client::admission::parts::policy::LatestPolicy;
+use holdfast_proto::ledger::plan::pattern_matches;
+use tokio::sync::watch;
+
+use super::Upstreams;
+
+/// Warns once of each such pattern, whenever the plan or the upstreams change.
+pub(crate) async fn warn_of_unused_limits(
+    mut policy: LatestPolicy,
+    mut upstreams: watch::Receiver<Arc<Upstreams>>,
+) {
+    let mut warned = Vec::new();
+    loop {
+        let active = policy.borrow_and_update().clone();
+        let all = Arc::clone(&upstreams.borrow_and_update());
+        let mut unused = Vec::new();
+        for (limit, more) in active.iter().flat_map(|policy| &policy.extension().limits) {
+            let fits_none = |pattern: &&String| {
+                !all.iter()
+                    .map(|upstream| &upstream.config.name)
+                    .any(|name| !name.is_empty() && pattern_matches(pattern, name))
+            };
+            unused.extend(
+                more.upstreams.iter().filter(fits_none).map(|pattern| (limit.clone(), pattern.clone())),
+            );
+        }
+        for (limit, pattern) in unused.iter().filter(|found| !warned.contains(*found)) {
+            tracing::warn!(%limit, pattern, "match.upstream of a limit fits no upstream of this gateway; compare it with `name` in gateway.toml");
+        }
+        warned = unused;
+        tokio::select! {
+            Ok(()) = policy.changed() => {}
+            Ok(()) = upstreams.changed() => {}
+            else => return,
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! No request waits past its time, and no place outlives its caller.
+
+use super::{Finding, Findings};
+use crate::evidence::{WaitAnswer, Waits};
+
+/// Checks what the waiting clients have seen.
+pub fn check(waits: &Waits) -> Vec<Finding> {
+    let mut findings = Findings::of("waits");
+    for WaitAnswer { id, allowed_ms, left_ms, pause_ms } in &waits.answers {
+        if left_ms > allowed_ms || !(1..=*left_ms).contains(pause_ms) {
+            findings.violation(format!("{id} had {allowed_ms} ms left, and was told to wait {left_ms} ms with a pause of {pause_ms} ms"));
+        }
+    }
+    for (node, places) in waits.places_left.iter().filter(|(_, places)| *places > 0) {
+        findings.violation(format!("node {node} has {places} places whose callers have left"));
+    }
+    findings.done()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_past_its_time_is_found() {
+        for (left_ms, pause_ms, findings) in [(100, 50, 0), (101, 50, 1), (40, 50, 1), (0, 0, 1)] {
+            let answers = vec![WaitAnswer { id: "a".into(), allowed_ms: 100, left_ms, pause_ms }];
+            assert_eq!(check(&Waits { answers, places_left: vec![(1, 0)] }).len(), findings);
+        }
+    }
+}

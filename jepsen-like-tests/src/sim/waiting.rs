@@ -1,0 +1,117 @@
+//! Clients that wait in line for the slots of the hot tenant, with the logic of the client crate. Some leave without a word.
+
+use std::time::Duration;
+
+use holdfast_client::core::Waiter;
+use holdfast_ledger::ReservationId;
+use openraft_rt::AsyncRuntime;
+use rand::RngExt;
+use rand_chacha::ChaCha8Rng;
+
+use super::Sim;
+use super::client::SimClient;
+use super::world::World;
+use crate::drive::{Recorder, TestClient, call_once};
+use crate::evidence::WaitAnswer;
+use crate::history::{Call, Outcome, RefusalFacts, Words};
+use crate::workload::{ROUTE, tenant_names};
+
+/// One more than the tenant has slots.
+pub(super) const WAITING_CLIENTS: u32 = 3;
+
+const WAIT_MAX_MS: u64 = 1_000;
+
+/// Longer than the longest pause and the time until a place lapses.
+const LAPSE: Duration = Duration::from_secs(3);
+
+/// The plan with a line for the slots.
+pub(super) fn add_line(document: &str) -> String {
+    document.replace("    unit: slots\n", &format!("    unit: slots\n    wait_max: {WAIT_MAX_MS}ms\n"))
+}
+
+pub(super) struct WaitingClient {
+    pub(super) number: u32,
+    pub(super) client: SimClient,
+    pub(super) rng: ChaCha8Rng,
+    pub(super) recorder: Recorder,
+}
+
+impl WaitingClient {
+    pub(super) async fn run(mut self, is_over: impl Fn() -> bool) -> Vec<WaitAnswer> {
+        let mut answers = Vec::new();
+        while !is_over() {
+            if let Some(id) = self.reserve(&mut answers).await {
+                Sim::sleep(Duration::from_millis(self.rng.random_range(0..300))).await;
+                while matches!(self.call(id, Call::Release).await, Outcome::Unavailable | Outcome::Unknown) {
+                    self.client.pause().await;
+                }
+            }
+            // In between, the clients that cannot wait get the slots.
+            Sim::sleep(Duration::from_millis(self.rng.random_range(0..1_500))).await;
+        }
+        answers
+    }
+
+    /// Returns the id that is or may be admitted.
+    async fn reserve(&mut self, answers: &mut Vec<WaitAnswer>) -> Option<ReservationId> {
+        let call = Call::Reserve {
+            tenant: tenant_names(1).remove(0),
+            user: Some(format!("waiter-{}", self.number)),
+            route: ROUTE.to_owned(),
+            amounts: [("tokens".to_owned(), 1)].into(),
+            minimum: Words::new(),
+            key: None,
+        };
+        let mut waiter = Waiter::until(self.now_ms() + self.rng.random_range(1..3 * WAIT_MAX_MS));
+        // By the ledger's clock, the wait has begun at this time or earlier.
+        let mut began_ms = None;
+        loop {
+            let id = ReservationId::from_parts(self.client.wall_ms(), self.rng.random());
+            self.client.wait = waiter.ask(self.now_ms());
+            let pause_ms = match self.call(id, call.clone()).await {
+                Outcome::Ok | Outcome::Unknown => return Some(id),
+                Outcome::Unavailable => waiter.on_outage(self.now_ms())?,
+                Outcome::Rejected => {
+                    let failure = self.client.refusal.take()?;
+                    let waiting = failure.waiting()?;
+                    let waited_ms = RefusalFacts::from(&failure).unlogged_at_ms.map_or(0, |at_ms| {
+                        at_ms.saturating_sub(*began_ms.get_or_insert(at_ms.max(id.time_ms())))
+                    });
+                    let allowed_ms = self
+                        .client
+                        .wait
+                        .unwrap_or_default()
+                        .left_ms
+                        .min(WAIT_MAX_MS.saturating_sub(waited_ms));
+                    answers.push(WaitAnswer {
+                        id: id.to_string(),
+                        allowed_ms,
+                        left_ms: waiting.left_ms,
+                        pause_ms: waiting.pause_ms,
+                    });
+                    waiter.on_refusal(&failure, self.now_ms())?
+                }
+            };
+            if self.rng.random_ratio(1, 40) {
+                return None;
+            }
+            Sim::sleep(Duration::from_millis(pause_ms)).await;
+        }
+    }
+
+    async fn call(&mut self, id: ReservationId, call: Call) -> Outcome {
+        call_once(self.number, &mut self.client, &self.recorder, id.to_string(), call).await.outcome
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.client.now_us() / 1_000
+    }
+}
+
+/// The places that each node still has when all should have lapsed.
+pub(super) async fn count_places_left(world: &World) -> Vec<(u64, u64)> {
+    Sim::sleep(LAPSE).await;
+    let count =
+        |node| Some((node, world.handle(node)?.1.line_figures().values().map(|line| line.places).sum()));
+    world.nodes().into_iter().filter_map(count).collect()
+}

@@ -1,0 +1,95 @@
+//! Whether a request can wait, and for which balances.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use super::decision::{Projected, SentReserve};
+use crate::answer::{Reason, Refusal, Rejection};
+use crate::book::Book;
+use crate::book::reservations::judge::{most_ever, refuse_for, why_refused};
+use crate::capacity::{BalanceDemand, Demand};
+use crate::command::Command;
+use crate::exact::Exact;
+use crate::record::{LimitKind, Lineage};
+
+impl Projected {
+    /// Emergency shards do not count: they give way only after a refusal.
+    fn held(&self) -> u128 {
+        self.lineage.current.columns.reserved.plus(self.held_before)
+    }
+
+    /// The most that a request can get by waiting.
+    fn attainable(&self) -> u128 {
+        match self.lineage.bucket() {
+            Some(bucket) if bucket.amount > 0 => bucket.burst.into(),
+            _ if self.lineage.kind == LimitKind::Total && self.lineage.debt > 0 => 0,
+            _ => self.lineage.current.columns.available.plus(self.held()).min(most_ever(&self.lineage)),
+        }
+    }
+}
+
+impl Book {
+    /// What a reserve wants of the limits with `wait_max`, at max(book time, `at_ms`). Changes nothing.
+    ///
+    /// `None` if no line matters: the book knows the reserve, refuses it for good, or has no such limit for it.
+    pub fn demand(&self, command: &Command, at_ms: u64) -> Option<Demand> {
+        let active = self.generations.plan().filter(|active| !active.extension.limits.is_empty())?;
+        let sent =
+            SentReserve::from_command(command).filter(|sent| self.find_reserved(sent.reserve).is_none())?;
+        let request = &sent.reserve.request;
+        let now_ms = at_ms.max(self.header.clock_ms);
+        let (path, projected) = self.project_new(sent, now_ms).ok()??;
+        if self.freeze_on(&path).is_some() {
+            return None;
+        }
+        let mut balances = Vec::new();
+        for one in projected.iter().filter(|one| !one.lineage.is_unlimited()) {
+            let lineage = &one.lineage;
+            let is_short = why_refused(&one.ask()).is_some();
+            let wait_max_ms = active.extension.wait_max_ms(&lineage.key.limit);
+            let attainable = u64::try_from(one.attainable()).unwrap_or(u64::MAX);
+            if is_short && (wait_max_ms.is_none() || attainable < one.amount.unwrap_or(0).max(1)) {
+                return None;
+            }
+            let Some(wait_max_ms) = wait_max_ms.filter(|_| is_short || one.amount.is_some()) else {
+                continue;
+            };
+            let signed = |amount: u128| i128::try_from(amount).unwrap_or(i128::MAX);
+            let refusal = self.judge_projected(&path, std::slice::from_ref(one), now_ms).err();
+            balances.push(BalanceDemand {
+                key: Arc::clone(&lineage.key),
+                wait_max_ms,
+                cost: request.amounts_asked().get(lineage.unit).unwrap_or(0).min(attainable),
+                available: signed(lineage.current.columns.available).minus(signed(lineage.debt)),
+                held: one.held(),
+                refill: lineage.bucket().map(|bucket| (bucket.amount, bucket.per_ms)),
+                is_short,
+                refusal: refusal.unwrap_or_else(|| self.refuse_as_held(lineage)),
+            });
+        }
+        // The sort is stable, so ties go by the limit's id.
+        balances.sort_by_key(|balance| Reverse(balance.key.breadth().0));
+        let plan = &active.published.plan;
+        let record = self.tenant(&request.tenant).and_then(|version| version.record.as_deref());
+        let tier = plan.tier_of(plan.record_for(&request.tenant, record));
+        let weight = tier.and_then(|tier| plan.weights.get(tier)).copied().unwrap_or(1);
+        (!balances.is_empty()).then(|| Demand {
+            weight,
+            priority: plan.routes[path.route].priority,
+            balances,
+        })
+    }
+
+    fn refuse_as_held(&self, lineage: &Lineage) -> Refusal {
+        let rejection = Rejection {
+            generation: self.header.generation,
+            limit: lineage.key.limit.clone(),
+            level: lineage.key.level(),
+            unit: lineage.unit,
+            reason: Reason::Held,
+            reset_at_ms: None,
+            retry_after_ms: None,
+        };
+        refuse_for(lineage, rejection)
+    }
+}

@@ -1,0 +1,61 @@
+//! What the leader's lines need to know of the book, and what they answer.
+
+use std::sync::Arc;
+
+use crate::answer::Refusal;
+use crate::ids::ReservationId;
+use crate::labels::LineageId;
+
+/// What a request wants of the limits that have `wait_max`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Demand {
+    /// The weight of its tenant.
+    pub weight: u32,
+    /// The priority of its route.
+    pub priority: u32,
+    /// The narrowest comes first.
+    pub balances: Vec<BalanceDemand>,
+}
+
+/// What a request wants of one balance, and what that balance has.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BalanceDemand {
+    /// The balance.
+    pub key: Arc<LineageId>,
+    /// The `wait_max` of its limit.
+    pub wait_max_ms: u64,
+    /// The whole amount, but no more than the balance can give.
+    pub cost: u64,
+    /// Negative in debt.
+    pub available: i128,
+    /// What open reservations may give back.
+    pub held: u128,
+    /// For a bucket: its refill, and the ms that this takes.
+    pub refill: Option<(u64, u64)>,
+    /// Whether the balance would refuse the request now.
+    pub is_short: bool,
+    /// The refusal if the request stops at this balance.
+    pub refusal: Refusal,
+}
+
+/// A refusal by the leader's line. The book never gives it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LineRefusal {
+    /// The limit and the reason.
+    pub refusal: Refusal,
+    /// Whether the balance has enough, but other requests come first.
+    pub is_behind_others: bool,
+    /// `None`: the refusal is final.
+    pub waiting: Option<Waiting>,
+}
+
+/// Tells a caller to ask again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Waiting {
+    /// What it has to name then.
+    pub place: ReservationId,
+    /// The time until then.
+    pub pause_ms: u64,
+    /// How much longer it can wait.
+    pub left_ms: u64,
+}

@@ -1,0 +1,51 @@
+//! Waiting for a limit, and attempts at upstreams: what a reserve says about them.
+
+mod line;
+
+use std::sync::Arc;
+
+pub use self::line::{BalanceDemand, Demand, LineRefusal, Waiting};
+use crate::ids::{ReservationId, UpstreamName};
+use crate::rules::{CAPACITY, Need, since};
+
+/// What a reserve says beside its request. It is no part of the request's digest.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReserveOptions {
+    /// Only the leader reads this. The log does not have it.
+    pub wait: Option<Wait>,
+    /// Set if a gateway reserves for one attempt at this upstream. The request's route is then the name of a route of the plan.
+    pub upstream: Option<UpstreamName>,
+    /// Whether only a period budget may grant less because little is left. Other limits then grant all that they can ever give, or refuse.
+    pub full_rate: bool,
+}
+
+/// A caller's wish to wait in line.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Wait {
+    /// How much longer the caller would wait.
+    pub left_ms: u64,
+    /// The id of its first reserve, once that was told to wait.
+    pub place: Option<ReservationId>,
+}
+
+impl ReserveOptions {
+    /// The options of most reserves.
+    pub fn none() -> &'static ReserveOptions {
+        static NONE: ReserveOptions = ReserveOptions { wait: None, upstream: None, full_rate: false };
+        &NONE
+    }
+
+    /// The form that a command carries.
+    pub fn into_shared(self) -> Option<Arc<ReserveOptions>> {
+        (self != *ReserveOptions::none()).then(|| Arc::new(self))
+    }
+
+    /// Whether the book reads any of them.
+    pub fn matter_to_book(&self) -> bool {
+        self.upstream.is_some() || self.full_rate
+    }
+
+    pub(crate) fn need() -> Option<Need> {
+        since(CAPACITY, "a reserve with `upstream` or `full_rate`")
+    }
+}

@@ -1,0 +1,101 @@
+//! The keys of a plan that [`Plan`] has no field for. Programs can build a `Plan`, so that type must not grow.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use super::matching::part_matches;
+use super::{CLASSES, Limit, Plan, TokenClasses};
+use crate::ids::LimitId;
+
+/// What a document says beyond its [`Plan`]. See [`PlanExtension::read`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PlanExtension {
+    /// The limits that have one of these keys.
+    pub limits: BTreeMap<LimitId, LimitExtension>,
+}
+
+/// What a document says beyond a [`Limit`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LimitExtension {
+    /// How long a request may wait for the limit, ms.
+    pub wait_max_ms: Option<u64>,
+    /// Patterns for the upstreams whose quota the limit describes. Empty for other limits.
+    pub upstreams: Vec<String>,
+    /// How these upstreams count tokens.
+    pub counts: TokenWeights,
+}
+
+/// How a provider counts tokens against its quota.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TokenWeights {
+    /// The weight of each of [`CLASSES`].
+    pub by_class: [u64; CLASSES.len()],
+    /// Whether the limit of the completion counts, in place of the completion.
+    pub counts_max_tokens: bool,
+}
+
+impl Default for TokenWeights {
+    fn default() -> Self {
+        TokenWeights { by_class: [1; CLASSES.len()], counts_max_tokens: false }
+    }
+}
+
+impl TokenWeights {
+    /// The amount for a request that has used these tokens.
+    pub fn weigh(&self, used: TokenClasses, max_tokens: u64) -> u64 {
+        let unused = if self.counts_max_tokens { max_tokens.saturating_sub(used.completion()) } else { 0 };
+        let weighted =
+            used.counts().into_iter().zip(self.by_class).map(|(count, weight)| count.saturating_mul(weight));
+        weighted.fold(unused, u64::saturating_add)
+    }
+
+    /// The weights for a hold. Few answers reach their limit, so a larger weight would leave most of the quota idle.
+    #[must_use]
+    pub fn at_most_one(self) -> TokenWeights {
+        TokenWeights { by_class: self.by_class.map(|weight| weight.min(1)), ..self }
+    }
+}
+
+impl fmt::Display for TokenWeights {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let unusual = CLASSES.iter().zip(self.by_class).filter(|(_, weight)| *weight != 1);
+        let mut parts = Vec::from_iter(unusual.map(|(class, weight)| format!("{class}: {weight}")));
+        parts.extend(self.counts_max_tokens.then(|| "output: max_tokens".to_owned()));
+        write!(f, "{{ {} }}", parts.join(", "))
+    }
+}
+
+impl PlanExtension {
+    /// How long a request may wait for a limit, ms. `None`: the limit refuses at once.
+    pub fn wait_max_ms(&self, limit: &LimitId) -> Option<u64> {
+        self.limits.get(limit)?.wait_max_ms
+    }
+
+    /// The limits on a provider's model at an upstream, by id.
+    pub fn upstream_limits<'a>(
+        &'a self,
+        plan: &'a Plan,
+        upstream: &'a str,
+        model: Option<&'a str>,
+    ) -> impl Iterator<Item = (&'a Limit, &'a LimitExtension)> + Clone {
+        let at_upstream = self.limits.iter().filter(move |(_, more)| {
+            !more.upstreams.is_empty() && part_matches(&more.upstreams, Some(upstream))
+        });
+        at_upstream
+            .filter_map(|(id, more)| Some((plan.limit(id)?, more)))
+            .filter(move |(limit, _)| part_matches(&limit.matches.model, model))
+    }
+}
+
+/// The route pattern of an upstream's limit. It fits no name, so code that knows only the [`Plan`] applies the limit to no request.
+pub(super) const NO_ROUTE: &str = "";
+
+impl Limit {
+    /// Whether it describes a provider's quota. It then counts attempts at upstreams, and no request of a tenant.
+    pub fn is_upstream_limit(&self) -> bool {
+        self.matches.route == [NO_ROUTE]
+    }
+}

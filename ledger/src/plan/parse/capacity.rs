@@ -1,0 +1,67 @@
+//! The keys `wait_max` and `counts` of a limit, and the rules for a limit with `match.upstream`.
+
+use super::reader::{Fields, PlanNode, Problems};
+use super::scalars::{read_duration_ms, read_whole};
+use crate::limits::{TOKEN_WEIGHT_MAX, WAIT_MS_MAX};
+use crate::plan::{CLASSES, Limit, LimitExtension, Scope, Shape, TokenWeights};
+use crate::rules::CAPACITY;
+use crate::unit::Unit;
+
+pub(super) fn read_extension(
+    fields: &Fields<'_>,
+    problems: &mut Problems,
+    upstreams: Vec<String>,
+    unit: Option<Unit>,
+) -> LimitExtension {
+    let wait_max = fields.get_since(problems, "wait_max", CAPACITY);
+    let wait_max_ms = wait_max.and_then(|place| read_duration_ms(place, problems, 1, WAIT_MS_MAX));
+    let counts = fields.get_since(problems, "counts", CAPACITY).map(|place| {
+        if upstreams.is_empty() || unit.is_some_and(|unit| unit != Unit::Tokens) {
+            place.complain(problems, "applies only to a limit on tokens with match.upstream");
+        }
+        read_weights(place, problems)
+    });
+    LimitExtension { wait_max_ms, upstreams, counts: counts.unwrap_or_default() }
+}
+
+fn read_weights(place: &PlanNode<'_>, problems: &mut Problems) -> TokenWeights {
+    let fields = place.fields(problems, &CLASSES);
+    let mut weights = TokenWeights::default();
+    let mut of_output = 1;
+    for (class, weight) in CLASSES.into_iter().zip(&mut weights.by_class) {
+        let Some(place) = fields.get(class) else {
+            *weight = if class == "reasoning" { of_output } else { 1 };
+            continue;
+        };
+        let wanted = if class == "output" { "a whole number, or max_tokens" } else { "a whole number" };
+        match place.scalar(problems, wanted) {
+            Some(("max_tokens", _)) if class == "output" => weights.counts_max_tokens = true,
+            Some((text, _)) if text.starts_with(char::is_alphabetic) => {
+                place.complain(problems, format!("must be {wanted}"))
+            }
+            Some(_) => *weight = read_whole(place, problems, 0, TOKEN_WEIGHT_MAX).unwrap_or(1),
+            None => {}
+        }
+        if class == "output" {
+            of_output = *weight;
+        }
+    }
+    weights
+}
+
+/// Reports what the limit of an upstream cannot have.
+pub(super) fn check_upstream_limit(fields: &Fields<'_>, problems: &mut Problems, limit: &Limit) {
+    let is_global = Scope { model: false, ..limit.scope } == Scope::default() && limit.labels.is_empty();
+    let is_period = matches!(limit.shape, Shape::Period { .. });
+    for (key, is_wrong, problem) in [
+        ("scope", !is_global, "must be global or global+model"),
+        ("unit", limit.unit == Unit::Micros, "must be requests, tokens or slots"),
+        ("period", is_period, "must be replaced by bucket or concurrency"),
+        ("ladder", limit.ladder.is_some(), "must be left out"),
+        ("overdraft_max", true, "must be left out"),
+    ] {
+        if let Some(place) = fields.get(key).filter(|_| is_wrong) {
+            place.complain(problems, format!("{problem}, since the limit has match.upstream"));
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! The keys `wait_max`, `match.upstream` and `counts`.
+
+use holdfast_ledger::Plan;
+use holdfast_ledger::plan::{PlanExtension, TokenClasses};
+
+const BUCKET: &str = "scope: global, unit: tokens, bucket: { amount: 9, per: 1m }";
+
+fn read(limit: &str) -> Result<(Plan, PlanExtension), String> {
+    let document =
+        format!("schema: admissionBudget.v1\nroutes: [{{ name: chat }}]\nlimits:\n  a: {{ {limit} }}\n");
+    let plan = Plan::parse(&document).map_err(|problems| problems[0].to_string())?;
+    let extension = PlanExtension::read(&plan, &document);
+    Ok((plan, extension))
+}
+
+#[test]
+fn each_key_needs_the_new_rules_and_shows_in_a_diff() {
+    let (before, none) = read(BUCKET).unwrap();
+    for (keys, change) in [
+        ("wait_max: 30s", "+ limits.a.wait_max: 30000 ms"),
+        ("match: { upstream: 'azure*' }", "+ limits.a.match.upstream: azure*"),
+        ("match: { upstream: b }, counts: { cached: 0 }", "+ limits.a.counts: { cached: 0 }"),
+    ] {
+        let (after, extension) = read(&format!("{BUCKET}, {keys}")).unwrap();
+        assert_eq!(before.diff_extended(&none, &after, &extension)[0].to_string(), change);
+        assert_eq!(after.needs.0.unwrap().rules_version, 14);
+    }
+}
+
+#[test]
+fn what_cannot_work_is_named() {
+    let at_upstream = format!("{BUCKET}, match: {{ upstream: b }}");
+    for (limit, wanted) in [
+        (format!("{BUCKET}, wait_max: 11m"), "wait_max"),
+        (format!("{BUCKET}, counts: {{ cached: 0 }}"), "match.upstream"),
+        (format!("{at_upstream}, counts: {{ outptu: 5 }}"), "output"),
+        (format!("{at_upstream}, counts: {{ output: max }}"), "or max_tokens"),
+        (format!("{at_upstream}, counts: {{ input: max_tokens }}"), "whole number"),
+        (at_upstream.replace("global", "tenant"), "global or global+model"),
+        (at_upstream.replace("upstream: b", "upstream: b, tenant: t"), "only model can"),
+        (
+            at_upstream.replace("bucket: { amount: 9, per", "period: { limit: 9, every"),
+            "bucket or concurrency",
+        ),
+    ] {
+        let problem = read(&limit).unwrap_err();
+        assert!(problem.contains(wanted), "{limit}: {problem}");
+    }
+}
+
+#[test]
+fn tokens_are_weighed_as_the_provider_does() {
+    let used =
+        TokenClasses { input: 1_000, cached: 10_000, output: 10, reasoning: 1, ..TokenClasses::default() };
+    for (counts, wanted) in [("", 11_011), ("output: max_tokens", 11_500), ("cached: 0, output: 5", 1_055)] {
+        let (_, extension) =
+            read(&format!("{BUCKET}, match: {{ upstream: b }}, counts: {{ {counts} }}")).unwrap();
+        assert_eq!(extension.limits.values().next().unwrap().counts.weigh(used, 500), wanted, "{counts}");
+    }
+}

@@ -1,0 +1,32 @@
+//! The lines of waiting requests.
+
+/// The most requests that wait at the leader. Each asks at least once a second.
+pub(crate) const PLACES_MAX: u64 = 8_192;
+
+/// The bounds of the usual pause between two asks.
+pub(crate) const PAUSE_MS_MIN: u64 = 50;
+pub(crate) const PAUSE_MS_MAX: u64 = 1_000;
+
+/// The shortest pause of a place whose turn is near.
+pub(crate) const NEAR_PAUSE_MS_MIN: u64 = 10;
+
+/// A place pauses for one part in so many of the time until its expected turn. A bucket's refill is steady, and the burst keeps it. But
+/// slots return at any moment, and an idle slot is lost.
+pub(crate) const ASKS_BEFORE_REFILL: u64 = 2;
+pub(crate) const ASKS_BEFORE_RETURN: u64 = 8;
+
+/// A place ends this long after its ask was due.
+pub(crate) const LAPSE_MS: u64 = 1_000;
+
+/// The least time between two forecasts of a line. A long line waits 1 ms for every [`FORECAST_PLACES_PER_MS`] places.
+pub(crate) const FORECAST_MS_MIN: u64 = 20;
+pub(crate) const FORECAST_PLACES_PER_MS: u64 = 8;
+
+/// The pace of a line is measured over about this time, or longer if it has had fewer calls than [`PACE_CALLS_MIN`].
+pub(crate) const PACE_WINDOW_MS: u64 = 4_000;
+pub(crate) const PACE_CALLS_MIN: u32 = 16;
+
+/// The most limits whose ended waits are counted. Limits of earlier plans stay until then.
+pub(crate) const LIMITS_COUNTED_MAX: usize = 4 * holdfast_ledger::limits::LIMITS_PER_PLAN_MAX;
+
+const _: () = assert!(NEAR_PAUSE_MS_MIN <= PAUSE_MS_MIN && PAUSE_MS_MIN <= PAUSE_MS_MAX);

@@ -1,0 +1,181 @@
+//! The line at one balance: who is called next, what is set aside, and when a place can expect its turn.
+
+use std::collections::BTreeMap;
+
+use holdfast_fair::limits::TURNS_WAITING_MAX;
+use holdfast_fair::{FairQueue, Ticket, Turn};
+use holdfast_ledger::capacity::BalanceDemand;
+use holdfast_ledger::ids::{TenantId, UserId};
+
+use crate::limits::line::{FORECAST_MS_MIN, FORECAST_PLACES_PER_MS, PACE_CALLS_MIN, PACE_WINDOW_MS};
+
+type Owner = (TenantId, Option<UserId>);
+
+/// A place that is *called* counts as running in `order`.
+pub(super) struct BalanceLine {
+    order: FairQueue,
+    entries: BTreeMap<Ticket, Entry>,
+    /// The cost of all places of each user.
+    by_owner: BTreeMap<Owner, i128>,
+    /// The cost of the called places.
+    set_aside: i128,
+    /// The cost of all calls so far.
+    called: i128,
+    pace: Pace,
+    next_forecast_ms: u64,
+}
+
+struct Entry {
+    owner: Owner,
+    cost: u64,
+    /// What `called` will be after its call, by the last forecast.
+    turn_at: Option<i128>,
+}
+
+/// The recent calls of a line.
+struct Pace {
+    since_ms: u64,
+    calls: u32,
+    cost: i128,
+}
+
+impl Pace {
+    fn add(&mut self, cost: u64, now_ms: u64) {
+        let window_ms = now_ms.saturating_sub(self.since_ms);
+        if window_ms > PACE_WINDOW_MS && self.calls >= PACE_CALLS_MIN {
+            *self = Pace { since_ms: now_ms - window_ms / 2, calls: self.calls / 2, cost: self.cost / 2 };
+        }
+        self.calls = self.calls.saturating_add(1);
+        self.cost += i128::from(cost);
+    }
+}
+
+/// How long `amount` takes at a rate. `None`: for ever.
+fn time_for(amount: i128, rate: i128, per_ms: u64) -> Option<u64> {
+    u64::try_from(amount.max(0).saturating_mul(per_ms.into()).checked_div(rate)?).ok()
+}
+
+impl BalanceLine {
+    pub(super) fn new(now_ms: u64) -> BalanceLine {
+        BalanceLine {
+            order: FairQueue::new(usize::MAX, TURNS_WAITING_MAX),
+            entries: BTreeMap::new(),
+            by_owner: BTreeMap::new(),
+            set_aside: 0,
+            called: 0,
+            pace: Pace { since_ms: now_ms, calls: 0, cost: 0 },
+            next_forecast_ms: 0,
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(super) fn join(&mut self, turn: Turn, user: Option<UserId>) -> Option<Ticket> {
+        let entry = Entry { owner: (turn.tenant.clone(), user.clone()), cost: 0, turn_at: None };
+        let cost = turn.cost;
+        let ticket = self.order.arrive_as(turn, user).ok()?;
+        self.entries.insert(ticket, entry);
+        self.set_cost(ticket, cost);
+        Some(ticket)
+    }
+
+    /// Every call counts against its tenant's share. Otherwise a tenant could stay first for ever by letting its calls lapse.
+    pub(super) fn leave(&mut self, ticket: Ticket) {
+        let cost = self.set_cost(ticket, 0);
+        self.entries.remove(&ticket);
+        if !self.order.finish(ticket, cost.max(1)) {
+            self.order.cancel(ticket);
+        }
+    }
+
+    /// Returns the cost until now.
+    fn set_cost(&mut self, ticket: Ticket, cost: u64) -> u64 {
+        let Some(entry) = self.entries.get_mut(&ticket) else { return 0 };
+        let change = i128::from(cost) - i128::from(entry.cost);
+        if self.order.is_running(ticket) {
+            self.set_aside += change;
+        }
+        let of_owner = self.by_owner.entry(entry.owner.clone()).or_default();
+        *of_owner += change;
+        if *of_owner == 0 {
+            self.by_owner.remove(&entry.owner);
+        }
+        std::mem::replace(&mut entry.cost, cost)
+    }
+
+    /// Calls the first places, as long as they fit. Returns whether the place that asks may go on.
+    pub(super) fn advance(&mut self, asking: Ticket, balance: &BalanceDemand, now_ms: u64) -> bool {
+        // The limit may have been lowered.
+        self.set_cost(asking, balance.cost);
+        while let Some(cost) = self.order.peek().map(|first| self.entries[&first].cost)
+            && self.set_aside + i128::from(cost) <= balance.available
+        {
+            self.order.start_next();
+            self.set_aside += i128::from(cost);
+            self.called += i128::from(cost);
+            self.pace.add(cost, now_ms);
+        }
+        self.is_called(asking) && !balance.is_short
+    }
+
+    pub(super) fn is_called(&self, ticket: Ticket) -> bool {
+        self.order.is_running(ticket)
+    }
+
+    /// Whether a bucket cannot cover a new place and the earlier ones of its user in time, even if all holds came back.
+    ///
+    /// Most estimates are too high, and the rest comes back. So a line may move much faster than the refill, and the earlier places count
+    /// only once its pace is known.
+    pub(super) fn is_hopeless(
+        &self,
+        ticket: Ticket,
+        balance: &BalanceDemand,
+        left_ms: u64,
+        now_ms: u64,
+    ) -> bool {
+        let window_ms = now_ms.saturating_sub(self.pace.since_ms);
+        let knows_pace = self.pace.calls >= PACE_CALLS_MIN / 2 && window_ms >= PACE_WINDOW_MS / 2;
+        let of_owner = self.by_owner.get(&self.entries[&ticket].owner).filter(|_| knows_pace);
+        let wanted = of_owner.copied().unwrap_or(balance.cost.into());
+        let missing = wanted.saturating_sub(balance.available).saturating_sub_unsigned(balance.held);
+        balance.refill.is_some()
+            && missing > 0
+            && self.expect_ms(missing, balance, now_ms).is_none_or(|ms| ms > left_ms)
+    }
+
+    /// A guess at the time until a place is called.
+    pub(super) fn expect_turn_ms(
+        &mut self,
+        ticket: Ticket,
+        balance: &BalanceDemand,
+        now_ms: u64,
+    ) -> Option<u64> {
+        if now_ms >= self.next_forecast_ms {
+            self.forecast(now_ms);
+        }
+        let entry = &self.entries[&ticket];
+        let ahead = (entry.turn_at? - self.called).max(entry.cost.into());
+        let missing = (ahead + self.set_aside).saturating_sub(balance.available);
+        self.expect_ms(missing, balance, now_ms)
+    }
+
+    /// How long an amount takes, by the refill or by the pace of the line, whichever is faster.
+    fn expect_ms(&self, missing: i128, balance: &BalanceDemand, now_ms: u64) -> Option<u64> {
+        let by_refill = balance.refill.and_then(|(amount, per_ms)| time_for(missing, amount.into(), per_ms));
+        let by_pace = time_for(missing, self.pace.cost, now_ms.saturating_sub(self.pace.since_ms));
+        by_refill.into_iter().chain(by_pace).min()
+    }
+
+    /// Plays the order to its end. A long line does that less often.
+    fn forecast(&mut self, now_ms: u64) {
+        let mut order = self.order.clone();
+        let mut called = self.called;
+        while let Some(entry) = order.start_next().and_then(|ticket| self.entries.get_mut(&ticket)) {
+            called += i128::from(entry.cost);
+            entry.turn_at = Some(called);
+        }
+        self.next_forecast_ms = now_ms + FORECAST_MS_MIN.max(self.len() as u64 / FORECAST_PLACES_PER_MS);
+    }
+}

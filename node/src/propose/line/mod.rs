@@ -1,0 +1,123 @@
+//! The lines of requests that wait for a limit with `wait_max`. Only the leader has them, and only in memory.
+//!
+//! **A line only refuses; the book alone admits.** So a fault here can cost fairness, but no limit is overspent.
+//!
+//! A waiting request is refused at once, keeps a *place*, and asks again after a pause. When the first place fits, it is *called*:
+//! its amount is set aside, and its next ask goes to the book. Lines have no task and no timer. They move when somebody asks.
+
+mod balance;
+mod places;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use holdfast_ceiling::limits::SHARE_PERCENT;
+use holdfast_ceiling::{Ceiling, Ceilings};
+use holdfast_ledger::capacity::LineRefusal;
+use holdfast_ledger::ids::LimitId;
+use holdfast_ledger::{Answer, Book, Command, Refusal};
+use parking_lot::Mutex;
+
+use self::places::{Ask, Places, WaitEnd};
+use crate::limits::line::PLACES_MAX;
+use crate::metrics::counters::LineFigures;
+
+/// All lines of one node.
+pub(crate) struct Lines {
+    places: Mutex<Places>,
+    /// While this is false, no reserve takes the lock.
+    has_places: AtomicBool,
+}
+
+impl Default for Lines {
+    fn default() -> Lines {
+        let places = Places::new(Ceiling::new("places", PLACES_MAX, SHARE_PERCENT));
+        Lines { places: Mutex::new(places), has_places: AtomicBool::new(false) }
+    }
+}
+
+impl Lines {
+    /// Positions of the commands that may meet a line.
+    pub(crate) fn suspects(&self, commands: &[Command]) -> Vec<usize> {
+        if !self.has_places.load(Ordering::Acquire) {
+            return Vec::new();
+        }
+        let places = self.places.lock();
+        (0..commands.len()).filter(|at| places.may_stop(&commands[*at])).collect()
+    }
+
+    /// The refusal of a reserve that has to wait, or that would jump a line. `None`: the book decides.
+    pub(crate) fn refuse(&self, book: &Book, command: &Command, now_ms: u64) -> Option<Refusal> {
+        let waits = command.options().wait.is_some();
+        if !waits && self.suspects(std::slice::from_ref(command)).is_empty() {
+            return None;
+        }
+        let ask = Ask::from_command(command)?;
+        let Some(demand) = book.demand(command, now_ms) else {
+            self.change(now_ms, |places| places.end(&ask, WaitEnd::Refused));
+            return None;
+        };
+        let refusal = self.change(now_ms, |places| places.ask(&ask, &demand, now_ms))?;
+        Some(Refusal::InLine(Box::new(refusal)))
+    }
+
+    /// Whether [`Lines::note_answers`] has anything to do.
+    pub(crate) fn need_answers(&self, commands: &[Command], answers: &[Answer]) -> bool {
+        let begins_to_wait = |(command, answer): (&Command, &Answer)| {
+            matches!(answer, Answer::Refused(_)) && command.options().wait.is_some()
+        };
+        self.has_places.load(Ordering::Acquire) || commands.iter().zip(answers).any(begins_to_wait)
+    }
+
+    /// Ends the places of reserves that the book has answered. A refused one that can wait keeps or gets a place.
+    pub(crate) fn note_answers(
+        &self,
+        book: &Book,
+        commands: &[Command],
+        answers: &mut [Answer],
+        now_ms: u64,
+    ) {
+        for (command, answer) in commands.iter().zip(answers) {
+            let Some(ask) = Ask::from_command(command) else { continue };
+            let Answer::Refused(refusal) = answer else {
+                self.change(now_ms, |places| places.end(&ask, WaitEnd::Admitted));
+                continue;
+            };
+            let rejection = refusal.rejection().filter(|_| command.options().wait.is_some());
+            let demand = rejection.and_then(|no| {
+                book.demand(command, now_ms)
+                    .filter(|demand| demand.balances.iter().any(|one| one.key.limit == no.limit))
+            });
+            match demand {
+                Some(demand) => {
+                    let waiting =
+                        self.change(now_ms, |places| places.ask_after_refusal(&ask, &demand, now_ms));
+                    *refusal = Refusal::InLine(Box::new(LineRefusal {
+                        refusal: refusal.clone(),
+                        is_behind_others: false,
+                        waiting,
+                    }));
+                }
+                None => self.change(now_ms, |places| places.end(&ask, WaitEnd::Refused)),
+            }
+        }
+    }
+
+    pub(crate) fn figures(&self, now_ms: u64) -> BTreeMap<LimitId, LineFigures> {
+        self.change(now_ms, |places| places.figures())
+    }
+
+    pub(crate) fn count_places_in(&self, ceilings: &Ceilings) {
+        self.places.lock().ceiling = ceilings.add("places", PLACES_MAX);
+    }
+
+    fn change<T>(&self, now_ms: u64, change: impl FnOnce(&mut Places) -> T) -> T {
+        let mut places = self.places.lock();
+        places.end_lapsed(now_ms);
+        let result = change(&mut places);
+        self.has_places.store(!places.is_empty(), Ordering::Release);
+        result
+    }
+}

@@ -1,0 +1,375 @@
+//! The places of waiting requests, and their way through the lines of several limits. No clock and no I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+
+use hashbrown::HashMap;
+use holdfast_ceiling::{Ceiling, Permit};
+use holdfast_fair::{Ticket, Turn};
+use holdfast_ledger::capacity::{BalanceDemand, Demand, LineRefusal, Wait, Waiting};
+use holdfast_ledger::command::Reserve;
+use holdfast_ledger::ids::{LimitId, TenantId};
+use holdfast_ledger::labels::LineageId;
+use holdfast_ledger::{Command, ReservationId};
+
+use super::balance::BalanceLine;
+use crate::limits::line::{
+    ASKS_BEFORE_REFILL, ASKS_BEFORE_RETURN, LAPSE_MS, LIMITS_COUNTED_MAX, NEAR_PAUSE_MS_MIN, PAUSE_MS_MAX,
+    PAUSE_MS_MIN,
+};
+use crate::metrics::counters::LineFigures;
+
+/// A place belongs to one request of one tenant.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct PlaceKey {
+    first_id: ReservationId,
+    request_digest: [u8; 32],
+    /// A hash of its labels and its upstream.
+    context: u64,
+}
+
+/// One reserve, as the lines see it.
+pub(super) struct Ask<'a> {
+    reserve: &'a Reserve,
+    wait: Wait,
+    key: PlaceKey,
+    is_at_upstream: bool,
+}
+
+impl Ask<'_> {
+    pub(super) fn from_command(command: &Command) -> Option<Ask<'_>> {
+        let Command::Reserve(reserve) = command.plain() else { return None };
+        let options = command.options();
+        let wait = options.wait.unwrap_or_default();
+        let mut context = DefaultHasher::new();
+        (&command.labels().named, &command.labels().of_credential, &options.upstream).hash(&mut context);
+        let key = PlaceKey {
+            first_id: wait.place.unwrap_or(reserve.id),
+            request_digest: reserve.request_digest,
+            context: context.finish(),
+        };
+        Some(Ask { reserve, wait, key, is_at_upstream: options.upstream.is_some() })
+    }
+}
+
+/// The reserves that may meet a line.
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum Scope {
+    Upstreams,
+    AllTenants,
+    Tenant(TenantId),
+}
+
+/// A place in one line.
+struct Position {
+    balance: Arc<LineageId>,
+    ticket: Ticket,
+    scope: Scope,
+}
+
+struct Place {
+    since_ms: u64,
+    lapses_at_ms: u64,
+    /// It waits in one of these lines at most. The others have called it.
+    positions: Vec<Position>,
+    /// The reserve that is on its way to the book.
+    proposed: Option<ReservationId>,
+    /// Set once it was told to wait: the last limit that has stopped it, and its room under the ceiling.
+    waited: Option<(LimitId, Permit)>,
+}
+
+/// How a wait has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum WaitEnd {
+    Admitted,
+    Refused,
+    /// The caller did not ask again.
+    Lapsed,
+}
+
+pub(super) struct Places {
+    /// Nothing depends on the order of these two maps.
+    lines: HashMap<Arc<LineageId>, BalanceLine>,
+    positions_by_scope: HashMap<Scope, usize>,
+    places: BTreeMap<PlaceKey, Place>,
+    lapses: BTreeSet<(u64, PlaceKey)>,
+    pub(super) ceiling: Ceiling,
+    ended: BTreeMap<LimitId, LineFigures>,
+}
+
+impl Places {
+    pub(super) fn new(ceiling: Ceiling) -> Places {
+        Places {
+            lines: HashMap::new(),
+            positions_by_scope: HashMap::new(),
+            places: BTreeMap::new(),
+            lapses: BTreeSet::new(),
+            ceiling,
+            ended: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.places.is_empty()
+    }
+
+    /// Whether a command may meet a line.
+    pub(super) fn may_stop(&self, command: &Command) -> bool {
+        let Command::Reserve(reserve) = command.plain() else { return false };
+        let has = |scope: Scope| self.positions_by_scope.contains_key(&scope);
+        if command.options().upstream.is_some() {
+            return has(Scope::Upstreams);
+        }
+        has(Scope::AllTenants) || has(Scope::Tenant(reserve.request.tenant.clone()))
+    }
+
+    /// Decides one ask. `None`: no line stops it, so it goes to the book.
+    pub(super) fn ask(&mut self, ask: &Ask<'_>, demand: &Demand, now_ms: u64) -> Option<LineRefusal> {
+        let mut place = self.take(ask, now_ms);
+        // One call is good for one reserve. Its place stays as it is, so it lapses if the outcome of that reserve is never known.
+        if place.proposed.is_some_and(|id| id != ask.reserve.id) {
+            let balance = &demand.balances[0];
+            let left_ms = time_left_ms(ask, &place, balance, now_ms);
+            self.put(ask.key, place);
+            return Some(refuse(ask, balance, (left_ms > 0).then_some((PAUSE_MS_MIN, left_ms))));
+        }
+        if let Some(balance) = self.find_stop(ask, &mut place, demand, now_ms) {
+            return Some(self.hold_back(ask, place, balance, now_ms));
+        }
+        if place.positions.is_empty() {
+            self.close(place, WaitEnd::Admitted);
+        } else {
+            self.put(
+                ask.key,
+                Place { proposed: Some(ask.reserve.id), lapses_at_ms: now_ms + LAPSE_MS, ..place },
+            );
+        }
+        None
+    }
+
+    /// As [`Places::ask`], if the book has just refused the reserve. It has to ask again, even if it would fit by now.
+    pub(super) fn ask_after_refusal(
+        &mut self,
+        ask: &Ask<'_>,
+        demand: &Demand,
+        now_ms: u64,
+    ) -> Option<Waiting> {
+        let mut place = self.take(ask, now_ms);
+        let balance = self.find_stop(ask, &mut place, demand, now_ms).unwrap_or(&demand.balances[0]);
+        self.hold_back(ask, place, balance, now_ms).waiting
+    }
+
+    /// Moves a place through the lines, from the narrowest on. Returns the balance that stops it.
+    fn find_stop<'a>(
+        &mut self,
+        ask: &Ask<'_>,
+        place: &mut Place,
+        demand: &'a Demand,
+        now_ms: u64,
+    ) -> Option<&'a BalanceDemand> {
+        self.keep_positions(place, &demand.balances);
+        // It stays in its line until it is called there, whatever happens to the other balances.
+        for balance in &demand.balances {
+            if let Some((line, ticket)) = self.find_position(place, balance)
+                && !line.is_called(ticket)
+                && !line.advance(ticket, balance, now_ms)
+            {
+                return Some(balance);
+            }
+        }
+        for (at, balance) in demand.balances.iter().enumerate() {
+            if !balance.is_short && !self.lines.contains_key(&balance.key) {
+                continue;
+            }
+            if self.find_position(place, balance).is_none() {
+                place.positions.extend(self.join(ask, demand, balance, now_ms));
+            }
+            if !self
+                .find_position(place, balance)
+                .is_some_and(|(line, ticket)| line.advance(ticket, balance, now_ms))
+            {
+                // What a wider line has set aside would lie idle, and other tenants would wait for this one.
+                self.keep_positions(place, &demand.balances[..=at]);
+                return Some(balance);
+            }
+        }
+        None
+    }
+
+    /// Tells a place to wait for a balance, or ends it.
+    fn hold_back(
+        &mut self,
+        ask: &Ask<'_>,
+        mut place: Place,
+        balance: &BalanceDemand,
+        now_ms: u64,
+    ) -> LineRefusal {
+        let left_ms = time_left_ms(ask, &place, balance, now_ms);
+        let is_hopeless = ask.wait.place.is_none()
+            && place.waited.is_none()
+            && self
+                .find_position(&place, balance)
+                .is_some_and(|(line, ticket)| line.is_hopeless(ticket, balance, left_ms, now_ms));
+        let permit = match place.waited.take_if(|_| left_ms > 0) {
+            Some((_, permit)) => Some(permit),
+            None if left_ms == 0 || is_hopeless => None,
+            None => self.ceiling.take(Some(&ask.reserve.request.tenant), 1).ok(),
+        };
+        let Some(permit) = permit else {
+            self.close(place, WaitEnd::Refused);
+            return refuse(ask, balance, None);
+        };
+        let pause_ms = self.choose_pause_ms(&place, balance, now_ms);
+        let waited = Some((balance.key.limit.clone(), permit));
+        self.put(
+            ask.key,
+            Place {
+                proposed: None,
+                waited,
+                lapses_at_ms: now_ms + pause_ms.min(left_ms) + LAPSE_MS,
+                ..place
+            },
+        );
+        refuse(ask, balance, Some((pause_ms, left_ms)))
+    }
+
+    /// A quarter of the time waited. It is less if the turn is near, since capacity lies idle from a call until the next ask.
+    fn choose_pause_ms(&mut self, place: &Place, balance: &BalanceDemand, now_ms: u64) -> u64 {
+        let usual_ms = (now_ms.saturating_sub(place.since_ms) / 4).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX);
+        let turn_ms = self
+            .find_position(place, balance)
+            .and_then(|(line, ticket)| line.expect_turn_ms(ticket, balance, now_ms));
+        let asks = if balance.refill.is_some() { ASKS_BEFORE_REFILL } else { ASKS_BEFORE_RETURN };
+        turn_ms.map_or(usual_ms, |turn_ms| (turn_ms / asks).clamp(NEAR_PAUSE_MS_MIN, usual_ms))
+    }
+
+    /// Ends the place of a reserve, if it has one.
+    pub(super) fn end(&mut self, ask: &Ask<'_>, end: WaitEnd) {
+        if let Some(place) = self.remove(ask.key) {
+            self.close(place, end);
+        }
+    }
+
+    /// Ends the places whose callers have left.
+    pub(super) fn end_lapsed(&mut self, now_ms: u64) {
+        while let Some(&(at_ms, key)) = self.lapses.first()
+            && at_ms <= now_ms
+            && let Some(place) = self.remove(key)
+        {
+            self.close(place, WaitEnd::Lapsed);
+        }
+    }
+
+    pub(super) fn figures(&self) -> BTreeMap<LimitId, LineFigures> {
+        let mut all = self.ended.clone();
+        for (balance, line) in &self.lines {
+            all.entry(balance.limit.clone()).or_default().places += line.len() as u64;
+        }
+        all
+    }
+
+    /// Takes out the place of an ask, or makes one. After a change of leader, the first id tells its age.
+    fn take(&mut self, ask: &Ask<'_>, now_ms: u64) -> Place {
+        self.remove(ask.key).unwrap_or_else(|| Place {
+            since_ms: ask.wait.place.map_or(now_ms, |id| id.time_ms().min(now_ms)),
+            lapses_at_ms: now_ms,
+            positions: Vec::new(),
+            proposed: None,
+            waited: None,
+        })
+    }
+
+    fn remove(&mut self, key: PlaceKey) -> Option<Place> {
+        let place = self.places.remove(&key)?;
+        self.lapses.remove(&(place.lapses_at_ms, key));
+        Some(place)
+    }
+
+    fn put(&mut self, key: PlaceKey, place: Place) {
+        self.lapses.insert((place.lapses_at_ms, key));
+        self.places.insert(key, place);
+    }
+
+    fn close(&mut self, place: Place, end: WaitEnd) {
+        place.positions.into_iter().for_each(|position| self.leave(position));
+        let Some((limit, _)) = place.waited else { return };
+        if self.ended.len() > LIMITS_COUNTED_MAX {
+            self.ended.clear();
+        }
+        let figures = self.ended.entry(limit).or_default();
+        match end {
+            WaitEnd::Admitted => figures.admitted += 1,
+            WaitEnd::Refused => figures.refused += 1,
+            WaitEnd::Lapsed => figures.lapsed += 1,
+        }
+    }
+
+    fn find_position(
+        &mut self,
+        place: &Place,
+        balance: &BalanceDemand,
+    ) -> Option<(&mut BalanceLine, Ticket)> {
+        let position = place.positions.iter().find(|position| position.balance == balance.key)?;
+        Some((self.lines.get_mut(&balance.key)?, position.ticket))
+    }
+
+    /// Leaves the lines of all other balances.
+    fn keep_positions(&mut self, place: &mut Place, balances: &[BalanceDemand]) {
+        let is_other =
+            |position: &mut Position| balances.iter().all(|balance| balance.key != position.balance);
+        place.positions.extract_if(.., is_other).for_each(|position| self.leave(position));
+    }
+
+    fn join(
+        &mut self,
+        ask: &Ask<'_>,
+        demand: &Demand,
+        balance: &BalanceDemand,
+        now_ms: u64,
+    ) -> Option<Position> {
+        let request = &ask.reserve.request;
+        let turn = Turn {
+            tenant: request.tenant.clone(),
+            weight: demand.weight,
+            priority: demand.priority,
+            cost: balance.cost,
+        };
+        let line = self.lines.entry(Arc::clone(&balance.key)).or_insert_with(|| BalanceLine::new(now_ms));
+        let ticket = line.join(turn, request.user.clone())?;
+        let scope = if ask.is_at_upstream {
+            Scope::Upstreams
+        } else {
+            balance.key.tenant.clone().map_or(Scope::AllTenants, Scope::Tenant)
+        };
+        *self.positions_by_scope.entry(scope.clone()).or_default() += 1;
+        Some(Position { balance: Arc::clone(&balance.key), ticket, scope })
+    }
+
+    fn leave(&mut self, Position { balance, ticket, scope }: Position) {
+        if let Some(line) = self.lines.get_mut(&balance) {
+            line.leave(ticket);
+            if line.len() == 0 {
+                self.lines.remove(&balance);
+            }
+        }
+        self.positions_by_scope
+            .entry(scope)
+            .and_replace_entry_with(|_, count| (count > 1).then(|| count - 1));
+    }
+}
+
+/// The caller's time or the limit's, whichever ends first.
+fn time_left_ms(ask: &Ask<'_>, place: &Place, balance: &BalanceDemand, now_ms: u64) -> u64 {
+    ask.wait.left_ms.min(balance.wait_max_ms.saturating_sub(now_ms.saturating_sub(place.since_ms)))
+}
+
+/// `times`: the pause and the time left, if the request waits.
+fn refuse(ask: &Ask<'_>, balance: &BalanceDemand, times: Option<(u64, u64)>) -> LineRefusal {
+    let waiting = times.map(|(pause_ms, left_ms)| Waiting {
+        place: ask.key.first_id,
+        pause_ms: pause_ms.min(left_ms),
+        left_ms,
+    });
+    LineRefusal { refusal: balance.refusal.clone(), is_behind_others: !balance.is_short, waiting }
+}

@@ -1,0 +1,49 @@
+//! Refusals by a line. A client that does not know their metadata takes them as ordinary refusals.
+
+use holdfast_ledger::capacity::{LineRefusal, Waiting};
+
+use super::Failure;
+
+const LINE: &str = "line";
+const WAITING: &str = "waiting";
+const PLACE: &str = "place";
+
+/// The least wait after a final refusal. The balance alone may promise less, but others are waiting for it.
+const RETRY_MS_MIN: u64 = 1_000;
+
+impl Failure {
+    pub(super) fn from_line(LineRefusal { refusal, is_behind_others, waiting }: &LineRefusal) -> Failure {
+        let mut failure = Failure::from(refusal);
+        let Some(rejection) = &mut failure.facts.rejection else { return failure };
+        let final_ms = rejection.retry_after_ms.unwrap_or(0).max(RETRY_MS_MIN);
+        rejection.retry_after_ms = Some(waiting.map_or(final_ms, |waiting| waiting.pause_ms));
+        failure.facts.retry_after_ms = rejection.retry_after_ms;
+        if *is_behind_others {
+            failure.message = format!(
+                "other requests wait for the limit {} and come first; wait longer, or ask an operator to raise the limit",
+                rejection.limit
+            );
+            failure = failure.with_metadata(LINE, true);
+        }
+        match waiting {
+            Some(waiting) => {
+                failure.with_metadata(WAITING, waiting.left_ms).with_metadata(PLACE, waiting.place)
+            }
+            None => failure,
+        }
+    }
+
+    /// Set if the request has a place in a line, and should be sent again.
+    pub fn waiting(&self) -> Option<Waiting> {
+        Some(Waiting {
+            left_ms: self.facts.metadata.get(WAITING)?.parse().ok()?,
+            place: self.facts.metadata.get(PLACE)?.parse().ok()?,
+            pause_ms: self.facts.retry_after_ms?,
+        })
+    }
+
+    /// Whether the limit had enough, but other requests were waiting for it.
+    pub fn is_behind_line(&self) -> bool {
+        self.facts.metadata.contains_key(LINE)
+    }
+}

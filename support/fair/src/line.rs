@@ -1,0 +1,90 @@
+//! The waiting requests of one tenant, in the order in which they start.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_ledger::ids::UserId;
+
+use super::Ticket;
+use crate::limits::PRIORITY_LEAD_MAX;
+
+/// The properties of a request that decide when it is due.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Wanted {
+    pub(super) priority: u32,
+    pub(super) cost: u64,
+}
+
+/// Higher priority goes first. Within a priority, users take turns, each with its oldest request. But the oldest request of all gets at
+/// least one of every [`PRIORITY_LEAD_MAX`] consecutive starts. So a request with k older ones starts with the
+/// (k + 1) · `PRIORITY_LEAD_MAX`th start at the latest.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Line {
+    by_age: BTreeMap<Ticket, (Wanted, Option<UserId>)>,
+    by_user: BTreeMap<(u32, Option<UserId>), UserRequests>,
+    /// The oldest request of each user and priority, by that user's round.
+    rotation: BTreeMap<(Reverse<u32>, u64), Ticket>,
+    rounds: u64,
+    /// The number of starts since the oldest request was last chosen.
+    overtaken: u32,
+}
+
+/// The requests of one user with one priority.
+#[derive(Clone, Debug)]
+struct UserRequests {
+    round: u64,
+    tickets: BTreeSet<Ticket>,
+}
+
+impl Line {
+    pub(super) fn len(&self) -> usize {
+        self.by_age.len()
+    }
+
+    pub(super) fn push(&mut self, ticket: Ticket, wanted: Wanted, user: Option<UserId>) {
+        self.by_age.insert(ticket, (wanted, user.clone()));
+        self.rounds += 1;
+        let own = self
+            .by_user
+            .entry((wanted.priority, user))
+            .or_insert(UserRequests { round: self.rounds, tickets: BTreeSet::new() });
+        own.tickets.insert(ticket);
+        self.rotation.entry((Reverse(wanted.priority), own.round)).or_insert(ticket);
+    }
+
+    pub(super) fn next(&self) -> Option<(Ticket, Wanted)> {
+        let next = if self.overtaken + 1 < PRIORITY_LEAD_MAX {
+            self.by_age.get_key_value(self.rotation.values().next()?)
+        } else {
+            self.by_age.first_key_value()
+        };
+        next.map(|(ticket, (wanted, _))| (*ticket, *wanted))
+    }
+
+    /// Removes a request that starts. Its user goes behind the others.
+    pub(super) fn start(&mut self, ticket: Ticket) {
+        let oldest = self.by_age.first_key_value().map(|(oldest, _)| *oldest);
+        self.overtaken = if oldest == Some(ticket) { 0 } else { self.overtaken + 1 };
+        self.rounds += 1;
+        self.take_out(ticket, Some(self.rounds));
+    }
+
+    /// Removes a request that will not start.
+    pub(super) fn remove(&mut self, ticket: Ticket) {
+        self.take_out(ticket, None);
+    }
+
+    fn take_out(&mut self, ticket: Ticket, next_round: Option<u64>) {
+        let Some((Wanted { priority, .. }, user)) = self.by_age.remove(&ticket) else { return };
+        let key = (priority, user);
+        let Some(own) = self.by_user.get_mut(&key) else { return };
+        self.rotation.remove(&(Reverse(priority), own.round));
+        own.tickets.remove(&ticket);
+        own.round = next_round.unwrap_or(own.round);
+        if let Some(oldest) = own.tickets.first() {
+            self.rotation.insert((Reverse(priority), own.round), *oldest);
+        } else {
+            self.by_user.remove(&key);
+        }
+    }
+}
