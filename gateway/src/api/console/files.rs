@@ -66,6 +66,7 @@ pub(super) const ASSETS: &[(&str, &str)] = embedded![
     "text/amounts.js",
     "text/lines.js",
     "text/names.js",
+    "text/outcomes.js",
     "text/times.js",
     "text/units.js",
     "views/alerts.js",

@@ -136,9 +136,10 @@ test("a request that falls back is listed once, with both models and its attempt
 
   await olga.awaits("requests", "Requests", `${model} → small`);
   await olga.sees("fallback", rowsOf("Requests"));
+  await olga.awaits("requests?outcome=fallback", "Requests", "A fallback model took over");
   await opensOnlyRow();
-  const attempts = (await rowsOf("Attempts").allInnerTexts()).map((row) => row.trim().split(/\s+/).slice(0, 4));
-  assert.deepEqual(attempts, [[model, "failing", "error", "500"], ["small", "healthy", "answered", "200"]]);
+  const attempts = (await rowsOf("Attempts").allInnerTexts()).map((row) => row.trim().split(/\s*\t\s*/).slice(0, 4));
+  assert.deepEqual(attempts, [[model, "failing", "The provider had an error", "500"], ["small", "healthy", "Answered", "200"]]);
   await olga.inspects("a request with attempts");
 
   await olga.awaits("overview", "Overview", /1\sattempt in the last hour ended with 500/);

@@ -29,9 +29,12 @@
 
 /** @typedef {Pick<Api.UsageSums["lines"][number], "by" | "currency"> & Record<Measure, Amount> & { rest?: boolean }} Sums */
 
+/** @typedef {{ upstream: string, model: string, outcome: string, status: Amount, duration_ms: Amount }} Attempt */
+
 /**
  * A row of the usage record.
- * @typedef {Who & Partial<Record<RowText, string>> & Partial<Record<Measure | "status", Amount>> & { kind: string, at: string }} Row
+ * @typedef {Who & Partial<Record<RowText, string>> & Partial<Record<Measure | "status" | "duration_ms", Amount>>
+ *   & { kind: string, at: string, attempts?: Attempt[] }} Row
  */
 
 /**

@@ -84,7 +84,13 @@ export function filterButton(filters) {
   const content = (close) => {
     /** @type {[string, string][]} */
     const plain = COLUMNS.map((column) => [column, column]);
-    const column = select([...plain, ...labelColumns(), ["cost>=", "cost, at least"], ["tokens>=", "tokens, at least"]]);
+    const column = select([
+      ...plain,
+      ...labelColumns(),
+      ["cost>=", "cost, at least"],
+      ["tokens>=", "tokens, at least"],
+      ["duration_ms>=", "duration in ms, at least"],
+    ]);
     const value = input("", { required: true });
     const add = () => {
       const text = value.value.trim();

@@ -1,13 +1,15 @@
 // The days that a view is about. They are days of UTC, so that everybody who opens an address sees the same sums.
+// A list of requests can be about some minutes instead.
 
 import { change } from "../app/address.js";
 import { onLack } from "../app/api.js";
 import { now } from "../app/session.js";
 import { callout } from "../parts/blocks.js";
-import { inline, input, menu } from "../parts/controls.js";
+import { button, field, form, inline, input, menu } from "../parts/controls.js";
+import { openDialog } from "../parts/dialog.js";
 import { h, replace } from "../parts/dom.js";
 import { LOCALE } from "../text/amounts.js";
-import { DAY_MS, HOUR_MS } from "../text/times.js";
+import { DAY_MS, HOUR_MS, MINUTE_MS } from "../text/times.js";
 
 /**
  * @typedef {object} Range
@@ -174,4 +176,78 @@ export function columnsOf({ fromMs, untilMs }) {
     columns.push({ key: new Date(ms).toISOString().slice(0, keyLength), short: short.format(ms), long: long.format(ms) });
   }
   return { step, keyLength, columns };
+}
+
+/** @typedef {{ fromMs: number, untilMs: number }} Minutes Whole minutes that replace the days. The end is not included. */
+
+/** @param {string | null} text */
+const readInstant = (text) => (text && /^2\d{3}-\d\d-\d\dT[\d:.]+Z$/.test(text) ? Date.parse(text) : NaN);
+
+/**
+ * The address has instants, so that it shows the same rows in every time zone.
+ * @param {URLSearchParams} parameters
+ * @returns {Minutes | undefined}
+ */
+export function minutesOf(parameters) {
+  const fromMs = readInstant(parameters.get("since"));
+  const untilMs = readInstant(parameters.get("until"));
+  return fromMs < untilMs ? { fromMs, untilMs } : undefined;
+}
+
+/**
+ * For the API.
+ * @param {Minutes} minutes
+ */
+export const minutesQuery = ({ fromMs, untilMs }) => ({ from: new Date(fromMs).toISOString(), until: new Date(untilMs).toISOString() });
+
+/** @param {Minutes} minutes */
+export function minutesText({ fromMs, untilMs }) {
+  const format = new Intl.DateTimeFormat(LOCALE, { dateStyle: "medium", timeStyle: "short", hourCycle: "h23" });
+  return `${format.formatRange(fromMs, untilMs - 1)} (${format.resolvedOptions().timeZone})`;
+}
+
+/**
+ * The values for a date field and a time field, in the browser's time zone.
+ * @param {number} ms
+ */
+function localFields(ms) {
+  const text = new Date(ms - new Date(ms).getTimezoneOffset() * MINUTE_MS).toISOString();
+  return { day: text.slice(0, 10), clock: text.slice(11, 16) };
+}
+
+/**
+ * @param {Minutes | undefined} minutes
+ * @param {() => void} close
+ */
+function minutesForm(minutes, close) {
+  const start = localFields(minutes?.fromMs ?? now());
+  const isSeveral = minutes !== undefined && minutes.untilMs - minutes.fromMs > MINUTE_MS;
+  const day = input(start.day, { type: "date", required: true, min: "2000-01-02", max: "2999-12-29" });
+  const first = input(minutes ? start.clock : "", { type: "time", required: true });
+  const last = input(isSeveral ? localFields(minutes.untilMs - 1).clock : "", { type: "time" });
+  const apply = () => {
+    const fromMs = Date.parse(`${day.value}T${first.value}`);
+    const end = new Date(`${day.value}T${last.value || first.value}`);
+    // From 23:50 to 00:10 ends on the next day.
+    if (end.getTime() < fromMs) end.setDate(end.getDate() + 1);
+    const { from, until } = minutesQuery({ fromMs, untilMs: end.getTime() + MINUTE_MS });
+    close();
+    change({ since: from, until });
+  };
+  return form(
+    { class: "stack" },
+    apply,
+    h("p", {}, "Times are in your browser’s time zone. A request is listed at its end, so add some minutes for a slow one."),
+    field("Day", day),
+    h("div", { class: "fields" }, field("From", first), field("To", last, "Leave it empty for one minute.")),
+    h("div", { class: "row end" }, button("Cancel", close), h("button", { type: "submit", class: "primary" }, "Filter")),
+  );
+}
+
+/** @param {Minutes | undefined} minutes */
+export function minutesPicker(minutes) {
+  return [
+    button("Time of day", () => openDialog("Filter by time of day", (close) => minutesForm(minutes, close))),
+    minutes && button("Whole days", () => change({ since: null, until: null })),
+  ];
 }

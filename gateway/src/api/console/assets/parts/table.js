@@ -10,7 +10,7 @@ import { h } from "./dom.js";
  * @property {string} title
  * @property {(row: Row) => Child} cell
  * @property {string} [kind] Classes: `number`, `prose` (wraps), `tools` (its title is not shown), `minor` (not on a phone),
- *   `stacked` (on a phone, its buttons stand below each other).
+ *   `stacked` (on a phone, its buttons stand below each other), `when` and `breaks` (on a phone, its time or its names wrap).
  * @property {Child} [sum] What stands below the last row.
  */
 

@@ -4,6 +4,7 @@ import { now } from "../app/session.js";
 import { h } from "../parts/dom.js";
 import { LOCALE, counted } from "./amounts.js";
 
+export const MINUTE_MS = 60_000;
 export const HOUR_MS = 3_600_000;
 export const DAY_MS = 24 * HOUR_MS;
 
@@ -47,3 +48,6 @@ export function distance(instant) {
   const text = counted(Math.round(size / unitMs), unit);
   return ms > 0 ? `in ${text}` : `${text} ago`;
 }
+
+/** @param {number} ms */
+export const duration = (ms) => (ms < 1000 ? `${ms} ms` : `${(ms / 1000).toFixed(1)} s`);

@@ -1,10 +1,10 @@
-// One request: who sent it, the arithmetic of its price, and the limits that booked it.
+// One request: who sent it, how it ended, the arithmetic of its price, and the limits that booked it.
 
 import { reverseRequest } from "../actions/decisions.js";
 import { addressOf } from "../app/address.js";
 import { absent, get } from "../app/api.js";
 import { may } from "../app/session.js";
-import { card, columns, empty, heading, stack, tiles } from "../parts/blocks.js";
+import { callout, card, columns, empty, heading, stack, tiles } from "../parts/blocks.js";
 import { guessedPrice } from "../panels/prices.js";
 import { button } from "../parts/controls.js";
 import { h, joined } from "../parts/dom.js";
@@ -13,14 +13,14 @@ import { sum } from "../parts/plot.js";
 import { facts, table } from "../parts/table.js";
 import { count, exactMoney, price } from "../text/amounts.js";
 import { capital, name, pairs, whoInTenant, whoLink, whoText } from "../text/names.js";
-import { time } from "../text/times.js";
-import { isPassedOn, outcome } from "./requests.js";
+import { attemptReason, chargeReason, hasFailed, hasFailedAttempt, isPassedOn, requestReason, statusBadges } from "../text/outcomes.js";
+import { duration, time } from "../text/times.js";
+import { unknownIdAdvice } from "./requests.js";
 
 /** @import { Calculation } from "../../generated/answers.js" */
-/** @import { Amount, Row, Subject } from "../app/types.js" */
+/** @import { Amount, Attempt, Row, Subject } from "../app/types.js" */
 
-/** @typedef {{ upstream: string, model: string, outcome: string, status: Amount, duration_ms: Amount }} Attempt */
-/** @typedef {Row & { arithmetic?: Calculation, attempts?: Attempt[], legs?: (Subject & { unit: string, change: Amount })[] }} WholeRow */
+/** @typedef {Row & { arithmetic?: Calculation, legs?: (Subject & { unit: string, change: Amount })[] }} WholeRow */
 
 /** The item by which a gateway marks a price that is a guess. */
 const GUESSED = "price=guessed";
@@ -52,18 +52,29 @@ function priceTable({ lines, sum: all, factors, cost }, currency) {
   ]);
 }
 
-/** @param {number} ms */
-const duration = (ms) => (ms < 1000 ? `${ms} ms` : `${(ms / 1000).toFixed(1)} s`);
-
 /** @param {Attempt[]} attempts */
 function attemptTable(attempts) {
   return table("Attempts", attempts, [
-    { title: "Model", cell: ({ model }) => name(model) },
+    { title: "Model", kind: "breaks", cell: ({ model }) => name(model) },
     { title: "Upstream", cell: ({ upstream }) => name(upstream) },
-    { title: "Outcome", cell: (attempt) => name(attempt.outcome.replaceAll("_", " ")) },
-    { title: "Status", kind: "number minor", cell: ({ status }) => Number(status) > 0 && String(status) },
+    { title: "Outcome", cell: (attempt) => name(attemptReason(attempt) ?? "Answered") },
+    { title: "Status", kind: "number", cell: ({ status }) => Number(status) > 0 && String(status) },
     { title: "Took", kind: "number minor", cell: ({ duration_ms }) => duration(Number(duration_ms)) },
   ]);
+}
+
+/** @param {Row} row */
+function logAdvice({ gateway, id, marks }) {
+  const log = gateway ? ["the log of the gateway ", name(gateway)] : "the gateway’s log";
+  const earlier = marks?.includes("fallback") && " A line there names the id that the request had before its fallback.";
+  return h("span", {}, "If the provider sent a message, it is in ", log, ", under the id ", code(id), ".", earlier);
+}
+
+/** @param {Row} row */
+function reasonCallout(row) {
+  const reason = requestReason(row);
+  const tone = hasFailed(row) && !isPassedOn(row) ? "bad" : "";
+  return reason && callout(tone, h("b", {}, name(reason)), hasFailedAttempt(row) && logAdvice(row));
 }
 
 /** @param {WholeRow} row */
@@ -75,7 +86,7 @@ function details(row) {
     ["Labels", pairs(row.labels).length > 0 && joined(pairs(row.labels).map(name))],
     ["Model asked for", name(row.asked_model ?? row.model)],
     ["Counted as", row.asked_model && name(row.model)],
-    [isPassedOn(row) ? "Model tried" : "Model that answered", name(row.answered_model)],
+    [isPassedOn(row) || hasFailed(row) ? "Model tried" : "Model that answered", name(row.answered_model)],
     ["Route", name(row.route)],
     ["Region", name(row.region)],
     ["Upstream", name(row.upstream)],
@@ -97,17 +108,19 @@ function show(rows) {
   const added = (/** @type {"micros" | "tokens"} */ unit) => sum(rows.map((row) => BigInt(row[unit] ?? 0)));
   const tookMs = started_at && ended_at ? Date.parse(ended_at) - Date.parse(started_at) : undefined;
   const isEstimate = rows.filter((row) => row.kind !== "reversal").at(-1)?.source === "estimated";
-  const noPrice = isEstimate
-    ? empty("This usage is an estimate", "The provider reported no usage. If it does so later, a correction has the arithmetic.")
-    : empty("No prices were recorded", "The caller reported only the amounts, or the plan has no price for this model.");
+  const noPrice = empty(...chargeReason(rows));
+  const basis = isEstimate ? chargeReason(rows)[1] : requestReason(whole) && "The charge is for the usage that the provider reported.";
   const rounding = h("small", {}, "The prices are those of the plan that admitted the request. The cost is rounded up to a millionth.");
   const isGuess = whole.arithmetic?.lines.some((line) => line.name === GUESSED);
+  const priced =
+    whole.arithmetic &&
+    stack(basis && h("p", {}, basis), isGuess && guessedPrice(whole.model), priceTable(whole.arithmetic, currency), rounding);
   const legs = rows.flatMap((row) => (row.legs ?? []).map((leg) => ({ row, leg })));
   const booked = table("Bookings", legs, [
     { title: "Time", kind: "minor", cell: ({ row }) => time(row.at, "second") },
     { title: "Row", kind: "minor", cell: ({ row }) => row.kind.replace("_", " ") },
     { title: "Limit", cell: ({ leg }) => leg.limit },
-    { title: "Of", cell: ({ leg }) => (leg.tenant ? whoLink(leg) : whoText(leg)) },
+    { title: "Of", kind: "breaks", cell: ({ leg }) => (leg.tenant ? whoLink(leg) : whoText(leg)) },
     {
       title: "Booked",
       kind: "number",
@@ -115,20 +128,23 @@ function show(rows) {
     },
   ]);
   const isBooked = whole.kind !== "adjustment" && whole.kind !== "shard" && whole.source !== undefined;
-  const reverse = isBooked && may("reverseRequest") && button("Refund", () => reverseRequest(whole.id ?? "", currency !== undefined));
+  const hasUsage = rows.some((row) => row.requests || row.tokens || row.micros);
+  const reverse =
+    isBooked && hasUsage && may("reverseRequest") && button("Refund", () => reverseRequest(whole.id ?? "", currency !== undefined));
   return [
+    reasonCallout(whole),
     isPassedOn(whole) && h("p", { class: "soft" }, "This attempt was passed on. If another model ran the request, that has its own row."),
     tiles([
       currency !== undefined && { title: "Cost", figure: exactMoney(added("micros"), currency), note: isEstimate ? "estimated" : isGuess && "guessed" },
       { title: "Tokens", figure: count(added("tokens")) },
       tookMs !== undefined && { title: "Took", figure: duration(tookMs) },
-      { title: "Booked", figure: time(rows[0].at, "minute"), note: [whole.status !== undefined && "Status ", outcome(whole)] },
+      { title: "Booked", figure: time(rows[0].at, "minute"), note: [whole.status !== undefined && "Status ", statusBadges(whole)] },
     ]),
+    whole.attempts && card("Attempts", attemptTable(whole.attempts)),
     columns(
-      card("How the price comes about", whole.arithmetic ? stack(isGuess && guessedPrice(whole.model), priceTable(whole.arithmetic, currency), rounding) : noPrice),
+      card("How the price comes about", priced ?? noPrice),
       card("Details", details(whole), reverse),
     ),
-    whole.attempts && card("Attempts", attemptTable(whole.attempts)),
     legs.length > 0 && card("Booked on these limits", booked),
   ];
 }
@@ -139,7 +155,7 @@ export function request(parameters) {
   const content = loaded(async () => {
     /** @type {{ rows: WholeRow[] } | undefined} */
     const found = await get(`usage/requests/${encodeURIComponent(id)}`).catch(absent);
-    return found ? show(found.rows) : empty("The record has no such request for you", "Check the id. A request gets its row when it ends.");
+    return found ? show(found.rows) : empty("The record has no such request for you", unknownIdAdvice());
   });
   return [heading("Request", code(id), h("a", { class: "button", href: addressOf("requests") }, "All requests")), content];
 }

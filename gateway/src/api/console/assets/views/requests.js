@@ -4,9 +4,20 @@ import { addressOf, change } from "../app/address.js";
 import { download } from "../app/api.js";
 import { may, me } from "../app/session.js";
 import { chips, filterButton, filtersOf, selection } from "../panels/filters.js";
-import { columnsOf, coveredSince, rangeOf, rangePicker, rangeQuery, rangeText } from "../panels/range.js";
+import {
+  columnsOf,
+  coveredSince,
+  minutesOf,
+  minutesPicker,
+  minutesQuery,
+  minutesText,
+  rangeOf,
+  rangePicker,
+  rangeQuery,
+  rangeText,
+} from "../panels/range.js";
 import { SERIES_MAX, plotOf, report, total } from "../panels/sums.js";
-import { badge, card, empty, heading, soft } from "../parts/blocks.js";
+import { card, empty, heading, soft } from "../parts/blocks.js";
 import { button, field, form, input, menu, select } from "../parts/controls.js";
 import { ask } from "../parts/dialog.js";
 import { h, joined } from "../parts/dom.js";
@@ -15,7 +26,8 @@ import { columnPlot } from "../parts/plot.js";
 import { table } from "../parts/table.js";
 import { count, counted, price } from "../text/amounts.js";
 import { name, whoInTenant } from "../text/names.js";
-import { time } from "../text/times.js";
+import { requestReason, statusBadges } from "../text/outcomes.js";
+import { duration, time } from "../text/times.js";
 import { withUnit } from "../text/units.js";
 
 /** @import { Row } from "../app/types.js" */
@@ -25,22 +37,24 @@ import { withUnit } from "../text/units.js";
 const WITHOUT_USAGE = "kind!=event,statement,beginning,refusals,release,expiry,adjustment";
 const NOT_PASSED_ON = "marks!=passed_on";
 
-/** @param {Row} row */
-const marksOf = ({ marks }) => marks?.split(" ") ?? [];
+const SLOW_MS = 10_000;
 
-/**
- * Whether the request has gone on without this row's reservation.
- * @param {Row} row
- */
-export const isPassedOn = (row) => marksOf(row).includes("passed_on");
+/** @type {{ id: string, title: string, where: string[] }[]} */
+const OUTCOMES = [
+  { id: "", title: "any", where: [] },
+  // This lists rows that were passed on too: if no fallback was admitted, a failed request may have no other row.
+  { id: "failed", title: "failed", where: ["status>=400"] },
+  { id: "slow", title: `slow (${SLOW_MS / 1000} s or more)`, where: [`duration_ms>=${SLOW_MS}`] },
+  { id: "fallback", title: "fallback", where: ["marks=fallback"] },
+  { id: "shortened", title: "shortened", where: ["marks=shortened"] },
+  { id: "caller-left", title: "caller left", where: ["marks=caller_left"] },
+];
 
-/** @param {Row} row */
-export function outcome(row) {
-  const { kind, status } = row;
-  const other = kind !== "settlement" && badge(kind.replace("_", " "));
-  const hasFailed = Number(status) >= 400 && !isPassedOn(row);
-  const code = status !== undefined && (hasFailed ? badge(String(status), "bad") : soft(String(status)));
-  return joined([code, other, ...marksOf(row).map((mark) => badge(name(mark.replaceAll("_", " "))))], " ");
+/** What to do about an id that the record does not have. */
+export function unknownIdAdvice() {
+  const refusals = may("sumUsage") ? h("a", { href: addressOf("refusals") }, "Refusals") : "Refusals";
+  const refused = ["A request that Holdfast refused has no row of its own. Look for its user and time under ", refusals, "."];
+  return [refused, " Any other request gets its row when it ends. Check that you have the whole id."];
 }
 
 /**
@@ -59,42 +73,53 @@ function models({ asked_model, model, answered_model }) {
  * @param {Filters} filters
  */
 function asksForAttempts({ upstream, status, where }) {
-  return upstream.length > 0 || status.length > 0 || where.some((condition) => /^(upstream|status|marks|id)[!<>]?=/.test(condition));
+  return upstream.length > 0 || status.length > 0 || where.some((condition) => /^(upstream|status|marks|id|duration_ms)[!<>]?=/.test(condition));
+}
+
+/**
+ * A row leaves out a cost of zero. With tokens, a missing cost may also be unknown.
+ * @param {Row} row
+ */
+function costCell({ cost, currency, kind, tokens }) {
+  return cost ? price(cost, currency, 6) : kind === "settlement" && tokens === undefined && soft("no charge");
 }
 
 /** @param {Row[]} rows */
 function rowTable(rows) {
   /** @param {Row} row */
   const when = (row) => (row.id ? h("a", { href: addressOf("request", { id: row.id }) }, time(row.at, "second")) : time(row.at, "second"));
+  /** @param {Row} row */
+  const took = ({ duration_ms }) => duration_ms !== undefined && duration(Number(duration_ms));
   return table("Requests", rows, [
-    { title: "Time", cell: when },
-    { title: "Who", kind: "quiet", cell: (row) => row.tenant && whoInTenant({ tenant: row.tenant, user: row.user }) },
+    { title: "Time", kind: "when", cell: (row) => [when(row), h("small", { class: "phone" }, took(row))] },
+    { title: "Who", kind: "quiet breaks", cell: (row) => row.tenant && whoInTenant({ tenant: row.tenant, user: row.user }) },
     { title: "Key", kind: "minor", cell: (row) => soft(name(row.key)) },
     { title: "Model", kind: "minor", cell: (row) => (row.model ? models(row) : name(row.text ?? row.limit)) },
-    { title: "Status", kind: "minor", cell: outcome },
+    { title: "Status", cell: (row) => [statusBadges(row), h("small", { class: "wraps" }, name(requestReason(row)))] },
+    { title: "Took", kind: "number minor", cell: took },
     { title: "Tokens", kind: me.currency ? "number minor" : "number", cell: ({ tokens }) => tokens !== undefined && count(tokens) },
-    me.currency !== null && { title: "Cost", kind: "number", cell: ({ cost, currency }) => cost && price(cost, currency, 6) },
+    me.currency !== null && { title: "Cost", kind: "number", cell: costCell },
   ]);
 }
 
 /**
- * @param {Range} range
+ * @param {{ from: string, until: string }} period
+ * @param {string} periodText
  * @param {Filters} filters
  */
-function exportRows(range, filters) {
+function exportRows(period, periodText, filters) {
   const format = select([
     ["csv", "CSV, for a spreadsheet"],
     ["focus", "FOCUS 1.2, for a tool of FinOps"],
     ["jsonl", "JSON lines, for a program"],
   ]);
   const act = async () => {
-    const days = rangeQuery(range);
     const ending = { csv: ".csv", focus: "-focus.csv", jsonl: ".jsonl" }[format.value];
-    await download(`usage-${days.from}${ending}`, "usage/export", { ...days, ...selection(filters), format: format.value });
+    await download(`usage-${period.from.slice(0, 10)}${ending}`, "usage/export", { ...period, ...selection(filters), format: format.value });
     return "The file is saved.";
   };
   const late = coveredSince() && ` The record has only the rows ${coveredSince()}.`;
-  const about = h("p", {}, `The file has all rows of ${rangeText(range)} that meet the filters, not only those on the screen.`, late);
+  const about = h("p", {}, `The file has all rows of ${periodText} that meet the filters, not only those on the screen.`, late);
   const hint = "The browser keeps the file until it is whole. For millions of rows, use “holdfast usage export”.";
   ask({ title: "Export the usage record", content: [about, field("Format", format, hint)], confirm: "Download", act });
 }
@@ -121,12 +146,16 @@ function plotCard(range, filters) {
 /** @param {URLSearchParams} parameters */
 export function requests(parameters) {
   const range = rangeOf(parameters);
+  const minutes = minutesOf(parameters);
+  const period = minutes ? minutesQuery(minutes) : rangeQuery(range);
+  const periodText = minutes ? minutesText(minutes) : rangeText(range);
+  const outcome = OUTCOMES.find(({ id }) => id === parameters.get("outcome")) ?? OUTCOMES[0];
   const chosen = filtersOf(parameters);
   const search = parameters.get("search") ?? "";
   const isAll = parameters.get("rows") === "all" || chosen.kind.length > 0;
-  const filters = isAll ? chosen : { ...chosen, where: [...chosen.where, WITHOUT_USAGE] };
+  const filters = { ...chosen, where: [...chosen.where, ...outcome.where, ...(isAll ? [] : [WITHOUT_USAGE])] };
   // Sums and exports keep the rows that were passed on, since such a row can have a cost.
-  const listed = isAll || asksForAttempts(chosen) ? filters : { ...filters, where: [...filters.where, NOT_PASSED_ON] };
+  const listed = isAll || asksForAttempts(filters) ? filters : { ...filters, where: [...filters.where, NOT_PASSED_ON] };
 
   const box = input(search, { type: "search", placeholder: "Id of a request, trace or provider", "aria-label": "Search by id" });
   const finder = form(
@@ -137,13 +166,13 @@ export function requests(parameters) {
   );
   const unknown = empty(
     "No request has this id",
-    "Paste the whole id. A request gets its row when it ends.",
+    unknownIdAdvice(),
     button("Show all requests", () => change({ search: null })),
   );
-  const advice = "Remove a filter, or choose other dates. A request appears here when it ends.";
-  const none = () => (search ? unknown : empty(`No requests ${coveredSince() ?? "on these days"}`, advice));
+  const advice = "Remove a filter, or choose other dates. A request appears here when it ends. Those that Holdfast refused are under Refusals.";
+  const none = () => (search ? unknown : empty(`No requests ${coveredSince() ?? (minutes ? "at this time" : "on these days")}`, advice));
   // Whoever has an id may not know its day.
-  const query = search ? { search } : { ...rangeQuery(range), ...selection(listed) };
+  const query = search ? { search } : { ...period, ...selection(listed) };
   const rows = paged("usage/rows", query, (/** @type {Row[]} */ all) => (all.length > 0 ? rowTable(all) : none()));
   const kinds = menu(
     "Rows",
@@ -154,10 +183,19 @@ export function requests(parameters) {
     isAll ? "all" : "",
     (value) => change({ rows: value || null, kind: null }),
   );
-  const save = may("exportUsage") && button("Export", () => exportRows(range, filters));
+  const outcomes = menu(
+    "Outcome",
+    OUTCOMES.map(({ id, title }) => [id, title]),
+    outcome.id,
+    (value) => change({ outcome: value || null }),
+  );
+  const save = may("exportUsage") && button("Export", () => exportRows(period, periodText, filters));
+  const tools = [filterButton(chosen), minutesPicker(minutes), save, !minutes && rangePicker(range)];
+  // The plot has whole days, and counts only charged requests. It would contradict a list of failures.
+  const hasPlot = !minutes && !outcome.id;
   return [
-    heading("Requests", search ? "Of all days" : rangeText(range), !search && [filterButton(chosen), save, rangePicker(range)]),
-    !search && [chips(chosen), plotCard(range, filters)],
-    card(search ? "Found" : "Newest first", rows, !search && kinds, finder),
+    heading("Requests", search ? "Of all days" : periodText, !search && tools),
+    !search && [chips(chosen), hasPlot && plotCard(range, filters)],
+    card(search ? "Found" : "Newest first", rows, !search && [outcomes, kinds], finder),
   ];
 }
