@@ -178,7 +178,7 @@ impl QuotaRequest {
 
 impl QuotaHold {
     /// Settles an attempt that has reached the provider. `ending`: what the tenant pays for it.
-    pub(crate) fn settle(mut self: Box<Self>, ending: &OperationEnd, tally: &UsageTally) {
+    pub(crate) fn settle(mut self, ending: &OperationEnd, tally: &UsageTally) {
         let tokens = match &tally.used {
             // The provider has not said what it counts.
             _ if ending.estimated || *ending == OperationEnd::unused() => self.held_tokens,

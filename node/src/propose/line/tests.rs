@@ -9,8 +9,8 @@ use holdfast_ledger::capacity::{ReserveOptions, Wait, Waiting};
 use holdfast_ledger::command::{EntryHeader, PublishPlan, Release, Request, Reserve};
 use holdfast_ledger::rules::CAPACITY;
 use holdfast_ledger::{Amounts, Plan, ReservationId, Unit};
-use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
 
 use super::*;
 
@@ -141,7 +141,7 @@ impl Leader {
 #[test]
 fn tenants_share_a_rate_by_weight_whatever_their_sizes_and_numbers() {
     for seed in 0..6 {
-        let mut random = StdRng::seed_from_u64(seed);
+        let mut random = ChaCha8Rng::seed_from_u64(seed);
         let tenants = [("flood", 20..50, 20, 1), ("large", 500..900, 3, 1), ("gold", 100..400, 8, 3)]
             .map(|(name, sizes, count, weight)| (name, random.random_range(sizes), count, weight));
         let callers =
