@@ -50,6 +50,7 @@ fn dev_has_a_gateway_that_degrades_before_it_refuses() {
     assert_eq!(failed.status, 502, "{}", failed.body);
     let log = std::fs::read_to_string(folder.path().join("data/gateway.log")).unwrap();
     assert!(log.contains(&format!("WARN request{{trace_id={trace}}}")), "{log}");
+    assert!(log.contains(&format!("id={} tenant=\"beta\"", failed.header("x-holdfast-request-id"))), "{log}");
 
     // On a busy machine, a short run may end before its first answer.
     let measure = |bench: &[&str]| {

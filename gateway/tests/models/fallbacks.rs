@@ -178,7 +178,7 @@ async fn a_fallback_answers_for_an_upstream_that_hangs_and_comes_first_once_the_
     // A resting upstream is still tried.
     assert_eq!(ask(&gateway, "no-spare", json!({"a": "hang"})).await.status, 504);
     assert_eq!(paid(&world, "acme").await, (6, 6 * 70));
-    rows(&gateway, "where=free_attempts=1", 5).await;
+    rows(&gateway, "where=free_attempts=1&where=duration_ms%3E=90", 5).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

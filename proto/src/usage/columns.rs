@@ -221,6 +221,11 @@ fn unpriced(details: &v1::UsageDetails) -> Value<'_> {
     number(fees.count() as u64)
 }
 
+fn duration(row: &UsageRow) -> Value<'static> {
+    let duration_ms = row.ended_at_ms.checked_sub(row.started_at_ms).filter(|_| row.started_at_ms > 0);
+    duration_ms.map_or(Value::None, |ms| Value::Number(ms.into()))
+}
+
 fn source(row: &UsageRow) -> Value<'_> {
     match row.kind() {
         UsageKind::Estimate | UsageKind::Shard => text("estimated"),
@@ -310,6 +315,7 @@ pub const COLUMNS: &[Column] = &[
     single("asked_model", Text, |row| detail(row, |details| text(&details.asked_model))),
     single("attempts", Json, |row| detail(row, attempts)),
     single(MARKS, Text, |row| detail(row, marks)),
+    single("duration_ms", Number, duration),
 ];
 
 /// A column or a label.

@@ -35,8 +35,14 @@ impl Dispatch {
     /// Takes the request from its first admission to its end, also if the caller hangs up.
     pub(super) async fn run(mut self: Box<Self>, mut hold: Box<Hold>, mut caller: Caller) {
         let services = Arc::clone(&self.services);
+        let mut last_id = None;
         loop {
             if let Some((mut run, execution, permit)) = self.start(hold, &mut caller).await {
+                if let Some((earlier, id)) =
+                    std::mem::replace(&mut last_id, execution.id()).zip(execution.id())
+                {
+                    tracing::info!(%id, %earlier, "a request goes on to another model, under a new id");
+                }
                 services.metrics.running.inc();
                 let end = tokio::select! {
                     end = self.try_group(&mut run, &execution, permit, caller) => end,

@@ -85,6 +85,7 @@ impl Dispatch {
             head: &asked.head,
             parsed: &mut run.parsed,
             tenant: &run.turn.tenant,
+            user: asked.request.user.as_ref(),
             api: asked.api,
             hides_usage: run.body.hides_usage,
             body: &mut run.body,

@@ -13,7 +13,9 @@ use holdfast_ceiling::Permit;
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{Amounts, TenantId};
 use holdfast_https::{Pieces, PooledBody};
+use holdfast_proto::ledger::ids::UserId;
 use tokio::time::timeout;
+use tracing::Span;
 
 use super::failure::{Failure, broke_off};
 use super::outcome::{AttemptResult, Outcome};
@@ -36,6 +38,7 @@ pub(crate) struct Relay<'a> {
     pub(crate) head: &'a Parts,
     pub(crate) parsed: &'a mut ParsedRequest,
     pub(crate) tenant: &'a TenantId,
+    pub(crate) user: Option<&'a UserId>,
     /// The API of the request.
     pub(crate) api: &'static Api,
     pub(crate) body: &'a mut UpstreamBody,
@@ -76,6 +79,21 @@ impl Relay<'_> {
         self.parsed.model.as_ref().map_or("", |model| model.as_str())
     }
 
+    /// Gives log lines the names by which an operator finds the request. It is made only for a failure.
+    pub(super) fn log_span(&self) -> Span {
+        let id = self.reply.reservation.map(tracing::field::display);
+        tracing::error_span!(
+            "failure",
+            id,
+            tenant = self.tenant.as_str(),
+            user = self.user.map(UserId::as_str)
+        )
+    }
+
+    pub(super) fn log_error(&self, status: StatusCode, body: &[u8], upstream: &Upstream) {
+        self.log_span().in_scope(|| upstream_errors::log(status, body, upstream));
+    }
+
     /// Sends the request to an upstream once, and passes the answer on. `corrected` is set if the upstream refused an earlier
     /// body. It describes the fields that the upstream supports if it accepts this body.
     pub(crate) async fn send(
@@ -111,13 +129,17 @@ impl Relay<'_> {
         let answer = match sent {
             Ok(Ok(answer)) => answer,
             Ok(Err(NoAnswer::NotSent(why))) => {
-                tracing::warn!(upstream = upstream.label(), why, "the upstream cannot be reached");
+                self.log_span().in_scope(|| {
+                    tracing::warn!(upstream = upstream.label(), why, "the upstream cannot be reached")
+                });
                 return Outcome::UNREACHABLE
                     .unused(ErrorAnswer::bad_upstream("it cannot be reached"))
                     .tell(caller);
             }
             Ok(Err(NoAnswer::Lost(why))) => {
-                tracing::warn!(upstream = upstream.label(), why, "the upstream did not answer");
+                self.log_span().in_scope(|| {
+                    tracing::warn!(upstream = upstream.label(), why, "the upstream did not answer")
+                });
                 return Outcome::Failed("lost")
                     .may_run(ErrorAnswer::bad_upstream("it did not answer"))
                     .tell(caller);
@@ -208,18 +230,20 @@ impl Relay<'_> {
         let mut body = match body {
             Ok(body) => body,
             Err(why) => {
-                tracing::warn!(
-                    upstream = upstream.label(),
-                    why,
-                    "an answer of the upstream did not arrive whole"
-                );
+                self.log_span().in_scope(|| {
+                    tracing::warn!(
+                        upstream = upstream.label(),
+                        why,
+                        "an answer of the upstream did not arrive whole"
+                    )
+                });
                 return cut_short(Outcome::Failed("broken_off"), broke_off()).tell(caller);
             }
         };
         let (mut refused, mut failure) = (refused, None);
         let (expected, is_forbidden) = (self.expected(&head.headers), head.status == StatusCode::FORBIDDEN);
         if refused.is_some() {
-            upstream_errors::log(head.status, &body, upstream);
+            self.log_error(head.status, &body, upstream);
             failure = self.failure_of_account(head.status, &body, Some(&sent), upstream);
         } else {
             let judge = || Verdict::of_body(self.parsed.form, expected, content_type(&head.headers), &body);
@@ -227,7 +251,7 @@ impl Relay<'_> {
                 Verdict::Answer => {}
                 Verdict::Nothing => failure = Some(self.failure_without_answer(&body, upstream)),
                 Verdict::Error(error) => {
-                    upstream_errors::log(head.status, &error.said, upstream);
+                    self.log_error(head.status, &error.said, upstream);
                     failure = self.failure_of_error(&error, Some(&sent), upstream);
                     refused = Some(OperationEnd::used(self.tally.zero_tokens()));
                 }

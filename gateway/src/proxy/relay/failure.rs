@@ -149,7 +149,7 @@ impl Relay<'_> {
     ) -> Failure {
         let (head, body) = answer.into_parts();
         let error = ProviderError::of(&upstream_errors::beginning(body).await);
-        upstream_errors::log(head.status, &error.said, upstream);
+        self.log_error(head.status, &error.said, upstream);
         let fault = match error.fault(Some(head.status)) {
             Fault::RateLimit | Fault::Server if AccountError::of(&error.said, &[]).is_some() => {
                 Fault::Account
@@ -216,10 +216,12 @@ impl Relay<'_> {
 
     /// The failure for a response with status 200 that has ended with neither an answer nor an error.
     pub(super) fn failure_without_answer(&self, body: &[u8], upstream: &Upstream) -> Failure {
-        tracing::warn!(
-            upstream = upstream.label(),
-            "the upstream sent status 200 without an answer of its API"
-        );
+        self.log_span().in_scope(|| {
+            tracing::warn!(
+                upstream = upstream.label(),
+                "the upstream sent status 200 without an answer of its API"
+            )
+        });
         let (outcome, problem) =
             (Outcome::Failed("no_answer"), ErrorAnswer::bad_upstream("its response is no answer"));
         let is_cut = body.starts_with(b"{") && serde_json::from_slice::<IgnoredAny>(body).is_err();

@@ -115,10 +115,12 @@ impl Relay<'_> {
                 Ok(Some(Ok(frame))) => frame.into_data().unwrap_or_default(),
                 Ok(None) => break true,
                 Ok(Some(Err(_))) | Err(_) => {
-                    tracing::warn!(
-                        upstream = upstream.label(),
-                        "an answer of the upstream broke off or stalled"
-                    );
+                    self.log_span().in_scope(|| {
+                        tracing::warn!(
+                            upstream = upstream.label(),
+                            "an answer of the upstream broke off or stalled"
+                        )
+                    });
                     break false;
                 }
             };

@@ -670,6 +670,7 @@ export type RequestRow = {
   cost?: string;
   currency?: string;
   disputed?: { [name: string]: Count };
+  duration_ms?: Count;
   ended_at?: string;
   fees?: { [name: string]: Count };
   free_attempts?: Count;
@@ -965,6 +966,7 @@ export type UsageRow = {
   cost?: string;
   currency?: string;
   disputed?: { [name: string]: Count };
+  duration_ms?: Count;
   ended_at?: string;
   fees?: { [name: string]: Count };
   free_attempts?: Count;

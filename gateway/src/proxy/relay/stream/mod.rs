@@ -18,7 +18,6 @@ use super::attempt::Relay;
 use super::failure::{Failure, broke_off};
 use super::outcome::{AttemptResult, Outcome};
 use super::reply::{COST, Caller, Part, ReplyTail};
-use super::upstream_errors;
 use crate::answer::ErrorAnswer;
 use crate::lazy_timeout::lazy_timeout;
 use crate::limits::{ANSWER_PARTS_WAITING, EVENT_BYTES_MAX};
@@ -70,7 +69,7 @@ impl Relay<'_> {
             Opening::Begun => None,
             Opening::Error(error) => self
                 .failure_of_error(&error, Some(&sent), upstream)
-                .inspect(|_| upstream_errors::log(answer.status(), &error.said, upstream)),
+                .inspect(|_| self.log_error(answer.status(), &error.said, upstream)),
             // Some servers send an error or a whole answer as it is, without events.
             Opening::Ended => return self.read_response(answer, caller, upstream, sent).await,
             Opening::Slow => Some(Failure::slow()),

@@ -81,21 +81,25 @@ impl Relay<'_> {
                 Ok(Some(Ok(bytes))) => bytes,
                 Ok(None) => break End::InOrder,
                 Ok(Some(Err(error))) => {
-                    tracing::warn!(
-                        upstream = upstream.label(),
-                        error = with_causes(&error),
-                        "a stream of the upstream broke off"
-                    );
+                    self.log_span().in_scope(|| {
+                        tracing::warn!(
+                            upstream = upstream.label(),
+                            error = with_causes(&error),
+                            "a stream of the upstream broke off"
+                        )
+                    });
                     break End::Broken;
                 }
                 Err(_) if wanted < patience => break End::Abandoned,
                 Err(_) => {
                     let limit = if patience < pause { "first_content_ms" } else { "pause_ms" };
-                    tracing::warn!(
-                        upstream = upstream.label(),
-                        limit,
-                        "a stream of the upstream was silent for too long"
-                    );
+                    self.log_span().in_scope(|| {
+                        tracing::warn!(
+                            upstream = upstream.label(),
+                            limit,
+                            "a stream of the upstream was silent for too long"
+                        )
+                    });
                     break End::Silent;
                 }
             };
@@ -104,7 +108,7 @@ impl Relay<'_> {
             let mut part = BytesMut::with_capacity(bytes.len());
             while let Some(event) = events.next_event() {
                 let shown = seen.look(&event) || !self.hides_usage;
-                let event = hidden(event, upstream);
+                let event = hide_account(self, event, upstream);
                 if seen.done {
                     // The end of the stream is kept back until the request is settled.
                     rest.extend_from_slice(&event);
@@ -157,10 +161,10 @@ impl Relay<'_> {
         let unfinished = events.rest();
         if (expected == Expected::Anything && end != End::Stopping) || seen.progress.ends_unread() {
             seen.look(&unfinished);
-            rest.extend_from_slice(&hidden(unfinished, upstream));
+            rest.extend_from_slice(&hide_account(self, unfinished, upstream));
         } else if lacks_only_its_end(&unfinished) {
             seen.look(&unfinished);
-            rest.extend_from_slice(hidden(unfinished, upstream).trim_ascii_end());
+            rest.extend_from_slice(hide_account(self, unfinished, upstream).trim_ascii_end());
             rest.extend_from_slice(b"\n\n");
         }
         let rest = if left_at.is_none() { self.reply.tagged(rest.freeze()) } else { Bytes::new() };
@@ -188,8 +192,8 @@ fn lacks_only_its_end(bytes: &[u8]) -> bool {
 }
 
 /// An event without the provider's words about the platform's account.
-fn hidden(event: Bytes, upstream: &Upstream) -> Bytes {
+fn hide_account(relay: &Relay<'_>, event: Bytes, upstream: &Upstream) -> Bytes {
     let Some(hidden) = redacted_event(&event, OF_ACCOUNT) else { return event };
-    upstream_errors::log(StatusCode::OK, &data_of(&event).unwrap_or_default(), upstream);
+    relay.log_error(StatusCode::OK, &data_of(&event).unwrap_or_default(), upstream);
     upstream_errors::without_key(hidden, upstream)
 }
