@@ -254,6 +254,9 @@ impl Page<'_> {
     }
 
     fn lines(&mut self, lines: &BTreeMap<LimitId, LineFigures>) -> fmt::Result {
+        if lines.is_empty() {
+            return Ok(());
+        }
         let mut family = self.encoder.encode_descriptor(
             "line_places",
             "Requests that wait for a limit",

@@ -82,7 +82,8 @@ fn the_document_tells_every_metric_and_its_type() {
     let metrics = Metrics::new();
     metrics.count_failure(holdfast_proto::ErrorReason::Invalid);
     metrics.count_rejection(&rejection());
-    let known = Sample { clock_off_ms: Some(1), disk_free_bytes: Some(1), ..Sample::default() };
+    let lines = [(rejection().limit, Default::default())].into();
+    let known = Sample { lines, clock_off_ms: Some(1), disk_free_bytes: Some(1), ..Sample::default() };
     let page = metrics.encode(known);
     let mut told: Vec<_> = DOCUMENT
         .lines()
