@@ -54,6 +54,7 @@ pub(crate) fn request(method: &str, path: &str, headers: &HeaderMap) -> Span {
         holdfast.user = Empty,
         holdfast.key = Empty,
         holdfast.model = Empty,
+        holdfast.asked_model = Empty,
         holdfast.answered_model = Empty,
         holdfast.attempts = Empty,
         holdfast.marks = Empty,

@@ -99,6 +99,7 @@ impl Stages {
             user = said("holdfast.user"),
             key = own("holdfast.key"),
             model = said("holdfast.model"),
+            asked_model = own("holdfast.asked_model"),
             answered_model = own("holdfast.answered_model"),
             marks = own("holdfast.marks"),
             limit = said("holdfast.limit"),

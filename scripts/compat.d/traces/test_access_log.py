@@ -97,7 +97,8 @@ def test_a_callers_text_stays_text(start):
     log = gateway.log.read_text()
     assert [log.count(f'holdfast::access: request id="{reply.id}"') for reply in replies] == [1] * 4
     assert "\x1b" not in log and "\u202e" not in log and 'eve" status' not in log and "a" * 300 not in log
-    assert f"WARN request{{trace_id={'1' * 32} holdfast.reservation={replies[3].id}}}: " in log
+    failed = replies[3].id
+    assert f"WARN request{{trace_id={'1' * 32} holdfast.reservation={failed}}}:failure{{id={failed} tenant=" in log
 
 
 def test_a_flood_and_a_log_that_nobody_reads_stop_no_request(start):

@@ -55,6 +55,7 @@ def test_each_attempt_and_a_fallback_have_their_spans(start, collector):
     has(failed, {"holdfast.upstream": "away", "holdfast.outcome": "unreachable", "gen_ai.usage.input_tokens": None})
     assert (failed.raw.status.code, answered.raw.status.code) == (Status.STATUS_CODE_ERROR, Status.STATUS_CODE_UNSET)
     has(request, {"holdfast.reservation": reply.id, "holdfast.model": "small", "holdfast.outcome": "done"})
+    has(request, {"holdfast.asked_model": "large", "holdfast.attempts": 2, "holdfast.marks": "fallback"})
     # Neither log lines nor the spans of libraries are exported.
     assert len(collector.spans) == len(stages) + 1 and not any(span.raw.events for span in collector.spans)
 

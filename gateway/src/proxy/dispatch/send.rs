@@ -27,6 +27,13 @@ impl Dispatch {
         let upstream = &candidate.upstream;
         let span = spans::attempt(&upstream.config.name);
         let began = Instant::now();
+        if run.group.fallback().is_some() || self.sent > 0 {
+            spans::note(|request| {
+                request.record("holdfast.model", run.group.name.as_ref().map(|name| name.as_str()));
+                request
+                    .record("holdfast.asked_model", run.group.fallback().map(|_| self.routed.asked.model()));
+            });
+        }
         self.take_prices(run, candidate);
         let mut relay = self.open_relay(run, candidate);
         let result = send_adapted(&mut relay, upstream, caller).await;
