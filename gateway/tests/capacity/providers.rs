@@ -98,3 +98,28 @@ async fn a_quota_books_what_its_provider_counts() {
     world.cluster.stop(0);
     assert_eq!(gateway.chat("acme", json!({"model": "bounds", "max_tokens": 1})).await.status, 200);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dated_name_shares_the_quota_of_its_model() {
+    let once = "unit: requests, bucket: { amount: 1, per: 1d }";
+    for (scope, model, first) in [
+        ("global", "large", "large"),
+        ("global+model", "'*'", "large"),
+        ("global", "large-2026-01-01", "large-2026-01-01"),
+    ] {
+        let limit =
+            format!("  quota: {{ scope: {scope}, match: {{ upstream: a, model: {model} }}, {once} }}\n");
+        let world = World::new(
+            &(plan("", &limit) + "prices: { models: { large: { input: 1 EUR, output: 1 EUR } } }\n"),
+        )
+        .await;
+        let gateway = world.gateway("a", |config| name_upstreams(config, &["a"])).await;
+        for (name, status) in [(first, 200), ("large-2026-01-01", 503)] {
+            assert_eq!(
+                gateway.chat("acme", json!({"model": name, "max_tokens": 1})).await.status,
+                status,
+                "{limit}"
+            );
+        }
+    }
+}

@@ -14,7 +14,7 @@ use holdfast_client::{Amounts, SentLabels, Unit};
 use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::RouteName;
-use holdfast_proto::ledger::plan::{Limit, LimitExtension, TokenWeights};
+use holdfast_proto::ledger::plan::TokenWeights;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::candidates::Candidate;
@@ -46,16 +46,42 @@ pub(crate) struct QuotaHold {
     _renewal: AbortOnDropHandle<Infallible>,
 }
 
+/// The name under which quotas count a candidate's model. It is the listed name, unless a limit fits only the provider's spelling.
+/// Otherwise a caller could avoid a quota by adding a date to the name.
+fn find_counted_model(policy: &Policy, candidate: &Candidate) -> String {
+    let upstream = &candidate.upstream.config.name;
+    let fits_all_limits = |listed: &String| {
+        let mut of_spelling =
+            policy.extension().upstream_limits(policy.plan(), upstream, Some(candidate.model()));
+        of_spelling.all(|(limit, _)| limit.matches.takes_model(listed))
+    };
+    policy
+        .listed_name(candidate.model())
+        .filter(fits_all_limits)
+        .unwrap_or_else(|| candidate.model().to_owned())
+}
+
+/// What the gateway needs to know of a limit on a candidate.
+pub(super) struct QuotaLimit {
+    /// `None` if the limit does not count tokens.
+    weights: Option<TokenWeights>,
+    has_line: bool,
+}
+
 /// The limits of the plan on a candidate.
-pub(super) fn limits_on<'a>(
-    policy: &'a Policy,
-    candidate: &'a Candidate,
-) -> impl Iterator<Item = (&'a Limit, &'a LimitExtension)> {
-    policy.extension().upstream_limits(
-        policy.plan(),
-        &candidate.upstream.config.name,
-        Some(candidate.model()),
-    )
+pub(super) fn limits_on(policy: &Policy, candidate: &Candidate) -> Vec<QuotaLimit> {
+    if policy.extension().limits.is_empty() {
+        return Vec::new();
+    }
+    let model = find_counted_model(policy, candidate);
+    let limits =
+        policy.extension().upstream_limits(policy.plan(), &candidate.upstream.config.name, Some(&model));
+    limits
+        .map(|(limit, more)| QuotaLimit {
+            weights: (limit.unit == Unit::Tokens).then_some(more.counts),
+            has_line: more.wait_max_ms.is_some(),
+        })
+        .collect()
 }
 
 impl QuotaRequest {
@@ -83,12 +109,11 @@ impl QuotaRequest {
 
     /// A tenant with its own provider key has its own quota.
     pub(crate) fn counts_at(&self, candidate: &Candidate) -> bool {
-        limits_on(&self.policy, candidate).next().is_some()
-            && !candidate.upstream.has_key_of(&self.request.tenant)
+        !limits_on(&self.policy, candidate).is_empty() && !candidate.upstream.has_key_of(&self.request.tenant)
     }
 
     pub(crate) fn may_wait_at(&self, candidate: &Candidate) -> bool {
-        limits_on(&self.policy, candidate).any(|(_, more)| more.wait_max_ms.is_some())
+        limits_on(&self.policy, candidate).iter().any(|limit| limit.has_line)
     }
 
     /// Asks once. `None`: the attempt runs uncounted, since the ledger has admitted the request and is now away.
@@ -132,14 +157,14 @@ impl QuotaRequest {
         candidate: &Candidate,
         options: ReserveOptions,
     ) -> Result<Option<Box<QuotaHold>>, Refusal> {
-        let of_tokens = limits_on(&self.policy, candidate).filter(|(limit, _)| limit.unit == Unit::Tokens);
-        let weights = Vec::from_iter(of_tokens.map(|(_, more)| more.counts));
+        let weights =
+            Vec::from_iter(limits_on(&self.policy, candidate).iter().filter_map(|limit| limit.weights));
         let most = self.estimate.classes(self.estimate.completion);
         let tokens =
             weights.iter().map(|weights| weights.at_most_one().weigh(most, 0)).max().unwrap_or(0).max(1);
         let request = Request {
             route: self.route.clone(),
-            model: candidate.model().parse().ok(),
+            model: find_counted_model(&self.policy, candidate).parse().ok(),
             region: None,
             amounts: Amounts::NONE.with(Unit::Tokens, tokens),
             // So the ledger cuts a larger amount to the burst.

@@ -114,7 +114,7 @@ impl RoutedRequest {
             // A cheaper model may have another upstream, where the request has to wait.
             && (services.upstreams.is_only_one || policy.route_for(&own.request).is_some_and(keeps_model))
             // It may have to wait for the quota of the provider.
-            && limits_on(policy, first).next().is_none()
+            && limits_on(policy, first).is_empty()
             && services.admission.expects_to_admit(&own.request, labels);
         if !may_start {
             return None;
