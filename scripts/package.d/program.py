@@ -49,6 +49,8 @@ def build(target, more_flags=()):
     arguments = [word for link in links for word in ("-C", f"link-arg={link}")]
     # Link-time optimisation copies only short functions into other crates. LLVM's limit of 100 instructions makes the program too large.
     arguments += ["-C", "llvm-args=-import-instr-limit=20"]
+    # For the same reason, it inlines as little as the level "s" does, and unrolls no loop of unknown length.
+    arguments += ["-C", "llvm-args=-inlinedefault-threshold=50", "-C", "llvm-args=-unroll-runtime=false"]
     subprocess.run([*command, "--target-dir", target, "--", *arguments], check=True, env=environment)
     return target / "dist/holdfast"
 
