@@ -8,6 +8,7 @@
 //! gateway's OpenAPI document. docs/operate/access.md explains the roles.
 
 use std::fmt;
+use std::sync::LazyLock;
 
 use holdfast_ledger::credential::Holder;
 
@@ -493,10 +494,15 @@ pub fn of_node_route(path: &str) -> Option<May> {
 
 /// The rows for the routes of a gateway: methods (empty: all), the template of the path, and the rule.
 pub fn gateway_routes() -> impl Iterator<Item = (&'static str, &'static str, Rule)> {
-    GATEWAY_ROUTES.iter().map(|(route, rule)| {
-        let (methods, template) = route.rsplit_once(' ').unwrap_or(("", route));
-        (methods, template, *rule)
-    })
+    // Each request to the gateway's own API searches these rows, so they are split only once.
+    static ROWS: LazyLock<Vec<(&str, &str, Rule)>> = LazyLock::new(|| {
+        let rows = GATEWAY_ROUTES.iter().map(|(route, rule)| {
+            let (methods, template) = route.rsplit_once(' ').unwrap_or(("", route));
+            (methods, template, *rule)
+        });
+        rows.collect()
+    });
+    ROWS.iter().copied()
 }
 
 /// Who may use a route of a gateway with a method such as `GET`. `None`: no row has both. `path` may also be a template of the
@@ -505,7 +511,7 @@ pub fn rule_of_gateway_route(method: &str, path: &str) -> Option<Rule> {
     let method = if method == "HEAD" { "GET" } else { method };
     let takes = |methods: &str| methods.is_empty() || methods.split(' ').any(|known| known == method);
     gateway_routes()
-        .find(|(methods, template, _)| takes(methods) && matches_template(template, path))
+        .find(|(methods, template, _)| matches_template(template, path) && takes(methods))
         .map(|(_, _, rule)| rule)
 }
 
@@ -516,6 +522,11 @@ pub fn of_gateway_route(path: &str) -> Option<May> {
 
 /// Whether a path is one of a template such as `/api/quota/{tenant}`.
 fn matches_template(template: &str, path: &str) -> bool {
+    // Most templates differ from the path in their first bytes.
+    let fixed_start = template.bytes().take_while(|byte| *byte != b'{');
+    if fixed_start.zip(path.bytes()).any(|(wanted, found)| wanted != found) {
+        return false;
+    }
     let mut wanted = template.split('/');
     let mut found = path.split('/');
     loop {

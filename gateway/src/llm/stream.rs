@@ -232,7 +232,8 @@ impl Seen {
             written.add(choice.text.unwrap_or_default().0);
             written.add(choice.delta.unwrap_or_default().0);
             let is_last = !matches!(read_as::<&str>(choice.finish_reason), "" | "null" | "error");
-            step = self.progress.record_choice(read_as(choice.index), is_last).unwrap_or(step);
+            let index = choice.index.and_then(|index| index.get().parse().ok()).unwrap_or(0);
+            step = self.progress.record_choice(index, is_last).unwrap_or(step);
         }
         let has_written = written != Size::default();
         if has_written && matches!(step, Step::Empty | Step::Foreign) {

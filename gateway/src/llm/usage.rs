@@ -235,7 +235,7 @@ fn find_largest(objects: &[&Value], names: &[&str]) -> u64 {
 }
 
 /// The members of an object that have one of these names.
-fn find_members<'a>(object: &'a Value, names: &[&str]) -> impl Iterator<Item = &'a Value> {
+pub(super) fn find_members<'a>(object: &'a Value, names: &[&str]) -> impl Iterator<Item = &'a Value> {
     let members = object.as_object().into_iter().flatten();
     members.filter(|(name, _)| names.contains(&name.as_str())).map(|(_, value)| value)
 }

@@ -40,8 +40,12 @@ const SYNONYMS: [(&str, &str); 6] = [
 const BILLABLE_ENDS: [&str; 7] = ["_requests", "_calls", "_queries", "_units", "_used", "_tokens", "seconds"];
 
 /// Where providers say what a request has cost, each with the millionths of a dollar that 1 stands for.
-const COSTS: [(&str, f64); 4] =
-    [("/cost", 1e6), ("/cost/total_cost", 1e6), ("/estimated_cost", 1e6), ("/cost_in_usd_ticks", 1e-4)];
+const COSTS: [(&[&str], f64); 4] = [
+    (&["cost"], 1e6),
+    (&["cost", "total_cost"], 1e6),
+    (&["estimated_cost"], 1e6),
+    (&["cost_in_usd_ticks"], 1e-4),
+];
 
 /// Items of an answer that have a fee, by their type.
 const ITEMS: [(&str, &str); 4] = [
@@ -152,24 +156,32 @@ fn raise(quantities: &mut BTreeMap<String, u64>, name: &str, quantity: u64) {
     }
 }
 
+/// The value at a path of member names. `Value::pointer` would allocate for each name.
+fn find_nested<'a>(object: &'a Value, path: &[&str]) -> Option<&'a Value> {
+    path.iter().try_fold(object, |outer, name| outer.get(name))
+}
+
 /// The counts of cached audio, image and video tokens in a usage. Each is a part of a wider count, such as input or
 /// output.
 fn token_parts(usage: &Value) -> impl Iterator<Item = (&'static str, u64)> {
-    let most = |objects: &[&str], path: &str| {
-        objects.iter().filter_map(|name| number(usage.get(name)?.pointer(path)?)).max().unwrap_or(0)
+    let most = |objects: &[&str], path: &[&str]| {
+        usage::find_members(usage, objects)
+            .filter_map(|object| number(find_nested(object, path)?))
+            .max()
+            .unwrap_or(0)
     };
-    let of_cached = |kind: &str| {
-        let inner = most(&PROMPT_DETAILS, &format!("/cached_tokens_details/{kind}_tokens"));
-        inner.max(most(&["cached_tokens_details"], &format!("/cached_{kind}_tokens")))
+    let of_cached = |inner_name: &str, outer_name: &str| {
+        let inner = most(&PROMPT_DETAILS, &["cached_tokens_details", inner_name]);
+        inner.max(most(&["cached_tokens_details"], &[outer_name]))
     };
-    let cached_image = of_cached("image");
+    let cached_image = of_cached("image_tokens", "cached_image_tokens");
     let parts = [
-        ("cached_audio", of_cached("audio")),
+        ("cached_audio", of_cached("audio_tokens", "cached_audio_tokens")),
         ("cached_image", cached_image),
-        ("image_input", most(&PROMPT_DETAILS, "/image_tokens").saturating_sub(cached_image)),
-        ("video_input", most(&PROMPT_DETAILS, "/video_tokens")),
-        ("image_output", most(&COMPLETION_DETAILS, "/image_tokens")),
-        ("video_output", most(&COMPLETION_DETAILS, "/video_tokens")),
+        ("image_input", most(&PROMPT_DETAILS, &["image_tokens"]).saturating_sub(cached_image)),
+        ("video_input", most(&PROMPT_DETAILS, &["video_tokens"])),
+        ("image_output", most(&COMPLETION_DETAILS, &["image_tokens"])),
+        ("video_output", most(&COMPLETION_DETAILS, &["video_tokens"])),
     ];
     parts.into_iter().filter(|(_, tokens)| *tokens > 0)
 }
@@ -245,10 +257,12 @@ impl Charges {
         }
         token_parts(usage).for_each(|(name, tokens)| raise(&mut self.quantities, name, tokens));
         self.note_numbers(usage, &mut Vec::new());
-        if let Some(top) = usage::read(usage).filter(|_| usage["iterations"].is_array()) {
+        if usage["iterations"].is_array()
+            && let Some(top) = usage::read(usage)
+        {
             self.attempts = Iterations::from_usage(usage, top.classes).attempts;
         }
-        let cost = COSTS.iter().find_map(|(path, micros)| Some(usage.pointer(path)?.as_f64()? * micros));
+        let cost = COSTS.iter().find_map(|(path, micros)| Some(find_nested(usage, path)?.as_f64()? * micros));
         // With the platform's own key at a reseller, `cost` is only the reseller's fee.
         let upstream_cost =
             usage["cost_details"]["upstream_inference_cost"].as_f64().filter(|_| usage["is_byok"] == true);
