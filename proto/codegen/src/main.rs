@@ -70,13 +70,21 @@ fn generate_holdfast(out: &Path) -> Result<(), Box<dyn Error>> {
     }
     fs::write(out.join("descriptors.bin"), bare.encode_to_vec())?;
     // `Bytes` fields share the buffer of the received message instead of copying it.
-    // Messages with a secret get no derived `Debug`: see webhooks.rs and people.rs in proto/src/convert/.
+    // Messages with a secret get no derived `Debug`: see people.rs, convert/shards.rs and convert/webhooks.rs in proto/src/.
     promises::derive_eq_and_hash(tonic_prost_build::configure(), &bare)
         .generate_default_stubs(true)
         .bytes(".")
         .skip_debug(
-            ["Webhook", "SignInRequest", "SignInResponse", "SignOutRequest"]
-                .map(|name| format!("holdfast.v1.{name}")),
+            [
+                "Webhook",
+                "SignInRequest",
+                "SignInResponse",
+                "SignOutRequest",
+                "RegisterGatewayRequest",
+                "IssueShardsRequest",
+                "CloseShardRequest",
+            ]
+            .map(|name| format!("holdfast.v1.{name}")),
         )
         .type_attribute("holdfast.v1.Label", "#[derive(PartialOrd, Ord)]")
         .out_dir(out)

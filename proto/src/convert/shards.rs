@@ -5,6 +5,8 @@
 //! identifies one start of a gateway. At a shard's end, `said` is the reported usage, and `back` is what returned to
 //! the limits.
 
+use std::fmt;
+
 use bytes::Bytes;
 use holdfast_ledger::credential::SecretHash;
 use holdfast_ledger::shard::{
@@ -233,4 +235,56 @@ fn add_amounts(mut amounts: Amounts, others: &Amounts) -> Amounts {
         amounts.set(unit, Some(amounts.get(unit).unwrap_or(0).saturating_add(amount)));
     }
     amounts
+}
+
+/// Leaves out the secret.
+impl fmt::Debug for v1::RegisterGatewayRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RegisterGatewayRequest")
+            .field("gateway", &self.gateway)
+            .field("before", &self.before)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Leaves out the secret.
+impl fmt::Debug for v1::IssueShardsRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("IssueShardsRequest")
+            .field("gateway", &self.gateway)
+            .field("asks", &self.asks)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Leaves out the secret.
+impl fmt::Debug for v1::CloseShardRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CloseShardRequest")
+            .field("id", &self.id)
+            .field("journal", &self.journal)
+            .field("actor", &self.actor)
+            .field("reason", &self.reason)
+            .field("spent", &self.spent)
+            .field("unknown", &self.unknown)
+            .field("runs", &self.runs)
+            .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::v1;
+
+    #[test]
+    fn requests_do_not_show_the_secret_of_a_gateway() {
+        let name = || "edge".to_owned();
+        let secret = || "hidden".to_owned();
+        let register = v1::RegisterGatewayRequest { gateway: name(), secret: secret(), before: 1 };
+        let issue = v1::IssueShardsRequest { gateway: name(), secret: secret(), asks: Vec::new() };
+        let close = v1::CloseShardRequest { id: name(), secret: secret(), ..Default::default() };
+        for shown in [format!("{register:?}"), format!("{issue:?}"), format!("{close:?}")] {
+            assert!(shown.contains("edge") && !shown.contains("hidden"), "{shown}");
+        }
+    }
 }

@@ -35,7 +35,9 @@ impl fmt::Debug for v1::Webhook {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // The path begins at the third slash, as in `https://host/path`.
         let end = self.url.match_indices('/').nth(2).map_or(self.url.len(), |(at, _)| at);
-        let shown = self.url[..end].split(['?', '#', '@']).next().unwrap_or_default();
+        let origin = self.url[..end].split(['?', '#']).next().unwrap_or_default();
+        // The URL is not checked yet. A password would stand before the `@`, and could contain any character.
+        let shown = if self.url.contains('@') { "…" } else { origin };
         f.debug_struct("Webhook").field("url", &shown).finish_non_exhaustive()
     }
 }
@@ -149,5 +151,9 @@ mod tests {
         let url = "https://my.internal/hidden?key=hidden".to_owned();
         let shown = format!("{:?}", v1::Webhook { url, secret: b"hidden"[..].into() });
         assert!(shown.contains("my.internal") && !shown.contains("hidden"), "{shown}");
+        for url in ["https://kim:hidden@my.internal/", "https://kim:hidden/1@my.internal"] {
+            let shown = format!("{:?}", v1::Webhook { url: url.to_owned(), ..Default::default() });
+            assert!(!shown.contains("hidden"), "{shown}");
+        }
     }
 }

@@ -10372,6 +10372,7 @@ pub mod upgrades_server {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
 pub struct RegisterGatewayRequest {
     #[prost(string, tag = "1")]
     pub gateway: ::prost::alloc::string::String,
@@ -10402,6 +10403,7 @@ pub struct GatewayEntry {
 }
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
 pub struct IssueShardsRequest {
     #[prost(string, tag = "1")]
     pub gateway: ::prost::alloc::string::String,
@@ -10490,6 +10492,7 @@ pub struct ShardCertificate {
 }
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
 pub struct CloseShardRequest {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
