@@ -40,14 +40,16 @@ fn clusters_keep_their_word_under_faults() {
 
 #[test]
 fn a_healthy_majority_serves_while_a_fault_lasts() {
-    for (seed, fault) in (1..).zip(LastingFault::ALL) {
-        assert_passes(&simulate(&SimOptions {
-            seconds: 1,
-            clients: 1,
-            lasting: Some(fault),
-            ..SimOptions::of(seed)
-        }));
-    }
+    // One after the other, these runs would take much longer than all other tests of this program.
+    std::thread::scope(|scope| {
+        for (seed, fault) in (1..).zip(LastingFault::ALL) {
+            scope.spawn(move || {
+                let options =
+                    SimOptions { seconds: 1, clients: 1, lasting: Some(fault), ..SimOptions::of(seed) };
+                assert_passes(&simulate(&options));
+            });
+        }
+    });
 }
 
 #[test]

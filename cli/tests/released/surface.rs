@@ -1,6 +1,7 @@
 //! Compares this build's commands, flags, wire messages, calls and routes with a recorded list.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use prost::Message;
 use prost_types::field_descriptor_proto::{Label, Type};
@@ -12,24 +13,22 @@ use super::common::program;
 /// Items (flags, fields, methods) by owner (a command, a message, a path).
 type Rows = BTreeMap<String, BTreeSet<String>>;
 
-/// A kind of items, and the function that lists those of this build.
-type Kind = (&'static str, fn() -> Rows);
-
-const KINDS: [Kind; 3] = [("commands", commands), ("messages", messages), ("routes", routes)];
+/// The items of this build, by their kind. They are listed only once, since that starts the program for each command.
+static KINDS: LazyLock<[(&str, Rows); 3]> =
+    LazyLock::new(|| [("commands", commands()), ("messages", messages()), ("routes", routes())]);
 
 /// The surface of this build, in the form in which it is recorded.
 pub fn of_this_build() -> Value {
-    KINDS.iter().map(|(kind, now)| (*kind, serde_json::json!(now()))).collect()
+    KINDS.iter().map(|(kind, now)| (*kind, serde_json::json!(now))).collect()
 }
 
 /// Items of the recorded surface that this build no longer has.
 pub fn gone(recorded: &Value) -> Vec<String> {
     let mut gone = Vec::new();
     assert!(KINDS.iter().any(|(kind, _)| recorded[kind].is_object()), "{recorded}");
-    for (kind, now) in KINDS {
+    for (kind, now) in KINDS.iter() {
         let Some(owners) = recorded[kind].as_object() else { continue };
         assert!(!owners.is_empty());
-        let now = now();
         for (owner, rows) in owners {
             let rows = rows.as_array().unwrap().iter().map(|row| row.as_str().unwrap());
             match now.get(owner) {

@@ -37,7 +37,7 @@ impl Company {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_person_learns_what_blocks_her_and_who_can_change_it() {
     let company = Company::new().await;
     let (ada, lead) =
@@ -85,7 +85,7 @@ async fn a_person_learns_what_blocks_her_and_who_can_change_it() {
     assert_eq!(company.block(&ada, &key).await["cause"], "frozen");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_team_without_its_required_label_is_told_and_counted() {
     let company = Company::new().await;
     let plan =
@@ -100,7 +100,7 @@ async fn a_team_without_its_required_label_is_told_and_counted() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_small_limit_or_one_frozen_model_blocks_nobody() {
     let company = Company::new().await;
     let plan =
@@ -113,7 +113,7 @@ async fn a_small_limit_or_one_frozen_model_blocks_nobody() {
     assert_eq!(company.chat(&company.member("acme", "ada")).await.status, 200);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn real_refusals_block_although_a_small_chat_would_pass() {
     let company = Company::new().await;
     let team = json!({"limit": "team", "tenant": "acme"});
@@ -143,7 +143,7 @@ async fn real_refusals_block_although_a_small_chat_would_pass() {
         .await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_full_rate_blocks_only_if_requests_cannot_wait() {
     let company = Company::new().await;
     for (tenant, wait, is_blocked) in [("acme", "", true), ("zeta", ", wait_max: 60s", false)] {

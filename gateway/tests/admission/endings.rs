@@ -94,7 +94,7 @@ async fn a_receipt_that_comes_later_corrects_the_estimate() {
     world.audit().await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn the_signal_to_stop_may_belong_to_one_thread() {
     let world = World::new(&plan("", TOKENS)).await;
     let gateway = Gateway::bind(world.config("a", |_| ())).await.unwrap();

@@ -159,7 +159,7 @@ async fn bodies_get_memory_or_wait() {
         (config.upstream.slots, config.requests.arrival_ms) = (1, 500);
     };
     let gateway = world.gateway("a", adjust).await;
-    let first = chat(json!({"stream": true, "max_tokens": 9, "metadata": {"stand_in_stall_after": 1}}));
+    let first = chat(json!({"stream": true, "max_tokens": 9, "metadata": {"stand_in_stall_after": 2}}));
     let running = gateway.begin("acme", &[], &first).await;
     // The first body was forwarded, so it takes no memory any more. The next request waits for a slot, with its body in memory.
     let large = chat(json!({"max_tokens": 9, "x": "x".repeat(60_000)}));

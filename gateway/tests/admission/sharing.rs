@@ -57,7 +57,7 @@ async fn a_gateway_asks_for_the_slots_that_are_in_use() {
         assert!((1..=3).contains(&slots), "{gateway}: {slots}");
     }
     let (slow, mut running) =
-        (chat(json!({"stream": true, "metadata": {"stand_in_stall_after": 1}})), Vec::new());
+        (chat(json!({"stream": true, "metadata": {"stand_in_stall_after": 2}})), Vec::new());
     for _ in 0..6 {
         running.push(proxy.begin("acme", &[], &slow).await);
     }
@@ -68,7 +68,7 @@ async fn a_gateway_asks_for_the_slots_that_are_in_use() {
 async fn gateways_that_want_more_slots_than_there_are_share_them() {
     let world = World::new(&plan(ROUTE, SLOTS)).await;
     let (slow, mut running) =
-        (chat(json!({"stream": true, "metadata": {"stand_in_stall_after": 1}})), Vec::new());
+        (chat(json!({"stream": true, "metadata": {"stand_in_stall_after": 2}})), Vec::new());
     let entries = [start_gateway(&world, "a").await, start_gateway(&world, "b").await];
     for (gateway, name, least) in [(&entries[0], "a", 7), (&entries[1], "b", 2)] {
         for _ in 0..12 {

@@ -212,8 +212,13 @@ async fn the_price_of_long_prompts_is_not_for_sums() {
         assert_eq!(http.get(url.parse().unwrap()).await.unwrap().status(), 200);
         delete_at_provider(&world, &format!("/v1/files/file-{results:016x}")).await;
         // Only the batch's sum of tokens is left.
-        let settled = async || {
+        let read_later = async |turn: u32| {
+            tokio::time::sleep(std::time::Duration::from_millis(200) * turn).await;
             send(&gateway, tenant, "GET", &format!("{BATCHES}/{id}")).await;
+        };
+        let settled = async || {
+            // Each read causes one poll, and then waits for the settlement. That needs several polls, so the reads overlap.
+            join_all((0..holdfast_gateway::limits::RESPONSE_GONE_TIMES).map(&read_later)).await;
             (held(&world, tenant).await == 0).then_some(())
         };
         eventually("it is settled", settled).await;

@@ -32,7 +32,7 @@ fn adjustment(client: &Client, subject: LineageKey, what: Adjustment) -> Adjust 
     Adjust { id, lineage: Arc::new(subject), epoch_start_ms: None, what, actor, reason: "a test".into() }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_lead_divides_what_the_tenant_has_and_no_more() {
     let company = Company::new().await;
     let lea = company.as_person(json!({"sub": "lea", "leads": "acme"}));
@@ -87,7 +87,7 @@ async fn a_lead_divides_what_the_tenant_has_and_no_more() {
     assert_eq!(listed.iter().map(|entry| &*entry.actor).collect::<Vec<_>>(), ["oidc:lea"; 2]);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_grant_counts_when_a_lead_changes_the_amount() {
     let company = Company::new().await;
     let (lea, ledger) = (company.as_person(json!({"sub": "lea", "leads": "acme"})), &company.world.ledger);
@@ -107,7 +107,7 @@ async fn a_grant_counts_when_a_lead_changes_the_amount() {
     lea.set_amount(&amount(ada(), 1)).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn of_several_creations_of_one_key_only_one_succeeds() {
     let company = Company::new().await;
     for (name, claims) in
@@ -122,7 +122,7 @@ async fn of_several_creations_of_one_key_only_one_succeeds() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_lead_makes_keys_only_for_the_tenant_and_its_own_limits() {
     let company = Company::new().await;
     let lea = company.as_person(json!({"sub": "lea", "leads": "acme"}));
@@ -145,7 +145,7 @@ async fn a_lead_makes_keys_only_for_the_tenant_and_its_own_limits() {
     assert_denied(lea.set_credential(&taken.set).await, "must begin with");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_lead_lifts_no_freeze_of_an_operator() {
     let company = Company::new().await;
     let lea = company.as_person(json!({"sub": "lea", "leads": "acme"}));
@@ -174,7 +174,7 @@ async fn a_lead_lifts_no_freeze_of_an_operator() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn the_lead_of_a_group_sees_its_tenants_as_long_as_they_are_in_it() {
     let company = Company::new().await;
     let ledger = &company.world.ledger;

@@ -15,7 +15,7 @@ fn removal(id: &str) -> RemoveCredential {
     RemoveCredential { id: id.parse().unwrap(), actor: "somebody-else".parse().unwrap() }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn the_token_and_all_keys_of_a_member_share_one_budget() {
     let company = Company::new().await;
     let claims = json!({"sub": "Zoë+ai@my.internal", "tenant": "acme"});
@@ -53,7 +53,7 @@ async fn the_token_and_all_keys_of_a_member_share_one_budget() {
     assert!(company.world.ledger.find_credential("hf_rotated").await.unwrap().forward_only);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_member_makes_no_key_that_could_do_more_than_the_token() {
     let company = Company::new().await;
     let ada = company.as_person(json!({"sub": "ada", "tenant": "acme", "project": "search"}));
@@ -109,7 +109,7 @@ async fn a_member_makes_no_key_that_could_do_more_than_the_token() {
     refused.into_iter().for_each(|outcome| assert_denied(outcome, "oidc.keys_max"));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_member_sees_no_neighbour() {
     let company = Company::new().await;
     let ada = company.as_person(json!({"sub": "ada", "tenant": "acme"}));
@@ -156,7 +156,7 @@ async fn a_member_sees_no_neighbour() {
     assert!(ada.upgrade_status().await.unwrap().members.is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn an_observer_who_is_a_member_reads_everything_and_changes_only_own_keys() {
     let company = Company::new().await;
     let claims = json!({"sub": "olga", "tenant": "acme", "role": "observer"});
@@ -184,7 +184,7 @@ async fn an_observer_who_is_a_member_reads_everything_and_changes_only_own_keys(
     assert_denied(reserved, "forwarded requests only");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn no_key_can_have_the_name_of_a_person() {
     let company = Company::new().await;
     let mut key = company.key("acme", "ada", "one");
@@ -196,7 +196,7 @@ async fn no_key_can_have_the_name_of_a_person() {
     assert!(answer.status == 403 && answer.text.contains("no_tenant"), "{}", answer.text);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_person_who_floods_the_ledger_with_changes_slows_nobody_else() {
     let company = Company::new().await;
     let of = |user: &str| company.as_person(json!({"sub": user, "tenant": "acme"})).with_one_attempt();

@@ -82,7 +82,7 @@ impl Browser {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn the_code_flow_gives_a_small_session_that_any_gateway_takes() {
     let Company { world, gateway, provider } = &Company::new().await;
     let groups: Vec<_> = (0..150).map(|n| format!("{n:036}")).collect();
@@ -127,7 +127,7 @@ async fn signing_out_in_an_outage_still_clears_the_browser() {
     assert!(browser.0.is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_browser_finds_the_console_also_under_a_prefix() {
     let Company { world, gateway, provider } = &Company::new().await;
     let start = gateway.get("/", &[("accept", "text/html,*/*")]).await;
@@ -159,7 +159,7 @@ async fn a_browser_finds_the_console_also_under_a_prefix() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_session_counts_behind_a_proxy_that_signs_people_in_and_changes_the_host() {
     let Company { world, gateway, provider } = &Company::new().await;
     world.set_key("kim", "hf_kim", Holder::Operator).await;
@@ -183,7 +183,7 @@ async fn a_session_counts_behind_a_proxy_that_signs_people_in_and_changes_the_ho
     assert_eq!(browser.me(gateway, &foreign).await.document()["name"], "kim");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_sign_in_returns_only_to_the_console() {
     let Company { gateway, provider, .. } = &Company::new().await;
     provider.orders(|orders| orders.signs_in = json!({"sub": "ada", "tenant": "acme"}));
@@ -205,7 +205,7 @@ async fn a_sign_in_returns_only_to_the_console() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_failed_sign_in_says_why_and_gives_no_session() {
     let Company { world, gateway, provider } = &Company::new().await;
     let failed = |browser: &Browser, back: String, code: &str| {
@@ -247,7 +247,7 @@ async fn a_failed_sign_in_says_why_and_gives_no_session() {
     failed(&browser, back, "not_configured");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn the_secret_of_the_console_comes_from_the_environment() {
     let Company { world, provider, .. } = &Company::new().await;
     // A test cannot set a variable, so it takes one that it has.
@@ -268,7 +268,7 @@ async fn the_secret_of_the_console_comes_from_the_environment() {
     assert!(world.serve(with("three", "HOLDFAST_TEST_NOT_SET"), None).await.is_none());
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn another_site_can_neither_use_a_session_nor_begin_or_end_one() {
     let Company { world, provider, .. } = &Company::new().await;
     let gateway = &world

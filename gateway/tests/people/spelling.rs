@@ -48,7 +48,7 @@ fn freeze(user: &str) -> Value {
     json!({"tenant": "acme", "user": user, "route": "all", "reason": "a test"})
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn every_spelling_has_the_same_budget_and_the_same_freeze() {
     let company = Company::with_spelling(true).await;
     let Company { world, gateway, .. } = &company;
@@ -99,7 +99,7 @@ async fn every_spelling_has_the_same_budget_and_the_same_freeze() {
     assert_eq!(quota.status, 200, "{}", quota.text);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn what_has_capitals_from_before_the_setting_can_be_removed() {
     let mut company = Company::with_spelling(false).await;
     let subject = json!({"limit": "person", "tenant": "acme", "user": EVE});

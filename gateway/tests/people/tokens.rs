@@ -14,7 +14,7 @@ fn ada(more: Value) -> Value {
     claims
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_bad_token_is_refused_by_gateway_and_node_and_changes_nothing() {
     let company = Company::new().await;
     let Company { world, gateway, provider } = &company;
@@ -72,7 +72,7 @@ async fn a_bad_token_is_refused_by_gateway_and_node_and_changes_nothing() {
     assert_eq!(world.line("acme", Some("ada"), "person").await.used, 1);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_token_that_was_verified_before_still_ends() {
     let company = Company::new().await;
     // On a busy machine, a token may have ended before it is first used.
@@ -89,7 +89,7 @@ async fn a_token_that_was_verified_before_still_ends() {
     .await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_new_key_counts_at_once_a_withdrawn_one_no_longer_and_unknown_ones_cause_few_reads() {
     let company = Company::new().await;
     let Company { world, gateway, provider } = &company;
@@ -115,7 +115,7 @@ async fn a_new_key_counts_at_once_a_withdrawn_one_no_longer_and_unknown_ones_cau
     assert!(provider.orders(|orders| orders.key_reads) - reads <= most as usize);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_provider_that_is_down_locks_nobody_out_also_after_a_restart() {
     let Company { mut world, gateway, provider } = Company::new().await;
     let token = |user: &str| provider.token(json!({"sub": user, "tenant": "acme"}));
@@ -139,7 +139,7 @@ async fn a_provider_that_is_down_locks_nobody_out_also_after_a_restart() {
         .await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_file_of_keys_is_followed_without_the_provider() {
     let Company { world, provider, .. } = &Company::new().await;
     let folder = tempfile::tempdir().unwrap();
@@ -159,7 +159,7 @@ async fn a_file_of_keys_is_followed_without_the_provider() {
     eventually("the new key counts", async || (ask(&gateway, &new).await.status == 200).then_some(())).await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn what_a_gateway_believes_gains_nothing_at_the_node() {
     let company = Company::new().await;
     let (world, stranger) = (&company.world, Provider::start().await);

@@ -46,7 +46,7 @@ async fn other_gateways_know_the_key_too() {
         (422, json!("idempotency_key_reused"))
     );
 
-    let slow = json!({"stream": true, "metadata": {"stand_in_stall_after": 1}});
+    let slow = json!({"stream": true, "metadata": {"stand_in_stall_after": 2}});
     let running = one.begin("acme", &[("idempotency-key", "s")], &chat(slow.clone())).await;
     assert_eq!(code(&send(&one, "acme", "s", slow.clone()).await), (409, json!("in_progress")));
     assert_eq!(code(&send(&other, "acme", "s", slow).await), (409, json!("in_progress")));

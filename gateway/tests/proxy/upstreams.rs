@@ -115,7 +115,7 @@ async fn the_model_and_the_api_choose_the_upstream() {
     assert_eq!(ids, ["small"], "{list}");
 
     // A busy upstream holds up nobody who can go elsewhere.
-    let slow = json!({"model": "llama-3", "stream": true, "metadata": {"stand_in_stall_after": 1}});
+    let slow = json!({"model": "llama-3", "stream": true, "metadata": {"stand_in_stall_after": 2}});
     let running = gateway.begin("acme", &[], &chat(slow)).await;
     let before = openai.seen.count();
     assert_eq!(gateway.chat("beta", json!({"model": "llama-3"})).await.status, 200);
