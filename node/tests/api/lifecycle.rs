@@ -98,7 +98,12 @@ async fn status_tells_of_every_member_and_marks_those_that_do_not_answer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_goes_where_it_is_sent() {
-    let cluster = Cluster::found(3, |_| {});
+    // A member that misses a few heartbeats cannot be chosen. With short heartbeats, a busy machine is enough for that.
+    let cluster = Cluster::found(3, |config| {
+        config.raft.heartbeat_ms = 500;
+        config.raft.election_ms_min = 2_000;
+        config.raft.election_ms_max = 4_000;
+    });
     let leader = cluster.leader().await;
     let to = (leader + 1) % 3;
     let mut members = v1::members_client::MembersClient::new(cluster.channel(leader));
