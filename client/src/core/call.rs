@@ -8,7 +8,7 @@
 use holdfast_proto::{ErrorReason, Failure, LeaderHint};
 
 use super::Backoff;
-use crate::limits::REDIRECTS_AT_ONCE_MAX;
+use crate::limits::{ATTEMPT_TIMEOUT, REDIRECTS_AT_ONCE_MAX};
 
 /// How a call continues after an attempt without an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,6 +86,8 @@ pub enum Advice {
 pub struct Call {
     kind: Kind,
     deadline_ms: u64,
+    /// The time of the first step.
+    started_ms: Option<u64>,
     /// The number of the latest attempt. Attempts that certainly had no effect are not counted.
     attempt: u32,
     /// Whether an earlier attempt may have taken effect, or may still do so.
@@ -104,6 +106,7 @@ impl Call {
         Call {
             kind,
             deadline_ms,
+            started_ms: None,
             attempt: 0,
             unanswered: false,
             closing: None,
@@ -120,8 +123,9 @@ impl Call {
 
     /// The first step, and the step after each pause.
     pub fn resume(&mut self, now_ms: u64) -> Step {
+        self.started_ms.get_or_insert(now_ms);
         let paused_for = self.paused_for.take();
-        if now_ms >= self.deadline_ms {
+        if now_ms >= paused_for.as_ref().map_or(self.deadline_ms, |failure| self.retry_until_ms(failure)) {
             let late = || Failure::new(ErrorReason::DroppedLate, "the deadline has passed");
             return self.give_up(paused_for.unwrap_or_else(late));
         }
@@ -210,11 +214,23 @@ impl Call {
         if let Some(retry_after_ms) = failure.facts.retry_after_ms {
             ms = ms.max(retry_after_ms);
         }
-        if now_ms.saturating_add(ms) >= self.deadline_ms {
+        if now_ms.saturating_add(ms) >= self.retry_until_ms(&failure) {
             return self.give_up(failure);
         }
         self.paused_for = Some(failure);
         Step::Pause { ms }
+    }
+
+    /// The time before which the next attempt must begin, after this failure.
+    ///
+    /// A busy ledger must have time to answer the last attempt. If the deadline cut that attempt off, the overload would look
+    /// like an outage, in which a gateway may let requests pass uncounted.
+    fn retry_until_ms(&self, failure: &Failure) -> u64 {
+        if failure.reason != ErrorReason::Overloaded || self.unanswered {
+            return self.deadline_ms;
+        }
+        let half_ms = self.started_ms.map_or(0, |started_ms| self.deadline_ms.saturating_sub(started_ms) / 2);
+        self.deadline_ms - half_ms.min(ATTEMPT_TIMEOUT.as_millis() as u64)
     }
 
     /// Ends the call, because its deadline leaves no time for another attempt.

@@ -196,6 +196,43 @@ fn out_of_time_is_unavailable_only_if_every_attempt_was_certainly_not_done() {
 }
 
 #[test]
+fn the_deadline_does_not_turn_an_overload_into_an_outage() {
+    const START: u64 = 50_000;
+    for kind in [Kind::Reserve, Kind::Repeatable, Kind::Once, Kind::Read] {
+        for (call_ms, answer_ms, timer_delay_ms) in
+            [(15, 5, 0), (3_000, 300, 0), (3_000, 300, 2_500), (30_000, 900, 0)]
+        {
+            let deadline_ms = START + call_ms;
+            let mut call = Call::new(kind, deadline_ms);
+            let mut now_ms = START;
+            let mut step = call.resume(now_ms);
+            while !matches!(step, Step::End(_)) {
+                step = if let Step::Pause { ms } = step {
+                    now_ms += ms + timer_delay_ms;
+                    call.resume(now_ms)
+                } else {
+                    now_ms += answer_ms;
+                    let reply = if now_ms < deadline_ms { failed(ErrorReason::Overloaded) } else { lost() };
+                    call.on_reply(now_ms, reply, 0)
+                };
+            }
+            let busy = Verdict::Unavailable(failure(ErrorReason::Overloaded));
+            assert_eq!(step, Step::End(busy), "{kind:?} for {call_ms} ms");
+            assert!(now_ms + ATTEMPT_TIMEOUT.as_millis() as u64 + 1_000 > deadline_ms, "it gave up early");
+        }
+    }
+}
+
+#[test]
+fn a_call_with_an_unknown_outcome_asks_a_busy_ledger_until_the_deadline() {
+    let mut call = Call::resumed(Kind::Reserve, DEADLINE, 1);
+    call.resume(0);
+    let step = call.on_reply(DEADLINE - 100, failed(ErrorReason::Overloaded), 0);
+    assert!(matches!(step, Step::Pause { .. }), "{step:?}");
+    assert_eq!(call.resume(DEADLINE - 1), Step::Send { attempt: 3 });
+}
+
+#[test]
 fn one_lost_attempt_makes_the_end_unknown() {
     let mut call = Call::new(Kind::Reserve, DEADLINE);
     call.resume(0);
