@@ -251,8 +251,9 @@ impl MembersService {
         // 0 means that the caller names no successor.
         let to = Some(request.get_ref().to).filter(|to| *to != 0);
         let node = &self.cx.node;
+        let not_leader = || Failure::not_leader(node.leader().map(failures::leader_hint));
         if !node.seems_to_lead() {
-            return Err(Failure::not_leader(node.leader().map(failures::leader_hint)));
+            return Err(not_leader());
         }
         if let Some(to) = to {
             self.check_target(to)?;
@@ -261,6 +262,8 @@ impl MembersService {
         let next_leader = if to == Some(self.cx.node_id) { to } else { self.hand_over(to).await };
         let Some(next_leader) = next_leader else {
             return Err(match to {
+                // This node has lost its leadership while it waited for the successor.
+                _ if !node.seems_to_lead() => not_leader(),
                 Some(to) => Failure::new(
                     ErrorReason::WrongState,
                     format!(
