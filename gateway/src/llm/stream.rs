@@ -232,6 +232,7 @@ impl Seen {
             written.add(choice.text.unwrap_or_default().0);
             written.add(choice.delta.unwrap_or_default().0);
             let is_last = !matches!(read_as::<&str>(choice.finish_reason), "" | "null" | "error");
+            // This runs for every event, and `parse` is faster than `read_as`.
             let index = choice.index.and_then(|index| index.get().parse().ok()).unwrap_or(0);
             step = self.progress.record_choice(index, is_last).unwrap_or(step);
         }
