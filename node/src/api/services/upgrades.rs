@@ -88,6 +88,9 @@ impl UpgradesService {
         let answers =
             join_all(others.map(|other| fetch_status(&self.cx, other.node_id, &other.member, deadline)))
                 .await;
+        // This member may not have applied the end of an upgrade yet. The version only grows.
+        status.rules_version =
+            answers.iter().map(|answer| answer.rules_version).fold(status.rules_version, u32::max);
         // A gateway that switched members may be known to both. It counts as connected if it follows events at either member.
         let mut gateways = BTreeMap::new();
         let gateways_of_others = answers.iter().flat_map(|answer| answer.gateways.iter().cloned());

@@ -12,5 +12,6 @@ mod record;
 mod registry;
 mod reservations;
 mod tunnels;
+mod upgrades;
 mod usage;
 mod webhooks;
