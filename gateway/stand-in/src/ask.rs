@@ -38,7 +38,7 @@ pub struct Ask {
     pub prompt_tokens: u64,
     /// Pace and faults.
     pub orders: Orders,
-    /// A hash of the body. The same body gives the same number.
+    /// The number in the ids of the answer. Unless it is ordered, it is a hash of the body.
     pub mark: u64,
 }
 
@@ -95,10 +95,18 @@ impl Ask {
             include_usage: include_usage == Some(&Value::Bool(true)),
             choices,
             prompt_tokens: orders.prompt_tokens.unwrap_or(counted_tokens.max(1)),
+            mark: orders.id.unwrap_or_else(|| xxhash_rust::xxh3::xxh3_64(body)),
             orders,
-            mark: xxhash_rust::xxh3::xxh3_64(body),
             fields,
         })
+    }
+
+    /// Adds orders that replace those of the request.
+    pub fn add_orders(&mut self, orders: &Value) -> Result<(), ProviderError> {
+        self.orders = std::mem::take(&mut self.orders).with(Some(orders))?;
+        self.prompt_tokens = self.orders.prompt_tokens.unwrap_or(self.prompt_tokens);
+        self.mark = self.orders.id.unwrap_or(self.mark);
+        Ok(())
     }
 
     /// Tokens of each answer, reasoning included.

@@ -28,7 +28,7 @@
 //! table is an error, so that a test with a misspelled fault fails.
 //!
 //! [`StandIn::with_orders`] gives orders for all requests, so that several servers can play different providers for the same
-//! request. If the request has the same order, its own counts.
+//! request. If the request has the same order, its own counts. A [`Director`] gives orders for each single request.
 //!
 //! | name | |
 //! | --- | --- |
@@ -50,6 +50,7 @@
 //! | `stand_in_audio_input_tokens`, `stand_in_audio_output_tokens` | tokens of the prompt and of the answer that are sound, in the usage |
 //! | `stand_in_reasoning_tokens` | how many tokens of the answer are spent on reasoning and not shown; default 0 |
 //! | `stand_in_reasoning_field` | show the reasoning in the events of a chat, in this field of `delta`. Messages always show it |
+//! | `stand_in_id` | the number in the answer's id, instead of a hash of the request |
 //! | `stand_in_service_tier` | the service tier that the answer reports |
 //! | `stand_in_refuses` | names of fields, separated by commas: a request with one of them gets 400, as if the field were unknown |
 
@@ -60,6 +61,7 @@ mod batches;
 mod chat;
 mod completions;
 mod connections;
+mod director;
 mod embeddings;
 mod error;
 mod events;
@@ -76,10 +78,12 @@ mod strict;
 
 use std::future::Future;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use serde_json::Value;
 use tokio::net::{TcpListener, ToSocketAddrs};
 
+pub use director::Director;
 use orders::Orders;
 pub use seen::{RequestEnd, Seen, SeenRequest};
 
@@ -107,6 +111,13 @@ impl StandIn {
     pub fn with_orders(mut self, metadata: &Value) -> Result<StandIn, String> {
         self.habits = self.habits.with(Some(metadata)).map_err(|error| error.message)?;
         Ok(self)
+    }
+
+    /// Lets `director` give the orders for each request on which a model answers.
+    #[must_use]
+    pub fn with_director(self, director: Arc<dyn Director>) -> StandIn {
+        self.seen.set_director(director);
+        self
     }
 
     /// The address on which it listens.

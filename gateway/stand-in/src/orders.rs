@@ -68,6 +68,8 @@ pub struct Orders {
     pub reasoning_tokens: u64,
     /// The field in which the events of a chat show the reasoning.
     pub reasoning_field: Option<String>,
+    /// The number in the answer's id.
+    pub id: Option<u64>,
     /// The service tier to report.
     pub service_tier: Option<String>,
     /// Fields that the provider does not know. It refuses requests with one of them.
@@ -112,6 +114,7 @@ impl Orders {
             "reasoning_field" => {
                 self.reasoning_field = Some(value.as_str().ok_or("must be the name of a field")?.to_owned());
             }
+            "id" => self.id = Some(number(value)?),
             "service_tier" => self.service_tier = Some(value.as_str().ok_or("must be a word")?.to_owned()),
             "refuses" => {
                 let names = value.as_str().ok_or("must be names of fields with commas")?;

@@ -116,6 +116,9 @@ async fn answer(
         ask.orders.stop_after.get_or_insert(TOKENS_DEFAULT);
     }
     let mut entry = shared.seen.record_arrival(endpoint.path, query, &ask, headers);
+    if let Some(orders) = entry.ask_director() {
+        ask.add_orders(&orders)?;
+    }
     check_request(endpoint.provider, headers, &ask, &mut entry)?;
 
     // Play the delay and the faults that are ordered before the first byte.

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::ask::Ask;
+use super::director::Director;
 use super::limits::REQUESTS_KEPT;
 
 /// How a request ended.
@@ -60,6 +61,7 @@ struct RequestLog {
     last: VecDeque<SeenRequest>,
     running: usize,
     most_at_once: usize,
+    director: Option<Arc<dyn Director>>,
 }
 
 impl RequestLog {
@@ -97,6 +99,10 @@ impl Seen {
         let count: u64 = book.by_path.values().sum();
         let most_at_once = book.most_at_once;
         json!({"count": count, "most_at_once": most_at_once, "by_path": book.by_path, "requests": book.last})
+    }
+
+    pub(super) fn set_director(&self, director: Arc<dyn Director>) {
+        self.lock().director = Some(director);
     }
 
     /// Adds a request. Call [`Entry::end`] on the result when the request ends.
@@ -148,6 +154,18 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// The director's orders for this request, if there is a director.
+    pub fn ask_director(&self) -> Option<Value> {
+        let (director, request) = self.find_director()?;
+        Some(director.choose_orders(&request))
+    }
+
+    /// The director, and a copy of the request. The director is called without the lock, so it may read [`Seen`].
+    fn find_director(&self) -> Option<(Arc<dyn Director>, SeenRequest)> {
+        let mut book = self.seen.lock();
+        Some((book.director.clone()?, book.find(self.number)?.clone()))
+    }
+
     /// Notes how many events of the stream were sent.
     pub fn sent(&self, events: u64) {
         if let Some(request) = self.seen.lock().find(self.number) {
@@ -164,6 +182,10 @@ impl Entry {
         book.running -= 1;
         if let Some(request) = book.find(self.number) {
             request.ended = Some(ended);
+        }
+        drop(book);
+        if let Some((director, request)) = self.find_director() {
+            director.note_end(&request);
         }
     }
 }
