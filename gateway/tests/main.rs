@@ -23,6 +23,7 @@ mod people;
 mod proxy;
 mod record;
 mod relay;
+mod running;
 mod shares;
 mod stand_in;
 mod world;

@@ -51,14 +51,6 @@ impl Relay {
         tokio::spawn(Arc::clone(&relay).serve(listener, node.clone()));
         let mut world = World::with(cluster, plan).await;
         world.ledger = world.ledger.at(&node);
-        // The first start has bound its ports before it knew of the relay. Gateways would learn that address, and use it.
-        world.cluster.stop(0);
-        world.cluster.start(0);
-        eventually("the node names the relay", async || {
-            let members = world.ledger.members().await.ok()?;
-            (!format!("{members:?}").contains(&node)).then_some(())
-        })
-        .await;
         (world, relay)
     }
 

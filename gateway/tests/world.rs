@@ -4,24 +4,21 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use bytes::Bytes;
 use holdfast_client::{Client, v1};
-use holdfast_gateway::{Gateway, GatewayConfig, OperationReceipts, ServeError};
+use holdfast_gateway::{GatewayConfig, OperationReceipts};
 use holdfast_proto::ledger::command::SetCredential;
 use holdfast_proto::ledger::credential::{Credential, Holder, SecretHash};
 use holdfast_stand_in::{Seen, StandIn};
 use http_body_util::Full;
 use hyper::Request;
 use hyper::body::Incoming;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
 use serde_json::Value;
 use tokio::runtime::Runtime;
-use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 
 use crate::client::{Answer, chat, read};
 use crate::cluster::{Cluster, eventually};
+pub use crate::running::RunningGateway;
+use crate::running::small_runtime;
 
 /// Everything that a test needs around a gateway.
 pub struct World {
@@ -30,16 +27,6 @@ pub struct World {
     pub seen: Seen,
     upstream: SocketAddr,
     directory: tempfile::TempDir,
-}
-
-/// A running gateway.
-pub struct RunningGateway {
-    pub address: SocketAddr,
-    http: hyper_util::client::legacy::Client<HttpConnector, Full<Bytes>>,
-    stop: Option<oneshot::Sender<()>>,
-    task: JoinHandle<Result<(), ServeError>>,
-    /// A runtime of its own, so that it can end as a process does.
-    runtime: Option<Runtime>,
 }
 
 /// Gateways behind a load balancer. Each use as a [`RunningGateway`] goes to the next one, beginning with the first.
@@ -61,10 +48,6 @@ pub fn plan(route: &str, limits: &str) -> String {
     format!(
         "schema: admissionBudget.v1\ncurrency: EUR\nroutes:\n  - name: all\n    match: {{ route: \"*\" }}\n{route}limits:\n{limits}"
     )
-}
-
-fn small_runtime() -> Runtime {
-    tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap()
 }
 
 impl World {
@@ -170,7 +153,7 @@ impl World {
         receipts: Option<Arc<dyn OperationReceipts>>,
     ) -> Option<RunningGateway> {
         let entry = RunningGateway::start(runtime, config, receipts).await;
-        let is_ready = eventually("the gateway is ready", async || match entry.task.is_finished() {
+        let is_ready = eventually("the gateway is ready", async || match entry.has_ended() {
             true => Some(false),
             false => entry.is_ready().await.then_some(true),
         });
@@ -200,26 +183,6 @@ impl World {
 }
 
 impl RunningGateway {
-    async fn start(
-        runtime: Runtime,
-        config: GatewayConfig,
-        receipts: Option<Arc<dyn OperationReceipts>>,
-    ) -> Self {
-        let gateway = runtime.spawn(Gateway::bind(config)).await.unwrap().unwrap();
-        let gateway = receipts.into_iter().fold(gateway, Gateway::with_receipts);
-        let address = gateway.address().unwrap();
-        let (stop, stopped) = oneshot::channel();
-        let task = runtime.spawn(gateway.run(async { drop(stopped.await) }));
-        let http = hyper_util::client::legacy::Client::builder(TokioExecutor::new()).build_http();
-        RunningGateway { address, http, stop: Some(stop), task, runtime: Some(runtime) }
-    }
-
-    /// False if it is not ready, or has ended.
-    async fn is_ready(&self) -> bool {
-        let answer = self.http.get(format!("http://{}/readyz", self.address).parse().unwrap()).await;
-        answer.is_ok_and(|answer| answer.status().is_success())
-    }
-
     /// Sends a chat for a tenant or `tenant/user`. Returns the whole answer.
     pub async fn chat(&self, who: &str, more: Value) -> Answer {
         read(self.begin(who, &[], &chat(more)).await).await
@@ -262,18 +225,5 @@ impl RunningGateway {
             request = request.header(*name, *value);
         }
         self.http.request(request.body(Full::from(body)).unwrap()).await.unwrap()
-    }
-
-    /// Stops the gateway and waits until it has ended.
-    pub async fn stop(mut self) {
-        drop(self.stop.take());
-        (&mut self.task).await.unwrap().unwrap();
-    }
-}
-
-/// Ends the gateway as a crash would: nothing is settled, and no caller gets an answer.
-impl Drop for RunningGateway {
-    fn drop(&mut self) {
-        self.runtime.take().unwrap().shutdown_background();
     }
 }

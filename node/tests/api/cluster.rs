@@ -47,16 +47,18 @@ impl Cluster {
         let listens =
             configs.iter_mut().flat_map(|config| [&mut config.client, &mut config.peer, &mut config.http]);
         listens.zip(&held).for_each(|(port, held)| port.listen = held.address());
-        let ports: Vec<_> = configs.iter().map(|config| Ports::bind(config).unwrap()).collect();
-        let member = |(id, ports): (u64, &Ports)| {
-            let at = ports.addresses();
-            Member { id, peer: at.peer.clone(), client: at.client.clone(), http: at.http.clone() }
+        let member = |config: &NodeConfig| Member {
+            id: config.node_id,
+            peer: config.peer.listen.clone(),
+            client: config.client.listen.clone(),
+            http: config.http.listen.clone(),
         };
-        let members: Vec<_> = (1..=count).zip(&ports).map(member).collect();
+        let members: Vec<_> = configs.iter().map(member).collect();
         for config in &mut configs {
             config.members.clone_from(&members);
             adjust(config);
         }
+        let ports: Vec<_> = configs.iter().map(|config| Ports::bind(config).unwrap()).collect();
         let start = |(config, ports): (&NodeConfig, Ports)| {
             Some(Running::start(config, ports, StartMode::Bootstrap).unwrap())
         };
