@@ -37,6 +37,8 @@ pub struct AdmissionMetrics {
     pub shards: Gauge,
     /// 1 if another process was registered under this gateway's name.
     pub(crate) shards_fenced: Gauge,
+    /// The generation of the plan that this gateway uses.
+    pub(crate) plan_generation: Gauge,
     /// 1 while this gateway cannot read the active plan.
     pub(crate) plan_unreadable: Gauge,
     /// Freezes that the gateway knows.
@@ -75,6 +77,7 @@ impl AdmissionMetrics {
             shard_asks_refused: Counter::default(),
             shards: Gauge::default(),
             shards_fenced: Gauge::default(),
+            plan_generation: Gauge::default(),
             plan_unreadable: Gauge::default(),
             freezes: Gauge::default(),
             journal_operations: Gauge::default(),
@@ -115,6 +118,11 @@ impl AdmissionMetrics {
         let fenced =
             "1 if another process was registered under this gateway's name; give each gateway its own name";
         r.register("shards_fenced", fenced, self.shards_fenced.clone());
+        r.register(
+            "plan_generation",
+            "Generation of the plan that this gateway uses",
+            self.plan_generation.clone(),
+        );
         let unreadable = "1 while this gateway cannot read the active plan and uses an earlier one; start it with the newer program";
         r.register("plan_unreadable", unreadable, self.plan_unreadable.clone());
         r.register("freezes", "Freezes that this gateway would enforce in an outage", self.freezes.clone());

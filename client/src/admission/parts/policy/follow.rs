@@ -381,7 +381,9 @@ fn publish(
             }
         }
     }
+    let generation = i64::try_from(policy.generation).unwrap_or(i64::MAX);
     latest.send_replace(Some(policy));
+    metrics.plan_generation.set(generation);
 }
 
 /// Follows the events, and notes those that change the plan, tenants or credentials.
