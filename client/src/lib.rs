@@ -193,6 +193,8 @@ mod verify;
 pub use crate::core::{QueueFull, Turn};
 pub use admin::backup::Backup;
 pub use admin::events::Events;
+#[doc(hidden)]
+pub use admin::keys::KeyStop;
 pub use admin::keys::{IssuedKey, Key, KeyError, new_secret};
 pub use admin::usage::record::{UsageRows, Verified};
 pub use admin::webhooks::{new_webhook, new_webhook_secret, read_webhook_secret};

@@ -69,3 +69,17 @@ fn it_says_what_is_missing_or_wrong_in_the_request() {
         company.fails(&format!("explain {args}"), code, part);
     }
 }
+
+#[test]
+fn the_key_of_a_stopped_person_is_refused_for_that_reason() {
+    let company = Company::start(PLAN);
+    for (user, act, reason) in [("ada", "freeze", "DENIED"), ("bo", "remove", "UNAUTHENTICATED")] {
+        company.run(&format!("key create {user} --tenant lab --user {user} --with project=atlas"));
+        let explain = format!("explain --key {user} --route chat --model large --amount tokens=1");
+        assert_eq!(company.json(&explain)["admitted"], true);
+        company.run(&format!("person {act} {user} --reason left"));
+        let document = company.json(&explain);
+        assert_eq!((&document["admitted"], &document["refusal"]["reason"]), (&json!(false), &json!(reason)));
+        has(&company.text(&explain), "an operator has");
+    }
+}

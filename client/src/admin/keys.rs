@@ -11,6 +11,8 @@ use holdfast_proto::ledger::credential::{Credential, CredentialRow, Holder, KeyO
 use holdfast_proto::ledger::ids::{ActorName, CredentialId, LimitId, TenantId, UserId};
 use holdfast_proto::ledger::labels::{KEY, LineageId, SetAmount};
 use holdfast_proto::ledger::plan::{Level, Override, Plan, Scope};
+use holdfast_proto::people::PERSON_FROZEN;
+use holdfast_proto::v1::explain_response::Decision;
 use holdfast_proto::{ErrorReason, Failure, v1};
 
 use crate::client::Client;
@@ -42,13 +44,39 @@ pub struct Key {
     pub amounts: Vec<(LimitId, Override)>,
     /// The options and the time of creation that the ledger has. `None`: the key is new.
     standing: Option<(KeyOptions, u64)>,
+    /// Why it did not work when it was read.
+    stop: Option<KeyStop>,
+}
+
+/// Why a key does not work. Gateways and nodes refuse its requests before any limit is asked.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub enum KeyStop {
+    Expired,
+    PersonFrozen,
+    /// Its holder was removed, has left the team or has not signed in for too long. The text says which.
+    Holder(String),
 }
 
 impl Key {
     /// A new key that never expires and has no options.
     pub fn new(id: CredentialId, holder: Holder) -> Key {
         let (description, options, amounts) = Default::default();
-        Key { id, holder, description, expires_at_ms: None, options, amounts, standing: None }
+        Key { id, holder, description, expires_at_ms: None, options, amounts, standing: None, stop: None }
+    }
+
+    /// Turns the ledger's explanation of a request into a refusal, if this key does not work. The ledger knows only the key's labels.
+    #[doc(hidden)]
+    pub fn correct_explanation(&self, explanation: &mut v1::ExplainResponse) {
+        let failure = match &self.stop {
+            None => return,
+            Some(KeyStop::Expired) => Failure::new(ErrorReason::Unauthenticated, "the key has expired"),
+            Some(KeyStop::PersonFrozen) => Failure::new(ErrorReason::Denied, PERSON_FROZEN),
+            Some(KeyStop::Holder(why)) => Failure::new(ErrorReason::Unauthenticated, why.as_str()),
+        };
+        explanation.decision = Some(Decision::Refused(failure.into()));
+        // A dry run does not let such a key pass.
+        explanation.shadow = false;
     }
 
     /// The tenant and the user of a request with this key that names `user`. Adds the key's labels to `labels`.
@@ -142,7 +170,29 @@ impl Client {
         let key = Key::new(id.clone(), Holder::try_from(&entry)?);
         let options = KeyOptions::try_from(&entry)?;
         let standing = Some((options.clone(), entry.created_at_ms));
-        Ok(Key { description: entry.label, expires_at_ms: entry.expires_at_ms, options, standing, ..key })
+        let stop = self.find_key_stop(&entry);
+        Ok(Key {
+            description: entry.label,
+            expires_at_ms: entry.expires_at_ms,
+            options,
+            standing,
+            stop,
+            ..key
+        })
+    }
+
+    /// `None` if the key works.
+    #[doc(hidden)]
+    pub fn find_key_stop(&self, key: &v1::CredentialEntry) -> Option<KeyStop> {
+        if self.has_expired(key.expires_at_ms) {
+            Some(KeyStop::Expired)
+        } else if key.person_frozen {
+            Some(KeyStop::PersonFrozen)
+        } else if !key.stopped.is_empty() {
+            Some(KeyStop::Holder(key.stopped.clone()))
+        } else {
+            None
+        }
     }
 
     /// Whether a key with this end has expired, by [`Client::ledger_ms`].
@@ -152,7 +202,8 @@ impl Client {
 
     /// Creates a key from [`Key::new`], or rotates one from [`Client::key`]: its old secret stops working.
     pub async fn issue_key(&self, key: &Key, actor: ActorName) -> Result<IssuedKey, KeyError> {
-        let Key { id, holder, description: label, expires_at_ms, options, amounts, standing } = key.clone();
+        let Key { id, holder, description: label, expires_at_ms, options, amounts, standing, .. } =
+            key.clone();
         let secret = new_secret(&id).map_err(KeyError::Id)?;
         if standing.is_none() {
             match self.key(&id).await {

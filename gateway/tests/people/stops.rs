@@ -254,3 +254,35 @@ async fn the_reason_for_a_frozen_key_is_for_its_holder_and_the_leads_of_its_team
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn explain_refuses_a_key_that_does_not_work() {
+    let company = Company::modern(None).await;
+    for user in ["frozen", "removed", "working"] {
+        company.world.key(user, &format!("acme/{user}")).await;
+    }
+    let holder = Holder::Tenant { tenant: "acme".parse().unwrap(), user: None };
+    let mut expired = holdfast_client::Key::new("expired".parse().unwrap(), holder);
+    expired.expires_at_ms = Some(company.world.ledger.ask_ledger_ms().await + 2_000);
+    company.world.ledger.issue_key(&expired, "test".parse().unwrap()).await.unwrap();
+    company.by_role("operator", "POST /people/frozen/freeze").await;
+    company.by_role("operator", "POST /people/removed/remove").await;
+    // The acts have also frozen the names, but not on this new route.
+    add_route(&company).await;
+
+    let operator = company.provider.token(json!({"sub": "op", "role": "operator"}));
+    for (key, words) in [
+        ("working", ""),
+        ("frozen", "frozen this person"),
+        ("removed", "removed the holder"),
+        ("expired", "expired"),
+    ] {
+        let question = json!({"key": key, "route": "later", "amounts": {"tokens": 1}});
+        eventually(&format!("explain says {words:?} of the key {key}"), async || {
+            let answer = company.call(&operator, "POST /explain", question.clone()).await.document();
+            let message = answer["refusal"]["message"].as_str().unwrap_or_default();
+            (answer["admitted"] == words.is_empty() && message.contains(words)).then_some(())
+        })
+        .await;
+    }
+}

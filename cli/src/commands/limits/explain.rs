@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use holdfast_client::admission::parts::policy::Policy;
-use holdfast_client::{Client, SentLabels, Unit, v1};
+use holdfast_client::{Client, Key, SentLabels, Unit, v1};
 use holdfast_ledger::command::Request;
 use holdfast_ledger::credential::Holder;
 use holdfast_ledger::ids::{CredentialId, ModelName, RegionName, RouteName, TenantId, UserId};
@@ -73,7 +73,12 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let plan = read_active_plan(&client).await?;
     let mut warnings = Vec::new();
     let mut labels_by_source = plan.sort_labels(&typed_labels);
-    let (tenant, user) = resolve_caller(&client, &plan, &args, &mut labels_by_source, &mut warnings).await?;
+    let key = match &args.key {
+        Some(id) => Some(key::read(&client, id).await?),
+        None => None,
+    };
+    let (tenant, user) =
+        resolve_caller(&client, &plan, &args, key.as_ref(), &mut labels_by_source, &mut warnings).await?;
     let parse_amounts = |parts| parse::amounts(parts, plan.currency.as_deref()).map_err(Failure::usage);
     let amounts = parse_amounts(&args.amounts)?;
     let minimum = parse_amounts(&args.minimum)?;
@@ -83,7 +88,10 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let policy = Policy::for_plan(Arc::new(plan.clone()), client.rules_in_force().await.unwrap_or(0));
     let price_note = add_money(&policy, &mut request, prompt_tokens)?;
     let answer = client.with_labels(labels_by_source).explain(&request.clone().into()).await;
-    let answer = answer.map_err(|error| calls::failure("explain", error))?;
+    let mut answer = answer.map_err(|error| calls::failure("explain", error))?;
+    if let Some(key) = &key {
+        key.correct_explanation(&mut answer);
+    }
     warnings.extend(check_missing_units(&answer, &request));
 
     let wire = v1::Request::from(&request);
@@ -108,19 +116,17 @@ async fn resolve_caller(
     client: &Client,
     plan: &Plan,
     args: &Args,
+    key: Option<&Key>,
     labels: &mut SentLabels,
     warnings: &mut Vec<String>,
 ) -> Outcome<(TenantId, Option<UserId>)> {
-    let Some(id) = &args.key else {
+    let Some(key) = key else {
         let tenant =
             args.tenant.clone().ok_or_else(|| Failure::usage("no caller is given: add --tenant or --key"))?;
         warnings.extend(warnings::unknown_tenant(client, plan, tenant.as_str()).await);
         return Ok((tenant, args.user.clone()));
     };
-    let key = key::read(client, id).await?;
-    if client.has_expired(key.expires_at_ms) {
-        warnings.push(format!("key {id} has expired, so its requests do not reach the ledger"));
-    }
+    let id = &key.id;
     if args.user.is_some()
         && matches!(key.holder, Holder::Tenant { user: None, .. })
         && !key.options.names_users

@@ -1,7 +1,7 @@
 //! The handler of the admin API that explains whether the ledger would admit a given request, and why. It reserves
 //! nothing.
 
-use holdfast_client::{Amounts, SentLabels, Unit, v1};
+use holdfast_client::{Amounts, Key, SentLabels, Unit, v1};
 use holdfast_proto::documents;
 use holdfast_proto::json::Explained;
 use holdfast_proto::ledger::command::Request;
@@ -46,7 +46,11 @@ pub(super) async fn post(call: &Call, question: Question) -> Answer<Explanation>
 
     // Build the request that the question describes.
     let mut labels = plan.sort_labels(&fields::labels(&question.labels)?);
-    let (tenant, user) = identify_caller(call, &question, &mut labels).await?;
+    let key = match optional_name::<CredentialId>("key", question.key.as_deref())? {
+        Some(id) => Some(call.client.key(&id).await?),
+        None => None,
+    };
+    let (tenant, user) = identify_caller(call, &question, key.as_ref(), &mut labels)?;
     let mut request = Request {
         tenant,
         user,
@@ -72,20 +76,24 @@ pub(super) async fn post(call: &Call, question: Question) -> Answer<Explanation>
     let is_unpriced = lacks_price && plan.limits_for(&request).any(|limit| limit.unit == Unit::Micros);
 
     // Ask the ledger what it would decide.
-    let answer = call.client.with_labels(labels).explain(&request.clone().into()).await?;
+    let mut answer = call.client.with_labels(labels).explain(&request.clone().into()).await?;
+    if let Some(key) = &key {
+        key.correct_explanation(&mut answer);
+    }
     Ok(Explanation::of(&answer, &request, plan.currency.clone(), is_unpriced))
 }
 
 /// The tenant and the user who would make the request. If the question names a key, the key's labels are added to `labels`.
 /// If it names no key and is about the visitor (who calls this API), the labels of the visitor's own credential are added.
-async fn identify_caller(
+fn identify_caller(
     call: &Call,
     question: &Question,
+    key: Option<&Key>,
     labels: &mut SentLabels,
 ) -> Result<(TenantId, Option<UserId>), Problem> {
     let tenant: Option<TenantId> = optional_name("tenant", question.tenant.as_deref())?;
     let user: Option<UserId> = call.user(question.user.as_deref())?;
-    let Some(id) = optional_name::<CredentialId>("key", question.key.as_deref())? else {
+    let Some(key) = key else {
         let tenant = tenant.ok_or("name a tenant or a key")?;
         let is_about_visitor = (call.visitor.tenant(), call.visitor.user()) == (Some(&tenant), user.as_ref());
         if is_about_visitor {
@@ -93,9 +101,9 @@ async fn identify_caller(
         }
         return Ok((tenant, user));
     };
-    let (key_tenant, user) = call.client.key(&id).await?.caller(user, labels)?;
+    let (key_tenant, user) = key.caller(user, labels)?;
     if tenant.is_some_and(|tenant| tenant != key_tenant) {
-        return Err(format!("key {id} belongs to somebody else; leave out the tenant").into());
+        return Err(format!("key {} belongs to somebody else; leave out the tenant", key.id).into());
     }
     Ok((key_tenant, user))
 }

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast_client::admission::parts::policy::Policy;
-use holdfast_client::{Amounts, CallError, ErrorReason, Failure, Labels, SentLabels, Unit, v1};
+use holdfast_client::{Amounts, CallError, ErrorReason, Failure, KeyStop, Labels, SentLabels, Unit, v1};
 use holdfast_proto::convert::labels::decode_labels;
 use holdfast_proto::documents;
 use holdfast_proto::json::Instant;
@@ -268,15 +268,11 @@ impl StandingChecker<'_> {
 
     /// What blocks a key regardless of any limit.
     fn find_key_block(&self, key: &v1::CredentialEntry) -> Option<Block> {
-        if self.call.client.has_expired(key.expires_at_ms) {
-            Some(Block::without_limit("expired", EXPIRED, "holder"))
-        } else if key.person_frozen {
-            Some(Block::for_frozen_person())
-        } else if !key.stopped.is_empty() {
-            Some(Block::without_limit("stopped", &key.stopped, "holder"))
-        } else {
-            None
-        }
+        Some(match self.call.client.find_key_stop(key)? {
+            KeyStop::Expired => Block::without_limit("expired", EXPIRED, "holder"),
+            KeyStop::PersonFrozen => Block::for_frozen_person(),
+            KeyStop::Holder(why) => Block::without_limit("stopped", &why, "holder"),
+        })
     }
 
     async fn keys_of(&self, user: &UserId) -> Result<Vec<v1::CredentialEntry>, CallError> {
