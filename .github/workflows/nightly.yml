@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        harness: [simulator, lasting-faults, interleavings, torment]
+        harness: [simulator, lasting-faults, interleavings, torment, combinations]
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v5
@@ -35,3 +35,11 @@ jobs:
         with:
           name: failed-${{ matrix.harness }}-${{ github.run_attempt }}
           path: target/nightly
+
+  gateway-mutants:
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup default 1.95
+      - run: scripts/mutants --gateway

@@ -80,6 +80,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "stand-in",
         ],
     ),
+    ("jepsen-like-tests/combinations", &["client", "gateway", "node", "ports", "proto", "stand-in"]),
 ];
 
 fn manifest(folder: &str) -> Table {

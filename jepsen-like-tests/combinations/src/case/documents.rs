@@ -1,0 +1,132 @@
+//! Writes a setup as the plan and the configuration that the product reads.
+
+use std::path::Path;
+
+use holdfast_gateway::{Dialect, GatewayConfig};
+use serde_json::{Value, json};
+
+use super::names::{Model, REQUEST_LABEL};
+use super::setup::{COMPLETION_TOKENS, Limit, LimitKind, OnUnavailable, Price, Setup, Upstream};
+
+/// The period of all budgets. It is counted from 1970.
+pub const BUDGET_DAYS: u64 = 366;
+
+impl Setup {
+    pub fn list_routes(&self) -> &'static [&'static str] {
+        if self.routes.large_tokens_max.is_some() { &["large", "all"] } else { &["all"] }
+    }
+
+    /// The plan as YAML, with one line for each route, limit and price.
+    pub fn write_plan(&self) -> String {
+        let mut lines = vec![
+            "schema: admissionBudget.v1".to_owned(),
+            "currency: USD".to_owned(),
+            "expiring_grace: 100ms".to_owned(),
+            format!("labels: {{ {REQUEST_LABEL}: {{ from: caller }} }}"),
+            "routes:".to_owned(),
+        ];
+        lines.extend(self.list_routes().iter().map(|name| format!("  - {}", self.describe_route(name))));
+        lines.push("limits:".to_owned());
+        lines.extend(self.limits.iter().map(|limit| format!("  {}: {}", limit.id, describe_limit(limit))));
+
+        // A cloud's spelling has a price only in a plan that also prices unknown models.
+        lines.push("prices:\n  unknown: { input: 1 USD, output: 1 USD }\n  models:".to_owned());
+        for (model, Price { input, cached, output }) in &self.prices {
+            lines.push(format!(
+                "    {}: {{ input: {input}, cached: {cached}, output: {output} }}",
+                model.name()
+            ));
+        }
+        if !self.allowed.is_empty() {
+            lines.push("allowed_models:".to_owned());
+        }
+        for (key, names) in &self.allowed {
+            lines.push(format!("  {key}: {}", json!({"match": {"labels": {"key": key}}, "models": names})));
+        }
+        lines.join("\n") + "\n"
+    }
+
+    fn describe_route(&self, name: &str) -> Value {
+        let routes = &self.routes;
+        let mut route =
+            json!({"name": name, "match": {"route": "*"}, "on_unavailable": routes.on_unavailable});
+        route["hold_ttl"] = routes.hold_ttl_ms.into();
+        if name == "large" {
+            route["match"]["model"] = Model::Large.name().into();
+            route["reservation_max"] = json!({"tokens": routes.large_tokens_max});
+        }
+        if routes.on_unavailable == OnUnavailable::Shard {
+            route["emergency"] = json!({
+                "per_gateway_max": {"requests": 20, "tokens": 3_000},
+                "total_max": {"requests": 40, "tokens": 6_000},
+            });
+        }
+        if routes.is_dry_run {
+            route["rollout"] = "shadow".into();
+        }
+        if routes.min_tokens > 0 {
+            route["min_tokens"] = routes.min_tokens.into();
+        }
+        if let Some(degrade) = &routes.degrade {
+            route["degrade"]["light"]["model"][Model::Large.name()] = degrade.cheaper.name().into();
+            if let Some(max_tokens) = degrade.max_tokens {
+                route["degrade"]["light"]["max_tokens"] = max_tokens.into();
+            }
+        }
+        route
+    }
+
+    /// The settings that both gateways share. `find_url` gives the address of an upstream.
+    pub fn write_config(&self, key_file: &Path, find_url: impl Fn(&str) -> String) -> GatewayConfig {
+        let describe = |upstream: &Upstream| holdfast_gateway::Upstream {
+            name: upstream.name.clone(),
+            url: find_url(&upstream.name),
+            dialect: Dialect::Both,
+            models: upstream.models.iter().flat_map(|model| model.spellings()).map(str::to_owned).collect(),
+            aliases: upstream
+                .aliases
+                .iter()
+                .map(|(alias, model)| (alias.clone(), model.name().into()))
+                .collect(),
+            weight: upstream.weight,
+            api_key_file: key_file.to_owned(),
+            first_byte_ms: self.first_byte_ms,
+            finish_abandoned_streams: upstream.finishes_abandoned_streams,
+            retry_wait_ms_max: if upstream.retries { 1_000 } else { 0 },
+            ..holdfast_gateway::Upstream::default()
+        };
+        let mut config = GatewayConfig {
+            upstreams: self.upstreams.iter().map(describe).collect(),
+            fallbacks: self.fallbacks.clone(),
+            shard_round_ms: 200,
+            ..GatewayConfig::default()
+        };
+        config.ledger.deadline_ms = self.ledger_deadline_ms;
+        config.ledger.breaker_failures = 2;
+        config.requests.completion_tokens = COMPLETION_TOKENS;
+        config
+    }
+}
+
+fn describe_limit(limit: &Limit) -> Value {
+    let mut entry = json!({"scope": limit.scope, "unit": limit.unit});
+    match limit.kind {
+        LimitKind::Budget => {
+            entry["period"] = json!({"limit": limit.amount, "every": format!("{BUDGET_DAYS}d")})
+        }
+        LimitKind::Rate { per_second } => {
+            entry["bucket"] = json!({"amount": per_second, "burst": limit.amount})
+        }
+        LimitKind::Cap => entry["concurrency"] = limit.amount.into(),
+    }
+    if let Some(model) = &limit.model {
+        entry["match"]["model"] = model.as_str().into();
+    }
+    if let Some(upstream) = &limit.upstream {
+        entry["match"]["upstream"] = upstream.as_str().into();
+    }
+    if let Some(wait_max_ms) = limit.wait_max_ms {
+        entry["wait_max"] = wait_max_ms.into();
+    }
+    entry
+}

@@ -1,0 +1,37 @@
+//! Alerts of budgets.
+
+use super::Verdict;
+use super::bounds::DEGRADE_PERCENT;
+use super::evidence::Evidence;
+
+/// An alert's threshold was reached, and a reached threshold has an alert.
+pub fn check_alerts(evidence: &Evidence<'_>, verdict: &mut Verdict) {
+    let rest = &evidence.history.rest;
+    for limit in evidence.list_budgets() {
+        let amount = evidence.bound_amount(limit);
+        let alerts =
+            || rest.events.iter().filter(|event| event.kind == "CROSSED" && event.subject.limit == limit.id);
+        for alert in alerts() {
+            let threshold = (u64::from(alert.percent.unwrap_or_default()) * amount.start() / 100) as i64;
+            let spent = *evidence.sum_rows(limit, &alert.subject, |row| row.kind != "reversal").end();
+            if spent < threshold {
+                let with_estimates =
+                    *evidence.sum_rows(limit, &alert.subject, |row| row.count(limit.unit) > 0).end();
+                let kind = if with_estimates >= threshold { "corrected_estimate" } else { "not_reached" };
+                verdict.report(kind, None, format!("{alert:?} needs {threshold}, and {spent} were spent"));
+            }
+        }
+        // A lower amount causes no alert by itself, so only the largest amount counts.
+        for balance in rest.balances.iter().filter(|balance| balance.subject.limit == limit.id) {
+            if 100 * balance.used >= DEGRADE_PERCENT * amount.end()
+                && !alerts().any(|alert| alert.subject == balance.subject)
+            {
+                verdict.report(
+                    "missing",
+                    None,
+                    format!("{balance:?} has no alert, although its amount is {}", amount.end()),
+                );
+            }
+        }
+    }
+}

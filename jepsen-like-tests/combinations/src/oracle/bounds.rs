@@ -1,0 +1,128 @@
+//! Upper bounds for what calls hold and cost, and for how full a limit was.
+
+use std::ops::RangeInclusive;
+
+use super::evidence::Evidence;
+use super::trace::Trace;
+use crate::case::acts::Act;
+use crate::case::names::Model;
+use crate::case::requests::{Entry, PROGRAM_MICROS_PER_TOKEN, Usage};
+use crate::case::setup::{COMPLETION_TOKENS, Limit, LimitKind, OnUnavailable, Price, TOTAL, Unit};
+
+/// A budget degrades requests from this level on.
+pub const DEGRADE_PERCENT: u64 = 80;
+
+pub fn compute_micros(price: Price, usage: Usage) -> u64 {
+    let input = (usage.prompt - usage.cached) * price.input + usage.cached * price.cached;
+    (input + usage.completion * price.output).div_ceil(1_000_000)
+}
+
+impl Evidence<'_> {
+    /// The tokens or the cost of some usage, under the prices that the call may have met.
+    pub fn measure(&self, trace: &Trace<'_>, unit: Unit, model: Model, usage: Usage) -> RangeInclusive<u64> {
+        let measure = |price: Price| match unit {
+            Unit::Requests | Unit::Slots => 1,
+            Unit::Tokens => usage.total(),
+            Unit::Micros if trace.request.entry == Entry::HttpApi => usage.total() * PROGRAM_MICROS_PER_TOKEN,
+            Unit::Micros => compute_micros(price, usage),
+        };
+        let amounts: Vec<u64> =
+            self.list_setups(trace).iter().map(|setup| measure(setup.prices[&model])).collect();
+        amounts.iter().copied().min().unwrap_or_default()..=amounts.iter().copied().max().unwrap_or_default()
+    }
+
+    /// The most that one reservation of the call holds.
+    pub fn bound_hold(&self, trace: &Trace<'_>, unit: Unit) -> u64 {
+        let prompt = *trace.request.bound_prompt_estimate().end();
+        let usage =
+            Usage { prompt, cached: 0, completion: trace.request.max_tokens.unwrap_or(COMPLETION_TOKENS) };
+        let models = self.list_candidates(trace).into_iter().map(|(_, candidate)| candidate.model);
+        models.map(|model| *self.measure(trace, unit, model, usage).end()).max().unwrap_or_default()
+    }
+
+    /// The smallest and the largest amount that a limit has had for any subject, with boosts.
+    pub fn bound_amount(&self, limit: &Limit) -> RangeInclusive<u64> {
+        let mut least = limit.amount;
+        let mut most = limit.amount;
+        for done in &self.history.acts {
+            match &done.act {
+                Act::SetAmount { limit: changed, amount, .. } if changed == limit => {
+                    least = least.min(*amount);
+                    most = most.max(*amount);
+                }
+                Act::Boost { limit: changed, amount, .. } if changed == limit => most += amount,
+                _ => {}
+            }
+        }
+        least..=most
+    }
+
+    pub fn may_be_full(&self, limit: &Limit, trace: &Trace<'_>) -> bool {
+        self.bound_level(limit, trace) > *self.bound_amount(limit).start()
+    }
+
+    pub fn may_be_nearly_full(&self, limit: &Limit, trace: &Trace<'_>) -> bool {
+        limit.kind == LimitKind::Budget
+            && 100 * self.bound_level(limit, trace) >= DEGRADE_PERCENT * self.bound_amount(limit).start()
+    }
+
+    /// Whether shards may hold so much of a limit that it matters.
+    pub fn may_be_in_shards(&self, limit: &Limit) -> bool {
+        self.first_setup().routes.on_unavailable == OnUnavailable::Shard
+            && limit.id != TOTAL
+            && limit.upstream.is_none()
+            && !limit.scope.is_below_tenant()
+    }
+
+    /// The calls that share a balance with this one, and began before its end. It is one of them.
+    pub fn list_rivals(&self, limit: &Limit, trace: &Trace<'_>) -> Vec<&Trace<'_>> {
+        let is_rival = |other: &&Trace<'_>| {
+            other.call.sent_ms <= *trace.span.end()
+                && limit.scope.joins(&trace.request.caller, &other.request.caller)
+                && self.may_cover(limit, other)
+        };
+        self.traces.iter().filter(is_rival).collect()
+    }
+
+    /// The most that was used, held and asked for on the call's balance during the call.
+    fn bound_level(&self, limit: &Limit, trace: &Trace<'_>) -> u64 {
+        let now_ms = trace.call.sent_ms;
+        let rivals = self.list_rivals(limit, trace);
+        let sum_since = |since_ms: u64| -> u64 {
+            let later = rivals.iter().filter(|rival| *rival.span.end() >= since_ms);
+            later.map(|rival| self.bound_demand(limit, rival, *rival.span.end() >= now_ms)).sum()
+        };
+        match limit.kind {
+            LimitKind::Budget => sum_since(0),
+            LimitKind::Cap => sum_since(now_ms),
+            // The bucket was last full at some time, and has refilled since then.
+            LimitKind::Rate { per_second } => {
+                let starts = rivals.iter().map(|rival| now_ms.min(*rival.span.end()));
+                let refill = |since_ms: u64| per_second * (now_ms - since_ms) / 1_000;
+                starts
+                    .map(|since_ms| sum_since(since_ms).saturating_sub(refill(since_ms)))
+                    .max()
+                    .unwrap_or_default()
+            }
+        }
+    }
+
+    /// The most that a call takes from a limit while it is open, or has taken after its end.
+    pub fn bound_demand(&self, limit: &Limit, trace: &Trace<'_>, is_open: bool) -> u64 {
+        let bill = if matches!(limit.unit, Unit::Tokens | Unit::Micros) {
+            trace.sum_bill(limit.unit).max(0) as u64
+        } else {
+            0
+        };
+        if limit.kind == LimitKind::Budget && !is_open {
+            return bill;
+        }
+        let admitted = match &limit.upstream {
+            Some(_) => (trace.attempts.len() as u64).max(trace.count_reservations()),
+            None => trace.count_reservations(),
+        };
+        // After a failure, an open call may also ask for a reservation that it does not get.
+        let is_asking = is_open && trace.find_delivered().is_none_or(|_| admitted == 0);
+        bill.max((admitted + u64::from(is_asking)) * self.bound_hold(trace, limit.unit))
+    }
+}

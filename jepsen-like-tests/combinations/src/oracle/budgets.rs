@@ -1,0 +1,169 @@
+//! Budgets: their balances against the rows, and their amounts against what the providers have answered.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use super::Verdict;
+use super::evidence::{Evidence, find_call};
+use super::exceptions::Exception;
+use super::trace::Trace;
+use crate::case::acts::{Act, PlanEdit};
+use crate::case::names::{Caller, Model};
+use crate::case::setup::{Limit, LimitKind, Scope};
+use crate::history::{Row, Subject};
+
+/// Whether a budget has counted a row.
+enum Counted {
+    Yes,
+    No,
+    Maybe,
+}
+
+impl Evidence<'_> {
+    pub fn list_budgets(&self) -> impl Iterator<Item = &Limit> {
+        self.timeline.last_setup().limits.iter().filter(|limit| limit.kind == LimitKind::Budget)
+    }
+
+    /// The least and the most that the chosen rows add to a balance.
+    pub fn sum_rows(
+        &self,
+        limit: &Limit,
+        subject: &Subject,
+        is_chosen: impl Fn(&Row) -> bool,
+    ) -> RangeInclusive<i64> {
+        let mut least = 0;
+        let mut most = 0;
+        for row in
+            self.history.rest.rows.iter().filter(|row| is_chosen(row) && find_subject(limit, row) == *subject)
+        {
+            let amount = row.count(limit.unit);
+            match self.is_counted(limit, row) {
+                Counted::Yes => {
+                    least += amount;
+                    most += amount;
+                }
+                Counted::Maybe => {
+                    least += amount.min(0);
+                    most += amount.max(0);
+                }
+                Counted::No => {}
+            }
+        }
+        least..=most
+    }
+
+    fn is_counted(&self, limit: &Limit, row: &Row) -> Counted {
+        if row.lane == "shadow" || row.kind == "open_run" {
+            return Counted::No;
+        }
+        let call = find_call(self.history, row);
+        let trace =
+            call.and_then(|call| self.traces.iter().find(|trace| trace.call.trace_id == call.trace_id));
+        if limit.scope.is_below_tenant() && trace.is_none_or(|trace| trace.has_row("shard_run")) {
+            // What a request uses beyond its shard's hold is a report, which these limits count.
+            return if row.kind == "shard_run" || row.kind == "shard" { Counted::No } else { Counted::Maybe };
+        }
+        let Some(name) = &limit.model else { return Counted::Yes };
+        let models = self.find_models(&row.model);
+        if models.is_disjoint(&self.find_models(name)) {
+            return Counted::No;
+        }
+        let is_sure = trace.is_some_and(|trace| {
+            self.list_setups(trace).iter().all(|setup| setup.limits.contains(limit))
+                && models.iter().all(|model| self.surely_names(trace, name, *model))
+                && (row.model == *name || !(trace.is_by_limiter() || self.may_be_ambiguous(trace)))
+        });
+        if is_sure { Counted::Yes } else { Counted::Maybe }
+    }
+}
+
+fn find_subject(limit: &Limit, row: &Row) -> Subject {
+    let pick = |is_part: bool, name: &String| is_part.then(|| name.clone());
+    Subject {
+        limit: limit.id.clone(),
+        tenant: pick(limit.scope != Scope::Global, &row.tenant),
+        user: pick(limit.scope == Scope::User, &row.user),
+        key: pick(limit.scope == Scope::Key, &row.key),
+        model: pick(limit.scope == Scope::Model, &row.model),
+    }
+}
+
+/// What each budget has used is the sum of the rows in its scope.
+pub fn check_sums(evidence: &Evidence<'_>, verdict: &mut Verdict) {
+    let rest = &evidence.history.rest;
+    for limit in evidence.list_budgets() {
+        let balances = || rest.balances.iter().filter(|balance| balance.subject.limit == limit.id);
+        let mut subjects: BTreeSet<Subject> = rest.rows.iter().map(|row| find_subject(limit, row)).collect();
+        subjects.extend(balances().map(|balance| balance.subject.clone()));
+        for subject in subjects {
+            let balance = balances().find(|balance| balance.subject == subject);
+            let used = balance.map_or(0, |balance| balance.used + balance.disputed) as i64;
+            let sum = evidence.sum_rows(limit, &subject, |_| true);
+            if !sum.contains(&used) {
+                verdict.report(
+                    "differs",
+                    None,
+                    format!("{subject:?} has used {used}, and its rows add up to {sum:?}"),
+                );
+            }
+        }
+    }
+}
+
+/// The answers to requests with a maximum fit into each budget, with what was refunded.
+pub fn check_answered_usage(evidence: &Evidence<'_>, verdict: &mut Verdict) {
+    for limit in evidence.list_budgets() {
+        let refunds = evidence.history.rest.rows.iter().filter(|row| row.kind == "reversal");
+        let refunded: u64 = refunds.map(|row| row.count(limit.unit).unsigned_abs()).sum();
+        let allowed = evidence.bound_amount(limit).end() + refunded;
+        let models = if limit.scope == Scope::Model { Model::ALL.map(Some).to_vec() } else { vec![None] };
+        for (caller, model) in
+            Caller::list().iter().flat_map(|caller| models.iter().map(move |model| (caller, *model)))
+        {
+            let sharing =
+                evidence.traces.iter().filter(|trace| limit.scope.joins(caller, &trace.request.caller));
+            let answers: Vec<(u64, Option<Exception>)> =
+                sharing.filter_map(|trace| measure_answer(evidence, limit, model, trace)).collect();
+            if answers.iter().map(|(amount, _)| amount).sum::<u64>() <= allowed {
+                continue;
+            }
+            let counted: u64 =
+                answers.iter().filter(|(_, exemption)| exemption.is_none()).map(|(amount, _)| amount).sum();
+            if counted > allowed {
+                let kind =
+                    if model.is_some() && may_rename_models(evidence) { "model_renamed" } else { "exceeded" };
+                verdict.report(
+                    kind,
+                    None,
+                    format!("{} allows {caller:?} {allowed}, and answers used {counted}", limit.id),
+                );
+            } else if let Some(exception) = answers.iter().find_map(|(_, exemption)| *exemption) {
+                verdict.excuse(exception);
+            }
+        }
+    }
+}
+
+/// What a call's answer has used of a budget, and why the budget need not count it. `model` narrows a budget for each model.
+fn measure_answer(
+    evidence: &Evidence<'_>,
+    limit: &Limit,
+    model: Option<Model>,
+    trace: &Trace<'_>,
+) -> Option<(u64, Option<Exception>)> {
+    let attempt = trace.find_delivered()?;
+    let is_of_model = model.is_none_or(|model| attempt.is_of(model));
+    if trace.request.max_tokens.is_none() || !is_of_model || !evidence.is_meant_for(limit, trace, attempt) {
+        return None;
+    }
+    let amount = evidence.measure(trace, limit.unit, Model::find(&attempt.model)?, attempt.usage);
+    Some((*amount.start(), evidence.find_exemption(limit, trace, attempt)))
+}
+
+/// Whether a model may be counted under two names: a limit on its alias was added, or a `Limiter` does not know that alias.
+fn may_rename_models(evidence: &Evidence<'_>) -> bool {
+    let adds_limit =
+        evidence.history.acts.iter().any(|done| matches!(done.act, Act::Publish(PlanEdit::AddLimit(_))));
+    let has_limiter = evidence.traces.iter().any(Trace::is_by_limiter);
+    evidence.timeline.last_setup().limits_an_alias() && (adds_limit || has_limiter)
+}

@@ -1,0 +1,94 @@
+//! What an error says of the caller, the model or the ledger is true, and `explain` says the same.
+
+use super::Verdict;
+use super::evidence::Evidence;
+use super::exceptions;
+use super::trace::{Role, Trace};
+use crate::case::acts::Act;
+use crate::case::names::Model;
+use crate::case::setup::{LimitKind, Setup, Unit};
+
+pub fn check_denials(evidence: &Evidence<'_>, verdict: &mut Verdict) {
+    for trace in &evidence.traces {
+        let is_unavailable = trace.has_code("limiter_unavailable") || trace.ran_without_ledger();
+        if is_unavailable && !trace.is_disturbed {
+            let exception = evidence.may_meet_slow_ledger(trace).then_some(exceptions::SLOW_LEDGER);
+            verdict.report_unless(exception, "no_outage", trace, "the ledger had no fault".to_owned());
+        }
+        let Some(error) = trace.error() else { continue };
+        let setups = evidence.list_setups(trace);
+        let code = if trace.is_frozen() { "frozen" } else { error.code.as_str() };
+        let is_true = match code {
+            "frozen" | "person_frozen" => evidence.may_be_frozen(trace),
+            "invalid_api_key" => may_lack_key(evidence, trace),
+            "model_not_allowed" => setups.iter().any(|setup| is_forbidden(setup, trace)),
+            "model_not_found" => {
+                setups.iter().any(|setup| setup.list_candidates(&trace.request.model).is_empty())
+            }
+            "invalid_request" => may_exceed_route(evidence, trace),
+            "ambiguous_model" if evidence.may_be_ambiguous(trace) => {
+                verdict.excuse(exceptions::AMBIGUOUS_MODEL);
+                true
+            }
+            "ambiguous_model" => false,
+            _ => true,
+        };
+        if !is_true {
+            verdict.report_call(code, trace, format!("this was not true: {}", error.message));
+        }
+    }
+}
+
+fn may_lack_key(evidence: &Evidence<'_>, trace: &Trace<'_>) -> bool {
+    let caller = &trace.request.caller;
+    evidence.timeline.list_stops().iter().filter(|stop| stop.may_hold_in(&trace.span)).any(|stop| match &stop
+        .done
+        .act
+    {
+        Act::RemoveKey(key) => *key == caller.key,
+        Act::RemovePerson(user) => *user == caller.user,
+        _ => false,
+    })
+}
+
+/// Whether the caller may use none of the models behind the name that it sent.
+fn is_forbidden(setup: &Setup, trace: &Trace<'_>) -> bool {
+    let caller = &trace.request.caller;
+    let mut asked = trace.list_candidates(setup).into_iter().filter(|(role, _)| *role == Role::Asked);
+    setup.allowed.contains_key(&caller.key) && !asked.any(|(_, candidate)| setup.allows(caller, &candidate))
+}
+
+pub fn may_exceed_route(evidence: &Evidence<'_>, trace: &Trace<'_>) -> bool {
+    let route_max = evidence.first_setup().routes.large_tokens_max;
+    route_max.is_some_and(|route_max| evidence.bound_hold(trace, Unit::Tokens) > route_max)
+        && evidence.may_name(trace, Model::Large.name())
+}
+
+/// When nothing else runs, `explain` and the request agree. It knows no quotas, and a rate may refill between the two.
+pub fn check_explanations(evidence: &Evidence<'_>, verdict: &mut Verdict) {
+    for trace in &evidence.traces {
+        let Some(explained) = trace.call.explained else { continue };
+        let refusal = trace.error().filter(|error| error.status < 500);
+        if let Some(error) = refusal.filter(|_| explained.admits_smaller && explained.admits_larger) {
+            let kind = match error.code.as_str() {
+                _ if trace.is_frozen() && evidence.may_be_ambiguous(trace) => "ambiguous_model",
+                _ if trace.is_frozen() => "frozen",
+                code => code,
+            };
+            verdict.report_call(kind, trace, format!("explain admits it, and it gets: {}", error.message));
+        }
+        let has_rate = evidence.list_limits(trace).iter().any(|limit| {
+            matches!(limit.kind, LimitKind::Rate { .. })
+                && limit.upstream.is_none()
+                && evidence.may_be_full(limit, trace)
+        });
+        if !explained.admits_smaller && !explained.admits_larger && !trace.attempts.is_empty() && !has_rate {
+            let kind = if evidence.find_models(&trace.request.model).len() > 1 {
+                "served_by_other_model"
+            } else {
+                "served"
+            };
+            verdict.report_call(kind, trace, "explain refuses it, and it is served".to_owned());
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! A history, sorted by calls, with the questions that several checkers ask.
+
+use std::collections::BTreeSet;
+
+use super::exceptions::{self, Exception};
+use super::timeline::{Span, Timeline};
+use super::trace::{Role, Trace};
+use crate::case::acts::{Act, Fault};
+use crate::case::names::{Model, REQUEST_LABEL};
+use crate::case::requests::Entry;
+use crate::case::setup::{Candidate, Limit, OnUnavailable, Scope, Setup};
+use crate::history::{Attempt, Call, History, Reply, Row};
+
+/// A gateway polls a background response after 0.5 s and 1.5 s. The mock provider has finished by then.
+const BACKGROUND_MS: u64 = 2_000;
+/// The place of a caller who has left stays in its line for a second after its next call was due.
+const LAPSE_MS: u64 = 2_000;
+
+/// A gateway probes the ledger once a second, and a probe may take three.
+const BREAKER_MS: u64 = 4_000;
+
+pub struct Evidence<'a> {
+    pub history: &'a History,
+    pub timeline: Timeline<'a>,
+    pub traces: Vec<Trace<'a>>,
+}
+
+impl Row {
+    pub fn find_request(&self) -> Option<usize> {
+        self.labels.get(REQUEST_LABEL)?.parse().ok()
+    }
+}
+
+impl<'a> Evidence<'a> {
+    pub fn new(history: &'a History) -> Evidence<'a> {
+        let timeline = Timeline::new(history);
+        let traces = history.calls.iter().map(|call| make_trace(history, &timeline, call)).collect();
+        Evidence { history, timeline, traces }
+    }
+
+    /// For the settings that no act changes.
+    pub fn first_setup(&self) -> &'a Setup {
+        &self.history.case.setup
+    }
+
+    pub fn list_setups(&self, trace: &Trace<'_>) -> Vec<&Setup> {
+        self.timeline.list_setups(&trace.span)
+    }
+
+    /// The candidates of a call under each setup that it may have met.
+    pub fn list_candidates(&self, trace: &Trace<'_>) -> Vec<(Role, Candidate)> {
+        self.list_setups(trace).into_iter().flat_map(|setup| trace.list_candidates(setup)).collect()
+    }
+
+    /// The roles in which the call may have made this attempt.
+    pub fn list_roles(&self, trace: &Trace<'_>, attempt: &Attempt) -> Vec<Role> {
+        let candidates = self.list_candidates(trace).into_iter();
+        candidates.filter(|(_, candidate)| attempt.went_to(candidate)).map(|(role, _)| role).collect()
+    }
+
+    /// Whether the attempt may have the cheaper model of a degraded request.
+    pub fn is_degraded(&self, trace: &Trace<'_>, attempt: &Attempt) -> bool {
+        trace.has_mark("degraded") && self.list_roles(trace, attempt).contains(&Role::Cheaper)
+    }
+
+    /// All models that a name has stood for. A reload only takes some away.
+    pub fn find_models(&self, name: &str) -> BTreeSet<Model> {
+        self.first_setup().find_models(name)
+    }
+
+    /// Whether the name stood for this model under each setup that the call may have met.
+    pub fn surely_names(&self, trace: &Trace<'_>, name: &str, model: Model) -> bool {
+        self.list_setups(trace).iter().all(|setup| setup.find_models(name).contains(&model))
+    }
+
+    pub fn may_name(&self, trace: &Trace<'_>, name: &str) -> bool {
+        let named = self.find_models(name);
+        self.list_candidates(trace).iter().any(|(_, candidate)| named.contains(&candidate.model))
+    }
+
+    pub fn may_be_dry_run(&self, trace: &Trace<'_>) -> bool {
+        self.list_setups(trace).iter().any(|setup| setup.routes.is_dry_run)
+    }
+
+    /// Whether a limit or a quota may count the call.
+    pub fn may_cover(&self, limit: &Limit, trace: &Trace<'_>) -> bool {
+        let is_counted = |candidate: &Candidate| {
+            limit.upstream.as_ref().is_none_or(|upstream| *upstream == candidate.upstream)
+                && limit.model.as_ref().is_none_or(|name| self.find_models(name).contains(&candidate.model))
+        };
+        let is_for_all = limit.upstream.is_none() && limit.model.is_none();
+        self.list_setups(trace).iter().any(|setup| setup.limits.contains(limit))
+            && (is_for_all || self.list_candidates(trace).iter().any(|(_, candidate)| is_counted(candidate)))
+    }
+
+    /// The limits and quotas that may count the call.
+    pub fn list_limits(&self, trace: &Trace<'_>) -> Vec<&Limit> {
+        self.timeline.last_setup().limits.iter().filter(|limit| self.may_cover(limit, trace)).collect()
+    }
+
+    /// Whether the limit or quota is meant for this attempt, under each setup that the call may have met.
+    pub fn is_meant_for(&self, limit: &Limit, trace: &Trace<'_>, attempt: &Attempt) -> bool {
+        let names_model = |name: &String| {
+            Model::find(&attempt.model).is_some_and(|model| self.surely_names(trace, name, model))
+        };
+        self.list_setups(trace).iter().all(|setup| setup.limits.contains(limit))
+            && limit.upstream.as_ref().is_none_or(|upstream| *upstream == attempt.upstream)
+            && limit.model.as_ref().is_none_or(names_model)
+    }
+
+    /// Why a limit that is meant for an attempt need not count it.
+    pub fn find_exemption(&self, limit: &Limit, trace: &Trace<'_>, attempt: &Attempt) -> Option<Exception> {
+        if limit.upstream.is_some() {
+            let faults = self.timeline.list_faults(&trace.span);
+            let has_outage = faults.iter().any(|done| !matches!(done.fault, Fault::KillGateway { .. }));
+            return (has_outage || self.may_meet_slow_ledger(trace)).then_some(exceptions::QUOTA_IN_OUTAGE);
+        }
+        let depends_on_model = limit.model.is_some() || limit.scope == Scope::Model;
+        let names_alias = limit.model.as_deref().is_some_and(|name| Model::find(name).is_none());
+        if self.may_be_dry_run(trace) {
+            Some(exceptions::DRY_RUN)
+        } else if trace.has_row("open_run") || self.may_have_lost_open_run(trace) {
+            Some(exceptions::OPEN_ROUTE)
+        } else if trace.has_row("shard_run") && limit.scope.is_below_tenant() {
+            Some(exceptions::SHARD_SKIPS_USERS)
+        } else if names_alias && trace.is_by_limiter() {
+            Some(exceptions::LIMITER_KNOWS_NO_ALIAS)
+        } else if depends_on_model && self.is_degraded(trace, attempt) {
+            Some(exceptions::DEGRADED_AFTER_RESERVING)
+        } else if depends_on_model && self.has_one_name_for_all(trace) {
+            Some(exceptions::ONE_NAME_FOR_A_KEY)
+        } else {
+            None
+        }
+    }
+
+    /// Whether the call has an idempotency key, and asks for an alias of several models.
+    pub fn has_one_name_for_all(&self, trace: &Trace<'_>) -> bool {
+        trace.request.has_key() && self.find_models(&trace.request.model).len() > 1
+    }
+
+    /// Whether limits name two names among the call's models.
+    pub fn may_be_ambiguous(&self, trace: &Trace<'_>) -> bool {
+        let limits = self.list_limits(trace).into_iter().filter(|limit| limit.upstream.is_none());
+        limits.filter_map(|limit| limit.model.as_ref()).collect::<BTreeSet<_>>().len() > 1
+    }
+
+    pub fn may_wait(&self, trace: &Trace<'_>) -> bool {
+        self.list_limits(trace).iter().any(|limit| limit.wait_max_ms.is_some())
+    }
+
+    /// Whether a gateway was killed after this call may have passed without the ledger.
+    pub fn may_have_lost_open_run(&self, trace: &Trace<'_>) -> bool {
+        let may_pass =
+            self.first_setup().routes.on_unavailable == OnUnavailable::Open || self.may_be_dry_run(trace);
+        may_pass && trace.rows.is_empty() && self.timeline.was_killed(trace.call.gateway, &trace.span)
+    }
+
+    /// Whether the machine was so busy that the ledger may have missed the gateways' deadline without a fault.
+    pub fn may_meet_slow_ledger(&self, trace: &Trace<'_>) -> bool {
+        // A gateway's circuit breaker stays open for a while after the slow calls.
+        let recently = trace.call.sent_ms.saturating_sub(BREAKER_MS)..=*trace.span.end();
+        self.timeline.find_slack_ms(&recently) >= self.first_setup().ledger_deadline_ms
+            || (trace.is_by_limiter() && self.timeline.is_limiter_recovering(trace.call.sent_ms))
+    }
+
+    /// Whether a freeze or the removal of a person may have stopped the call, for one of its models or for all.
+    pub fn may_be_frozen(&self, trace: &Trace<'_>) -> bool {
+        let caller = &trace.request.caller;
+        self.timeline.list_stops().iter().filter(|stop| stop.may_hold_in(&trace.span)).any(|stop| match &stop
+            .done
+            .act
+        {
+            Act::Freeze(frozen) => {
+                frozen.names(caller) && frozen.model.as_ref().is_none_or(|name| self.may_name(trace, name))
+            }
+            Act::FreezePerson(user) | Act::RemovePerson(user) => *user == caller.user,
+            _ => false,
+        })
+    }
+
+    /// The time from which the call must have been judged: after a wait, shortly before its first attempt.
+    pub fn find_turn(&self, trace: &Trace<'_>) -> Span {
+        let arrived_ms = trace.attempts.first().map_or(0, |attempt| attempt.arrived_ms);
+        let has_waited = self.may_wait(trace) && !trace.is_disturbed;
+        let turn_ms = if has_waited { arrived_ms.saturating_sub(trace.slack_ms) } else { 0 };
+        turn_ms.max(trace.call.sent_ms)..=*trace.span.end()
+    }
+
+    pub fn list_calls_of(&self, request: usize) -> Vec<&Trace<'a>> {
+        self.traces.iter().filter(|trace| trace.call.request == request).collect()
+    }
+}
+
+fn make_trace<'a>(history: &'a History, timeline: &Timeline<'a>, call: &'a Call) -> Trace<'a> {
+    let request = &history.case.requests[call.request];
+    let attempts: Vec<&Attempt> =
+        history.attempts.iter().filter(|attempt| attempt.trace_id == call.trace_id).collect();
+    let is_own = |row: &&Row| {
+        row.kind != "reversal" && find_call(history, row).is_some_and(|owner| owner.trace_id == call.trace_id)
+    };
+    let rows = history.rest.rows.iter().filter(is_own).collect();
+
+    let mut end_ms = call.ended_ms;
+    if call.reply == Reply::HungUp {
+        end_ms = attempts.iter().filter_map(|attempt| attempt.ended_ms).fold(end_ms + LAPSE_MS, u64::max);
+    }
+    if request.entry == Entry::Background && !attempts.is_empty() {
+        end_ms += BACKGROUND_MS;
+    }
+    let slack_ms = timeline.find_slack_ms(&(call.sent_ms..=end_ms));
+    end_ms += slack_ms;
+    let faults = timeline.list_faults(&(call.sent_ms..=end_ms));
+    let end_ms = faults.iter().map(|fault| fault.recovered_ms).fold(end_ms, u64::max);
+    Trace {
+        call,
+        request,
+        attempts,
+        rows,
+        span: call.sent_ms..=end_ms,
+        is_disturbed: !faults.is_empty(),
+        slack_ms,
+    }
+}
+
+/// The call that has caused a row. A killed gateway books without the trace id, and only the label names the request then.
+pub fn find_call<'a>(history: &'a History, row: &Row) -> Option<&'a Call> {
+    let request = row.find_request()?;
+    let calls = || history.calls.iter().filter(move |call| call.request == request);
+    let same_booking = || history.rest.rows.iter().filter(|other| other.id == row.id);
+    let by_trace = calls().find(|call| same_booking().any(|other| other.trace_id == call.trace_id));
+    let was_cut = |call: &&Call| matches!(call.reply, Reply::Lost | Reply::HungUp);
+    let has_attempt = |call: &&Call| history.attempts.iter().any(|attempt| attempt.trace_id == call.trace_id);
+    by_trace.or_else(|| calls().max_by_key(|call| (was_cut(call), has_attempt(call))))
+}

@@ -1,0 +1,165 @@
+//! Where the manual allows less than a checker demands. If users would not expect an exception, the product has a fault.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Exception {
+    pub name: &'static str,
+    /// A file below docs/, and the words on it that allow this. A test looks for them.
+    pub page: &'static str,
+    pub words: &'static str,
+}
+
+pub const KILLED_GATEWAY: Exception = Exception {
+    name: "killed_gateway",
+    page: "guides/gateway.md",
+    words: "the gateway is killed or loses power | the held amount, when the gateway restarts",
+};
+
+pub const UNREAD_FAILURE: Exception = Exception {
+    name: "unread_failure",
+    page: "guides/gateway.md",
+    words: "the held amount, because the provider may have run the request",
+};
+
+/// Also if an earlier upstream may have run it.
+pub const REJECTED_REQUEST: Exception = Exception {
+    name: "rejected_request",
+    page: "guides/upstreams.md",
+    words: "other 3xx and 4xx | the caller's | the provider's response | no | no | no | the request, no tokens",
+};
+
+pub const LOST_OPEN_RUN: Exception = Exception {
+    name: "lost_open_run",
+    page: "guides/gateway.md",
+    words: "The gateway was killed just after an `open` route admitted the request.",
+};
+
+pub const LOST_SHARD_RESERVATION: Exception = Exception {
+    name: "lost_shard_reservation",
+    page: "concepts/emergency.md",
+    words: "You settle after the gateway has restarted. | The call gets 404, and the usage is unknown.",
+};
+
+pub const DRY_RUN: Exception = Exception {
+    name: "dry_run",
+    page: "concepts/emergency.md",
+    words: "A dry run ignores `reservation_max` and freezes",
+};
+
+pub const OPEN_ROUTE: Exception = Exception {
+    name: "open_route",
+    page: "concepts/emergency.md",
+    words: "*Pass* means that the request runs, and no limit counts it.",
+};
+
+pub const SHARD_SKIPS_USERS: Exception = Exception {
+    name: "shard_skips_users",
+    page: "concepts/emergency.md",
+    words: "The plan's limits for users, API keys and runs do not apply to shards.",
+};
+
+pub const SHARDS_HOLD_CAPACITY: Exception = Exception {
+    name: "shards_hold_capacity",
+    page: "concepts/guarantees.md",
+    words: "A budget can refuse while shards hold a part of it.",
+};
+
+pub const STALE_IN_OUTAGE: Exception = Exception {
+    name: "stale_in_outage",
+    page: "concepts/emergency.md",
+    words: "The gateway knows only the freezes that it has read before the outage.",
+};
+
+pub const KEY_IN_OUTAGE: Exception = Exception {
+    name: "key_in_outage",
+    page: "concepts/emergency.md",
+    words: "a request may run twice if its retry reaches another gateway, or comes after a restart",
+};
+
+pub const QUOTA_IN_OUTAGE: Exception = Exception {
+    name: "quota_in_outage",
+    page: "guides/capacity.md",
+    words: "requests that run while the ledger is unreachable",
+};
+
+pub const AMBIGUOUS_MODEL: Exception = Exception {
+    name: "ambiguous_model",
+    page: "guides/upstreams.md",
+    words: "have different limits, the caller gets 400 `ambiguous_model`",
+};
+
+pub const ONE_NAME_FOR_A_KEY: Exception = Exception {
+    name: "one_name_for_a_key",
+    page: "guides/upstreams.md",
+    words: "has one reservation and one counted name for all models of an alias",
+};
+
+pub const LIMITER_KNOWS_NO_ALIAS: Exception = Exception {
+    name: "limiter_knows_no_alias",
+    page: "guides/prices.md",
+    words: "A program that calls the nodes directly is counted under the name that it sends.",
+};
+
+pub const DEGRADED_AFTER_RESERVING: Exception = Exception {
+    name: "degraded_after_reserving",
+    page: "reference/plan.md",
+    words: "The gateway changes a request only after reserving for it.",
+};
+
+pub const OPEN_BREAKER: Exception = Exception {
+    name: "open_breaker",
+    page: "guides/upstreams.md",
+    words: "a circuit breaker puts it last for 10 s, even behind the fallback models",
+};
+
+pub const SLOW_LINE: Exception = Exception {
+    name: "slow_line",
+    page: "guides/capacity.md",
+    words: "a bucket whose line moves too slowly to serve the request",
+};
+
+pub const SLOW_LEDGER: Exception = Exception {
+    name: "slow_ledger",
+    page: "guides/gateway.md",
+    words: "A request waits at most `ledger.deadline_ms` for the ledger.",
+};
+
+pub const ALL: [Exception; 19] = [
+    KILLED_GATEWAY,
+    UNREAD_FAILURE,
+    REJECTED_REQUEST,
+    LOST_OPEN_RUN,
+    LOST_SHARD_RESERVATION,
+    DRY_RUN,
+    OPEN_ROUTE,
+    SHARD_SKIPS_USERS,
+    SHARDS_HOLD_CAPACITY,
+    STALE_IN_OUTAGE,
+    KEY_IN_OUTAGE,
+    QUOTA_IN_OUTAGE,
+    AMBIGUOUS_MODEL,
+    ONE_NAME_FOR_A_KEY,
+    LIMITER_KNOWS_NO_ALIAS,
+    DEGRADED_AFTER_RESERVING,
+    OPEN_BREAKER,
+    SLOW_LINE,
+    SLOW_LEDGER,
+];
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn the_manual_allows_each_exception_of_the_oracle() {
+        for Exception { name, page, words } in ALL {
+            let text =
+                std::fs::read_to_string(format!("{}/../../docs/{page}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+            let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+            assert!(
+                text.contains(words),
+                "{page} no longer allows {name}: remove the exception, or correct its words"
+            );
+        }
+    }
+}

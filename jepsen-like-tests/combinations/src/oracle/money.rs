@@ -1,0 +1,162 @@
+//! What each call has to pay. Its *bill* is the sum of its rows, without refunds.
+
+use super::Verdict;
+use super::evidence::Evidence;
+use super::exceptions::{self, Exception};
+use super::trace::Trace;
+use crate::case::names::Model;
+use crate::case::requests::{Entry, Usage};
+use crate::case::setup::{COMPLETION_TOKENS, Unit};
+use crate::history::{Attempt, Reply};
+
+const UNITS: [Unit; 2] = [Unit::Tokens, Unit::Micros];
+
+/// A whole answer is billed once, at the price of the model that was sent.
+pub fn check_answers(evidence: &Evidence<'_>, verdict: &mut Verdict) {
+    for trace in &evidence.traces {
+        let (Reply::Answer(answer), Some(attempt)) = (&trace.call.reply, trace.find_delivered()) else {
+            continue;
+        };
+        let exception = evidence.may_have_lost_open_run(trace).then_some(exceptions::LOST_OPEN_RUN);
+        if let Some(detail) = compare_bill(evidence, trace, attempt) {
+            verdict.report_unless(exception, "wrong_bill", trace, detail);
+            continue;
+        }
+        let billed = trace.sum_bill(Unit::Micros);
+        if trace.request.entry != Entry::Background && answer.micros != Some(billed as u64) {
+            let detail = format!("the caller was told {:?} micros, and {billed} are billed", answer.micros);
+            verdict.report_call("wrong_header", trace, detail);
+        }
+    }
+}
+
+fn compare_bill(evidence: &Evidence<'_>, trace: &Trace<'_>, attempt: &Attempt) -> Option<String> {
+    let model = Model::find(&attempt.model)?;
+    UNITS.into_iter().find_map(|unit| {
+        let due = evidence.measure(trace, unit, model, attempt.usage);
+        let billed = trace.sum_bill(unit);
+        let is_right = u64::try_from(billed).is_ok_and(|billed| due.contains(&billed));
+        (!is_right).then(|| {
+            format!("{billed} {unit:?} are billed for an answer of {} that used {due:?}", attempt.model)
+        })
+    })
+}
+
+/// If no attempt may have run, nothing is billed.
+pub fn check_free_failures(evidence: &Evidence<'_>, verdict: &mut Verdict) {
+    for trace in &evidence.traces {
+        let is_free = !trace.attempts.iter().any(|attempt| attempt.may_have_run());
+        if !is_free
+            || matches!(trace.call.reply, Reply::Settled(_))
+            || UNITS.iter().all(|unit| trace.sum_bill(*unit) == 0)
+        {
+            continue;
+        }
+        let detail =
+            format!("{} tokens are billed, but no attempt can have run", trace.sum_bill(Unit::Tokens));
+        verdict.report_unless(find_reason_for_hold(evidence, trace), "charged", trace, detail);
+    }
+}
+
+/// Why the call may cost what it held, whatever the providers' book says.
+fn find_reason_for_hold(evidence: &Evidence<'_>, trace: &Trace<'_>) -> Option<Exception> {
+    let is_within = |holds: u64| {
+        UNITS.iter().all(|unit| trace.sum_bill(*unit) <= (holds * evidence.bound_hold(trace, *unit)) as i64)
+    };
+    let has_no_reply = matches!(trace.call.reply, Reply::Lost | Reply::HungUp);
+    // The hold of an earlier model may be open beside that of its fallback.
+    if has_no_reply && evidence.timeline.was_killed(trace.call.gateway, &trace.span) && is_within(2) {
+        return Some(exceptions::KILLED_GATEWAY);
+    }
+    let recorded = trace.list_recorded_attempts().into_iter().enumerate();
+    let mut abandoned = recorded.filter(|(_, attempt)| trace.is_abandoned(attempt, evidence.first_setup()));
+    let is_unread =
+        abandoned.any(|(index, _)| !trace.attempts.get(index).is_some_and(|attempt| attempt.may_have_run()));
+    (is_unread && is_within(1)).then_some(exceptions::UNREAD_FAILURE)
+}
+
+/// A call without a whole answer pays something if an attempt may have run, but no more than one such attempt could cost.
+pub fn check_estimates(evidence: &Evidence<'_>, verdict: &mut Verdict) {
+    for trace in &evidence.traces {
+        let attempts: Vec<&Attempt> =
+            trace.attempts.iter().copied().filter(|attempt| attempt.may_have_run()).collect();
+        if attempts.is_empty() || trace.request.entry.is_program() || trace.find_delivered().is_some() {
+            continue;
+        }
+        let counts_money = evidence.first_setup().limits.iter().any(|limit| limit.unit == Unit::Micros);
+        if trace.sum_bill(Unit::Tokens) <= 0 || (counts_money && trace.sum_bill(Unit::Micros) <= 0) {
+            let exception = if trace.attempts.last().is_some_and(|last| last.is_rejected()) {
+                Some(exceptions::REJECTED_REQUEST)
+            } else {
+                evidence.may_have_lost_open_run(trace).then_some(exceptions::LOST_OPEN_RUN)
+            };
+            verdict.report_unless(
+                exception,
+                "free",
+                trace,
+                "an attempt may have run, but it is not billed".to_owned(),
+            );
+        }
+        for unit in UNITS {
+            let most = attempts
+                .iter()
+                .map(|attempt| bound_cost(evidence, trace, attempt, unit))
+                .max()
+                .unwrap_or_default();
+            let billed = trace.sum_bill(unit);
+            if billed > most as i64 {
+                let is_hold = billed <= evidence.bound_hold(trace, unit) as i64;
+                let kind = if is_hold && was_changed(evidence, trace, &attempts) {
+                    "hold_of_another_body"
+                } else {
+                    "too_much"
+                };
+                let detail =
+                    format!("{billed} {unit:?} are billed, but no attempt could cost more than {most}");
+                verdict.report_unless(find_reason_for_hold(evidence, trace), kind, trace, detail);
+                break;
+            }
+        }
+    }
+}
+
+fn bound_cost(evidence: &Evidence<'_>, trace: &Trace<'_>, attempt: &Attempt, unit: Unit) -> u64 {
+    // Without a maximum, the gateway books its hold, or an estimate of the text. The mock's tokens have up to 6 bytes.
+    let completion = attempt.max_tokens.unwrap_or(COMPLETION_TOKENS.max(2 * attempt.usage.completion));
+    let usage = Usage { prompt: *trace.request.bound_prompt_estimate().end(), cached: 0, completion };
+    Model::find(&attempt.model).map_or(0, |model| *evidence.measure(trace, unit, model, usage).end())
+}
+
+/// Whether an attempt had a lower maximum, or may have had another model, than its reservation.
+fn was_changed(evidence: &Evidence<'_>, trace: &Trace<'_>, attempts: &[&Attempt]) -> bool {
+    evidence.find_models(&trace.request.model).len() > 1
+        || attempts.iter().any(|attempt| {
+            attempt.max_tokens != trace.request.max_tokens || evidence.is_degraded(trace, attempt)
+        })
+}
+
+/// What a program has settled is booked once, as stated.
+pub fn check_programs(evidence: &Evidence<'_>, verdict: &mut Verdict) {
+    for trace in &evidence.traces {
+        let Reply::Settled(settlement) = &trace.call.reply else { continue };
+        if !settlement.is_acknowledged {
+            let was_killed = evidence.timeline.was_killed(trace.call.gateway, &trace.span);
+            let exception =
+                (was_killed && trace.ran_without_ledger()).then_some(exceptions::LOST_SHARD_RESERVATION);
+            verdict.report_unless(exception, "refused", trace, "the settlement was refused".to_owned());
+            continue;
+        }
+        let billed = UNITS.map(|unit| trace.sum_bill(unit));
+        let difference = match (settlement.micros, trace.attempts.first()) {
+            (None, Some(attempt)) => compare_bill(evidence, trace, attempt),
+            (micros, _) => {
+                let stated = [settlement.tokens, micros.unwrap_or_default()].map(|amount| amount as i64);
+                (billed != stated)
+                    .then(|| format!("{stated:?} tokens and micros were settled, and {billed:?} are billed"))
+            }
+        };
+        if let Some(detail) = difference {
+            verdict.report_call("wrong_bill", trace, detail);
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! Plants errors in stored histories, to show that each checker can fail. TESTING.md says how to store them again.
+#![allow(clippy::unwrap_used)]
+
+use std::collections::BTreeSet;
+
+use super::evidence::Evidence;
+use super::{CHECKERS, judge};
+use crate::case::acts::{Act, Frozen};
+use crate::case::names::Model;
+use crate::case::requests::{Behaviour, Request};
+use crate::case::setup::{Limit, LimitKind, Scope, TOTAL, Unit};
+use crate::history::{Attempt, DoneAct, ErrorReply, Event, Explained, History, Reply, Row};
+use crate::known::is_known;
+
+/// A copy of a history, and the call at which to plant. A plant returns `None` if the call does not suit it.
+struct Site {
+    history: History,
+    call: usize,
+}
+
+type Plant = fn(&mut Site) -> Option<()>;
+
+const PLANTS: &[(&str, Plant)] = &[
+    ("answer_billed/wrong_bill", |site| site.answer_row().map(|row| row.tokens -= 1)),
+    ("answer_billed/wrong_bill", |site| site.answer_row().map(|row| row.micros += 1)),
+    ("answer_billed/wrong_bill", |site| {
+        site.answer_row().cloned().map(|row| site.history.rest.rows.push(row))
+    }),
+    ("answer_billed/wrong_header", |site| match site.reply() {
+        Reply::Answer(answer) => answer.micros.as_mut().map(|micros| *micros += 1),
+        _ => None,
+    }),
+    ("failure_free/charged", |site| site.error().map(drop).and(site.row().map(|row| row.tokens += 1))),
+    ("estimate_bounded/free", |site| site.estimate_row().map(|row| row.tokens = 0)),
+    ("estimate_bounded/too_much", |site| site.estimate_row().map(|row| row.tokens += 2_000)),
+    ("program_billed/wrong_bill", |site| match site.reply() {
+        Reply::Settled(settlement) if settlement.micros.is_some() => site.row().map(|row| row.tokens += 1),
+        _ => None,
+    }),
+    ("program_billed/refused", |site| match site.reply() {
+        Reply::Settled(settlement) => std::mem::take(&mut settlement.is_acknowledged).then_some(()),
+        _ => None,
+    }),
+    ("row_owner/other_caller", |site| site.answer_row().map(|row| row.key = "another".to_owned())),
+    ("row_owner/no_request", |site| site.answer_row().map(|row| row.labels.clear())),
+    ("budget_sum/differs", |site| {
+        site.history.rest.balances.get_mut(site.call).map(|balance| balance.used += 1)
+    }),
+    ("attempt_list/differs", |site| {
+        site.row()?.attempts.first_mut().map(|attempt| attempt.upstream = "four".to_owned())
+    }),
+    ("attempt_list/payer_passed_on", |site| site.answer_row().map(|row| row.marks = "passed_on".to_owned())),
+    ("stop_holds/frozen_caller", |site| site.freeze_first(None)),
+    ("stop_holds/frozen_model", |site| site.freeze_first(Some(Model::Small))),
+    ("stop_holds/removed_key", |site| {
+        let key = site.request().caller.key.clone();
+        site.act_first(Act::RemoveKey(key))
+    }),
+    ("model_choice/no_candidate", |site| site.attempt().map(|attempt| attempt.model = "gpt-6".to_owned())),
+    ("model_choice/not_allowed", |site| {
+        let key = site.request().caller.key.clone();
+        site.history.case.setup.allowed.insert(key, Vec::new());
+        Some(())
+    }),
+    ("sent_request/secret", |site| site.attempt().map(|attempt| attempt.has_callers_secret = true)),
+    ("sent_request/above_callers_maximum", |site| site.attempt().map(|attempt| attempt.max_tokens = None)),
+    ("sent_request/above_route_maximum", |site| {
+        site.history.case.setup.routes.large_tokens_max = Some(30);
+        Some(())
+    }),
+    ("one_run/ran_twice", |site| {
+        site.error().filter(|error| error.status == 409)?;
+        let trace_id = site.history.calls[site.call].trace_id.clone();
+        let attempts = &mut site.history.attempts;
+        attempts.push(Attempt {
+            id: attempts.len(),
+            trace_id,
+            behaviour: Behaviour::Answer,
+            ..attempts[0].clone()
+        });
+        Some(())
+    }),
+    ("one_run/conflict", |site| site.error().map(|error| error.code = "idempotency_key_reused".to_owned())),
+    ("budget_kept/exceeded", |site| site.add_limit(LimitKind::Budget, Unit::Tokens, 100)),
+    ("capacity_kept/cap", |site| site.add_limit(LimitKind::Cap, Unit::Slots, 1)),
+    ("capacity_kept/rate", |site| site.add_limit(LimitKind::Rate { per_second: 1 }, Unit::Requests, 1)),
+    ("true_refusal/had_room", |site| site.refuse(429, "insufficient_quota", Some(TOTAL))),
+    ("true_refusal/other_limit", |site| site.refuse(429, "insufficient_quota", Some("unknown"))),
+    ("true_refusal/quota_had_room", |site| site.refuse(503, "upstream_busy", None)),
+    ("true_refusal/shortened", |site| site.attempt().map(|attempt| attempt.max_tokens = Some(1))),
+    ("true_denial/no_outage", |site| site.refuse(503, "limiter_unavailable", None)),
+    ("true_denial/invalid_api_key", |site| site.refuse(401, "invalid_api_key", None)),
+    ("true_denial/model_not_allowed", |site| site.refuse(403, "model_not_allowed", None)),
+    ("true_denial/model_not_found", |site| site.refuse(404, "model_not_found", None)),
+    ("true_denial/frozen", |site| {
+        site.refuse(429, "rate_limit_exceeded", None)?;
+        site.error().map(|error| error.reason = Some("frozen".to_owned()))
+    }),
+    ("failover/untried", |site| site.refuse(502, "upstream_failed", None)),
+    ("failover/needless_fallback", |site| {
+        let asked = site.request().model.clone();
+        let fallback = site.history.case.setup.list_fallbacks(&asked).first()?.clone();
+        site.attempt().map(|attempt| attempt.model = fallback)
+    }),
+    ("fair_wait/refused_early", |site| {
+        site.add_line()?;
+        site.refuse(429, "rate_limit_exceeded", Some("planted"))?;
+        site.error().map(|error| error.reason = Some("held".to_owned()))
+    }),
+    ("fair_wait/overtaken", |site| {
+        site.add_line()?;
+        site.attempt().map(|attempt| attempt.arrived_ms += 60_000)
+    }),
+    ("explain_agrees/served", |site| {
+        let refuses = Explained { admits_smaller: false, admits_larger: false };
+        site.history.calls[site.call].explained.as_mut().map(|explained| *explained = refuses)
+    }),
+    ("explain_agrees/insufficient_quota", |site| site.refuse(429, "insufficient_quota", Some(TOTAL))),
+    ("reply_form/undocumented", |site| site.refuse(500, "internal", None)),
+    ("reply_form/charged_and_retried", |site| site.error().map(|error| error.should_retry = None)),
+    ("reply_form/false_answer", |site| site.attempt().map(|attempt| attempt.behaviour = Behaviour::Cut)),
+    ("reply_form/silent_cut", |site| {
+        *site.reply() = Reply::BrokeOff { attempt: None, has_error_event: false };
+        Some(())
+    }),
+    ("true_alert/missing", |site| site.history.rest.events.drain(..).next().map(drop)),
+    ("true_alert/not_reached", |site| {
+        let subject = site.history.rest.balances.get(site.call)?.subject.clone();
+        site.history.rest.events.push(Event { kind: "CROSSED".to_owned(), subject, percent: Some(80) });
+        Some(())
+    }),
+    ("at_rest/held", |site| site.history.rest.balances.first_mut().map(|balance| balance.held = 1)),
+    ("at_rest/stale_gateway", |site| site.history.acts.first_mut().map(|done| done.known_ms = None)),
+];
+
+impl Site {
+    fn request(&self) -> &Request {
+        &self.history.case.requests[self.history.calls[self.call].request]
+    }
+
+    fn reply(&mut self) -> &mut Reply {
+        &mut self.history.calls[self.call].reply
+    }
+
+    fn error(&mut self) -> Option<&mut ErrorReply> {
+        if let Reply::Error(error) = self.reply() { Some(error) } else { None }
+    }
+
+    fn attempt(&mut self) -> Option<&mut Attempt> {
+        let trace_id = &self.history.calls[self.call].trace_id;
+        self.history.attempts.iter_mut().find(|attempt| attempt.trace_id == *trace_id)
+    }
+
+    fn row(&mut self) -> Option<&mut Row> {
+        let trace_id = &self.history.calls[self.call].trace_id;
+        self.history.rest.rows.iter_mut().find(|row| row.trace_id == *trace_id)
+    }
+
+    fn answer_row(&mut self) -> Option<&mut Row> {
+        self.row().filter(|row| row.kind == "settlement" && row.has_usage())
+    }
+
+    fn estimate_row(&mut self) -> Option<&mut Row> {
+        self.row().filter(|row| row.kind == "estimate")
+    }
+
+    /// Turns an answer into an error.
+    fn refuse(&mut self, status: u16, code: &str, limit: Option<&str>) -> Option<()> {
+        self.answer_row()?;
+        let limit = limit.map(str::to_owned);
+        *self.reply() =
+            Reply::Error(ErrorReply { status, code: code.to_owned(), limit, ..ErrorReply::default() });
+        Some(())
+    }
+
+    fn freeze_first(&mut self, model: Option<Model>) -> Option<()> {
+        let tenant = self.request().caller.tenant.clone();
+        self.act_first(Act::Freeze(Frozen {
+            tenant,
+            user: None,
+            model: model.map(|model| model.name().to_owned()),
+        }))
+    }
+
+    /// Lets an act be known before the first request.
+    fn act_first(&mut self, act: Act) -> Option<()> {
+        self.history
+            .acts
+            .insert(0, DoneAct { act, trigger: None, began_ms: 0, acknowledged_ms: 0, known_ms: Some(0) });
+        Some(())
+    }
+
+    /// Adds a limit that the run did not have.
+    fn add_limit(&mut self, kind: LimitKind, unit: Unit, amount: u64) -> Option<()> {
+        let id = "planted".to_owned();
+        let limit = Limit {
+            id,
+            scope: Scope::Global,
+            unit,
+            kind,
+            amount,
+            model: None,
+            upstream: None,
+            wait_max_ms: None,
+        };
+        self.history.case.setup.limits.push(limit);
+        Some(())
+    }
+
+    fn add_line(&mut self) -> Option<()> {
+        self.add_limit(LimitKind::Cap, Unit::Slots, 100)?;
+        self.history.case.setup.limits.last_mut().map(|limit| limit.wait_max_ms = Some(60_000))
+    }
+}
+
+fn load_histories() -> Vec<History> {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/histories");
+    let paths: BTreeSet<_> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    paths.iter().map(|path| crate::load_history(path).unwrap()).collect()
+}
+
+fn list_signatures(history: &History) -> BTreeSet<String> {
+    judge(&Evidence::new(history)).violations.into_iter().map(|violation| violation.signature).collect()
+}
+
+#[test]
+fn each_planted_error_is_reported_and_the_stored_histories_are_not() {
+    let histories = load_histories();
+    for history in &histories {
+        let signatures = list_signatures(history);
+        assert!(
+            signatures.iter().all(|signature| is_known(signature)),
+            "seed {}: {signatures:?}",
+            history.case.seed
+        );
+    }
+    let mut missed = Vec::new();
+    for (signature, plant) in PLANTS {
+        assert!(!is_known(signature), "{signature} would be reported without the plant");
+        let mut sites = histories
+            .iter()
+            .flat_map(|history| (0..history.calls.len()).map(|call| Site { history: history.clone(), call }));
+        if !sites
+            .any(|mut site| plant(&mut site).is_some() && list_signatures(&site.history).contains(*signature))
+        {
+            missed.push(signature);
+        }
+    }
+    assert!(missed.is_empty(), "{missed:?}");
+}
+
+#[test]
+fn each_checker_has_a_planted_error_and_a_row_in_the_manual() {
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../TESTING.md")).unwrap();
+    for (checker, _) in CHECKERS {
+        assert!(
+            PLANTS.iter().any(|(signature, _)| signature.starts_with(&format!("{checker}/"))),
+            "{checker}"
+        );
+        assert!(page.contains(&format!("\n| `{checker}` |")), "{checker}");
+    }
+}

@@ -1,0 +1,138 @@
+//! Requests that may wait in line.
+
+use super::Verdict;
+use super::evidence::Evidence;
+use super::exceptions;
+use super::trace::Trace;
+use crate::case::acts::Fault;
+use crate::case::setup::{Limit, LimitKind, Scope};
+
+pub fn check_waits(evidence: &Evidence<'_>, verdict: &mut Verdict) {
+    for trace in evidence.traces.iter().filter(|trace| evidence.may_wait(trace)) {
+        if !trace.is_disturbed && !evidence.may_meet_slow_ledger(trace) {
+            check_patience(evidence, trace, verdict);
+        }
+        check_counted(evidence, trace, verdict);
+        check_order(evidence, trace, verdict);
+    }
+}
+
+/// A request is not refused before its time, unless a limit without a line, or a budget, may be full too.
+fn check_patience(evidence: &Evidence<'_>, trace: &Trace<'_>, verdict: &mut Verdict) {
+    let Some(error) = trace.error() else { return };
+    let is_busy = error.code == "upstream_busy";
+    let limits = evidence.list_limits(trace);
+    let is_cause = |limit: &&Limit| match &error.limit {
+        Some(id) => limit.id == *id && matches!(error.reason.as_deref(), Some("held" | "spent" | "debt")),
+        None => is_busy && limit.upstream.is_some() && evidence.may_be_full(limit, trace),
+    };
+    let Some(limit) = limits.iter().copied().find(is_cause) else { return };
+    let Some(wait_max_ms) = limit.wait_max_ms else { return };
+    let took_ms = trace.call.ended_ms - trace.call.sent_ms;
+    let is_spent = limit.kind == LimitKind::Budget && error.reason.as_deref() != Some("held");
+    let has_other_cause = limits.iter().any(|other| {
+        let has_no_line = other.wait_max_ms.is_none() || other.kind == LimitKind::Budget;
+        *other != limit
+            && has_no_line
+            && (evidence.may_be_full(other, trace) || evidence.may_be_in_shards(other))
+    });
+    if took_ms + trace.slack_ms >= wait_max_ms || is_spent || has_other_cause {
+        return;
+    }
+    let is_slow = limits.iter().any(|limit| may_move_too_slowly(evidence, limit, trace));
+    let detail = format!("{} lets it wait {wait_max_ms} ms, and it was refused after {took_ms} ms", limit.id);
+    verdict.report_unless(is_slow.then_some(exceptions::SLOW_LINE), "refused_early", trace, detail);
+}
+
+fn may_move_too_slowly(evidence: &Evidence<'_>, limit: &Limit, trace: &Trace<'_>) -> bool {
+    let (LimitKind::Rate { per_second }, Some(wait_max_ms)) = (limit.kind, limit.wait_max_ms) else {
+        return false;
+    };
+    let open = evidence
+        .list_rivals(limit, trace)
+        .into_iter()
+        .filter(|rival| *rival.span.end() >= trace.call.sent_ms);
+    let demand: u64 = open.map(|rival| evidence.bound_demand(limit, rival, true)).sum();
+    let left_ms = wait_max_ms.saturating_sub(trace.call.ended_ms - trace.call.sent_ms);
+    demand * 1_000 > per_second * left_ms
+}
+
+/// A request that has waited never runs on a shard or an open route.
+fn check_counted(evidence: &Evidence<'_>, trace: &Trace<'_>, verdict: &mut Verdict) {
+    let Some(row) = trace.rows.iter().find(|row| row.ran_without_ledger()) else { return };
+    let (Some(first), Some(fault)) =
+        (trace.attempts.first(), evidence.timeline.list_faults(&trace.span).first().copied())
+    else {
+        return;
+    };
+    let has_waited = trace.call.sent_ms + trace.slack_ms < first.arrived_ms.min(fault.began_ms);
+    if has_waited && !evidence.may_be_dry_run(trace) {
+        // A row lists attempts only if another candidate came before its own.
+        let is_later_model = row.attempts.len() > 1 || row.has_mark("fallback");
+        let kind = if is_later_model { "uncounted_fallback" } else { "uncounted" };
+        verdict.report_call(kind, trace, format!("it has waited, and then ran as {}", row.kind));
+    }
+}
+
+/// A user's requests pass the same lines in their order.
+fn check_order(evidence: &Evidence<'_>, trace: &Trace<'_>, verdict: &mut Verdict) {
+    let (Some(lines), Some(attempt)) = (list_passed_lines(evidence, trace), trace.attempts.first()) else {
+        return;
+    };
+    let faults = evidence.timeline.list_faults(&trace.span);
+    let has_new_leader = faults.iter().any(|done| done.fault == Fault::KillLeader);
+    if trace.is_disturbed && !has_new_leader {
+        return;
+    }
+    let is_clearly_before = |one_ms: u64, other_ms: u64| {
+        one_ms + evidence.timeline.find_slack_ms(&(one_ms..=other_ms)) < other_ms
+    };
+    let overtakes = |other: &&Trace<'_>| {
+        Scope::User.joins(&trace.request.caller, &other.request.caller)
+            && is_clearly_before(trace.call.sent_ms, other.call.sent_ms)
+            && other
+                .attempts
+                .first()
+                .is_some_and(|first| is_clearly_before(first.arrived_ms, attempt.arrived_ms))
+            && list_passed_lines(evidence, other).is_some_and(|passed| passed == lines)
+    };
+    let Some(other) = evidence.traces.iter().find(overtakes) else { return };
+    let kind = if has_new_leader {
+        "overtaken_at_new_leader"
+    } else if trace.request.has_key() {
+        "overtaken_with_key"
+    } else {
+        "overtaken"
+    };
+    verdict.report_call(
+        kind,
+        trace,
+        format!("the later request {} of its user has run first", other.call.request),
+    );
+}
+
+/// The limits with a line that the call's first attempt had to pass. `None` if the call may also have stood in another line, or
+/// in that of a budget, which keeps no order.
+fn list_passed_lines<'a>(evidence: &'a Evidence<'_>, trace: &Trace<'_>) -> Option<Vec<&'a Limit>> {
+    let first = trace.attempts.first()?;
+    let has_unsent_attempt =
+        trace.rows.iter().flat_map(|row| &row.attempts).any(|attempt| attempt.status == 0);
+    if has_unsent_attempt || trace.ran_without_ledger() {
+        return None;
+    }
+    let mut lines = Vec::new();
+    for limit in evidence.list_limits(trace).into_iter().filter(|limit| limit.wait_max_ms.is_some()) {
+        if limit.kind == LimitKind::Budget {
+            if evidence.may_be_full(limit, trace) || evidence.may_be_in_shards(limit) {
+                return None;
+            }
+        } else if evidence.is_meant_for(limit, trace, first)
+            && evidence.find_exemption(limit, trace, first).is_none()
+        {
+            lines.push(limit);
+        } else {
+            return None;
+        }
+    }
+    Some(lines)
+}

@@ -1,0 +1,73 @@
+//! Prints results for people.
+
+use crate::campaign::{Finding, Summary};
+use crate::case::Case;
+use crate::history::History;
+use crate::known::{KNOWN, KnownFault};
+use crate::oracle::evidence::Evidence;
+
+/// The seeds that are named for one signature.
+const SEEDS_SHOWN: usize = 8;
+
+pub fn print_summary(summary: &Summary) {
+    println!("seeds that have reached each situation:");
+    for (situation, seeds) in &summary.situations {
+        println!("{seeds:>7}  {situation}");
+    }
+    println!("uses of each exception:");
+    for (exception, count) in &summary.exceptions {
+        println!("{count:>7}  {exception}");
+    }
+    println!("seeds that have met each known fault:");
+    for KnownFault { signature, description, .. } in KNOWN {
+        let seeds = summary.known.get(*signature).map_or(0, |finding| finding.seeds.len());
+        println!("{seeds:>7}  {signature}: {description}");
+    }
+    for (signature, Finding { seeds, example }) in &summary.violations {
+        println!(
+            "VIOLATION {signature} in {} seeds: {:?}",
+            seeds.len(),
+            &seeds[..seeds.len().min(SEEDS_SHOWN)]
+        );
+        let request = example.request.map(|number| format!("request {number}: "));
+        println!("  {}{}", request.unwrap_or_default(), example.detail);
+    }
+    for gap in &summary.gaps {
+        println!("INCONCLUSIVE: {gap}");
+    }
+    let verdict = if summary.passes() { "pass" } else { "fail" };
+    println!("{verdict}: {} seeds, {} calls", summary.seeds, summary.calls);
+}
+
+/// The options that make this case again.
+pub fn write_options(case: &Case) -> String {
+    let features: Vec<String> = case.features.iter().map(ToString::to_string).collect();
+    format!("--seed {} --features={}", case.seed, features.join(","))
+}
+
+/// Prints what a fixed test of a violation needs: the setup, the acts and faults, and the calls of its request.
+pub fn print_story(history: &History, request: Option<usize>) {
+    let setup = &history.case.setup;
+    println!("options: {}\n\n{}", write_options(&history.case), setup.write_plan());
+    for upstream in &setup.upstreams {
+        println!("{upstream:?}");
+    }
+    println!("fallbacks: {:?}", setup.fallbacks);
+    for act in &history.acts {
+        println!("{act:?}");
+    }
+    for fault in &history.faults {
+        println!("{fault:?}");
+    }
+    let Some(number) = request else { return };
+    println!("\nrequest {number}: {:?}", history.case.requests[number]);
+    for trace in Evidence::new(history).list_calls_of(number) {
+        println!("  {:?}, with a slack of {} ms", trace.call, trace.slack_ms);
+        for attempt in &trace.attempts {
+            println!("    {attempt:?}");
+        }
+        for row in &trace.rows {
+            println!("    {row:?}");
+        }
+    }
+}

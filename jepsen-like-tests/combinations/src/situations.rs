@@ -1,0 +1,160 @@
+//! The situations that a long run must reach. Without them, a checker could pass only because it had nothing to judge.
+
+use crate::case::acts::{Act, Fault, Trigger};
+use crate::case::names::Model;
+use crate::case::requests::{Behaviour, Entry};
+use crate::case::setup::{LimitKind, Unit};
+use crate::history::{DoneAct, Reply};
+use crate::oracle::evidence::Evidence;
+use crate::oracle::trace::Trace;
+
+type CallTest = fn(&Evidence<'_>, &Trace<'_>) -> bool;
+type RunTest = fn(&Evidence<'_>) -> bool;
+
+const OF_CALLS: &[(&str, CallTest)] = &[
+    ("a chat is answered", |_, trace| is_answered(trace, Entry::Chat)),
+    ("a message is answered", |_, trace| is_answered(trace, Entry::Messages)),
+    ("a response is answered", |_, trace| is_answered(trace, Entry::Responses)),
+    ("a background response is booked", |_, trace| is_answered(trace, Entry::Background)),
+    ("a program settles over HTTP", |_, trace| is_answered(trace, Entry::HttpApi)),
+    ("a program settles on a Limiter", |_, trace| is_answered(trace, Entry::Limiter)),
+    (
+        "a program releases its hold",
+        |_, trace| matches!(trace.call.reply, Reply::Settled(end) if end.tokens == 0),
+    ),
+    ("a stream is answered", |_, trace| trace.request.streams && trace.find_delivered().is_some()),
+    ("a stream breaks off", |_, trace| matches!(trace.call.reply, Reply::BrokeOff { .. })),
+    ("an answer has no usage", |_, trace| {
+        has_behaviour(trace, Behaviour::OmitUsage) && trace.has_row("estimate")
+    }),
+    ("an answer exceeds its hold", |evidence, trace| {
+        trace.sum_bill(Unit::Tokens) > evidence.bound_hold(trace, Unit::Tokens) as i64
+    }),
+    ("an alias is answered", |_, trace| {
+        Model::find(&trace.request.model).is_none() && trace.find_delivered().is_some()
+    }),
+    ("a cloud's spelling is answered", |_, trace| {
+        let is_spelled = Model::ALL.iter().any(|model| model.spellings()[2] == trace.request.model);
+        is_spelled && trace.find_delivered().is_some()
+    }),
+    ("a caller leaves a running attempt", |_, trace| {
+        trace.call.reply == Reply::HungUp && !trace.attempts.is_empty()
+    }),
+    ("a caller leaves a line", |evidence, trace| {
+        trace.call.reply == Reply::HungUp && trace.attempts.is_empty() && evidence.may_wait(trace)
+    }),
+    ("a budget refuses", |evidence, trace| is_refused_by(evidence, trace, |kind| kind == LimitKind::Budget)),
+    ("a rate refuses", |evidence, trace| {
+        is_refused_by(evidence, trace, |kind| matches!(kind, LimitKind::Rate { .. }))
+    }),
+    ("a cap refuses", |evidence, trace| is_refused_by(evidence, trace, |kind| kind == LimitKind::Cap)),
+    ("a quota refuses", |_, trace| trace.has_code("upstream_busy")),
+    ("a route refuses", |_, trace| trace.has_code("invalid_request")),
+    ("a freeze refuses", |_, trace| trace.is_frozen()),
+    ("a person is frozen", |_, trace| trace.has_code("person_frozen")),
+    ("a removed key is refused", |_, trace| trace.has_code("invalid_api_key")),
+    ("a model is not allowed", |_, trace| trace.has_code("model_not_allowed")),
+    ("a request waits and runs", has_waited),
+    ("a program waits and runs", |evidence, trace| {
+        trace.request.entry.is_program() && has_waited(evidence, trace)
+    }),
+    ("a request is degraded", |_, trace| trace.has_mark("degraded")),
+    ("a request is shortened", |_, trace| trace.has_mark("shortened")),
+    ("a request runs in a dry run", |_, trace| trace.rows.iter().any(|row| row.lane == "shadow")),
+    ("another upstream answers", |_, trace| {
+        trace.find_delivered().is_some_and(|answer| answer.upstream != trace.attempts[0].upstream)
+    }),
+    ("an upstream is asked again", |_, trace| {
+        trace
+            .attempts
+            .windows(2)
+            .any(|two| (&two[0].upstream, &two[0].model) == (&two[1].upstream, &two[1].model))
+    }),
+    ("a fallback answers", |_, trace| trace.has_mark("fallback") && trace.find_delivered().is_some()),
+    ("an early estimate is corrected", |_, trace| trace.has_row("correction")),
+    ("a failure is free", |_, trace| {
+        !trace.attempts.is_empty() && trace.error().is_some() && trace.sum_bill(Unit::Tokens) == 0
+    }),
+    ("a timeout is charged", |_, trace| {
+        trace.has_code("upstream_timeout") && trace.sum_bill(Unit::Tokens) > 0
+    }),
+    (
+        "an answer is replayed",
+        |_, trace| matches!(&trace.call.reply, Reply::Answer(answer) if answer.is_replay),
+    ),
+    ("a key is in use", |_, trace| trace.has_code("in_progress")),
+    ("a key works after a free failure", |evidence, trace| {
+        let calls = evidence.list_calls_of(trace.call.request);
+        trace.find_delivered().is_some() && calls.iter().filter(|call| !call.attempts.is_empty()).count() > 1
+    }),
+    ("a request runs on a shard", |_, trace| trace.has_row("shard_run")),
+    ("a request passes an open route", |_, trace| trace.has_row("open_run")),
+    ("an outage refuses", |_, trace| trace.has_code("limiter_unavailable")),
+    ("a program settles during a fault", |_, trace| {
+        trace.is_disturbed && matches!(trace.call.reply, Reply::Settled(_))
+    }),
+    ("a killed gateway's hold is booked", |_, trace| {
+        trace.call.reply == Reply::Lost && trace.sum_bill(Unit::Tokens) > 0
+    }),
+    ("explain refuses", |_, trace| trace.call.explained.is_some_and(|explained| !explained.admits_smaller)),
+];
+
+const OF_RUNS: &[(&str, RunTest)] = &[
+    ("a budget alerts", |evidence| evidence.history.rest.events.iter().any(|event| event.kind == "CROSSED")),
+    ("a request is refunded", |evidence| evidence.history.rest.rows.iter().any(|row| row.kind == "reversal")),
+    ("an amount is set", |evidence| has_act(evidence, |done| matches!(done.act, Act::SetAmount { .. }))),
+    ("a budget is boosted", |evidence| has_act(evidence, |done| matches!(done.act, Act::Boost { .. }))),
+    ("a freeze is lifted", |evidence| has_act(evidence, |done| matches!(done.act, Act::Unfreeze(_)))),
+    ("the gateways reload", |evidence| has_act(evidence, |done| matches!(done.act, Act::RemoveUpstream(_)))),
+    ("an act comes while an attempt runs", |evidence| {
+        has_act(evidence, |done| done.trigger == Some(Trigger::AttemptRuns))
+    }),
+    ("an act comes while somebody waits", |evidence| {
+        has_act(evidence, |done| done.trigger == Some(Trigger::SomebodyWaits))
+    }),
+    ("an act comes before a repeat", |evidence| {
+        has_act(evidence, |done| done.trigger == Some(Trigger::RepeatIsDue))
+    }),
+    ("a gateway is cut off", |evidence| has_fault(evidence, |fault| matches!(fault, Fault::CutOff { .. }))),
+    ("all nodes are down", |evidence| has_fault(evidence, |fault| matches!(fault, Fault::Outage { .. }))),
+    ("the leader is killed", |evidence| has_fault(evidence, |fault| fault == Fault::KillLeader)),
+    ("a fault comes while somebody waits", |evidence| {
+        evidence.history.faults.iter().any(|done| done.trigger == Trigger::SomebodyWaits)
+    }),
+];
+
+pub fn list_all() -> impl Iterator<Item = &'static str> {
+    OF_CALLS.iter().map(|(name, _)| *name).chain(OF_RUNS.iter().map(|(name, _)| *name))
+}
+
+pub fn list_reached(evidence: &Evidence<'_>) -> Vec<&'static str> {
+    let by_calls =
+        OF_CALLS.iter().filter(|(_, test)| evidence.traces.iter().any(|trace| test(evidence, trace)));
+    let by_run = OF_RUNS.iter().filter(|(_, test)| test(evidence));
+    by_calls.map(|(name, _)| *name).chain(by_run.map(|(name, _)| *name)).collect()
+}
+
+fn is_answered(trace: &Trace<'_>, entry: Entry) -> bool {
+    trace.request.entry == entry && trace.find_delivered().is_some()
+}
+
+fn has_behaviour(trace: &Trace<'_>, behaviour: Behaviour) -> bool {
+    trace.attempts.iter().any(|attempt| attempt.behaviour == behaviour)
+}
+
+fn has_waited(evidence: &Evidence<'_>, trace: &Trace<'_>) -> bool {
+    *evidence.find_turn(trace).start() > trace.call.sent_ms
+}
+
+fn is_refused_by(evidence: &Evidence<'_>, trace: &Trace<'_>, is_kind: fn(LimitKind) -> bool) -> bool {
+    let id = trace.error().and_then(|error| error.limit.as_ref());
+    evidence.timeline.last_setup().limits.iter().any(|limit| Some(&limit.id) == id && is_kind(limit.kind))
+}
+
+fn has_act(evidence: &Evidence<'_>, test: fn(&DoneAct) -> bool) -> bool {
+    evidence.history.acts.iter().any(test)
+}
+
+fn has_fault(evidence: &Evidence<'_>, test: fn(Fault) -> bool) -> bool {
+    evidence.history.faults.iter().any(|done| test(done.fault))
+}

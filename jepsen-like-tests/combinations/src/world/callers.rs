@@ -1,0 +1,179 @@
+//! Sends the requests of a case, and notes each call.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use http_body_util::BodyExt;
+use hyper::Method;
+use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
+
+use super::World;
+use super::clock::PATIENCE;
+use super::ledger::OPERATOR_SECRET;
+use super::providers::make_trace_id;
+use super::replies::read_reply;
+use crate::case::acts::Trigger;
+use crate::case::names::REQUEST_LABEL;
+use crate::case::requests::{BYTES_PER_TOKEN, Entry, HangUp, Request};
+use crate::history::{Call, Explained, Reply};
+
+/// The route of all forwarded requests, which programs use too.
+pub const ROUTE: &str = "chat.generate";
+
+/// A call without an attempt for this long counts as waiting.
+const WAIT_SEEN_AFTER: Duration = Duration::from_millis(200);
+
+impl World {
+    /// Sends a request of a wave, and its repeats.
+    pub(super) async fn send_request(&self, number: usize) {
+        let request = &self.case.requests[number];
+        sleep(Duration::from_millis(request.after_ms)).await;
+        let repeats = || (1..).zip(&request.repeats);
+        let at_once = repeats().filter(|(_, repeat)| repeat.pause_ms.is_none());
+        let at_once = at_once.map(|(call, repeat)| self.call(number, call, repeat.gateway, None));
+        tokio::join!(self.call(number, 0, request.gateway, None), join_all(at_once));
+        for (call, repeat) in repeats() {
+            let Some(pause_ms) = repeat.pause_ms else { continue };
+            if pause_ms > 0 {
+                self.triggers.note(Trigger::RepeatIsDue);
+            }
+            sleep(Duration::from_millis(pause_ms)).await;
+            self.call(number, call, repeat.gateway, None).await;
+        }
+    }
+
+    pub(super) async fn probe(&self, number: usize) {
+        let request = &self.case.requests[number];
+        let estimate = request.bound_prompt_estimate();
+        let smaller = self.explain(request, *estimate.start()).await;
+        let larger = self.explain(request, *estimate.end()).await;
+        let explained = smaller
+            .zip(larger)
+            .map(|(admits_smaller, admits_larger)| Explained { admits_smaller, admits_larger });
+        self.call(number, 0, request.gateway, explained).await;
+    }
+
+    /// Whether the admin API says that this request would pass. `None` if it cannot say, as for a removed key.
+    async fn explain(&self, request: &Request, prompt_tokens: u64) -> Option<bool> {
+        let question = json!({
+            "key": request.caller.key,
+            "route": ROUTE,
+            "model": request.model,
+            "amounts": {"tokens": prompt_tokens + request.max_tokens?},
+            "prompt_tokens": prompt_tokens,
+        });
+        let asking = self.gateways.call(
+            request.gateway,
+            OPERATOR_SECRET,
+            Method::POST,
+            "/api/admin/explain",
+            &question,
+        );
+        asking.await?.parse()["admitted"].as_bool()
+    }
+
+    async fn call(&self, number: usize, call: usize, gateway: usize, explained: Option<Explained>) {
+        let request = &self.case.requests[number];
+        let trace_id = make_trace_id(number, call);
+        let hang_up_after = match request.hang_up {
+            Some(HangUp::AfterMs(after_ms)) if call == 0 => Some(Duration::from_millis(after_ms)),
+            _ => None,
+        };
+        let sending = async {
+            match request.entry {
+                Entry::HttpApi => self.run_http_program(number, &trace_id).await,
+                Entry::Limiter => self.run_limiter_program(number, &trace_id).await,
+                _ => self.forward(number, gateway, &trace_id).await,
+            }
+        };
+        let watching = async {
+            sleep(WAIT_SEEN_AFTER).await;
+            if !self.providers.has_attempt(&trace_id) {
+                self.triggers.note(Trigger::SomebodyWaits);
+            }
+            std::future::pending().await
+        };
+
+        let sent_ms = self.clock.now_ms();
+        let reply = tokio::select! {
+            reply = timeout(hang_up_after.unwrap_or(2 * PATIENCE), sending) => {
+                reply.unwrap_or(if hang_up_after.is_some() { Reply::HungUp } else { Reply::Endless })
+            }
+            never = watching => never,
+        };
+        if matches!(&reply, Reply::Error(error) if error.status == 429) {
+            self.triggers.note(Trigger::SomebodyIsRefused);
+        }
+        let ended_ms = self.clock.now_ms();
+        self.calls.lock().push(Call {
+            request: number,
+            trace_id,
+            gateway,
+            sent_ms,
+            ended_ms,
+            reply,
+            explained,
+        });
+    }
+
+    /// Sends a request that the gateway forwards.
+    async fn forward(&self, number: usize, gateway: usize, trace_id: &str) -> Reply {
+        let request = &self.case.requests[number];
+        let mut headers = vec![
+            ("traceparent", format!("00-{trace_id}-00f067aa0ba902b7-01")),
+            ("x-holdfast-labels", format!("{REQUEST_LABEL}={number}")),
+        ];
+        if request.entry == Entry::Messages {
+            headers.push(("x-api-key", request.caller.secret()));
+        } else {
+            headers.push(("authorization", format!("Bearer {}", request.caller.secret())));
+        }
+        if request.has_key() {
+            headers.push(("idempotency-key", format!("key-{number}")));
+        }
+        let (path, body) = write_body(number, request);
+        let Some(response) =
+            self.gateways.send(gateway, Method::POST, path, &headers, body.to_string()).await
+        else {
+            return Reply::Lost;
+        };
+
+        let (head, mut body) = response.into_parts();
+        let mut bytes: Vec<u8> = Vec::new();
+        while let Some(frame) = body.frame().await {
+            let Ok(frame) = frame else { return Reply::Lost };
+            bytes.extend(frame.into_data().unwrap_or_default());
+            if head.status.is_success() && request.hang_up == Some(HangUp::InAnswer) {
+                return Reply::HungUp;
+            }
+        }
+        let reply = read_reply(request.entry, &head, &String::from_utf8_lossy(&bytes));
+        if let (Reply::Answer(_), Some(id)) = (&reply, head.headers.get("x-holdfast-reservation")) {
+            *self.last_reservation.lock() = id.to_str().ok().map(str::to_owned);
+        }
+        reply
+    }
+}
+
+/// Returns the path and the body. No two requests have the same prompt.
+fn write_body(number: usize, request: &Request) -> (&'static str, Value) {
+    let prompt = format!("{number:.<width$}", width = (request.usage.prompt * BYTES_PER_TOKEN) as usize);
+    let messages = json!([{"role": "user", "content": prompt}]);
+    let (path, mut body, bound) = match request.entry {
+        Entry::Messages => ("/v1/messages", json!({"messages": messages}), "max_tokens"),
+        Entry::Responses => ("/v1/responses", json!({"input": prompt}), "max_output_tokens"),
+        Entry::Background => {
+            ("/v1/responses", json!({"input": prompt, "background": true}), "max_output_tokens")
+        }
+        _ => ("/v1/chat/completions", json!({"messages": messages}), "max_tokens"),
+    };
+    body["model"] = request.model.as_str().into();
+    if let Some(max_tokens) = request.max_tokens {
+        body[bound] = max_tokens.into();
+    }
+    if request.streams {
+        body["stream"] = true.into();
+    }
+    (path, body)
+}
