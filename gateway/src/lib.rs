@@ -8,7 +8,16 @@
 //! # Floors
 //!
 //! A module imports only from the floors below its own. So no entry point imports another. `tests/floors.rs` checks this.
-//! All dealings with the ledger are in [`holdfast_client::admission`].
+//!
+//! All entry points admit requests through [`holdfast_client::admission`], which also has the journal and the emergency shards.
+//! Other calls go directly to the ledger, with a [`holdfast_client::Client`]:
+//!
+//! - `api` uses it for the admin API, sign-in, quotas and usage. It also starts, renews and ends the reservations of the JSON API,
+//!   and moves them from a shard to the ledger.
+//! - `envoy` probes whether the ledger answers.
+//! - `identity` looks up credentials and people.
+//! - `registry` reads and writes its entries.
+//! - `review` reads tenants, keys and balances for its warnings.
 //!
 //! | floor | |
 //! | --- | --- |
@@ -25,8 +34,8 @@
 //!
 //! # Architecture invariants
 //!
-//! - Every request that runs upstream is in the journal and started in the ledger. The only exception are routes that the plan
-//!   opens while the ledger is out of reach.
+//! - Before a request runs upstream, it is in the journal, synced to disk, and started in the ledger. The exception is a request
+//!   without the ledger: an `open` route or a dry run needs neither, and an emergency shard needs only the journal.
 //! - The credential decides who is charged; on the port for Envoy, Envoy does. Never anything else in a request.
 //! - An exchange outlives its caller: what ran is settled even if the caller has hung up.
 //! - No lock is held across an await, every queue is bounded, no stream is buffered whole.
