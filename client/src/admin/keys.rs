@@ -68,12 +68,13 @@ impl Key {
     /// Turns the ledger's explanation of a request into a refusal, if this key does not work. The ledger knows only the key's labels.
     #[doc(hidden)]
     pub fn correct_explanation(&self, explanation: &mut v1::ExplainResponse) {
-        let failure = match &self.stop {
+        let (reason, why) = match &self.stop {
             None => return,
-            Some(KeyStop::Expired) => Failure::new(ErrorReason::Unauthenticated, "the key has expired"),
-            Some(KeyStop::PersonFrozen) => Failure::new(ErrorReason::Denied, PERSON_FROZEN),
-            Some(KeyStop::Holder(why)) => Failure::new(ErrorReason::Unauthenticated, why.as_str()),
+            Some(KeyStop::Expired) => (ErrorReason::Unauthenticated, "it has expired"),
+            Some(KeyStop::PersonFrozen) => (ErrorReason::Denied, PERSON_FROZEN),
+            Some(KeyStop::Holder(why)) => (ErrorReason::Unauthenticated, why.as_str()),
         };
+        let failure = Failure::new(reason, format!("the key {} does not work: {why}", self.id));
         explanation.decision = Some(Decision::Refused(failure.into()));
         // A dry run does not let such a key pass.
         explanation.shadow = false;

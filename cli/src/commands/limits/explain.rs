@@ -37,7 +37,8 @@ pub struct Args {
     /// The tenant that pays
     #[arg(long)]
     tenant: Option<TenantId>,
-    /// The name of the caller's key, which gives the tenant, the user and its labels
+    /// The name of the caller's key, which gives the tenant, the user and its labels. Only with a key, an expiry and a stopped person
+    /// are checked too
     #[arg(long, value_name = "NAME")]
     key: Option<CredentialId>,
     /// The tenant's user
