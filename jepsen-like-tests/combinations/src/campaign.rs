@@ -67,12 +67,12 @@ pub fn find_signature(
     found.into_inner()
 }
 
-/// Whether a known fault still occurs with its own features.
-pub fn provoke(fault: &KnownFault, parallel: usize) -> bool {
+/// Runs seeds with the features of a known fault until it occurs.
+pub fn provoke(fault: &KnownFault, parallel: usize) -> Option<History> {
     eprintln!("looking for {}", fault.signature);
     let cases =
         (1..=SEEDS_FOR_ONE_FAULT).map(|seed| Case::generate(seed, fault.features.iter().copied().collect()));
-    find_signature(cases, parallel, fault.signature).is_some()
+    find_signature(cases, parallel, fault.signature)
 }
 
 /// The result of all cases. Its JSON is the output of `--json`.

@@ -89,6 +89,10 @@ pub const KNOWN: &[KnownFault] = &[
     },
 ];
 
+pub fn find_known(signature: &str) -> Option<&'static KnownFault> {
+    KNOWN.iter().find(|known| known.signature == signature)
+}
+
 pub fn is_known(signature: &str) -> bool {
-    KNOWN.iter().any(|known| known.signature == signature)
+    find_known(signature).is_some()
 }

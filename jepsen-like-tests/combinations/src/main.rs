@@ -30,9 +30,9 @@ use crate::campaign::{Summary, run_all};
 use crate::case::Case;
 use crate::case::features::Feature;
 use crate::history::History;
-use crate::known::is_known;
+use crate::known::{find_known, is_known};
 use crate::oracle::evidence::Evidence;
-use crate::oracle::{Violation, judge};
+use crate::oracle::{CHECKERS, Violation, judge};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -59,16 +59,17 @@ struct Args {
     /// Store all histories
     #[arg(long)]
     keep: bool,
-    /// Run nothing, and judge these stored histories
+    /// Judge these stored histories instead of running seeds
     #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["seed", "seeds", "features", "keep"])]
     judge: Vec<PathBuf>,
-    /// Show this signature, also a known one, instead of the first new violation
-    #[arg(long, value_name = "SIGNATURE")]
+    /// Show this signature instead of the first new violation. A known fault is provoked with its own features, unless --features
+    /// or --judge is given
+    #[arg(long, value_name = "CHECKER/KIND", value_parser = parse_signature)]
     show: Option<String>,
-    /// Before showing a violation, turn off the features that it does not need
+    /// Before showing a violation, turn off the features that it does not need. That run is stored as SEED-shrunk.json
     #[arg(long)]
     shrink: bool,
-    /// Print the result as JSON
+    /// Print only the summary, as JSON
     #[arg(long)]
     json: bool,
 }
@@ -97,18 +98,24 @@ fn main() -> ExitCode {
 
 /// Returns whether the run has passed.
 fn run(args: &Args) -> Result<bool, String> {
+    let directory = &args.directory;
+    std::fs::create_dir_all(directory)
+        .map_err(|error| format!("--directory {}: {error}", directory.display()))?;
     let mut summary = Summary::new();
-    let mut example = None;
-    for path in &args.judge {
-        let history = load_history(path)?;
-        let violations = summary.add(&history);
-        example = example.or_else(|| find_example(args, history, &violations));
-    }
-    if args.judge.is_empty() {
-        example = run_seeds(args, &mut summary);
-    }
-    if args.features.is_none() && args.judge.is_empty() {
-        summary.demand_coverage(|fault| campaign::provoke(fault, args.parallel.into()));
+    let example = if !args.judge.is_empty() {
+        judge_files(args, &mut summary)?
+    } else if let Some(fault) = args.show.as_deref().and_then(find_known)
+        && args.features.is_none()
+    {
+        campaign::provoke(fault, args.parallel.into()).and_then(|history| {
+            let violations = summary.add(&history);
+            find_example(args, history, &violations)
+        })
+    } else {
+        run_seeds(args, &mut summary)
+    };
+    if let (Some(signature), None) = (&args.show, &example) {
+        summary.gaps.push(format!("no seed has met {signature}"));
     }
 
     // The summary comes first, since shrinking takes minutes.
@@ -117,22 +124,44 @@ fn run(args: &Args) -> Result<bool, String> {
     } else {
         report::print_summary(&summary);
     }
-    if let Some(Example { mut history, signature }) = example {
-        if args.shrink {
-            history = shrink::shrink(history, &signature, |features| {
-                eprintln!("{signature} needs at most {features} features")
-            });
-            store_history(&args.directory.join(format!("{}-shrunk.json", history.case.seed)), &history)?;
-        }
-        let violations = judge(&Evidence::new(&history)).violations;
-        if let Some(violation) = violations.iter().find(|violation| violation.signature == signature)
-            && !args.json
-        {
-            println!("\n{signature}: {}", violation.detail);
-            report::print_story(&history, violation.request);
-        }
+    match example {
+        Some(example) => show_example(args, example)?,
+        None if args.shrink => eprintln!("there is no new violation to shrink; --show chooses a known one"),
+        None => {}
     }
     Ok(summary.passes())
+}
+
+fn show_example(args: &Args, Example { mut history, signature }: Example) -> Result<(), String> {
+    if args.shrink {
+        let features = history.case.features.len();
+        eprintln!("shrinking {signature}; features: {features}");
+        history = shrink::shrink(history, &signature, |left| eprintln!("features left: {left}"));
+        if history.case.features.len() == features {
+            eprintln!("no smaller case had it: it needs all features, or a rare timing");
+        }
+        let path = args.directory.join(format!("{}-shrunk.json", history.case.seed));
+        store_history(&path, &history)?;
+        eprintln!("stored as {}", path.display());
+    }
+    let violations = judge(&Evidence::new(&history)).violations;
+    if let Some(violation) = violations.iter().find(|violation| violation.signature == signature)
+        && !args.json
+    {
+        println!("\n{signature}: {}", violation.detail);
+        report::print_story(&history, violation.request);
+    }
+    Ok(())
+}
+
+fn judge_files(args: &Args, summary: &mut Summary) -> Result<Option<Example>, String> {
+    let mut example = None;
+    for path in &args.judge {
+        let history = load_history(path)?;
+        let violations = summary.add(&history);
+        example = example.or_else(|| find_example(args, history, &violations));
+    }
+    Ok(example)
 }
 
 fn run_seeds(args: &Args, summary: &mut Summary) -> Option<Example> {
@@ -166,6 +195,9 @@ fn run_seeds(args: &Args, summary: &mut Summary) -> Option<Example> {
         },
     );
     bar.finish_and_clear();
+    if args.features.is_none() {
+        summary.demand_coverage(|fault| campaign::provoke(fault, args.parallel.into()).is_some());
+    }
     example
 }
 
@@ -176,17 +208,27 @@ fn find_example(args: &Args, history: History, violations: &[Violation]) -> Opti
     Some(Example { history, signature })
 }
 
+fn parse_signature(text: &str) -> Result<String, String> {
+    let checkers = CHECKERS.map(|(checker, _)| checker);
+    match text.split_once('/') {
+        Some((checker, _)) if checkers.contains(&checker) => Ok(text.to_owned()),
+        _ => Err(format!("a signature is CHECKER/KIND, and the checkers are {}", checkers.join(", "))),
+    }
+}
+
 fn load_history(path: &Path) -> Result<History, String> {
     let bytes = std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
-    serde_json::from_slice(&bytes).map_err(|error| {
-        format!("{} is no history of this version: {error}; store one with --keep", path.display())
-    })
+    let explain = |problem: String| {
+        format!("{} is no history of this version: {problem}; store one with --keep", path.display())
+    };
+    let history: History = serde_json::from_slice(&bytes).map_err(|error| explain(error.to_string()))?;
+    if history.calls.iter().any(|call| call.request >= history.case.requests.len()) {
+        return Err(explain("a call names a request that the case lacks".to_owned()));
+    }
+    Ok(history)
 }
 
 fn store_history(path: &Path, history: &History) -> Result<(), String> {
-    let store = || -> std::io::Result<()> {
-        std::fs::create_dir_all(path.parent().unwrap_or(path))?;
-        std::fs::write(path, serde_json::to_string(history)? + "\n")
-    };
-    store().map_err(|error| format!("{}: {error}", path.display()))
+    let text = serde_json::to_string(history).map_err(|error| error.to_string())?;
+    std::fs::write(path, text + "\n").map_err(|error| format!("{}: {error}", path.display()))
 }

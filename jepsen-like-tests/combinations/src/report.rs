@@ -1,27 +1,34 @@
 //! Prints results for people.
 
-use crate::campaign::{Finding, Summary};
+use crate::campaign::{Finding, SEEDS_FOR_SITUATIONS, Summary};
 use crate::case::Case;
 use crate::history::History;
 use crate::known::{KNOWN, KnownFault};
 use crate::oracle::evidence::Evidence;
+use crate::oracle::exceptions::{self, Exception};
 
 /// The seeds that are named for one signature.
 const SEEDS_SHOWN: usize = 8;
 
 pub fn print_summary(summary: &Summary) {
+    // Only in a long run is it news that something has not occurred.
+    let print_row = |count: u64, text: &str| {
+        if count > 0 || summary.seeds >= SEEDS_FOR_SITUATIONS {
+            println!("{count:>7}  {text}");
+        }
+    };
     println!("seeds that have reached each situation:");
     for (situation, seeds) in &summary.situations {
-        println!("{seeds:>7}  {situation}");
+        print_row(*seeds, situation);
     }
     println!("uses of each exception:");
-    for (exception, count) in &summary.exceptions {
-        println!("{count:>7}  {exception}");
+    for Exception { name, page, .. } in exceptions::ALL {
+        print_row(summary.exceptions[name], &format!("{name}: see docs/{page}"));
     }
     println!("seeds that have met each known fault:");
     for KnownFault { signature, description, .. } in KNOWN {
         let seeds = summary.known.get(*signature).map_or(0, |finding| finding.seeds.len());
-        println!("{seeds:>7}  {signature}: {description}");
+        print_row(seeds as u64, &format!("{signature}: {description}"));
     }
     for (signature, Finding { seeds, example }) in &summary.violations {
         println!(
@@ -40,7 +47,7 @@ pub fn print_summary(summary: &Summary) {
 }
 
 /// The options that make this case again.
-pub fn write_options(case: &Case) -> String {
+fn write_options(case: &Case) -> String {
     let features: Vec<String> = case.features.iter().map(ToString::to_string).collect();
     format!("--seed {} --features={}", case.seed, features.join(","))
 }

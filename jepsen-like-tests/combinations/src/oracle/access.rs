@@ -2,10 +2,10 @@
 
 use super::Verdict;
 use super::evidence::Evidence;
-use super::exceptions::{self, Exception};
+use super::exceptions;
 use super::timeline::{Span, Stop};
 use super::trace::Trace;
-use crate::case::acts::Act;
+use crate::case::acts::{Act, Frozen};
 use crate::case::names::Model;
 use crate::history::Attempt;
 
@@ -36,13 +36,15 @@ pub fn check_stops(evidence: &Evidence<'_>, verdict: &mut Verdict) {
             }
             let is_freeze = matches!(stop.done.act, Act::Freeze(_));
             let exception = (is_freeze && evidence.may_be_dry_run(trace)).then_some(exceptions::DRY_RUN);
+            let has_waited =
+                trace.call.sent_ms <= stop.done.known_by_ms() && *turn.start() > trace.call.sent_ms;
             let kind = match &stop.done.act {
-                _ if trace.call.sent_ms <= stop.done.known_by_ms() && *turn.start() > trace.call.sent_ms => {
-                    "after_waiting"
+                Act::Freeze(Frozen { model: Some(name), .. }) if involves_alias(evidence, name) => {
+                    "model_under_another_name"
                 }
-                Act::Freeze(frozen) => {
-                    frozen.model.as_deref().map_or("frozen_caller", |name| name_model_kind(evidence, name))
-                }
+                _ if has_waited => "after_waiting",
+                Act::Freeze(Frozen { model: Some(_), .. }) => "frozen_model",
+                Act::Freeze(_) => "frozen_caller",
                 Act::RemoveKey(_) => "removed_key",
                 _ => "stopped_person",
             };
@@ -84,10 +86,8 @@ fn needs_gateway_to_know(
         || (frozen.model.is_some() && is_other_model)
 }
 
-fn name_model_kind(evidence: &Evidence<'_>, frozen_name: &str) -> &'static str {
-    let involves_alias =
-        Model::find(frozen_name).is_none() || evidence.timeline.last_setup().limits_an_alias();
-    if involves_alias { "model_under_another_name" } else { "frozen_model" }
+fn involves_alias(evidence: &Evidence<'_>, frozen_name: &str) -> bool {
+    Model::find(frozen_name).is_none() || evidence.timeline.last_setup().limits_an_alias()
 }
 
 /// Each attempt has a model that the request may have, at an upstream that serves it.
@@ -139,8 +139,7 @@ pub fn check_sent_requests(evidence: &Evidence<'_>, verdict: &mut Verdict) {
             let Some(route_max) = evidence.first_setup().routes.large_tokens_max else { continue };
             let tokens = attempt.usage.prompt + attempt.max_tokens.unwrap_or_default();
             if attempt.is_of(Model::Large) && tokens > route_max {
-                let exception: Option<Exception> =
-                    evidence.may_be_dry_run(trace).then_some(exceptions::DRY_RUN);
+                let exception = evidence.may_be_dry_run(trace).then_some(exceptions::DRY_RUN);
                 let limits_alias = evidence.list_setups(trace).iter().any(|setup| setup.limits_an_alias());
                 let kind = if limits_alias { "route_under_another_name" } else { "above_route_maximum" };
                 verdict.report_unless(
