@@ -100,12 +100,15 @@ impl World {
     async fn administer(&self, method: Method, path: &str, body: &Value) -> Result<(), String> {
         let path = format!("/api/admin/{path}");
         let mut gateway = 0;
+        let mut last_failure = String::new();
         let decided = poll(PATIENCE, async || {
             gateway = (gateway + 1) % GATEWAYS;
             let response = self.gateways.call(gateway, OPERATOR_SECRET, method.clone(), &path, body).await?;
+            last_failure.clone_from(&response.text);
             (response.status < 500).then_some(response)
-        });
-        let response = decided.await.ok_or_else(|| format!("{method} {path} got no decision"))?;
+        })
+        .await;
+        let response = decided.ok_or_else(|| format!("{method} {path} got no decision: {last_failure}"))?;
         // An earlier try may have removed the key, and a request may not be booked yet when it is refunded.
         let may_be_missing = method == Method::DELETE || path.ends_with("/reverse");
         if response.status < 300 || (response.status == 404 && may_be_missing) {

@@ -146,9 +146,9 @@ fn found_cluster(nodes: u64) -> (Cluster, Vec<NodePath>) {
         config.client.advertise = config.members[config.node_id as usize - 1].client.clone();
         // A busy machine must not cause an election, which the oracle would not know of.
         if nodes > 1 {
-            config.raft.heartbeat_ms = 200;
-            config.raft.election_ms_min = 1_000;
-            config.raft.election_ms_max = 1_600;
+            config.raft.heartbeat_ms = 1_500;
+            config.raft.election_ms_min = 6_000;
+            config.raft.election_ms_max = 9_000;
         }
     });
     (cluster, public_paths.into_inner())
