@@ -114,7 +114,9 @@ fn run(args: &Args) -> Result<bool, String> {
     } else {
         run_seeds(args, &mut summary)
     };
-    if let (Some(signature), None) = (&args.show, &example) {
+    if let Some(signature) = &args.show
+        && example.is_none()
+    {
         summary.gaps.push(format!("no seed has met {signature}"));
     }
 

@@ -122,7 +122,7 @@ impl Evidence<'_> {
             None => trace.count_reservations(),
         };
         // After a failure, an open call may also ask for a reservation that it does not get.
-        let is_asking = is_open && trace.find_delivered().is_none_or(|_| admitted == 0);
+        let is_asking = is_open && (admitted == 0 || trace.find_delivered().is_none());
         bill.max((admitted + u64::from(is_asking)) * self.bound_hold(trace, limit.unit))
     }
 }

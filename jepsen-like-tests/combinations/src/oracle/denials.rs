@@ -69,7 +69,10 @@ pub fn check_explanations(evidence: &Evidence<'_>, verdict: &mut Verdict) {
     for trace in &evidence.traces {
         let Some(explained) = trace.call.explained else { continue };
         let refusal = trace.error().filter(|error| error.status < 500);
-        if let Some(error) = refusal.filter(|_| explained.admits_smaller && explained.admits_larger) {
+        if let Some(error) = refusal
+            && explained.admits_smaller
+            && explained.admits_larger
+        {
             let kind = match error.code.as_str() {
                 _ if trace.is_frozen() && evidence.may_be_ambiguous(trace) => "ambiguous_model",
                 _ if trace.is_frozen() => "frozen",

@@ -14,9 +14,8 @@ const UNITS: [Unit; 2] = [Unit::Tokens, Unit::Micros];
 /// A whole answer is billed once, at the price of the model that was sent.
 pub fn check_answers(evidence: &Evidence<'_>, verdict: &mut Verdict) {
     for trace in &evidence.traces {
-        let (Reply::Answer(answer), Some(attempt)) = (&trace.call.reply, trace.find_delivered()) else {
-            continue;
-        };
+        let Reply::Answer(answer) = &trace.call.reply else { continue };
+        let Some(attempt) = trace.find_delivered() else { continue };
         let exception = evidence.may_have_lost_open_run(trace).then_some(exceptions::LOST_OPEN_RUN);
         if let Some(detail) = compare_bill(evidence, trace, attempt) {
             verdict.report_unless(exception, "wrong_bill", trace, detail);

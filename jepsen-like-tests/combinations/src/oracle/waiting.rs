@@ -45,9 +45,8 @@ fn check_patience(evidence: &Evidence<'_>, trace: &Trace<'_>, verdict: &mut Verd
 }
 
 fn may_move_too_slowly(evidence: &Evidence<'_>, limit: &Limit, trace: &Trace<'_>) -> bool {
-    let (LimitKind::Rate { per_second }, Some(wait_max_ms)) = (limit.kind, limit.wait_max_ms) else {
-        return false;
-    };
+    let LimitKind::Rate { per_second } = limit.kind else { return false };
+    let Some(wait_max_ms) = limit.wait_max_ms else { return false };
     let open = evidence
         .list_rivals(limit, trace)
         .into_iter()
@@ -60,11 +59,8 @@ fn may_move_too_slowly(evidence: &Evidence<'_>, limit: &Limit, trace: &Trace<'_>
 /// A request that has waited never runs on a shard or an open route.
 fn check_counted(evidence: &Evidence<'_>, trace: &Trace<'_>, verdict: &mut Verdict) {
     let Some(row) = trace.rows.iter().find(|row| row.ran_without_ledger()) else { return };
-    let (Some(first), Some(fault)) =
-        (trace.attempts.first(), evidence.timeline.list_faults(&trace.span).first().copied())
-    else {
-        return;
-    };
+    let Some(first) = trace.attempts.first() else { return };
+    let Some(fault) = evidence.timeline.list_faults(&trace.span).first().copied() else { return };
     let has_waited = trace.call.sent_ms + trace.slack_ms < first.arrived_ms.min(fault.began_ms);
     if has_waited && !evidence.may_be_dry_run(trace) {
         // A row lists attempts only if another candidate came before its own.
@@ -76,9 +72,8 @@ fn check_counted(evidence: &Evidence<'_>, trace: &Trace<'_>, verdict: &mut Verdi
 
 /// A user's requests pass the same lines in their order.
 fn check_order(evidence: &Evidence<'_>, trace: &Trace<'_>, verdict: &mut Verdict) {
-    let (Some(lines), Some(attempt)) = (list_passed_lines(evidence, trace), trace.attempts.first()) else {
-        return;
-    };
+    let Some(lines) = list_passed_lines(evidence, trace) else { return };
+    let Some(attempt) = trace.attempts.first() else { return };
     let faults = evidence.timeline.list_faults(&trace.span);
     let has_new_leader = faults.iter().any(|done| done.fault == Fault::KillLeader);
     if trace.is_disturbed && !has_new_leader {

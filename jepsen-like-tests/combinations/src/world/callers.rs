@@ -149,7 +149,9 @@ impl World {
             }
         }
         let reply = read_reply(request.entry, &head, &String::from_utf8_lossy(&bytes));
-        if let (Reply::Answer(_), Some(id)) = (&reply, head.headers.get("x-holdfast-reservation")) {
+        if matches!(reply, Reply::Answer(_))
+            && let Some(id) = head.headers.get("x-holdfast-reservation")
+        {
             *self.last_reservation.lock() = id.to_str().ok().map(str::to_owned);
         }
         reply
