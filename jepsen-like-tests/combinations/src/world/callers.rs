@@ -70,7 +70,9 @@ impl World {
             "/api/admin/explain",
             &question,
         );
-        asking.await?.parse()["admitted"].as_bool()
+        let explanation = asking.await?.parse();
+        // A dry run shows what the limits would decide, and refuses nothing.
+        Some(explanation["admitted"].as_bool()? || explanation["lane"] == "shadow")
     }
 
     async fn call(&self, number: usize, call: usize, gateway: usize, explained: Option<Explained>) {

@@ -24,6 +24,7 @@ pub fn add_plan(sources: &Sources<'_>, setup: &mut Setup) {
     add_capacity(sources, setup);
     add_waiting(sources, setup);
     add_routes(sources, setup);
+    make_room_for_shards(sources, setup);
     if let Some(mut random) = sources.open(Feature::AllowedModels) {
         let key = pick(&mut random, &Caller::list()).key;
         setup.allowed.insert(key, pick_allowed_names(sources, &mut random));
@@ -148,6 +149,20 @@ fn add_routes(sources: &Sources<'_>, setup: &mut Setup) {
     }
     if let Some(mut random) = sources.open(Feature::ReservationMax) {
         routes.large_tokens_max = Some(random.random_range(150..=240));
+    }
+}
+
+/// Shards get a quarter of what a limit has left, which is too little for a request unless the limit is wide.
+fn make_room_for_shards(sources: &Sources<'_>, setup: &mut Setup) {
+    if setup.routes.on_unavailable != OnUnavailable::Shard
+        || sources.open_for_some(Feature::Shards, 0, 0.7).is_none()
+    {
+        return;
+    }
+    for limit in &mut setup.limits {
+        if limit.upstream.is_none() && !limit.scope.is_below_tenant() {
+            limit.amount *= 6;
+        }
     }
 }
 
