@@ -44,8 +44,8 @@ pub struct Key {
     pub amounts: Vec<(LimitId, Override)>,
     /// The options and the time of creation that the ledger has. `None`: the key is new.
     standing: Option<(KeyOptions, u64)>,
-    /// Why it did not work when it was read.
-    stop: Option<KeyStop>,
+    /// The key as it was read. `None`: the key is new.
+    entry: Option<v1::CredentialEntry>,
 }
 
 /// Why a key does not work. Gateways and nodes refuse its requests before any limit is asked.
@@ -58,17 +58,33 @@ pub enum KeyStop {
     Holder(String),
 }
 
+impl KeyStop {
+    /// `None` if the key works at this time of the ledger.
+    pub fn find(key: &v1::CredentialEntry, at_ms: u64) -> Option<KeyStop> {
+        if key.expires_at_ms.is_some_and(|end_ms| end_ms <= at_ms) {
+            Some(KeyStop::Expired)
+        } else if key.person_frozen {
+            Some(KeyStop::PersonFrozen)
+        } else if !key.stopped.is_empty() {
+            Some(KeyStop::Holder(key.stopped.clone()))
+        } else {
+            None
+        }
+    }
+}
+
 impl Key {
     /// A new key that never expires and has no options.
     pub fn new(id: CredentialId, holder: Holder) -> Key {
         let (description, options, amounts) = Default::default();
-        Key { id, holder, description, expires_at_ms: None, options, amounts, standing: None, stop: None }
+        Key { id, holder, description, expires_at_ms: None, options, amounts, standing: None, entry: None }
     }
 
     /// Turns the ledger's explanation of a request into a refusal, if this key does not work. The ledger knows only the key's labels.
     #[doc(hidden)]
     pub fn correct_explanation(&self, explanation: &mut v1::ExplainResponse) {
-        let (reason, why) = match &self.stop {
+        let stop = self.entry.as_ref().and_then(|entry| KeyStop::find(entry, explanation.at_ms));
+        let (reason, why) = match &stop {
             None => return,
             Some(KeyStop::Expired) => (ErrorReason::Unauthenticated, "it has expired"),
             Some(KeyStop::PersonFrozen) => (ErrorReason::Denied, PERSON_FROZEN),
@@ -171,29 +187,15 @@ impl Client {
         let key = Key::new(id.clone(), Holder::try_from(&entry)?);
         let options = KeyOptions::try_from(&entry)?;
         let standing = Some((options.clone(), entry.created_at_ms));
-        let stop = self.find_key_stop(&entry);
+        let description = entry.label.clone();
         Ok(Key {
-            description: entry.label,
+            description,
             expires_at_ms: entry.expires_at_ms,
             options,
             standing,
-            stop,
+            entry: Some(entry),
             ..key
         })
-    }
-
-    /// `None` if the key works.
-    #[doc(hidden)]
-    pub fn find_key_stop(&self, key: &v1::CredentialEntry) -> Option<KeyStop> {
-        if self.has_expired(key.expires_at_ms) {
-            Some(KeyStop::Expired)
-        } else if key.person_frozen {
-            Some(KeyStop::PersonFrozen)
-        } else if !key.stopped.is_empty() {
-            Some(KeyStop::Holder(key.stopped.clone()))
-        } else {
-            None
-        }
     }
 
     /// Whether a key with this end has expired, by [`Client::ledger_ms`].

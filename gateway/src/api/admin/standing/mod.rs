@@ -268,7 +268,7 @@ impl StandingChecker<'_> {
 
     /// What blocks a key regardless of any limit.
     fn find_key_block(&self, key: &v1::CredentialEntry) -> Option<Block> {
-        Some(match self.call.client.find_key_stop(key)? {
+        Some(match KeyStop::find(key, self.call.client.ledger_ms())? {
             KeyStop::Expired => Block::without_limit("expired", EXPIRED, "holder"),
             KeyStop::PersonFrozen => Block::for_frozen_person(),
             KeyStop::Holder(why) => Block::without_limit("stopped", &why, "holder"),
