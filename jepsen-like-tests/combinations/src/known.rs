@@ -43,6 +43,11 @@ pub const KNOWN: &[KnownFault] = &[
         features: &[Aliases, ModelLimits, PlanChanges],
     },
     KnownFault {
+        signature: "explain_agrees/served_by_other_model",
+        description: "explain does not know that an alias goes on to its next model if the first is frozen",
+        features: &[Aliases, Upstreams, ModelFreezes],
+    },
+    KnownFault {
         signature: "one_run/conflict_by_price_or_name",
         description: "an identical retry gets 422 if its price or its counted name has changed",
         features: &[MoneyBudgets, IdempotencyKeys, PriceChanges],
