@@ -32,8 +32,8 @@ impl World {
         if !self.triggers.wait_for(trigger).await {
             return None;
         }
-        self.has_fault.store(true, Ordering::SeqCst);
         let began_ms = self.clock.now_ms();
+        self.fault_began_ms.store(began_ms, Ordering::SeqCst);
         match fault {
             Fault::CutOff { gateway, for_ms } => {
                 // The gateway would otherwise change to the nodes' public addresses.
@@ -89,7 +89,7 @@ impl World {
         self.expect_soon("the journals are empty", are_journals_empty).await;
         self.wait_for_rest().await;
         done.recovered_ms = self.clock.now_ms();
-        self.has_fault.store(false, Ordering::SeqCst);
+        self.fault_began_ms.store(u64::MAX, Ordering::SeqCst);
         self.faults.lock().push(done);
     }
 }

@@ -20,7 +20,7 @@ mod running;
 mod triggers;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{OptionFuture, join_all};
@@ -58,7 +58,8 @@ struct World {
     faults: Mutex<Vec<DoneFault>>,
     /// What did not end in time, although nothing ran.
     overdue: Mutex<Vec<String>>,
-    has_fault: AtomicBool,
+    /// `u64::MAX` while there is no fault.
+    fault_began_ms: AtomicU64,
     writes: Mutex<Vec<(u64, u64)>>,
     /// The reservation of the last answer, for a refund.
     last_reservation: Mutex<Option<String>>,
@@ -115,7 +116,7 @@ impl World {
             acts: Mutex::default(),
             faults: Mutex::default(),
             overdue: Mutex::default(),
-            has_fault: AtomicBool::new(false),
+            fault_began_ms: AtomicU64::new(u64::MAX),
             writes: Mutex::default(),
             last_reservation: Mutex::default(),
         })
@@ -159,12 +160,18 @@ impl World {
     /// Never returns. The release of an unknown id goes through the log, and changes no balance.
     async fn measure_stalls(&self) {
         loop {
-            let was_healthy = !self.has_fault.load(Ordering::SeqCst);
-            let due_ms = self.clock.now_ms() + STALL_CHECK_PAUSE.as_millis() as u64;
+            let was_healthy = self.fault_began_ms.load(Ordering::SeqCst) == u64::MAX;
+            let pause_began_ms = self.clock.now_ms();
+            let due_ms = pause_began_ms + STALL_CHECK_PAUSE.as_millis() as u64;
             sleep(STALL_CHECK_PAUSE).await;
             drop(self.ledger.client.release(self.clock.make_id()).await);
-            if was_healthy && !self.has_fault.load(Ordering::SeqCst) {
-                self.writes.lock().push((due_ms, self.clock.now_ms().max(due_ms)));
+            if was_healthy {
+                // A write that a fault has interrupted was under way at least until then.
+                let past_starts: Vec<u64> = self.faults.lock().iter().map(|done| done.began_ms).collect();
+                let starts = past_starts.into_iter().chain([self.fault_began_ms.load(Ordering::SeqCst)]);
+                let ended_ms =
+                    starts.filter(|began_ms| *began_ms >= pause_began_ms).fold(self.clock.now_ms(), u64::min);
+                self.writes.lock().push((due_ms, ended_ms.max(due_ms)));
             }
         }
     }
