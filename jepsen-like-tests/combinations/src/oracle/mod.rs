@@ -1,7 +1,7 @@
 //! Judges a history by the manual's promises. It shares no code with the product, and computes names and prices itself.
 //!
 //! A run on real time leaves some things open, such as which plan a request met during a change. The oracle then accepts each
-//! possibility, so that a busy machine makes it more lenient, and never wrong.
+//! possibility, so that a busy machine makes it more lenient.
 
 mod access;
 mod alerts;
