@@ -1,7 +1,4 @@
-//! A request that a [`Limiter`](super::Limiter) has admitted.
-//!
-//! Its *hold* is the amounts that it blocks in the ledger until it is *settled*, which means ended with its real usage.
-//! The work states that usage through a `Meter`.
+//! A request that a [`Limiter`](super::Limiter) has admitted. The work states its usage through a `Meter`.
 
 use std::fmt;
 use std::time::Duration;

@@ -1,8 +1,6 @@
 //! A circuit breaker that stops calls to the ledger while the ledger does not answer. It learns this from the results
-//! of all calls that a caller waits for, and from its own test calls (*probes*).
-//!
-//! An *open* breaker blocks calls. A *ceiling* limits how many calls may wait at once, and each tenant gets a share of
-//! it.
+//! of all calls that a caller waits for, and from its own test calls (*probes*). A ceiling limits how many calls may
+//! wait at once.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,8 +1,4 @@
 //! Limits and times of admission, with the reasons for their values.
-//!
-//! An *operation* is the work of one request, which the *journal* keeps on disk until it is settled. The *reconciler*
-//! repeats settlements that the ledger has not confirmed. A *shard* is capacity that a gateway gets in advance for
-//! outages. A *report* books usage without a reservation. A *round* is one pass of a background task.
 
 use std::time::Duration;
 

@@ -8,6 +8,24 @@
 //!
 //! Three modules supply the usage record: [`details`] describes a request, [`runs`] sends the requests that ran without
 //! the ledger, and [`traffic`] counts refusals.
+//!
+//! # Terms
+//!
+//! - *policy*: a gateway's copy of the active plan and of the tenants' records.
+//! - *forms* of a model's name: its spellings without provider prefixes, dates and similar endings.
+//! - models *behind* a name: the providers' models that an alias stands for.
+//! - *record* of an operation: its entry in the journal.
+//! - *receipt* of an operation: its exact usage from an outside source, such as a provider. It is not the ledger's
+//!   receipt of the reservation.
+//! - *reconciler*: the background task that ends the operations on which no other task works.
+//! - to *close* an id: to release it before it is reserved, which leaves a tombstone.
+//! - *report*: the command that books usage without a reservation. The report of a shard is its usage at its close.
+//! - *run*: a request that runs without the ledger, on an emergency shard or uncounted.
+//! - *round*: one pass of a background task.
+//! - *claim*: a tiny shard that signals another gateway to give capacity back.
+//! - to *yield*: to return a shard early, because ordinary requests need its capacity.
+//!
+//! [`crate::core`] defines the other terms of emergency shards, such as wallet and keeper.
 
 mod accounting;
 mod admit;

@@ -1,5 +1,5 @@
-//! Records *runs*: requests that ran while the ledger did not answer, on an emergency shard or uncounted on an `open`
-//! route. They wait in the journal on disk, and become rows of the usage record when the ledger answers again.
+//! Records the requests that ran without the ledger. These runs wait in the journal on disk, and become rows of the
+//! usage record when the ledger answers again.
 //!
 //! Each gateway process numbers its runs in the order in which they end. The ledger skips numbers that it has seen. So
 //! that each run counts exactly once, runs are sent in order, and only after the journal has stored them with their

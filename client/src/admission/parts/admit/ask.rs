@@ -1,7 +1,7 @@
 //! Asks the ledger for a reservation, and tells the other parts of the gateway its answer.
 //!
-//! The circuit breaker learns whether the ledger answers. The emergency *shards* (capacity that the gateway holds for
-//! outages) learn the demand, and *yield* (return their capacity) if a limit runs short.
+//! The circuit breaker learns whether the ledger answers. The emergency shards learn the demand, and yield if a limit
+//! runs short.
 
 use std::time::Duration;
 

@@ -1,6 +1,5 @@
 //! Decides what happens to a request if the ledger is unreachable, overloaded or too slow. The request is refused, runs
-//! on an emergency shard (capacity that the gateway got in advance), or runs uncounted. docs/concepts/emergency.md has
-//! the same rules as a table.
+//! on an emergency shard, or runs uncounted. docs/concepts/emergency.md has the same rules as a table.
 
 use holdfast_proto::ledger::plan::OnUnavailable;
 use holdfast_proto::ledger::record::Lane;

@@ -1,8 +1,6 @@
 //! Starts, renews and ends an admitted request. The interface is the same whether the request has a reservation in the
-//! ledger, runs on an emergency shard, or runs uncounted.
-//!
-//! An emergency *shard* is capacity that the gateway got in advance for outages. A *run* is a request that executes
-//! without the ledger. The `Backing` of a grant says which of the three cases applies.
+//! ledger, runs on an emergency shard, or runs uncounted. The `Backing` of a grant says which of the three cases
+//! applies.
 
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::IdError;

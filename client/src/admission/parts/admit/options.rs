@@ -82,8 +82,7 @@ pub struct CallerReserve<'a> {
 pub enum OutageFallback {
     #[default]
     OnShardOrUncounted,
-    /// Only on an emergency shard (capacity that the gateway got in advance). For a request whose caller gets a
-    /// receipt.
+    /// Only on an emergency shard. For a request whose caller gets a receipt.
     OnShard,
     Never,
 }

@@ -80,7 +80,7 @@ pub enum Backing {
     AtOnce(Box<AnnouncedReservation>),
     /// A reservation that its caller ends.
     CallerOwned(Box<Decided>),
-    /// A part of an emergency shard (capacity that the gateway got in advance), and why the ledger has not decided.
+    /// A part of an emergency shard, and why the ledger has not decided.
     Shard(Box<ShardRun>, Outage),
     /// No limit counts the usage. The route has `on_unavailable: open`, or is in a dry run.
     Uncounted,

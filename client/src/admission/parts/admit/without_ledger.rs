@@ -1,5 +1,5 @@
 //! Admits a request for which the ledger gave no decision, for example in an outage. If the request's route allows it,
-//! the request runs on an emergency shard (capacity that the gateway got in advance) or uncounted.
+//! the request runs on an emergency shard or uncounted.
 
 use holdfast_proto::ledger::answer;
 use holdfast_proto::ledger::command::Request;

@@ -1,5 +1,4 @@
-//! Appends to the journal's file. Changes are collected in a *frame*: a block with a checksum, which is written as a
-//! whole.
+//! Appends to the journal's file. Changes are collected in a frame, which has a checksum and is written as a whole.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};

@@ -1,5 +1,5 @@
-//! A ledger in memory, for tests. It runs the real client and the ledger's real state machine (the *book*). They talk
-//! gRPC through an in-memory pipe and use Tokio's clock.
+//! A ledger in memory, for tests. It runs the real client and the real book. They talk gRPC through an in-memory pipe
+//! and use Tokio's clock.
 
 mod book;
 mod calls;

@@ -1,5 +1,5 @@
-//! An operation (the work of one request) is *announced* if the gateway writes it to its journal before it asks for the
-//! reservation. The ledger can then reserve and start it in one call, and the gateway can still end it after a crash.
+//! An operation is *announced* if the gateway writes it to its journal before it asks for the reservation. The ledger
+//! can then reserve and start it in one call, and the gateway can still end it after a crash.
 //!
 //! `Operations::announce` makes an `AnnouncedOperation`. Its owner sends the reserve, and then does one of these:
 //!

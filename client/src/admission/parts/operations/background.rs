@@ -1,8 +1,8 @@
 //! Background operations: requests on which a provider keeps working after it has sent its response. Such an operation
 //! continues over a restart of the gateway, and another gateway may settle it too.
 //!
-//! After a restart, the operations from the journal are in `Operations::left`. The *reconciler*, a background task,
-//! ends those that nobody resumes.
+//! After a restart, the operations from the journal are in `Operations::left`. The reconciler ends those that nobody
+//! resumes.
 
 use std::sync::Arc;
 

@@ -1,6 +1,5 @@
-//! Tracks the *operations* of a gateway. An operation is the work that a reservation pays for, such as a call to a
-//! provider. Each one is written to the journal on disk before it starts, so that it ends exactly once, even if the
-//! gateway crashes.
+//! Tracks the operations of a gateway. Each one is written to the journal on disk before it starts, so that it ends
+//! exactly once, even if the gateway crashes.
 //!
 //! 1. `begin` writes the operation to the journal and starts the reservation in the ledger. For a request that need not wait,
 //!    `announce` writes the operation before the reserve, and the reserve also starts it.

@@ -1,5 +1,4 @@
-//! Lets a program supply the usage of an operation that the gateway could not measure, for example after a crash. Such
-//! a statement of usage is the operation's *receipt*.
+//! Lets a program supply the usage of an operation that the gateway could not measure, for example after a crash.
 
 use futures_util::future::BoxFuture;
 

@@ -1,8 +1,5 @@
 //! The reconciler: ends operations that no task works on. The ledger has not confirmed their end, or the gateway crashed while
 //! they ran.
-//!
-//! An *operation* is the work of one request, and its *record* is its entry in the gateway's journal. A *receipt* here
-//! is the exact usage from an outside source, such as a provider.
 
 use std::collections::HashMap;
 use std::sync::Arc;

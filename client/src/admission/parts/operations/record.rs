@@ -1,7 +1,4 @@
 //! The journal's record of an operation, and its stored form.
-//!
-//! An *operation* is the work that a reservation pays for. The *journal* is the gateway's file from which it ends its
-//! operations after a crash.
 
 use bincode::config::{Configuration, Fixint, Limit, LittleEndian};
 use bincode::{Decode, Encode};

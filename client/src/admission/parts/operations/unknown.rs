@@ -1,5 +1,5 @@
-//! Handles an operation that the program ends without knowing its usage. The reserved amounts stay held. The
-//! reconciler, a background task, then waits for a *receipt*: a statement of the real usage from another source.
+//! Handles an operation that the program ends without knowing its usage. The reserved amounts stay held. The reconciler
+//! then waits for the operation's receipt.
 
 use holdfast_proto::ledger::command::ReportUnknown;
 use holdfast_proto::ledger::ids::OperationId;

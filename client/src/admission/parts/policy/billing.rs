@@ -1,8 +1,5 @@
 //! Chooses the price at which a response is billed. A response may name a different model than its request did. That
 //! can be another name of the same model, or really another model with its own price.
-//!
-//! The *forms* of a name are its spellings without provider prefixes, dates and similar endings. The *listed* name is
-//! the one under which the plan has the model's price.
 
 use holdfast_proto::ledger::plan::{Bill, BillItem, Metered, Price};
 use holdfast_proto::usage::GUESSED_PRICE;

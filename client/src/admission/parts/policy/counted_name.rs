@@ -1,9 +1,6 @@
 //! Chooses the model name that the gateway sends to the ledger. A model can have several names: aliases, names with a
 //! date, and other spellings. The ledger takes only one name for a request, so the chosen name must match all limits on
-//! that model.
-//!
-//! The chosen name is the *counted name*. The *listed name* is the one under which the plan has the model's price. The
-//! models *behind* an alias are the providers' models that it stands for.
+//! that model. It is the *counted name*.
 //!
 //! For example, `fast` is an alias of `gpt-4o-mini`, and the only limit on a model names `fast`. A request for `gpt-4o-mini`
 //! is then counted as `fast`, so that a caller cannot avoid the limit by using the other name.

@@ -1,8 +1,5 @@
-//! Keeps the *policy* up to date: the gateway's copy of the plan and of the tenants' records. The ledger's events say
-//! what has changed, and one task then reads the changed parts. One such pass is a *round*.
-//!
-//! A *generation* is a version number that grows with each such change. The *rules version* is the version of the
-//! ledger's behaviour, which rises when an upgrade is finished.
+//! Keeps the policy up to date. The ledger's events say what has changed, and one task then reads the changed parts, in
+//! rounds.
 //!
 //! No change is missed, and none is undone:
 //!

@@ -1,6 +1,5 @@
-//! The gateway's copy of the active freezes. A freeze blocks a subject's requests until an operator lifts it. Normally
-//! the ledger checks freezes. The gateway checks them itself if a request runs without the ledger, or with another
-//! model than the reserved one.
+//! The gateway's copy of the active freezes. Normally the ledger checks freezes. The gateway checks them itself if a
+//! request runs without the ledger, or with another model than the reserved one.
 //!
 //! A separate task reads the freezes. So a node that is busy with searches does not delay the reading of the plan.
 

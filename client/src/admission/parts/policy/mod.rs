@@ -1,10 +1,7 @@
-//! The *policy*: a gateway's copy of the active plan and of the tenants' records. It says which route, limits and price
-//! apply to a request. A background task keeps it up to date; requests never wait for that task.
+//! The policy says which route, limits and price apply to a request. A background task keeps it up to date; requests
+//! never wait for that task.
 //!
-//! A *quota line* is the ledger's report of how much of one limit is used and left. A request's *lane* is either
-//! enforced, or shadow (a dry run). The *rules version* says which features the cluster has activated; constants such
-//! as `CAPACITY` are the first version with a feature. A *shard* is capacity that a gateway gets in advance for
-//! outages.
+//! Constants such as `CAPACITY` are the first rules version with a feature.
 
 mod billing;
 mod counted_name;

@@ -1,6 +1,4 @@
 //! What the plan says about a model that may have several names: its price, and who may use it.
-//!
-//! A caller may request an alias. The models *behind* a name are the providers' models that it stands for.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Rebuilds a request from its receipt, which is the ledger's stored response for the reservation. A gateway needs this
-//! to report the usage of a request that it has not seen itself.
+//! Rebuilds a request from its receipt. A gateway needs this to report the usage of a request that it has not seen
+//! itself.
 
 use std::str::FromStr;
 

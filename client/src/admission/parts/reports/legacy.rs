@@ -2,9 +2,6 @@
 //! imitates that command with other commands. After the upgrade, this module recognises the reports that were booked in
 //! this way.
 //!
-//! To *close* an id means to release it before it is reserved, which the ledger remembers. An *adjustment* changes one
-//! balance directly. A *lineage* identifies that balance: one limit for one subject.
-//!
 //! The gateway reserves the smallest possible amounts and settles with the full usage. If a limit refuses this
 //! reservation, the gateway closes the id, so that nobody can reserve under it. It then [charges](Charges) each limit
 //! with an adjustment in the background. Finally it closes two derived ids, the *marks*, which tell every gateway what

@@ -1,9 +1,7 @@
 //! Books usage for which nothing was reserved. Envoy and callers report such usage. It also arises when a request on an
-//! emergency shard uses more than it held.
+//! emergency shard uses more than it held: an *overrun*.
 //!
-//! A *shard* is capacity that a gateway gets in advance for outages. A *run* is one request on a shard, and its
-//! *overrun* is the usage beyond what it held. Each report has an id that contains its creation time, and the ledger
-//! refuses ids that are too old.
+//! Each report has an id that contains its creation time, and the ledger refuses ids that are too old.
 //!
 //! A report is one command of the ledger, which books each id once. What cannot be booked now waits in the `backlog`. A cluster
 //! that has not finished its upgrade lacks the command, so the gateway imitates it there (`legacy`).

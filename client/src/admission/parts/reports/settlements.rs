@@ -1,9 +1,6 @@
 //! Keeps the settlements that callers send while the ledger is unreachable. They stay in the journal on disk until the
 //! ledger has accepted or refused them.
 //!
-//! A *settlement* ends a reservation (a *hold*) with its usage, while a *report* books usage without one. A *shard* is
-//! capacity from which a gateway admits requests during an outage.
-//!
 //! The gateway may never have seen such a reservation. So it stores who the caller was, and checks later that the reservation is theirs.
 //! Envoy's holds end in the same way.
 

@@ -2,9 +2,7 @@
 //! example because it has expired, the usage is booked as a report. If that is impossible too, the usage is counted as
 //! lost.
 //!
-//! A *report* books usage without a reservation. A *receipt* is the ledger's state of a reservation. A *hold of Envoy*
-//! is a reservation that the gateway made for a request of the Envoy proxy; only its settlement has the field `report`
-//! set. A *shard* is capacity from which a gateway admits requests during an outage.
+//! Only the settlement of a hold that the gateway made for Envoy has the field `report` set.
 
 use holdfast_proto::ledger::command::{Request, Settle, Start};
 use holdfast_proto::ledger::ids::OperationId;

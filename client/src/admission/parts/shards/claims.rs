@@ -1,11 +1,9 @@
-//! Decides how gateways share the limited capacity for emergency shards. A shard is capacity that one gateway gets in
-//! advance, for use while the ledger is unreachable. This module does no I/O.
+//! Decides how gateways share the limited capacity for emergency shards. This module does no I/O.
 //!
-//! A shard's *subject* is the tenant and route that it serves, sometimes with a model and a region. A *lack* is a
-//! `Shortfall`. Its *rivals* are the subjects whose shards take from the same limit.
+//! A *lack* is a `Shortfall`. Its *rivals* are the subjects whose shards take from the same limit.
 //!
 //! The ledger serves whoever asks first, and gateways do not talk to each other. But each gateway can list all shards.
-//! So a gateway that gets too little adds a *claim* to that list as a signal: a tiny shard, with at most 1 of a single
+//! So a gateway that gets too little adds a claim to that list as a signal: a tiny shard, with at most 1 of a single
 //! unit, which it never uses. The gateway with the largest shard of the claim's subject sees the claim, and gives back
 //! half of its amount of that unit.
 

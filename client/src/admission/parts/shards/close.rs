@@ -1,8 +1,5 @@
 //! Closes emergency shards, so that the ledger books what was used and takes back the rest. The gateway writes a report
 //! of each shard's usage to its journal, then sends the report until the ledger confirms it.
-//!
-//! A *shard* is capacity that the gateway got in advance for outages, and a *run* is a request that it has admitted.
-//! The *wallet* has the balances of all shards. The *keeper* decides which shards to request and close.
 
 use std::collections::BTreeMap;
 

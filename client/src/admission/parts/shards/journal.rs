@@ -1,5 +1,5 @@
-//! Writes emergency shards and their *runs* (the requests that they admit) to the journal. After a crash, the gateway
-//! can then still report what was used. node/FORMATS.md describes the entries. They are written in this order:
+//! Writes emergency shards and their runs to the journal. After a crash, the gateway can then still report what was
+//! used. node/FORMATS.md describes the entries. They are written in this order:
 //!
 //! 1. The certificate of a shard is written, with the secret of this start, before the shard admits anything.
 //! 2. A run is written before it goes upstream, and its end soon afterwards. If the end is missing, its usage is unknown.

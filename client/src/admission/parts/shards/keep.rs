@@ -1,10 +1,8 @@
 //! The background task that keeps emergency shards ready for an outage. It registers this gateway process with the
-//! ledger. Then, at regular intervals (*rounds*), it requests, extends and closes shards.
+//! ledger. Then, in each round, it requests, extends and closes shards.
 //!
-//! A *shard* is capacity that the ledger gives to a gateway in advance, described by a *certificate*. The *keeper*
-//! decides which shards to request (each request is an *ask*), and the *wallet* has the granted ones. A *claim* signals
-//! another gateway to give capacity back. Each registration gets a number, its *boot epoch*. A process is *fenced*, and
-//! gets no more shards, once a newer one has registered under its name.
+//! Each registration gets a number, its *boot epoch*. A process is *fenced*, and gets no more shards, once a newer one
+//! has registered under its name.
 
 use std::sync::Arc;
 use std::time::Duration;

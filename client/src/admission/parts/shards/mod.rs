@@ -1,11 +1,7 @@
-//! The emergency shards of this gateway. A shard is capacity that the ledger gives to a gateway in advance. While the
-//! ledger answers, the gateway requests and returns shards. While the ledger does not answer, the gateway admits
-//! requests from them.
+//! The emergency shards of this gateway. While the ledger answers, the gateway requests and returns shards. While the
+//! ledger does not answer, the gateway admits requests from them.
 //!
-//! A shard's *subject* is the tenant and route that it serves, sometimes with a model and a region. A *run* is a
-//! request that a shard has admitted. A *round* is one pass of the background task that requests and closes shards.
-//!
-//! The decisions are made in the client crate, without I/O: [`Wallet`] admits requests, [`Keeper`] decides what to ask for.
+//! The decisions are made in `core`, without I/O: [`Wallet`] admits requests, [`Keeper`] decides what to request.
 
 mod claims;
 mod clock;

@@ -1,8 +1,7 @@
 //! After a restart, reads the emergency shards that the previous gateway process left in the journal. For each shard,
 //! it builds the report of usage with which the shard is closed in the ledger.
 //!
-//! A *shard* is capacity that a gateway got in advance for outages, and a *run* is a request that it has admitted. The
-//! key of each entry is the shard's id. For a run, the run's number follows.
+//! The key of each entry is the shard's id. For a run, the run's number follows.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,5 @@
-//! A request that was admitted from an emergency shard.
-//!
-//! A *shard* is capacity that the gateway got in advance for outages. The *wallet* has the balances of all shards in
-//! memory. The *journal* has each started request on disk, for recovery after a crash.
+//! A request that was admitted from an emergency shard. The wallet counts it in memory, and the journal has it from its
+//! start, for recovery after a crash.
 
 use std::sync::Arc;
 

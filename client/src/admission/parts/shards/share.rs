@@ -1,9 +1,5 @@
-//! Shares the capacity for emergency shards with other gateways. A gateway that gets too little makes a *claim*: a tiny
-//! shard that signals another gateway to give some capacity back. [`Claims`] makes the decisions; this file calls the
-//! ledger and writes the log.
-//!
-//! A *shard* is capacity that a gateway gets in advance for one *subject* (a tenant and a route). An *ask* is a request
-//! for a shard. A *round* is one pass of the background task that keeps the shards.
+//! Shares the capacity for emergency shards with other gateways. A gateway that gets too little makes a claim.
+//! [`Claims`] makes the decisions; this file calls the ledger and writes the log.
 
 use std::collections::BTreeMap;
 

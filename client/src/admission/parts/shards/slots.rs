@@ -1,6 +1,5 @@
-//! Counts how many slots (parallel requests) each subject uses at this gateway, to choose the size of its emergency
-//! shard. Unlike a token, a slot is free again when its request ends. So a shard needs only as many slots as were in
-//! use at the same time.
+//! Counts how many slots each subject uses at this gateway, to choose the size of its emergency shard. Unlike a token,
+//! a slot is free again when its request ends. So a shard needs only as many slots as were in use at the same time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,5 @@
 //! Returns emergency shards to the ledger early when a limit is nearly used up. A shard holds a part of the limit for a
 //! possible outage, and ordinary requests cannot use that part. These requests have priority over the shard.
-//!
-//! To *yield* means to return a shard for this reason. The *wallet* has this gateway's shards, and the *keeper* decides
-//! which ones to close. A `Place` selects shards by tenant, route, model and region.
 
 use holdfast_proto::ledger::answer::Reason;
 use holdfast_proto::ledger::command::Request;

@@ -1,7 +1,7 @@
 //! Counts refused requests, and reports the sums to the ledger. So operators see who was refused by what.
 //!
-//! A request only adds to a sum in memory. A background task sends the sums. What is counted depends on whether the cluster
-//! has a *usage record*, its stored list of what each request has used:
+//! A request only adds to a sum in memory. A background task sends the sums. What is counted depends on whether the
+//! cluster has a usage record:
 //!
 //! | requests | with a usage record | without one |
 //! | --- | --- | --- |
@@ -9,8 +9,9 @@
 //! | refused by a limit or a freeze | by tenant, limit and reason; also by user, key and their model | by tenant, limit and reason |
 //! | for a model without a price | by tenant, user, key and model | not counted |
 //!
-//! Each sum is a *row*. Three *ceilings* bound the number of rows, one for each level of detail: rows with a caller, rows with
-//! a model or a limit, and rows with only a tenant. If a ceiling has no room, the request counts in a row with less detail.
+//! Each sum is a *row*. Three ceilings bound the number of rows, one for each level of detail: rows with a caller, rows
+//! with a model or a limit, and rows with only a tenant. If a ceiling has no room, the request counts in a row with
+//! less detail.
 
 mod reports;
 

@@ -1,9 +1,7 @@
 //! Finds the price of a model, however its name is spelt. Holds, bills, lists, the console and the commands all use [`resolve`].
 //! docs/guides/prices.md has the rule for users.
 //!
-//! The *price book* is the plan's table of prices. Each key is an *entry* (an exact name) or a *pattern* (ending in
-//! `*`). The *forms* of a name are its spellings without prefixes and endings. A *twin* is a dated entry that only
-//! repeats the price of its *plain entry*, the same name without the date.
+//! Each key of the price book is an *entry* (an exact name) or a *pattern* (ending in `*`).
 
 mod forms;
 #[cfg(test)]

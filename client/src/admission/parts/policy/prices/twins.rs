@@ -1,4 +1,5 @@
-//! Twins: dated entries of a price book that only repeat the price of their plain entry.
+//! Twins: dated entries of a price book that only repeat the price of their *plain entry*, the same name without the
+//! date.
 //!
 //! Providers answer a request for `gpt-5.4` as `gpt-5.4-2026-03-05`, and public price lists have both names. An operator edits only
 //! one of them. So a twin has no price of its own, and follows its plain entry.
