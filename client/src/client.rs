@@ -1,8 +1,7 @@
 //! The client of a cluster.
 //!
 //! `Client` is a cheap handle with its own call settings. All handles share one `Core`, which sends each command to the
-//! presumed leader and retries it. A *member* is a node of the cluster, and the *book* is the ledger's state in a
-//! member's memory.
+//! presumed leader and retries it.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};

@@ -1,7 +1,4 @@
 //! Limits and times of the client, with the reasons for their values.
-//!
-//! A *member* is a node of the cluster. A *shard* is capacity that a gateway gets in advance for outages, and a *run*
-//! is a request that it admits. A *tunnel* is a connection to the leader through a follower.
 
 use std::time::Duration;
 

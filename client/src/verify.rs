@@ -1,8 +1,6 @@
 //! Lets an executor verify the certificates of emergency shards that a gateway presents. Needs no network.
 //!
-//! An *executor* is a service that runs the requests which a gateway admits. A *shard* is capacity that the ledger gave
-//! to a gateway in advance for outages, with a signed certificate. The *boot epoch* is a number that grows with each
-//! start of a gateway.
+//! An *executor* is a service that runs the requests which a gateway admits.
 //!
 //! ```
 //! use holdfast_client::{ShardKeys, v1};

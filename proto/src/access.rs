@@ -1,8 +1,7 @@
 //! Who may call what: the roles, and the table of the roles that each call and each route needs.
 //!
-//! People who sign in by SSO can have two rights besides a role. A tenant's *member* acts for themselves. A *lead*
-//! manages a tenant or a group of tenants. A person's *reach* is what they may see or change. The nodes of the cluster,
-//! also called its members, have the role `Node`.
+//! People who sign in by SSO can have two rights besides a role: that of a tenant member, who acts for themselves, and
+//! that of a lead. A person's *reach* is what they may see or change. The nodes of the cluster have the role `Node`.
 //!
 //! Nodes and gateways check the table before they serve a call. Tests compare it with the definitions of all services and with the
 //! gateway's OpenAPI document. docs/operate/access.md explains the roles.

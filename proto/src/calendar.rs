@@ -1,8 +1,6 @@
-//! Computes when each *epoch* begins and ends. An epoch is one period of a budget, such as a day or a month, and these
-//! instants are its *bounds*.
+//! Computes the bounds of epochs.
 //!
-//! The *book* is the ledger's replicated state. A *shift* is a change of a zone's UTC offset, such as the start of
-//! summer time.
+//! A *shift* is a change of a zone's UTC offset, such as the start of summer time.
 //!
 //! Time zone data differs between machines and versions, so the book never computes these bounds. The leader
 //! computes them ahead of time, and every replica takes them from the log entry.

@@ -1,6 +1,5 @@
-//! The certificate of an *emergency shard*, which is capacity that a gateway may spend while the ledger is unreachable.
-//! The leader signs the certificate when it issues the shard. This file defines its fields and the exact bytes that are
-//! signed.
+//! The certificate of an emergency shard. The leader signs the certificate when it issues the shard. This file defines
+//! its fields and the exact bytes that are signed.
 
 use holdfast_ledger::ids::ShardId;
 use holdfast_ledger::shard::{Fence, Shard, ShardKeyId, ShardSubject};

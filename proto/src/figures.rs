@@ -1,9 +1,5 @@
 //! Calculations that the command line and gateways share, such as how long a refused caller should wait, and which
-//! limit to show as a tenant's main one. Most of them read *quota lines*. A line says what one subject has used and has
-//! left of one limit.
-//!
-//! A *total* is a limit that is a budget for a period, and an *epoch* is one such period. A *level* says whose usage a
-//! limit counts: everybody's, a tenant's or a user's.
+//! limit to show as a tenant's main one. Most of them read the rows of a quota.
 
 use holdfast_ledger::answer::Reason;
 use holdfast_ledger::command::Request;

@@ -1,7 +1,5 @@
-//! Emergency shards: capacity that a gateway may use while it cannot reach the ledger.
-//!
-//! The ledger issues each shard as a signed *certificate*. A *boot epoch* is the number that tells the successive
-//! processes of one gateway apart.
+//! The calls about emergency shards: those of gateways, which register and get and close shards, and those of
+//! operators.
 
 use holdfast_proto::v1::{self, methods};
 use holdfast_proto::{Failure, FieldError};

@@ -1,6 +1,5 @@
-//! Operators' calls about single subjects (a subject is the owner of a balance, such as a tenant, a user or a key).
-//! They override the amount of a limit, set the labels of a tenant, set a key with options, and explain which limits
-//! apply to a request. Changes need rules version 10.
+//! Operators' calls about single subjects. They override the amount of a limit, set the labels of a tenant, set a key
+//! with options, and explain which limits apply to a request. Changes need rules version 10.
 
 use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::ledger::answer::Refusal;

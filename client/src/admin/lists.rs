@@ -1,8 +1,5 @@
 //! Lists that can be larger than a message. The member answers them page by page.
 //!
-//! A *member* is a node of the cluster. A *quota line* says how much of one limit is used and left. A *statement* has
-//! the final figures of one limit for an *epoch* (a budget period, such as a day) that has ended.
-//!
 //! The calls with `_page` return one page. Its `next` says where the next page begins, and is empty on the last one. The other
 //! calls join all pages. If an entry changes between two pages, the result may have it or not; every other entry is there once. The
 //! revision and the generation are those of the first page.

@@ -1,8 +1,7 @@
 //! Reads and operators' calls. Reads are linearizable unless the handle was made with [`Client::with_stale_reads`]. The answers
 //! are messages of the wire format.
 //!
-//! A *member* is a node of the cluster. A *generation* is a version number that grows with each change of the plan or
-//! of a tenant. The `Kind` of a call decides whether the client may repeat it after a failure.
+//! The `Kind` of a call decides whether the client may repeat it after a failure.
 
 pub(crate) mod backup;
 mod clocks;

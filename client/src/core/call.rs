@@ -1,5 +1,5 @@
-//! Decides when a call to the ledger is retried, and what its outcome is. A call consists of one or more *attempts*.
-//! This state machine does no I/O: the code that uses it, the *driver*, sends each attempt and passes in the reply.
+//! Decides when a call to the ledger is retried, and what its outcome is. A call consists of one or more attempts. This
+//! state machine does no I/O: its driver sends each attempt and passes in the reply.
 //!
 //! An attempt without an answer may still take effect, so the answer to a later attempt is not always the outcome of the call.
 //! Example: a reserve is refused while an earlier attempt has no answer. The call then releases its id before it reports the

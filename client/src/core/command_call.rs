@@ -1,7 +1,7 @@
 //! A call of the ledger service for one command: what each attempt sends, and which result the caller gets.
 //!
-//! It adds the command and its answer to `Call`, which decides about retries. It does no I/O: the code that uses it,
-//! the *driver*, sends each attempt and passes in the reply.
+//! It adds the command and its answer to `Call`, which decides about retries. It does no I/O: its driver sends each
+//! attempt and passes in the reply.
 
 use std::borrow::Cow;
 use std::sync::Arc;

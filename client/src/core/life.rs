@@ -1,8 +1,8 @@
 //! A request of a gateway from its reserve to its end: reserve, start, then settle or release.
 //!
-//! This state machine does no I/O. The code that uses it, the *driver*, sends the commands, pauses and passes in the
-//! time. The program reports when its work starts and what it used. If the outcome of a call is unknown, the call is
-//! repeated with the same id until the outcome is known.
+//! This state machine does no I/O. Its driver sends the commands, pauses and passes in the time. The program reports
+//! when its work starts and what it used. If the outcome of a call is unknown, the call is repeated with the same id
+//! until the outcome is known.
 
 use std::borrow::Cow;
 

@@ -2,10 +2,10 @@
 //! records which leader each member names.
 //!
 //! A *question* is a call of `Members.List`. Its answer, a *list*, has the Raft term and the leader as that member
-//! knows them. This file does no I/O: the code that uses it, the *driver*, makes the calls.
+//! knows them. This file does no I/O: its driver makes the calls.
 //!
-//! A silent member may be slow, or it may be replaced already. Only the other members can tell. A member that the client cannot reach
-//! may still lead the others. The client then reaches it through a tunnel, which a follower carries.
+//! A silent member may be slow, or it may be replaced already. Only the other members can tell. A member that the
+//! client cannot reach may still lead the others. The client then reaches it through a tunnel.
 
 use std::collections::BTreeMap;
 

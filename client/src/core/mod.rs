@@ -1,6 +1,16 @@
 //! The decisions of the client, without I/O, clock or randomness: which attempt is next, what an answer means for the caller,
 //! which member to ask, how long to pause, whose turn it is, and what a gateway admits while it cannot reach the ledger.
 //! Callers pass in the time and random numbers, so that tests can run the same code in exhaustive interleavings.
+//!
+//! # Terms
+//!
+//! - *driver*: the code that does the I/O for one of these state machines, and passes in the results.
+//! - *tunnel*: a connection to the leader through a follower, the *carrier*, which forwards the bytes.
+//! - *subject* of an emergency shard: the tenant and route that it serves, sometimes with a model and a region.
+//! - *certificate*: the signed statement with which the ledger issues a shard.
+//! - *boot epoch*: the number under which the ledger has registered a gateway process. It grows with each start.
+//! - *wallet*: the balances of a gateway's shards. A request that it admits is a *run*.
+//! - *keeper*: decides in each *round* which shards a gateway requests, extends and closes.
 
 mod backoff;
 mod call;

@@ -1,11 +1,10 @@
 //! Ends an operation whose gateway crashed, or whose end the ledger did not confirm in time. Only its journal record is left.
 //!
-//! An *operation* is the work that a reservation pays for. A *receipt* here is its exact usage from an outside source,
-//! such as the provider. This state machine does no I/O: the code that uses it, the *driver*, executes each step and
-//! passes in the result.
+//! This state machine does no I/O: its driver executes each step and passes in the result.
 //!
-//! If the record says how the operation ended, the ledger gets exactly this end, as often as necessary. Otherwise the gateway
-//! asks for a receipt. Without a receipt it settles the operation by an estimate.
+//! If the record says how the operation ended, the ledger gets exactly this end, as often as necessary. Otherwise the
+//! gateway asks an outside source, such as the provider, for a receipt with the exact usage. Without a receipt it
+//! settles the operation by an estimate.
 
 use holdfast_proto::convert::answers::Decided;
 use holdfast_proto::ledger::answer::State;

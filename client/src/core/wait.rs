@@ -1,7 +1,7 @@
-//! Decides how a request waits for a full limit. The request asks the ledger repeatedly, and keeps a *place* in the
-//! limit's line of waiting requests. This file says what each of these *asks* contains, and when the next one is due.
+//! Decides how a request waits for a full limit. The request asks the ledger repeatedly, and keeps a place in the
+//! limit's line. This file says what each of these attempts contains, and when the next one is due.
 //!
-//! Every ask is an ordinary reserve with a new id. So waiting never looks like a ledger that does not answer.
+//! Every attempt is an ordinary reserve with a new id. So waiting never looks like a ledger that does not answer.
 
 use holdfast_proto::Failure;
 use holdfast_proto::ledger::ReservationId;

@@ -1,7 +1,5 @@
 //! Builds the HTTP and gRPC responses for refused requests, and the headers that tell a caller how much quota is left.
 //! They are the same as those of Holdfast's gateway.
-//!
-//! A *quota line* is the ledger's report of how much of one limit is used and left.
 
 use holdfast_proto::figures::{main_line, room};
 use holdfast_proto::json::{Refusal, instant, object};

@@ -1,7 +1,7 @@
 //! Selects the data that a call requests in its answer.
 //!
-//! A call gets either the whole *receipt* (the ledger's full state of a reservation), or only the changed fields, which
-//! is cheaper. The same value also carries what is sent together with the command, such as its labels.
+//! A call gets either the whole receipt, or only the changed fields, which is cheaper. The same value also carries what
+//! is sent together with the command, such as its labels.
 
 use std::sync::Arc;
 

@@ -1,7 +1,4 @@
 //! Operators' adjustments: conversions of the call, the log entry and the receipt.
-//!
-//! An *adjustment* is a manual change of one balance, such as a grant. A *lineage* names that balance: a limit and its
-//! subject.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 //! Converts the ledger's answers to protobuf responses or failures, and decodes responses for clients. Each answer has
-//! the *revision* of its decision: the number of commands that the ledger had applied.
+//! the revision of its decision.
 
 use bytes::Bytes;
 use holdfast_ledger::answer::{Answer, Receipt};

@@ -1,7 +1,4 @@
 //! Conversions of disputed usage between the wire, the log, snapshots and the ledger.
-//!
-//! Usage is *disputed* if it is implausibly large. Shared limits count it only after an operator confirms it. A *leg*
-//! is the part of that usage on one account, and a *lineage* names a limit and its subject.
 
 use holdfast_ledger::answer::Answer;
 use holdfast_ledger::dispute::{

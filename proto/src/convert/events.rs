@@ -1,8 +1,4 @@
 //! Events as messages for the event stream, webhooks and the history index.
-//!
-//! A *lineage* names a limit and its subject, such as a tenant. A limit's *ladder* is its list of usage thresholds. In
-//! the *shadow lane*, limits count requests but refuse none. A *shard* is capacity that a gateway may spend while the
-//! ledger is unreachable.
 
 use holdfast_ledger::adjust::{Adjust, Adjustment, AdjustmentReceipt};
 use holdfast_ledger::answer::Tier;

@@ -1,5 +1,5 @@
-//! Converts *labels* (attributes of a request, such as `department`) between the ledger's types and protobuf. Also
-//! converts the subject of a limit, and the commands that set an override or a tenant's labels.
+//! Converts labels between the ledger's types and protobuf. Also converts the subject of a limit, and the commands that
+//! set an override or a tenant's labels.
 
 use holdfast_ledger::labels::{
     AmountVersion, Labels, LineageId, SentLabels, SetAmount, SetTenantLabels, TenantLabels, check_name,

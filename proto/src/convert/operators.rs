@@ -1,6 +1,4 @@
 //! Conversions of operators' calls: freezes and unknown usage.
-//!
-//! A *freeze* blocks a tenant or user on a route. *Unknown usage* is a started reservation that nobody settled in time.
 
 use holdfast_ledger::Labels;
 use holdfast_ledger::ReservationId;

@@ -1,8 +1,6 @@
-//! Answers to queries: quota lines, statements and audits.
+//! Converts the answers to queries to protobuf: quotas, statements and audits.
 //!
-//! This file converts them to protobuf. A *quota line* shows how much of one limit is used. A *statement* has an
-//! account's figures for one budget period, as named sums (*columns*). A *drain* shows the reservations and debts that
-//! remain from plan versions that were rolled back.
+//! A *drain* shows the reservations and debts that remain from plan versions that were rolled back.
 
 use std::collections::HashMap;
 

@@ -1,5 +1,4 @@
-//! Converts between the ledger's types and protobuf: the *receipt* that describes a reservation, its *legs* (the
-//! amounts on each limit), and the rejection of a request by a limit.
+//! Converts between the ledger's types and protobuf: a receipt, its legs, and the rejection of a request by a limit.
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! Converts the decisions and counts of the *shadow lane* between the ledger's types and protobuf. The shadow lane is a
-//! dry run, in which limits count requests but refuse none.
+//! Converts the decisions and counts of the shadow lane between the ledger's types and protobuf.
 
 use std::sync::Arc;
 

@@ -1,9 +1,7 @@
 //! Conversions of emergency shards: stored commands and rows, and public messages.
 //!
-//! A *shard* is capacity that a gateway gets in advance, to spend while the ledger is unreachable. A *run* is one
-//! request that was paid from a shard. A *fence* is a position in the log. `boot` is the hash of a secret that
-//! identifies one start of a gateway. At a shard's end, `said` is the reported usage, and `back` is what returned to
-//! the limits.
+//! A *fence* is a position in the log. `boot` is the hash of a secret that identifies one start of a gateway. At a
+//! shard's end, `said` is the reported usage, and `back` is what returned to the limits.
 
 use std::fmt;
 

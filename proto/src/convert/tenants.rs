@@ -1,5 +1,5 @@
-//! Converts a tenant's *record* (its tier and its own amounts for limits) between the ledger's type and protobuf. The
-//! public service and the stored command use the same message.
+//! Converts a tenant's record between the ledger's type and protobuf. The public service and the stored command use the
+//! same message.
 
 use std::collections::BTreeMap;
 

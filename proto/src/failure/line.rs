@@ -1,6 +1,6 @@
-//! The failure for a request that has to wait in a *line* (the leader's queue for a full limit), or has waited without
-//! success. Its metadata tells the client whether to ask again, and with which place in the line. A client that does
-//! not know this metadata sees an ordinary refusal.
+//! The failure for a request that has to wait in a line, or has waited without success. Its metadata tells the client
+//! whether to ask again, and with which place in the line. A client that does not know this metadata sees an ordinary
+//! refusal.
 
 use holdfast_ledger::capacity::{LineRefusal, Waiting};
 

@@ -1,6 +1,5 @@
 //! Writes and reads the protobuf message `FastAnswer`: a node's answer to one command on the `FastLedger` stream. The
-//! code is written by hand for speed. The *correlation* is a number by which the client matches an answer to its
-//! command.
+//! code is written by hand for speed.
 
 use bytes::Bytes;
 use holdfast_ledger::answer::{Answer, Receipt};

@@ -1,9 +1,7 @@
-//! Writes and reads the *receipt* (the description of a reservation) in an answer on the `FastLedger` stream. To save
-//! bytes, an answer may have only the fields that the client cannot know yet. The client applies these `Changes` to its
-//! earlier receipt.
+//! Writes and reads the receipt in an answer on the `FastLedger` stream. To save bytes, an answer may have only the
+//! fields that the client cannot know yet. The client applies these `Changes` to its earlier receipt.
 //!
-//! The numbers in this file are the field numbers of the protobuf messages `Receipt` and `Leg`. A *leg* is the amount
-//! that the reservation holds on one limit.
+//! The numbers in this file are the field numbers of the protobuf messages `Receipt` and `Leg`.
 
 use std::sync::Arc;
 

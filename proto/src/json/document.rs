@@ -1,5 +1,5 @@
-//! The macro `documents!`, which declares the JSON objects (*documents*) that Holdfast outputs. Each *member* (field)
-//! is written once, and the macro derives both its serialization and its JSON schema from that line.
+//! The macro `documents!`, which declares the JSON objects that Holdfast outputs. Each member is written once, and the
+//! macro derives both its serialization and its JSON schema from that line.
 
 use std::any::Any;
 

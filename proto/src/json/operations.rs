@@ -1,8 +1,7 @@
 //! The JSON documents for operators' tasks: adjustments of balances, refunds, disputed usage, emergency shards and
 //! registered gateways.
 //!
-//! An *adjustment* is a manual change of one balance, and a *standing* is that balance before or after it. A *reversal*
-//! is a refund of booked usage. A *shard* is capacity that a gateway may spend while the ledger is unreachable.
+//! A *standing* is a balance before or after an adjustment.
 
 use super::words::{epoch, shard_state};
 use super::{Instant, Labels, SubjectNames, UnitAmounts, UnitName, Wide};

@@ -1,8 +1,8 @@
 //! The JSON documents about plans: the problems in a plan, the differences between two plans, and the state of a
 //! roll-out.
 //!
-//! The *plan* is the document with all limits, and its *generation* is its version number. A change in the plan is
-//! *hidden* if it has no effect, because an operator's command has set another value that takes priority.
+//! A change in the plan is *hidden* if it has no effect, because an operator's command has set another value that takes
+//! priority.
 
 use std::collections::BTreeMap;
 

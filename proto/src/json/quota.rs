@@ -1,5 +1,4 @@
-//! The JSON documents for a *quota*: how much of each limit a tenant or user has used and has left. They include
-//! *freezes*, which block requests until an operator lifts them.
+//! The JSON documents for the quota of a tenant or user, with its freezes.
 
 use holdfast_ledger::answer::Tier;
 use holdfast_ledger::plan::Level;

@@ -1,7 +1,4 @@
-//! The JSON document for a *receipt*: the state of a reservation, with its held and settled amounts.
-//!
-//! A *leg* is the amount on one limit. In the *shadow lane*, limits count a request but do not refuse it. A *breach* is
-//! usage beyond a route's maximum.
+//! The JSON document for a receipt: the state of a reservation, with its held and settled amounts.
 
 use holdfast_ledger::ids::ReservationId;
 

@@ -1,5 +1,4 @@
-//! The JSON documents for the *subject* of a limit (whose balance it is, such as a tenant or a user), and for the
-//! amount of a limit.
+//! The JSON documents for the subject of a limit, and for the amount of a limit.
 
 use holdfast_ledger::plan::Override;
 

@@ -1,5 +1,4 @@
-//! Converts calendars between the ledger's types and the messages in the log. A calendar divides time into *epochs*
-//! (the periods of a budget), and its *bounds* are the instants between them.
+//! Converts calendars, with the bounds of their epochs, between the ledger's types and the messages in the log.
 
 use holdfast_ledger::command::EpochBounds;
 use holdfast_ledger::plan::{Calendar, Period};

@@ -1,8 +1,7 @@
 //! Stored commands. They have their own messages, so that changes of the public messages do not affect stored data.
 //!
 //! This file converts the ledger's commands to and from those messages in the Raft log. `Command::Sent` wraps another
-//! command with its sender, labels, details and options. The *rules version* is the version of the ledger's behaviour
-//! that all nodes follow.
+//! command with its sender, labels, details and options.
 
 use std::sync::Arc;
 

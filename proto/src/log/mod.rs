@@ -1,9 +1,6 @@
 //! The payload of a log entry: time stamp, epoch bounds and commands. The proposer encodes it once; replication, log and cache
 //! share the bytes.
 //!
-//! *Epoch bounds* are the instants at which budget periods begin and end. The *rules version* is the version of the
-//! ledger's behaviour that all nodes follow.
-//!
 //! Decoding skips unknown fields of a newer writer, as protobuf always does. That is safe because new behaviour starts only
 //! with a new rules version, which all members must support.
 

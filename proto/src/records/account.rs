@@ -1,5 +1,4 @@
-//! Converts accounts to and from their messages in a snapshot. An *account* is one subject's balance of one limit in
-//! one period. Its *columns* are amounts such as `available` and `spent`, and a *statement* has their final values.
+//! Converts accounts to and from their messages in a snapshot.
 
 use holdfast_ledger::event::Statement;
 use holdfast_ledger::record::{Account, ClosedAccount, Columns};

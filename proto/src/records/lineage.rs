@@ -1,5 +1,4 @@
-//! Converts lineages to and from their messages in a snapshot. A *lineage* is one subject's balance of one limit over
-//! all periods.
+//! Converts lineages to and from their messages in a snapshot.
 
 use holdfast_ledger::adjust::{Boost, Operated};
 use holdfast_ledger::labels::LineageId;

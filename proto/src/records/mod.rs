@@ -1,7 +1,7 @@
 //! Encodes and decodes the rows of a snapshot.
 //!
-//! A snapshot is a copy of the ledger's state, with one `Record` for each row of its tables. A *slot* is a row's index
-//! in its table.
+//! A snapshot is a copy of the ledger's state, with one `Record` for each row of its tables. The stored field `slot` is
+//! a row's index in its table.
 
 pub(crate) mod account;
 mod event;

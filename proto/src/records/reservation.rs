@@ -1,8 +1,7 @@
 //! Converts reservations to and from their messages in a snapshot: open ones, and ended ones that are still stored.
 //!
-//! A *slot* is the row's index in the ledger's table. A *leg* is the amount that a reservation holds on one account. It
-//! names that account by its *lineage* (one subject's balance of one limit) and its number. The numbers in `put` are
-//! the field numbers of `StoredReservation`.
+//! A leg names its account by the lineage and the account's number. The numbers in `put` are the field numbers of
+//! `StoredReservation`.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Converts two settings of a limit to and from their messages in a snapshot: its *rule* (a rate, a total or a cap) and
-//! its *ladder* (the thresholds for alerts and degraded service).
+//! Converts two settings of a limit to and from their messages in a snapshot: its rule (a bucket, a total or a cap) and
+//! its ladder.
 
 use holdfast_ledger::plan::{Ladder, Notify, Rule};
 

@@ -1,9 +1,7 @@
-//! Defines the columns of the *usage record*, the list of all booked usage. Each column has a name, a type, and a
-//! function that reads its value from a row. Filters, reports and all exports use this one table.
+//! Defines the columns of the usage record. Each column has a name, a type, and a function that reads its value from a
+//! row. Filters, reports and all exports use this one table.
 //!
-//! A *shard* is capacity that a gateway spends while the ledger is unreachable, and a *run* is a request served during
-//! that time. A *reversal* is an operator's refund. A row's *details* are extra facts from its sender, such as tokens
-//! by class. In most numeric fields, 0 means that the row has no value.
+//! In most numeric fields, 0 means that the row has no value.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -1,6 +1,4 @@
-//! The *details* of a request are extra facts that a gateway or a caller sends with its usage, such as tokens by class,
-//! prices and attempts. They are stored in the usage record. This file builds and checks them, and computes the cost
-//! from their prices.
+//! Builds and checks the details of a request, and computes the cost from their prices.
 
 use holdfast_ledger::Details;
 use holdfast_ledger::limits::DETAILS_BYTES_MAX;

@@ -1,7 +1,4 @@
 //! Writes a row of the usage record as a JSON object, and describes that object in a JSON schema.
-//!
-//! A *member* is a field of a JSON object. A row's *legs* are its changes to single accounts. A *statement* has the
-//! final figures of an account whose budget period (*epoch*) has ended.
 
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -1,5 +1,5 @@
-//! Writes a usage report as JSON and as CSV. Each *line* has the sums of one group of rows. The argument `by` names the
-//! columns that the report is grouped by.
+//! Writes a usage report as JSON and as CSV. Each row has the sums of one group of bookings. The argument `by` names
+//! the columns that the report is grouped by.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

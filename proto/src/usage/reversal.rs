@@ -1,10 +1,7 @@
-//! Builds the command for a *reversal*, an operator's refund of one request. The ledger may have forgotten the request,
-//! so its usage (the *booking*) is added up from its rows in the usage record. This file also converts reversals for
-//! the log and for snapshots.
+//! Builds the command for the reversal of one request. The ledger may have forgotten the request, so its booking is
+//! added up from its rows in the usage record. This file also converts reversals for the log and for snapshots.
 //!
-//! A *leg* is the part of a booking on one account. Implausibly large usage is *disputed*, and a *confirmation* is the
-//! row that books it after an operator has agreed. `OpenEnds` says whether the booking is still an estimate or
-//! disputed.
+//! `OpenEnds` says whether the booking is still an estimate or disputed.
 
 use std::sync::Arc;
 

@@ -1,12 +1,11 @@
 //! Writes and reads a row of the usage record as nodes store it on disk. This is a protobuf `UsageRow` without its
 //! number, and with `legs` and `receipt` as its last fields.
 //!
-//! A *leg* is a row's change to one account, and a *lineage* names that account's limit and subject. A *statement* has
-//! an account's final figures. A *reversal* is a refund. `PLAIN_CHANGES` and `SPENT_ALERTS` are *rules versions*: a
-//! row's format changes only with that version, so that nodes of different releases store the same bytes.
+//! `PLAIN_CHANGES` and `SPENT_ALERTS` are rules versions: a row's format changes only with that version, so that nodes
+//! of different releases store the same bytes.
 //!
-//! A *booking* is a row that has no receipt of a reservation: for example an adjustment, or a *run* (a request that ran
-//! without the ledger). A *confirmation* is a booking by which an operator accepts disputed usage or makes a refund.
+//! In this file, a *booking* is only a row without the receipt of a reservation: for example an adjustment, a run or a
+//! confirmation.
 //!
 //! Every member writes every row, so this is done without the generated structs. Equal rows have equal bytes.
 

@@ -1,5 +1,5 @@
 //! Converts what gateways add to the usage record between the ledger's types and protobuf: counts of refused requests,
-//! and *runs*. A run is a request that a gateway served while it could not reach the ledger.
+//! and runs.
 
 use holdfast_ledger::Labels;
 use holdfast_ledger::command::Request;

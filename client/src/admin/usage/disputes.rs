@@ -1,5 +1,4 @@
-//! Lists and resolves disputes. If a request reports implausibly high usage, shared limits do not count the excess
-//! until an operator confirms it. That excess is *disputed usage*.
+//! Lists disputed usage, and lets an operator resolve it.
 
 use holdfast_proto::ledger::dispute::ResolveDispute;
 use holdfast_proto::v1::{self, methods};

@@ -1,5 +1,5 @@
-//! Reads and verifies the usage record, which has a row for each booking of the ledger. Also adds rows for *runs*:
-//! requests that a gateway ran while it could not reach the ledger.
+//! Reads and verifies the usage record. Also adds rows for the requests that a gateway ran while it could not reach the
+//! ledger.
 //!
 //! Every member has its own copy of the record. If the one that is asked lacks rows, the call goes to the others.
 

@@ -1,9 +1,4 @@
-//! Decides which emergency shards a gateway requests, extends and closes. A shard is capacity for one subject that the
-//! gateway gets in advance, for use while the ledger is unreachable. It lives for the plan's `ttl`. A request for a
-//! shard is called an *ask*.
-//!
-//! A *subject* is a tenant and a route, sometimes with a model and a region. A *total* is a budget for a period, and a
-//! *cap* limits parallel requests (*slots*). A *place* is the set of subjects that share one balance of a limit.
+//! Decides which emergency shards a gateway requests, extends and closes. A shard lives for the plan's `ttl`.
 //!
 //! Shards go to the busiest subjects. A shard is as large as what its subject uses in one `ttl`. All shards of a route together
 //! stay within the route's `per_gateway_max`. Requests that ask the ledger take precedence over shards: where a total or a cap

@@ -1,5 +1,5 @@
 //! Remembers which limits have refused requests recently, so that the gateway keeps no emergency shards that take from
-//! them. A *place* is the set of subjects that share one balance of a limit.
+//! them.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,7 @@
 //! Computes the size of each emergency shard from its subject's recent traffic. If the shards of a route together
 //! exceed the maximum for one gateway, they are scaled down.
 //!
-//! A *shard* is capacity that a gateway gets in advance for outages. It serves one *subject* (a tenant and a route),
-//! and lives for the plan's `ttl`. Arrays of four have one element for each `Unit`.
+//! Arrays of four have one element for each `Unit`.
 
 use std::cmp::Reverse;
 

@@ -1,5 +1,5 @@
 //! What the `Keeper` knows about one subject: its recent traffic and its emergency shard. This decides when the shard
-//! is requested, extended or closed. A request to the ledger for a shard is called an *ask*.
+//! is requested, extended or closed.
 
 use holdfast_proto::ledger::{Amounts, Unit};
 

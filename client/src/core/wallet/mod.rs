@@ -1,10 +1,7 @@
-//! The *wallet* keeps the balances of a gateway's emergency shards. A shard is capacity that the gateway got in
-//! advance. While the ledger is unreachable, the wallet decides which requests fit into a shard. A request that it
-//! admits is called a *run*.
+//! The wallet keeps the balances of a gateway's emergency shards. While the ledger is unreachable, the wallet decides
+//! which requests fit into a shard.
 //!
-//! A shard's *terms* say how large it is, how long it lives, and which *subject* (a tenant and a route) it serves.
-//! Newer terms have a larger `fence`. The *boot epoch* is the number under which the ledger has registered this gateway
-//! process.
+//! Of two `Terms` of a shard, the newer ones have the larger `fence`.
 //!
 //! Amounts follow the rules of the ledger. A request is held in full or not at all. What was not used comes back, and what was
 //! used beyond the hold is taken from what is left. Every call may be repeated: while the run is remembered, it gives the same

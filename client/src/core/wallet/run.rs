@@ -1,5 +1,4 @@
-//! The ids, states and errors of *runs*. A run is a request that a gateway has admitted from an emergency shard while
-//! the ledger was unreachable.
+//! The ids, states and errors of runs on an emergency shard.
 
 use std::fmt;
 

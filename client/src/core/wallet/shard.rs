@@ -1,5 +1,4 @@
-//! The state of one emergency shard in a gateway: its balances, the requests that it has admitted (*runs*), and how
-//! much each user has taken of it.
+//! The state of one emergency shard in a gateway: its balances, its runs, and how much each user has taken of it.
 
 use std::collections::BTreeMap;
 

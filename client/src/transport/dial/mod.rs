@@ -1,8 +1,7 @@
 //! Connections to one member.
 //!
-//! A *member* is a node of the cluster. Its `Dialer` connects directly, or through a *tunnel* in which a follower (the
-//! *carrier*) forwards the bytes to the leader. The dialer reports what it learns to the `Directory`, which is the
-//! client's router.
+//! A member's `Dialer` connects directly, or through a tunnel. The dialer reports what it learns to the `Directory`,
+//! which is the client's router.
 
 mod in_process;
 mod refusals;

@@ -1,5 +1,4 @@
-//! Connects to the leader through a *tunnel*, if the client cannot reach the leader directly. A follower, the
-//! *carrier*, forwards the bytes in both directions.
+//! Connects to the leader through a tunnel, if the client cannot reach the leader directly.
 //!
 //! TLS and HTTP/2 run inside the tunnel, so the leader checks this client as on a direct connection. If the tunnel does not open, no
 //! call was sent. If it breaks, it is a broken connection. The follower's status is never the answer to a call.

@@ -1,7 +1,7 @@
 //! The members that a client knows, and the choice of the one to ask.
 //!
-//! A *member* is a node of the cluster, and a `Peer` is the connection to it. `Routes` tracks the presumed leader. The
-//! `Lookout` decides when the client reaches that leader through a *tunnel*, in which a follower forwards the bytes.
+//! A `Peer` is the connection to a member. `Routes` tracks the presumed leader. The `Lookout` decides when the client
+//! reaches that leader through a tunnel.
 
 mod directory;
 

@@ -1,7 +1,6 @@
 //! Bookings in the columns of FOCUS 1.2, the FinOps Foundation's format for costs. docs/reference/usage-record.md has the mapping.
 //!
-//! A *booking* is a row of the usage record that has usage. Each booking, except an operator's adjustment, becomes one
-//! line of CSV.
+//! Each row that has usage, except an operator's adjustment, becomes one line of CSV.
 
 use std::ops::Range;
 
