@@ -32,6 +32,43 @@
 //! | `lazy_timeout`, `trace_id` | small tools |
 //! | [`limits`] | fixed maxima and timeouts |
 //!
+//! # Terms
+//!
+//! The glossary (docs/concepts/glossary.md) has the terms of the whole project. This crate adds:
+//!
+//! | term | meaning |
+//! | --- | --- |
+//! | seat | The permit for one HTTP connection. |
+//! | visitor | A caller of the gateway's own paths. It is a *person* if it has signed in with SSO. |
+//! | standing | Whether a subject's chat request would be admitted now. |
+//! | policy | The gateway's copy of the plan. |
+//! | keyed | A limit is keyed by a label if it has a separate balance for each value of that label. |
+//! | dialect | Which APIs a provider's server offers. |
+//! | form | The format of a request body, such as that of a chat or of embeddings. |
+//! | medium | A kind of media request: images, speech, transcription, rerank or moderation. |
+//! | bound | A request's limit on output tokens: `max_completion_tokens` or `max_tokens`. |
+//! | option | A setting of a request that changes its price, such as a service tier. |
+//! | degrade | To make a request cheaper when a budget is nearly used up. |
+//! | slot | The permission to run one request at an upstream. |
+//! | provider's quota | A rate limit that a provider sets for the platform. |
+//! | candidate | One model at one upstream that may answer a request. |
+//! | group of candidates | Candidates that share a reservation. The ledger counts them under the same model name. |
+//! | run | The part of a forwarded request that is under one reservation. |
+//! | payer | An earlier run, which pays unless another model answers. |
+//! | tally, trail | The tally collects a request's usage. The trail has its details for the usage record. |
+//! | batch | A list of requests that a provider runs later, at a lower price. Each is a line of the batch's file. |
+//! | work | A batch or a background response. It runs at the provider after its request has ended. |
+//! | registry | A key-value store in the ledger that all gateways share. |
+//! | follow, claim | To follow work is to poll it. The claim in its registry entry says which gateway does so, and until when. |
+//! | adopt | To take over work that this process has not begun. |
+//! | tag | A signature that the gateway adds to the id of a stored object. It shows which tenant owns the object. |
+//! | descriptor | A list of keys and values with which Envoy describes a request. Its *hits* are the amount to count. |
+//! | Envoy's question | A call with 0 hits. It only asks whether a request could be admitted now. |
+//! | Envoy's report | A call with the hits of a request that Envoy has already served. |
+//! | Envoy's hold | Two calls for one request: first with an estimate, and at the end with the actual usage. |
+//!
+//! The macro `documents!` of `holdfast_proto` declares structs that are sent as JSON.
+//!
 //! # Architecture invariants
 //!
 //! - Before a request runs upstream, it is in the journal, synced to disk, and started in the ledger. The exception is a request

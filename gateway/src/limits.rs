@@ -1,9 +1,4 @@
 //! Limits and times of the gateway, with the reasons for their values.
-//!
-//! An *upstream* is a provider's API. The *journal* is the gateway's file of unsettled requests. *Work* is a batch or a
-//! background response, which runs at the provider after its request has ended. The *registry* is a store in the ledger
-//! that all gateways share, so that one gateway can *adopt* the work of another. An emergency *shard* is capacity that
-//! a gateway gets in advance, for use while the ledger is unreachable.
 
 use std::time::Duration;
 

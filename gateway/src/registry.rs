@@ -1,6 +1,5 @@
-//! Reads and writes the *registry*, a key-value store in the ledger. Gateways use it to tell each other about batches,
-//! background responses and outages of providers. It exists from rules version 12 on; the *rules version* is the
-//! version of the behaviour that all nodes follow.
+//! Reads and writes the registry. Gateways use it to tell each other about batches, background responses and outages of
+//! providers. It exists from rules version 12 on.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Adapts error responses to coding agents such as Claude Code and Codex. Each agent reacts to a refusal in its own
 //! way, and its users cannot change the requests that it sends.
 //!
-//! A *total* is a budget for a period. Its refusal is *held* if only the reservations of other running requests are in
-//! the way, so that a short wait may help.
+//! The refusal of a total is *held* if only the reservations of other running requests are in the way, so that a short
+//! wait may help.
 
 use axum::http::header::{HeaderMap, HeaderValue, USER_AGENT};
 use axum::response::{IntoResponse, Response};

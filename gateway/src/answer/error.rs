@@ -1,7 +1,4 @@
 //! Error answers. The same error is written as the error object of a provider's API, or as `application/problem+json`.
-//!
-//! A *total* is a budget for a period, in contrast to a rate limit. A *freeze* blocks a caller until an operator lifts
-//! it. A *ceiling* is a maximum for memory, queues or connections.
 
 use std::sync::Arc;
 

@@ -32,7 +32,6 @@ pub(crate) struct Facts<'a> {
     pub(super) why: Option<WhyRefused>,
 }
 
-// `documents!` declares structs that are sent as JSON.
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // A field `name?: T` is left out of the JSON if it is blank, such as `None`.
 documents! {

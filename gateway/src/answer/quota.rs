@@ -1,5 +1,5 @@
 //! Computes how much of its limits a caller has left after a request was admitted or refused. The quota headers of the
-//! response show these figures. The input is the ledger's *quota lines*, each of which has the balance of one limit.
+//! response show these figures. The input is the ledger's balance of each limit.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Reads labels in the JSON API, and decides who may set and see them. A *label* is an attribute of a request, such as
-//! `department`. Some labels are stated by the caller, and others come from its credential.
+//! Reads labels in the JSON API, and decides who may set and see them. Some labels are stated by the caller, and others
+//! come from its credential.
 
 use std::fmt;
 

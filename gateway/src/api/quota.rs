@@ -32,7 +32,6 @@ pub(super) struct Quota {
     next: String,
 }
 
-// `documents!` declares structs that are sent as JSON.
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 documents! {
     struct MainLimit::of(line: &v1::QuotaLine) {

@@ -1,7 +1,4 @@
 //! `POST /admin/quota/set`: an operator sets the usage or the limit of a tenant, or of a key or a run in it.
-//!
-//! A *quota line* shows one limit with its usage. A *total* is a limit with a budget for a period. A limit is *keyed
-//! by* a label if it has a separate balance for each value of that label.
 
 use std::sync::Arc;
 

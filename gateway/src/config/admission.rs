@@ -1,5 +1,4 @@
-//! Converts the gateway's configuration into the settings for *admission*, the part of the client crate that decides
-//! with the ledger whether a request may run.
+//! Converts the gateway's configuration into the settings for the client crate's admission.
 
 use holdfast_client::admission::parts::policy::ModelSettings;
 use holdfast_client::admission::parts::{AdmissionSettings, BreakerSettings};

@@ -1,5 +1,5 @@
-//! The settings of a provider's API that runs at a cloud: how the gateway signs in there (its *identity*), and under
-//! which paths the cloud serves the API.
+//! The settings of a provider's API that runs at a cloud: how the gateway signs in there (`identity`), and under which
+//! paths the cloud serves the API.
 
 use holdfast_identities::{IdentitySource, Recipe};
 use hyper::Uri;

@@ -1,5 +1,5 @@
-//! The configuration section `[envoy]`, for the gateway's role as Envoy's rate limit service. Envoy describes a request
-//! with *descriptors*, which are lists of keys and values. The settings say what these keys mean.
+//! The configuration section `[envoy]`, for the gateway's role as Envoy's rate limit service. The settings say what the
+//! keys of Envoy's descriptors mean.
 
 use holdfast_proto::ledger::Unit;
 use serde::{Deserialize, Serialize};

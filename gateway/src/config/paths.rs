@@ -1,5 +1,5 @@
 //! The configuration key `paths`: which HTTP paths the gateway forwards to providers. Each rule also names the route of
-//! the plan that counts its requests, and the format (*form*) of their bodies.
+//! the plan that counts its requests, and the form of their bodies.
 
 use serde::{Deserialize, Serialize};
 

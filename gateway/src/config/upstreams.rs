@@ -1,5 +1,5 @@
-//! The configuration of *upstreams*, the providers' APIs to which the gateway forwards requests: their addresses, API
-//! keys, models and timeouts, and the request fields that they accept.
+//! The configuration of upstreams: their addresses, API keys, models and timeouts, and the request fields that they
+//! accept.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

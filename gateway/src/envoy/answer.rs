@@ -1,8 +1,5 @@
 //! Builds the responses of the rate limit service for Envoy. A response has an overall code, a status for each
 //! descriptor of the request, and headers that Envoy passes on to its caller.
-//!
-//! A *descriptor* is a list of keys and values with which Envoy describes a request. Its *hits* are the amount to
-//! count.
 
 use std::sync::Arc;
 

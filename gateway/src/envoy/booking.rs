@@ -1,9 +1,7 @@
 //! Books a request from Envoy after it was admitted. Usually the reservation is settled at once. If Envoy has asked for
-//! a *hold*, the reservation stays open, and Envoy gets its id to settle it later.
+//! a hold, the reservation stays open, and Envoy gets its id to settle it later.
 //!
-//! While the ledger is unreachable, a request may be admitted on an *emergency shard*: capacity that the gateway got in
-//! advance. A *run* is the part of a shard that one request holds. A *question* is a request that counts nothing, and
-//! only asks whether a request could be admitted.
+//! While the ledger is unreachable, a request may be admitted on an emergency shard.
 
 use std::sync::Arc;
 

@@ -1,9 +1,5 @@
-//! Converts a rate limit request from Envoy into a request for the ledger. Envoy sends *descriptors*: lists of keys and
-//! values that name the tenant, user, route, model and labels. The *hits* of a descriptor are the amount to count. A
-//! request with 0 hits is a *question*: it only asks whether a request could be admitted now.
-//!
-//! A *report* has hits that Envoy sends after it has served the request. With a *hold*, Envoy calls twice: first with
-//! an estimate, and at the end with the actual usage.
+//! Converts a rate limit request from Envoy into a request for the ledger. Its descriptors name the tenant, user,
+//! route, model and labels.
 
 use std::fmt::Display;
 use std::hash::{BuildHasher, RandomState};

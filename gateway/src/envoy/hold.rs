@@ -1,6 +1,5 @@
-//! Starts and settles *holds* in the rate limit service for Envoy. With a hold, Envoy calls twice for one request. The
-//! first call reserves an estimate, which stays blocked while the request runs. The last call has the actual usage.
-//! Envoy carries the reservation's id from the first call to the last, so any gateway can settle it.
+//! Starts and settles Envoy's holds. Envoy carries the reservation's id from its first call to its last, so any gateway
+//! can settle it.
 //!
 //! The journal does not have a running hold, since a restart of this gateway must not end it. If the last call never comes, the ledger
 //! counts the usage as unknown.

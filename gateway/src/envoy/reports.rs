@@ -61,9 +61,8 @@ pub(super) async fn book_later(state: &EnvoyState, described: &DescribedRequest,
     state.reports.book_later(usage(state, described)).await;
 }
 
-/// Subtracts the reported usage from the *emergency shard*, the capacity with which this gateway admits requests
-/// without the ledger. So the shard does not admit what is already used. This books nothing: the report reaches all
-/// limits later.
+/// Subtracts the reported usage from the emergency shard, so that the shard does not admit what is already used. This
+/// books nothing: the report reaches all limits later.
 fn set_aside(state: &EnvoyState, described: &DescribedRequest) {
     if let Some(policy) = state.admission.policy() {
         state.shards.set_aside(

@@ -1,6 +1,5 @@
 //! Handles `ShouldRateLimit`, the only call of Envoy's rate limit service. The call either asks to admit a request, or
-//! *reports* the usage of a request that has run. With a *hold*, Envoy calls twice: first with an estimate, then with
-//! the actual usage.
+//! reports the usage of a request that has run.
 //!
 //! Envoy allows a request after an error, unless its `failure_mode_deny` is set. So the gateway refuses a request that nobody can
 //! decide in time, unless the plan admits such requests (`on_unavailable`). The refusal says that no limit caused it.

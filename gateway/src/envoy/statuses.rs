@@ -1,6 +1,5 @@
-//! Makes the status of each descriptor in a response to Envoy. A *descriptor* is a list of keys and values with which
-//! Envoy describes a request. A status can show only one limit and its remaining amount, so this file chooses the limit
-//! that fits each descriptor best.
+//! Makes the status of each descriptor in a response to Envoy. A status can show only one limit and its remaining
+//! amount, so this file chooses the limit that fits each descriptor best.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

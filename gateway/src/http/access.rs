@@ -1,8 +1,5 @@
 //! Who may use the gateway's own paths. `holdfast_proto::access` has the table of routes and roles.
 //!
-//! A *lead* is a person who manages a tenant or a group. A *seat* is the permit for one connection, and counts for the
-//! caller's tenant.
-//!
 //! [`check`] guards all of the gateway's own paths except the probes. Forwarded paths identify their callers themselves, since
 //! each API has its own error format.
 

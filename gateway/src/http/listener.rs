@@ -1,4 +1,4 @@
-//! Accepts and serves HTTP connections until the gateway stops. Each connection takes a *seat*, and the number of seats
+//! Accepts and serves HTTP connections until the gateway stops. Each connection takes a seat, and the number of seats
 //! is limited.
 
 use std::convert::Infallible;

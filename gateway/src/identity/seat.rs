@@ -1,5 +1,4 @@
-//! Counts each HTTP connection for the tenant that uses it, so that one tenant cannot take all connections. A *seat* is
-//! the permit for one connection.
+//! Counts each HTTP connection for the tenant that uses it, so that one tenant cannot take all connections.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

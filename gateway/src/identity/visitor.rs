@@ -1,8 +1,6 @@
-//! Identifies a *visitor*: somebody who uses the gateway's own paths. That is the holder of an API key or a
-//! certificate, or a person with a token of the identity provider.
+//! Identifies a visitor: the holder of an API key or a certificate, or a person with a token of the identity provider.
 //!
-//! One person can have a platform role (operator or observer), be a *member* of a tenant, and be a *lead*, who manages
-//! a tenant or a group.
+//! One person can have a platform role (operator or observer), be a tenant member, and be a lead.
 
 use std::sync::Arc;
 

@@ -1,6 +1,4 @@
-//! Lists the provider APIs that the gateway supports, and defines their names in the configuration. A *dialect* says
-//! which APIs a provider's server offers. A *form* is the format of a request body, such as that of a chat or of
-//! embeddings.
+//! Lists the provider APIs that the gateway supports, and defines their names in the configuration.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,5 @@
-//! Changes the body of a request before it is forwarded: makes the request cheaper (*degrades* it), limits the length
-//! of its completion, or asks the provider to report the usage of a stream.
+//! Changes the body of a request before it is forwarded: degrades the request, limits the length of its completion, or
+//! asks the provider to report the usage of a stream.
 
 use holdfast_client::admission::parts::policy::list_dependent_fields;
 use holdfast_proto::ledger::plan::Rewrite;

@@ -1,5 +1,5 @@
-//! The tables that describe a provider's API (`Api`) and each format, or *form*, of its request bodies (`FormSpec`).
-//! Code outside `llm/` knows an API only through these tables.
+//! The tables that describe a provider's API (`Api`) and each form of its request bodies (`FormSpec`). Code outside
+//! `llm/` knows an API only through these tables.
 //!
 //! `usage.rs` and `stream.rs` read the names of usage fields of all APIs together, because providers mix them.
 

@@ -1,8 +1,5 @@
 //! Warns about budgets that allow less than their author expects. A wider budget, such as that of the whole tenant, may
 //! be used up first. Or a new API key has the name of an earlier key, and so inherits its usage.
-//!
-//! A *subject* is the owner of a balance, such as a tenant, a user or an API key. A `LineageId` names one subject's
-//! balance of one limit. The levels from wide to narrow are global, tenant and user.
 
 use holdfast_client::{Client, Key, v1};
 use holdfast_proto::ledger::Unit;

@@ -1,6 +1,4 @@
-//! Warns about limits in a plan that count less than their author expects, or nothing, because of their labels. A
-//! *label* is an attribute of a request, such as `department`. A limit is *keyed* by a label if it has a separate
-//! balance for each value.
+//! Warns about limits in a plan that count less than their author expects, or nothing, because of their labels.
 
 use holdfast_proto::ledger::ids::TenantId;
 use holdfast_proto::ledger::plan::{

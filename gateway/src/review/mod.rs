@@ -1,5 +1,4 @@
-//! Finds mistakes in a plan that the parser accepts, such as a route that no request can reach. A *plan* is the YAML
-//! document with all routes, limits and prices.
+//! Finds mistakes in a plan that the parser accepts, such as a route that no request can reach.
 //!
 //! In the checks, `at` is the index of a route in the plan, and `keys` is the path to the YAML entry that a message
 //! points to.

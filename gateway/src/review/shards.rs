@@ -1,6 +1,5 @@
-//! Warns about routes in a plan that ask for emergency shards but can never get one. An *emergency shard* is capacity
-//! that a gateway gets in advance, for use while the ledger is unreachable. This is not an error, because the route
-//! works while the ledger is reachable.
+//! Warns about routes in a plan that ask for emergency shards but can never get one. This is not an error, because the
+//! route works while the ledger is reachable.
 
 use holdfast_proto::ledger::plan::{LabelSource, Level, Limit, OnUnavailable, PlanError, Rollout, Rule};
 

@@ -1,13 +1,12 @@
 //! Starts, runs and stops a gateway.
 //!
-//! The *journal* is the gateway's file of requests that have started but are not yet settled. The *reconciler* settles
-//! the requests that remain in it. The *policy* is the gateway's copy of the plan.
+//! The *reconciler* settles the requests that remain in the journal.
 //!
 //! Order of the start: ports, journal, client, policy and reconciler, then the ports begin to serve.
 //!
-//! Order of the stop: the gateway says that it is not ready, and then the ports accept nothing new. Running requests get a bounded
-//! time, then their streams are cut and settled. What the ledger has not confirmed by then stays in the journal, as do background responses that still run. The last
-//! traffic report goes to the ledger.
+//! Order of the stop: the gateway says that it is not ready, and then the ports accept nothing new. Running requests
+//! get a bounded time, then their streams are cut and settled. What the ledger has not confirmed by then stays in the
+//! journal, as do background responses that still run. The last traffic report goes to the ledger.
 
 mod control;
 mod error;

@@ -1,4 +1,4 @@
-//! Reads a whole response of an upstream (a provider's API) into memory, and fetches an upstream's list of models.
+//! Reads a whole response of an upstream into memory, and fetches an upstream's list of models.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Prepares and sends a request to a provider's API that runs at a cloud. It rewrites the path for Vertex AI, and adds
-//! the token or the signature with which the gateway signs in there (its *identity*).
+//! the token or the signature with which the gateway signs in there.
 
 use std::sync::Arc;
 

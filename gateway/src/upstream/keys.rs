@@ -1,5 +1,5 @@
-//! The API keys that the gateway sends to an upstream (a provider's API). A key from a file is read again regularly,
-//! because it may be a token that expires within an hour.
+//! The API keys that the gateway sends to an upstream. A key from a file is read again regularly, because it may be a
+//! token that expires within an hour.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,5 @@
 //! The servers that requests are forwarded to. [`Upstream`] is one of them: its connections and keys, its slots, and what the
 //! gateway has learned about it. [`Upstreams`] chooses among them.
-//!
-//! A *slot* is the permission to run one request at the upstream. The *bound* of a request is its limit on output
-//! tokens, which is sent as `max_completion_tokens` or as `max_tokens`.
 
 mod answers;
 mod clouds;

@@ -1,5 +1,5 @@
-//! Creates the upstreams (providers' APIs) from the configuration. When the configuration is reloaded, the new
-//! upstreams take over state from the old ones, such as their indexes and their health.
+//! Creates the upstreams from the configuration. When the configuration is reloaded, the new upstreams take over state
+//! from the old ones, such as their indexes and their health.
 
 use std::sync::Arc;
 

@@ -1,7 +1,6 @@
 //! Reports outages of upstreams, once for all gateways.
 //!
-//! The *registry* is a key-value store in the ledger that all gateways share. A *streak* is a series of failures that
-//! this gateway has seen at one upstream.
+//! A *streak* is a series of failures that this gateway has seen at one upstream.
 //!
 //! An outage is an entry of the registry. The node makes an event when the entry is created, and another when it is removed.
 //! Each gateway at which the upstream is down writes its latest failure into the entry. A gateway removes the entry if it has seen

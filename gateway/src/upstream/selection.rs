@@ -1,5 +1,5 @@
-//! Keeps all configured upstreams (providers' APIs), and selects those that can serve a request. The choice depends on
-//! the request's API, its model, and the stored objects that it names.
+//! Keeps all configured upstreams, and selects those that can serve a request. The choice depends on the request's API,
+//! its model, and the stored objects that it names.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Limits how many requests this gateway runs at one upstream at the same time. Each request needs a *slot*, and waits
-//! if all slots are taken.
+//! Limits how many requests this gateway runs at one upstream at the same time. Each request needs a slot, and waits if
+//! all slots are taken.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,6 +1,4 @@
 //! Makes the content of the mock provider's answers: the text, the usage, and the reason why the answer ends.
-//!
-//! `Ask` is the parsed request. Its *orders* are the instructions with which a test controls the answer.
 
 use serde_json::{Value, json};
 

@@ -1,5 +1,4 @@
-//! Parses and validates a request to the mock provider. A request may contain *orders*: fields in its `metadata` that
-//! set the speed, the length or a fault of the answer.
+//! Parses and validates a request to the mock provider, with its orders.
 
 use std::time::Duration;
 

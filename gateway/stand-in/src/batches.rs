@@ -1,7 +1,7 @@
 //! The mock provider's batch APIs: OpenAI's `/v1/batches` with `/v1/files`, and Anthropic's `/v1/messages/batches`.
 //!
-//! A *line* is one request of a batch. Its answer is computed when the batch is created. Its *orders*, the instructions
-//! of a test in its `metadata`, say when the line counts as finished.
+//! The answer to each request of a batch is computed when the batch is created. The request's orders say when it
+//! counts as finished.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;

@@ -1,4 +1,4 @@
-//! Sends the mock provider's streams of server-sent events. The *orders* of a request set the speed of its stream, and
+//! Sends the mock provider's streams of server-sent events. The orders of a request set the speed of its stream, and
 //! can make the stream stall, break or end with an error.
 
 use axum::body::Body;

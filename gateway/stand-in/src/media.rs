@@ -1,6 +1,4 @@
 //! The mock provider's answers to requests for images, speech, transcription, rerank and moderation.
-//!
-//! `Ask` is the parsed request. Its *orders* are the instructions with which a test controls the answer.
 
 use std::convert::Infallible;
 use std::future::ready;

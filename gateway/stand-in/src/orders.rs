@@ -1,5 +1,5 @@
-//! Parses *orders*: fields in a request's `metadata` with which a test tells the mock provider how to answer. They set
-//! the speed, the length, the usage and faults. The crate's documentation lists all orders.
+//! Parses the orders in a request's `metadata`. They set the speed, the length, the usage and faults. The crate's
+//! documentation lists all orders.
 
 use std::time::Duration;
 

@@ -1,6 +1,4 @@
-//! The HTTP routes of the mock provider (the *stand-in*), and the steps that all its answers share.
-//!
-//! *Orders* are the instructions with which a test controls an answer, such as a delay or a fault.
+//! The HTTP routes of the mock provider, and the steps that all its answers share.
 
 use std::sync::Arc;
 

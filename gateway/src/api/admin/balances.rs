@@ -1,5 +1,4 @@
-//! Handlers of the admin API that read balances and freezes. A *subject* is the owner of a balance, such as a tenant, a
-//! user or an API key. A *freeze* blocks a subject until an operator lifts it.
+//! Handlers of the admin API that read balances and freezes.
 
 use holdfast_client::v1;
 use holdfast_proto::documents;
@@ -9,7 +8,6 @@ use holdfast_proto::ledger::plan::{Plan, runs_out_ms};
 use super::call::{Call, cursor, page};
 use super::problem::Answer;
 
-// `documents!` declares structs that are sent as JSON.
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // A `let` before the braces is a local variable of the constructor.
 // `..name: T` puts the fields of the document `T` into the same JSON object.

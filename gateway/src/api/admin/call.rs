@@ -1,7 +1,4 @@
 //! One call of the admin API: who makes it, its parameters and its body.
-//!
-//! The caller is a `Visitor`. It may have a role for the whole platform, such as observer or operator. Or it is a
-//! *member* of a tenant, or a *lead*, who manages a tenant or a group.
 
 use std::fmt::Display;
 use std::str::FromStr;

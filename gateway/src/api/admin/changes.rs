@@ -1,8 +1,5 @@
-//! Handlers of the admin API that change the limits of one subject, such as a tenant or a user. They override the
-//! amount of a limit, adjust a balance, or freeze (block) and unfreeze the subject.
-//!
-//! A *lineage* (`LineageId`) identifies one subject's balance of one limit. An *epoch* is one period of a budget, and a
-//! *boost* is a temporary increase of a limit.
+//! Handlers of the admin API that change the limits of one subject. They override the amount of a limit, adjust a
+//! balance, or freeze and unfreeze the subject.
 
 use std::sync::Arc;
 
@@ -23,7 +20,6 @@ use super::fields::{self, LabelValues, Name, Quantity, Subject, instant_ms, name
 use super::problem::{Answer, Problem};
 use crate::limits::RECORD_PAGE_TIME;
 
-// `documents!` declares structs that are sent as JSON.
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // `..name: T` puts the fields of the document `T` into the same JSON object.
 documents! {

@@ -1,6 +1,5 @@
-//! Handlers of the admin API that show the cluster: its nodes (*members*), its gateways, its emergency shards, and the
-//! result of an audit. An *emergency shard* is capacity that a gateway gets in advance, for use while the ledger is
-//! unreachable.
+//! Handlers of the admin API that show the cluster: its members, its gateways, its emergency shards, and the result of
+//! an audit.
 
 use futures_util::future::join_all;
 use holdfast_client::{Client, v1};
@@ -12,7 +11,6 @@ use super::call::{Call, page};
 use super::problem::Answer;
 use crate::limits::ADMIN_MEMBER_DEADLINE;
 
-// `documents!` declares structs that are sent as JSON.
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // A `let` before the braces is a local variable of the constructor.
 documents! {

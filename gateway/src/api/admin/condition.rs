@@ -1,8 +1,8 @@
 //! Changes with `If-Match` and `If-None-Match`.
 //!
 //! An entity tag (ETag) identifies one version of the plan or of a tenant's record. The ledger compares only
-//! *generations*: a version number that grows with every change of any amount. So the gateway reads the tag together
-//! with the generation, and the ledger makes the change only if that generation is still active. If another change came
+//! generations, and the generation grows with every change of any amount. So the gateway reads the tag together with
+//! the generation, and the ledger makes the change only if that generation is still active. If another change came
 //! first, the gateway reads the tag again.
 
 use axum::http::StatusCode;

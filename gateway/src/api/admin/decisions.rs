@@ -1,6 +1,5 @@
 //! Handlers of the admin API with which an operator decides about doubtful usage. The operator confirms or voids
-//! *disputed* usage (an implausible amount), resolves *unknown* usage (a started reservation that nobody settled), or
-//! reverses a wrong booking.
+//! disputed usage, resolves unknown usage, or reverses a wrong booking.
 
 use holdfast_client::v1;
 use holdfast_proto::convert::operators::checked_reason;
@@ -16,7 +15,6 @@ use super::call::{Call, NO_CURSOR, page};
 use super::fields::{self, Quantities};
 use super::problem::{Answer, Problem};
 
-// `documents!` declares structs that are sent as JSON.
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 documents! {
     /// A reservation whose usage is unknown

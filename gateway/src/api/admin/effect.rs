@@ -117,7 +117,6 @@ fn is_hidden(subject: &v1::LimitSubject, diff: &v1::DiffPlansResponse) -> bool {
     amounts.any(|overridden| overridden.limit == subject.limit && has_all(subject, overridden))
 }
 
-// `documents!` declares structs that are sent as JSON.
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 documents! {
     /// A balance that has used what the new plan allows

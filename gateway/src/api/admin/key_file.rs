@@ -29,7 +29,6 @@ pub(super) struct KeyFileUpload {
     skip_existing: Option<bool>,
 }
 
-// `documents!` declares structs that are sent as JSON.
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 documents! {
     pub(super) struct KeyFileCheck::of(file: KeyFile, plan: &Plan) {

@@ -1,8 +1,7 @@
 //! Handlers of the admin API that list, create, rotate and remove API keys. The gateway makes the secret of a key and
 //! shows it once. The cluster gets only the hash of the secret.
 //!
-//! A key's *holder* is a tenant, perhaps with a user, or a role. A *person* is a caller who has signed in with an SSO
-//! token, and a *member* is such a person with only the rights of a tenant's user.
+//! A key's *holder* is a tenant, perhaps with a user, or a role.
 
 use axum::http::StatusCode;
 use holdfast_client::{CallError, ErrorReason, Key, KeyError, Labels, v1};
@@ -49,7 +48,6 @@ pub(super) async fn get(call: &Call) -> Answer<StoredKey> {
     Ok(StoredKey::of(call, &call.client.credential(id.as_str()).await?, None))
 }
 
-// `documents!` declares structs that are sent as JSON.
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // A field `name?: T` is left out of the JSON if it is blank, such as `None`.
 documents! {

@@ -1,8 +1,4 @@
 //! `GET /api/me`: who the caller is, what it may do, and what it has left.
-//!
-//! A *lead* is a person who manages a tenant (a *team*) or a group of tenants. The caller's *standing* says whether a
-//! chat request would be admitted now. A *total* is a budget for a period, and its *ladder* has the thresholds for
-//! alerts and for cheaper service.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +21,6 @@ use super::operations::OPERATIONS;
 use super::problem::Answer;
 use super::standing::{self, Standing};
 
-// `documents!` declares structs that are sent as JSON.
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // A `let` before the braces is a local variable of the constructor.
 // A field `name?: T` is left out of the JSON if it is blank, such as `None`.

@@ -1,5 +1,4 @@
-//! Handlers of the admin API that list models with their prices, and that list and test upstreams. An *upstream* is a
-//! provider's API, as configured in this gateway.
+//! Handlers of the admin API that list models with their prices, and that list and test upstreams.
 
 use std::sync::Arc;
 
@@ -15,7 +14,6 @@ use super::fields::name;
 use super::problem::{Answer, Problem};
 use crate::upstream::Upstream;
 
-// `documents!` declares structs that are sent as JSON.
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // A `let` before the braces is a local variable of the constructor.
 documents! {

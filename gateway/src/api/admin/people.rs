@@ -1,5 +1,5 @@
-//! Handlers of the admin API for people who have signed in with SSO. They list people, and freeze (block), unfreeze or
-//! remove one person.
+//! Handlers of the admin API for people who have signed in with SSO. They list people, and freeze, unfreeze or remove
+//! one person.
 
 use holdfast_client::v1;
 use holdfast_client::v1::stop_person_request::Act;

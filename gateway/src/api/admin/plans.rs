@@ -1,7 +1,4 @@
-//! Handlers of the admin API that read, edit, check, compare, publish and roll back plans. A *plan* is the YAML
-//! document with all routes, limits and prices.
-//!
-//! A *generation* is a version number that grows with each change of the plan, a tenant's record or an override.
+//! Handlers of the admin API that read, edit, check, compare, publish and roll back plans.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +21,6 @@ use super::reply::TaggedReply;
 use crate::review::edit::{with_entries, write_value, write_word};
 use crate::review::{Review, problems};
 
-// `documents!` declares structs that are sent as JSON.
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // `..name: T` puts the fields of the document `T` into the same JSON object.
 documents! {

@@ -20,7 +20,6 @@ use super::fields::{self, Name, Quantity, name, optional_name};
 use super::problem::{Answer, Problem, allow_not_found};
 use super::reply::TaggedReply;
 
-// `documents!` declares structs that are sent as JSON.
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // A `let` before the braces is a local variable of the constructor.
 // A field `name?: T` is left out of the JSON if it is blank, such as `None`.

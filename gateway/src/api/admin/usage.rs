@@ -1,5 +1,5 @@
-//! Handlers of the admin API that read the *usage record*, which lists all booked usage. They return rows, sums, the
-//! rows of one request, or an export. One further handler lists the ledger's events.
+//! Handlers of the admin API that read the usage record. They return rows, sums, the rows of one request, or an export.
+//! One further handler lists the ledger's events.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,6 +1,5 @@
 //! Extra fields in the response to a reservation, for a caller that is itself a gateway. They say which quota headers
-//! to send to its client, and how to *degrade* the request. To degrade means to make a request cheaper when a budget is
-//! nearly used up. The thresholds for this are the *ladder* of a limit.
+//! to send to its client, and how to degrade the request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

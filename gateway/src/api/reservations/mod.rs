@@ -1,8 +1,7 @@
 //! The JSON API for reservations: programs in any language reserve before they work, and settle what they have used.
 //!
-//! Each handler first looks for the id on this gateway's emergency *shards*: capacity that it got in advance, from
-//! which it admits requests during an outage. Otherwise it asks the ledger. The ledger answers with a *receipt* (the
-//! state of the reservation), or with a *tombstone* if the id was released before it was reserved.
+//! Each handler first looks for the id on this gateway's emergency shards. Otherwise it asks the ledger, which answers
+//! with a receipt or a tombstone.
 //!
 //! The caller makes the id of a reservation, and repeats a request without an answer under the same id, perhaps at another
 //! gateway. So nothing is undone when a caller hangs up, and nothing here depends on what this gateway remembers. The exception are

@@ -27,7 +27,6 @@ pub(super) struct ReservationProblem {
     ceiling: String,
 }
 
-// `documents!` declares structs that are sent as JSON.
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // A field `name?: T` is left out of the JSON if it is blank, such as `None`.
 documents! {

@@ -1,5 +1,4 @@
-//! The body of a successful response of the reservations API. It has a *receipt*, which is the ledger's stored response
-//! for a reservation, or a *tombstone*, which marks an id that was released before it was reserved.
+//! The body of a successful response of the reservations API: a receipt or a tombstone.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,6 @@
 //! `PUT /v1/reservations/{id}`: reserves, and starts the reservation if the request says so.
 //!
-//! Usually the ledger decides. While it is unreachable, the gateway may admit a new id on an *emergency shard*:
-//! capacity that it got in advance.
+//! Usually the ledger decides. While it is unreachable, the gateway may admit a new id on an emergency shard.
 
 use std::sync::Arc;
 

@@ -75,7 +75,7 @@ impl Reader {
             after: parameters.get("after").map(|text| decode_cursor(text, newest_first)).transpose()?,
             newest_first,
             rows_max: parameters.get("most").map_or(Ok(ROWS_DEFAULT), most)?,
-            // With `legs=true`, each row also shows its *legs*: the parts of the booking on each account.
+            // With `legs=true`, each row also shows its legs.
             whole: parameters.word("legs", &["true", "false"])? == Some("true"),
             ..v1::ListUsageRequest::default()
         })

@@ -15,7 +15,6 @@ use super::{Figures, Usage, UsageQuery, convert_read_error};
 use crate::answer::ErrorAnswer;
 use crate::api::JsonApi;
 
-// `documents!` declares structs that are sent as JSON. A field `name?: T` is left out of the JSON if it is blank, such as `None`.
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // `..name: T` puts the fields of the document `T` into the same JSON object.
 // A `let` before the braces is a local variable of the constructor.

@@ -17,7 +17,6 @@ const HOUR_MS: u64 = 3_600_000;
 const MODELS: [&str; 7] = ["model", "requests", "tokens", "output_tokens", "micros", "cost", "currency"];
 const REFUSALS: [&str; 4] = ["tenant", "limit", "reason", "requests"];
 
-// `documents!` declares structs that are sent as JSON.
 // `..name: T` puts the fields of the document `T` into the same JSON object.
 // A field `name?: T` is left out of the JSON if it is blank, such as `None`.
 documents! {

@@ -1,5 +1,5 @@
-//! Finds the parts of a request that cost more than the plain tokens of its model. These are *options* that change the
-//! price, such as a service tier, and tools that have a *fee*, such as a web search.
+//! Finds the parts of a request that cost more than the plain tokens of its model. These are options, and tools that
+//! have a fee, such as a web search.
 
 use holdfast_proto::ledger::plan::Metered;
 use serde_json::Value;

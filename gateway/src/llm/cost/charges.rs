@@ -1,6 +1,6 @@
 //! Reads everything in a provider's response that affects its cost, besides the sum of its tokens. That includes
-//! *options* such as the service tier, *quantities* such as the number of web searches, and the work of further models.
-//! The tables here list the providers' names for these values.
+//! options, quantities such as the number of web searches, and the work of further models. The tables here list the
+//! providers' names for these values.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,7 @@
 //! Finds the price of each model that has worked on a request, and adds up their bills.
 //!
-//! The *hold* is the money that was reserved before the request ran. An *option* is a setting that changes the price,
-//! such as a service tier. An *attempt* is a call of a model within the request that is billed separately, such as a
-//! fallback. A *mark* is an item without a price, which shows that the bill may be inexact.
+//! An *attempt* here is a call of a model within the request that is billed separately, such as a fallback. A *mark* is
+//! an item without a price, which shows that the bill may be inexact.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -1,6 +1,5 @@
-//! Estimates the usage of a media request before it runs. A *medium* is a kind of request: images, speech,
-//! transcription, rerank or moderation. The estimate has both tokens and other quantities, such as images or seconds,
-//! because providers bill in either way.
+//! Estimates the usage of a media request before it runs. The estimate has both tokens and other quantities, such as
+//! images or seconds, because providers bill in either way.
 
 use holdfast_proto::ledger::plan::{Metered, TokenClasses};
 use serde::de::IgnoredAny;

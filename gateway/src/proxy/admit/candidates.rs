@@ -1,10 +1,9 @@
-//! The ordered list of candidates for a request. A *candidate* is one model at one upstream (a provider's API) that may
-//! answer the request. A candidate is *resting* if its upstream keeps failing or has asked for a wait. These rules
-//! decide the order, the most important one first:
+//! The ordered list of candidates for a request. A candidate is *resting* if its upstream keeps failing or has asked
+//! for a wait. These rules decide the order, the most important one first:
 //!
 //! 1. The upstream that has encrypted the request's reasoning is first.
 //! 2. Resting candidates are last. They are still tried.
-//! 3. The asked name comes before its fallbacks.
+//! 3. The requested name comes before its fallbacks.
 //! 4. Within a name, the weights decide, and else the order of the configuration.
 
 use std::sync::Arc;

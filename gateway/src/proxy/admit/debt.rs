@@ -1,5 +1,4 @@
-//! Admits requests that cost nothing, such as a list of models, for a caller in debt. *Debt* is usage beyond a limit
-//! that is not yet repaid.
+//! Admits requests that cost nothing, such as a list of models, for a caller in debt.
 //!
 //! The ledger admits nothing for a caller that owes tokens or money. But an agent needs these paths to start, and a caller must be
 //! able to cancel what adds to its debt. So the gateway books such a request as a report, if its limits on requests have room.

@@ -1,8 +1,5 @@
 //! Makes an admitted request cheaper, for example with another model, when a budget is nearly used up. The ledger
-//! reports how full the budget is as a *tier*, and the plan says what to change in each tier.
-//!
-//! A *candidate* is one model at one upstream (a provider's API) that may answer the request. The candidates that share
-//! a reservation are a *group*.
+//! reports the budget's quota tier, and the plan says what to change in each tier.
 
 use std::sync::Arc;
 

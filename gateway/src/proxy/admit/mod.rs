@@ -1,5 +1,5 @@
-//! Admits a request before it is forwarded: chooses the models and upstreams (providers' APIs) that may answer it, and
-//! reserves its estimated usage in the ledger.
+//! Admits a request before it is forwarded: chooses the models and upstreams that may answer it, and reserves its
+//! estimated usage in the ledger.
 
 pub(super) mod candidates;
 mod debt;

@@ -1,9 +1,8 @@
 //! The models of a forwarded request: whether its caller may use them, under which name the ledger counts it, and which model each
 //! upstream gets.
 //!
-//! A *candidate* is one model at one upstream (a provider's API). The *asked name* is the model name that the caller
-//! has sent, which may be an alias. The *counted name* is the name that the ledger gets. A model is *frozen* if it is
-//! blocked until an operator lifts the block.
+//! The *requested name* is the model name that the caller has sent, which may be an alias. The *counted name* is the
+//! name that the ledger gets.
 //!
 //! The body keeps the name that the caller has said until it goes to an upstream. Prices are those of the providers' models.
 

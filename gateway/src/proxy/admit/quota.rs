@@ -1,9 +1,5 @@
-//! Keeps requests within the rate limits that a provider sets for the platform, here called the provider's *quota*. If
-//! the plan has such limits for an upstream, each attempt at that upstream gets its own reservation.
-//!
-//! A *candidate* is one model at one upstream (a provider's API). A *line* is the queue of requests that wait for a
-//! limit, and each of them has a *place* in it. The *listed name* of a model is the name under which the plan has its
-//! price.
+//! Keeps requests within the provider's quota. If the plan has that quota as limits of an upstream, each attempt at
+//! that upstream gets its own reservation.
 //!
 //! The tenant's reservation cannot do this job: the upstream and the model may change after it, and a provider weighs tokens its own way.
 

@@ -1,8 +1,5 @@
-//! Estimates the tokens and the cost of a request, and reserves them in the ledger. A *candidate* is one model at one
-//! upstream that may answer the request. One reservation covers a *group* of candidates, which the ledger counts under
-//! the same model name.
-//!
-//! A *slot* is the permit for one of the parallel requests at an upstream.
+//! Estimates the tokens and the cost of a request, and reserves them in the ledger. One reservation covers a group of
+//! candidates.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

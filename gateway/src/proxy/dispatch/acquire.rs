@@ -1,9 +1,7 @@
-//! Gets the two permits that a request needs before it is sent to an upstream (a provider's API). The first is room in
-//! the provider's *quota*, which is its rate limit for the platform. The second is a *slot*, which limits the parallel
-//! requests at that upstream.
+//! Gets the two permits that a request needs before it is sent to an upstream: first room in the provider's quota, then
+//! a slot.
 //!
-//! A *candidate* is one model at one upstream. The candidates that share a reservation are a *group*. A *spare* is the
-//! next working candidate for the same model name.
+//! A *spare* is the next working candidate for the same model name.
 //!
 //! If a quota is full, the request spills over to the next upstream. It waits only if all are full.
 

@@ -1,9 +1,6 @@
-//! Tries one candidate after the other until the caller gets an answer. A *candidate* is one model at one upstream (a
-//! provider's API). The candidates that share a reservation are a *group*.
+//! Tries one candidate after the other until the caller gets an answer.
 //!
-//! A *run* is the part of a request under one reservation, and its *hold* is the reserved amounts. The *payer* is an
-//! earlier run that pays unless another model answers. For a failed attempt, `ending.estimated` means that the provider
-//! may still work on it.
+//! For a failed attempt, `ending.estimated` means that the provider may still work on it.
 //!
 //! Further upstreams and fallback models follow the same failures. The request changes its reservation only if the next candidate
 //! belongs to another group. It is charged once: for the attempt that was answered, or else for one that may still run.

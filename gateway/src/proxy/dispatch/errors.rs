@@ -1,5 +1,4 @@
-//! Chooses the one error that the caller gets if all candidates fail. A *candidate* is one model at one upstream that
-//! may answer the request.
+//! Chooses the one error that the caller gets if all candidates fail.
 
 use axum::http::StatusCode;
 use axum::http::header::HeaderMap;

@@ -2,9 +2,8 @@
 //! until one answers, and settles the reservation with the real usage. The numbers in the comments are the steps in
 //! docs/guides/gateway.md.
 //!
-//! A *candidate* is one model at one upstream (a provider's API). The candidates that share a reservation are a
-//! *group*. A group has rank 0 if it is for the name that the caller has asked for, and a higher rank if it is for a
-//! fallback.
+//! A group of candidates has rank 0 if it is for the name that the caller has asked for, and a higher rank if it is for
+//! a fallback.
 
 mod acquire;
 mod candidates;

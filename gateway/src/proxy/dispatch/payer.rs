@@ -1,8 +1,8 @@
 //! Decides which reservation pays if a request has several. That happens when a model fails, and the request goes on to
-//! another model with a new reservation. A *run* is the part of a request under one reservation.
+//! another model with a new reservation.
 //!
-//! If the attempts at a model have cost nothing, its reservation ends before the next one begins. Otherwise it stays open as the
-//! *payer*. It becomes free when another model answers, and pays if none does.
+//! If the attempts at a model have cost nothing, its reservation ends before the next one begins. Otherwise it stays
+//! open as the payer. It becomes free when another model answers, and pays if none does.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! Sends a request to one *candidate*, which is one model at one upstream. Records the attempt in the metrics, in a
-//! tracing span, and in the *trail*, which has the request's details for the usage record.
+//! Sends a request to one candidate. Records the attempt in the metrics, in a tracing span, and in the trail.
 
 use std::time::Instant;
 

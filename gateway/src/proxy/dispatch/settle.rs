@@ -1,9 +1,5 @@
-//! Ends the reservation of a forwarded request with its usage (*settles* it), and then sends the last part of the
-//! response. With this order, a caller who reads its quota right after the response finds the request counted.
-//!
-//! A *run* is the part of a request under one reservation. Its *hold* is the reserved amounts, its *tally* collects the
-//! usage, and its *trail* has the details for the usage record. The *payer* is an earlier run that pays unless another
-//! model answers.
+//! Settles the reservation of a forwarded request, and then sends the last part of the response. With this order, a
+//! caller who reads its quota right after the response finds the request counted.
 
 use axum::http::header::HeaderMap;
 use holdfast_client::Amounts;

@@ -1,7 +1,4 @@
 //! Starts an admitted request: makes its body, waits for a slot at an upstream, and starts its reservation.
-//!
-//! A *slot* is the permit for one of the parallel requests at an upstream (a provider's API). A `Hold` is an admitted
-//! request that has not started yet.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -212,8 +209,7 @@ impl Dispatch {
     }
 }
 
-/// Starts the admitted request in the ledger, or on the *emergency shard* that has admitted it while the ledger was
-/// unreachable.
+/// Starts the admitted request in the ledger, or on the emergency shard that has admitted it.
 async fn begin(
     services: &Services,
     asked: &CallerRequest,

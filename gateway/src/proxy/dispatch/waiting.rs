@@ -1,5 +1,5 @@
-//! Lets a forwarded request wait, for example in the queue (*line*) of a limit that has no room. Each wait ends early
-//! if the caller disconnects or the gateway stops.
+//! Lets a forwarded request wait, for example in the line of a limit that has no room. Each wait ends early if the
+//! caller disconnects or the gateway stops.
 
 use std::sync::Arc;
 use std::time::Instant;

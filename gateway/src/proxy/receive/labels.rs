@@ -1,5 +1,4 @@
-//! Reads the labels and the user that a caller names in a forwarded request. A *label* is an attribute such as
-//! `department`, by which limits can count. Only some API keys may name a user.
+//! Reads the labels and the user that a caller names in a forwarded request. Only some API keys may name a user.
 
 use std::borrow::Cow;
 

@@ -1,7 +1,7 @@
 //! Makes one attempt at one upstream: sends the request, and judges the response.
 //!
-//! An *upstream* is a provider's API. The *hold* is the amounts that were reserved for the request. An `OperationEnd`
-//! says what the attempt costs: `unused()` costs nothing, and `guessed(Amounts::NONE)` charges the hold as an estimate.
+//! An `OperationEnd` says what the attempt costs: `unused()` costs nothing, and `guessed(Amounts::NONE)` charges the
+//! hold as an estimate.
 //!
 //! Steps that only some requests take are boxed. Otherwise the task of each request would have room for all of them.
 

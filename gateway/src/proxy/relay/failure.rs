@@ -1,5 +1,5 @@
-//! Handles an attempt at an upstream (a provider's API) that fails before any content has arrived. For each kind of
-//! failure, this file decides whether the upstream is at fault, what the caller pays, and which error the caller gets.
+//! Handles an attempt at an upstream that fails before any content has arrived. For each kind of failure, this file
+//! decides whether the upstream is at fault, what the caller pays, and which error the caller gets.
 
 use std::time::Duration;
 

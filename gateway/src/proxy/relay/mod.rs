@@ -1,5 +1,5 @@
-//! Sends a request once to one upstream (a provider's API), and passes the response on to the caller. `dispatch`
-//! decides whether another attempt follows.
+//! Sends a request once to one upstream, and passes the response on to the caller. `dispatch` decides whether another
+//! attempt follows.
 
 pub(super) mod attempt;
 mod failure;

@@ -1,5 +1,5 @@
-//! The result of sending a request once to one upstream (a provider's API): whether the upstream has worked, what the
-//! attempt costs, and what must still be sent to the caller.
+//! The result of sending a request once to one upstream: whether the upstream has worked, what the attempt costs, and
+//! what must still be sent to the caller.
 
 use std::time::Duration;
 

@@ -1,7 +1,5 @@
 //! The body that goes upstream, with the fields that the gateway adds to it.
 //!
-//! In the names here, *bound* means the limit on the completion's tokens.
-//!
 //! Not every provider accepts these fields. Some refuse `stream_options`, and some know only one of the two names for the
 //! completion limit. If a provider refuses a field that only the gateway has added, the gateway retries without the field or with
 //! the other name. It remembers the result for this upstream and model. The caller's own fields stay unchanged.

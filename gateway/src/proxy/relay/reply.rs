@@ -40,8 +40,7 @@ pub(super) const UNBUFFERED: (HeaderName, HeaderValue) =
 pub(crate) struct ReplyContext {
     standing: RemainingQuota,
     pub(crate) reservation: Option<ReservationId>,
-    /// Set if the request was admitted on an *emergency shard*: capacity that the gateway uses while the ledger is
-    /// unreachable.
+    /// Set if the request was admitted on an emergency shard.
     shard: Option<ShardId>,
     key: Option<Key>,
     ids: Option<TenantIds>,

@@ -1,7 +1,6 @@
 //! Requests for images, speech, transcripts, ranks and moderations. They take the same steps as a chat. This module reads them.
 //!
-//! A *medium* is one of these kinds of request. The *author* is a second model that an image request may name to write
-//! an SVG.
+//! The *author* is a second model that an image request may name to write an SVG.
 
 use axum::http::HeaderMap;
 use bytes::Bytes;

@@ -1,7 +1,5 @@
 //! The extra state of a request that creates or uses an object which the provider stores, such as a batch, a file or a
 //! background response.
-//!
-//! The *registry* is a key-value store in the ledger, in which all gateways find such objects.
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! The amounts that are reserved for a batch (its *hold*), and the data that the gateway needs to read the batch's
-//! results later.
+//! The hold of a batch, and the data that the gateway needs to read the batch's results later.
 
 use serde::{Deserialize, Serialize};
 

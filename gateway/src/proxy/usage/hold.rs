@@ -1,5 +1,4 @@
-//! Looks up the prices of a request's models in the plan. The gateway needs them to compute how much money to reserve
-//! (the *hold*).
+//! Looks up the prices of a request's models in the plan. The gateway needs them to compute how much money to reserve.
 
 use std::sync::Arc;
 

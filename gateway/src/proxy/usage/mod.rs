@@ -1,5 +1,4 @@
-//! The accounting of a forwarded request: the amounts that are reserved before it runs (its *hold*), and the tokens and
-//! money that it has really used.
+//! The accounting of a forwarded request: its hold, and the tokens and money that it has really used.
 
 pub(super) mod batch_hold;
 pub(super) mod hold;

@@ -2,7 +2,7 @@
 //! metrics, and gives the details for the usage record.
 //!
 //! The result is an `OperationEnd`: `used` for reported amounts, and `guessed` for an estimate.
-//! `guessed(Amounts::NONE)` charges the *hold*, which is the amounts that were reserved.
+//! `guessed(Amounts::NONE)` charges the hold.
 
 use std::borrow::Cow;
 use std::sync::Arc;

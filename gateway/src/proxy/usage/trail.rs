@@ -1,6 +1,5 @@
-//! Collects the *trail* of a forwarded request: the details that the usage record stores beside the amounts. They
-//! include the requested model, the attempts, the upstream that answered, and the ids by which an operator can find the
-//! request.
+//! Collects the trail of a forwarded request: the requested model, the attempts, the upstream that answered, and the
+//! ids by which an operator can find the request.
 
 use axum::http::{HeaderMap, StatusCode};
 use holdfast_client::v1;

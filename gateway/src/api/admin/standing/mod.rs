@@ -1,8 +1,4 @@
-//! Answers the question "Can I make a request now?" for a subject, such as a user. The answer is called the subject's
-//! *standing*.
-//!
-//! A *block* is one reason for a refusal. A *total* is a budget for a period. A *lead* is a person who manages a
-//! tenant.
+//! Finds the standing of a subject: the answer to "Can I make a request now?" A *block* is one reason for a refusal.
 //!
 //! The gateway asks the ledger whether it would admit a small chat request, once for each API key that the subject
 //! could use. If that request would pass, the gateway also checks the subject's recent real refusals.
@@ -53,7 +49,6 @@ const NEARLY_FULL_PPM: u64 = 950_000;
 /// The value of a required label that the question leaves open.
 const ANY_VALUE: &str = "any";
 
-// `documents!` declares structs that are sent as JSON. A field `name?: T` is left out of the JSON if it is blank, such as `None`.
 documents! {
     /// Whether a subject can make a small request now
     pub(super) struct Standing {

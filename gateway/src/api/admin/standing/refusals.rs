@@ -1,5 +1,5 @@
-//! Searches the usage record for recent refusals that may still block a subject, such as a user. The parent module
-//! tests only a small chat with a cheap model. That test may pass although the subject's real requests are refused.
+//! Searches the usage record for recent refusals that may still block a subject. The parent module tests only a small
+//! chat with a cheap model. That test may pass although the subject's real requests are refused.
 
 use holdfast_client::usage::is;
 use holdfast_client::v1;

@@ -1,5 +1,4 @@
-//! After an outage, reports to the ledger the reservations that emergency shards have admitted. An *emergency shard* is
-//! capacity that a gateway gets in advance, for use while the ledger is unreachable.
+//! After an outage, reports to the ledger the reservations that emergency shards have admitted.
 //!
 //! An id stands for one piece of work. The ledger may hold something under the same id: an answer was lost, or the caller has asked
 //! another gateway before. So the work must count once:

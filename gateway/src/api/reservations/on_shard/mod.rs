@@ -1,8 +1,6 @@
-//! Keeps the reservations that this gateway has admitted on an emergency shard. An *emergency shard* is capacity that a
-//! gateway gets in advance, for use while the ledger is unreachable.
+//! Keeps the reservations that this gateway has admitted on an emergency shard.
 //!
-//! A *run* (`ShardRun`) is the part of a shard that one admitted request holds. A *key* is the caller's idempotency
-//! key.
+//! A *key* here is the caller's idempotency key.
 //!
 //! The gateway finds these reservations by the id that the caller has made. When the ledger answers again, [`hand_over`] moves
 //! the open reservations to the ledger. From then on, every gateway knows them.

@@ -1,6 +1,5 @@
-//! One reservation that the gateway has admitted on an *emergency shard*: capacity that it got in advance, for use
-//! while the ledger is unreachable. The reservation is started, renewed, settled and released by the ledger's rules, as
-//! far as a shard allows.
+//! One reservation that the gateway has admitted on an emergency shard. The reservation is started, renewed, settled
+//! and released by the ledger's rules, as far as a shard allows.
 
 use axum::Json;
 use axum::http::HeaderValue;

@@ -1,9 +1,7 @@
 //! Takes over batches and background responses that still run at a provider, but that this process has not begun. After
-//! a restart, the gateway finds its own work in its *journal*, a local file. It finds the work of failed gateways in
-//! the *registry*, a key-value store in the ledger.
+//! a restart, the gateway finds its own work in its journal. It finds the work of failed gateways in the registry.
 //!
-//! An entry's *claim* names the gateway that polls (*follows*) the work, and says when another gateway may take over. A
-//! *guest* polls only once, because another gateway has a valid claim.
+//! A *guest* polls only once, because another gateway has a valid claim.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,5 @@
 //! The extra steps of a request that begins a batch or a background response. Such work goes on at the provider after
-//! the request has ended. So the gateway records it in the *registry*, a key-value store in the ledger that all
-//! gateways read, and starts a task that polls (*follows*) the work.
+//! the request has ended. So the gateway records it in the registry, and starts a task that follows the work.
 
 use std::sync::Arc;
 

@@ -1,8 +1,5 @@
-//! The task of one batch or background response: it polls the provider, keeps the reservation open, and settles it.
-//!
-//! Both are called *work* here. The *registry* is a key-value store in the ledger, in which all gateways find running
-//! work. A *claim* there names the gateway that polls (*follows*) the work. A started reservation must be renewed or
-//! settled before its *usage deadline*.
+//! The task of one batch or background response: it polls the provider, keeps the reservation open, and settles it. The
+//! reservation must be renewed or settled before its usage deadline.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,9 +1,6 @@
 //! Background responses: the provider answers at once, and then works on the request. The reservation stays open meanwhile. The
 //! gateway asks the provider for the response until it has ended, and settles with its usage.
 //!
-//! *Work* means a background response or a batch, and to *follow* it means to poll it. The *journal* is this gateway's
-//! local file of unsettled requests. The *registry* is a key-value store in the ledger that all gateways read.
-//!
 //! A batch is followed in the same way. Its usage is in its results, which only the poller reads.
 //!
 //! The journal has what is needed to go on after a restart, and the registry has the same for other gateways (`shared.rs`). If a

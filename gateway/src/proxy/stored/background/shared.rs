@@ -1,9 +1,7 @@
-//! Records running batches and background responses (*work*) in the *registry*, a key-value store in the ledger. So any
-//! gateway can settle the work. A *claim* in the entry says which gateway polls (*follows*) the work. node/FORMATS.md
-//! describes the entries.
+//! Records running work in the registry, so that any gateway can settle it. node/FORMATS.md describes the entries.
 //!
-//! Each tenant may fill only its *share* of the registry. A *link* is a second entry, whose key has the provider's id
-//! and the reservation's id.
+//! Each tenant may fill only its share of the registry. A *link* is a second entry, whose key has the provider's id and
+//! the reservation's id.
 //!
 //! 1. Before the provider is called, the work gets its entry, under the id of its reservation. So a full share refuses the request
 //!    while it has cost nothing.

@@ -1,9 +1,8 @@
 //! Counts what callers receive of a background response in streams.
 //!
-//! The response (the *work*) has an entry in the *registry*, a key-value store in the ledger that all gateways read.
-//!
-//! A cancelled response may have neither usage nor text. Any gateway may stream it, and any gateway may settle it. So each stream is
-//! noted in the entry of the work while it is open, and adds its tokens there when it ends. A settlement without usage waits for that.
+//! A cancelled response may have neither usage nor text. Any gateway may stream it, and any gateway may settle it. So
+//! each stream is noted in the work's registry entry while it is open, and adds its tokens there when it ends. A
+//! settlement without usage waits for that.
 
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,7 @@
 //! Processes a provider's response about a batch or a file before the caller gets it. The gateway updates the tenant's
-//! list of such objects, and adds a tag to each id that shows which tenant owns the object.
+//! list of such objects, and adds the tenant's tag to each id.
 //!
-//! The lists are in the *registry*, a key-value store in the ledger. Each tenant may fill only its *share* of it.
+//! The lists are in the registry. Each tenant may fill only its share of it.
 
 use bytes::Bytes;
 use holdfast_client::admission::parts::Refusal;

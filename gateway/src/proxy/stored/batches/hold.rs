@@ -1,5 +1,4 @@
-//! Computes the amounts to reserve (the *hold*) for a new batch. Each *line* of a batch is one request, and counts at
-//! the batch price of its model.
+//! Computes the hold for a new batch. Each of its requests counts at the batch price of its model.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Reads, checks and rewrites the *lines* of a batch. Each line is one request, and is parsed in the same way as a
+//! Reads, checks and rewrites the lines of a batch. Each line is one request, and is parsed in the same way as a
 //! request that comes alone.
 
 use std::collections::BTreeSet;

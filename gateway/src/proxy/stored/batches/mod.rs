@@ -1,5 +1,4 @@
-//! Handles requests about batches and their files. A *batch* is a list of requests (*lines*) that a provider runs
-//! later, at a lower price.
+//! Handles requests about batches and their files.
 //!
 //! A batch is one reservation. Making the batch holds what all its lines may cost (`lines.rs`, `hold.rs`). The gateway then follows
 //! it like a background response, and settles it from its results (`results.rs`). Ids get a tag of their tenant, and a list has only

@@ -1,5 +1,5 @@
-//! Keeps the ids of each tenant's batches, uploads and output files in the *registry*, a key-value store in the ledger
-//! that all gateways read. node/FORMATS.md describes the entries.
+//! Keeps the ids of each tenant's batches, uploads and output files in the registry. node/FORMATS.md describes the
+//! entries.
 //!
 //! An entry waits in memory if the ledger cannot store it now. That happens during an outage, and while the cluster
 //! follows an older rules version that has no registry. In the second case, the entries in memory are the whole list.

@@ -1,7 +1,6 @@
 //! Adds up what the requests of an ended batch have used.
 //!
-//! The *hold* is the amounts that were reserved for the whole batch. The *tally* has the batch's prices, and gets its
-//! final usage.
+//! The tally has the batch's prices, and gets its final usage.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Adds and checks the tags in the ids of batches and their files. A *tag* is a signature that shows which tenant owns
-//! the object. These tags differ from the tags of responses, so a caller cannot get a valid one from a model's answer.
+//! Adds and checks the tags in the ids of batches and their files. These tags differ from the tags of responses, so a
+//! caller cannot get a valid one from a model's answer.
 
 use holdfast_proto::ledger::ids::TenantId;
 

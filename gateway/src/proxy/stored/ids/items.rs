@@ -1,8 +1,7 @@
 //! Checks the ids of the *items* in a request, such as messages, reasoning and tool calls from earlier responses. A
 //! provider may look up a stored item by its id. It must never look up an item of another tenant.
 //!
-//! A *tag* is a signature that the gateway adds to a provider's id, to show which tenant owns the object. An item is
-//! *sealed* if it carries its content in encrypted form.
+//! An item is *sealed* if it carries its content in encrypted form.
 //!
 //! Providers add types of items all the time, and agents give them ids of their own. So no type is refused for being unknown.
 

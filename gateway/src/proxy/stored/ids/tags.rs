@@ -1,5 +1,4 @@
-//! Makes and checks tags. A *tag* is a signature (HMAC) that the gateway adds to the id of an object which a provider
-//! stores. It shows which tenant made the object, and which upstream stores it.
+//! Makes and checks tags. A tag is an HMAC that shows which tenant made the object, and which upstream stores it.
 //!
 //! The tag of a user's object begins with a hash of the user, and has a shorter signature. So a request without a user can check it too.
 
