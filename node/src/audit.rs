@@ -1,5 +1,4 @@
-//! Checks the invariants of the whole book, the ledger's state in memory. The node goes on applying log entries during
-//! this audit.
+//! Checks the invariants of the whole book. The node goes on applying log entries during this audit.
 
 use holdfast_ledger::query::AuditReport;
 use holdfast_ledger::{BookSnapshot, record::Header};

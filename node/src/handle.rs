@@ -1,8 +1,5 @@
-//! The handle through which other code uses a running node: it proposes commands, reads the ledger's state, reports the
-//! status and stops the node.
-//!
-//! The *book* is the ledger's state on this node. A *line* is a queue of requests that wait for a limit. The *rules
-//! version* is the version of the ledger's behaviour that all members follow.
+//! The handle through which other code uses a running node: it proposes commands, reads the book, reports the status
+//! and stops the node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

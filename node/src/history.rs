@@ -1,9 +1,6 @@
-//! Connects the node with the *history index*, which stores ended reservations, events and statements on disk. This
-//! file encodes these results of log entries (*effects*) for the index, and decodes them for the `History` service. The
-//! usage record replaces the index: once that record has begun, the index gets nothing more.
-//!
-//! The *book* is the ledger's state in memory. A *statement* has the final figures of a limit for a period that has
-//! ended.
+//! Connects the node with the history index. This file encodes the effects of log entries for the index, and decodes
+//! them for the `History` service. The usage record replaces the index: once that record has begun, the index gets
+//! nothing more.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};

@@ -1,7 +1,5 @@
-//! Signs the certificates of emergency shards. A *shard* is capacity that a gateway gets in advance, for use while it
-//! cannot reach the ledger. The private key never appears in the ledger's state, the log, an answer or an error.
-//!
-//! The *ring* is the ledger's list of the public keys that may sign shards.
+//! Signs the certificates of emergency shards. The private key never appears in the book, the log, an answer or an
+//! error.
 
 use std::path::{Path, PathBuf};
 

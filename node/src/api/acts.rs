@@ -1,5 +1,5 @@
-//! Records who has done what to the cluster, such as adding a member or taking a backup. Such an action of an admin is
-//! an *act*. It gets a log line and, if possible, an event in the ledger.
+//! Records who has done what to the cluster, such as adding a member or taking a backup. Each act gets a log line and,
+//! if possible, an event in the ledger.
 
 use holdfast_ledger::ids::ActorName;
 use holdfast_proto::v1;

@@ -1,8 +1,7 @@
 //! Limits on client connections, and on the commands under way on batched streams.
 //!
-//! A normal connection takes a *seat*, one of `queue.connections_max` places. The seat is *named* when its caller is
-//! known, and then counts against the share of the caller's tenant. A connection without a name can lose its seat to a
-//! new one.
+//! A normal connection takes one of `queue.connections_max` seats. The seat is *named* when its caller is known, and
+//! then counts against the share of the caller's tenant. A connection without a name can lose its seat to a new one.
 //!
 //! A command is under way from the message that contains it until the node sends its answer. So the limits also
 //! bound the memory for clients that do not read their answers, for each client and for all together.

@@ -1,6 +1,6 @@
 //! The client port: the gRPC services of `holdfast.v1`, health and reflection.
 //!
-//! The *book* is the ledger's state in this node's memory. A parameter `at` is the deadline of the call.
+//! A parameter `at` is the deadline of the call.
 //!
 //! # Architecture invariants
 //!

@@ -1,7 +1,7 @@
 //! Reads a backup file.
 //!
-//! The file has a head, a snapshot of the *book* (the ledger's state), and perhaps the numbered rows of the usage
-//! record. Rows may also be in separate files in the same directory. A *gap* is a range of missing rows.
+//! The file has a head, a snapshot of the book, and perhaps the rows of the usage record. Rows may also be in separate
+//! files in the same directory.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,5 +1,5 @@
-//! Backs up the usage record (the numbered rows of all booked usage) as separate files in `backup.dir`. Each file has
-//! consecutive rows. All backups and all nodes of a cluster share these files.
+//! Backs up the usage record as separate files in `backup.dir`. Each file has consecutive rows. All backups and all
+//! nodes of a cluster share these files.
 //!
 //! A row never changes, so the names say what the directory has, and files may overlap. A restored cluster uses row numbers again, so
 //! each name and each file has the id of its record.

@@ -1,5 +1,5 @@
-//! Sends a backup to a caller. The node first writes a snapshot of its book (the ledger's state) to its own disk, and
-//! then streams that file.
+//! Sends a backup to a caller. The node first writes a snapshot of its book to its own disk, and then streams that
+//! file.
 //!
 //! The caller may read as slowly as it wants. A slow caller holds only disk space and one thread, and no row of the book. The
 //! blocks of the usage record never change, so they are sent from their segments.

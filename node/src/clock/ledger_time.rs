@@ -1,7 +1,5 @@
 //! The ledger's time, by which the leader stamps log entries.
 //!
-//! The *book* is the ledger's state. Its clock is the latest stamp that it has applied.
-//!
 //! It runs by the monotonic clock and follows the members' clocks. The book's clock never goes back, so a wrong time would
 //! stay for as long as the clocks were wrong. That is why the ledger does not follow a large step ahead: no time source corrects by
 //! hours in normal operation.

@@ -1,7 +1,5 @@
-//! The wall clock, the time stamps of log entries, and the guard that checks them. Only this file reads the wall clock.
-//!
-//! The *guard* is `StampClock`. A *step* is a sudden jump of a wall clock. The *book* is the ledger's state, and its
-//! clock is the latest stamp that it has applied.
+//! The wall clock, the time stamps of log entries, and the guard that checks them (`StampClock`). Only this file reads
+//! the wall clock.
 //!
 //! A leader's stamps decide when capacity comes back, so a leader whose clock is wrong must not follow it. The guard compares this
 //! node's clock with two others:

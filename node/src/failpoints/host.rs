@@ -1,5 +1,5 @@
-//! Tracks which simulated machine owns the task that runs on this thread. When the task reaches a failpoint (a place
-//! where a test can inject a fault), that machine decides what happens.
+//! Tracks which simulated machine owns the task that runs on this thread. When the task reaches a failpoint, that
+//! machine decides what happens.
 
 use std::cell::RefCell;
 use std::io;

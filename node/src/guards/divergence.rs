@@ -1,5 +1,5 @@
-//! Finds cluster members whose book (their copy of the ledger's state) is wrong. It compares the members' *digests*,
-//! which are hashes of the book, at the same log index. A book that differs from that of a majority is wrong.
+//! Finds cluster members whose book is wrong. It compares the members' digests at the same log index. A book that
+//! differs from that of a majority is wrong.
 
 use std::collections::BTreeMap;
 use std::fmt;

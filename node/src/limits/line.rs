@@ -1,6 +1,4 @@
-//! Maxima and timings for the *lines*, in which requests wait until a limit has capacity. A waiting request has a
-//! *place* in a line. Its caller repeats the request after a pause, and each such attempt is an *ask*.
-//! `propose/line/mod.rs` explains the mechanism.
+//! Maxima and timings for the lines. `propose/line/mod.rs` explains the mechanism.
 
 /// The most requests that wait at the leader. Each asks at least once a second.
 pub(crate) const PLACES_MAX: u64 = 8_192;

@@ -1,8 +1,6 @@
 //! The node's fixed maxima, timeouts and intervals, each with its reason. They are not the usage limits of a plan.
 //!
-//! The *book* is the ledger's state in memory, and a *slot* is one position in a table of it. A *look* is one short
-//! read under the book's lock. The *usage record* is the list of all booked usage on disk. `_FLOOR` and `_CEILING` mark
-//! the bounds of a configurable value.
+//! `_FLOOR` and `_CEILING` mark the bounds of a configurable value.
 
 pub(crate) mod line;
 pub mod raft;
@@ -188,8 +186,7 @@ pub(crate) const PERSON_KEYS_LISTED_MAX: usize = 500;
 pub(crate) const PERSON_CHANGES_AT_ONCE: u32 = 600;
 pub(crate) const PERSON_CHANGE_PAUSE: Duration = Duration::from_secs(1);
 
-/// A lead (a person who manages a tenant) cannot add a key if the tenant has this many. The same holds for the
-/// overrides of one limit.
+/// A lead cannot add a key if the tenant has this many. The same holds for the overrides of one limit.
 pub(crate) const LEAD_ROWS_MAX: usize = 10_000;
 
 /// By how much a key's expiry may exceed `oidc.key_days_max`, ms. The client computes the expiry with its own clock.

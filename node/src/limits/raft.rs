@@ -1,7 +1,4 @@
 //! The fixed maxima, timeouts and intervals for proposing commands, for Raft and for snapshots, each with its reason.
-//!
-//! The *book* is the ledger's state in memory. A *stamp* is the time that the leader writes into a log entry. A *tick*
-//! is a command that only lets the book run its due timers.
 
 use std::time::Duration;
 

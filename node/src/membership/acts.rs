@@ -1,5 +1,5 @@
-//! Records *acts*: administrative actions on the cluster, such as adding a member. Each gets a log line, and an event
-//! if the ledger can commit one.
+//! Records acts on the cluster, such as adding a member. Each gets a log line, and an event if the ledger can commit
+//! one.
 
 use holdfast_ledger::Command;
 use holdfast_ledger::event::Act;

@@ -1,7 +1,6 @@
 //! Operators' changes of the membership: adding, promoting, removing and replacing members.
 //!
-//! A *learner* is a member without a vote. To *retire* a member is to record its id and disk as removed in the book
-//! (the ledger's state). `MEMBER_CHANGES` is the first rules version that can record this.
+//! `MEMBER_CHANGES` is the first rules version that can record a retired member in the book.
 //!
 //! Each call checks the requested change, stores it, and answers. The leader then completes the change (`reconciler.rs`). A
 //! repeated call does nothing twice and reports the progress.

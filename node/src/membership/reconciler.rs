@@ -1,8 +1,5 @@
 //! The leader's background task that completes changes of the cluster's membership, one at a time. For example, it
-//! gives a new member its vote when that member has caught up.
-//!
-//! The *book* is the ledger's state. A member is *retired* once the book records it as removed, and leaves Raft's
-//! membership in a later step. The *usage record* is the list of booked usage, whose rows members copy from each other.
+//! gives a new member its vote when that member has caught up, and takes a retired member out of Raft's membership.
 //!
 //! A change that an operator requests is stored, either in the new member's membership entry or as a removed member in the book.
 //! The leader looks for unfinished changes. So a request survives any number of leader changes.

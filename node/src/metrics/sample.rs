@@ -1,7 +1,4 @@
 //! The values that are read from the node for each request for metrics.
-//!
-//! The *book* is the ledger's state. An *account* is one subject's balance of one limit in one period, and a *lineage*
-//! is the series of these accounts over all periods.
 
 use std::collections::BTreeMap;
 use std::fmt;

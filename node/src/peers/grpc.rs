@@ -1,6 +1,4 @@
 //! Calls between members over gRPC: one connection per peer and lane, and the service that answers.
-//!
-//! A *lane* is one kind of call: control, replication or snapshots.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

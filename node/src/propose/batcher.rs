@@ -1,7 +1,6 @@
 //! The batcher: one task that packs waiting proposals into log entries.
 //!
-//! A *proposal* is the commands of one caller. An entry is *under way* from its submission to Raft until its result is
-//! known. Each entry has a *stamp*, the ledger's time. The *book* is the ledger's state on this node.
+//! An entry is *under way* from its submission to Raft until its result is known.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

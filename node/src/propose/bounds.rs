@@ -1,6 +1,5 @@
-//! Decides which epoch bounds the leader adds to a log entry. An *epoch* is one period of a budget, such as a day, and
-//! its *bounds* are its start and end. The ledger has no time zone data, so it gets them through the log. An entry has
-//! the bounds that the active plan needs soon, and those of every plan that the entry publishes.
+//! Decides which epoch bounds the leader adds to a log entry. The ledger has no time zone data, so it gets them through
+//! the log. An entry has the bounds that the active plan needs soon, and those of every plan that the entry publishes.
 
 use std::sync::Arc;
 

@@ -1,8 +1,7 @@
-//! Lets the leader refuse a `Reserve` command without a log entry, if its book (the ledger's current state) would
-//! refuse the command anyway. So a flood of refused requests does not grow the log, and does not slow down admissible
-//! requests.
+//! Lets the leader refuse a `Reserve` command without a log entry, if its book would refuse the command anyway. So a
+//! flood of refused requests does not grow the log, and does not slow down admissible requests.
 //!
-//! A *scope* here is everybody, one tenant or one user. A *line* is a queue of requests that wait for a limit.
+//! A *scope* here is everybody, one tenant or one user.
 //!
 //! This module never admits a request. It refuses one only if all of these hold:
 //!

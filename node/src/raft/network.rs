@@ -1,7 +1,6 @@
 //! openraft's network on [`Transport`]: one link per peer and lane.
 //!
-//! A *lane* is a separate connection for one kind of call: control, replication or snapshots. A heartbeat also carries
-//! clocks, hashes of the ledger's state (digests), and what each member has acknowledged.
+//! A heartbeat also carries clocks, digests, and what each member has acknowledged.
 
 use std::future::Future;
 use std::sync::Arc;

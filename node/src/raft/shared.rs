@@ -1,7 +1,6 @@
 //! The state that the parts of one node share: identity, clock, replica, and the reports of its peers.
 //!
-//! The *book* is the ledger's state, and a *digest* is a hash of it. A *run* identifies one process of a member. A
-//! leader *gives way* when it hands leadership over and stops saying that it leads.
+//! A *run* identifies one process of a member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,5 @@
-//! This node's copy of the *book*, the whole state of the ledger. Committed log entries are applied to it here. Their
-//! *effects*, such as events and ended reservations, are passed on to other parts of the node.
+//! This node's copy of the book. Committed log entries are applied to it here. Their effects are passed on to other
+//! parts of the node.
 //!
 //! One task applies entries, in log order. Queries read between entries. Apply takes the write lock
 //! once per entry (about 1 µs a command), so that a reader waits for one entry at most.

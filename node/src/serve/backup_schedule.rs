@@ -1,7 +1,6 @@
 //! Takes backups on a schedule, and removes old ones.
 //!
-//! A backup has the *book*, the ledger's state. The *rows* of the usage record are in the backup itself or in separate
-//! files, depending on the settings.
+//! The rows of the usage record are in the backup itself or in separate files, depending on the settings.
 //!
 //! Each node with `backup.dir` writes its own files, whoever leads. These files are all the state of the schedule. So
 //! a restart or another leader causes neither an extra backup nor a gap.

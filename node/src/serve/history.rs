@@ -1,6 +1,4 @@
 //! Starts and stops the history index, by the configuration.
-//!
-//! The index stores ended reservations and events, until the usage record replaces it.
 
 use holdfast_ledger::rules::RECORD_NEED;
 

@@ -1,8 +1,7 @@
 //! Logs troubles that last: a missing quorum and wrong clocks.
 //!
-//! A *step* is a sudden jump of a wall clock. If the members' clocks jump far ahead together, the ledger's time does
-//! not follow at once. The node then stores a *clock note*: a file that says how far its clock is ahead, so that it
-//! still knows this after a restart.
+//! If the members' clocks jump far ahead together, the ledger's time does not follow at once. The node then stores a
+//! *clock note*: a file that says how far its clock is ahead, so that it still knows this after a restart.
 //!
 //! A trouble gets a line when it begins, one a minute while it lasts, and one when it ends. Raft's library would log every attempt to
 //! reach a member.

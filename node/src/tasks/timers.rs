@@ -1,6 +1,6 @@
 //! The leader's periodic work. The ledger has no clock, so its time advances only with log entries. The leader
 //! therefore proposes a `Tick` command when a timer of the ledger is due, or when the ledger needs the bounds of
-//! further epochs (budget periods).
+//! further epochs.
 //!
 //! The task also compares the members' clocks with the ledger's time, because without proposals nothing else does.
 

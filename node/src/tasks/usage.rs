@@ -1,8 +1,5 @@
 //! The background task of the usage record. It writes rows that have waited too long in memory, removes rows whose
 //! retention has ended, looks for damage, and copies missing rows from other members.
-//!
-//! The usage record lists all booked usage as numbered rows, which are the same on every member. `Numbers` is a range
-//! of row numbers.
 
 use std::io;
 use std::sync::Arc;

@@ -1,8 +1,7 @@
 //! A whole cluster in one process, for tests and the simulator.
 //!
 //! A *seat* is the simulated machine, disk and clock of one node. It remains when the node stops. Each start of the
-//! node begins a new, numbered *life*. A *failpoint* is a named point in the node's code at which a test can inject a
-//! fault.
+//! node begins a new, numbered *life*.
 //!
 //! The nodes run the production code. Machines, disks, clocks and network are simulated. On a deterministic runtime the
 //! same seed gives the same run.

@@ -1,9 +1,7 @@
 //! Builds the index of the usage record from the record's files. For each block of rows, Bloom filters let a search
 //! skip the block. Sums by hour and by day let a report avoid reading each row.
 //!
-//! The record lists all booked usage as numbered rows, in files called *segments*. A `Tree` is one table of the index,
-//! and its keys are ranges of row numbers. A *statement* is a row with the final figures of an account whose budget
-//! period has ended.
+//! A `Tree` is one table of the index, and its keys are ranges of row numbers.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

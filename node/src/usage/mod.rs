@@ -1,5 +1,5 @@
-//! This node's copy of the *usage record*: the list of all booked usage, as numbered rows on disk. The book (the
-//! ledger's state) produces the rows when it applies log entries. docs/reference/usage-record.md has the rules.
+//! This node's copy of the usage record. The book produces the rows when it applies log entries.
+//! docs/reference/usage-record.md has the rules.
 //!
 //! # Architecture invariants
 //!

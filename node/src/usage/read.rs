@@ -1,8 +1,6 @@
 //! Reads rows of the usage record: by number, by time, or in a scan over one block of rows after the other.
 //!
-//! The record lists all booked usage. Its rows are numbered from 1, in the order of time. Rows are *removed* when their
-//! retention ends, and *missing* if this member should have them but does not. An *accepted gap* is a range of missing
-//! rows whose loss an admin has accepted.
+//! Rows are *removed* when their retention ends, and *missing* if this member should have them but does not.
 
 use std::io;
 

@@ -1,9 +1,8 @@
 //! Writes the usage record. It takes the rows that each applied log entry produces, collects them in blocks in memory,
-//! and appends the blocks to files (*segments*).
+//! and appends the blocks to segments.
 //!
-//! The record lists all booked usage as numbered rows. The *book* is the ledger's state in memory, which produces these
-//! rows. New rows go into the *open* block. When that block is full or old, it is *sealed*: it takes no more rows and
-//! waits to be written.
+//! New rows go into the *open* block. When that block is full or old, it is *sealed*: it takes no more rows and waits
+//! to be written.
 
 use std::collections::VecDeque;
 use std::io;

@@ -1,8 +1,6 @@
 //! Computes a usage report: sums over rows of the usage record, grouped by columns such as tenant or day. Where
 //! possible, it uses the daily sums in the index, and then the hourly ones. It reads only the remaining rows.
-//!
-//! A *line* is one line of the report. A row's *key* is the encoding of its values in the columns that a report can
-//! group by. An *adjustment* is an operator's change of a balance. Adjustments are summed apart from the lines.
+//! Adjustments are summed apart from the usage.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
 //! Adds up rows of the usage record for the hourly and daily sums in its index, and encodes these sums. Rows with the
-//! same *key*, the encoded values of columns such as tenant and model, share one set of sums.
+//! same key share one set of sums.
 
 use std::hash::BuildHasher;
 use std::ops::Range;

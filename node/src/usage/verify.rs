@@ -1,9 +1,6 @@
-//! Checks that the rows of a node's usage record add up to the balances in its book, the ledger's state. An *account*
-//! is one balance of one limit in one period (*epoch*). A row has one *leg* for each account that it changes.
+//! Checks that the rows of a node's usage record add up to the balances in its book.
 //!
-//! A *statement* has the final figures of an account whose epoch has ended. A *shard* is capacity that a gateway spends
-//! while the ledger is unreachable. The *shadow lane* has the accounts of a dry run. The check also hashes ranges of
-//! rows into *digests*, so that the members' copies can be compared.
+//! The check also hashes ranges of rows into digests, so that the members' copies can be compared.
 //!
 //! Each leg has the balance of its account after the row. So the first row of an account gives its opening sum, each further row must
 //! continue the balance, and the last one must end at the account or at its statement. The opening sum must be 0 if the epoch began

@@ -1,7 +1,4 @@
 //! The task that follows the book's events, delivers them while this node leads, and stores the cursors in the book.
-//!
-//! The *book* is the ledger's replicated state, and its events are numbered. A webhook's *cursor* is the number up to
-//! which nothing is left to deliver. A new leader continues there.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

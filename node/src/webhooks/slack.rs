@@ -1,7 +1,4 @@
 //! An event as a message for people, in the form that Slack's incoming webhooks take, or as plain text for other chats.
-//!
-//! An *epoch* is one period of a budget. A *lineage* names a limit and the subject, such as a tenant, whose balance it
-//! is.
 
 use holdfast_ledger::event::{Act, Event, EventKind, FORECAST, Progress, REFUSING};
 use holdfast_ledger::plan::Plan;

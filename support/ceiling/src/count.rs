@@ -1,9 +1,8 @@
-//! Counts how much of one *ceiling* is used, in total and by each tenant. A ceiling is a maximum for a resource of the
-//! process, such as memory, a queue or connections.
+//! Counts how much of one ceiling is used, in total and by each tenant.
 //!
-//! There are two checks. *The whole* is the maximum for all tenants together. A *share* is the percentage of that
-//! maximum for one tenant. "The tenant has its share" means that it already uses that much or more. Shares apply only
-//! while more than half of the whole is used.
+//! There are two checks: of *the whole*, which is the maximum for all tenants together, and of the tenant's share. "The
+//! tenant has its share" means that it already uses that much or more. Shares apply only while more than half of the
+//! whole is used.
 
 use std::collections::HashMap;
 use std::fmt;

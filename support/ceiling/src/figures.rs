@@ -1,5 +1,4 @@
-//! Lists all *ceilings* of one process (its maxima for memory, queues and connections), and exports their use as
-//! metrics.
+//! Lists all ceilings of one process, and exports their use as metrics.
 
 use std::fmt;
 

@@ -1,6 +1,5 @@
-//! Keeps one tenant from using up the resources of a node or a gateway. A *ceiling* is a maximum for one resource, such
-//! as memory, a queue or connections. A tenant's *share* is a percentage of that maximum. docs/reference/limits.md
-//! lists the ceilings.
+//! Keeps one tenant from using up the resources of a node or a gateway. A tenant's share is a percentage of a ceiling.
+//! docs/reference/limits.md lists the ceilings.
 //!
 //! A tenant is refused if more than half of a [`Ceiling`] is used, and the tenant has its share already. So a tenant that is alone
 //! can use half, and the others still find room.

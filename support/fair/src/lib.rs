@@ -1,7 +1,6 @@
 //! Decides which request starts next when more requests are admitted than may run at once.
 //!
-//! The *clock* is virtual: it counts cost divided by weight, not real time. A *slot* is the right to run one request. A
-//! tenant's *line* is its waiting requests.
+//! The *clock* is virtual: it counts cost divided by weight, not real time. A tenant's *line* is its waiting requests.
 //!
 //! Between tenants this is self-clocked fair queueing (S. J. Golestani, "A self-clocked fair queueing scheme for broadband
 //! applications", IEEE INFOCOM 1994). The *charge* of a tenant is the cost of its started requests, divided by its weight. Its

@@ -1,7 +1,8 @@
 //! Fetches and renews a gateway's credentials at AWS, Google and Azure, so that it needs no static key.
 //!
-//! [`IdentitySettings`] and the environment give a [`Recipe`]. An [`Identity`] follows its recipe in a background task, and always
-//! has the latest [`Credential`] in memory. No error of this crate has a secret or the body of a response.
+//! An identity is how the gateway signs in at a cloud. [`IdentitySettings`] and the environment give a [`Recipe`]: the
+//! completed and checked settings. An [`Identity`] follows its recipe in a background task, and always has the latest
+//! [`Credential`] in memory. No error of this crate has a secret or the body of a response.
 
 mod aws;
 mod azure;

@@ -1,7 +1,4 @@
 //! Completes the settings of an identity from the environment. Nothing here calls a service.
-//!
-//! An *identity* is how the gateway signs in at AWS, Google or Azure. The completed and checked settings are its
-//! *recipe*.
 
 use std::fmt;
 

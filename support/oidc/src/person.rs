@@ -1,5 +1,5 @@
 //! The person behind a verified SSO token: their name, their tenants, their role, and the tenants or groups that they
-//! manage (*lead*).
+//! lead.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
-//! Requests to the provider: its description, its keys, and the code flow with PKCE (RFC 7636).
+//! Requests to the identity provider: its description, its keys, and the code flow with PKCE (RFC 7636).
 //!
-//! The *provider* is the company's OpenID Connect identity provider, and its *description* is its discovery document.
-//! To *redeem* an authorization code is to exchange it for tokens.
+//! The provider's *description* is its discovery document. To *redeem* an authorization code is to exchange it for
+//! tokens.
 
 use std::sync::Arc;
 use std::time::Instant;

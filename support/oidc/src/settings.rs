@@ -1,7 +1,6 @@
 //! The table `[oidc]` of a node's and of a gateway's configuration.
 //!
-//! It configures single sign-on by OpenID Connect. A token *counts* if it is accepted. A *member* is a person who
-//! belongs to a tenant, and a *lead* manages a tenant or a group of tenants.
+//! It configures single sign-on by OpenID Connect. A token *counts* if it is accepted.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,6 +1,5 @@
-//! Looks up the names of members, and remembers their addresses for the time when the name server fails.
-//!
-//! The names are the DNS host names of the cluster's nodes.
+//! Looks up the DNS names of the cluster's members, and remembers their addresses for the time when the name server
+//! fails.
 //!
 //! A new connection still asks the name server, since a member may have moved. "No such name" erases what is remembered, since a
 //! stranger may get that address. All clients and nodes of a process share what it remembers.

@@ -1,8 +1,5 @@
 //! The caller of a request, with its role and the tenants that it may see. A caller proves who it is with an API key, a
 //! certificate, an SSO token or a session.
-//!
-//! A *lead* is a person who manages a tenant or a group of tenants. A *share* is the part of the node's connections and
-//! queues that one tenant may use.
 
 use std::sync::Arc;
 

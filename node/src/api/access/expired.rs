@@ -1,5 +1,5 @@
-//! Finds out whether a refused secret has expired or is unknown, so that the caller gets the right error. The book (the
-//! ledger's state) finds only valid credentials by their secret, so this file keeps a list of expiry times.
+//! Finds out whether a refused secret has expired or is unknown, so that the caller gets the right error. The book
+//! finds only valid credentials by their secret, so this file keeps a list of expiry times.
 
 use std::collections::BTreeMap;
 use std::time::Instant;

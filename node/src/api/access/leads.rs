@@ -1,8 +1,5 @@
-//! Checks a lead's changes of amounts, boosts and freezes. A *lead* is a person who manages a tenant, and may change
-//! these only for parts of that tenant, such as one user or one key.
-//!
-//! An *amount*, or override, replaces the plan's value of a limit for one subject. A *boost* is a temporary increase. A
-//! `LineageId` names one limit together with one subject.
+//! Checks a lead's changes of overrides, boosts and freezes. A lead may change these only for parts of its tenant, such
+//! as one user or one key.
 //!
 //! A lead only divides what the tenant has. So a lead may change a limit only if a limit of the whole tenant counts the
 //! same requests. Whatever the lead sets, the tenant's limit still applies.

@@ -1,8 +1,7 @@
 //! Authenticates callers on the client port and the HTTP port, and checks their roles. `holdfast_proto::access` has the
 //! table of calls, routes and roles. Access is *closed* if calls need a role, and *open* if they do not.
 //!
-//! In this file a *member* is a node of the cluster, and the *book* is the ledger's state in its memory. A *claim* is
-//! what a request presents as its identity, before any check.
+//! A *claim* is what a request presents as its identity, before any check.
 //!
 //! [`GuardedService`](super::guard::GuardedService) asks [`Context::admit`] before it calls a service, and the HTTP
 //! port asks [`Context::admit_http`]. So no service can forget the check. The restriction of a caller to its own tenant

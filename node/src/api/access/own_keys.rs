@@ -1,5 +1,4 @@
-//! Checks the API keys that people create and remove without an operator. These people are *members* of a tenant, or
-//! *leads* who manage one.
+//! Checks the API keys that tenant members and leads create and remove without an operator.
 //!
 //! Such a key can do no more than its user's SSO token: it counts against the same limits, it cannot state its own
 //! usage, and it expires.

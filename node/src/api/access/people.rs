@@ -1,6 +1,5 @@
-//! Checks the commands of tenant members and of leads (people who manage a tenant). The Raft leader checks them against
-//! its book, the ledger's state, before it proposes them. The ledger cannot do this when it applies a command, because
-//! it knows nothing of SSO tokens.
+//! Checks the commands of tenant members and of leads. The Raft leader checks them against its book before it proposes
+//! them. The ledger cannot do this when it applies a command, because it knows nothing of SSO tokens.
 //!
 //! The checks count keys and compare amounts, so they would be wrong if another such command were under way. These
 //! commands therefore run one at a time, under a lock. To hold that lock is to have the *turn*. Each check sees a book

@@ -1,5 +1,4 @@
-//! Decides which tenants, users and keys a caller may see. Together they are the caller's *reach*. A *lead* is a person
-//! who manages a tenant or a group of tenants.
+//! Decides which tenants, users and keys a caller may see: its reach.
 //!
 //! A refusal never depends on whether the subject exists. A group's lead reaches the tenants that have the group's label now.
 

@@ -1,5 +1,5 @@
-//! Reads the record of a person from the registry, the ledger's key-value store. The record decides whether the
-//! person's API keys still work, and which labels their requests have.
+//! Reads the record of a person from the registry. The record decides whether the person's API keys still work, and
+//! which labels their requests have.
 //!
 //! A key is never rewritten when its person changes. The node joins key and record whenever it looks the key up.
 

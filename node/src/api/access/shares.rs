@@ -1,5 +1,5 @@
-//! Keeps one tenant from using up a node's connections, streams and queues. Each of these resources has a maximum, its
-//! *ceiling*, and each tenant gets a *share* of it. docs/reference/limits.md has the table.
+//! Keeps one tenant from using up a node's connections, streams and queues. Each of them has a ceiling.
+//! docs/reference/limits.md has the table.
 //!
 //! While calls need no credential, no caller is known. Then only the ceilings apply, and not the shares.
 

@@ -1,5 +1,5 @@
-//! The `Backups` service: takes a backup of this node's book (the ledger's state), and streams it to the caller. The
-//! backup has every command that was acknowledged before the call.
+//! The `Backups` service: takes a backup of this node's book, and streams it to the caller. The backup has every
+//! command that was acknowledged before the call.
 //!
 //! A follower can send a backup too. It first asks the leader for the *read point*, the leader's current revision, and
 //! waits until it has applied that revision.

@@ -1,6 +1,5 @@
-//! The `Emergency` service: issues, lists and closes emergency shards. A *shard* is capacity that a gateway gets in
-//! advance, for use while it cannot reach the cluster. The leader signs each shard, and the ledger keeps the public
-//! keys in a list, the *ring*.
+//! The `Emergency` service: issues, lists and closes emergency shards. The leader signs each shard with a key of the
+//! ring.
 
 use std::sync::Arc;
 

@@ -155,7 +155,7 @@ impl EventStream {
                 decode_labels("labels", &encode_event(event).labels)
                     .is_ok_and(|labels| reach.leads_group(&labels))
             };
-            // A lead (a person who manages tenants) gets only the events about their tenants and groups.
+            // A lead gets only the events about their tenants and groups.
             let wanted = |event: &Arc<Event>| {
                 let about = event.kind.addressee();
                 let about = about.as_ref();

@@ -1,7 +1,6 @@
-//! The `Limits` service: sets and lists overrides and the labels of tenants, and explains decisions. An override gives
-//! one subject, such as a tenant or a user, its own amount of a limit.
+//! The `Limits` service: sets and lists overrides and the labels of tenants, and explains decisions.
 //!
-//! The API calls overrides *amounts*. A *lead* is a person who manages tenants, and sees only their data.
+//! The API calls overrides *amounts*. A lead sees only the data of its tenants.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;

@@ -167,7 +167,7 @@ impl OperationsService {
         let mut matching = Vec::new();
         let mut next = Some(from);
 
-        // The book (the ledger's state) has no index of open reservations, so this scans the slots of its table. It
+        // The book has no index of open reservations, so this scans the slots of its table. It
         // scans in short steps, called looks, to hold the book's lock only briefly.
         for _ in 0..OPEN_LOOKS_PER_PAGE {
             let Some(from) = next.filter(|_| matching.len() < receipts_max) else { break };

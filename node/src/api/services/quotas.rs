@@ -1,7 +1,5 @@
-//! The `Quotas` service: used and remaining quota, statements and events.
-//!
-//! A *quota line* has the current figures of one balance. A *statement* has its final figures for a period that has
-//! ended. The *book* is the ledger's state. Long lists are read from it in short steps, called *looks*.
+//! The `Quotas` service: used and remaining quota, statements and events. Long lists are read from the book in several
+//! looks.
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! The `Registry` service. The *registry* is a small key-value store in the ledger, whose keys are grouped in *spaces*.
-//! This service gives gateways access to some of the spaces. Only the node writes the others.
+//! The `Registry` service: gives gateways access to some spaces of the registry. Only the node writes the others.
 
 use std::sync::Arc;
 

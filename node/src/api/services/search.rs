@@ -1,7 +1,6 @@
 //! The `Search` service: finds tenants, keys, balances and freezes among those that the caller may see.
 //!
-//! The *book* is the ledger's state in memory. A search reads it in short parts, so that it never holds the book's lock
-//! for long.
+//! A search reads the book in several looks, so that it never holds the book's lock for long.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

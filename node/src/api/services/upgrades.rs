@@ -1,5 +1,5 @@
-//! The `Upgrades` service. The *rules version* is the version of the ledger's behaviour that all nodes follow. This
-//! service shows which versions the nodes and gateways support, and finishes an upgrade by raising the active version.
+//! The `Upgrades` service: shows which rules versions the nodes and gateways support, and finishes an upgrade by
+//! raising the active version.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,6 @@
 //! The batched streams: messages with many commands, and messages with many answers.
 //!
-//! A *group* is the commands of one proposal. A *slot* holds what is needed to answer one command. The *book* is the
-//! ledger's state on this node.
+//! A *group* is the commands of one proposal. A *slot* holds what is needed to answer one command.
 //!
 //! Each stream is one state machine. The connection drives it when it reads answers: there is no task per command
 //! or per message, and the node reads no more commands from a client that does not read its answers. Each message

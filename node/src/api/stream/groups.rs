@@ -32,7 +32,7 @@ pub(super) struct AnswerSlot {
 
 pub(super) struct CommandGroup {
     pub(crate) deadline: Instant,
-    /// Whether the book (the ledger's state on this node) will probably refuse these commands. The node then checks
+    /// Whether the book will probably refuse these commands. The node then checks
     /// them first, and refuses them without a log entry.
     pub(super) suspect: bool,
     pub(crate) commands: Vec<Command>,

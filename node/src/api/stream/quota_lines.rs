@@ -1,5 +1,5 @@
-//! Adds quota lines to the answers of a batched stream. A *quota line* says how much of one limit is used and how much
-//! is left. Gateways use the lines to report the remaining quota with every response.
+//! Adds quotas (`QuotaLine`) to the answers of a batched stream. Gateways use them to report the remaining quota with
+//! every response.
 
 use holdfast_ledger::command::Request;
 use holdfast_ledger::{Answer, Command, SentLabels};

@@ -1,6 +1,5 @@
-//! The line of requests that wait for one balance, such as one tenant's tokens per minute. Each request has a *place*.
-//! When the balance can cover the first place, that place is *called*: its amount is set aside until its caller asks
-//! again. This file decides which place is called next, and estimates how long the others must wait.
+//! The line of requests that wait for one balance, such as one tenant's tokens per minute. This file decides which
+//! place is called next, and estimates how long the others must wait.
 //!
 //! The *cost* of a place is the amount that its request needs. The *pace* of the line is the cost that it has recently
 //! called per unit of time.
@@ -16,7 +15,7 @@ use crate::limits::line::{FORECAST_MS_MIN, FORECAST_PLACES_PER_MS, PACE_CALLS_MI
 
 type Owner = (TenantId, Option<UserId>);
 
-/// A place that is *called* counts as running in `order`.
+/// A place that is called counts as running in `order`.
 pub(super) struct BalanceLine {
     order: FairQueue,
     entries: BTreeMap<Ticket, Entry>,

@@ -1,10 +1,11 @@
-//! The lines (queues) of requests that wait until a limit with `wait_max` has capacity. Only the leader has them, and
-//! only in memory. They are not part of the book, the ledger's replicated state.
+//! The lines of requests that wait until a limit with `wait_max` has capacity. Only the leader has them, and only in
+//! memory. They are not part of the book.
 //!
 //! **A line only refuses; the book alone admits.** So a fault here can cost fairness, but no limit is overspent.
 //!
-//! A waiting request is refused at once, keeps a *place*, and asks again after a pause. When the first place fits, it is *called*:
-//! its amount is set aside, and its next ask goes to the book. Lines have no task and no timer. They move when somebody asks.
+//! A waiting request is refused at once, keeps a place, and asks again after a pause. When the first place fits, it is
+//! called: its amount is set aside, and its next attempt goes to the book. Lines have no task and no timer. They move
+//! when somebody asks.
 
 mod balance;
 mod places;

@@ -1,9 +1,7 @@
-//! Moves waiting requests through the lines (queues) of all limits that apply to them. A waiting request has one
-//! *place*, with a position in each line that it has joined. Its caller repeats the request after a pause, and each
-//! attempt is an *ask*. A line *calls* a place when it has set capacity aside for it.
+//! Moves waiting requests through the lines of all limits that apply to them. A waiting request has one place, with a
+//! position in each line that it has joined. Its caller repeats the request after a pause.
 //!
-//! A *balance* is what one subject has of one limit, and each balance has its own line. The *book* is the ledger's
-//! state, which makes the final decision. A place *lapses* if its caller stops asking.
+//! Each balance has its own line, and the book makes the final decision. A place *lapses* if its caller stops asking.
 //!
 //! This file reads no clock and does no I/O.
 

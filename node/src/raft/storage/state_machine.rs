@@ -1,7 +1,6 @@
 //! openraft's state machine on [`Replica`]: applies log entries and makes snapshots.
 //!
-//! The *book* is the ledger's state in memory. Applying entries also produces the rows of the *usage record*, which has
-//! its own files and is not part of a snapshot.
+//! Applying entries also produces the rows of the usage record, which has its own files and is not part of a snapshot.
 //!
 //! Raft's core, the state machine and the peers' calls share one thread. So nothing here may hold it for long, or heartbeats
 //! would be late: long work goes to [`Offload`]. No heartbeat takes the book's lock, and the core never waits for the state

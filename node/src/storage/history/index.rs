@@ -1,8 +1,8 @@
 //! Stores and finds the records of the history index: ended reservations, events and statements. They are in one tree
-//! of the embedded database sled. Each log entry changes that tree with one atomic batch.
+//! of sled. Each log entry changes that tree with one atomic batch.
 //!
 //! A record is stored under its *place*: its revision, its log index and its number in the entry. Two more keys point
-//! to the place, one from the record's id and one from its tenant. The *book* is the ledger's state in memory.
+//! to the place, one from the record's id and one from its tenant.
 
 use std::path::{Path, PathBuf};
 

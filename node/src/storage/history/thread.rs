@@ -1,8 +1,8 @@
 //! Starts the thread of the history index, and defines the handles to it. The *feed* queues new records for the thread
 //! to write, and the *reader* looks records up.
 //!
-//! The *book* is the ledger's state in memory. *Retained* records are those that the book still remembers. The index
-//! refills itself from them after it has lost records.
+//! *Retained* records are those that the book still remembers. The index refills itself from them after it has lost
+//! records.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,7 +1,6 @@
 //! The thread of the history index. It writes queued batches at a limited rate, and rebuilds a damaged index.
 //!
-//! After records were lost, the thread refills the index with those that the *book*, the ledger's state in memory,
-//! still remembers.
+//! After records were lost, the thread refills the index with those that the book still remembers.
 
 use std::path::Path;
 use std::sync::Arc;

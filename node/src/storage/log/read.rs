@@ -1,7 +1,4 @@
 //! Reads entries: the newest from memory, older ones from their segments.
-//!
-//! A *span* says where one frame (a checksummed block) lies in a segment file, and which of its entries are still
-//! valid.
 
 use std::io;
 use std::ops::Range;

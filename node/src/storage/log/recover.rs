@@ -1,7 +1,7 @@
 //! Opens a log. Keeps intact frames, removes a damaged end that was never synced, and fails on any other damage.
 //!
-//! A *frame* is a numbered, checksummed block in a segment file. Each frame also says up to which frame the log was
-//! durable when it was written (`synced_seq`). So a later intact frame can prove that a damaged one had been synced.
+//! Each frame says up to which frame the log was durable when it was written (`synced_seq`). So a later intact frame
+//! can prove that a damaged one had been synced.
 
 use std::io;
 use std::sync::Arc;

@@ -1,7 +1,4 @@
 //! Computes the log's state from its frames, without any I/O. Recovery passes the frames, oldest first.
-//!
-//! A *frame* is a checksummed block of records in a segment file. A *span* says where a frame lies, and which of its
-//! entries are still valid.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

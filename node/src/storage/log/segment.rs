@@ -1,5 +1,4 @@
-//! Names and creates the files of the Raft log. Each file is a *segment*: a sequence of *frames*, which are numbered
-//! batches of records with a checksum.
+//! Names and creates the segments of the Raft log.
 
 use std::io;
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! Remembers where log entries are on disk. A *span* names the segment file and the offset of one frame, and the
-//! entries in that frame.
+//! Remembers where log entries are on disk, as a list of spans.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,8 +1,7 @@
-//! The log's state in memory: the newest entries, the places of the others, and the queue of changes to write.
+//! The log's state in memory: the newest entries, the locations of the others, and the queue of changes to write.
 //!
-//! Callers queue changes here, and one worker writes all queued changes as a *group* to the log's files (*segments*).
-//! Each change gets a *ticket*, a number that counts up. Tickets show which cached entries are already written and may
-//! leave the cache.
+//! Callers queue changes here, and one worker writes all queued changes as a *group* to the segments. Each change gets
+//! a *ticket*, a number that counts up. Tickets show which cached entries are already written and may leave the cache.
 
 use std::collections::VecDeque;
 use std::io;

@@ -1,8 +1,7 @@
 //! The worker that writes the log: it writes everything queued, syncs once, and calls the completions in order.
 //!
-//! The log's files are *segments*. They consist of *frames*: numbered batches of records with a checksum. To *stage* a
-//! change is to encode it as frames in the worker's buffer. A *completion* is the callback that tells a caller that its
-//! change is durable. The *poison* is the first error, after which the log accepts no more changes.
+//! To *stage* a change is to encode it as frames in the worker's buffer. A *completion* is the callback that tells a
+//! caller that its change is durable. The *poison* is the first error, after which the log accepts no more changes.
 
 use std::collections::VecDeque;
 use std::io;

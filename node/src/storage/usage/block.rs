@@ -1,5 +1,4 @@
-//! Encodes and decodes the blocks of the usage record. A *block* has consecutive rows, which are compressed together
-//! and share a checksum.
+//! Encodes and decodes the blocks of the usage record.
 
 use std::cell::Cell;
 use std::io;

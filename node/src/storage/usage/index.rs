@@ -1,5 +1,5 @@
-//! Stores the index that speeds up reads of the usage record, in the embedded database sled. Each key names a range of
-//! rows. Its value is either a Bloom filter, with which a search can skip these rows, or their sums for reports.
+//! Stores the index that speeds up reads of the usage record, in sled. Each key names a range of rows. Its value is
+//! either a Bloom filter, with which a search can skip these rows, or their sums for reports.
 //!
 //! It is a cache. Readers that get nothing from it read the rows themselves. After any fault it is dropped and built again.
 

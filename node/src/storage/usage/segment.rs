@@ -1,5 +1,4 @@
-//! One file of the usage record, called a *segment*. It has consecutive rows in compressed blocks. This module names
-//! the file, finds its blocks, and tracks which rows are damaged.
+//! One segment of the usage record. This module names the file, finds its blocks, and tracks which rows are damaged.
 
 use std::io;
 

@@ -1,8 +1,7 @@
-//! Reads, appends to and removes the files (*segments*) of a node's usage record, and tracks which rows they have.
+//! Reads, appends to and removes the segments of a node's usage record, and tracks which rows they have.
 //!
-//! Rows are numbered from 1, and stored in compressed *blocks*. Segments may overlap, so each is identified by a
-//! *serial* number. A segment is *open* while blocks are appended to it. Closing it puts its last row into its file
-//! name.
+//! Segments may overlap, so each is identified by a *serial* number. A segment is *open* while blocks are appended to
+//! it. Closing it puts its last row into its file name.
 
 use std::io;
 use std::sync::Arc;

@@ -1,7 +1,6 @@
 //! Decides which event is due for which webhook, and when. Has no I/O and no clock.
 //!
-//! Events are numbered. The *book* (the ledger's replicated state) keeps the newest events, and a *cursor* for each
-//! webhook: the number up to which nothing is left to deliver. A new leader continues at the cursors.
+//! The book keeps the newest events, and a cursor for each webhook. A new leader continues at the cursors.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
-//! The part of the `People` service that lists people. A lead (a person who manages tenants) sees the members of those
-//! tenants, but nothing about their other tenants.
+//! The part of the `People` service that lists people. A lead sees the members of its tenants, but nothing about their
+//! other tenants.
 
 use holdfast_ledger::Book;
 use holdfast_ledger::ids::{TenantId, UserId};

@@ -1,5 +1,5 @@
 //! The `People` service: signs in, lists, freezes and removes the people who use SSO. Each person has one record in the
-//! registry, the ledger's key-value store. Only this service writes these records.
+//! registry. Only this service writes these records.
 
 mod list;
 mod sessions;

@@ -1,5 +1,5 @@
-//! Lets an admin accept that rows of the usage record are lost. A range of missing rows is a *gap*. Reads fail at a gap
-//! until it is accepted. All accepted gaps are stored in one entry of the registry, the ledger's key-value store.
+//! Lets an admin accept that rows of the usage record are lost. Reads fail at a gap until it is accepted. All accepted
+//! gaps are stored in one entry of the registry.
 
 use holdfast_ledger::event::Act;
 use holdfast_ledger::registry::{EntryKey, EntryValue, WriteEntry, WriteId};

@@ -1,8 +1,5 @@
 //! The `History` service: ended reservations, events and statements. They come from the usage record, and those of the time before
 //! it from this node's history index.
-//!
-//! The *usage record* is the list of all booked usage, stored as numbered rows. A *revision* is the number of a command
-//! in the ledger. A *statement* has the final figures of a limit for a period that has ended.
 
 use std::sync::Arc;
 

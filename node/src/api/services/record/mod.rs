@@ -1,6 +1,5 @@
-//! The `UsageRecord` service. The *usage record* is the list of all booked usage, which each node keeps on its disk as
-//! numbered rows. This folder also answers the calls of other services that read these rows: history, statements and
-//! traffic.
+//! The `UsageRecord` service. This folder also answers the calls of other services that read its rows: history,
+//! statements and traffic.
 
 mod gaps;
 pub(crate) mod history;

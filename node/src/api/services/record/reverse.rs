@@ -1,8 +1,5 @@
 //! Refunds booked usage, which the API calls a *reversal*. The leader reads the booking's rows from the usage record
 //! and proposes the command. The response also lists what the refund does not undo, such as a freeze.
-//!
-//! A *booking* is the recorded usage of one request, and a *leg* is its part on one limit. An *epoch* is one period of
-//! a budget.
 
 use std::sync::Arc;
 

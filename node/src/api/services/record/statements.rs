@@ -1,5 +1,5 @@
-//! Collects the statements of one subject, such as a tenant or a user. A *statement* has the final figures of one limit
-//! for a period that has ended. Statements come from the usage record on disk, and from the ledger's state in memory.
+//! Collects the statements of one subject, such as a tenant or a user. They come from the usage record on disk, and
+//! from the book.
 
 use std::sync::Arc;
 

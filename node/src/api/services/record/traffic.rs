@@ -1,5 +1,5 @@
 //! Adds up answered and refused requests by hour. The sums come from the usage record. For the time before that record
-//! began, they come from hourly sums in the book, the ledger's state.
+//! began, they come from hourly sums in the book.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
