@@ -1,4 +1,21 @@
 //! The `holdfast` program. Its commands are thin: the libraries do the work.
+//!
+//! The macro `document!` in `output.rs` builds the JSON that commands print.
+//!
+//! # Terms
+//!
+//! - A subject's *amount* is an override that a command such as `limit set` has set.
+//! - A tenant's *record* has its tier and its overrides.
+//! - A change of the plan is *hidden* if it has no effect, because a command has overridden the same value.
+//! - A *cursor* is a position in the usage record.
+//! - In `bench/`, each caller repeats a *round* of commands, such as reserve, start and settle. The *mix* says which
+//!   commands a round has. A *storm* is further callers whose requests are always refused.
+//! - In `dev/`, a *sample* is a built-in plan, and a *session* is a series of made-up requests by one caller.
+//! - In `import/`, a *deployment* is an entry of LiteLLM's `model_list`: one model at one provider. The *callback* is
+//!   Holdfast's plug-in for LiteLLM. A *row* is an override that is set outside the plan. A *note* is a warning with its
+//!   file and line.
+//! - In `prices/`, an *item* is a quantity with a price, such as images. A *class* is an item that is a kind of token.
+//!   A model's *maker* is the company that built it; other providers are *resellers*.
 
 mod allocator;
 mod args;

@@ -1,5 +1,5 @@
-//! The *evidence*: all data that a fault test collects for its checkers, such as the clients' calls, the nodes' applied
-//! entries and the final audits.
+//! All data that a fault test collects for its checkers, such as the clients' calls, the nodes' applied entries and the
+//! final audits.
 
 use crate::applied::NodeApplied;
 use crate::history::Operation;

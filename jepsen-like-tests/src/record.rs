@@ -1,8 +1,4 @@
 //! A member's usage record at the end of a run, reduced to what the checker needs. A long run has too many rows to keep them whole.
-//!
-//! The *usage record* lists all bookings as numbered rows. A *leg* is the part of a row that is on one account. A
-//! *statement* has the final figures of an account whose period (*epoch*) has ended. A *shard* is capacity that a
-//! gateway gets in advance, and a *run* is a request that used it.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -1,6 +1,5 @@
-//! The load that `holdfast bench` puts directly on a cluster. Each simulated caller repeats a *round* of commands, such
-//! as reserve, start and settle. The *mix* says which commands a round has. An optional *storm* adds callers whose
-//! requests are always refused.
+//! The load that `holdfast bench` puts directly on a cluster. Each simulated caller repeats its round of commands. An
+//! optional storm adds callers whose requests are always refused.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

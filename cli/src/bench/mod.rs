@@ -1,7 +1,6 @@
 //! Puts load on a cluster or a gateway and measures rates, latencies and CPU time.
 //!
-//! Each simulated caller repeats a *round* of commands, such as reserve, start and settle. The *mix* says which
-//! commands a round has. The `Plan` in this file describes a measurement; it is not the ledger's plan of limits.
+//! The `Plan` in this file describes a measurement; it is not the ledger's plan of limits.
 
 mod cpu;
 mod http;
@@ -63,8 +62,7 @@ pub struct Plan {
     pub storm: u32,
     /// Number of ledger clients that the callers share. Each has its own stream, like a gateway.
     pub gateways: u32,
-    /// Number of simulated gateways that renew their emergency shards (capacity for use without the ledger) during the
-    /// measurement.
+    /// Number of simulated gateways that renew their emergency shards during the measurement.
     pub shards: u32,
     /// The maximum number of commands in one message of a stream.
     pub batch: usize,

@@ -1,5 +1,4 @@
-//! Background load for `holdfast bench --shards`: simulated gateways that renew their emergency shards. A shard is
-//! capacity that a gateway gets in advance, for use while the ledger is unreachable.
+//! Background load for `holdfast bench --shards`: simulated gateways that renew their emergency shards.
 
 use std::time::Duration;
 

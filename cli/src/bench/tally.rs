@@ -15,11 +15,11 @@ const DIGITS: u8 = 3;
 pub struct Tally {
     /// Commands that succeeded.
     pub operations: u64,
-    /// Complete rounds. A round is the sequence that a caller repeats, such as reserve, start and settle.
+    /// Complete rounds.
     pub rounds: u64,
     /// Bytes of the requests and answers of all counted chats.
     pub bytes: u64,
-    /// Refused requests of the storm: the additional callers that ask for too much on purpose.
+    /// Refused requests of the storm.
     pub refused: u64,
     /// Settlements that were acknowledged, also outside the measured time.
     pub settled: u64,

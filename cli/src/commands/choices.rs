@@ -1,8 +1,5 @@
 //! Builds the advice in an error message when a command names a limit, tier, route or label that does not fit the
 //! active plan. The advice lists the valid choices.
-//!
-//! A `LineageId` names a limit and a *subject*, the owner of a balance: for example a tenant, or a user with a model.
-//! The limit's scope says which values a subject must have. A *record* holds one tenant's tier and overrides.
 
 use holdfast_client::{Client, Labels};
 use holdfast_ledger::ids::RouteName;

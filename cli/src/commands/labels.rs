@@ -1,5 +1,5 @@
-//! The option `--label NAME=VALUE`, which several commands share. A label is an attribute of a request, such as its
-//! department. The plan declares the source of each label: the caller, the credential or the tenant.
+//! The option `--label NAME=VALUE`, which several commands share. The plan declares the source of each label: the
+//! caller, the credential or the tenant.
 
 use holdfast_client::{Client, Labels, SentLabels, v1};
 pub use holdfast_gateway::review::if_there;

@@ -1,7 +1,4 @@
 //! Warnings of commands that have succeeded.
-//!
-//! `document!` builds a JSON object with the syntax of a struct. `..part` adds the members of another object.
-//! A member with `?` after its name is left out if it is blank, such as `None` or an empty list.
 
 pub use holdfast_gateway::review::unknown_tenant;
 use serde::Serialize;

@@ -1,5 +1,4 @@
-//! The text form of a cursor, which is a position in the usage record. Lists and exports print a cursor, and `--after`
-//! continues from it.
+//! The text form of a cursor. Lists and exports print a cursor, and `--after` continues from it.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,7 +1,6 @@
 //! Reads the limits and defaults in LiteLLM's `config.yaml`, and adds a note for each limit that cannot be imported.
 //!
-//! The results go into an `Inventory`, from which the plan is built. A *note* is a warning for the user, with its file
-//! and line.
+//! The results go into an `Inventory`, from which the plan is built.
 
 use holdfast_ledger::ids::TenantId;
 use holdfast_yaml::{Entry, Node, Value};

@@ -65,8 +65,8 @@ impl Inventory {
         self.tenants.keys().cloned().chain([NO_TEAM.to_owned()]).collect()
     }
 
-    /// Adds a row (an override outside the plan) for each limit of one subject. If `tenant` or `name` is `None`, the
-    /// rows are not restricted to one tenant or name.
+    /// Adds a row for each limit of one subject. If `tenant` or `name` is `None`, the rows are not restricted to one
+    /// tenant or name.
     pub fn add_rows(
         &mut self,
         level: Level,

@@ -1,8 +1,7 @@
 //! Chooses the limits of the plan. LiteLLM stores limits with each team, user or key. A plan instead has one limit for
 //! each level and kind, such as `tenant-money-month`, with a default amount that single subjects override.
 //!
-//! Such an override is either in a tenant's *record* in the plan, or it is a *row*, which is set in the ledger
-//! afterwards.
+//! Such an override is either in a tenant's record in the plan, or it is set in the ledger afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 

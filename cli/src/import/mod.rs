@@ -17,8 +17,7 @@
 //! overrides that are set in the ledger after the plan is applied.
 //!
 //! The data flows one way. `files` loads the input, `config` and `database` read it into an `Inventory`, `limits`
-//! chooses the plan's limits, and `write` renders the plan. A setting that cannot be imported gets a *note*, which is a
-//! warning with its file and line.
+//! chooses the plan's limits, and `write` renders the plan. A setting that cannot be imported gets a note.
 
 mod access;
 mod allowance;

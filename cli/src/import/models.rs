@@ -1,5 +1,5 @@
-//! Reads the `model_list` of LiteLLM's configuration, with prices and limits. Each entry is a *deployment*: one model
-//! at one provider. Deployments with the same `model_name` form a group.
+//! Reads the `model_list` of LiteLLM's configuration, with prices and limits. Deployments with the same `model_name`
+//! form a group.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
 //! Prices of models: those in the configuration, and those of LiteLLM's price list.
 //!
-//! A *deployment* is one entry of LiteLLM's `model_list`. To read its own price, this file builds a price list with
-//! that single entry, and passes it to the usual reader of price lists.
+//! To read a deployment's own price, this file builds a price list with that single entry, and passes it to the usual
+//! reader of price lists.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,7 @@
 //! Selects the models to import from a price list. If several providers offer a model under the same name, it chooses
 //! one of their prices.
 //!
-//! A model's *maker* is the company that built it; other providers are *resellers*. A price's *rank* is a list of its
-//! main amounts, by which prices are compared.
+//! A price's *rank* is a list of its main amounts, by which prices are compared.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,4 @@
 //! Reads the price lists of LiteLLM and models.dev, and writes them as the `prices` of a plan.
-//!
-//! An `Item` is a quantity with a price, such as input tokens or images. A *class* is an item that is one of the plan's
-//! kinds of tokens.
 
 mod choose;
 #[cfg(test)]

@@ -3,8 +3,8 @@
 //! tier.
 //!
 //! `Conditions` are the options that a request must have, such as `service_tier=batch`. Their prices are either a whole
-//! *table*, or a *factor*: one percentage of the base prices. A *class* is a kind of token. A class without a price has
-//! that of its *parent*; for example, cached tokens then cost as much as input.
+//! *table*, or a *factor*: one percentage of the base prices. A class without a price has that of its *parent*; for
+//! example, cached tokens then cost as much as input.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Formats the result of `holdfast adjust`, with which an operator changes one balance.
+//! Formats the result of `holdfast adjust`.
 
 use holdfast_proto::v1;
 use holdfast_proto::v1::adjustment_kind::Kind;

@@ -1,4 +1,4 @@
-//! Formats disputes as table rows. A dispute is implausibly large usage that waits for an operator's decision.
+//! Formats disputes as table rows.
 
 use holdfast_proto::v1;
 

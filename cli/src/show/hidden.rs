@@ -1,5 +1,4 @@
-//! Formats the *hidden* changes of a new plan. A change is hidden if it has no effect, because a command such as
-//! `holdfast limit set` has overridden the same value.
+//! Formats the hidden changes of a new plan.
 
 use holdfast_proto::json::{removal_of_amount, removal_of_label};
 use holdfast_proto::v1;

@@ -1,7 +1,6 @@
 //! Amounts in tables. Money is shown in the plan's currency.
 //!
-//! A parameter named `number` is the protobuf number of a unit (`v1::Unit`). The unit of money is *micros*: millionths
-//! of the currency.
+//! A parameter named `number` is the protobuf number of a unit (`v1::Unit`).
 
 use holdfast_ledger::plan::Plan;
 use holdfast_ledger::unit::Unit;
@@ -75,7 +74,7 @@ impl Money {
         if self.unit_of(limit) == MICROS { self } else { &UNKNOWN }
     }
 
-    /// The format for the amounts of a reservation, which has one *leg* for each limit. The first leg in money decides.
+    /// The format for the amounts of a reservation, which has one leg for each limit. The first leg in money decides.
     pub fn for_legs(&self, legs: &[v1::Leg]) -> &Money {
         legs.iter().find(|leg| leg.unit == MICROS).map_or(self, |leg| self.for_past_amounts(&leg.limit))
     }

@@ -1,5 +1,5 @@
-//! Formats the result of `holdfast plan status`: what limits in a dry run (the shadow lane) would have refused, and
-//! what is still open after a rollback of the plan.
+//! Formats the result of `holdfast plan status`: what limits in the shadow lane would have refused, and what is still
+//! open after a rollback of the plan.
 
 use std::collections::BTreeMap;
 

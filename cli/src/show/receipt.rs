@@ -1,5 +1,4 @@
-//! Formats a receipt, which is the ledger's stored response for a reservation. A receipt has one *leg* for each account
-//! on which the reservation holds an amount.
+//! Formats a receipt, with its legs.
 
 use holdfast_ledger::Plan;
 use holdfast_proto::v1;

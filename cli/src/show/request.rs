@@ -1,5 +1,5 @@
-//! Formats one request for `holdfast usage list`: its caller and model, its rows in the usage record, the amounts on
-//! each account (*legs*), and how its price was calculated.
+//! Formats one request for `holdfast usage list`: its caller and model, its rows in the usage record, their legs, and
+//! how its price was calculated.
 
 use holdfast_client::{usage, v1};
 use holdfast_proto::json::words::fraction;
@@ -162,8 +162,7 @@ fn legs(rows: &[v1::UsageRow]) -> String {
     let mut table = Rows::new(["row", "limit", "for", "epoch", "booked"]);
     for (row, leg) in rows.iter().flat_map(|row| row.legs.iter().map(move |leg| (row, leg))) {
         let subject = leg.subject.clone().unwrap_or_default();
-        // The net change of the account. It includes what went to or came back from an emergency shard, which is
-        // capacity that a gateway gets in advance.
+        // The net change of the account. It includes what went to or came back from an emergency shard.
         let change = i128::from(leg.used) + i128::from(leg.to_shard)
             - i128::from(leg.returned)
             - i128::from(leg.from_shard);

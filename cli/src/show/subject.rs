@@ -1,5 +1,4 @@
-//! Formats subjects of limits, with their labels and amounts. A subject is the owner of a balance, such as a tenant, a
-//! user or a key.
+//! Formats subjects of limits, with their labels and amounts.
 
 use holdfast_ledger::plan::{Level, Limit, Override};
 pub use holdfast_proto::json::override_in;

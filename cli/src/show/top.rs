@@ -1,6 +1,4 @@
 //! Formats a result of `holdfast top`: the tenants, users or other subjects that have used the most of a limit.
-//!
-//! `document!` builds a JSON object with the syntax of a struct. `..part` adds the members of another object.
 
 use holdfast_ledger::plan::{Level, Limit};
 use holdfast_proto::figures::used_up_at_ms;

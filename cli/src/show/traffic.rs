@@ -1,8 +1,5 @@
 //! Adds up and formats the requests that gateways have counted, for `holdfast top`: the usage of each model, and the
 //! refusals.
-//!
-//! `document!` builds a JSON object with the syntax of a struct.
-//! A member with `?` after its name is left out if it is blank, such as `None` or an empty list.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,5 +1,4 @@
-//! The source of all random choices in a simulated cluster (a *world*). They come from a seeded generator, or from a
-//! *tape*: the recorded choices of an earlier run.
+//! The source of all random choices in a world. They come from a seeded generator, or from the tape of an earlier run.
 
 use std::sync::Arc;
 

@@ -1,8 +1,5 @@
-//! Plans in the test harness's own types. The YAML documents for the ledger are written from them. So the tally, the
-//! model that predicts the ledger's answers, does not depend on the ledger's parser.
-//!
-//! An *epoch* is one period of a total, such as a day. An *emergency shard* is capacity that a gateway gets in advance,
-//! for use while the ledger is unreachable.
+//! Plans in the test harness's own types. The YAML documents for the ledger are written from them. So the tally does
+//! not depend on the ledger's parser.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! The kinds of violation that the checks can find in a simulated cluster (a *world*).
+//! The kinds of violation that the checks can find in a world.
 
 use std::fmt;
 

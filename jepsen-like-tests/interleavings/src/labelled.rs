@@ -1,9 +1,7 @@
 //! What [`Variant::Labelled`](crate::plans::Variant::Labelled) adds to the plans of every family: labels from all three sources,
 //! limits that are keyed by them or match them, and tiers.
 //!
-//! A *family* is a set of plans that one simulated cluster (a *world*) can publish. A label comes from the tenant, the
-//! credential or the caller. The family's number and the plan's index (`at`) select the settings, so that many
-//! combinations occur.
+//! The family's number and the plan's index (`at`) select the settings, so that many combinations occur.
 
 use std::fmt::Write as _;
 

@@ -1,5 +1,4 @@
-//! Roll-outs in the test harness's own types. A roll-out says for which tenants or users a route's limits are enforced.
-//! All others are in the *shadow lane*, where limits count requests but refuse none.
+//! Roll-outs in the test harness's own types.
 
 use super::subject::{Dimension, Subject};
 

@@ -10,6 +10,20 @@
 //! decision.
 //!
 //! [`exhaustive`] plays every order of small scripts with the same parts, and [`mutants`] checks that deliberate bugs are found.
+//!
+//! # Terms
+//!
+//! - An *actor* is a caller in a world. Its *program* is the simulated application, which decides when its work starts
+//!   and ends. An *executor* is the program that runs a reservation's work.
+//! - *Healing* is the end of all faults in a world.
+//! - A *family* is the plans and records that one world can publish. A *record* has a tenant's overrides, and an *amount*
+//!   is an override that a command has set for one subject.
+//! - A route's *roll-out* says whose requests are in the enforced *lane*. All others are in the shadow lane.
+//! - A *life* is the tally's record of one reservation.
+//! - A *stretch* is the time between two changes of a balance's rule or period.
+//! - A bucket's *level* is the number of units in it. Capacity in an emergency shard is *lent*.
+//! - To *arm* an event means to allow it to occur again.
+//! - A label's value *ends* when the ledger forgets it.
 
 pub mod choices;
 pub mod exhaustive;

@@ -1,8 +1,7 @@
-//! The plans that simulated clusters (*worlds*) use. A *family* is a set of plans that one cluster can publish one
-//! after the other.
+//! The plans that worlds use.
 //!
-//! Each family has a function here that returns its plans and its *records*, which are a tenant's overrides of limits.
-//! `Facts` is a plan in the harness's own types.
+//! Each family has a function here that returns its plans and its records. `Facts` is a plan in the harness's own
+//! types.
 
 use std::sync::{Arc, LazyLock};
 

@@ -1,8 +1,7 @@
 //! What [`Variant::Priced`](crate::plans::Variant::Priced) adds to the plans of every family: limits on money, and limits by route
 //! and by model.
 //!
-//! A *family* is a set of plans that one simulated cluster can publish. The family's number and the plan's index select
-//! the amounts, so that many combinations occur.
+//! The family's number and the plan's index select the amounts, so that many combinations occur.
 
 use holdfast_ledger::Unit;
 use holdfast_ledger::plan::Level;

@@ -1,5 +1,4 @@
-//! Runs many simulated clusters (*worlds*) on a few threads. The result depends only on the seed and the number of
-//! worlds.
+//! Runs many worlds on a few threads. The result depends only on the seed and the number of worlds.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,5 @@
-//! Shortens a failing simulation, so that it is easier to debug. It searches for a shorter list of random choices (a
-//! *tape*) that still causes the same kind of violation.
+//! Shortens a failing simulation, so that it is easier to debug. It searches for a shorter tape that still causes the
+//! same kind of violation.
 
 use std::sync::Arc;
 

@@ -1,8 +1,7 @@
-//! The test harness's own type for a *subject*: the tenant, user, route, model and labels that a request, a balance, a
+//! The test harness's own type for a subject: the tenant, user, route, model and labels that a request, a balance, a
 //! freeze or a shard is for. Only this file reads the ledger's types for them.
 //!
-//! A *lineage* is one subject's balance of one limit over time. Simulated clusters (*worlds*) use only the few names in
-//! `Dimension::values`, so a conversion returns `None` for any other name.
+//! Worlds use only the few names in `Dimension::values`, so a conversion returns `None` for any other name.
 
 use std::fmt;
 

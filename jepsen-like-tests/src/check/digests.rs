@@ -1,5 +1,4 @@
-//! Checks that nodes have the same hash of their state (digest) after the same number of commands (revision). It covers
-//! all applied entries and the final audits.
+//! Checks that nodes have the same digest at the same revision. It covers all applied entries and the final audits.
 
 use std::collections::BTreeMap;
 

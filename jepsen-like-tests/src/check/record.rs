@@ -1,10 +1,6 @@
 //! The usage record equals the ledger. On every member it has no gap and the same rows. Each booking that a client was told of is in
 //! it once, with its amounts, and no booking is in it twice. The legs of each account add up to the book or to the account's statement.
 //!
-//! The *usage record* lists all bookings as numbered rows. A *leg* is the part of a row that is on one account. A
-//! *statement* has the final figures of an account whose period has ended. The *book* is the ledger's state. A *run* is
-//! a request that a gateway admitted from an emergency *shard*, which is capacity that it got in advance.
-//!
 //! This does not use the code of `holdfast usage verify`. The book is a new one that applies the committed order.
 
 use std::collections::BTreeMap;

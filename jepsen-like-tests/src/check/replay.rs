@@ -2,8 +2,7 @@
 //! This finds acknowledged commands that were lost, applied twice or applied differently, answers before the commit, and reads of
 //! another revision.
 //!
-//! The *book* is the ledger's state, and its *revision* is the number of applied commands. A *line* has the requests
-//! that wait for a limit. It exists only on the leader, so a replay cannot predict its answers.
+//! A line exists only on the leader, so a replay cannot predict its answers.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -1,7 +1,5 @@
 //! No stale reads: a read of a reservation includes every change that was acknowledged before the read. This compares only the
 //! states of the reservation, without revisions, so that a wrong revision cannot hide a stale read.
-//!
-//! A receipt's *rank* is the progress of its reservation, from 0 (reserved) to 3 (ended).
 
 use std::collections::BTreeMap;
 

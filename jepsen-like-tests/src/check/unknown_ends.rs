@@ -1,5 +1,4 @@
-//! Checks that reservations which a gateway started but did not settle in time (*unknown usage*) still end: 99 of 100
-//! within 10 minutes.
+//! Checks that the unknown usage of gateways ends: 99 of 100 within 10 minutes.
 //!
 //! Other clients of a run resolve their own unknown usage at once. They are left out, since their number would hide the gateways'.
 

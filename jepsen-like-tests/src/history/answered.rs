@@ -113,7 +113,7 @@ impl ExtraFacts {
     }
 }
 
-/// A *leg* of a receipt: the part of the reservation that is on one account.
+/// A leg of a receipt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LegFacts {
     /// The limit.

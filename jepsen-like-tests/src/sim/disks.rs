@@ -1,7 +1,4 @@
 //! Faults of a machine's disk.
-//!
-//! The `World` is the simulated cluster, and a `place` has its notes about one machine. A *mishap* is a problem that
-//! fails the test.
 
 use std::io;
 use std::time::Duration;

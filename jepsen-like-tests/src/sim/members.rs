@@ -1,7 +1,4 @@
 //! Replaces a member whose machine is lost.
-//!
-//! The `World` is the simulated cluster, and a `place` has its notes about one machine. A *mishap* is a problem that
-//! fails the test.
 
 use std::sync::Arc;
 use std::time::Duration;

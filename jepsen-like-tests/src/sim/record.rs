@@ -1,7 +1,6 @@
 //! The usage record of simulated nodes: damage to its segments, and what each node has in the end.
 //!
-//! The *usage record* lists all bookings as numbered rows, in files called *segments*. A node copies missing rows from
-//! other nodes.
+//! A node copies missing rows from other nodes.
 
 use std::time::Duration;
 

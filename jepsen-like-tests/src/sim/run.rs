@@ -1,6 +1,4 @@
 //! One simulation: load and faults, then recovery, then the checks.
-//!
-//! The `World` is the simulated cluster. A *mishap* is a problem that fails the run.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Simulated clients that wait in line for the concurrency slots of the busiest (*hot*) tenant, with the logic of the
-//! client crate. Some leave without telling the cluster.
+//! Simulated clients that wait in line for the concurrency slots of the hot tenant, with the logic of the client crate.
+//! Some leave without telling the cluster.
 
 use std::time::Duration;
 

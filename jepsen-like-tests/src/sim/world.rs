@@ -1,7 +1,4 @@
 //! The simulated cluster of a run, shared by clients and faults, and what is recorded of it.
-//!
-//! A `place` has the simulator's notes about one machine, and its `pace` says how long the machine's work takes. A
-//! *life* is one start of a node. A *mishap* is a problem that fails the run.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,7 +1,6 @@
 //! Finds out which faults a test can cause on this machine and with this build of `holdfast`.
 //!
-//! An *order* is a test's instruction to a node to fail at a certain step, or to simulate a fault of its disk. Only
-//! builds with debug assertions accept orders.
+//! Only builds with debug assertions accept orders.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

@@ -1,7 +1,6 @@
 //! Node processes: starts, stops and pauses.
 //!
-//! A *seat* has the addresses and files of one node, also while the node does not run. A *told* address is the one that
-//! a node advertises, which may belong to a proxy.
+//! A *told* address is the one that a node advertises, which may belong to a proxy.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};

@@ -1,8 +1,7 @@
 //! Gateways in front of the cluster, with callers that also ask for streams, and the check of what they admitted.
 //!
 //! There are two tenants. The *stream* tenant meets the provider's faults. The *scarce* tenant has a small limit, which
-//! must never be exceeded. An emergency *shard* is capacity that a gateway gets in advance, for use while the ledger is
-//! unreachable.
+//! must never be exceeded.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -16,7 +16,7 @@ use crate::workload::budgets::{ask_twice, spend_budgets};
 use crate::workload::processes::document_for_processes;
 use crate::workload::{Mix, PlanShape, Session, document, tenant_names};
 
-/// The number of tenants. One of them is *hot*: it gets a large part of the reservations.
+/// The number of tenants. One of them is hot.
 pub(super) const TENANTS: u32 = 64;
 
 /// Percentage of reservations on the hot tenant.

@@ -1,5 +1,5 @@
-//! The *nemesis* is the part of a test that causes faults. A run is divided into periods. In each period the nemesis
-//! causes a mix of faults, ends them all, and waits until the cluster serves again.
+//! The nemesis of real processes. In each period of a run it causes a mix of faults, ends them all, and waits until the
+//! cluster serves again.
 
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,6 @@
 //! One run: start, warm-up, faults, recovery, checks.
 //!
-//! The *nemesis* causes the faults. A *mishap* is a problem of the run itself, such as a node that does not start, and
-//! counts as a violation. With `beside`, the nodes alternate between this build and another release.
+//! With `beside`, the nodes alternate between this build and another release.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -1,6 +1,4 @@
 //! Draws the faults of a run from its seed.
-//!
-//! A test run is a series of *periods*. The *mix* of a period is the set of fault kinds that occur in it.
 
 use rand::RngExt;
 use rand::seq::SliceRandom;

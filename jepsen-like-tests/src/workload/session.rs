@@ -1,6 +1,6 @@
-//! The state machine of a test client. It chooses each call at random, from the calls that fit the last answer. The
-//! *hot* tenant gets a fixed percentage of the reservations, so that clients compete for its limits. A client sometimes
-//! *freezes* a user, which blocks that user's requests, and lifts the freeze later.
+//! The state machine of a test client. It chooses each call at random, from the calls that fit the last answer. The hot
+//! tenant gets a fixed percentage of the reservations, so that clients compete for its limits. A client sometimes
+//! freezes a user, and lifts the freeze later.
 
 use std::collections::VecDeque;
 

@@ -1,6 +1,4 @@
 //! `holdfast oidc check`: verifies a token as a gateway or a node would, and shows what each rule finds.
-//!
-//! `document!` builds a JSON object with the syntax of a struct. `..part` adds the members of another object.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};

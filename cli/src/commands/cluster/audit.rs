@@ -1,5 +1,5 @@
-//! `holdfast audit`: asks every cluster member to check its own accounts, and compares the hashes (digests) of the
-//! members' states. An account is right if the amounts that came into it equal the sum of what became of them.
+//! `holdfast audit`: asks every cluster member to check its own accounts, and compares their digests. An account is
+//! right if the amounts that came into it equal the sum of what became of them.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
 //! Asks each cluster member which programs run: the member itself with its rules version, and the gateways that follow
-//! its events. A rules version is a version of the ledger's behaviour.
+//! its events.
 
 use std::collections::BTreeMap;
 

@@ -2,9 +2,6 @@
 //!
 //! The `RollCall` holds the replies. A member is *present* if it answered. The table is followed by notes on the
 //! leader, the clocks and open access.
-//!
-//! `document!` builds a JSON object with the syntax of a struct. `..part` adds the members of another object.
-//! A member with `?` after its name is left out if it is blank, such as `None` or an empty list.
 
 use holdfast_proto::v1;
 use serde_json::{Map, Value, json};

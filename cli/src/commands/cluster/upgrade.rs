@@ -1,8 +1,4 @@
 //! `holdfast upgrade`: shows the active rules version and which programs support newer ones, and activates a newer one.
-//! The rules version is the version of the ledger's behaviour that all nodes follow, even while they run different
-//! releases.
-//!
-//! `document!` builds a JSON object with the syntax of a struct.
 
 use holdfast_proto::v1;
 use serde_json::{Value, json};

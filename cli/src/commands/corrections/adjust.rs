@@ -1,7 +1,6 @@
 //! `holdfast adjust`: adjustments of an account by an operator.
 //!
-//! The command changes one balance by hand, for example to grant capacity or to correct usage. It names a *lineage*:
-//! the accounts of one subject for one limit, over all periods (epochs).
+//! The command changes one balance by hand, for example to grant capacity or to correct usage.
 
 use std::sync::Arc;
 

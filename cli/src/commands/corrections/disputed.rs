@@ -1,7 +1,4 @@
-//! `holdfast disputed`: lists disputed usage, and lets an operator confirm or void it. Usage is disputed if it is
-//! implausibly large. Limits that are shared with others count it only after an operator confirms it.
-//!
-//! `document!` builds a JSON object with the syntax of a struct.
+//! `holdfast disputed`: lists disputed usage, and lets an operator confirm or void it.
 
 use holdfast_client::{CallError, Client, ErrorReason};
 use holdfast_ledger::dispute::{ResolveDispute, Verdict};

@@ -1,8 +1,7 @@
 //! `holdfast import`: makes a plan from the limits of another gateway.
 //!
-//! The amounts of single keys, organizations and end users are not part of the plan. Each is a `Row`: one subject's own
-//! amount of a limit. The command prints shell commands for these rows, or sets them in the cluster with
-//! `--set-amounts`.
+//! The amounts of single keys, organizations and end users are not part of the plan. The command prints shell commands
+//! for them, or sets them in the cluster with `--set-amounts`.
 
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write};

@@ -1,6 +1,4 @@
 //! `holdfast route`: freezes and unfreezes a route for a tenant, a user or a label.
-//!
-//! A *freeze* makes the ledger refuse that subject's new reservations on the route.
 
 use holdfast_client::admission::parts::policy::list_freeze_scopes;
 use holdfast_client::{CallError, Client, Labels};

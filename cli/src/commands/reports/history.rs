@@ -1,8 +1,5 @@
-//! `holdfast history`: shows ended reservations, events and statements (the final figures of a period). They come from
-//! the usage record. Entries that are older than the usage record come from the history index of one cluster member.
-//!
-//! `document!` builds a JSON object with the syntax of a struct. `..part` adds the members of another object.
-//! A member with `?` after its name is left out if it is blank, such as `None` or an empty list.
+//! `holdfast history`: shows ended reservations, events and statements. They come from the usage record. Entries that
+//! are older than the usage record come from the history index of one cluster member.
 
 use std::collections::BTreeMap;
 

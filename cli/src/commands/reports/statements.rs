@@ -1,8 +1,4 @@
-//! `holdfast statements`: shows the final usage of epochs that have ended. An epoch is one period of a budget, such as
-//! a day or a month.
-//!
-//! `document!` builds a JSON object with the syntax of a struct.
-//! A member with `?` after its name is left out if it is blank, such as `None` or an empty list.
+//! `holdfast statements`: shows the final usage of epochs that have ended.
 
 use std::iter::once_with;
 

@@ -1,7 +1,4 @@
 //! `holdfast webhook` and `holdfast tenant webhook`: URLs that receive the events of the whole platform, or of a tenant.
-//!
-//! `document!` builds a JSON object with the syntax of a struct.
-//! A member with `?` after its name is left out if it is blank, such as `None` or an empty list.
 
 use std::iter::once_with;
 use std::path::{Path, PathBuf};

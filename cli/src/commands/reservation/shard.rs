@@ -1,4 +1,4 @@
-//! `holdfast shard`: shards, the capacity that gateways may spend while they cannot reach the cluster.
+//! `holdfast shard`: commands on emergency shards.
 //!
 //! An operator can also issue a shard to a *limiter*: another rate limiter or cluster, which gets a fixed budget.
 

@@ -1,7 +1,7 @@
 //! `holdfast dev`: runs a cluster with a gateway on this machine until it is stopped.
 //!
-//! A mock provider answers behind the gateway. A *plan* is the document with the limits, and a *sample* is a built-in plan with
-//! its own demo traffic. The sample `Company` also creates API keys.
+//! A mock provider answers behind the gateway. Each sample plan has its own demo traffic. The sample `Company` also
+//! creates API keys.
 
 use std::path::PathBuf;
 

@@ -1,5 +1,4 @@
-//! `holdfast stand-in`: runs a mock provider, which imitates the APIs of model providers. `holdfast dev` runs one
-//! behind its gateway.
+//! `holdfast stand-in`: runs a mock provider. `holdfast dev` runs one behind its gateway.
 
 use holdfast_stand_in::StandIn;
 

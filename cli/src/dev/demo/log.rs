@@ -8,7 +8,7 @@ use crate::output::{Rows, group_digits};
 /// The outcome of a demo request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DemoOutcome {
-    /// Admitted with this quota tier, which says how full the budget is, for example `DEGRADED_LIGHT`.
+    /// Admitted with this quota tier, for example `DEGRADED_LIGHT`.
     Admitted(String),
     /// Refused by a limit.
     Refused {

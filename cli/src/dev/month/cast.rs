@@ -30,8 +30,8 @@ pub const TEAMS: [Team; 7] = [PLATFORM, WEB, MOBILE, AGENTS, EVALS, ACCOUNTS, MA
 #[derive(Debug, PartialEq, Eq)]
 pub struct Work {
     pub route: &'static str,
-    /// Each session (a series of requests) picks one model at random, so a repeated entry is more likely. In each pair,
-    /// the first name is for the company's plan and the second for the three-level plan.
+    /// Each session picks one model at random, so a repeated entry is more likely. In each pair, the first name is for
+    /// the company's plan and the second for the three-level plan.
     pub models: &'static [(&'static str, &'static str)],
     pub input: Range<u64>,
     pub cached: Range<u64>,

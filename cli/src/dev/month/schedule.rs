@@ -1,5 +1,5 @@
 //! Plans the made-up past of a demo cluster: the times of all requests on working days and weekends, and a few
-//! incidents. A *session* is a series of requests by one caller.
+//! incidents.
 
 use std::ops::Range;
 

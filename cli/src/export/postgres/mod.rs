@@ -1,9 +1,8 @@
 //! Exports the usage record into a PostgreSQL table.
 //!
-//! A second table stores the *cursor*: the position in the usage record up to which rows are exported. One transaction
-//! inserts a batch of rows and advances the cursor, but only if the cursor still has the expected value. If another
-//! export has moved it, or if the outcome of a commit is unknown, this export reads the cursor again. So each row
-//! arrives exactly once, even after a crash.
+//! A second table stores the cursor up to which rows are exported. One transaction inserts a batch of rows and advances
+//! the cursor, but only if the cursor still has the expected value. If another export has moved it, or if the outcome
+//! of a commit is unknown, this export reads the cursor again. So each row arrives exactly once, even after a crash.
 //!
 //! Named prepared statements are not used, since a connection pooler shares connections between programs. That rules
 //! out the driver's COPY.

@@ -1,7 +1,4 @@
 //! Converts LiteLLM's load balancing and fallbacks to the gateway's upstream weights and `[fallbacks]` table.
-//!
-//! A *deployment* (`Target`) is one provider endpoint that serves a model name. A `ModelGroup` has all deployments of
-//! one name.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,4 @@
 //! Writes the `[[upstreams]]` of a gateway that replaces LiteLLM. Aliases let callers keep their model names.
-//!
-//! A *deployment* (`Target`) is one provider endpoint that serves a model name in LiteLLM. A `ModelGroup` has all
-//! deployments of one name.
 
 use std::collections::{BTreeMap, BTreeSet};
 

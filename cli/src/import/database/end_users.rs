@@ -1,6 +1,6 @@
 //! The budgets of end users, whom LiteLLM also calls customers.
 //!
-//! Each amount becomes a *row*: an override for one end user in one tenant, which the ledger stores outside the plan.
+//! Each amount becomes an override for one end user in one tenant.
 //!
 //! LiteLLM has one balance for an end user. Holdfast has one in each tenant, and the export does not say which teams
 //! serve an end user. So the amounts are set in every team, or in those named with `--end-user-team`.

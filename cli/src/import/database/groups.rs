@@ -1,7 +1,6 @@
 //! Budgets that callers of several teams share in LiteLLM: those of organizations and of tags.
 //!
-//! Holdfast shares a budget through a *label*, an attribute of a request. A *group* is all tenants with the same value
-//! of a label. The *callback* is Holdfast's plug-in for LiteLLM, which sends the labels of each request.
+//! Holdfast shares a budget through a label. The callback sends the labels of each request.
 
 use std::collections::{BTreeMap, BTreeSet};
 

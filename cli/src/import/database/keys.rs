@@ -1,8 +1,7 @@
 //! The keys of callers: their limits, and the commands that create them again.
 //!
 //! The limits must match a key in two cases: when a caller uses the new Holdfast key, and when LiteLLM still serves the
-//! old key and asks Holdfast through its plug-in, the *callback*. The callback knows a key by its alias, or else by its
-//! hash.
+//! old key and asks Holdfast through the callback. The callback knows a key by its alias, or else by its hash.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! A check before each release (tier 1 in `TESTING.md`). It simulates a million small clusters, called *worlds*. In
-//! each one, a seed decides the faults and the order of all steps.
+//! A check before each release (tier 1 in `TESTING.md`). It simulates a million worlds. In each one, a seed decides the
+//! faults and the order of all steps.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

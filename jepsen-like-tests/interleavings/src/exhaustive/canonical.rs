@@ -1,8 +1,7 @@
 //! A hash of the part of the ledger's state that affects later commands. It excludes revisions, slots and event numbers.
 //!
 //! A *slot* is the position of a row in a table, and depends on the order of the commands. So each reference to a
-//! *lineage* (one subject's accounts of one limit) is replaced by the lineage's key. A *leg* is the part of a
-//! reservation that is on one account.
+//! lineage is replaced by the lineage's key.
 
 use std::collections::BTreeMap;
 use std::collections::hash_map::DefaultHasher;

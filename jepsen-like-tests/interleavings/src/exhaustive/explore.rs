@@ -1,8 +1,7 @@
 //! Explores all orders of a script's steps.
 //!
 //! The search is breadth-first: a *layer* has all states after the same number of steps. Equivalent states are merged,
-//! and their numbers of orders are added. Each state has the ledger (`Book`) and the *tally*, an independent model that
-//! checks the ledger's answers.
+//! and their numbers of orders are added. Each state has a book and a tally.
 
 use std::collections::HashMap;
 

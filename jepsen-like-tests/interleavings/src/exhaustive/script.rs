@@ -1,9 +1,8 @@
 //! The building blocks of the exhaustive tests. A *script* has a plan, four clients with three steps each, and claims
 //! about the outcomes. It is run in every possible order of its steps.
 //!
-//! The *family* of a script has the plans and the tenant records (overrides of limits) that its steps select by index.
-//! In the functions that make steps, `number` selects the id: steps with the same number are about the same
-//! reservation.
+//! A script's steps select the plans and records of its family by index. In the functions that make steps, `number`
+//! selects the id: steps with the same number are about the same reservation.
 
 use std::sync::Arc;
 

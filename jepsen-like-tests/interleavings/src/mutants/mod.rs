@@ -1,6 +1,4 @@
-//! *Mutants*: deliberate bugs in the ledger and in the client. The interleavings must find each of them.
-//!
-//! A *world* is one simulated cluster. A seed and its number determine all that happens in it.
+//! Deliberate bugs in the ledger and in the client. The interleavings must find each of them.
 //!
 //! The product does not contain them. `scripts/mutants` adds a switch for each one to a copy of the sources, and runs [`program`]
 //! there.

@@ -1,6 +1,4 @@
 //! Switches on one mutant at a time and simulates interleavings until a checker finds it. Fails if a mutant is not found.
-//!
-//! A *mutant* is a deliberate bug. A *world* is one simulated cluster, which a seed and a number identify.
 
 use std::process::ExitCode;
 use std::sync::LazyLock;

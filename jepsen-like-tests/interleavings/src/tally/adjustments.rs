@@ -1,6 +1,4 @@
-//! The part of the test model (the tally) that predicts the answer when an operator adjusts a balance.
-//!
-//! A *lineage* is one subject's balance of one limit over time.
+//! Predicts the answer when an operator adjusts a balance.
 
 use holdfast_ledger::adjust::{Adjust, Adjustment};
 use holdfast_ledger::answer::{Answer, Refusal};

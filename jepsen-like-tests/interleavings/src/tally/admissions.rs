@@ -1,8 +1,4 @@
-//! The part of the test model (the tally) that checks admitted reservations, both new and repeated. It predicts their
-//! amounts, their receipt, and their *lane*: whether limits are enforced or only count.
-//!
-//! A `life` is the model's record of one reservation. A *lineage* is one subject's balance of one limit over time, and
-//! a `place` is its index. A *leg* is the part of a reservation that is on one balance.
+//! Checks admitted reservations, both new and repeated. It predicts their amounts, their receipt, and their lane.
 
 use holdfast_ledger::answer::{Answer, Receipt, Refusal, State, Tier};
 use holdfast_ledger::command::Reserve;

@@ -1,8 +1,5 @@
-//! The test model's balance and debt of one *lineage*, which is one subject's use of one limit over time. Unlike the
-//! ledger, the model has no accounts, but only a few numbers. Every log entry updates them in order of time.
-//!
-//! An *epoch* is one period of a total, such as a day. A *boost* is a temporary increase of a limit. Capacity is *lent*
-//! if a gateway has it in an emergency shard, for use while the ledger is unreachable.
+//! The tally's balance and debt of one lineage. Unlike the ledger, the tally has no accounts, but only a few numbers.
+//! Every log entry updates them in order of time.
 
 use holdfast_ledger::ids::AdjustmentId;
 

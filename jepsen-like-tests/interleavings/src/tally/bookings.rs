@@ -1,8 +1,4 @@
-//! How reservations, emergency shards and operators change one balance in the test model. A *stretch* is the time
-//! between two changes of the limit's rule or period.
-//!
-//! An *epoch* is one period of a total. An *emergency shard* is capacity that is *lent* to a gateway, for use while the
-//! ledger is unreachable. A bucket's *level* is the number of units in it.
+//! How reservations, emergency shards and operators change one balance in the tally.
 
 use holdfast_ledger::answer::Tier;
 use holdfast_ledger::ids::AdjustmentId;

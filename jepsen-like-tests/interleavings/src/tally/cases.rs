@@ -1,8 +1,5 @@
-//! Counts how often the test model has checked each case that involves money, routes or models. A count of 0 shows that
-//! a run has not tested the case.
-//!
-//! A *lineage* is one subject's balance of one limit over time. A *leg* is the part of a reservation that is on one
-//! balance. An emergency *shard* is capacity that a gateway gets in advance, for use while the ledger is unreachable.
+//! Counts how often the tally has checked each case that involves money, routes or models. A count of 0 shows that a
+//! run has not tested the case.
 
 use holdfast_ledger::answer::Reason;
 use holdfast_ledger::{Amounts, Unit};

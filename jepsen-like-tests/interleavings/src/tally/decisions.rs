@@ -1,5 +1,4 @@
-//! Predicts whether one balance of the test model admits a request, and in which tier. The tier says how full a budget
-//! is.
+//! Predicts whether one balance of the tally admits a request, and in which quota tier.
 
 use holdfast_ledger::answer::{Reason, Tier};
 

@@ -1,7 +1,4 @@
-//! The part of the test model (the tally) that predicts changes of plans, tenants' records and freezes.
-//!
-//! The *generation* is a version number that grows with each change of the plan or of a record. A *lineage* is one
-//! subject's balance of one limit over time.
+//! Predicts changes of plans, tenants' records and freezes.
 
 use std::sync::Arc;
 

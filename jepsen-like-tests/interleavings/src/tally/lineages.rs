@@ -1,7 +1,4 @@
-//! The test model's table of all lineages that a simulated cluster can have. A *lineage* is the balance of one limit
-//! for one subject, such as a tenant, in one *lane*: enforced, or only counted.
-//!
-//! A *place* is an index into this table. To *arm* an event means to allow it to occur again.
+//! The tally's table of all lineages that a world can have. Each lane has its own lineages.
 
 use holdfast_ledger::plan::Level;
 use holdfast_ledger::record::Lane;

@@ -1,8 +1,4 @@
 //! Predicts the effect of each command in each state of a reservation.
-//!
-//! This is a part of the *tally*, the test model that checks the ledger's answers. A `life` is the model's record of
-//! one reservation. A known id without a life is a *tombstone*: it was released before it was reserved. A *leg* is the
-//! part of a reservation that is on one balance.
 
 use holdfast_ledger::answer::{Answer, Receipt, Refusal, State};
 use holdfast_ledger::command::{Release, Renew, ReportUnknown, Start};

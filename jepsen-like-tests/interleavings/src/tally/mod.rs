@@ -1,8 +1,5 @@
-//! The *tally*: an independent model of the ledger, with its own count of granted, held, spent and owed amounts. It
-//! gets every committed command with the ledger's answer, predicts that answer, and reports differences.
-//!
-//! A *lineage* is one subject's balance of one limit over time. A *leg* is the amount that a reservation holds on one
-//! lineage.
+//! An independent model of the ledger, with its own count of granted, held, spent and owed amounts. It gets every
+//! committed command with the ledger's answer, predicts that answer, and reports differences.
 
 mod adjustments;
 mod admissions;
@@ -59,7 +56,7 @@ const CORRECTION_MS: u64 = 24 * 3_600_000;
 /// The data of an id that was admitted or closed.
 #[derive(Clone, Debug)]
 pub(super) struct KnownId {
-    /// The reservation. `None` for a *tombstone*: an id that was released before it was reserved.
+    /// The reservation. `None` for a tombstone.
     life: Option<TalliedReservation>,
     /// The index of the tenant. `None` for a tombstone whose release did not come from a caller.
     tenant: Option<usize>,
@@ -146,8 +143,7 @@ struct Leg {
     place: LineageIndex,
     unit: Unit,
     amount: u64,
-    /// The *stretch* in which the hold was made. A balance begins a new stretch whenever its rule or its period
-    /// changes.
+    /// The stretch in which the hold was made.
     stretch: u32,
     /// Whether it held slots that returned while the usage was unknown.
     has_returned: bool,

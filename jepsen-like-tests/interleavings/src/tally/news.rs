@@ -1,8 +1,7 @@
 //! Predicts the ledger's events, such as a new debt or a budget that reaches a threshold. Each event must occur once
-//! and in time, and their numbers must have no gap. To *arm* an event means to allow it to occur again.
+//! and in time, and their numbers must have no gap.
 //!
-//! A *lineage* is one subject's balance of one limit over time, and a `place` is its index. An event is *owed*
-//! while the test model still expects it.
+//! An event is *owed* while the tally still expects it.
 
 use holdfast_ledger::answer::{Reason, Tier};
 use holdfast_ledger::dispute::DisputeStep;

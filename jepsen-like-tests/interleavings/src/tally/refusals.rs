@@ -1,8 +1,4 @@
 //! Predicts admissions with their tier and amounts, and checks refusals.
-//!
-//! This is a part of the *tally*, the test model that checks the ledger's answers. A *lineage* is one subject's balance
-//! of one limit over time, and a `place` is its index. A request is in one *lane*: in the enforced lane limits can
-//! refuse it, and in the shadow lane they only count it.
 
 use holdfast_ledger::answer::{Answer, Reason, Refusal, Rejection, Tier};
 use holdfast_ledger::command::Reserve;

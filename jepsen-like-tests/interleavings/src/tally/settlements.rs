@@ -1,8 +1,6 @@
 //! Predicts settlements: exact, estimated and corrected, or resolved by an operator.
 //!
-//! This is a part of the *tally*, the test model that checks the ledger's answers. A `life` is the model's record of
-//! one reservation. A *leg* is the part of a reservation that is on one balance. The *unbooked* part of a leg is usage
-//! that is disputed or was voided.
+//! The *unbooked* part of a leg is usage that is disputed or was voided.
 
 use holdfast_ledger::answer::{Answer, Refusal, State};
 use holdfast_ledger::command::{Correct, ResolveUnknown, Settle};

@@ -1,5 +1,4 @@
-//! Counts the decisions of the shadow lane by route, and compares the counts with the ledger's. The shadow lane is a
-//! dry run, in which limits count requests but refuse none.
+//! Counts the decisions of the shadow lane by route, and compares the counts with the ledger's.
 
 use std::collections::BTreeMap;
 

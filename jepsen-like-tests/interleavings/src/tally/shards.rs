@@ -1,8 +1,4 @@
-//! Predicts emergency shards: which are issued, their amounts, and what returns to the limits. A shard is capacity that
-//! a gateway gets in advance, for use while the ledger is unreachable.
-//!
-//! This is a part of the *tally*, the test model that checks the ledger's answers. A *leg* is the part of a shard that
-//! was taken from one balance (a *lineage*), and a `place` is the index of that balance.
+//! Predicts emergency shards: which are issued, their amounts, and what returns to the limits.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,5 @@
-//! Compares the test model (the tally) with the ledger: each balance with the ledger's quota, and the model's sums with
-//! those of the ledger's accounts.
-//!
-//! A *lineage* is one subject's balance of one limit over time, and a `place` is its index. A `life` is the model's
-//! record of one reservation. A *leg* is the part of a reservation that is on one balance.
+//! Compares the tally with the ledger: each balance with the ledger's quota, and the tally's sums with those of the
+//! ledger's accounts.
 
 use std::collections::BTreeSet;
 

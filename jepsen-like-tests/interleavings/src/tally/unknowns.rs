@@ -1,8 +1,5 @@
-//! Predicts what happens over time to a started reservation that nobody settles. Its usage becomes *unknown*, and its
+//! Predicts what happens over time to a started reservation that nobody settles. Its usage becomes unknown, and its
 //! concurrency slots are freed. Its route may also settle it with the reserved amounts (*as held*).
-//!
-//! This is a part of the *tally*, the test model that checks the ledger's answers. A `life` is the model's record of
-//! one reservation. A *leg* is the part of a reservation that is on one balance.
 
 use holdfast_ledger::answer::State;
 use holdfast_ledger::{ReservationId, Unit};

@@ -1,8 +1,6 @@
 //! Checks rejections: the named limit, its reset time, and the time to wait, which must be neither too short nor too long.
 //!
-//! This is a part of the *tally*, the test model that checks the ledger's answers. A *lineage* is one subject's balance
-//! of one limit over time, and a `place` is its index. The refusals that the tally expects are pairs of such an index
-//! and a reason.
+//! The refusals that the tally expects are pairs of a lineage's index and a reason.
 
 use holdfast_ledger::Amounts;
 use holdfast_ledger::answer::{Reason, Refusal, Rejection};

@@ -1,8 +1,5 @@
 //! The callers of a world: requests of gateways, single calls of executors and operators, and calls about emergency shards. All
 //! of them are state machines of the client crate.
-//!
-//! A *world* is one simulated cluster, and each of its callers is an *actor*. An actor's *program* is the simulated
-//! application, which decides when its work starts and ends.
 
 use holdfast_client::Command;
 use holdfast_client::core::{

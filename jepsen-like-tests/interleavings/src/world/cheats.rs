@@ -1,7 +1,5 @@
 //! Simulates callers that cheat, for example with absurd usage or floods of commands. Also simulates the operators who
 //! then decide disputes and lift freezes.
-//!
-//! A *world* is one simulated cluster. Its *tally* is the test model that checks the ledger's answers.
 
 use holdfast_ledger::command::{
     Command, Correct, Release, Renew, Report, ReportUnknown, Request, Reserve, Sender, Settle, Start,

@@ -1,8 +1,6 @@
 //! The members of a world: their books, and the entries that are proposed and committed.
 //!
-//! A *world* is one simulated cluster, and a *book* is a member's copy of the ledger's state. A `place` is a member's
-//! index. The *tally* is the test model that checks the ledger's answers. *Epoch bounds* are the times at which days
-//! begin. The leader puts them into entries, for daily budgets.
+//! The leader puts the bounds of days into entries, for daily budgets.
 //!
 //! Raft itself is not simulated, only its possible results. Entries are committed in one order. A change of leader keeps the
 //! first entries that were under way and loses the others. Members apply entries late. A leader that was cut off still acts as

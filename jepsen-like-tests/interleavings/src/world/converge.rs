@@ -1,9 +1,7 @@
-//! The ordinary steps of a simulated cluster (a *world*), such as delivering a message or committing an entry. Also its
-//! last phase: all faults end, and then every request must end too.
+//! The ordinary steps of a world, such as delivering a message or committing an entry. Also its last phase: all faults
+//! end, and then every request must end too.
 //!
-//! The end of all faults is called *healing*. An *actor* is a simulated caller, and a `place` is the index of an actor
-//! or a member. The *tally* is the test model of the ledger. To *give a receipt* means to settle an abandoned
-//! reservation with its real usage.
+//! To *give a receipt* means to settle an abandoned reservation with its real usage.
 
 use std::collections::BTreeSet;
 

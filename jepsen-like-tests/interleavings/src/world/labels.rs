@@ -1,5 +1,5 @@
-//! Draws random labels for simulated requests, and operators' commands on labels. A simulated cluster (a *world*)
-//! without labels uses no random choices here.
+//! Draws random labels for simulated requests, and operators' commands on labels. A world without labels uses no random
+//! choices here.
 
 use std::sync::Arc;
 

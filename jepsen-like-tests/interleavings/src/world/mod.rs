@@ -1,4 +1,4 @@
-//! A *world*: one small simulated cluster with gateways, members and a network. All its random choices come from one
+//! A world: one small simulated cluster with gateways, members and a network. All its random choices come from one
 //! source, so a world can be repeated exactly.
 //!
 //! The first part has faults: messages are lost and repeated, leaders change, members and gateways are cut off, clocks jump, and

@@ -1,6 +1,4 @@
 //! Messages between gateways and members, and what a member does with a request.
-//!
-//! An *actor* is a simulated caller at a gateway. A member's `book` is its copy of the ledger's state.
 
 use holdfast_client::core::{Advice, Reply, advice};
 use holdfast_client::limits::{ATTEMPT_TIMEOUT, CALL_DEADLINE};

@@ -1,9 +1,8 @@
 //! Commands of operators: publish, roll back, set records, freeze, unfreeze, resolve and adjust. Also late corrections by
 //! executors.
 //!
-//! A *world* is one simulated cluster. Its *tally* is the test model that checks the ledger's answers. An *executor* is
-//! the program that runs a reservation's work. A *lineage* is one subject's balance of one limit over time. An id is
-//! added to `shared` if a second party may end its reservation, so that the first caller's conclusion is not checked.
+//! An id is added to `shared` if a second party may end its reservation, so that the first caller's conclusion is not
+//! checked.
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! Draws random models and costs for simulated requests. A simulated cluster (a *world*) without prices uses no random
-//! choices here.
+//! Draws random models and costs for simulated requests. A world without prices uses no random choices here.
 
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 

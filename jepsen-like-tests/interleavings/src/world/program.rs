@@ -1,8 +1,8 @@
 //! Simulates the applications that use reservations: they start and end them, lose them, and repeat commands.
 //!
-//! An *actor* is a simulated caller, and `place` is its index. Its `life` is the client's state machine for one
-//! reservation. `drawn` is a random number below 100 that selects the action. An id is added to `shared` if several
-//! callers use it, so that the conclusion of one caller is not checked.
+//! An actor's `life` is the client's state machine for one reservation. `drawn` is a random number below 100 that
+//! selects the action. An id is added to `shared` if several callers use it, so that the conclusion of one caller is
+//! not checked.
 
 use holdfast_client::Command;
 use holdfast_client::core::{CommandCall, End, Stage};

@@ -1,8 +1,5 @@
 //! Requests as `holdfast gateway` handles them. The client crate's `Operation` decides each step. The journal is written before
 //! the start, which may come with the reserve. An emergency shard is used while the ledger does not answer.
-//!
-//! Each request is an *actor* of a simulated cluster (a *world*), and `place` is its index. The *tally* is the test
-//! model of the ledger.
 
 use holdfast_client::core::{Asked, CommandCall, Next, Operation, OperationEnd, OperationStep};
 use holdfast_client::{CallError, Command, Decided, Done};

@@ -2,10 +2,8 @@
 //! Operators close lost ones. A process may be killed with or without its journal, and another process may take its name while it
 //! runs.
 //!
-//! An emergency *shard* is capacity that a gateway gets in advance, for use while the ledger is unreachable. The
-//! *wallet* has the shards of one process, and a *run* is a request that uses a shard. A *boot epoch* identifies one
-//! registration of a gateway's name. A *world* is one simulated cluster. Its *tally* is the test model that checks the
-//! ledger's answers.
+//! The *wallet* has the shards of one process, and a *run* is a request that uses a shard. A *boot epoch* identifies
+//! one registration of a gateway's name.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! The first phase of a simulated cluster (a *world*), in which faults happen. Each step is drawn from those that are
-//! possible. To add a fault, extend [`Mishap`] and `FaultSettings`.
+//! The first phase of a world, in which faults happen. Each step is drawn from those that are possible. To add a fault,
+//! extend [`Mishap`] and `FaultSettings`.
 
 use super::World;
 use super::reconciling::written_down;

@@ -2,8 +2,7 @@
 //! tests measure how far each tenant is from its weighted share.
 //!
 //! A tenant's *service* is the cost of its started requests, divided by its weight. The *lead* is the difference
-//! between the services of the two tenants. The *error* is how much the lead varies while both wait. A `place` is the
-//! index of a simulated caller (an *actor*).
+//! between the services of the two tenants. The *error* is how much the lead varies while both wait.
 
 use std::collections::BTreeMap;
 

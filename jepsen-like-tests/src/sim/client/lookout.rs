@@ -1,7 +1,7 @@
 //! The client crate's [`Lookout`] on the simulated network: questions to the members, and tunnels.
 //!
 //! While a member does not answer, the lookout asks the members who leads. If the client cannot reach the leader
-//! directly, a follower (the *carrier*) passes its calls on through a *tunnel*.
+//! directly, a follower (the *carrier*) passes its calls on through a tunnel.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Floods with which the hostile test tenant tries to use up the connections, memory and queues of gateways and nodes.
-//! Each flood returns whether it has reached the tenant's share of the resource. It keeps what it got until the
-//! well-behaved (*quiet*) tenant was served again.
+//! Each flood returns whether it has reached the tenant's share of the resource. It keeps what it got until the quiet
+//! tenant was served again.
 
 use futures_util::StreamExt;
 use futures_util::future::join_all;

@@ -1,6 +1,6 @@
 //! Floods with which the hostile test tenant tries to fill the ledger's memory, for example with reservations or
 //! accounts. Each flood sends a bounded number of commands, and returns whether it has reached the tenant's share of
-//! the maximum (the *ceiling*).
+//! the ceiling.
 
 use futures_util::future::join_all;
 use holdfast_client::{Amounts, CallError, Client, Request, Unit};
@@ -78,8 +78,7 @@ impl HostileTenant<'_> {
         value.and_then(|value| value.parse().ok()).unwrap_or(0)
     }
 
-    /// Fills the ceiling that ended reservations share with tombstones, which mark ids that were released before they
-    /// were reserved.
+    /// Fills the ceiling that ended reservations share with tombstones.
     pub(super) async fn fill_the_book(&mut self, act: Act) -> bool {
         let client = self.client.clone();
         let leave_a_row = async |_| match act {

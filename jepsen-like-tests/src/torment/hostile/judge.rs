@@ -1,8 +1,6 @@
 //! What a run with a hostile tenant has seen, and the checks on it.
 //!
-//! An *act* is one thing that the hostile tenant tries. A *flood* tries to use up a resource, and must be stopped at
-//! the tenant's *share* of it. A *cheat* tries to avoid payment. The *quiet* tenant is the well-behaved one, and must
-//! get no errors.
+//! A flood must be stopped at the tenant's share, and the quiet tenant must get no errors.
 
 use std::collections::BTreeMap;
 

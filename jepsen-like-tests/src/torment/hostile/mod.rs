@@ -1,9 +1,7 @@
-//! Tests that a hostile tenant cannot harm a well-behaved (*quiet*) one. It uses real nodes and gateways that require
-//! credentials.
+//! Tests that a hostile tenant cannot harm the quiet one. It uses real nodes and gateways that require credentials.
 //!
-//! A run is divided into *turns*. In a *round*, the hostile tenant tries each of its *acts* once: a flood of a
-//! resource, or a cheat. A flood has *met its share* when it has reached the part of the resource that one tenant may
-//! use.
+//! A run is divided into *turns*. In a *round*, the hostile tenant tries each of its acts once. A flood has *met its
+//! share* when it has reached the part of the resource that one tenant may use.
 //!
 //! The hostile tenant has nothing but its own key. It is active in every second turn, and the quiet one all the time.
 

@@ -1,5 +1,5 @@
-//! The well-behaved (*quiet*) tenant, whose errors and latency show whether the hostile tenant harms others. It sends
-//! one request at a time, alternately through the gateways and over gRPC.
+//! The quiet tenant, whose errors and latency show whether the hostile tenant harms others. It sends one request at a
+//! time, alternately through the gateways and over gRPC.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

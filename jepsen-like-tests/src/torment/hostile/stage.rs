@@ -1,7 +1,4 @@
 //! The cluster, gateways, keys and plan of a run with a hostile tenant. All ceilings are small, so that little load meets them.
-//!
-//! A *ceiling* is a maximum for a resource, such as connections, and each tenant gets a *share* of it. An *act* is one
-//! thing that the hostile tenant tries. The *quiet* tenant is the well-behaved one.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

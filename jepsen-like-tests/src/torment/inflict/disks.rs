@@ -1,8 +1,7 @@
 //! Disks that fail, hang, are full, lose data, are damaged, put back or lost.
 //!
-//! The `Nemesis` causes the faults of a run. Each of its functions here returns a text for the report that names the
-//! affected nodes. An *order* tells a node to simulate a fault of its disk. `Nemesis::kill` also starts the nodes
-//! again.
+//! Each function here returns a text for the report that names the affected nodes. `Nemesis::kill` also starts the
+//! nodes again.
 
 use std::fs;
 use std::io;

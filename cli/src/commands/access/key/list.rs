@@ -1,7 +1,4 @@
 //! `holdfast key list`: lists all keys, without their secrets.
-//!
-//! `document!` builds a JSON object with the syntax of a struct.
-//! A member with `?` after its name is left out if it is blank, such as `None` or an empty list.
 
 use std::iter::once_with;
 

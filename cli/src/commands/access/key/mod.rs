@@ -1,11 +1,8 @@
 //! `holdfast key`: the credentials of callers, gateways and operators.
 //!
-//! A tenant's key can have its own *amounts*: overrides of the plan's per-key limits, which `--budget` sets.
+//! A tenant's key can have its own amounts of the plan's per-key limits, which `--budget` sets.
 //!
 //! This command makes the secret and prints it once. The cluster receives only the secret's hash.
-//!
-//! `document!` builds a JSON object with the syntax of a struct.
-//! A member with `?` after its name is left out if it is blank, such as `None` or an empty list.
 
 mod budget;
 mod import;

@@ -420,8 +420,7 @@ fn check_backups(observed: &Observations, findings: &mut Findings) {
     }
 }
 
-/// A ceiling is a maximum for memory, queues or connections. Reports ceilings that are nearly full, and limits on open
-/// files that restrict the connections.
+/// Reports ceilings that are nearly full, and limits on open files that restrict the connections.
 fn check_ceilings(observed: &Observations, findings: &mut Findings) {
     for (sources, prefix, connections_ceiling, file_budget) in [
         (&observed.nodes, "holdfast", "queue.connections_max", open_files::NODE),

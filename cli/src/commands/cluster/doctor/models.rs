@@ -1,8 +1,7 @@
 //! The check of `holdfast doctor` for model names.
 //!
-//! A model can have several spellings, but gateways count its requests under the name that the plan's prices list. So a
-//! freeze or an amount for another spelling has no effect at gateways. The check also finds upstreams whose requests go
-//! to an earlier upstream that takes all models.
+//! Gateways count a model's requests under its listed name. So a freeze or an amount for another spelling has no effect
+//! at gateways. The check also finds upstreams whose requests go to an earlier upstream that takes all models.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,8 +34,7 @@ pub struct UnlistedModelSubjects {
     amounts: BTreeSet<String>,
 }
 
-/// Reads all freezes (blocks on a route) and amounts (overrides of a limit), and keeps those with an unlisted spelling.
-/// Needs no quorum.
+/// Reads all freezes and amounts, and keeps those with an unlisted spelling. Needs no quorum.
 pub async fn find_unlisted_model_subjects(settings: &Settings) -> Outcome<UnlistedModelSubjects> {
     read(&calls::client(settings)?.with_stale_reads()).await.map_err(|error| calls::failure("doctor", error))
 }

@@ -1,5 +1,5 @@
 //! The check of `holdfast doctor` for the usage record, from which bills are made. It finds rows that cluster members
-//! lack, and emergency shards (capacity that a gateway got in advance) whose usage nobody has reported.
+//! lack, and emergency shards whose usage nobody has reported.
 
 use holdfast_client::v1;
 

@@ -1,10 +1,6 @@
 //! `holdfast snapshot`: takes a backup of the ledger, checks one, and begins a new cluster with one.
 //!
-//! A backup may include the *usage record*, which has one numbered *row* for each booking. A *gap* is a range of rows
-//! that the backup lacks.
-//!
-//! `document!` builds a JSON object with the syntax of a struct. `..part` adds the members of another object.
-//! A member with `?` after its name is left out if it is blank.
+//! A backup may include the usage record. A *gap* is a range of rows that the backup lacks.
 
 mod survivor;
 

@@ -1,5 +1,4 @@
-//! `holdfast unknown`: lists reservations with unknown usage, and lets an operator end them. The usage is unknown if a
-//! reservation was started, but nobody settled it in time.
+//! `holdfast unknown`: lists reservations with unknown usage, and lets an operator end them.
 
 mod resolve_many;
 

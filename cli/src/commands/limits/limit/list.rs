@@ -1,7 +1,5 @@
 //! `holdfast limit list`: lists the amounts that commands have set for single subjects, such as a tenant or a key. It
 //! marks those that have no effect under the active plan.
-//!
-//! `document!` builds a JSON object with the syntax of a struct. `..part` adds the members of another object.
 
 use std::iter::once_with;
 

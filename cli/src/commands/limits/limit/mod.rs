@@ -1,5 +1,4 @@
-//! `holdfast limit`: overrides the amount of a limit for one subject. A subject is the owner of a balance, such as a
-//! group, a tenant, a user or a key.
+//! `holdfast limit`: overrides the amount of a limit for one subject.
 
 mod list;
 mod set;
@@ -89,8 +88,7 @@ pub struct Subject {
 }
 
 impl Subject {
-    /// Combines the subject with a limit. The result names a *lineage*: the subject's balances of that limit over all
-    /// periods.
+    /// The subject's lineage of a limit.
     pub fn to_lineage_id(&self, limit: &LimitId) -> Outcome<LineageId> {
         let key = LineageKey {
             limit: limit.clone(),

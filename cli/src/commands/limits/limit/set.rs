@@ -1,10 +1,5 @@
 //! `holdfast limit set` and `holdfast limit unset`: give one subject, such as a tenant or a key, its own amount of a
 //! limit, or remove that amount. The result shows the balance before and after the change.
-//!
-//! A `LineageId` names both the limit and the subject.
-//!
-//! `document!` builds a JSON object with the syntax of a struct. `..part` adds the members of another object.
-//! A member with `?` after its name is left out if it is blank.
 
 use std::sync::Arc;
 

@@ -1,11 +1,6 @@
 //! `holdfast plan`: check, apply, show, compare and roll back plans.
 //!
-//! Each published plan gets a *generation* number; in requests, generation 0 stands for the active plan. A change in a
-//! plan is *hidden* if it has no effect, because a command such as `limit set` or `tenant set` has overridden that
-//! value.
-//!
-//! `document!` builds a JSON object with the syntax of a struct. `..part` adds the members of another object.
-//! A member with `?` after its name is left out if it is blank, such as `None` or an empty list.
+//! In requests, generation 0 stands for the active plan.
 
 mod notes;
 
@@ -240,8 +235,7 @@ fn add_hidden_changes(
 }
 
 /// Refuses a plan that puts more limits on a request than rules versions before `NEIGHBOURS` allow, while such a
-/// version is active. The ledger would publish the plan, and then refuse those requests. A rules version is the version
-/// of the ledger's behaviour that all nodes follow.
+/// version is active. The ledger would publish the plan, and then refuse those requests.
 async fn check_rules_version(client: &Client, file: &Path, document: &str) -> Outcome {
     let problems = Review::of(document).map(|review| review.too_many_limits()).unwrap_or_default();
     if problems.is_empty() {

@@ -1,6 +1,4 @@
 //! `holdfast prices update`: puts the prices of a public list into the active plan.
-//!
-//! `document!` builds a JSON object with the syntax of a struct. `..part` adds the members of another object.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,9 +1,6 @@
 //! `holdfast tenant set --file`: replaces a tenant's whole record, and names everything that this changes.
 //!
-//! A *record* has the tenant's tier and its own amounts of limits. The tenant's labels are stored apart from it, and
-//! need a second command.
-//!
-//! `document!` builds a JSON object with the syntax of a struct. `..part` adds the members of another object.
+//! The tenant's labels are stored apart from its record, and need a second command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -1,6 +1,4 @@
 //! `holdfast tenant label`: the labels of a tenant, which put it into groups.
-//!
-//! `document!` builds a JSON object with the syntax of a struct. `..part` adds the members of another object.
 
 use std::collections::BTreeMap;
 

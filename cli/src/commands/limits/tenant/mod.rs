@@ -1,8 +1,5 @@
-//! `holdfast tenant`: sets and shows the records and labels of tenants. A tenant's *record* has its tier and its own
-//! amounts of limits. It comes from the plan, unless a command has replaced it.
-//!
-//! `document!` builds a JSON object with the syntax of a struct. `..part` adds the members of another object.
-//! A member with `?` after its name is left out if it is blank, such as `None` or an empty list.
+//! `holdfast tenant`: sets and shows the records and labels of tenants. A record comes from the plan, unless a command
+//! has replaced it.
 
 mod file;
 mod label;

@@ -1,8 +1,4 @@
 //! `holdfast tenant set`: changes a tenant's record, or replaces the whole record.
-//!
-//! A *record* has the tenant's tier and its own amounts of limits (overrides).
-//!
-//! `document!` builds a JSON object with the syntax of a struct. `..part` adds the members of another object.
 
 use std::path::PathBuf;
 

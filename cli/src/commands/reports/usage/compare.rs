@@ -4,9 +4,6 @@
 //! Here the *statement*, or bill, is what the provider's files say, and the *record* is what Holdfast has booked. The
 //! command reads several reports from the record. The first has the main sums. The others count special cases that may
 //! explain a difference.
-//!
-//! `document!` builds a JSON object with the syntax of a struct. `..part` adds the members of another object.
-//! A member with `?` after its name is left out if it is blank.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

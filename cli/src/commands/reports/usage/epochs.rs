@@ -1,8 +1,7 @@
-//! `holdfast usage report --epoch-of`: adds up usage by the epoch in which a limit has counted each request. An epoch
-//! is one period of the limit, such as a month.
+//! `holdfast usage report --epoch-of`: adds up usage by the epoch in which a limit has counted each request.
 //!
 //! Cluster members keep sums only by the time of booking, which may be in a later epoch. So this program reads whole
-//! rows. A row has a *leg* for each account that it changed, and the leg names the epoch.
+//! rows, whose legs name the epoch.
 
 use std::collections::BTreeMap;
 

@@ -1,9 +1,7 @@
 //! `holdfast usage export`: writes rows of the usage record to standard output, to a file or into PostgreSQL.
 //!
-//! A *cursor* marks how far an export has come, so that a later one can continue there. A database stores its own
-//! cursor. For other targets, the command prints it.
-//!
-//! `document!` builds a JSON object with the syntax of a struct.
+//! A later export can continue at the cursor of an earlier one. A database stores its own cursor. For other targets,
+//! the command prints it.
 
 use std::convert::Infallible;
 use std::io::{IsTerminal, Write};

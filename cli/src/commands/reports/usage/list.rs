@@ -1,6 +1,4 @@
 //! `holdfast usage list`: lists rows of the usage record, or shows all rows of one request.
-//!
-//! `document!` builds a JSON object with the syntax of a struct.
 
 use std::collections::BTreeMap;
 use std::iter::once_with;

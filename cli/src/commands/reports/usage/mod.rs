@@ -1,5 +1,4 @@
-//! `holdfast usage`: commands on the usage record. That is the ledger's table of all booked usage, with one row for
-//! each booking.
+//! `holdfast usage`: commands on the usage record.
 
 mod accept_gaps;
 mod compare;

@@ -1,7 +1,4 @@
 //! `holdfast usage report`: adds up rows of the usage record, grouped by columns such as tenant and model.
-//!
-//! `document!` builds a JSON object with the syntax of a struct.
-//! A member with `?` after its name is left out if it is blank, such as `None` or an empty list.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,5 @@
 //! `holdfast usage verify`: asks every cluster member to read its whole usage record and to compare it with its
 //! balances. Also checks that all members have the same rows.
-//!
-//! `document!` builds a JSON object with the syntax of a struct. `..part` adds the members of another object.
 
 use std::collections::BTreeMap;
 

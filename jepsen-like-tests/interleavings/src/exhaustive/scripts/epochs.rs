@@ -1,8 +1,4 @@
-//! Test scripts in which the period of a budget (an epoch) ends while reservations are open.
-//!
-//! `lifecycle(id, subject, reserved, used)` is three steps: reserve, start and settle. `o.at(client, step)` is the
-//! outcome of a step, both counted from 0. `reserved` means a new admission, and an outcome in capitals is the state in
-//! a receipt.
+//! Test scripts in which an epoch ends while reservations are open.
 
 use holdfast_ledger::ReservationId;
 

@@ -1,4 +1,5 @@
-//! The scripts, by subject.
+//! The scripts, by topic. In their claims, the outcome `reserved` means a new admission, and an outcome in capitals is
+//! the state in a receipt.
 
 mod capacity;
 mod debt;

@@ -1,8 +1,4 @@
 //! Test scripts that mix requests with commands of operators, and with usage that is reported late.
-//!
-//! `lifecycle(id, subject, reserved, used)` is three steps: reserve, start and settle. `o.at(client, step)` is the
-//! outcome of a step, both counted from 0. `reserved` means a new admission, and an outcome in capitals is the state in
-//! a receipt.
 
 use super::super::Script;
 use super::super::script::*;

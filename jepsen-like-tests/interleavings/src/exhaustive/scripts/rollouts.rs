@@ -1,9 +1,4 @@
-//! Test scripts in which a route's roll-out changes while reservations are open. The roll-out says for whom limits are
-//! enforced, and for whom they only count.
-//!
-//! `lifecycle(id, subject, reserved, used)` is three steps: reserve, start and settle. `o.at(client, step)` is the
-//! outcome of a step, both counted from 0. `reserved` means a new admission, and an outcome in capitals is the state in
-//! a receipt.
+//! Test scripts in which a route's roll-out changes while reservations are open.
 
 use super::super::Script;
 use super::super::script::*;

@@ -1,9 +1,7 @@
-//! Counts how often the test model has checked each case that involves labels. A count of 0 shows that a run has not
-//! tested the case.
+//! Counts how often the tally has checked each case that involves labels. A count of 0 shows that a run has not tested
+//! the case.
 //!
-//! A *lineage* is one subject's balance of one limit over time. A *leg* is the part of a reservation that is on one
-//! balance. An *amount* is an override that a command has set for a subject. A *move* changes a tenant's group (its
-//! department). A *run* is an agent run. A label's value *ends* when the ledger forgets it.
+//! A *move* changes a tenant's group (its department).
 
 use holdfast_ledger::answer::Reason;
 use holdfast_ledger::command::Request;

@@ -1,8 +1,4 @@
 //! Predicts the labels that a request has, and what commands set beside the plan: departments, and amounts for one subject.
-//!
-//! This is a part of the *tally*, the test model that checks the ledger's answers. A *lineage* is one subject's balance
-//! of one limit over time. An *amount* here is an override of a limit for one subject. A *record* has the overrides of
-//! one tenant.
 
 mod cases;
 mod values;

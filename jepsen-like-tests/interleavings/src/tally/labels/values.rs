@@ -1,11 +1,9 @@
 //! Predicts when the ledger forgets an idle value of a label, such as the name of one agent run, and whether a tenant
-//! has too many values. A *lineage* is one subject's balance of one limit.
+//! has too many values.
 //!
 //! A value is *live* while the ledger stores a lineage with it. The ledger may drop a lineage at any time if it equals
-//! a new one. So the test model (the tally) knows only a lower and an upper bound for the number of live values. But it
-//! knows exactly when an idle value *ends*: at the start of the first log entry in which that is allowed.
-//!
-//! A `place` is the index of a lineage. A *leg* is the part of a reservation that is on one balance.
+//! a new one. So the tally knows only a lower and an upper bound for the number of live values. But it knows exactly
+//! when an idle value ends: at the start of the first log entry in which that is allowed.
 
 use holdfast_ledger::answer::Refusal;
 use holdfast_ledger::record::Lane;

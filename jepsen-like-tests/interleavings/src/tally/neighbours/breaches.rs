@@ -1,9 +1,5 @@
-//! Predicts what happens when a request has used more than it reserved. Usage past a maximum of the plan is a *breach*,
-//! which can freeze the caller. Limits that are shared with others may *dispute* a part: they book it only after an
-//! operator confirms it.
-//!
-//! A `life` is the model's record of one reservation. A *lineage* is one subject's balance of one limit over time. A
-//! *leg* is the part of a reservation that is on one balance.
+//! Predicts what happens when a request has used more than it reserved. A breach can freeze the caller, and shared
+//! limits may dispute a part of the usage.
 
 use std::cmp::Reverse;
 

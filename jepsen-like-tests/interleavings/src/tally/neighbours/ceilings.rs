@@ -1,5 +1,5 @@
-//! Predicts refusals at a *ceiling*, which is the plan's maximum for something that the ledger stores, such as open
-//! reservations. A tenant can also be refused at its own share of a ceiling.
+//! Predicts refusals at the plan's ceilings, such as that for open reservations. A tenant can also be refused at its
+//! own share of a ceiling.
 
 use holdfast_ledger::ReservationId;
 use holdfast_ledger::answer::{Answer, Refusal};

@@ -1,10 +1,5 @@
 //! Disputed usage that waits for an operator, and the operator's verdict. No tenant of a world has so many disputes that the ledger
 //! adds them up.
-//!
-//! This is a part of the *tally*, the test model that checks the ledger's answers. Usage is *disputed* if it is
-//! implausible: shared limits book it only after an operator confirms it. A `life` is the model's record of one
-//! reservation. A *lineage* is one subject's balance of one limit over time. A *leg* is the part of a reservation that
-//! is on one balance.
 
 use holdfast_ledger::answer::{Answer, Refusal};
 use holdfast_ledger::dispute::{DisputeStep, ResolveDispute, Verdict};

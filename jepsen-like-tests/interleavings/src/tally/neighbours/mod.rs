@@ -1,6 +1,6 @@
-//! The part of the test model (the tally) that checks how the ledger protects callers and tenants (*neighbours*) from
-//! each other. A caller cannot change a reservation that a gateway runs. Reports are booked once, implausible usage is
-//! disputed, and each tenant gets only a share of the ledger's memory.
+//! Checks how the ledger protects callers and tenants (*neighbours*) from each other. A caller cannot change a
+//! reservation that a gateway runs. Reports are booked once, implausible usage is disputed, and each tenant gets only a
+//! share of the ledger's memory.
 
 mod breaches;
 mod ceilings;

@@ -1,8 +1,5 @@
 //! Predicts the answers to reports, which book usage without a reservation. Each report is booked once and in full,
 //! like the settlement of a reservation that held nothing.
-//!
-//! This is a part of the *tally*, the test model that checks the ledger's answers. A `life` is the model's record of
-//! one reservation. A *leg* is the part of a reservation that is on one balance.
 
 use holdfast_ledger::answer::{Answer, Refusal, State};
 use holdfast_ledger::command::Report;

@@ -1,8 +1,7 @@
-//! Predicts refunds (reversals). The amount on each balance (each *leg*) comes from the test model's own data. The
-//! command tells only which legs are on totals, and their epochs.
+//! Predicts refunds (reversals). The amount of each leg comes from the tally's own data. The command tells only which
+//! legs are on totals, and their epochs.
 //!
-//! A `life` is the model's record of one reservation. A booking can be refunded in several steps. Each step is a
-//! `Part`.
+//! A booking can be refunded in several steps. Each step is a `Part`.
 
 use holdfast_ledger::answer::{Answer, Refusal};
 use holdfast_ledger::dispute::DisputeStep;
