@@ -1,8 +1,5 @@
-//! The types for *adjustments*: an operator changes the capacity or the usage of one balance by hand. A *boost* is an
-//! adjustment that raises a limit for a limited time. `apply/adjust.rs` applies them.
-//!
-//! A *lineage* is one subject's balance of one limit. An *epoch* is one period of a limit, such as a day. *Book time*
-//! is the ledger's own clock. A *revision* is the number of commands that the ledger has applied.
+//! The types for adjustments and boosts, by which an operator changes the capacity or the usage of one lineage by hand.
+//! `apply/adjust.rs` applies them.
 
 use std::sync::Arc;
 

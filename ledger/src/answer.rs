@@ -1,9 +1,4 @@
-//! The results of commands: the answer itself, the *receipt* that describes a reservation, and the reasons for a
-//! refusal. The *book* is the state of the ledger; `book/mod.rs` explains its terms with an example.
-//!
-//! A *lineage* is one subject's balance of one limit. A *shard* is capacity that a gateway gets in advance, for use
-//! while the ledger is unreachable. The *shadow lane* is a dry run of the limits on separate balances; the *enforced
-//! lane* has the real ones. A *tombstone* marks an id that was released before it was reserved.
+//! The results of commands: the answer itself, the receipt of a reservation, and the reasons for a refusal.
 
 use std::sync::Arc;
 

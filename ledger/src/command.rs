@@ -1,9 +1,7 @@
-//! The contents of the commands that change the *book* (the ledger's state), and the header of the log entry that
-//! carries them. `apply/mod.rs` lists all commands and says what each does.
+//! The contents of the commands that change the book, and the header of the log entry that carries them. `apply/mod.rs`
+//! lists all commands and says what each does.
 //!
-//! A *generation* is a version of the configuration. An *epoch* is one period of a limit, such as a day. An *operation*
-//! is the work that a reservation pays for. `Command::Sent` wraps another command to add its sender, labels, details
-//! and options.
+//! `Command::Sent` wraps another command to add its sender, labels, details and options.
 
 use std::sync::Arc;
 

@@ -1,9 +1,5 @@
-//! The types for *disputed usage*. Usage beyond a maximum of the plan (a *breach*) may be a caller's mistake. So limits
-//! that are shared with other tenants or users count the excess only after an operator confirms it.
-//! docs/reference/ledger-rules.md has the rules.
-//!
-//! A *lineage* is one subject's balance of one limit. It has separate *accounts* for each *epoch* (period of the
-//! limit).
+//! The types for disputed usage. A breach may be a caller's mistake. So limits that are shared with other tenants or
+//! users count the excess only after an operator confirms it. docs/reference/ledger-rules.md has the rules.
 
 use std::sync::Arc;
 

@@ -1,10 +1,6 @@
 //! *Events* are the ledger's numbered notifications, for example that a budget has reached a threshold or that a plan
 //! was published. *Effects* are what the ledger hands to its node for the history index: ended reservations, events,
 //! and the final figures of accounts.
-//!
-//! A *lineage* is one subject's balance of one limit. A limit's *ladder* has its thresholds. An *epoch* is one period
-//! of a limit, such as a day. A *generation* is a version of the configuration. A *shard* is capacity that a gateway
-//! gets in advance, for use while the ledger is unreachable. A *freeze* blocks a subject's requests on a route.
 
 use std::sync::Arc;
 

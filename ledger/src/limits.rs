@@ -1,10 +1,7 @@
 //! The fixed maximums and the defaults of the ledger, with the reason for each value. These are not the limits on
-//! usage, which a plan defines. docs/concepts/glossary.md explains the terms.
+//! usage, which a plan defines.
 //!
-//! The *book* is the ledger's state in memory. An *entry* is a Raft log entry, except in the constants of the registry.
-//! A *lineage* is one subject's balance of one limit. An *epoch* is one period of a limit, such as a day. A *statement*
-//! has the final figures of an account. A *shard* is capacity that a gateway gets in advance, for use while the ledger
-//! is unreachable.
+//! An *entry* is a Raft log entry, except in the constants of the registry.
 
 /// Longest id: long enough for an e-mail address or a path, short enough for an index key.
 pub const NAME_BYTES_MAX: usize = 128;
@@ -90,9 +87,8 @@ pub const WAKES_PER_ENTRY_MAX: usize = COMMANDS_PER_ENTRY_MAX;
 /// The delay before the book checks again whether it can drop a lineage, if the exact time is unknown.
 pub const DROP_AGAIN_MS: u64 = 24 * 3_600_000;
 
-/// Most paths in the cache. A *path* lists the limits that apply to one kind of request. Each takes 500 bytes, and
-/// shares its hold with the reservations. With half as many and 100 000 tenants, a reservation with its settlement
-/// takes the ledger 4 to 9 % more CPU time.
+/// Most paths in the cache. Each takes 500 bytes, and shares its hold with the reservations. With half as many and
+/// 100 000 tenants, a reservation with its settlement takes the ledger 4 to 9 % more CPU time.
 pub const PATHS_MAX: usize = 131_072;
 
 /// The cache drops a path that nobody has asked for during this time.
@@ -465,7 +461,7 @@ pub const WAIT_MS_MAX: u64 = 600_000;
 /// The largest weight of a class of tokens in `counts`.
 pub const TOKEN_WEIGHT_MAX: u64 = 1_000;
 
-/// The most *runs* (requests that a gateway served without the ledger) in one command.
+/// The most runs in one command.
 pub const RUNS_PER_PAGE_MAX: usize = 128;
 
 /// The most gateway processes whose last run is remembered. Only a gateway that could not reach the ledger has runs.

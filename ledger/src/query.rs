@@ -1,9 +1,4 @@
 //! The results of queries: plans, quotas, statements, counts, audits.
-//!
-//! A *lineage* is one subject's balance of one limit. An *epoch* is one period of a limit, such as a day. A
-//! *generation* is a version of the configuration. A *shard* is capacity that a gateway gets in advance, for use while
-//! the ledger is unreachable. A limit's *ladder* has the thresholds of its tiers. The *shadow lane* is a dry run of the
-//! limits on separate balances; the *enforced lane* has the real ones.
 
 use std::collections::BTreeMap;
 use std::fmt;

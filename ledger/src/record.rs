@@ -1,14 +1,9 @@
-//! Everything the book stores, as plain rows: what a snapshot is made of.
-//!
-//! The *book* is the ledger's state in memory. A *lineage* is one subject's balance of one limit. An *epoch* is one
-//! period of a limit, such as a day. A *generation* is a version of the configuration. A *slot* is the index of a row
-//! in its table. The `u32` in a `Record` is its slot. A *shard* is capacity that a gateway gets in advance, for use
-//! while the ledger is unreachable. `book/mod.rs` has an example.
+//! Everything the book stores, as plain rows: what a snapshot is made of. The `u32` in a `Record` is its slot.
 //!
 //! The order in a snapshot is: one header, then plans, tenants, labels of tenants, amounts, calendars, values,
-//! lineages, closed accounts, reservations, tombstones,
-//! freezes, disputes, shadow counts, adjustments, webhooks, credentials, gateways, shard keys, shards, hours of traffic, traffic reporters, last runs,
-//! removed members, statements, events. Within a kind, records are ordered by slot, generation, time, name, disk or sequence.
+//! lineages, closed accounts, reservations, tombstones, freezes, disputes, shadow counts, adjustments, webhooks,
+//! credentials, gateways, shard keys, shards, hours of traffic, traffic reporters, last runs, removed members,
+//! statements, events. Within a kind, records are ordered by slot, generation, time, name, disk or sequence.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,7 +1,5 @@
-//! The registry: small facts that all gateways and nodes must agree on, written by compare-and-set.
-//!
-//! A *space* is the namespace of one feature. A *revision* is the number of commands that the ledger has applied. *Book
-//! time* is the ledger's clock.
+//! The registry: small facts that all gateways and nodes must agree on, written by compare-and-set. A *space* is the
+//! namespace of one feature.
 //!
 //! The book does not read the values. So a feature gets replicated state by choosing the name of a space, without a new rules version.
 //! Amounts never belong here: what must add up stays in the accounts.

@@ -1,6 +1,4 @@
-//! Rules versions. The active version decides what a book does with a command.
-//!
-//! The *book* is the ledger's state in memory. An *entry* is a Raft log entry. A *need* is a feature together with the
+//! Rules versions. The active version decides what a book does with a command. A *need* is a feature together with the
 //! version that it requires.
 //!
 //! All members apply the same log and must get the same book. A member of an earlier release does not know later features. So
@@ -91,7 +89,7 @@ pub const PACED_ENTRIES: u32 = 9;
 /// It also brought labels and the usage record.
 pub const NEIGHBOURS: u32 = 10;
 
-/// The version that brought refunds (*reversals*) and `input_max`. Also, an operator's report neither freezes nor is
+/// The version that brought refunds and `input_max`. Also, an operator's report neither freezes nor is
 /// disputed, and the used part of an ended boost becomes a grant.
 pub const ONE_BILL: u32 = 11;
 

@@ -1,5 +1,5 @@
-//! The *shadow lane* is a dry run, in which limits count requests but refuse none. These types record what the limits
-//! would have decided: for one request, and as counts for a route.
+//! These types record what the limits would have decided in the shadow lane: for one request, and as counts for a
+//! route.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,4 @@
-//! Emergency shards: capacity that a gateway may spend while it cannot reach the ledger. The book takes the capacity from the
-//! limits beforehand.
-//!
-//! The *book* is the ledger's state in memory. A *run* is a request that a gateway served from a shard. A *revision* is
-//! the number of commands that the ledger has applied. *Slots* count parallel requests.
+//! The types for emergency shards. The book takes a shard's capacity from the limits before a gateway may spend it.
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};

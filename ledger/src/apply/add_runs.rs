@@ -1,8 +1,7 @@
-//! The command `AddRuns`. A *run* is a request that a gateway served while it could not reach the ledger. The gateway
-//! sends its runs later, and each gets a row in the usage record.
+//! The command `AddRuns`. A gateway sends the requests that it has served without the ledger, and each gets a row in
+//! the usage record.
 //!
-//! No balance changes here. If a run used an emergency shard (capacity that the gateway got in advance), its usage is
-//! booked when that shard ends.
+//! No balance changes here. If a run used an emergency shard, its usage is booked when that shard ends.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,5 @@
-//! The command `Adjust`: an operator changes the capacity or the usage of one *lineage*, which is one subject's balance
-//! of one limit. The ledger remembers the id of the adjustment, so a repeated command is booked only once.
-//!
-//! An *epoch* is one period of a limit, such as a day. A lineage has one or more *accounts* in each epoch, and an
-//! adjustment changes the current one. A *slot* is the index of a row in its table.
+//! The command `Adjust`: an operator changes the capacity or the usage of one lineage, on its current account. The
+//! ledger remembers the id of the adjustment, so a repeated command is booked only once.
 
 use std::sync::Arc;
 

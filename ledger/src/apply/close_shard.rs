@@ -1,11 +1,8 @@
-//! The command `CloseShard`. An *emergency shard* is capacity that a gateway gets in advance, for use while the ledger
-//! is unreachable. The gateway or an operator closes the shard by reporting its usage. The ledger computes the unused
-//! part and returns it to the limits.
+//! The command `CloseShard`. The gateway or an operator closes an emergency shard by reporting its usage. The ledger
+//! computes the unused part and returns it to the limits.
 //!
 //! In this file, `said` is the reported usage: what is known to be spent, and what is unknown. `back` is the part that
-//! returns to the limits, and `over` is the usage beyond the shard. A *run* is a request that was served from the
-//! shard. A *limiter* is an older rate limiter that got a shard as its fixed budget. `PLAIN_CHANGES` is a *rules
-//! version*: a version of the ledger's behaviour that all nodes follow.
+//! returns to the limits, and `over` is the usage beyond the shard.
 
 use std::sync::Arc;
 

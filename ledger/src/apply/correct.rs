@@ -1,10 +1,6 @@
 //! The command `Correct`. A reservation may be settled with an estimate if its real usage is not known yet. This
 //! command replaces the estimate with the real usage, and books the difference. A reservation can be corrected only
 //! once.
-//!
-//! A *leg* is the amount that a reservation holds on one limit. The *excess* is implausibly large usage. Limits that
-//! are shared with others book it as *disputed*, and count it only after an operator confirms it. A *breach* is usage
-//! beyond a maximum of the plan.
 
 use std::sync::Arc;
 

@@ -1,14 +1,9 @@
-//! The command `IssueShard`. An *emergency shard* is capacity that a gateway gets in advance, for use while the ledger
-//! is unreachable. The amounts are taken from all global, group and tenant limits that apply, or from none. The same
-//! command extends a shard and fills it up, so a gateway that lost the answer can repeat the command.
+//! The command `IssueShard`. The amounts of an emergency shard are taken from all global, group and tenant limits that
+//! apply, or from none. The same command extends a shard and fills it up, so a gateway that lost the answer can repeat
+//! the command.
 //!
-//! A *lineage* is one subject's balance of one limit. The *path* of a request lists its route and the lineages that
-//! apply to it. A *leg* is the part of a shard that comes from one lineage. `holder.returns_unused()` is true for a
-//! gateway and false for a limiter. `SHARD_SLOTS` is a *rules version*: a version of the ledger's behaviour that all
-//! nodes follow.
-//!
-//! An operator can also issue a shard as a fixed budget for a *limiter*: an older rate limiter that still runs during a
-//! roll-out.
+//! An operator can also issue a shard as the fixed budget of a limiter. `holder.returns_unused()` is true for a gateway
+//! and false for a limiter.
 
 use std::sync::Arc;
 

@@ -1,9 +1,5 @@
 //! The table of all commands of the ledger, and checks that several commands share. Each command is implemented in its
-//! own file in this folder. `book/mod.rs` explains the terms with an example.
-//!
-//! Constants such as `NEIGHBOURS` and `ONE_BILL` are *rules versions*: versions of the ledger's behaviour that all
-//! nodes follow. A command is refused until the version that it `needs` is active. A *shard* is capacity that a gateway
-//! gets in advance, for use while the ledger is unreachable.
+//! own file in this folder. A command is refused until the rules version that it `needs` is active.
 //!
 //! A command's type may be declared in its file. A `pub use` here makes it public in [`crate::command`].
 

@@ -1,6 +1,5 @@
-//! The command `PublishPlan` activates a new *plan*: the document with all routes, limits and prices. This begins the
-//! next *generation*, which is the version number of the configuration. A plan that equals the active one changes
-//! nothing.
+//! The command `PublishPlan` activates a new plan, which begins the next generation. A plan that equals the active one
+//! changes nothing.
 
 use std::sync::Arc;
 
@@ -34,8 +33,7 @@ impl Book {
         }
         self.check_generation(publish.expected_generation)?;
         self.check_old_plans()?;
-        // A *loss* is a hold or a debt that the new plan would destroy. A plan with losses needs `force`, and some
-        // changes are refused even then.
+        // A plan with losses needs `force`, and some changes are refused even then.
         let losses = self.losses_of_publish(&publish.plan);
         let forced = !losses.is_empty();
         let allowed = publish.force && losses.iter().all(|loss| loss.change.is_forceable());

@@ -1,5 +1,4 @@
-//! The command `RaiseRules`. The *rules version* selects the ledger's behaviour, so that nodes of different releases
-//! agree during an upgrade. The features of the new version can be used from the next command on.
+//! The command `RaiseRules` activates a later rules version. Its features can be used from the next command on.
 
 use crate::answer::Answer;
 use crate::book::Book;

@@ -1,8 +1,7 @@
-//! The command `RegisterGateway`. A gateway process must register before it gets *emergency shards*: capacity for use
-//! while the ledger is unreachable. After the registration, earlier processes of the same gateway get no more shards.
+//! The command `RegisterGateway`. A gateway process must register before it gets emergency shards. After the
+//! registration, earlier processes of the same gateway get no more shards.
 //!
-//! `boot` identifies one process of a gateway. Its *boot epoch* is the ledger's command count at its registration, so
-//! later processes have larger ones. `before` is the latest boot epoch that the sender knows.
+//! `boot` identifies one process of a gateway. `before` is the latest boot epoch that the sender knows.
 
 use crate::answer::{Answer, Refusal};
 use crate::book::Book;

@@ -1,5 +1,5 @@
 //! The command `Release` cancels a reservation that has not started, and returns its amounts. A release can arrive
-//! before its reserve. The ledger then stores a *tombstone* for the id, so that the late reserve holds nothing.
+//! before its reserve. The ledger then stores a tombstone for the id, so that the late reserve holds nothing.
 
 use crate::answer::{Answer, Refusal, State};
 use crate::apply::CommandOutcome;

@@ -1,10 +1,6 @@
 //! The command `Report` books usage that happened without a reservation. The usage counts on every limit that applies,
 //! even if the limit has too little left.
 //!
-//! A *lineage* is one subject's balance of one limit. The *path* of a request lists its route and the lineages that
-//! apply to it. The *shadow lane* is a dry run of the limits on separate balances; the *enforced lane* has the real
-//! ones. `ONE_BILL` is a *rules version*: a version of the ledger's behaviour that all nodes follow.
-//!
 //! The book stores it as a reservation that held 0 and was settled at once. So a repeated report, its receipt and a breach work as
 //! they do for a settlement.
 

@@ -1,13 +1,5 @@
-//! The command `Reserve` decides whether a request fits its limits. It holds the amounts on every limit that applies,
-//! or on none.
-//!
-//! A *slot* is the index of a row in its table. A `place` is the index of a leg in its path, or of a path in its cache.
-//! The *shadow lane* is a dry run of the limits on separate balances; the *enforced lane* has the real ones.
-//! `NEIGHBOURS` is a *rules version*: a version of the ledger's behaviour that all nodes follow.
-//!
-//! A *lineage* is one subject's balance of one limit. The *path* of a request lists its route and its lineages, and a
-//! *leg* is the part of the request on one of them. Each lineage is first *touched*, which updates it to the current
-//! time. `book/mod.rs` has an example.
+//! The command `Reserve` decides whether a request fits its limits. It finds the request's path and touches each
+//! lineage on it. Then it holds the amounts on all of them, or on none. `book/mod.rs` has an example.
 
 use smallvec::SmallVec;
 

@@ -1,8 +1,8 @@
-//! The command `ResolveDispute`. Implausibly large usage is *disputed*: limits that are shared with others do not count
-//! it until an operator decides. The operator either confirms it, which makes it ordinary usage, or voids it.
+//! The command `ResolveDispute`. An operator either confirms disputed usage, which makes it ordinary usage, or voids
+//! it.
 //!
-//! A *lineage* is one subject's balance of one limit. A *leg* is the disputed amount on one of its accounts. If a
-//! tenant has too many disputes, further ones are merged into one (`is_sum`), which belongs to no single reservation.
+//! If a tenant has too many disputes, further ones are merged into one (`is_sum`), which belongs to no single
+//! reservation.
 
 use crate::answer::{Answer, Refusal};
 use crate::book::{Book, IdSlot, amount, keep_largest_debt};

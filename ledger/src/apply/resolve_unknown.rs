@@ -1,5 +1,5 @@
-//! The command `ResolveUnknown`. A started reservation that nobody settles in time has *unknown usage*, and its amounts
-//! stay held. With this command, an operator states the usage and ends the reservation.
+//! The command `ResolveUnknown`. The amounts of a reservation with unknown usage stay held. With this command, an
+//! operator states the usage and ends the reservation.
 
 use crate::answer::{Refusal, State};
 use crate::apply::settle::actual_amounts;

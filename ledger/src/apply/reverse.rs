@@ -1,10 +1,7 @@
-//! The command `Reverse`: an operator refunds the booked usage of one request, whole or in part. Such a refund is
-//! called a *reversal*. It credits each *leg* of the booking, which is the amount on one limit, and adds a row to the
-//! usage record.
+//! The command `Reverse`: an operator refunds the booked usage of one request, whole or in part. This credits each leg
+//! of the booking, and adds a row to the usage record.
 //!
-//! A booking can have several reversals. Each is a `Part`, whose field `left` is the cost that remains after it. A
-//! *lineage* is one subject's balance of one limit. An *epoch* is one period of a limit, such as a day. `PLAIN_CHANGES`
-//! is a *rules version*: a version of the ledger's behaviour that all nodes follow.
+//! A booking can have several reversals. Each is a `Part`, whose field `left` is the cost that remains after it.
 
 use crate::answer::{Answer, Refusal};
 use crate::apply::invalid;

@@ -1,7 +1,4 @@
 //! Roll back: publish the plan of an earlier generation as a new generation.
-//!
-//! A *generation* is a version of the configuration. A *loss* is a hold or a debt on a limit that the restored plan
-//! would remove or change.
 
 use std::sync::Arc;
 

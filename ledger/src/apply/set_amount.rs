@@ -1,8 +1,7 @@
-//! The command `SetAmount` sets or removes an *override*: a different amount of a limit for one subject, such as a
-//! tenant or a key. This begins the next *generation* (version of the configuration), unless the amount is set already.
+//! The command `SetAmount` sets or removes an override. This begins the next generation, unless the amount is set
+//! already.
 //!
-//! The *subject* of an override names a limit and some of the values that the limit is *keyed by*: the values, such as
-//! tenant or model, for which it keeps separate balances.
+//! The subject of an override names a limit and some of the values that the limit is keyed by.
 
 use std::sync::Arc;
 

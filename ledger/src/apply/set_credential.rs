@@ -1,7 +1,6 @@
 //! Set or remove a credential. Accounts do not change: a holder with a new secret has the same balances.
 //!
-//! A tenant's API key can also have options, and *amounts*: overrides of limits for this key alone. `small_sum` is a
-//! sum of row hashes. It is part of the *digest*, by which nodes compare their states.
+//! A tenant's API key can also have options, and *amounts*: overrides of limits for this key alone.
 
 use std::sync::Arc;
 

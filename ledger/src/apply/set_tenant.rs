@@ -1,5 +1,5 @@
-//! The command `SetTenant` sets or removes a tenant's *record*: its tier, and its own amounts for limits. This begins
-//! the next *generation* (version of the configuration), unless the record equals the active one.
+//! The command `SetTenant` sets or removes a tenant's record. This begins the next generation, unless the record equals
+//! the active one.
 
 use std::sync::Arc;
 
@@ -40,8 +40,8 @@ impl Book {
         };
         self.small_sum = self.small_sum.wrapping_add(hash_tenant(&version));
         self.generations.tenants.push(version);
-        // If a limit selects tenants by tier, the new record can change which limits apply. The cached lists of limits
-        // (*paths*) are then out of date.
+        // If a limit selects tenants by tier, the new record can change which limits apply. The cached paths are
+        // then out of date.
         if self.has_limit_for_tiers() {
             self.derived.paths.invalidate();
         }

@@ -1,8 +1,5 @@
 //! Set or remove labels of a tenant: this opens the next generation, unless nothing changes. No balance changes: what the tenant has
 //! spent or holds in a group stays there.
-//!
-//! A *generation* is a version of the configuration. A *group* is all tenants with the same value of a label, such as
-//! `department=sales`.
 
 use crate::answer::{Answer, Refusal};
 use crate::apply::invalid;

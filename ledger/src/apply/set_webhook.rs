@@ -1,7 +1,6 @@
 //! Set or remove a tenant's webhook. This opens no new generation.
 //!
-//! A *generation* is a version of the configuration. The *cursor* of a webhook is the number of the last event that was
-//! handled for it.
+//! The *cursor* of a webhook is the number of the last event that was handled for it.
 
 use crate::answer::{Answer, Refusal};
 use crate::book::Book;

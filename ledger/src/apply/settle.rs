@@ -1,12 +1,7 @@
-//! The command `Settle` ends a started reservation with its actual usage. The usage is booked on each *leg*, which is
-//! the amount held on one limit, and the unused part returns.
+//! The command `Settle` ends a started reservation with its actual usage. The usage is booked on each leg, and the
+//! unused part returns. Shared limits book the excess as disputed.
 //!
-//! A *lineage* is one subject's balance of one limit. The *excess* is implausibly large usage: shared limits book it as
-//! *disputed* until an operator decides. A *level* is global, tenant or user, from wide to narrow. `NEIGHBOURS` is a
-//! *rules version*: a version of the ledger's behaviour that all nodes follow.
-//!
-//! Usage beyond the plan's maximum for one execution, or for debt, is a *breach*. A breach can *freeze* the tenant or
-//! user: its requests on that route are refused until an operator lifts the freeze.
+//! A breach can freeze the tenant or user on the reservation's route.
 
 use crate::answer::{Estimate, Refusal, State};
 use crate::apply::{CommandOutcome, invalid};

@@ -1,5 +1,5 @@
-//! Applies a reserve in the *shadow lane*, which is a dry run of the limits on separate balances. The ledger records
-//! what the limits would decide, but no limit refuses the request.
+//! Applies a reserve in the shadow lane. The ledger records what the limits would decide, but no limit refuses the
+//! request.
 
 use std::sync::Arc;
 

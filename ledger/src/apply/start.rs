@@ -1,5 +1,5 @@
-//! The command `Start` records that the work of a reservation begins: RESERVED → STARTED. It stores the id of this work
-//! (the *operation*), which the settlement must name too.
+//! The command `Start` records that the work of a reservation begins: RESERVED → STARTED. It stores the id of the
+//! operation, which the settlement must name too.
 
 use crate::answer::{Refusal, State};
 use crate::apply::CommandOutcome;

@@ -1,11 +1,8 @@
-//! Drops old plans and old tenant records when too many are kept. All balances are first updated to the active
-//! *generation* (version of the configuration), so that none needs the old ones.
+//! Drops old plans and old tenant records when too many are kept. All lineages are first updated to the active
+//! generation, so that none needs the old ones.
 //!
-//! A *lineage* is one subject's balance of one limit. To *touch* a lineage updates it to the current time.
-//! `BOUNDED_WORK` is rules version 6. `small_sum` is a sum of row hashes. It is part of the *digest*, by which nodes
-//! compare their states.
-//!
-//! This is used only before rules version 6. Later versions do it in small steps, in `book/plans/catch_up/`.
+//! This is used only before rules version 6 (`BOUNDED_WORK`). Later versions do it in small steps, in
+//! `book/plans/catch_up/`.
 
 use crate::book::{Book, SharedMap, hash_plan, hash_tenant};
 use crate::exact::Exact;

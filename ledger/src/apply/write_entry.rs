@@ -1,5 +1,5 @@
-//! The command `WriteEntry` sets or removes an entry of the *registry*, a small key-value store in the ledger. It is a
-//! compare-and-set: the entry must have the expected version.
+//! The command `WriteEntry` sets or removes an entry of the registry. It is a compare-and-set: the entry must have the
+//! expected version.
 
 use super::invalid;
 use crate::answer::{Answer, Refusal};

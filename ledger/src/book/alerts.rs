@@ -1,10 +1,6 @@
-//! Writes the alert events of a *lineage* (one subject's balance of one limit): it has reached a threshold, it is
-//! forecast to run out, or it has begun to refuse requests. The limit's *ladder* sets the thresholds. Each alert is
-//! sent once in a period, unless it is *rearmed*: see `accounts/lineage/alerts.rs`.
-//!
-//! The lineage's field `crossed` has one bit for each alert that was sent. `FORECAST` and `REFUSING` are used like
-//! percentages for the two other alerts. A *ratio* is the pair (used, allowed). `NEIGHBOURS` and `SPENT_ALERTS` are
-//! *rules versions*: versions of the ledger's behaviour that all nodes follow.
+//! Writes the alert events of a lineage: it has reached a threshold of its ladder, it is forecast to run out, or it has
+//! begun to refuse requests. `accounts/lineage/alerts.rs` decides when an alert is due, and notes it in the lineage's
+//! field `crossed`.
 
 use std::ops::Range;
 use std::sync::Arc;

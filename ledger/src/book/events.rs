@@ -1,6 +1,4 @@
 //! Events: numbered, kept in the book for a limited time, and written to the usage record.
-//!
-//! `small_sum` is a sum of row hashes. It is part of the *digest*, by which nodes compare their states.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 //! Remembers the nodes that were removed from the cluster, so that their ids and disks are not used again. Also hashes
-//! these rows for the *digest*, by which nodes compare their states.
+//! these rows for the digest.
 
 use std::sync::Arc;
 

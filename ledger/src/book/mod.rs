@@ -417,7 +417,7 @@ impl Book {
         self.plan().map_or(ID_WINDOW_MS, |plan| plan.plan.id_window_ms)
     }
 
-    /// Advances the *id floor*, the oldest time that a new id may have. It never moves back, even if the window grows.
+    /// Advances the id floor. It never moves back, even if the window grows.
     pub(crate) fn raise_id_floor(&mut self) {
         let floor_ms = self.header.clock_ms.saturating_sub(self.id_window_ms());
         self.header.id_floor_ms = self.header.id_floor_ms.max(floor_ms);

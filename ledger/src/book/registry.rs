@@ -1,7 +1,7 @@
-//! Stores the [registry](crate::registry), a small key-value store in the ledger. Each feature has its own *space* of
-//! keys. This file reads entries, limits the bytes of each space and tenant, and removes rows that have expired.
+//! Stores the [registry](crate::registry). This file reads entries, limits the bytes of each space and tenant, and
+//! removes rows that have expired.
 //!
-//! A *row* stores an entry with the ids of its recent writes. It outlives the entry until the deadlines of these writes
+//! A row stores an entry with the ids of its recent writes. It outlives the entry until the deadlines of these writes
 //! have passed, so that a repeated write is recognized.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,10 +1,7 @@
-//! Stores *emergency shards*: capacity that a gateway gets in advance, for use while the ledger is unreachable. This
-//! file has their indexes and timers, books their end, and stores the registrations of gateways. A shard whose usage
-//! nobody reports in time is *lost*: all of it counts as used.
+//! Stores emergency shards. This file has their indexes and timers, books their end, and stores the registrations of
+//! gateways. A shard whose usage nobody reports in time is *lost*: all of it counts as used.
 //!
-//! A *leg* is the part of a shard that was taken from one *lineage* (one subject's balance of one limit). `said` is the
-//! reported usage, `back` returns to the limits, and `over` is usage beyond the shard. A *limiter* is an older rate
-//! limiter that got a shard as a fixed budget. A `slot` is a table index; `Unit::Slots` counts parallel requests.
+//! `said` is the reported usage, `back` returns to the limits, and `over` is usage beyond the shard.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,8 +2,7 @@
 //! the last report of each gateway, so that a repeated report does not count twice.
 //!
 //! An hour has a bounded number of rows. A *detailed* row names a tenant and a model or limit. Without room for it, the
-//! counts go to a row for the whole tenant, or for all tenants. `small_sum` is a sum of row hashes. It is part of the
-//! *digest*, by which nodes compare their states.
+//! counts go to a row for the whole tenant, or for all tenants.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

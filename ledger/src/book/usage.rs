@@ -1,10 +1,6 @@
-//! Makes the rows of the *usage record*, the list of all booked usage that nodes store for reports and exports.
+//! Makes the rows of the usage record, which exists since `NEIGHBOURS`.
 //!
-//! A *total* is a budget for a period. A *lineage* is one subject's balance of one limit. A *shard* is capacity that a
-//! gateway gets in advance, for use while the ledger is unreachable. The record exists since the rules version
-//! `NEIGHBOURS`.
-//!
-//! A row has a *leg* for each budget account that it changes. The leg's change is computed from the command, but its
+//! A row has a leg for each budget account that it changes. The leg's change is computed from the command, but its
 //! balance is read from the account. So adding up the rows reveals any booking that differs from its row.
 
 use std::collections::BTreeMap;
@@ -180,7 +176,7 @@ impl Book {
         }
     }
 
-    /// Stores the last *run* (a request served without the ledger) that a gateway process has reported. If too many
+    /// Stores the last run that a gateway process has reported. If too many
     /// processes are stored, the oldest is forgotten.
     pub(crate) fn put_last_run(&mut self, row: LastRun) {
         let key = (row.gateway.clone(), row.boot_epoch);

@@ -1,5 +1,4 @@
-//! Looks up the webhooks of tenants in the ledger's state. Also hashes them for the *digest*, by which nodes compare
-//! their states.
+//! Looks up the webhooks of tenants in the book, and hashes them for the digest.
 
 use xxhash_rust::xxh3::xxh3_128;
 

@@ -1,6 +1,5 @@
-//! A *line* is a queue of requests that wait for a limit with `wait_max`. The leader keeps the lines outside the
-//! replicated state. These types tell the leader what a request needs of each balance, and tell the caller whether to
-//! ask again.
+//! The leader keeps the lines of limits with `wait_max` outside the replicated state. These types tell the leader what
+//! a request needs of each balance, and tell the caller whether to ask again.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! The options of a reserve command. A caller can ask to wait for a full limit instead of being refused. A gateway can
-//! reserve on the quota of an *upstream* (a provider's API) for one attempt to call it.
+//! The options of a reserve command. A caller can choose to wait for a full limit instead of being refused. A gateway
+//! can reserve on the quota of an upstream for one attempt to call it.
 
 mod line;
 

@@ -1,7 +1,7 @@
 //! Answers to the questions why a request gets its decision, and why a change of the plan has no effect.
 //!
-//! The *shadow lane* is a dry run of the limits on separate balances; the *enforced lane* has the real ones. Commands
-//! can set amounts and labels that take precedence over the plan. A change of such a value in the plan is *hidden*.
+//! Commands can set amounts and labels that take precedence over the plan. A change of such a value in the plan is
+//! *hidden*.
 
 use crate::answer::{Reason, Refusal, Tier};
 use crate::ids::{LimitId, RouteName, TenantId, TierId};

@@ -1,8 +1,5 @@
-//! The key of a *lineage*, which is one subject's balance of one limit. It has the limit's id and the values that
-//! select the balance: tenant, user, route, model, region and labels.
-//!
-//! Route, model, region and labels together are its *dimensions*. A *group* is all tenants with the same value of a
-//! label. The *shadow lane* is a dry run of the limits on separate balances; the *enforced lane* has the real ones.
+//! The key of a lineage. It has the limit's id and the values that select the balance: tenant, user, route, model,
+//! region and labels. Route, model, region and labels together are its *dimensions*.
 
 use std::cmp::Ordering;
 use std::fmt;

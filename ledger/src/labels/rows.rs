@@ -1,8 +1,5 @@
-//! The commands and stored rows for overrides (a different amount of a limit for one subject) and for the labels of
-//! tenants. Also the row for a label value that is in use, such as `run=42`.
-//!
-//! A *lineage* is one subject's balance of one limit. A *generation* is a version of the configuration. The *shadow
-//! lane* is a dry run of the limits on separate balances; the *enforced lane* has the real ones.
+//! The commands and stored rows for overrides and for the labels of tenants. Also the row for a label value that is in
+//! use, such as `run=42`.
 
 use std::sync::Arc;
 

@@ -1,8 +1,7 @@
 //! The cost of one request: each quantity times its price, times the factors.
 //!
-//! A *class* is a kind of token, such as input or cached. A *table* is an alternative set of prices for requests with
-//! certain options. `above` has the prices for long prompts. A *factor* is a percentage that multiplies the cost, such
-//! as a discount.
+//! A *table* is an alternative set of prices for requests with certain options. `above` has the prices for long
+//! prompts. A *factor* is a percentage that multiplies the cost, such as a discount.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

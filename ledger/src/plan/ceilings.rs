@@ -1,4 +1,4 @@
-//! The *ceilings* in a plan: the maximum numbers of reservations and accounts in the ledger's memory, and the share of
+//! The ceilings in a plan: the maximum numbers of reservations and accounts in the ledger's memory, and the share of
 //! them that one tenant may have.
 
 use crate::limits::{ACCOUNTS_MAX, RESERVATIONS_KEPT_MAX, RESERVATIONS_OPEN_MAX, TENANT_SHARE_PERCENT};

@@ -1,7 +1,4 @@
 //! Which route, limits and rules apply to a request. Pure functions of the plan, the tenant's record and the request.
-//!
-//! An *override* replaces the amount of a limit. A tenant's *record* has its tier (such as `trial`) and its overrides.
-//! A *shard* is capacity that a gateway gets in advance, for use while the ledger is unreachable.
 
 use std::sync::Arc;
 

@@ -1,6 +1,5 @@
-//! Settings of a plan document that [`Plan`] has no field for: waiting for a limit, and the quotas of *upstreams*
-//! (providers' APIs). They have their own types, because a new field in `Plan` would break other programs that
-//! construct one.
+//! Settings of a plan document that [`Plan`] has no field for: waiting for a limit, and the quotas of upstreams. They
+//! have their own types, because a new field in `Plan` would break other programs that construct one.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,6 +1,5 @@
-//! A *label* is an attribute of a request, such as `department` or `run`. The plan declares each label with its
-//! *source*: the tenant, the credential or the caller. This file has these declarations, and checks the labels of a
-//! request against them.
+//! The declarations of labels in a plan, and the check of a request's labels against them. Each label has a *source*:
+//! the tenant, the credential or the caller.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,9 +1,4 @@
-//! A limit as the plan defines it. Its *unit* says what it counts, such as tokens. Its *scope* says who gets a separate
-//! balance, such as each tenant. Its *rule* says how much is allowed: a rate, a total for a period, or a cap on
-//! parallel requests.
-//!
-//! A limit is *keyed by* an attribute if each value of it gets a separate balance, called a *lineage*. An *epoch* is
-//! one period of a limit, such as a day.
+//! A limit as the plan defines it: its unit, its scope and its rule.
 
 use std::fmt;
 use std::sync::Arc;

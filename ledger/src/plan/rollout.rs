@@ -1,5 +1,4 @@
-//! The gradual roll-out of a route's limits. Each tenant or user is in one of two *lanes*. In the enforced lane, limits
-//! refuse requests. In the shadow lane they only count, as a dry run.
+//! The gradual roll-out of a route's limits. Each tenant or user is either in the enforced lane or in the shadow lane.
 
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -1,8 +1,7 @@
 //! Routes: how requests of one kind are admitted.
 //!
 //! The *hold TTL* is how long a reservation may wait for its start. The *usage deadline* is how long a started one may
-//! wait for its settlement. A *lineage* is one subject's balance of one limit. A *shard* is capacity that a gateway
-//! gets in advance, for use while the ledger is unreachable.
+//! wait for its settlement.
 
 use crate::ids::RouteName;
 use crate::plan::{Degrade, Match, OnUnavailable, Rollout};

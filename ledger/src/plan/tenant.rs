@@ -1,4 +1,4 @@
-//! Records of tenants, and overrides: amounts that replace those of a limit's own rule.
+//! Records of tenants, and overrides.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,5 @@
-//! The rows of the *usage record*, the list of all booked usage that reports and exports read. The ledger numbers the
-//! rows and hands them to its node after each log entry; it keeps none of them. docs/reference/usage-record.md has the
-//! rules.
-//!
-//! A *total* is a budget for a period, its *epoch*. A *lineage* is one subject's balance of one limit. A *leg* is a
-//! row's change of one account. A *shard* is capacity that a gateway gets in advance, for use while the ledger is
-//! unreachable. A *run* is a request that a gateway served without the ledger.
+//! The rows of the usage record. The ledger numbers the rows and hands them to its node after each log entry; it keeps
+//! none of them. docs/reference/usage-record.md has the rules.
 
 pub mod refund;
 pub mod reversal;

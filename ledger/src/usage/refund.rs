@@ -1,4 +1,4 @@
-//! Writes and reads the event for a *reversal*, an operator's refund of booked usage.
+//! Writes and reads the event for a reversal.
 //!
 //! The client crate exposes [`EventKind`] and [`Act`], so a new variant or field would break its users. The event is
 //! therefore an [`Act`] whose text has one line for each field. This is unambiguous: no name has a control character,

@@ -1,8 +1,5 @@
-//! The types for *reversals*: an operator refunds a *booking* (the recorded usage of one request), whole or in part.
+//! The types for reversals: an operator refunds the booking of one request, whole or in part.
 //! docs/reference/ledger-rules.md has the rules.
-//!
-//! A *row* is an entry of the usage record. A *total* is a budget for a period, its *epoch*. A *lineage* is one
-//! subject's balance of one limit. A *leg* is what a booking has spent on one lineage.
 
 use std::sync::Arc;
 

@@ -1,8 +1,5 @@
-//! Remembers *adjustments* (an operator's changes of a balance) by id, so that a repeated one is booked only once. An
-//! id contains a time, and the ledger refuses unknown ids from before the *id floor*. So an adjustment can be forgotten
-//! once the floor has passed its id.
-//!
-//! `small_sum` is a sum of row hashes. It is part of the *digest*, by which nodes compare their states.
+//! Remembers adjustments by id, so that a repeated one is booked only once. An adjustment can be forgotten once the id
+//! floor has passed its id.
 
 use std::sync::Arc;
 

@@ -1,6 +1,5 @@
-//! Running sums of debt, by limit and by *generation* (version of the configuration). Debt is usage beyond a limit, and
-//! belongs to a *lineage*: one subject's balance of one limit. If many lineages are in debt, publishes and queries read
-//! these sums instead of each lineage.
+//! Running sums of debt, by limit and by generation. If many lineages are in debt, publishes and queries read these
+//! sums instead of each lineage.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -24,7 +23,7 @@ struct LineageDebt {
 /// The sums of debt. They can be rebuilt from the lineages.
 #[derive(Debug, Default)]
 pub(crate) struct Debts {
-    /// By the lineage's index in its table (its *slot*).
+    /// By the lineage's slot.
     lineages: BTreeMap<u32, LineageDebt>,
     /// By the tag of the limit.
     limits: BTreeMap<u32, DrainDebt>,

@@ -1,5 +1,4 @@
-//! Balances, and how commands and time change them. A *lineage* is one subject's balance of one limit. It has a new
-//! *account* for each *epoch* (period of the limit). A *statement* has the final figures of an account.
+//! Lineages with their accounts and statements, and how commands and time change them.
 
 pub(super) mod adjustments;
 pub(super) mod debts;

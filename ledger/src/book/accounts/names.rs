@@ -1,5 +1,5 @@
-//! A borrowed form of `LineageId`, the key of one subject's balance of one limit. With it, a balance can be looked up
-//! without copying the names of the limit, the tenant and the user.
+//! A borrowed form of `LineageId`. With it, a lineage can be looked up without copying the names of the limit, the
+//! tenant and the user.
 
 use crate::book::store::index_hash::{hash_more, hash_names};
 use crate::ids::{LimitId, TenantId, UserId};

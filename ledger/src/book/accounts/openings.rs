@@ -1,4 +1,4 @@
-//! A cache that makes it fast to create many *lineages* (balances of one subject on one limit) in one log entry.
+//! A cache that makes it fast to create many lineages in one log entry.
 //!
 //! A new lineage replays all kept plans and all kept records of its tenant. The result depends on the subject's name
 //! only if one of these documents mentions it. So the replay runs once, and its result is a template for all subjects

@@ -1,10 +1,5 @@
-//! A *lineage* (one subject's balance of one limit) is updated only when it is needed, which is called a *touch*. The
-//! touch *replays* all that happened since the last one, in time order: ends of periods, refills and changes of the
-//! limit. So the result depends only on the ledger's history, and not on how often the lineage was touched.
-//!
-//! A *generation* is a version of the configuration. The *terms* are the limit's settings for the subject in one
-//! generation. An *epoch* is one period of a limit, such as a day. `BOUNDED_WORK` and `SPENT_ALERTS` are *rules
-//! versions*: versions of the ledger's behaviour that all nodes follow.
+//! Replays all that has happened to a lineage since its last touch, in time order: ends of epochs, refills and changes
+//! of the terms. So the result depends only on the ledger's history, and not on how often the lineage was touched.
 
 use std::sync::Arc;
 

@@ -1,7 +1,4 @@
-//! Remembers which bookings an operator has refunded, so that no usage is refunded twice. Such a refund is called a
-//! *reversal*.
-//!
-//! `small_sum` is a sum of row hashes. It is part of the *digest*, by which nodes compare their states.
+//! Remembers which bookings an operator has refunded, so that no usage is refunded twice.
 
 use xxhash_rust::xxh3::xxh3_128;
 

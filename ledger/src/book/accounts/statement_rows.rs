@@ -1,6 +1,5 @@
-//! Stores *statements*, the final figures of accounts whose period has ended, in the order in which they were made. If
-//! there is no room for a statement of each user, those of one tenant's users are merged into a *sum*. Agent runs, API
-//! keys and other values of labels count as users here.
+//! Stores statements, in the order in which they were made. If there is no room for a statement of each user, those of
+//! one tenant's users are merged into a *sum*. Agent runs, API keys and other values of labels count as users here.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -1,12 +1,7 @@
-//! Keeps and queries *statements*: what a subject has used of a limit in an *epoch* (period) that has ended.
+//! Keeps and queries statements. A lineage can have several accounts in one epoch, and a query adds them up.
 //!
-//! A *lineage* is one subject's balance of one limit. It can have several accounts in one epoch, and a query adds them
-//! up. A limit is *withdrawn* if the active plan no longer has it. `BOUNDED_WORK` is a *rules version*: a version of
-//! the ledger's behaviour that all nodes follow.
-//!
-//! A closed account is *archived* once nothing refers to it. Its statement then becomes a row of the usage record;
-//! under earlier rules versions the book keeps it for a limited time. A query also adds the closed accounts that are
-//! not archived yet.
+//! When a closed account is archived, its statement becomes a row of the usage record; under earlier rules versions the
+//! book keeps it for a limited time. A query also adds the closed accounts that are not archived yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

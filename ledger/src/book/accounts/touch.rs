@@ -1,9 +1,5 @@
-//! A *lineage* is one subject's balance of one limit. *Touching* it updates it to the book's clock: periods end, debt
-//! is repaid, buckets refill. Every command touches the lineages that it uses. This file also ends and corrects the
-//! *legs* of a reservation, which are its amounts on these lineages.
-//!
-//! A `slot` is the index of a row in its table; `Unit::Slots` counts parallel requests. A *generation* is a version of
-//! the configuration. The *sink* collects the results of a lineage's change until they are stored.
+//! Touches lineages: epochs end, debt is repaid, buckets refill. Every command touches the lineages that it uses. This
+//! file also ends and corrects the legs of a reservation.
 
 use std::sync::Arc;
 

@@ -1,10 +1,6 @@
 //! The audit: recomputes the book's sums and its digest from the rows alone, and checks every account against the rules
 //! in `ledger/INVARIANTS.md` (C1, C4 and so on).
 //!
-//! A *lineage* is one subject's balance of one limit. A *slot* is the index of a row in its table. The *tally* is the
-//! book's running counts, and the *digest* is the hash of its state. A `place` is the text that says where a violation
-//! is.
-//!
 //! It can check a snapshot while the book applies further commands. A snapshot has no index of ids, so the index is compared
 //! with the book's own rows, a piece at a time.
 

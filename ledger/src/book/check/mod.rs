@@ -1,11 +1,8 @@
 //! Checks the accounts that a command has changed. This runs after every command, in every build, and a violation stops
 //! the node.
 //!
-//! An account is a set of counters, its *columns*. The *account equation* says that what came into an account equals
-//! what is available, reserved, spent or otherwise gone. A *lineage* is the series of accounts of one limit for one
-//! subject. The book saves the columns before a command touches an account, and compares them afterwards.
-//!
-//! C1, C3 and so on are the rules in `ledger/INVARIANTS.md`.
+//! The book saves the columns before a command touches an account, and compares them afterwards. `book/mod.rs` explains
+//! the account equation.
 
 mod audit;
 mod carried;

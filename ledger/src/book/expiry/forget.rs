@@ -1,13 +1,8 @@
 //! Removes rows that are no longer needed, so that memory stays bounded.
 //!
-//! A *leg* is the amount of a reservation, shard or dispute on one account; a lineage with legs is kept. A *slot* is
-//! the index of a row in its table. `BOUNDED_WORK` and `SHORT_ENTRIES` are *rules versions*: versions of the ledger's
-//! behaviour that all nodes follow.
-//!
-//! An ended reservation or a *tombstone* (an id that was released before it was reserved) is removed once the time in
-//! its id is before the *id floor*. The ledger refuses such old ids, so a retry cannot reserve again. A closed account
-//! is removed once nothing refers to it. A *lineage* (one subject's balance of one limit) is removed once it equals a
-//! new one, or once one of its label values has ended.
+//! An ended reservation or a tombstone is removed once the time in its id is before the id floor. The ledger refuses
+//! such old ids, so a retry cannot reserve again. A closed account is removed once nothing refers to it. A lineage is
+//! removed once it equals a new one, or once one of its label values has ended. A lineage with legs is kept.
 
 use std::sync::Arc;
 
@@ -218,7 +213,7 @@ impl Book {
         self.lineages.remove(slot);
     }
 
-    /// Writes the *statement* (final figures) of the current account of a lineage that is about to be dropped. The
+    /// Writes the statement of the current account of a lineage that is about to be dropped. The
     /// account may have usage if a label value has ended, or if the limit was removed from the plan. Limits without
     /// periods have no statements.
     fn write_final_statement(&mut self, slot: u32) {

@@ -1,10 +1,6 @@
 //! Runs the timers that are due when a log entry is applied. Reservations that were not started expire, those that were
-//! not settled in time get *unknown usage*, and old rows are *forgotten* (removed from memory). Each entry does a
-//! bounded amount of this work, so that its commands do not wait long.
-//!
-//! A *lineage* is one subject's balance of one limit. A *slot* is the index of a row in its table. A *tick* is a log
-//! entry that the leader proposes only to run timers. The *id floor* is the oldest time that a new id may have.
-//! `SHORT_ENTRIES` and `PACED_ENTRIES` are *rules versions*: versions of the ledger's behaviour that all nodes follow.
+//! not settled in time get unknown usage, and old rows are forgotten. Each entry does a bounded amount of this work, so
+//! that its commands do not wait long.
 
 use std::sync::Arc;
 

@@ -1,6 +1,5 @@
-//! A queue of timers, ordered by due time. A timer stores only the *slot* of its row, which is the row's index in its
-//! table. Every row with a due time has exactly one timer, so the timer must be cancelled before that time changes. The
-//! queue can be rebuilt from the rows.
+//! A queue of timers, ordered by due time. A timer stores only the slot of its row. Every row with a due time has
+//! exactly one timer, so the timer must be cancelled before that time changes. The queue can be rebuilt from the rows.
 
 use std::collections::BTreeMap;
 

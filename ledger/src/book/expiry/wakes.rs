@@ -1,9 +1,6 @@
-//! A *lineage* (one subject's balance of one limit) is normally updated only when a command uses it. But time alone can
-//! cause an event: a debt is repaid, or a *boost* (a temporary increase) ends. A *wake* is a timer that updates the
-//! lineage at that moment. Most lineages have neither debt nor boost, and need no wake.
-//!
-//! A *generation* is a version of the configuration. A *slot* is the index of a row in its table. To *touch* a lineage
-//! updates it to the current time.
+//! A lineage is normally touched only when a command uses it. But time alone can cause an event: a debt is repaid, or a
+//! boost ends. A *wake* is a timer that touches the lineage at that moment. Most lineages have neither debt nor boost,
+//! and need no wake.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,5 @@
-//! *Labels* are attributes of a request, such as `department` or `run`. This module keeps the labels of tenants and the
-//! label values that have balances. It also finds the changes of a plan that have no effect, because a command has set
-//! another value.
+//! Keeps the labels of tenants and the label values that have balances. It also finds the changes of a plan that have
+//! no effect, because a command has set another value.
 
 mod hidden;
 mod tenants;

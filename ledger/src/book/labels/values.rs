@@ -1,10 +1,6 @@
-//! Tracks the label values that each tenant uses, such as `run=42`. A limit can keep a separate *lineage* (balance) for
-//! each value, so the number of values is bounded. A value that is unused for long enough *ends*, and its lineages are
-//! dropped.
-//!
-//! A *slot* is the index of a row in its table. A lineage has *legs* while reservations, shards or disputes refer to
-//! it. Its *check* is the timer that tests whether it can be dropped. The *shadow lane* is a dry run of the limits on
-//! separate balances; the *enforced lane* has the real ones.
+//! Tracks the label values that each tenant uses, such as `run=42`. A limit can keep a separate lineage for each value,
+//! so the number of values is bounded. A value that is unused for long enough *ends*, and its lineages are dropped. The
+//! *check* of a lineage is the timer that tests whether it can be dropped.
 //!
 //! A value ends only if none of its lineages is in use. So an agent run that uses one model for a day keeps what it has
 //! spent on another model.

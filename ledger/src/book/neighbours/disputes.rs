@@ -1,9 +1,5 @@
-//! Stores *disputes*. A dispute is implausibly large usage, which shared limits count only after an operator confirms
-//! it. It has a *leg* (an amount) on each affected account, so the book keeps these accounts until the operator has
-//! decided. If a tenant has too many disputes, further ones on the same accounts are merged into a *sum*.
-//!
-//! A *lineage* is one subject's balance of one limit. The *excess* is the disputed part of one reservation's usage.
-//! `small_sum` is a sum of row hashes. It is part of the *digest*, by which nodes compare their states.
+//! Stores disputes. A dispute has a leg on each affected account, so the book keeps these accounts until an operator
+//! has decided. If a tenant has too many disputes, further ones on the same accounts are merged into a *sum*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,10 +1,5 @@
-//! Checks usage that is larger than its reservation, before it is booked. Usage beyond a maximum of the plan is a
-//! *breach*. The *excess* is the part that shared limits book as *disputed*: they count it only after an operator
-//! confirms it. So one wrong number cannot use up a limit for everybody.
-//!
-//! A *lineage* is one subject's balance of one limit. A *leg* is the amount that a reservation holds on one limit. A
-//! breach can *freeze* its subject, which blocks further requests. `NEIGHBOURS` is a *rules version*: a version of the
-//! ledger's behaviour that all nodes follow.
+//! Checks usage that is larger than its reservation, before it is booked. It finds a breach, and the excess that shared
+//! limits book as disputed. So one wrong number cannot use up a limit for everybody.
 //!
 //! A limit is *shared* if it is wider than the booking's subject: a global one, a group's, or a tenant's if the
 //! request names a user. Labels do not narrow this: the account of a project or a run is its tenant's.

@@ -1,9 +1,5 @@
-//! A *ceiling* is the maximum number of rows of one kind in the ledger's memory, such as open reservations. This file
-//! counts the rows of each tenant, and refuses new ones beyond the ceiling or beyond the tenant's *share* of it.
-//! docs/reference/limits.md lists the ceilings.
-//!
-//! `BOUNDED_WORK` and `NEIGHBOURS` are *rules versions*: versions of the ledger's behaviour that all nodes follow.
-//! Shares apply since `NEIGHBOURS`. *Shadow accounts* belong to dry runs of limits.
+//! Counts the rows of each tenant, such as open reservations, and refuses new ones beyond their ceiling or beyond the
+//! tenant's share of it. docs/reference/limits.md lists the ceilings. Shares apply since `NEIGHBOURS`.
 //!
 //! A share binds only while more than half of its ceiling is used. So one tenant can have half of the book, and the other half
 //! stays for those that have little.

@@ -1,6 +1,5 @@
-//! Stores the overrides that the command `SetAmount` sets: a different amount of a limit for one subject, such as a
-//! tenant or a key. Each has a history by *generation* (version of the configuration). The overrides for one *lineage*
-//! (balance) are found without a search through all others.
+//! Stores the overrides that the command `SetAmount` sets. Each has a history by generation. The overrides for one
+//! lineage are found without a search through all others.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,9 +1,8 @@
-//! Stores when each *epoch* begins and ends. An epoch is one period of a budget, such as a day, and these instants are
-//! its *bounds*. Time zone data differs between machines, so the leader computes the bounds that depend on it and sends
-//! them in log entries. Periods of a fixed number of seconds are computed here.
+//! Stores the bounds of epochs: when each begins and ends. Time zone data differs between machines, so the leader
+//! computes the bounds that depend on it and sends them in log entries. Periods of a fixed number of seconds are
+//! computed here.
 //!
-//! A *calendar* is a period with a time zone. A *lineage* is one subject's balance of one limit. A new lineage
-//! *replays* the old plans that the ledger keeps, so it needs their bounds too.
+//! A new lineage replays the old plans that the ledger keeps, so it needs their bounds too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

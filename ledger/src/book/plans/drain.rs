@@ -1,9 +1,7 @@
-//! Reports what is still open after a plan was rolled back. The rolled-back *generations* (versions of the
-//! configuration) admit no more requests, but their reservations and debts remain. They have *drained* when none of
-//! these is left.
+//! Reports what is still open after a plan was rolled back. The rolled-back generations admit no more requests, but
+//! their reservations and debts remain. They have *drained* when none of these is left.
 //!
-//! A *lineage* is one subject's balance of one limit. Its stored debt is that of its last *touch*: the last time that
-//! it was updated.
+//! The stored debt of a lineage is that of its last touch.
 
 use crate::answer::State;
 use crate::book::{Book, BookReservation};

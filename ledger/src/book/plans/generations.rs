@@ -1,6 +1,5 @@
-//! The history of the configuration. Each change of the plan, of a tenant's record or of an override begins a new
-//! *generation*. This file finds what was active in a generation. From that it computes the *terms* of a *lineage* (one
-//! subject's balance of one limit): the limit's settings after all overrides.
+//! The history of the configuration. This file finds the plan, the tenant's record and the overrides that were active
+//! in a generation. From these it computes the terms of a lineage.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

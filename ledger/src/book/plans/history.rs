@@ -1,7 +1,5 @@
-//! Lists the changes that a *lineage* (one subject's balance of one limit) must replay to be up to date. Its *terms*,
-//! the limit's settings for this subject, can change with a plan, with the tenant's record, or with an override.
-//!
-//! Each such change begins a *generation*: a numbered version of the configuration.
+//! Lists the changes that a lineage must replay to be up to date. Its terms can change with a plan, with the tenant's
+//! record, or with an override.
 //!
 //! Most plans change nothing for most limits. Each plan remembers which limits it left unchanged, so that a replay need
 //! not compute their terms again.

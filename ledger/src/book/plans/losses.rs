@@ -1,10 +1,8 @@
-//! Finds the *losses* of a new plan. If the plan removes a limit, or changes its scope, kind or unit, the held amounts
+//! Finds the losses of a new plan. If the plan removes a limit, or changes its scope, kind or unit, the held amounts
 //! and the debts of that limit would be lost. The book computes this while it applies the publish, so that the result
 //! is exact at that position in the log.
 //!
-//! A *lineage* is one subject's balance of one limit. Its stored debt is that of its last *touch* (update). An *epoch*
-//! is one period of a limit, such as a day. The *shadow lane* is a dry run of the limits on separate balances; the
-//! *enforced lane* has the real ones.
+//! The stored debt of a lineage is that of its last touch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! A generic history for the settings that commands change outside the plan: tenant records, and overrides for one
-//! subject. Each version is valid from one *generation* (version of the configuration) on. Old versions are kept while
-//! a *lineage* (balance) that is not up to date may need them.
+//! subject. Each version is valid from one generation on. Old versions are kept while a lineage that is not up to date
+//! may need them.
 
 use std::collections::BTreeMap;
 

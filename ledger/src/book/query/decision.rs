@@ -1,8 +1,5 @@
-//! Previews and explains the decision on a request, without reserving anything. The request's *path* lists the
-//! *lineages* (balances) that apply to it. Each is *projected*: a copy of it is advanced to the time of the query.
-//!
-//! The *shadow lane* is a dry run of the limits on separate balances; the *enforced lane* has the real ones. A *freeze*
-//! blocks a subject's requests on a route.
+//! Previews and explains the decision on a request, without reserving anything. Each lineage on the request's path is
+//! projected to the time of the query.
 
 use std::sync::Arc;
 

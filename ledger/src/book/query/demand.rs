@@ -1,9 +1,5 @@
-//! A limit with `wait_max` lets requests wait in a *line* (a queue on the leader) instead of refusing them at once.
-//! This file computes a request's *demand* for these lines: what it needs of each such balance, and what the balance
-//! has now.
-//!
-//! A *lineage* is one subject's balance of one limit. A *projected* lineage is a copy that was advanced to the time of
-//! the query.
+//! Computes a request's *demand* for the lines of limits with `wait_max`: what it needs of each such lineage, and what
+//! the lineage has now.
 
 use std::cmp::Reverse;
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! Read-only queries of the ledger's state. A stored *lineage* (one subject's balance of one limit) may be out of date.
-//! So a query *projects* it: it advances a copy to the time of the query.
+//! Read-only queries of the book. A stored lineage may be out of date, so a query projects it.
 
 mod decision;
 mod demand;

@@ -1,10 +1,7 @@
-//! Answers how much of its limits a subject has used and has left. Each *line* of the answer describes one *lineage*:
-//! one subject's balance of one limit. A limit is *split* if it has several lineages for the subject, for example one
-//! for each model.
+//! Answers how much of its limits a subject has used and has left, with one `QuotaLine` for each lineage.
 //!
-//! The *base* lineage of a subject is the one without route, model and region. A *freeze* blocks a subject's requests
-//! on a route. The *shadow lane* is a dry run of the limits on separate balances; the *enforced lane* has the real
-//! ones.
+//! A limit is *split* if it has several lineages for the subject, for example one for each model. The *base* lineage of
+//! a subject is the one without route, model and region.
 
 use std::sync::Arc;
 
@@ -95,7 +92,7 @@ impl Book {
                 lines.extend(self.find_quota_line(limit, &base, now_ms));
             }
             // Skips the split lineages if there are none, if this part is full, or if an earlier part had them. A
-            // position is a limit with the table index (*slot*) of a lineage.
+            // position is a limit with the slot of a lineage.
             if !is_split(limit, &base) || next.is_some() || from.is_some_and(|(first, _)| limit.id < *first) {
                 continue;
             }

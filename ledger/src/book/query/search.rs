@@ -12,7 +12,7 @@ impl Book {
     /// Returns the balances that `is_wanted` accepts, at max(book time, `at_ms`). Balances of dry runs (the shadow
     /// lane) are left out.
     ///
-    /// The search begins at the table index (*slot*) `from`, and stops after `most` steps of work. Each slot costs one
+    /// The search begins at the slot `from`, and stops after `most` steps of work. Each slot costs one
     /// step. A wanted balance costs one more for each change of the configuration that it has not applied yet. The
     /// second result is the slot to continue from; `None`: all slots are done.
     pub fn find_balances(

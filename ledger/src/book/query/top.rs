@@ -1,8 +1,5 @@
 //! Finds the subjects, such as tenants or users, that have used the most of one limit. The search runs in parts, so
 //! that it does not delay commands in a large ledger.
-//!
-//! A *lineage* is one subject's balance of one limit. A *line* shows its figures. An *epoch* is one period of a limit,
-//! such as a day. A *slot* is the index of a row in its table.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

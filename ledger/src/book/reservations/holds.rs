@@ -1,9 +1,6 @@
 //! Lets reservations share one `Hold`, the value that names their subject and their accounts. A hold takes five times
 //! the memory of a packed reservation, so each subject should have only one. Usually the cache in `paths.rs` has it.
 //! Otherwise this index finds it through an earlier reservation of the subject.
-//!
-//! A *slot* is the index of a row in its table. A *lineage* is one subject's balance of one limit. A *leg* is the
-//! amount that a reservation holds on one limit.
 
 use std::sync::Arc;
 

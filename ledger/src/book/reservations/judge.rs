@@ -1,10 +1,5 @@
-//! Decides whether a request fits all its *lineages*: the balances of the limits that apply to it. If it fits, the
-//! result is its *tier*, which says how full the limits are by the thresholds of their *ladders*. If not, the result
-//! names one limit, and says how long to wait. Nothing is changed here.
-//!
-//! An *ask* is what the request needs of one lineage. An *epoch* is one period of a limit, such as a day. A *roll* is
-//! the step to the next epoch. A *boost* is a temporary increase of a limit. A *freeze* blocks a subject's requests on
-//! a route, for example after a *breach*: usage beyond a maximum of the plan.
+//! Decides whether a request fits all its lineages. If it fits, the result is its quota tier. If not, the result names
+//! one limit, and says how long to wait. Nothing is changed here.
 
 use crate::answer::{Reason, Refusal, Rejection, Tier};
 use crate::book::accounts::lineage::LineageOutput;

@@ -1,6 +1,5 @@
 //! The table of reservations. It has the open ones, and ended ones that are remembered to answer retries. Each is
-//! stored in a compact (*packed*) form at a *slot*, its index in the table. The submodules decide on new reservations
-//! and keep the indexes.
+//! stored in a compact form (`packed.rs`). The submodules decide on new reservations and keep the indexes.
 
 pub(super) mod holds;
 pub(crate) mod judge;

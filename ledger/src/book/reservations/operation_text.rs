@@ -1,6 +1,5 @@
-//! Stores the id of an *operation* (the work that a reservation pays for) in few bytes. Most of these texts end with a
-//! ULID or a UUID, often the reservation's own id. So the text is split into a prefix and a suffix, and the suffix is
-//! stored as a number or left out.
+//! Stores the id of an operation in few bytes. Most of these texts end with a ULID or a UUID, often the reservation's
+//! own id. So the text is split into a prefix and a suffix, and the suffix is stored as a number or left out.
 
 use crate::exact::Exact;
 use crate::ids::{OperationId, ReservationId};

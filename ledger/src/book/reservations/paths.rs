@@ -1,5 +1,4 @@
-//! A cache that lets a reserve find its balances with one look-up. The *path* of a request has the plan's route for it,
-//! and one *leg* for each limit that applies. A leg points to a *lineage*: the subject's balance of that limit.
+//! A cache of paths, which lets a reserve find its lineages with one look-up.
 //!
 //! Requests with the same route, tenant, user, model, region and labels share a path. The cache is bounded, is not part
 //! of snapshots, and is valid for one plan only.
@@ -29,7 +28,7 @@ use crate::unit::{Amounts, Unit};
 pub(crate) struct PathLeg {
     /// The index of the limit in the plan.
     pub(crate) limit: usize,
-    /// The table index (*slot*) where the lineage was found last, and the row's serial number. The number shows whether
+    /// The slot where the lineage was found last, and the row's serial number. The number shows whether
     /// the slot has been reused since.
     pub(crate) found: Option<(u32, u32)>,
     pub(crate) unit: Unit,
@@ -65,7 +64,7 @@ pub(crate) struct Path {
     dimensions: Labels,
     /// What is missing or not allowed among the labels. Shards and the shadow lane ignore this problem.
     incomplete: Option<Box<str>>,
-    /// Whether the subject's limits are enforced, or only counted in a dry run (the *shadow lane*).
+    /// Whether the subject's limits are enforced, or only counted in the shadow lane.
     pub(crate) lane: Lane,
     /// Sorted by limit id, as the plan's limits are.
     pub(crate) legs: SmallVec<[PathLeg; 8]>,

@@ -1,10 +1,8 @@
-//! One reservation in the unpacked form that commands work with. This file computes its state at a given time, its
-//! *legs* (the amounts on each account) and its *receipt* (what callers see of it). It also writes the bytes from which
-//! the row is hashed.
+//! One reservation in the unpacked form that commands work with. This file computes its state at a given time, its legs
+//! and its receipt. It also writes the bytes from which the row is hashed.
 //!
-//! The *hold* names the reservation's subject and accounts. It lists each leg twice: by name in `legs`, and by table
-//! index in `places`. The *shadow lane* is a dry run of the limits on separate balances; the *enforced lane* has the
-//! real ones.
+//! A `Hold` names the reservation's subject and accounts. It lists each leg twice: by name in `legs`, and by table
+//! index in `places`.
 
 use std::ops::Deref;
 use std::sync::Arc;

@@ -1,7 +1,5 @@
-//! Statistics of the *shadow lane*, a dry run in which limits count requests but refuse none. This file counts the
-//! decisions that the limits would have made on each route, and the number of accounts.
-//!
-//! `small_sum` is a sum of row hashes. It is part of the *digest*, by which nodes compare their states.
+//! Statistics of the shadow lane. This file counts the decisions that the limits would have made on each route, and the
+//! number of accounts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,7 @@
 //! Running sums over open reservations, by generation and by limit. Publishes and queries read them in place of all rows.
 //!
-//! A *generation* is a version of the configuration. A *lineage* is one subject's balance of one limit. The *shape* of
-//! its key says which kinds of names the key has, such as tenant and model. Lineages with the same limit and shape
-//! share one sum, whose index is their *tag*.
+//! The *shape* of a lineage's key says which kinds of names the key has, such as tenant and model. Lineages with the
+//! same limit and shape share one sum, whose index is their *tag*.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,9 +1,6 @@
-//! A started reservation that nobody settles in time has *unknown usage*, and its amounts stay held. This file lists
-//! such reservations, so that operators and callers can settle them. It also runs their timers: after a while their
-//! concurrency slots return, and the plan may have them settled with the held amounts.
-//!
-//! A `slot` variable is the index of a row in its table, and has nothing to do with concurrency slots. The timers run
-//! only since the rules version `NEIGHBOURS`.
+//! Lists the reservations with unknown usage, so that operators and callers can settle them. Their amounts stay held.
+//! This file also runs their timers: after a while their concurrency slots return, and the plan may have them settled
+//! with the held amounts. The timers run only since `NEIGHBOURS`.
 
 use std::ops::Bound;
 

@@ -1,6 +1,5 @@
-//! A snapshot is a read-only view of the *book* (the ledger's state) between two log entries. It shares its rows with
-//! the running book, so it is cheap to make. It can be read as a list of records while the book applies further
-//! commands.
+//! A snapshot is a read-only view of the book between two log entries. It shares its rows with the running book, so it
+//! is cheap to make. It can be read as a list of records while the book applies further commands.
 
 mod new_cluster;
 mod restore;

@@ -1,8 +1,4 @@
-//! Prepares the *book* (the ledger's state) from a backup for use in a new cluster.
-//!
-//! A *revision* is the number of applied commands. The *id floor* is the oldest time that a new id may have. A *shard*
-//! is capacity that a gateway gets in advance, for use while the ledger is unreachable. `small_sum` is a sum of row
-//! hashes. It is part of the *digest*, by which nodes compare their states.
+//! Prepares the book from a backup for use in a new cluster.
 
 use std::sync::Arc;
 

@@ -1,11 +1,8 @@
-//! Restoring a book from the records of a snapshot.
+//! Restores a book from the records of a snapshot.
 //!
-//! The *book* is the ledger's state in memory. Each record is put back into its table at its original index (*slot*),
-//! and the indexes and sums in `derived` are rebuilt. Finally, the *digest* (the hash of the state) must equal that of
-//! the snapshot.
-//!
-//! A *lineage* is one subject's balance of one limit. A *leg* is the amount of a reservation, dispute or emergency
-//! shard on one of its accounts. So accounts must be restored before the rows that have legs.
+//! Each record is put back into its table at its original slot, and the indexes and sums in `derived` are rebuilt.
+//! Accounts must be restored before the reservations, disputes and shards that have legs on them. Finally, the digest
+//! must equal that of the snapshot.
 
 use std::sync::Arc;
 

@@ -1,6 +1,5 @@
-//! Extracts the ended reservations and the events that a snapshot still contains. It also finds the *revision* (number
-//! of applied commands) from which this list is complete. A node uses it to rebuild its history index after a loss of
-//! data. No command depends on it.
+//! Extracts the ended reservations and the events that a snapshot still contains. It also finds the revision from which
+//! this list is complete. A node uses it to rebuild its history index after a loss of data. No command depends on it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,5 @@
-//! A buffer into which a row writes its fields to be hashed. The hashes make up the *digest*, by which nodes compare
-//! their states. The bytes are never stored, and a restored book is hashed again. So their layout may change with the
-//! rules version.
+//! A buffer into which a row writes its fields to be hashed for the digest. The bytes are never stored, and a restored
+//! book is hashed again. So their layout may change with the rules version.
 
 use crate::exact::Exact;
 

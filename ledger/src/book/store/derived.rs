@@ -1,9 +1,5 @@
-//! The part of the ledger's state that can be computed from its rows: indexes, timers and sums. It also has the
-//! temporary values of the running log entry. None of this is in a snapshot or in the *digest* (the hash of the state);
-//! a restore builds it again.
-//!
-//! A *lineage* is one subject's balance of one limit. A *slot* is the index of a row in its table. A *tombstone* marks
-//! an id that was released before it was reserved. A *generation* is a version of the configuration.
+//! The part of the book that can be computed from its rows: indexes, timers and sums. It also has the temporary values
+//! of the running log entry. None of this is in a snapshot or in the digest; a restore builds it again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! Hashes the rows that are not in a table: plans, tenants, calendars, freezes and the header. These hashes are part of
-//! the *digest*, by which nodes compare their states.
+//! Hashes the rows that are not in a table, for the digest: plans, tenants, calendars, freezes and the header.
 //!
 //! The first byte of each hash input marks the kind of row. Other constant bytes mark a variant or an optional part.
 

@@ -1,9 +1,5 @@
 //! Loads the rows of the next commands into the processor's cache before the commands run.
 //!
-//! A *lineage* is one subject's balance of one limit. The *path* of a request lists its route and the lineages that
-//! apply to it. A reservation's *hold* lists its lineages too. A *slot* is the index of a row in its table. A *place*
-//! is the index of a command within its group.
-//!
 //! A command follows a chain of pointers, for example index, reservation, hold, lineage. In a large book it would wait for memory at
 //! each step. Here each loop makes one step for many commands, so the processor waits for all of them at once. Lineages are large, so
 //! they are loaded while the commands before them run. Nothing is changed, and no result depends on it.

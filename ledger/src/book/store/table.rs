@@ -1,6 +1,5 @@
-//! A table of rows, each at an index called its *slot*. Snapshots share the rows by copy-on-write. The table keeps the
-//! sum of its rows' hashes for the *digest*, by which nodes compare their states. A changed row is hashed at the end of
-//! the log entry, or later if many entries write it.
+//! A table of rows, each at its slot. Snapshots share the rows by copy-on-write. The table keeps the sum of its rows'
+//! hashes for the digest. A changed row is hashed at the end of the log entry, or later if many entries write it.
 
 use std::any::type_name;
 use std::collections::VecDeque;

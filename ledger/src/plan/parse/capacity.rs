@@ -1,8 +1,5 @@
 //! The keys `wait_max` and `counts` of a limit, and the rules for a limit with `match.upstream`.
 //!
-//! `get_since` reads a key that needs a later *rules version* (a version of the ledger's behaviour), such as
-//! `CAPACITY`. It records that the plan needs this version.
-//!
 //! A limit with `match.upstream` describes a provider's quota. `counts` gives the weight of each class of tokens in
 //! that quota. `wait_max` lets requests wait for a full limit.
 

@@ -1,7 +1,4 @@
 //! Reads the top-level keys of a plan's YAML document, and calls the readers of its sections.
-//!
-//! `get_since` reads a key that needs a later *rules version* (a version of the ledger's behaviour), such as
-//! `NEIGHBOURS`. It records that the plan needs this version.
 
 use std::collections::{BTreeMap, BTreeSet};
 

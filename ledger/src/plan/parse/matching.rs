@@ -1,7 +1,4 @@
 //! The `match` of routes and limits.
-//!
-//! `get_since` reads a key that needs a later *rules version* (a version of the ledger's behaviour), such as
-//! `CAPACITY`. It records that the plan needs this version.
 
 use super::labels::DeclaredLabels;
 use super::reader::{Fields, PlanNode, Problems, shorten};

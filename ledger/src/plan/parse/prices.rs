@@ -1,10 +1,4 @@
-//! The `prices` of a plan.
-//!
-//! `get_since` reads a key that needs a later *rules version* (a version of the ledger's behaviour), such as
-//! `NEIGHBOURS`. It records that the plan needs this version.
-//!
-//! A *class* is a kind of token, such as `input`. A *quantity* is anything else with a price, such as a search. `above`
-//! has the prices for long prompts, and `when` those for requests with certain options.
+//! The `prices` of a plan. `above` has the prices for long prompts, and `when` those for requests with certain options.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! Reads the *record* of a tenant from YAML: its tier and its overrides. An *override* replaces the amount of a limit.
-//! The overrides of tiers and of users are read here too.
+//! Reads the record of a tenant from YAML. The overrides of tiers and of users are read here too.
 
 use std::collections::{BTreeMap, BTreeSet};
 

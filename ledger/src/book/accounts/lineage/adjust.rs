@@ -1,11 +1,7 @@
-//! Books an operator's adjustment on the current account of a *lineage* (one subject's balance of one limit).
+//! Books an operator's adjustment on the current account of a lineage.
 //!
-//! An *epoch* is one period of a limit, such as a day. A *boost* is a temporary increase of a limit. `sink` collects
-//! events and other results for the book to store.
-//!
-//! An adjustment of capacity changes the *allowance*, which is what the subject may use in the period, with the columns
-//! `granted` and `forfeited`. An adjustment of usage changes the columns `spent` and `corrected`. Both keep the
-//! invariants C1 and C7 of `ledger/INVARIANTS.md`.
+//! An adjustment of capacity changes the allowance, with the columns `granted` and `forfeited`. An adjustment of usage
+//! changes the columns `spent` and `corrected`. Both keep the invariants C1 and C7.
 
 use crate::adjust::{Adjustment, Boost, Standing};
 use crate::answer::Refusal;

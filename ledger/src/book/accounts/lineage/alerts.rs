@@ -1,10 +1,9 @@
-//! Decides when a *lineage* (one subject's balance of one limit) causes an alert event. There are alerts for thresholds
-//! such as 80 % of a budget, and for a nearly full budget that refuses requests. Each alert is sent once in an *epoch*,
-//! the period of the budget. To *rearm* an alert allows it again, for example after the limit was raised.
+//! Decides when a lineage causes an alert event. There are alerts for thresholds such as 80 % of a budget, and for a
+//! nearly full budget that refuses requests. Each alert is sent once in an epoch. To *rearm* an alert allows it again,
+//! for example after the limit was raised.
 //!
 //! The field `crossed` has one bit for each alert that was sent. `FORECAST` and `REFUSING` have bits there like
-//! percentages. A *ratio* is the pair (used, allowed). `held_before` is what open reservations hold on earlier accounts
-//! of the epoch. `SPENT_ALERTS` is a *rules version*: a version of the ledger's behaviour that all nodes follow.
+//! percentages. `held_before` is what open reservations hold on earlier accounts of the epoch.
 
 use crate::answer::Reason;
 use crate::book::reservations::judge::{ratio, reaches};

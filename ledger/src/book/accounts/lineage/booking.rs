@@ -1,10 +1,8 @@
-//! Holds and settles amounts on a *lineage*: one subject's balance of one limit. A reservation's amount on it is a
-//! *leg*. A leg is settled on the account that holds it, even if that account was *closed* meanwhile by the end of a
-//! period or a change of the limit. Usage beyond the held amount is an *overrun*.
+//! Holds and settles the legs of reservations on a lineage. A leg is settled on the account that holds it, even if that
+//! account was closed meanwhile.
 //!
-//! An *epoch* is one period of a limit, such as a day. `past_used` and `past_debt` are sums over the closed accounts of
-//! the running epoch, so they change with these accounts. To *credit* an amount repays debt first and then fills
-//! `available`. `sink` collects events and other results for the book to store.
+//! `past_used` and `past_debt` are sums over the closed accounts of the running epoch, so they change with these
+//! accounts.
 
 use crate::book::accounts::lineage::credit::Source;
 use crate::book::accounts::lineage::{LineageOutput, take};

@@ -1,13 +1,8 @@
-//! Creates a *lineage* (one subject's balance of one limit), and applies changes of its limit. The *terms* of a lineage
-//! are the limit's settings for this subject, including the *rule*: its rate, total or cap. If the rule changes, the
-//! current account is closed and a successor opens under the new rule.
+//! Creates a lineage, and applies changes of its terms. If the rule changes, the current account is closed and a
+//! successor opens under the new rule.
 //!
-//! An *epoch* is one period of a limit, such as a day. A *generation* is a version of the configuration. `sink`
-//! collects events and other results for the book to store. `PLAIN_CHANGES` is a *rules version*: a version of the
-//! ledger's behaviour that all nodes follow.
-//!
-//! Two invariants of `ledger/INVARIANTS.md` matter here. C7: `available` follows from the allowance, the usage and the
-//! debt. C9: an account opens with what its predecessor carried forward.
+//! Two invariants matter here. C7: `available` follows from the allowance, the usage and the debt. C9: an account opens
+//! with what its predecessor carried forward.
 
 use std::sync::Arc;
 
@@ -141,7 +136,7 @@ impl Lineage {
         if rule == self.rule.as_ref() {
             return Ok(());
         }
-        // The plan no longer has the limit: it is *withdrawn*, and all that was available is forfeited.
+        // The limit is withdrawn, and all that was available is forfeited.
         let Some(terms) = terms else {
             self.carry_or_forfeit_available(0);
             self.rule = None;

@@ -1,9 +1,5 @@
-//! Adds capacity to a *lineage* (one subject's balance of one limit), for example by a refill, a grant or a refund.
-//! Such a *credit* repays debt first, and then fills the column `available` up to its maximum.
-//!
-//! An *epoch* is one period of a limit, such as a day. A lineage's account is *closed* when its epoch ends or its limit
-//! changes, and is later *archived*: only its sums remain. `sink` collects events and other results for the book to
-//! store.
+//! Adds capacity to a lineage, for example by a refill, a grant or a refund. Such a credit repays debt first, and then
+//! fills the column `available` up to its maximum.
 
 use crate::book::accounts::lineage::{LineageOutput, take};
 use crate::event::EventKind;

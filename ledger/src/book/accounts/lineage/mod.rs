@@ -1,10 +1,9 @@
-//! A *lineage* is one subject's balance of one limit. It is a series of *accounts*: a new one begins with each *epoch*
-//! (period of the limit) and with each change of the limit's rule. This file computes the usage and the allowance from
-//! the columns of these accounts, and writes their bytes for hashing.
+//! Computes the usage and the allowance of a lineage from the columns of its accounts, and writes their bytes for
+//! hashing. A new account begins with each epoch and with each change of the limit's rule; `book/mod.rs` has an
+//! example.
 //!
-//! `book/mod.rs` has an example. The *allowance* is what the subject may use in the epoch. A limit is *withdrawn* if
-//! the active plan no longer has it. Comments cite two invariants of `ledger/INVARIANTS.md`. C1: what came into an
-//! account equals what became of it. C7: `available = max(0, allowance - used + debt)`.
+//! Comments cite two invariants. C1: what came into an account equals what became of it. C7: `available = max(0,
+//! allowance - used + debt)`.
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! The capacity that operators have added to a *lineage* (one subject's balance of one limit) or taken from it. A
-//! *grant* counts only in the running *epoch*, the period of the limit.
+//! The capacity that operators have added to a lineage or taken from it. A *grant* counts only in the running epoch.
 //!
 //! A boost is an operator's grant that every epoch gets until the boost ends. It does not change the generation: reservations
 //! made under it look like any other.

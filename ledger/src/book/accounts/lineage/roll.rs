@@ -1,10 +1,7 @@
-//! Advances a *lineage* (one subject's balance of one limit) in time. A token bucket refills. A budget *rolls* at the
-//! end of each *epoch*, such as a day: its account closes, and a new account opens with the next epoch's amount and any
-//! carry-over.
+//! Advances a lineage in time. A bucket refills. A budget rolls at the end of each epoch: its account closes, and a new
+//! account opens with the next epoch's amount and any carry-over.
 //!
-//! A *boost* is a temporary increase of a limit. A closed account is kept while *legs* (amounts of reservations, shards
-//! or disputes) refer to it. Then it is *archived*: only its sums and its final figures, the *statement*, remain.
-//! `sink` collects events and other results for the book to store.
+//! A closed account is kept while legs of reservations, shards or disputes refer to it. Then it is archived.
 
 use std::sync::Arc;
 

@@ -1,6 +1,4 @@
-//! Moves amounts between a *lineage* (one subject's balance of one limit) and *emergency shards*. A shard is capacity
-//! that a gateway gets in advance, for use while the ledger is unreachable. A *leg* is the part of a shard that was
-//! taken from one account.
+//! Moves amounts between a lineage and emergency shards.
 
 use crate::answer::{Reason, Tier};
 use crate::book::accounts::lineage::credit::Source;

@@ -1,4 +1,4 @@
-//! Finds the old plans that must be kept for subjects that have no stored *lineage* (balance of a limit) at the moment.
+//! Finds the old plans that must be kept for subjects that have no stored lineage at the moment.
 //!
 //! A new lineage replays the kept plans, so that it equals one that has been idle since its limit began. A plan is *formative*
 //! if that replay would give something else without it. The book keeps these plans, however many others are published.
@@ -59,7 +59,7 @@ impl Book {
             .map(|index| [index.minus(1), index])
     }
 
-    /// The indexes of the plans that were active at the latest *rolls* (ends of a period) of a budget, newest first.
+    /// The indexes of the plans that were active at the latest rolls of a budget, newest first.
     /// The list ends at a plan without carry-over. What an idle subject carries over depends on these plans alone.
     fn plans_at_rolls(&self, limit: &Limit) -> Vec<usize> {
         let plans = &self.generations.plans;

@@ -1,12 +1,9 @@
 //! Removes old plans and old versions of tenant records and overrides, in small steps. This is used since rules version
-//! 6.
+//! 6 (`BOUNDED_WORK`).
 //!
-//! A *generation* is a version of the configuration. A plan is *formative* if new lineages need it to compute their
-//! first balance. `BOUNDED_WORK` is rules version 6.
-//!
-//! A *lineage* (one subject's balance of one limit) is updated only when it is *touched*, and then needs every plan and
-//! record since its last touch. So while too many of these are kept, each log entry touches some of the lineages that
-//! are furthest behind. Then it drops what no lineage needs any more.
+//! When a lineage is touched, it needs every plan and record since its last touch. So while too many of these are kept,
+//! each log entry touches some of the lineages that are furthest behind. Then it drops what no lineage needs any more.
+//! `kept_plans.rs` finds the formative plans, which stay for new lineages.
 
 mod kept_plans;
 
