@@ -5,7 +5,6 @@ use holdfast_ledger::command::Request;
 
 use crate::table::convert;
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`.
 convert! {
     Request <=> Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms }
 }

@@ -133,8 +133,7 @@ impl Client {
         self.unary(Kind::Read, request, methods::QUOTAS_GET_QUOTA).await
     }
 
-    /// A page of the limits of any subject (the owner of a balance). The request chooses between the real balances and
-    /// those of the dry run.
+    /// A page of the limits of any subject. The request chooses between the real balances and those of the dry run.
     pub async fn quota_part(
         &self,
         mut request: v1::GetQuotaRequest,

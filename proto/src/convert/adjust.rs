@@ -17,9 +17,6 @@ use crate::table::{Decode, Encode, convert, encode, nested};
 use crate::v1;
 use crate::v1::adjustment_kind::Kind as Wire;
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`.
-// `a as b`: the ledger's field `a` is the message's `b`. `a by f`: the function `f` decodes `a`. The `encode` block
-// computes further fields of the message. The `decode` block computes further fields of the ledger's type.
 convert! {
     // The message has no lane, because operators can adjust only enforced balances, not those of a dry run. The
     // conversion of `LineageId` adds the labels.
@@ -44,8 +41,6 @@ convert! {
     }
 }
 
-// `encode!` generates only `From` (to protobuf) for each `LedgerType => Message { fields }`. `ledger_only` lists fields
-// that the message lacks.
 encode! {
     AdjustmentReceipt => Adjustment {
         unit, at_ms, revision, generation, epoch_start_ms, before, after;
@@ -54,7 +49,6 @@ encode! {
     }
 }
 
-// `nested!` lets a type be a field of other converted messages. An entry is `LedgerType as Message: encoder, decoder;`.
 nested! {
     Adjustment as AdjustmentKind: |it| (*it).into(), |wire| wire.try_into();
     Standing as Standing: |it| (*it).into(), |wire| Ok((*wire).into());

@@ -31,8 +31,6 @@ impl TryFrom<&v1::Amounts> for Amounts {
     }
 }
 
-// `field_types!` implements `Encode` and `Decode` for a field: `LedgerType as ProtobufType: encoder, decoder;`. The
-// decoder is optional, and gets the field's name for its errors.
 field_types! {
     Amounts as Option<v1::Amounts>:
         |it| none_if_empty(*it),

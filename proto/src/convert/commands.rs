@@ -17,10 +17,6 @@ use crate::usage::optional_details;
 use crate::v1;
 use crate::v1::batch_command::Command as Wire;
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`.
-// `a as b`: the ledger's field `a` is the message's `b`. `a by f`: the function `f` decodes `a`. The `encode` block
-// computes further fields of the message.
-//
 // The `decode_` functions below read the labels and the details. The client crate adds them and the sender.
 convert! {
     Start <=> StartRequest { id, operation }
@@ -35,8 +31,6 @@ convert! {
     }
 }
 
-// `encode!` generates only `From` (to protobuf) for each `LedgerType => Message { fields }`. `ledger_only` lists fields
-// that the message lacks.
 encode! {
     Reserve => ReserveRequest {
         id, attempt, request, key as idempotency_key;

@@ -15,9 +15,6 @@ use crate::field::{FieldError, InField, decode_fixed_bytes, optional_name, requi
 use crate::table::{Decode, Encode, convert, field_types, nested};
 use crate::v1;
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`.
-// `a by f`: the function `f` decodes `a`. The `encode` block computes further fields of the message. The `decode` block
-// computes further fields of the ledger's type.
 convert! {
     SetCredential <=> SetCredentialRequest { id, credential by decode_checked_credential, actor; encode { only_new: false } }
     SetCredential <=> LogSetCredential { id, credential, actor }
@@ -43,10 +40,7 @@ convert! {
     }
 }
 
-// `nested!` lets a type be a field of other converted messages. An entry is `LedgerType as Message: encoder, decoder;`.
 nested! { Credential as Credential: |it| it.into(), |wire| wire.try_into(); }
-// `field_types!` implements `Encode` and `Decode` for a field: `LedgerType as ProtobufType: encoder, decoder;`. The
-// decoder is optional, and gets the field's name for its errors.
 field_types! { (LimitId, Override) as v1::LimitOverride: |(limit, amount)| encode_override((limit, amount)); }
 
 fn decode_checked_credential(field: &str, wire: &Option<v1::Credential>) -> Result<Credential, FieldError> {

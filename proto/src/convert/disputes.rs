@@ -12,8 +12,6 @@ use crate::failure::Failure;
 use crate::table::{Encode, convert, encode, field_types};
 use crate::v1;
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`.
-// `a as b`: the ledger's field `a` is the message's `b`. `a by f`: the function `f` decodes `a`.
 convert! {
     ResolveDispute <=> ResolveDisputeRequest {
         id, verdict as confirm_bookings, actor, reason by decode_operator_reason,
@@ -24,8 +22,6 @@ convert! {
     DisputeEvent <=> EventDispute { step, id, tenant, user, route, amounts, actor, reason }
 }
 
-// `encode!` generates only `From` (to protobuf) for each `LedgerType => Message { fields }`. `ledger_only` lists fields
-// that the message lacks. The `encode` block computes further fields of the message.
 encode! {
     Dispute => Dispute {
         id, tenant, user, route, at_ms, bookings;
@@ -35,8 +31,6 @@ encode! {
     DisputedAmount => DisputedAmount { lineage as subject, unit, epoch_start_ms, amount }
 }
 
-// `field_types!` implements `Encode` and `Decode` for a field: `LedgerType as ProtobufType: encoder, decoder;`. The
-// decoder is optional, and gets the field's name for its errors.
 field_types! {
     Verdict as Option<u64>:
         |it| match *it {

@@ -72,5 +72,4 @@ impl From<&HiddenAmount> for v1::HiddenAmount {
     }
 }
 
-// `encode!` generates only `From` (to protobuf) for each `LedgerType => Message { fields }`.
 encode! { HiddenLabel => HiddenLabel { tenant, label, after, in_force } }

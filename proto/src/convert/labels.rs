@@ -14,9 +14,6 @@ use crate::table::{convert, field_types, nested};
 use crate::v1;
 use crate::v1::limit_amount::Rule;
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`. The
-// `encode` block computes further fields of the message. The `decode` block computes further fields of the ledger's
-// type.
 convert! {
     SetAmount <=> SetAmountRequest { subject, amount, actor }
     SetAmount <=> LogSetAmount { subject, amount, actor }
@@ -34,14 +31,11 @@ convert! {
     TenantLabels <=> StoredTenantLabels { tenant, labels, set_at_ms, actor }
 }
 
-// `nested!` lets a type be a field of other converted messages. An entry is `LedgerType as Message: encoder, decoder;`.
 nested! {
     LineageId as LimitSubject: |it| it.into(), |wire| wire.try_into();
     Override as LimitAmount: |it| (*it).into(), |wire| (*wire).try_into();
 }
 
-// `field_types!` implements `Encode` and `Decode` for a field: `LedgerType as ProtobufType: encoder, decoder;`. The
-// decoder is optional, and gets the field's name for its errors.
 field_types! { Labels as Vec<v1::Label>: |it| encode_labels(it), |field, wire| decode_labels(field, wire); }
 
 /// The labels of a message, by name.

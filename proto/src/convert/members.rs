@@ -6,7 +6,6 @@ use holdfast_ledger::member::{RetireMember, RetiredMember};
 
 use crate::table::convert;
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`.
 convert! {
     RetireMember <=> LogRetireMember { node_id, disk_id }
     RetiredMember <=> StoredRetiredMember { node_id, disk_id, at_ms }

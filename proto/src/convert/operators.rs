@@ -12,8 +12,6 @@ use crate::limits::REASON_BYTES_MAX;
 use crate::table::{Decode, convert, encode};
 use crate::v1;
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`.
-// `a by f`: the function `f` decodes `a`. The `encode` block computes further fields of the message.
 convert! {
     FreezeScope <=> FreezeScope { tenant, user, route, model, region; encode { labels: Vec::new() } }
     Freeze <=> LogFreeze { scope, actor, reason }
@@ -22,7 +20,6 @@ convert! {
     ResolveUnknown <=> LogResolveUnknown { id, actual, actor, reason }
 }
 
-// `encode!` generates only `From` (to protobuf) for each `LedgerType => Message { fields }`.
 encode! { UnknownUsage => UnknownUsage { since_ms, receipt } }
 
 /// Checks an operator's reason, which is required.

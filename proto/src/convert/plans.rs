@@ -12,8 +12,6 @@ use crate::table::{convert, encode};
 use crate::v1;
 use crate::words::Word;
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`.
-// `a as b`: the ledger's field `a` is the message's `b`. `a by f`: the function `f` decodes `a`.
 convert! {
     RollBack <=> RollbackRequest { to as generation by nonzero, expected_generation, actor }
     RollBack <=> LogRollBack { to, expected_generation, actor }
@@ -21,8 +19,6 @@ convert! {
     SetTenant <=> LogSetTenant { tenant, record, expected_generation, actor }
 }
 
-// `encode!` generates only `From` (to protobuf) for each `LedgerType => Message { fields }`. `ledger_only` lists fields
-// that the message lacks.
 encode! {
     PublishPlan => PublishRequest { expected_generation, force, document, actor; ledger_only { plan } }
 }

@@ -20,8 +20,6 @@ use crate::table::{Encode, convert, encode, field_types};
 use crate::v1;
 use crate::words::Word;
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`.
-// `a as b`: the ledger's field `a` is the message's `b`.
 convert! {
     QuotaLine <=> QuotaLine {
         limit as limit_id, level, unit, user, route, model, region, labels, lane as shadow, used, held,
@@ -31,8 +29,6 @@ convert! {
     Boost <=> RunningBoost { id, amount, until_ms }
 }
 
-// `encode!` generates only `From` (to protobuf) for each `LedgerType => Message { fields }`. `ledger_only` lists fields
-// that the message lacks. The `encode` block computes further fields of the message.
 encode! {
     EpochStatement => EpochStatement {
         lineage as subject, unit, epoch_start_ms, generation, used, held, columns,
@@ -44,8 +40,6 @@ encode! {
     }
 }
 
-// `field_types!` implements `Encode` and `Decode` for a field: `LedgerType as ProtobufType: encoder, decoder;`. The
-// decoder is optional, and gets the field's name for its errors.
 field_types! { Columns as HashMap<String, String>: |it| encode_nonzero_columns(it); }
 
 impl From<&Freeze> for v1::FreezeInForce {

@@ -14,9 +14,6 @@ use crate::field::{FieldError, InField, name};
 use crate::table::{Decode, Encode, convert};
 use crate::v1;
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`.
-// `a as b`: the ledger's field `a` is the message's `b`. `a by f`: the function `f` decodes `a`. The `encode` block
-// computes further fields of the message. The `decode` block computes further fields of the ledger's type.
 convert! {
     // An empty `actual` means settled without usage; an absent one means not settled.
     Receipt <=> Receipt {

@@ -17,8 +17,6 @@ impl From<&Entry> for v1::RegistryEntry {
     }
 }
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`. The
-// `decode` block computes further fields of the ledger's type.
 convert! {
     EntryKey <=> EntryKey { space, tenant, name }
     EntryValue <=> EntryValue { bytes, ends_at_ms }

@@ -13,7 +13,6 @@ use crate::v1;
 use crate::v1::shadow_decision::Decision as Wire;
 use crate::words::{Word, word};
 
-// `nested!` lets a type be a field of other converted messages. An entry is `LedgerType as Message: encoder, decoder;`.
 nested! {
     ShadowDecision as ShadowDecision: |it| it.into(), |wire| wire.try_into();
     ShadowCounts as StoredShadow: |it| it.into(), |wire| wire.clone().try_into();

@@ -21,9 +21,6 @@ use crate::table::{Decode, Encode, convert, encode, field_types, nested};
 use crate::v1;
 use crate::words::Word;
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`.
-// `a as b`: the ledger's field `a` is the message's `b`. The `encode` block computes further fields of the message. The
-// `decode` block computes further fields of the ledger's type.
 convert! {
     ShardSubject <=> ShardSubject { tenant, route, model, region }
     ShardRun <=> ShardRun { key as idempotency_key, request_digest }
@@ -63,8 +60,6 @@ convert! {
     RunTwice <=> EventShardRunTwice { shard, gateway, tenant, key as idempotency_key, reservation }
 }
 
-// `encode!` generates only `From` (to protobuf) for each `LedgerType => Message { fields }`. `ledger_only` lists fields
-// that the message lacks.
 encode! {
     // Without the secret's hash.
     GatewayRow => GatewayEntry {
@@ -74,15 +69,12 @@ encode! {
     ShardKeyRow => ShardKeyEntry { id, public as public_key, added_at_ms, actor }
 }
 
-// `nested!` lets a type be a field of other converted messages. An entry is `LedgerType as Message: encoder, decoder;`.
 nested! {
     Fence as Fence: |it| (*it).into(), |wire| Ok((*wire).into());
     ShardHolder as ShardHolder: |it| it.into(), |wire| decode_holder(wire);
     CloseShard as LogCloseShard: |it| it.into(), |wire| wire.try_into();
 }
 
-// `field_types!` implements `Encode` and `Decode` for a field: `LedgerType as ProtobufType: encoder, decoder;`. The
-// decoder is optional, and gets the field's name for its errors.
 field_types! {
     ShardKeyId as Bytes: |it| Bytes::copy_from_slice(&it.0), |field, wire| decode_fixed_bytes(field, wire).map(ShardKeyId);
     ShardKeyId as String: |it| it.to_string(), |field, wire| decode_key_id(field, wire);

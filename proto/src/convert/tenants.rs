@@ -11,7 +11,6 @@ use crate::table::nested;
 use crate::v1;
 use crate::v1::limit_override::Rule;
 
-// `nested!` lets a type be a field of other converted messages. An entry is `LedgerType as Message: encoder, decoder;`.
 nested! { TenantRecord as TenantRecord: |it| it.into(), |wire| wire.try_into(); }
 
 impl From<&TenantRecord> for v1::TenantRecord {

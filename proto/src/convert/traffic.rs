@@ -17,10 +17,8 @@ use crate::field::{FieldError, name};
 use crate::table::{convert, nested};
 use crate::v1;
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`.
 convert! { TrafficReporter <=> StoredTrafficReporter { gateway, sequence, at_ms } }
 
-// `nested!` lets a type be a field of other converted messages. An entry is `LedgerType as Message: encoder, decoder;`.
 nested! {
     ReportTraffic as LogReportTraffic: |it| it.into(), |wire| wire.try_into();
     TrafficHour as TrafficHour: |it| it.into(), |wire| wire.clone().try_into();

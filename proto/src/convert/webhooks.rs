@@ -13,8 +13,6 @@ use crate::field::{FieldError, InField, name};
 use crate::table::{Decode, convert, nested};
 use crate::v1;
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`.
-// `a by f`: the function `f` decodes `a`.
 convert! {
     SetWebhook <=> SetWebhookRequest { webhook by decode_new_webhook, tenant by owner, actor }
     SetWebhook <=> LogSetWebhook { tenant by owner, webhook, actor }
@@ -22,7 +20,6 @@ convert! {
     WebhookRow <=> StoredWebhook { tenant by owner, webhook, cursor, set_at_ms, actor }
 }
 
-// `nested!` lets a type be a field of other converted messages. An entry is `LedgerType as Message: encoder, decoder;`.
 nested! { Webhook as Webhook: |it| it.into(), |wire| wire.try_into(); }
 
 /// Whose webhook a message is about: a tenant's or the platform's.

@@ -9,10 +9,6 @@ use super::words::{bytes_hex, unit};
 use super::{Bare, Counts};
 use crate::{documents, v1};
 
-// `documents!` generates each struct with `Serialize` and `JsonSchema`. `struct Name::of(arguments)` also declares a
-// constructor, which computes each `member: Type = value`. A `let` before the braces is a local variable of that
-// constructor. `member?` is left out of the JSON if it is `None`, empty or false. `..member` inserts the members of
-// another document.
 documents! {
     /// The verdict, the answer of each member, and the problems
     pub struct Audit::of(audited: &[Audited])

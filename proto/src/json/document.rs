@@ -37,6 +37,7 @@ pub(crate) const EXACT_IN_JAVASCRIPT: u64 = 1 << 53;
 /// | `name: u64` | over 2^53 also as text, under `name_str`. This is why serde's own derive is not enough |
 /// | `..name: T`, before the others | the members of another document |
 ///
+/// `of` is the constructor, which computes each `member: Type = value`. A `let` before the braces is its local variable.
 /// A struct may also be declared without its constructor and the values.
 #[macro_export]
 macro_rules! documents {

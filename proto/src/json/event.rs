@@ -7,9 +7,6 @@ use super::{Instant, Labels, LaneName, TierName, UnitAmounts, UnitName};
 use crate::words::Word;
 use crate::{documents, v1};
 
-// `documents!` generates each struct with `Serialize` and `JsonSchema`. `struct Name::of(arguments)` also declares a
-// constructor, which computes each `member: Type = value`. `member?` is left out of the JSON if it is `None`, empty or
-// false.
 documents! {
     /// An event, with only the members that its kind has
     pub struct Event::of(event: &v1::Event) {

@@ -5,10 +5,6 @@ use super::{Instant, Labels, LaneName, Limit, RefusedBy, SubjectNames, TierName}
 use crate::v1::explain_response::Decision;
 use crate::{ErrorReason, Failure, documents, v1};
 
-// `documents!` generates each struct with `Serialize` and `JsonSchema`. `struct Name::of(arguments)` also declares a
-// constructor, which computes each `member: Type = value`. A `let` before the braces is a local variable of that
-// constructor. `member?` is left out of the JSON if it is `None`, empty or false. `..member` inserts the members of
-// another document.
 documents! {
     /// The limits of a request, and the decision
     pub struct Explained::of(answer: &v1::ExplainResponse)

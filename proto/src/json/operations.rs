@@ -8,10 +8,6 @@ use super::{Instant, Labels, SubjectNames, UnitAmounts, UnitName, Wide};
 use crate::v1::adjustment_kind::Kind;
 use crate::{documents, v1};
 
-// `documents!` generates each struct with `Serialize` and `JsonSchema`. `struct Name::of(arguments)` also declares a
-// constructor, which computes each `member: Type = value`. A `let` before the braces is a local variable of that
-// constructor. `member?` is left out of the JSON if it is `None`, empty or false. `..member` inserts the members of
-// another document.
 documents! {
     /// The receipt of an adjustment
     pub struct Adjustment::of(revision: u64, adjustment: &v1::Adjustment)

@@ -4,9 +4,6 @@
 use super::{Instant, Labels};
 use crate::{documents, v1};
 
-// `documents!` generates each struct with `Serialize` and `JsonSchema`. `struct Name::of(arguments)` also declares a
-// constructor, which computes each `member: Type = value`. A `let` before the braces is a local variable of that
-// constructor. `..member` inserts the members of another document.
 documents! {
     /// Somebody who has signed in, or whom an operator has stopped
     pub struct Person::of(entry: &v1::PersonEntry)

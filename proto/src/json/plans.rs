@@ -26,10 +26,6 @@ impl Findings {
     }
 }
 
-// `documents!` generates each struct with `Serialize` and `JsonSchema`. `struct Name::of(arguments)` also declares a
-// constructor, which computes each `member: Type = value`. A `let` before the braces is a local variable of that
-// constructor. `member?` is left out of the JSON if it is `None`, empty or false. `..member` inserts the members of
-// another document.
 documents! {
     pub struct Finding::of(found: &PlanError) {
         line: u64 = found.line as u64,

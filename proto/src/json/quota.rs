@@ -8,9 +8,6 @@ use super::{ID_PATTERN, Instant, Labels, LaneName, LevelName, NAME_PATTERN, Tier
 use crate::words::Word;
 use crate::{documents, v1};
 
-// `documents!` generates each struct with `Serialize` and `JsonSchema`. `struct Name::of(arguments)` also declares a
-// constructor, which computes each `member: Type = value`. A `let` before the braces is a local variable of that
-// constructor. `member?` is left out of the JSON if it is `None`, empty or false.
 documents! {
     /// Usage and remaining quota of a subject
     pub struct SubjectQuota::of(tenant: &str, user: Option<&str>, quota: &v1::GetQuotaResponse) {

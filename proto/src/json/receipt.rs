@@ -10,10 +10,6 @@ use crate::{documents, v1};
 /// The name of the schema of receipts.
 pub const RECEIPT_SCHEMA: &str = "limitReservation.v1";
 
-// `documents!` generates each struct with `Serialize` and `JsonSchema`. `struct Name::of(arguments)` also declares a
-// constructor, which computes each `member: Type = value`. A `let` before the braces is a local variable of that
-// constructor. `member?` is left out of the JSON if it is `None`, empty or false. `..member` inserts the members of
-// another document.
 documents! {
     /// The receipt of a reservation
     pub struct Receipt::of(revision: u64, receipt: &v1::Receipt)

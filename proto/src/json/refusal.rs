@@ -7,10 +7,6 @@ use crate::documents;
 use crate::failure::Failure;
 use crate::words::Word;
 
-// `documents!` generates each struct with `Serialize` and `JsonSchema`. `struct Name::of(arguments)` also declares a
-// constructor, which computes each `member: Type = value`. A `let` before the braces is a local variable of that
-// constructor. `member?` is left out of the JSON if it is `None`, empty or false. `..member` inserts the members of
-// another document.
 documents! {
     /// What programs need of a refusal
     pub struct Refusal::of(failure: &Failure, retry_after_ms: Option<u64>, remaining: Option<u64>) {

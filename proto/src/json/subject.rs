@@ -5,9 +5,6 @@ use holdfast_ledger::plan::Override;
 use super::Labels;
 use crate::{documents, v1};
 
-// `documents!` generates each struct with `Serialize` and `JsonSchema`. `struct Name::of(arguments)` also declares a
-// constructor, which computes each `member: Type = value`. `member?` is left out of the JSON if it is `None`, empty or
-// false.
 documents! {
     /// A limit with the values of its scope
     pub struct SubjectNames::of(subject: &v1::LimitSubject) {

@@ -130,9 +130,6 @@ impl Labels {
     }
 }
 
-// `documents!` generates each struct with `Serialize` and `JsonSchema`. `struct Name::of(arguments)` also declares a
-// constructor, which computes each `member: Type = value`. A `let` before the braces is a local variable of that
-// constructor. `member?` is left out of the JSON if it is `None`, empty or false.
 documents! {
     /// The amount of each unit
     pub struct UnitAmounts::of(amounts: Option<&v1::Amounts>)

@@ -14,9 +14,6 @@ pub fn webhook_format(entry: &v1::WebhookEntry) -> &'static str {
     }
 }
 
-// `documents!` generates each struct with `Serialize` and `JsonSchema`. `struct Name::of(arguments)` also declares a
-// constructor, which computes each `member: Type = value`. `member?` is left out of the JSON if it is `None`, empty or
-// false.
 documents! {
     /// A webhook, without its secret
     pub struct Webhook::of(entry: &v1::WebhookEntry) {

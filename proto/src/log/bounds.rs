@@ -8,9 +8,7 @@ use crate::table::{convert, nested};
 use crate::v1;
 use crate::v1::calendar::Period as Wire;
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`.
 convert! { EpochBounds <=> EpochBounds { calendar, bounds_ms } }
-// `nested!` lets a type be a field of other converted messages. An entry is `LedgerType as Message: encoder, decoder;`.
 nested! { Calendar as Calendar: |it| it.into(), |wire| wire.try_into(); }
 
 impl From<&Calendar> for v1::Calendar {

@@ -24,9 +24,6 @@ use crate::usage::decode_details;
 use crate::v1;
 use crate::v1::log_command::Command as Wire;
 
-// `variants!` generates `encode_variant` and `decode_variant` for `LedgerEnum <=> ProtobufOneof`. `wrapped` variants
-// hold one value. The last `encode` and `decode` blocks hold the match arms of the other variants.
-//
 // The message of a command is converted in the file of its topic in `convert/`, or below.
 variants! {
     Command <=> Wire
@@ -57,8 +54,6 @@ variants! {
     }
 }
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`.
-// `a as b`: the ledger's field `a` is the message's `b`.
 convert! {
     Reserve <=> LogReserve { id, attempt, request, request_digest, key as idempotency_key }
     Start <=> LogStart { id, operation }
@@ -70,16 +65,12 @@ convert! {
     Report <=> LogReport { id, request, key as idempotency_key }
 }
 
-// `encode!` generates only `From` (to protobuf) for each `LedgerType => Message { fields }`. `ledger_only` lists fields
-// that the message lacks.
-//
 // Only the document is stored. Every member parses it again.
 encode! {
     PublishPlan => LogPublishPlan { expected_generation, force, document, actor; ledger_only { plan } }
     UnreadablePlan => LogPublishPlan { expected_generation, force, document, actor; ledger_only { problem } }
 }
 
-// `nested!` lets a type be a field of other converted messages. An entry is `LedgerType as Message: encoder, decoder;`.
 nested! { AddRuns as AddRunsRequest: |it| it.into(), |wire| wire.try_into(); }
 
 impl From<&Command> for v1::LogCommand {

@@ -41,13 +41,10 @@ columns! {
     disputed confirmed voided
 }
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`. The
-// `encode` block computes further fields of the message.
 convert! {
     Account <=> StoredAccount { number, generation, epoch_start_ms, columns, legs, shards_past }
     ClosedAccount <=> StoredClosedAccount { lineage, account, epoch_end_ms; encode { slot: 0 } }
     Statement <=> StoredStatement { lineage, unit, generation, epoch_start_ms, columns, at_ms }
 }
 
-// `nested!` lets a type be a field of other converted messages. An entry is `LedgerType as Message: encoder, decoder;`.
 nested! { Columns as StoredColumns: |it| it.into(), |wire| Ok((*wire).into()); }

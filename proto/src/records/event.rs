@@ -8,9 +8,6 @@ use crate::field::required;
 use crate::table::{convert, variants};
 use crate::v1::stored_event::Kind as Wire;
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`. The
-// `encode` block computes further fields of the message. The `decode` block computes further fields of the ledger's
-// type.
 convert! {
     Event <=> StoredEvent {
         sequence, at_ms, revision;
@@ -20,9 +17,6 @@ convert! {
     Progress <=> StoredProgress { unit, currency, used, allowed, epoch_end_ms, runs_out_ms }
 }
 
-// `variants!` generates `encode_variant` and `decode_variant` for `LedgerEnum <=> ProtobufOneof`. `wrapped` variants
-// hold one value. `inline` variants list their named fields. The text after a variant is its name in errors. `a as b`:
-// the ledger's field `a` is the message's `b`. `a by f`: the function `f` decodes `a`.
 variants! {
     EventKind <=> Wire
     wrapped {

@@ -10,9 +10,6 @@ use crate::field::FieldError;
 use crate::table::{Decode, convert, nested};
 use crate::v1;
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`.
-// `a as b`: the ledger's field `a` is the message's `b`. The `encode` block computes further fields of the message. The
-// `decode` block computes further fields of the ledger's type.
 convert! {
     Lineage <=> StoredLineage {
         key, unit, kind, rule, ladder, overdraft_max, seen_generation, replayed_ms, refill_remainder,
@@ -41,7 +38,6 @@ convert! {
     }
 }
 
-// `nested!` lets a type be a field of other converted messages. An entry is `LedgerType as Message: encoder, decoder;`.
 nested! {
     LineageId as StoredLineageKey:
         |it| it.into(),

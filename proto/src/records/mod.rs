@@ -62,9 +62,6 @@ impl TryFrom<v1::SnapshotRecord> for Record {
     }
 }
 
-// `variants!` generates `encode_variant` and `decode_variant` for `LedgerEnum <=> ProtobufOneof`. `wrapped` variants
-// hold one value. The text after a variant is its name in errors. The last `encode` and `decode` blocks hold the match
-// arms of the other variants.
 variants! {
     Record <=> Wire
     wrapped {
@@ -113,9 +110,6 @@ variants! {
     }
 }
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`.
-// `a as b`: the ledger's field `a` is the message's `b`. The `encode` block computes further fields of the message. The
-// `decode` block computes further fields of the ledger's type.
 convert! {
     Header <=> StoredHeader {
         index, term, revision, clock_ms, id_floor_ms, generation, rules_version, event_sequence,
@@ -144,7 +138,6 @@ convert! {
     }
 }
 
-// `nested!` lets a type be a field of other converted messages. An entry is `LedgerType as Message: encoder, decoder;`.
 nested! {
     Freeze as StoredFreeze: |it| it.into(), |wire| wire.clone().try_into();
     LastRun as StoredLastRun: |it| it.into(), |wire| wire.clone().try_into();

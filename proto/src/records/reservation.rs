@@ -18,9 +18,6 @@ use crate::table::{Encode, convert};
 use crate::v1;
 use crate::words::Word;
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`.
-// `a as b`: the ledger's field `a` is the message's `b`. The `encode` block computes further fields of the message. The
-// `decode` block computes further fields of the ledger's type.
 convert! {
     ReservationRow <=> StoredReservation {
         id, request_digest, labels, generation, tier, state, reserved, reserved_at_ms, reserved_revision,

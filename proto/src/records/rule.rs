@@ -8,8 +8,6 @@ use crate::table::{convert, nested, variants};
 use crate::v1;
 use crate::v1::stored_rule::Rule as Wire;
 
-// `variants!` generates `encode_variant` and `decode_variant` for `LedgerEnum <=> ProtobufOneof`. `inline` variants
-// list their named fields.
 variants! {
     Rule <=> Wire
     inline {
@@ -38,12 +36,8 @@ fn decode_rule(wire: &v1::StoredRule) -> Result<Rule, FieldError> {
     decode_variant(required("rule", wire.rule.as_ref())?)
 }
 
-// `nested!` lets a type be a field of other converted messages. An entry is `LedgerType as Message: encoder, decoder;`.
 nested! { Rule as StoredRule: |it| it.into(), |wire| decode_rule(wire); }
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`. The
-// `encode` block computes further fields of the message. The `decode` block computes further fields of the ledger's
-// type.
 convert! {
     Ladder <=> StoredLadder {
         alert_percent, degrade_percent;

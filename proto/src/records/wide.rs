@@ -3,8 +3,6 @@
 use crate::table::field_types;
 use crate::v1;
 
-// `field_types!` implements `Encode` and `Decode` for a field: `LedgerType as ProtobufType: encoder, decoder;`. The
-// decoder is optional, and gets the field's name for its errors.
 field_types! {
     u128 as Option<v1::Wide>: |it| encode_u128(*it), |_, wire| Ok(decode_u128(*wire));
     i128 as Option<v1::SignedWide>: |it| encode_i128(*it), |_, wire| Ok(decode_i128(*wire));

@@ -42,9 +42,6 @@ fn decimal(parts: u128, digits: u32) -> Decimal {
     Decimal(fraction(parts, digits).replace(' ', ""))
 }
 
-// `documents!` generates each struct with `Serialize` and `JsonSchema`. `struct Name::of(arguments)` also declares a
-// constructor, which computes each `member: Type = value`. `member?` is left out of the JSON if it is `None`, empty or
-// false. `..member` inserts the members of another document.
 documents! {
     /// The rows of one request, oldest first
     pub struct RequestRows::of(rows: &[v1::UsageRow]) {

@@ -23,10 +23,6 @@ fn cost(line: &UsageLine) -> Cow<'static, str> {
     ColumnType::Money.show(Value::Number(line_sum(line, "micros")))
 }
 
-// `documents!` generates each struct with `Serialize` and `JsonSchema`. `struct Name::of(arguments)` also declares a
-// constructor, which computes each `member: Type = value`. A `let` before the braces is a local variable of that
-// constructor. `member?` is left out of the JSON if it is `None`, empty or false. `..member` inserts the members of
-// another document.
 documents! {
     /// A sum may be negative. Over 2^53 it is also there as text, under `NAME_str`
     pub struct SumLine::of(by: &[String], line: &UsageLine)

@@ -262,10 +262,8 @@ impl TryFrom<&v1::LogReverse> for Reverse {
     }
 }
 
-// `nested!` lets a type be a field of other converted messages. An entry is `LedgerType as Message: encoder, decoder;`.
 nested! { Reverse as LogReverse: |it| it.into(), |wire| wire.try_into(); }
 
-// `convert!` generates `From` (to protobuf) and `TryFrom` (back) for each `LedgerType <=> Message { fields }`.
 convert! {
     ReversedBooking <=> StoredReversedBooking { id, until_ms, parts }
     Part <=> StoredReversal { id, asked, returned, left }
