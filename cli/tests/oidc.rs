@@ -102,6 +102,12 @@ async fn a_person_is_listed_shown_frozen_and_removed() {
             |what: &str| node.ask(&["person", what, "ada@my.internal", "--reason", "a test"]).document();
         assert_eq!(act("freeze")["frozen"]["reason"], "a test");
         assert!(node.ask_text(&["key", "list"]).contains("person frozen"));
+        let plan = folder.path().join("plan.yaml");
+        std::fs::write(&plan, "schema: admissionBudget.v1\nroutes: [{ name: chat }]\nlimits:\n  day: { scope: tenant, unit: requests, period: { limit: 9, every: day } }\n").unwrap();
+        node.ask(&["plan", "apply", plan.to_str().unwrap()]).document();
+        let explained =
+            node.ask(&["explain", "--tenant", "web", "--user", "ada@my.internal", "--route", "chat"]);
+        assert!(explained.document()["warnings"].to_string().contains("is frozen"));
         assert_eq!(
             (&act("unfreeze")["frozen"], &act("remove")["keys_removed"]),
             (&Value::Null, &json!(["laptop"]))

@@ -42,8 +42,6 @@ pub struct Key {
     pub options: KeyOptions,
     /// Amounts to set together with the secret. Other amounts of the key stay.
     pub amounts: Vec<(LimitId, Override)>,
-    /// The options and the time of creation that the ledger has. `None`: the key is new.
-    standing: Option<(KeyOptions, u64)>,
     /// The key as it was read. `None`: the key is new.
     entry: Option<v1::CredentialEntry>,
 }
@@ -61,7 +59,7 @@ pub enum KeyStop {
 impl KeyStop {
     /// `None` if the key works at this time of the ledger.
     pub fn find(key: &v1::CredentialEntry, at_ms: u64) -> Option<KeyStop> {
-        if key.expires_at_ms.is_some_and(|end_ms| end_ms <= at_ms) {
+        if has_ended(key.expires_at_ms, at_ms) {
             Some(KeyStop::Expired)
         } else if key.person_frozen {
             Some(KeyStop::PersonFrozen)
@@ -73,11 +71,22 @@ impl KeyStop {
     }
 }
 
+fn has_ended(expires_at_ms: Option<u64>, at_ms: u64) -> bool {
+    expires_at_ms.is_some_and(|end_ms| end_ms <= at_ms)
+}
+
 impl Key {
     /// A new key that never expires and has no options.
     pub fn new(id: CredentialId, holder: Holder) -> Key {
-        let (description, options, amounts) = Default::default();
-        Key { id, holder, description, expires_at_ms: None, options, amounts, standing: None, entry: None }
+        Key {
+            id,
+            holder,
+            description: String::new(),
+            expires_at_ms: None,
+            options: KeyOptions::default(),
+            amounts: Vec::new(),
+            entry: None,
+        }
     }
 
     /// Turns the ledger's explanation of a request into a refusal, if this key does not work. The ledger knows only the key's labels.
@@ -186,29 +195,21 @@ impl Client {
         };
         let key = Key::new(id.clone(), Holder::try_from(&entry)?);
         let options = KeyOptions::try_from(&entry)?;
-        let standing = Some((options.clone(), entry.created_at_ms));
         let description = entry.label.clone();
-        Ok(Key {
-            description,
-            expires_at_ms: entry.expires_at_ms,
-            options,
-            standing,
-            entry: Some(entry),
-            ..key
-        })
+        Ok(Key { description, expires_at_ms: entry.expires_at_ms, options, entry: Some(entry), ..key })
     }
 
     /// Whether a key with this end has expired, by [`Client::ledger_ms`].
     pub fn has_expired(&self, expires_at_ms: Option<u64>) -> bool {
-        expires_at_ms.is_some_and(|end_ms| end_ms <= self.ledger_ms())
+        has_ended(expires_at_ms, self.ledger_ms())
     }
 
     /// Creates a key from [`Key::new`], or rotates one from [`Client::key`]: its old secret stops working.
     pub async fn issue_key(&self, key: &Key, actor: ActorName) -> Result<IssuedKey, KeyError> {
-        let Key { id, holder, description: label, expires_at_ms, options, amounts, standing, .. } =
-            key.clone();
+        let Key { id, holder, description: label, expires_at_ms, options, amounts, entry } = key.clone();
         let secret = new_secret(&id).map_err(KeyError::Id)?;
-        if standing.is_none() {
+        let only_new = entry.is_none();
+        if only_new {
             match self.key(&id).await {
                 Ok(_) => return Err(KeyError::Exists),
                 // A tenant's members and managers get DENIED for a key that they may not see, whether it exists or not.
@@ -219,8 +220,13 @@ impl Client {
             }
         }
         let set_at_ms = self.ledger_ms();
-        let only_new = standing.is_none();
-        let (options_before, created_at_ms) = standing.unwrap_or((KeyOptions::default(), set_at_ms));
+        let options_before = entry
+            .as_ref()
+            .map(KeyOptions::try_from)
+            .transpose()
+            .map_err(CallError::from)?
+            .unwrap_or_default();
+        let created_at_ms = entry.map_or(set_at_ms, |entry| entry.created_at_ms);
         let credential = Credential { secret_hash: SecretHash::of(&secret), holder, label, expires_at_ms };
         let key = SetKey { set: SetCredential { id, credential, actor }, options, amounts };
         let set = v1::SetCredentialRequest { only_new, ..(&key.set).into() };

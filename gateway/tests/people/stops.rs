@@ -285,4 +285,15 @@ async fn explain_refuses_a_key_that_does_not_work() {
         })
         .await;
     }
+
+    // A front end may name these users, so the request is admitted.
+    for (user, words) in [("working", None), ("frozen", Some("is frozen")), ("removed", Some("was removed"))]
+    {
+        let question = json!({"tenant": "acme", "user": user, "route": "later", "amounts": {"tokens": 1}});
+        let answer = company.call(&operator, "POST /explain", question).await.document();
+        assert_eq!(answer["admitted"], true, "{answer}");
+        let warning = answer["warning"].as_str();
+        assert_eq!(warning.is_some(), words.is_some(), "{answer}");
+        assert!(warning.unwrap_or_default().contains(words.unwrap_or_default()), "{answer}");
+    }
 }

@@ -37,8 +37,7 @@ pub struct Args {
     /// The tenant that pays
     #[arg(long)]
     tenant: Option<TenantId>,
-    /// The name of the caller's key, which gives the tenant, the user and its labels. Only with a key, an expiry and a stopped person
-    /// are checked too
+    /// The name of the caller's key, which gives the tenant, the user and its labels. A key that does not work gets a refusal
     #[arg(long, value_name = "NAME")]
     key: Option<CredentialId>,
     /// The tenant's user
@@ -125,6 +124,9 @@ async fn resolve_caller(
         let tenant =
             args.tenant.clone().ok_or_else(|| Failure::usage("no caller is given: add --tenant or --key"))?;
         warnings.extend(warnings::unknown_tenant(client, plan, tenant.as_str()).await);
+        if let Some(user) = &args.user {
+            warnings.extend(client.warn_of_stopped_person(user.as_str()).await);
+        }
         return Ok((tenant, args.user.clone()));
     };
     let id = &key.id;

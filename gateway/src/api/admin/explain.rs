@@ -17,13 +17,15 @@ use super::problem::{Answer, Problem};
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // `..name: T` puts the fields of the document `T` into the same JSON object.
 documents! {
-    pub(super) struct Explanation::of(answer: &v1::ExplainResponse, request: &Request, currency: Option<String>, is_unpriced: bool) {
+    pub(super) struct Explanation::of(answer: &v1::ExplainResponse, request: &Request, currency: Option<String>, is_unpriced: bool, warning: Option<String>) {
         ..decision: Explained = Explained::of(answer),
         tenant: String = request.tenant.to_string(),
         user: Option<String> = request.user.as_ref().map(UserId::to_string),
         currency: Option<String> = currency,
         /// A limit counts money, and the model has no price. This gateway forwards no such request
         unpriced: bool = is_unpriced,
+        /// The question names no key, and its user is a frozen or removed person
+        warning: Option<String> = warning,
     }
 }
 
@@ -77,10 +79,13 @@ pub(super) async fn post(call: &Call, question: Question) -> Answer<Explanation>
 
     // Ask the ledger what it would decide.
     let mut answer = call.client.with_labels(labels).explain(&request.clone().into()).await?;
+    let mut warning = None;
     if let Some(key) = &key {
         key.correct_explanation(&mut answer);
+    } else if let Some(user) = &request.user {
+        warning = call.client.warn_of_stopped_person(user.as_str()).await;
     }
-    Ok(Explanation::of(&answer, &request, plan.currency.clone(), is_unpriced))
+    Ok(Explanation::of(&answer, &request, plan.currency.clone(), is_unpriced, warning))
 }
 
 /// The tenant and the user who would make the request. If the question names a key, the key's labels are added to `labels`.

@@ -88,7 +88,7 @@ function earlierRefusal(limit, explained) {
  * @param {string} model
  * @param {string | null} refusedBy The limit of the refusal that is being checked.
  */
-function verdict({ admitted, lane, refusal, limits, skipped, unpriced }, model, refusedBy) {
+function verdict({ admitted, lane, refusal, limits, skipped, unpriced, warning }, model, refusedBy) {
   if (unpriced) return callout("bad", h("b", {}, "It would be refused."), row(h("span", {}, name(model), " has no price."), setPriceButton(model)));
   const shadow = lane === "shadow" && h("span", {}, "This is the decision of the shadow lane, which refuses nothing.");
   const isForEver = me.plan?.limits.some(({ id, resets }) => id === refusal?.limit && !resets);
@@ -99,8 +99,9 @@ function verdict({ admitted, lane, refusal, limits, skipped, unpriced }, model, 
   const unasked = open.length > 0 && h("span", {}, `Not checked, because the question lacks their label: ${open.join(", ")}.`);
   const refuser = limits.find(({ limit }) => limit === (refusal?.limit ?? refusedBy));
   const earlier = refusedBy && refuser?.quota?.limit !== null && earlierRefusal(refusedBy, refuser);
+  const stopped = warning && h("span", {}, sentence(warning));
   const said = admitted
-    ? callout(earlier ? "warn" : "good", earlier || h("b", {}, "It would pass."), unasked, shadow)
+    ? callout(earlier || warning ? "warn" : "good", earlier || h("b", {}, "It would pass."), stopped, unasked, shadow)
     : callout(
         "bad",
         h("b", {}, refusal?.limit ? `It would be refused by ${refusal.limit}.` : "It would be refused."),
