@@ -6,8 +6,10 @@ use std::process::Command;
 fn fixed_seeds_have_only_known_faults() {
     let directory = concat!(env!("CARGO_TARGET_TMPDIR"), "/combinations");
     let mut program = Command::new(env!("CARGO_BIN_EXE_combinations"));
-    let output =
-        program.args(["--seeds", "8", "--directory", directory]).output().expect("the program starts");
+    let output = program
+        .args(["--seeds", "8", "--parallel", "2", "--directory", directory])
+        .output()
+        .expect("the program starts");
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
     assert!(text.contains("pass: 8 seeds"), "{text}");

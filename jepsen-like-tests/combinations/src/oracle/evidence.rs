@@ -19,6 +19,9 @@ const LAPSE_MS: u64 = 2_000;
 /// A gateway probes the ledger once a second, and a probe may take three.
 const BREAKER_MS: u64 = 4_000;
 
+/// The slack on a machine whose writes take about a second.
+const STALLED_SLACK_MS: u64 = 4_000;
+
 pub struct Evidence<'a> {
     pub history: &'a History,
     pub timeline: Timeline<'a>,
@@ -160,7 +163,13 @@ impl<'a> Evidence<'a> {
     pub fn may_meet_slow_ledger(&self, trace: &Trace<'_>) -> bool {
         // A gateway's circuit breaker stays open for a while after the slow calls.
         let recently = trace.call.sent_ms.saturating_sub(BREAKER_MS)..=*trace.span.end();
-        self.timeline.find_slack_ms(&recently) >= self.first_setup().ledger_deadline_ms
+        let slack_ms = self.timeline.find_slack_ms(&recently);
+        let deadline_ms = self.first_setup().ledger_deadline_ms;
+        // On a stalled machine, a gateway's own threads can wait far longer than a timed write.
+        let has_starved =
+            slack_ms >= STALLED_SLACK_MS && trace.call.ended_ms - trace.call.sent_ms >= deadline_ms;
+        slack_ms >= deadline_ms
+            || has_starved
             || (trace.is_by_limiter() && self.timeline.is_limiter_recovering(trace.call.sent_ms))
     }
 

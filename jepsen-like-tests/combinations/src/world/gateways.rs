@@ -33,6 +33,14 @@ struct Instance {
     running: Option<RunningGateway>,
 }
 
+impl Instance {
+    async fn start(&mut self) {
+        let running = RunningGateway::start(small_runtime(), self.config.clone(), None).await;
+        wait_until(PATIENCE, async || running.is_ready().await).await;
+        self.running = Some(running);
+    }
+}
+
 /// A whole response.
 pub struct TextResponse {
     pub status: u16,
@@ -133,9 +141,14 @@ impl Gateways {
         let copy = instance.config.data_dir.with_extension("restarted");
         copy_directory(&instance.config.data_dir, &copy).expect("the data directory can be copied");
         instance.config.data_dir = copy;
-        let running = RunningGateway::start(small_runtime(), instance.config.clone(), None).await;
-        wait_until(PATIENCE, async || running.is_ready().await).await;
-        instance.running = Some(running);
+        instance.start().await;
+    }
+
+    /// Starts the gateways after [`Gateways::stop`].
+    pub async fn start_again(&self) {
+        for instance in &self.instances {
+            instance.lock().await.start().await;
+        }
     }
 
     pub async fn stop(&self) {

@@ -7,6 +7,9 @@ use super::World;
 use super::clock::{PATIENCE, wait_until};
 use crate::history::{Balance, Event, Rest, Row, Subject};
 
+/// A write of this length may have kept a gateway's probe from getting its answer in time.
+const STALL_MS: u64 = 1_000;
+
 impl World {
     pub(super) async fn wait_for_rest(&self) {
         self.expect_soon("all reservations end", async || {
@@ -40,6 +43,12 @@ impl World {
     /// A gateway that stops returns its shards, and reports what ran without the ledger.
     pub(super) async fn stop_and_read(&self) -> Result<Rest, String> {
         self.gateways.stop().await;
+        let has_stalled = self.writes.lock().iter().any(|(from_ms, to_ms)| to_ms - from_ms >= STALL_MS);
+        if has_stalled {
+            // A gateway that takes a stall for an outage returns its shards only at its next start.
+            self.gateways.start_again().await;
+            self.gateways.stop().await;
+        }
         if let Some(limiter) = self.limiter.clone() {
             limiter.close().await;
         }
