@@ -1,4 +1,4 @@
-//! What programs that were written for releases 0.2.0 to 0.6.0 need of the generated code.
+//! What programs that were written for releases 0.2.0 to 0.7.0 need of the generated code.
 
 mod derives;
 
@@ -44,6 +44,7 @@ impl v1::usage_record_server::UsageRecord for Silent {
     type VerifyStream = Empty<Result<v1::UsageCheck, Status>>;
 }
 impl v1::search_server::Search for Silent {}
+impl v1::tunnel_server::Tunnel for Silent {}
 impl v1::raft_server::Raft for Silent {
     type StreamAppendStream = Empty<Result<v1::AppendEntriesResponse, Status>>;
 }
