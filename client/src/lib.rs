@@ -167,6 +167,26 @@
 //! [`Client`] also has the calls of operators: plans, limits, [API keys](Key), [events](Events), the [usage record](UsageRows) and
 //! [backups](Backup). Their messages are in [`v1`].
 //!
+//! # Floors
+//!
+//! For those who change this crate: in `admission/`, a module imports only from the floors below its own. `tests/floors.rs` checks this.
+//!
+//! | floor | |
+//! | --- | --- |
+//! | `memory` | the ledger of `Limiter::in_memory` |
+//! | `limiter` | the promised front |
+//! | `task` | the task of one request, from its admission to its end |
+//! | `request` | checks and prices a request |
+//! | `admitted`, `options`, `state` | what a program gets and sets; what the requests share |
+//! | `engine/admit` | the admission: asks the ledger, or decides without it |
+//! | `engine/operations`, `engine/shards` | requests that run on a reservation; capacity for outages, and the requests on it |
+//! | `engine/reports` | what the ledger is told later: usage without a reservation, runs without the ledger, refusals |
+//! | `engine/journal`, `engine/policy` | what survives a crash; the copy of the plan |
+//! | `engine/link` | the link to the ledger: its members, and whether they answer |
+//! | `engine/settings` | what a gateway sets |
+//! | `engine/metrics`, `engine/receipts`, `engine/tools` | figures; usage from an outside source; small tools |
+//! | `engine/limits` | fixed maxima and timeouts |
+//!
 //! # Architecture invariants
 //!
 //! - [`core`] makes the decisions. It has no I/O, no clock and no randomness.

@@ -6,6 +6,7 @@ mod backups;
 mod by_id;
 mod cases;
 mod fairness;
+mod floors;
 mod following_events;
 mod layer;
 #[cfg(feature = "test-util")]

@@ -105,7 +105,7 @@ pub use config::{
     Access, AccessMode, CompletionBound, ConfigProblem, Envoy, EnvoyCount, EnvoyUnit, GatewayConfig, Hosting,
     IdentitySettings, IdentitySource, Ledger, Method, PathRule, Problem, Requests, Sdk, Upstream,
 };
-use holdfast_client::admission::parts::unix_ms;
+use holdfast_client::admission::engine::tools::clock::unix_ms;
 pub use holdfast_client::admission::{NoReceipts, OperationReceipts};
 pub use llm::{Dialect, estimator_digest, satisfies_estimator};
 #[doc(hidden)]

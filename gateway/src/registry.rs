@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use holdfast_ceiling::Permit;
-use holdfast_client::admission::parts::policy::Policy;
-use holdfast_client::admission::parts::{Admission, Refusal};
+use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::admission::engine::{Admission, Refusal};
 use holdfast_client::{CallError, Client, TenantId, v1};
 use prost::Message;
 

@@ -61,7 +61,8 @@ impl Drop for FlushGuard {
 }
 
 /// The targets of the spans of a gateway's requests.
-const SPANS: [&str; 2] = [holdfast_gateway::spans::TARGET, holdfast_client::admission::parts::spans::TARGET];
+const SPANS: [&str; 2] =
+    [holdfast_gateway::spans::TARGET, holdfast_client::admission::engine::tools::spans::TARGET];
 
 fn is_request_span(span: &Metadata<'_>) -> bool {
     SPANS.contains(&span.target())
@@ -73,16 +74,35 @@ fn parse(filter: &str, fixed: &str) -> Result<EnvFilter, String> {
         .map_err(|e| format!("log_level: {filter:?} is not a filter: {e}"))
 }
 
+/// The targets under which releases have logged the admission of requests.
+const EARLIER_ADMISSION_TARGETS: [&str; 2] =
+    ["holdfast_gateway::admission", "holdfast_client::admission::parts"];
+
+/// Modules of the admission: an earlier path, and today's.
+const MOVED_ADMISSION_MODULES: [(&str, &str); 7] = [
+    ("::accounting", "::admit::accounting"),
+    ("::ledger_breaker", "::link::ledger_breaker"),
+    ("::members", "::link::members"),
+    ("::money", "::admit::money"),
+    ("::reach", "::link::ledger_breaker"),
+    ("::runs", "::reports::runs"),
+    ("::traffic", "::reports::traffic"),
+];
+
 /// The code that admits a gateway's requests is in the client crate, so it logs under another target. This repeats each
-/// directive for `holdfast_gateway` or `holdfast_gateway::admission` for that target. There, `reach` is named
-/// `ledger_breaker`.
+/// directive for `holdfast_gateway`, or for an earlier target of that code, with today's target.
 fn with_admission(filter: &str) -> String {
-    let extra_directives = filter.split(',').filter_map(|directive| {
-        let rest = directive.trim().strip_prefix("holdfast_gateway")?;
-        let rest = rest.strip_prefix("::admission").or(Some(rest).filter(|rest| !rest.starts_with("::")))?;
-        Some(format!(",holdfast_client::admission::parts{}", rest.replace("::reach", "::ledger_breaker")))
-    });
-    extra_directives.fold(filter.to_owned(), |all, one| all + &one)
+    let mut extended = filter.to_owned();
+    for directive in filter.split(',').map(str::trim) {
+        let of_admission = EARLIER_ADMISSION_TARGETS.iter().find_map(|target| directive.strip_prefix(target));
+        let of_gateway = directive.strip_prefix("holdfast_gateway").filter(|rest| !rest.starts_with("::"));
+        let Some(rest) = of_admission.or(of_gateway) else { continue };
+        let moved = MOVED_ADMISSION_MODULES
+            .iter()
+            .find_map(|(earlier, now)| Some(format!("{now}{}", rest.strip_prefix(earlier)?)));
+        extended += &format!(",holdfast_client::admission::engine{}", moved.as_deref().unwrap_or(rest));
+    }
+    extended
 }
 
 /// Writes log lines that match `filter` to standard error, but not the same ones again and again. With a `gateway`, starts its
@@ -166,9 +186,13 @@ mod tests {
         for (filter, added) in [
             ("info", ""),
             ("info,holdfast_gateway::proxy=debug", ""),
-            ("info, holdfast_gateway=debug", ",holdfast_client::admission::parts=debug"),
-            ("holdfast_gateway", ",holdfast_client::admission::parts"),
-            ("holdfast_gateway::admission::shards=off", ",holdfast_client::admission::parts::shards=off"),
+            ("info, holdfast_gateway=debug", ",holdfast_client::admission::engine=debug"),
+            ("holdfast_gateway", ",holdfast_client::admission::engine"),
+            ("holdfast_gateway::admission::shards=off", ",holdfast_client::admission::engine::shards=off"),
+            (
+                "holdfast_client::admission::parts::runs=debug",
+                ",holdfast_client::admission::engine::reports::runs=debug",
+            ),
         ] {
             assert_eq!(with_admission(filter), format!("{filter}{added}"));
         }

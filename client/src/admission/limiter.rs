@@ -1,5 +1,5 @@
 //! The `Limiter`, with which a Rust program admits its own requests. It is a small public interface to
-//! [`super::parts`], which Holdfast's gateway uses too.
+//! [`super::engine`], which Holdfast's gateway uses too.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,16 +8,18 @@ use std::sync::Arc;
 use prometheus_client::encoding::prometheus_text;
 use prometheus_client::registry::Registry;
 use tokio::sync::{oneshot, watch};
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::sync::CancellationToken;
 use tonic::codegen::http::{HeaderMap, Response};
 use tracing::Instrument;
 
-use super::parts::log_throttle::LogThrottle;
-use super::parts::policy::CredentialCache;
-use super::parts::{Accounting, Admission};
+use super::admitted::Admitted;
+use super::engine::policy::CredentialCache;
+use super::engine::tools::log_throttle::LogThrottle;
+use super::engine::{Accounting, Admission};
+use super::options::{LimiterError, LimiterOptions};
 use super::request::CheckedRequest;
+use super::state::LimiterState;
 use super::task::limiter_closed_error;
-use super::{Admitted, LimiterError, LimiterOptions};
 use crate::layer::answer;
 use crate::{CallError, Client, ClientBuilder, ErrorReason, Request};
 
@@ -28,18 +30,7 @@ use crate::{CallError, Client, ClientBuilder, ErrorReason, Request};
 /// - If it is opened while the ledger is unreachable, it admits nothing until the ledger is back.
 /// - It counts as a gateway in an upgrade. So `holdfast upgrade finish` waits until your program has the new version of this crate.
 #[derive(Clone)]
-pub struct Limiter(Arc<LimiterState>);
-
-pub(super) struct LimiterState {
-    pub(super) accounting: Accounting,
-    pub(super) admission: Admission,
-    pub(super) estimator: Option<String>,
-    /// Cancelled by [`Limiter::close`].
-    pub(super) closing: CancellationToken,
-    pub(super) log_throttle: LogThrottle,
-    /// Ends the background tasks if the limiter is dropped without a close.
-    _stop: DropGuard,
-}
+pub struct Limiter(pub(super) Arc<LimiterState>);
 
 impl Limiter {
     /// Opens the journal, and connects to the nodes of `client`. Then books in the background what an earlier process has left.
@@ -55,7 +46,8 @@ impl Limiter {
         let client = client.map_err(|error| LimiterError::Invalid(error.to_string()))?;
         let directory = settings.data_dir.clone();
         let opened =
-            tokio::task::spawn_blocking(move || Accounting::open(&settings, client, Arc::default())).await;
+            tokio::task::spawn_blocking(move || Accounting::open(&settings, client, Arc::default(), None))
+                .await;
         let opened =
             opened.map_err(|error| error.to_string()).and_then(|opened| opened.map_err(|error| error.0));
         let accounting = opened
@@ -65,21 +57,6 @@ impl Limiter {
             return Err(refused);
         }
         Ok(Limiter::start(accounting, estimator))
-    }
-
-    /// A limiter for tests, with a ledger of its own in memory. `plan` is the YAML text of a plan. It needs the feature `test-util`.
-    ///
-    /// The rules are those of a real cluster, but it uses no socket, file or thread, and it forgets every budget when it is dropped. Its
-    /// time begins on 2030-01-01 at 00:00 UTC and follows Tokio's clock, so a test can pause and advance it. Its [client](Limiter::client)
-    /// serves reservations, reports, quotas and events, but not the calls of operators.
-    ///
-    /// # Errors
-    /// The plan is invalid.
-    #[cfg(feature = "test-util")]
-    pub async fn in_memory(plan: &str) -> Result<Limiter, LimiterError> {
-        let limiter = super::parts::memory::MemoryLedger::new(plan)?.open_limiter(|_| {})?;
-        limiter.0.admission.wait_for_policy().await;
-        Ok(limiter)
     }
 
     pub(super) fn start(accounting: Accounting, estimator: Option<String>) -> Limiter {

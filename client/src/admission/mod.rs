@@ -21,14 +21,30 @@
 //! ```
 
 mod admitted;
-mod limiter;
-mod options;
 #[doc(hidden)]
-pub mod parts;
+pub mod engine;
+mod limiter;
+#[cfg(feature = "test-util")]
+#[doc(hidden)]
+pub mod memory;
+mod options;
 mod request;
+mod state;
 mod task;
 
 pub use admitted::Admitted;
+pub use engine::receipts::{NoReceipts, OperationReceipts};
 pub use limiter::Limiter;
 pub use options::{LimiterError, LimiterOptions};
-pub use parts::operations::{NoReceipts, OperationReceipts};
+
+/// The earlier name of [`engine`], with the earlier paths of its modules.
+#[doc(hidden)]
+pub mod parts {
+    pub use super::engine::link::{breaker, ledger_breaker, members, outage};
+    pub use super::engine::reports::{runs, traffic};
+    pub use super::engine::tools::clock::unix_ms;
+    pub use super::engine::tools::{log_throttle, names, spans};
+    pub use super::engine::*;
+    #[cfg(feature = "test-util")]
+    pub use super::memory;
+}

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use holdfast_proto::ledger::ReservationId;
 
-use super::OperationReceipts;
-use super::parts::{AdmissionSettings, operation_id};
+use super::engine::receipts::OperationReceipts;
+use super::engine::{AdmissionSettings, operation_id};
 use crate::limits::SHARDS_MAX;
 
 /// The settings of a [`Limiter`](super::Limiter).

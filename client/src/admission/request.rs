@@ -7,10 +7,10 @@ use holdfast_proto::figures::add_cost;
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::ids::ModelName;
 
-use super::limiter::LimiterState;
-use super::parts::RequestKey;
-use super::parts::policy::{Cost, Policy};
-use super::parts::reports::{LostUsage, Reports};
+use super::engine::RequestKey;
+use super::engine::policy::{Cost, Policy};
+use super::engine::reports::{LostUsage, Reports};
+use super::state::LimiterState;
 use crate::metering::{Bookkeeper, LATE_USAGE, Terms, UsageToBook};
 use crate::{Amounts, CallError, ErrorReason, Failure, FieldError, Request, SentLabels, Unit, Usage};
 
@@ -122,7 +122,7 @@ impl Bookkeeper for RequestContext {
             Some((self.policy.bill(admitted, answered, used)?, self.policy.generation()))
         });
         let lacks_money = terms.reserved.get(Unit::Micros).is_some()
-            && super::parts::money::lacks_money(&to_book.end.actual);
+            && super::engine::admit::money::lacks_money(&to_book.end.actual);
         // If the limiter priced the hold but the usage states no money, settle as an estimate. The ledger then books
         // the held money instead of 0.
         to_book.end.estimated |= lacks_money && self.checked.priced_input.is_some();

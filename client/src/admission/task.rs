@@ -13,12 +13,12 @@ use holdfast_proto::ledger::command;
 use holdfast_proto::v1::QuotaLine;
 use tokio::sync::oneshot;
 
-use super::Admitted;
-use super::limiter::LimiterState;
-use super::parts::outage::Outage;
-use super::parts::policy::Policy;
-use super::parts::{AdmissionWaiter, AdmitOptions, Execution, Grant, Owner, Refusal, StartError};
+use super::admitted::Admitted;
+use super::engine::link::outage::Outage;
+use super::engine::policy::Policy;
+use super::engine::{AdmissionWaiter, AdmitOptions, Execution, Grant, Owner, Refusal, StartError};
 use super::request::{CheckedRequest, RequestContext};
+use super::state::LimiterState;
 use crate::core::OperationEnd;
 use crate::metering::{Hold, MeterReader, RunningRequest, Terms, UsageToBook};
 use crate::{Amounts, CallError, ErrorReason, Failure, FieldError};

@@ -8,7 +8,7 @@ mod yielding;
 
 use std::time::Duration;
 
-use holdfast_client::admission::parts::memory::MemoryLedger;
+use holdfast_client::admission::memory::MemoryLedger;
 use holdfast_client::{
     Admitted, Amounts, CallError, ErrorReason, Limiter, Receipt, Request, ReservationId, Unit, v1,
 };

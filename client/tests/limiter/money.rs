@@ -1,7 +1,7 @@
 //! Prices, estimators and refusals.
 
 use axum::http::HeaderMap;
-use holdfast_client::admission::parts::memory::Condition;
+use holdfast_client::admission::memory::Condition;
 use holdfast_client::{ErrorReason, Request, Unit, Usage};
 
 use super::{SHARDS, World, get_shards, pass_seconds, plan, reason, tokens};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_client::admission::parts::memory::Condition;
+use holdfast_client::admission::memory::Condition;
 use holdfast_client::{CallError, ErrorReason, Usage};
 use tokio::time::Instant;
 

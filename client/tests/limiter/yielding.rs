@@ -1,6 +1,6 @@
 //! Emergency shards make room for requests, but only where that helps.
 
-use holdfast_client::admission::parts::memory::Condition;
+use holdfast_client::admission::memory::Condition;
 use holdfast_client::{Request, Tier, Unit};
 
 use super::{SHARDS, TOKENS, World, asking, get_shards, pass_seconds, plan, tokens};

@@ -2,7 +2,7 @@
 //! same key.
 
 use axum::http::StatusCode;
-use holdfast_client::admission::parts::Repetition;
+use holdfast_client::admission::engine::Repetition;
 
 use super::ErrorAnswer;
 

@@ -2,7 +2,7 @@
 //! ambiguous. All entry points of the gateway check this before they ask the ledger.
 
 use axum::http::StatusCode;
-use holdfast_client::admission::parts::policy::{AmbiguousModel, Policy};
+use holdfast_client::admission::engine::policy::{AmbiguousModel, Policy};
 use holdfast_proto::ledger::SentLabels;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::ModelList;

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use axum::http::header::HeaderMap;
-use holdfast_client::admission::parts::Grant;
-use holdfast_client::admission::parts::policy::{ApplicableLimit, Policy};
+use holdfast_client::admission::engine::Grant;
+use holdfast_client::admission::engine::policy::{ApplicableLimit, Policy};
 use holdfast_client::{Failure, Tier};
 use holdfast_proto::figures::{self, room};
 use holdfast_proto::ledger::answer::Rejection;

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::{Labels, SentLabels, v1};
 use holdfast_proto::ledger::labels::KEY;
 use holdfast_proto::ledger::plan::LabelSource;

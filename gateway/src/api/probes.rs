@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use holdfast_client::admission::parts::outage::OutageCause;
+use holdfast_client::admission::engine::link::outage::OutageCause;
 use holdfast_tls::Certificates;
 
 use super::JsonApi;

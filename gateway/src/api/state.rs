@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use holdfast_ceiling::Ceiling;
 use holdfast_client::Client;
-use holdfast_client::admission::parts::ledger_breaker::LedgerBreaker;
-use holdfast_client::admission::parts::reports::Reports;
-use holdfast_client::admission::parts::shards::Shards;
-use holdfast_client::admission::parts::traffic::Traffic;
-use holdfast_client::admission::parts::{Accounting, Admission};
+use holdfast_client::admission::engine::link::ledger_breaker::LedgerBreaker;
+use holdfast_client::admission::engine::reports::Reports;
+use holdfast_client::admission::engine::reports::traffic::Traffic;
+use holdfast_client::admission::engine::shards::Shards;
+use holdfast_client::admission::engine::{Accounting, Admission};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;

@@ -1,7 +1,7 @@
 //! Converts the gateway's configuration into the settings for the client crate's admission.
 
-use holdfast_client::admission::parts::policy::ModelSettings;
-use holdfast_client::admission::parts::{AdmissionSettings, BreakerSettings};
+use holdfast_client::admission::engine::policy::ModelSettings;
+use holdfast_client::admission::engine::{AdmissionSettings, BreakerSettings};
 
 use super::{GatewayConfig, Ledger};
 

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use axum::http::HeaderName;
-use holdfast_client::admission::parts::operation_id;
+use holdfast_client::admission::engine::operation_id;
 use holdfast_client::limits::SHARDS_MAX;
 use holdfast_config::Findings;
 use holdfast_oidc::KEY_PREFIX;

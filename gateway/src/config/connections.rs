@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use holdfast_ceiling::limits::SHARE_PERCENT;
-use holdfast_client::admission::parts::BreakerSettings;
+use holdfast_client::admission::engine::BreakerSettings;
 use holdfast_client::limits::SHARDS;
 use holdfast_proto::spelling::Spelling;
 use holdfast_tls::ServerSettings;

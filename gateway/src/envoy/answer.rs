@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, StatusCode};
-use holdfast_client::admission::parts::outage::Outage;
-use holdfast_client::admission::parts::policy::Policy;
-use holdfast_client::admission::parts::{Backing, Grant, Refusal};
+use holdfast_client::admission::engine::link::outage::Outage;
+use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::admission::engine::{Backing, Grant, Refusal};
 use holdfast_client::{Amounts, Failure, Unit};
 use holdfast_proto::ledger::answer::Rejection;
 use holdfast_proto::v1::QuotaLine;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use holdfast_ceiling::Permit;
 use holdfast_client::Reservation;
-use holdfast_client::admission::parts::outage::Outage;
-use holdfast_client::admission::parts::shards::{ShardRun, ShardStartError};
-use holdfast_client::admission::parts::{Backing, Grant, operation_id};
+use holdfast_client::admission::engine::link::outage::Outage;
+use holdfast_client::admission::engine::shards::{ShardRun, ShardStartError};
+use holdfast_client::admission::engine::{Backing, Grant, operation_id};
 use holdfast_client::core::OperationEnd;
 use holdfast_client::usage::Details;
 use tokio::sync::oneshot;

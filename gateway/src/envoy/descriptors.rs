@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::hash::{BuildHasher, RandomState};
 use std::str::FromStr;
 
-use holdfast_client::admission::parts::names::replace_names_with_ids;
+use holdfast_client::admission::engine::tools::names::replace_names_with_ids;
 use holdfast_client::usage::Details;
 use holdfast_client::{Amounts, ErrorReason, Failure, Labels, SentLabels, Unit};
 use holdfast_proto::ledger::command::Request;

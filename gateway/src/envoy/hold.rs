@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use holdfast_client::admission::parts::reports::Settlement;
+use holdfast_client::admission::engine::reports::Settlement;
 use holdfast_client::{Amounts, Reservation, ReservationId, Unit};
 use prost_types::value::Kind;
 use prost_types::{Struct, Value};

@@ -7,9 +7,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use holdfast_client::admission::parts::OutageDetector;
-use holdfast_client::admission::parts::ledger_breaker::LedgerBreaker;
-use holdfast_client::admission::parts::outage::OutageCause;
+use holdfast_client::admission::engine::OutageDetector;
+use holdfast_client::admission::engine::link::ledger_breaker::LedgerBreaker;
+use holdfast_client::admission::engine::link::outage::OutageCause;
 use holdfast_client::core::Asked;
 use holdfast_client::{Client, ReservationId};
 use tokio::sync::Notify;

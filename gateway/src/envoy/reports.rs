@@ -1,9 +1,9 @@
 //! Books usage that Envoy reports after an answer. The usage is real, so it is always booked, as debt if need be.
 
-use holdfast_client::admission::parts::OutageDetector;
-use holdfast_client::admission::parts::names::truncate_hash;
-use holdfast_client::admission::parts::outage::Outage;
-use holdfast_client::admission::parts::reports::{Booking, Origin, UsageReport};
+use holdfast_client::admission::engine::OutageDetector;
+use holdfast_client::admission::engine::link::outage::Outage;
+use holdfast_client::admission::engine::reports::{Booking, Origin, UsageReport};
+use holdfast_client::admission::engine::tools::names::truncate_hash;
 use holdfast_client::{CallError, Done, ErrorReason, Unit};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::IdempotencyKey;

@@ -7,9 +7,9 @@
 use std::sync::Arc;
 
 use holdfast_ceiling::{Ceiling, Full, Permit};
-use holdfast_client::admission::parts::log_throttle::LogThrottle;
-use holdfast_client::admission::parts::outage::{Outage, OutageCause};
-use holdfast_client::admission::parts::{AdmitOptions, Grant, Refusal};
+use holdfast_client::admission::engine::link::outage::{Outage, OutageCause};
+use holdfast_client::admission::engine::tools::log_throttle::LogThrottle;
+use holdfast_client::admission::engine::{AdmitOptions, Grant, Refusal};
 use holdfast_client::{ErrorReason, v1};
 use holdfast_tls::Caller;
 use tokio::time::{Instant, timeout_at};

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use holdfast_client::admission::parts::operations::Operations;
-use holdfast_client::admission::parts::policy::LatestPolicy;
-use holdfast_client::admission::parts::reports::Reports;
-use holdfast_client::admission::parts::runs::Runs;
-use holdfast_client::admission::parts::shards::Shards;
-use holdfast_client::admission::parts::traffic::Traffic;
-use holdfast_client::admission::parts::{Accounting, Admission, BreakerSettings};
+use holdfast_client::admission::engine::operations::Operations;
+use holdfast_client::admission::engine::policy::LatestPolicy;
+use holdfast_client::admission::engine::reports::Reports;
+use holdfast_client::admission::engine::reports::runs::Runs;
+use holdfast_client::admission::engine::reports::traffic::Traffic;
+use holdfast_client::admission::engine::shards::Shards;
+use holdfast_client::admission::engine::{Accounting, Admission, BreakerSettings};
 use holdfast_proto::ledger::ids::RegionName;
 use tokio_util::task::TaskTracker;
 

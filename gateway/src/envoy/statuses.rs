@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_client::admission::parts::policy::ApplicableLimit;
+use holdfast_client::admission::engine::policy::ApplicableLimit;
 use holdfast_client::{Amounts, Labels};
 use holdfast_proto::figures::room;
 use holdfast_proto::ledger;

@@ -15,9 +15,9 @@ use std::time::Instant;
 use axum::http::HeaderMap;
 use axum::http::header::{AUTHORIZATION, ORIGIN};
 use futures_util::future::BoxFuture;
-use holdfast_client::admission::parts::ledger_breaker::{CallBarrier, LedgerBreaker};
-use holdfast_client::admission::parts::outage::Outage;
-use holdfast_client::admission::parts::policy::CredentialCache;
+use holdfast_client::admission::engine::link::ledger_breaker::{CallBarrier, LedgerBreaker};
+use holdfast_client::admission::engine::link::outage::Outage;
+use holdfast_client::admission::engine::policy::CredentialCache;
 use holdfast_client::v1::{CredentialEntry, HolderRole};
 use holdfast_client::{CallError, Client, ErrorReason, Labels};
 use holdfast_oidc::{Verifier, is_token};
@@ -418,7 +418,7 @@ fn name_in<T: FromStr<Err = IdError>>(headers: &HeaderMap, header: &str) -> Resu
 mod tests {
     #![allow(clippy::unwrap_used)]
     use axum::http::HeaderValue;
-    use holdfast_client::admission::parts::BreakerSettings;
+    use holdfast_client::admission::engine::BreakerSettings;
 
     use super::*;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use holdfast_client::admission::parts::outage::Outage;
+use holdfast_client::admission::engine::link::outage::Outage;
 use holdfast_client::{ErrorReason, v1};
 use holdfast_oidc::Person;
 use holdfast_proto::ledger::credential::SecretHash;

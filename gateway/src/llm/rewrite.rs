@@ -1,7 +1,7 @@
 //! Changes the body of a request before it is forwarded: degrades the request, limits the length of its completion, or
 //! asks the provider to report the usage of a stream.
 
-use holdfast_client::admission::parts::policy::list_dependent_fields;
+use holdfast_client::admission::engine::policy::list_dependent_fields;
 use holdfast_proto::ledger::plan::Rewrite;
 use serde_json::Value;
 

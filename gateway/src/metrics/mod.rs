@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use holdfast_ceiling::Ceilings;
-use holdfast_client::admission::parts::metrics::AdmissionMetrics;
+use holdfast_client::admission::engine::metrics::AdmissionMetrics;
 use prometheus_client::encoding::{EncodeLabelSet, prometheus_text};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_client::admission::parts::policy::{find_plain_entry, strip_date};
+use holdfast_client::admission::engine::policy::{find_plain_entry, strip_date};
 use holdfast_proto::ledger::plan::{CLASSES, Plan, PlanError, Price};
 
 use super::{Review, format_first_names, line};

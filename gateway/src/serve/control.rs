@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use holdfast_client::admission::parts::policy::ModelSettings;
+use holdfast_client::admission::engine::policy::ModelSettings;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;

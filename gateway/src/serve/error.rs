@@ -1,6 +1,6 @@
 //! Errors of a gateway as a whole.
 
-use holdfast_client::admission::parts::journal;
+use holdfast_client::admission::engine::journal;
 
 use crate::config::ConfigProblem;
 

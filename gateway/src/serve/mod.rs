@@ -19,8 +19,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use holdfast_ceiling::{Ceilings, Seats};
-use holdfast_client::admission::parts::operations::{NoReceipts, OperationReceipts};
-use holdfast_client::admission::parts::{Accounting, Admission, AdmissionSettings};
+use holdfast_client::admission::engine::{Accounting, Admission, AdmissionSettings};
+use holdfast_client::admission::{NoReceipts, OperationReceipts};
 use holdfast_client::{Client, ClientBuilder};
 use holdfast_config::Configuration;
 use holdfast_oidc::Verifier;
@@ -153,10 +153,14 @@ impl Gateway {
         let upstreams = watch::Sender::new(Arc::new(Upstreams::open(&config).map_err(config_error)?));
         let metrics = Arc::new(Metrics::new(Ceilings::new(config.requests.tenant_share_percent)));
         set_build_info(&config, &metrics);
-        let settings =
-            AdmissionSettings { receipts, take_over: Some(first_journal::TAKE_OVER), ..config.admission() };
-        let accounting = Accounting::open(&settings, client, Arc::clone(&metrics.admission))
-            .map_err(ServeError::from_journal_error)?;
+        let settings = AdmissionSettings { receipts, ..config.admission() };
+        let accounting = Accounting::open(
+            &settings,
+            client,
+            Arc::clone(&metrics.admission),
+            Some(first_journal::TAKE_OVER),
+        )
+        .map_err(ServeError::from_journal_error)?;
         let Accounting { client, breaker, journal, tasks, .. } = &accounting;
 
         // Prepare to identify callers.

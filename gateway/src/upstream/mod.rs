@@ -27,7 +27,7 @@ use axum::http::{Request, Response, StatusCode, Uri};
 use futures_util::TryFutureExt;
 use futures_util::future::Either;
 use holdfast_client::Scheduler;
-use holdfast_client::admission::parts::breaker::Breaker;
+use holdfast_client::admission::engine::link::breaker::Breaker;
 use holdfast_https::{Pieces, Pool, PooledBody, SendError};
 use holdfast_proto::ledger::ids::TenantId;
 use holdfast_proto::ledger::plan::Match;

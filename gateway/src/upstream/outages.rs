@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use holdfast_client::admission::parts::{Admission, Refusal};
+use holdfast_client::admission::engine::{Admission, Refusal};
 use holdfast_client::v1;
 use tokio::sync::watch;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_client::admission::parts::policy::LatestPolicy;
+use holdfast_client::admission::engine::policy::LatestPolicy;
 use holdfast_proto::ledger::plan::pattern_matches;
 use tokio::sync::watch;
 

@@ -1,4 +1,5 @@
-//! Finds imports that do not point down, by a search of the source text. The node and the gateway both include this file.
+//! Finds imports that do not point down, by a search of the source text. The node, the gateway and the client include
+//! this file.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::{Client, Key, SentLabels, Unit, v1};
 use holdfast_ledger::command::Request;
 use holdfast_ledger::credential::Holder;

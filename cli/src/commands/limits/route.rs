@@ -1,6 +1,6 @@
 //! `holdfast route`: freezes and unfreezes a route for a tenant, a user or a label.
 
-use holdfast_client::admission::parts::policy::list_freeze_scopes;
+use holdfast_client::admission::engine::policy::list_freeze_scopes;
 use holdfast_client::{CallError, Client, Labels};
 use holdfast_ledger::command::{Freeze, Unfreeze};
 use holdfast_ledger::ids::{ModelName, RegionName, RouteName, TenantId, UserId};

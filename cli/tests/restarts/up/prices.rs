@@ -1,6 +1,6 @@
 //! A model has one price, however its name is spelt, and that is the price which an operator sets.
 
-use holdfast_client::admission::parts::policy::{ModelSettings, resolve};
+use holdfast_client::admission::engine::policy::{ModelSettings, resolve};
 use holdfast_ledger::Plan;
 
 use super::*;

@@ -12,7 +12,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use holdfast_ceiling::Permit;
-use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::{Client, ErrorReason, Labels, v1};
 use holdfast_proto::access::Role;
 use holdfast_proto::convert::labels::encode_labels;

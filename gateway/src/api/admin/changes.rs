@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use holdfast_client::admission::parts::policy::list_freeze_scopes;
+use holdfast_client::admission::engine::policy::list_freeze_scopes;
 use holdfast_client::v1;
 use holdfast_proto::convert::operators::checked_reason;
 use holdfast_proto::documents;

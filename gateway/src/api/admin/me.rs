@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_client::admission::parts::policy::PriceSource;
+use holdfast_client::admission::engine::policy::PriceSource;
 use holdfast_client::usage::{ColumnType, Value as Cell};
 use holdfast_client::{SentLabels, v1};
 use holdfast_proto::convert::labels::encode_labels;

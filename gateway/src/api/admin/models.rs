@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_client::admission::parts::policy::{Policy, PriceSource, is_free};
+use holdfast_client::admission::engine::policy::{Policy, PriceSource, is_free};
 use holdfast_client::usage::{ColumnType, Value as Cell};
 use holdfast_proto::documents;
 use holdfast_proto::json::{Decimal, Instant};

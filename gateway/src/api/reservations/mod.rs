@@ -41,8 +41,8 @@ pub(crate) use self::owners::Owners;
 pub(crate) use self::problem::from_identity_error;
 use self::problem::{from_call_error, invalid};
 pub(super) use self::values::{Id, Name};
-use holdfast_client::admission::parts::policy::Policy;
-use holdfast_client::admission::parts::reports::{JournalOutcome, Origin, Settlement as WaitingSettlement};
+use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::admission::engine::reports::{JournalOutcome, Origin, Settlement as WaitingSettlement};
 
 use crate::answer::ErrorAnswer;
 use crate::config::{Method, PathRule};

@@ -4,7 +4,7 @@
 //! [`maybe_on_other_shard`].
 
 use axum::http::StatusCode;
-use holdfast_client::admission::parts::outage::Outage;
+use holdfast_client::admission::engine::link::outage::Outage;
 use holdfast_client::{CallError, ErrorReason, Failure, FieldError};
 use holdfast_proto::documents;
 use holdfast_proto::json::{Bare, Refusal, object};

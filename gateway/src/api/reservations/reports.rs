@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use bytes::Bytes;
-use holdfast_client::admission::parts::reports::{Booking, Origin, UsageReport};
+use holdfast_client::admission::engine::reports::{Booking, Origin, UsageReport};
 use holdfast_client::{CallError, Done, ErrorReason, State, Tier, v1};
 use holdfast_proto::ledger::command::Report;
 use holdfast_proto::words::Word;

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use axum::response::Response;
-use holdfast_client::admission::parts::outage::Outage;
-use holdfast_client::admission::parts::{
+use holdfast_client::admission::engine::link::outage::Outage;
+use holdfast_client::admission::engine::{
     AdmitOptions, Backing, CallerReserve, OutageFallback, Owner, Refusal,
 };
 use holdfast_client::{Done, Failure, SentLabels};

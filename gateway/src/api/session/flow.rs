@@ -13,7 +13,7 @@ use axum::http::{HeaderMap, Uri};
 use axum::response::Redirect;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use holdfast_client::admission::parts::log_throttle::LogThrottle;
+use holdfast_client::admission::engine::tools::log_throttle::LogThrottle;
 use holdfast_oidc::{Attempt, SignInError, TokenError, Verifier};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 

@@ -4,7 +4,7 @@
 //! gateways, and only the browser's cookie has the new secret.
 
 use axum::http::StatusCode;
-use holdfast_client::admission::parts::policy::CredentialCache;
+use holdfast_client::admission::engine::policy::CredentialCache;
 use holdfast_client::{CallError, Client, KeyError};
 use holdfast_proto::access::Role;
 use holdfast_proto::ledger::command::RemoveCredential;

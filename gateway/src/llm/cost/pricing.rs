@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use holdfast_client::admission::parts::policy::{
+use holdfast_client::admission::engine::policy::{
     AnsweredModel, ModelSettings, NameForms, ResolvedModel, is_free, make_bill, resolve, strip_date,
     sum_token_prices,
 };

@@ -5,9 +5,9 @@
 //! A cancel passes any limit and any freeze, unless it is repeated often. It is counted only where the limits have room.
 
 use axum::http::request::Parts;
-use holdfast_client::admission::parts::policy::Policy;
-use holdfast_client::admission::parts::reports::Origin;
-use holdfast_client::admission::parts::{Grant, Refusal};
+use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::admission::engine::reports::Origin;
+use holdfast_client::admission::engine::{Grant, Refusal};
 use holdfast_client::{Amounts, Failure, SentLabels, Unit, v1};
 use holdfast_proto::ledger::answer::Reason;
 use holdfast_proto::ledger::command::Request;

@@ -13,7 +13,7 @@ pub(super) mod waiting;
 use std::sync::Arc;
 
 use holdfast_client::SentLabels;
-use holdfast_client::admission::parts::{AdmissionWaiter, Refusal};
+use holdfast_client::admission::engine::{AdmissionWaiter, Refusal};
 use holdfast_proto::ledger::command;
 use tracing::Span;
 use xxhash_rust::xxh3::Xxh3Default;

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use holdfast_client::admission::parts::policy::AllowedModels;
+use holdfast_client::admission::engine::policy::AllowedModels;
 use holdfast_proto::ledger::ids::ModelName;
 
 use super::candidates::{Candidate, Group};

@@ -6,9 +6,9 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use holdfast_client::admission::parts::operations::RunningOperation;
-use holdfast_client::admission::parts::policy::Policy;
-use holdfast_client::admission::parts::{AdmissionWaiter, AdmitOptions, Execution, OutageFallback, Refusal};
+use holdfast_client::admission::engine::operations::RunningOperation;
+use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::admission::engine::{AdmissionWaiter, AdmitOptions, Execution, OutageFallback, Refusal};
 use holdfast_client::core::OperationEnd;
 use holdfast_client::usage::Details;
 use holdfast_client::{Amounts, SentLabels, Unit};

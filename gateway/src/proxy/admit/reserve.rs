@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use holdfast_client::admission::parts::policy::Policy;
-use holdfast_client::admission::parts::{AdmissionWaiter, AdmitOptions, Grant, OutageFallback, Owner};
+use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::admission::engine::{AdmissionWaiter, AdmitOptions, Grant, OutageFallback, Owner};
 use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::plan::{Price, Route};

@@ -3,8 +3,8 @@
 //! is, and how much is left.
 
 use axum::http::request::Parts;
-use holdfast_client::admission::parts::Refusal;
-use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::engine::Refusal;
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::{Amounts, Unit};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::Price;

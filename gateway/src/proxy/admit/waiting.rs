@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_client::admission::parts::{AdmissionWaiter, Refusal};
+use holdfast_client::admission::engine::{AdmissionWaiter, Refusal};
 use holdfast_client::{Rejection, Unit};
 use holdfast_proto::ledger::answer::Reason;
 

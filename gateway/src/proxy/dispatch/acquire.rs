@@ -7,7 +7,7 @@
 
 use std::time::Instant;
 
-use holdfast_client::admission::parts::AdmissionWaiter;
+use holdfast_client::admission::engine::AdmissionWaiter;
 use holdfast_client::{Slot, Turn};
 
 use super::Dispatch;

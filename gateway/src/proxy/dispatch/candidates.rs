@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_client::Turn;
-use holdfast_client::admission::parts::Execution;
+use holdfast_client::admission::engine::Execution;
 
 use super::Dispatch;
 use super::acquire::{AttemptNeeds, AttemptPermit};

@@ -9,7 +9,7 @@ use axum::http::{Method, StatusCode, Uri};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use holdfast_client::Amounts;
-use holdfast_client::admission::parts::policy::Cost;
+use holdfast_client::admission::engine::policy::Cost;
 use holdfast_client::core::OperationEnd;
 use holdfast_proto::ledger::command::Request;
 use serde_json::Value;

@@ -7,7 +7,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use holdfast_client::admission::parts::Execution;
+use holdfast_client::admission::engine::Execution;
 use holdfast_client::core::OperationEnd;
 use holdfast_client::usage::Details;
 use holdfast_client::{Amounts, ReservationId};

@@ -3,7 +3,7 @@
 
 use axum::http::header::HeaderMap;
 use holdfast_client::Amounts;
-use holdfast_client::admission::parts::Execution;
+use holdfast_client::admission::engine::Execution;
 use holdfast_client::core::OperationEnd;
 use holdfast_proto::ledger::ids::ModelName;
 

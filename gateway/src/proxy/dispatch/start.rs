@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use holdfast_client::admission::parts::journal::JournalError;
-use holdfast_client::admission::parts::policy::Policy;
-use holdfast_client::admission::parts::shards::SlotsInUse;
-use holdfast_client::admission::parts::{Backing, Execution, Grant, KeyClaim, StartError};
+use holdfast_client::admission::engine::journal::JournalError;
+use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::admission::engine::shards::SlotsInUse;
+use holdfast_client::admission::engine::{Backing, Execution, Grant, KeyClaim, StartError};
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{CallError, Turn};
 use holdfast_proto::ledger::command::Request;

@@ -6,7 +6,7 @@ use axum::http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use axum::http::request::Parts;
 use bytes::Bytes;
 use holdfast_ceiling::Permit;
-use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::{Amounts, Labels, SentLabels, TenantId};
 use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::ids::UserId;

@@ -9,7 +9,7 @@ use axum::http::header::{CONTENT_ENCODING, HeaderMap, HeaderName, HeaderValue};
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::stream;
-use holdfast_client::admission::parts::Execution;
+use holdfast_client::admission::engine::Execution;
 use holdfast_client::{ReservationId, TenantId};
 use holdfast_proto::ledger::ids::ShardId;
 use holdfast_proto::v1::QuotaLine;

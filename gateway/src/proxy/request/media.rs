@@ -4,7 +4,7 @@
 
 use axum::http::HeaderMap;
 use bytes::Bytes;
-use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_proto::ledger::plan::{Metered, Price};
 
 use super::parsed::ParsedRequest;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use holdfast_client::admission::parts::policy::{Policy, PriceSource, ResolvedModel};
+use holdfast_client::admission::engine::policy::{Policy, PriceSource, ResolvedModel};
 use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::plan::{Metered, Price};
 

@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use axum::http::request::Parts;
-use holdfast_client::admission::parts::RequestKey;
+use holdfast_client::admission::engine::RequestKey;
 use holdfast_proto::ledger::SentLabels;
 use sha2::{Digest, Sha256};
 use xxhash_rust::xxh3::Xxh3Default;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_client::admission::parts::log_throttle::LogThrottle;
+use holdfast_client::admission::engine::tools::log_throttle::LogThrottle;
 use holdfast_proto::ledger::ids::TenantId;
 use parking_lot::Mutex;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_client::admission::parts::policy::{Cost, Policy};
+use holdfast_client::admission::engine::policy::{Cost, Policy};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::{Price, TOKEN_PARTS};
 

@@ -11,7 +11,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use holdfast_client::admission::parts::journal::{
+use holdfast_client::admission::engine::journal::{
     Change, JournalError, JournalMigration, Space, put_aside, sync_dir,
 };
 

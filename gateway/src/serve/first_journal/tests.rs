@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use holdfast_client::admission::parts::journal::Journal;
+use holdfast_client::admission::engine::journal::Journal;
 
 use super::{TAKE_OVER, wait_for_release};
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::{Amounts, CallError, Client, v1};
 use holdfast_ledger::command::Request;
 use holdfast_ledger::plan::Plan;

@@ -3,7 +3,7 @@
 use std::io::BufRead;
 use std::path::PathBuf;
 
-use holdfast_client::admission::parts::policy::{ModelSettings, resolve};
+use holdfast_client::admission::engine::policy::{ModelSettings, resolve};
 use holdfast_gateway::llm::{Body, Form, bill_of_answer};
 use holdfast_ledger::Plan;
 use holdfast_ledger::plan::{Bill, BillItem, PriceBook};

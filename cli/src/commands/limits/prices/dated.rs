@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_client::admission::parts::policy::{ModelSettings, find_plain_entry, resolve, strip_date};
+use holdfast_client::admission::engine::policy::{ModelSettings, find_plain_entry, resolve, strip_date};
 use holdfast_ledger::plan::{Price, PriceBook};
 
 use super::ChosenPrices;

@@ -8,7 +8,7 @@ mod refusals;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::{Amounts, CallError, ErrorReason, Failure, KeyStop, Labels, SentLabels, Unit, v1};
 use holdfast_proto::convert::labels::decode_labels;
 use holdfast_proto::documents;

@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use holdfast_ceiling::{Ceiling, Ceilings, Permit};
-use holdfast_client::admission::parts::policy::Policy;
-use holdfast_client::admission::parts::shards::ShardRun;
+use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::admission::engine::shards::ShardRun;
 use holdfast_client::{ReservationId, SentLabels, TenantId};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{IdempotencyKey, OperationId};

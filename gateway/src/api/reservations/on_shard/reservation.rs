@@ -5,8 +5,8 @@ use axum::Json;
 use axum::http::HeaderValue;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use holdfast_client::admission::parts::reports::{Origin, Reports};
-use holdfast_client::admission::parts::shards::{ShardRun, ShardStartError};
+use holdfast_client::admission::engine::reports::{Origin, Reports};
+use holdfast_client::admission::engine::shards::{ShardRun, ShardStartError};
 use holdfast_client::core::OperationEnd;
 use holdfast_client::core::wallet::{NamedRun, RunRefusal, used_amounts};
 use holdfast_client::limits::SHARD_HOLD_MS;
@@ -218,8 +218,13 @@ impl ShardReservation {
         let run = self.run.as_ref().filter(|_| state == State::Started);
         let run = run.ok_or_else(|| convert_refusal(Refusal::WrongState { state }))?;
         // Usage beyond the reserved amounts (the *overrun*) goes to the ledger as a separate report.
-        let within = reports
-            .split_overrun(run, OperationEnd { actual: reported, estimated }, Origin::CallerOverrun, details)
+        let within = run
+            .split_overrun(
+                reports,
+                OperationEnd { actual: reported, estimated },
+                Origin::CallerOverrun,
+                details,
+            )
             .await;
         let within = within.map_err(|full| CallError::Unavailable(full.into()))?;
         if let Some(run) = self.run.take() {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_client::admission::parts::{Execution, Refusal};
+use holdfast_client::admission::engine::{Execution, Refusal};
 use holdfast_client::{ReservationId, v1};
 
 use super::following::WorkTask;

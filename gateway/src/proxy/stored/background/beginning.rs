@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use axum::http::Method;
 use holdfast_client::ReservationId;
-use holdfast_client::admission::parts::operations::RunningOperation;
-use holdfast_client::admission::parts::{Execution, Refusal};
+use holdfast_client::admission::engine::operations::RunningOperation;
+use holdfast_client::admission::engine::{Execution, Refusal};
 
 use super::following::WorkTask;
 use super::poll::{call, poll_slot};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use holdfast_client::admission::parts::Execution;
-use holdfast_client::admission::parts::operations::SharedEnd;
+use holdfast_client::admission::engine::Execution;
+use holdfast_client::admission::engine::operations::SharedEnd;
 use holdfast_client::core::OperationEnd;
 use holdfast_client::usage::Details;
 use tokio::sync::watch;

@@ -9,7 +9,7 @@
 //! 3. One gateway follows the work, and keeps its claim in the entry fresh. Another gateway takes over a claim that is overdue.
 //! 4. The entry is removed only after the ledger has confirmed the end. So work without an entry holds no usage.
 
-use holdfast_client::admission::parts::Refusal;
+use holdfast_client::admission::engine::Refusal;
 use holdfast_client::{ReservationId, TenantId, v1};
 use holdfast_proto::ledger::limits::REGISTRY_VALUE_BYTES_MAX;
 use prost::Message;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use axum::http::{Method, StatusCode};
 use holdfast_client::ReservationId;
-use holdfast_client::admission::parts::Refusal;
+use holdfast_client::admission::engine::Refusal;
 
 use super::poll::{get, pause_after, poll_slot};
 use super::shared::{self, SharedWork, StoredWork};

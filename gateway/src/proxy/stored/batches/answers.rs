@@ -4,7 +4,7 @@
 //! The lists are in the registry. Each tenant may fill only its share of it.
 
 use bytes::Bytes;
-use holdfast_client::admission::parts::Refusal;
+use holdfast_client::admission::engine::Refusal;
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{Amounts, ReservationId};
 

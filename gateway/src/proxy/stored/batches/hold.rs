@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::{Amounts, Unit};
 use holdfast_proto::ledger::plan::{Metered, Price};
 

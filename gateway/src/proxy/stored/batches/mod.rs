@@ -16,7 +16,7 @@ use std::sync::Arc;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, Uri};
 use bytes::Bytes;
-use holdfast_client::admission::parts::policy::Policy;
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::{SentLabels, TenantId};
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::Price;

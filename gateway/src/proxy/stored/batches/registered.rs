@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdfast_client::admission::parts::Refusal;
+use holdfast_client::admission::engine::Refusal;
 use holdfast_client::{ReservationId, TenantId, v1};
 use parking_lot::Mutex;
 use prost::Message;

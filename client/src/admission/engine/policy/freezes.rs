@@ -1,0 +1,220 @@
+//! The gateway's copy of the active freezes. Normally the ledger checks freezes. The gateway checks them itself if a
+//! request runs without the ledger, or with another model than the reserved one.
+//!
+//! A separate task reads the freezes. So a node that is busy with searches does not delay the reading of the plan.
+
+use std::collections::{BTreeSet, HashMap};
+use std::convert::Infallible;
+
+use holdfast_proto::convert::labels::decode_labels;
+use holdfast_proto::ledger::answer::Reason;
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::ids::UserId;
+use holdfast_proto::ledger::plan::{LabelSource, Level, OnUnavailable};
+use holdfast_proto::ledger::record::FreezeScope;
+use parking_lot::{Mutex, RwLock};
+use prometheus_client::metrics::gauge::Gauge;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::{CredentialCache, LatestPolicy, Policy};
+use crate::admission::engine::limits::{
+    EVENTS_PAUSE, FREEZES_CHECK, TENANTS_CHANGED_MAX, TENANTS_READ_AT_ONCE,
+};
+use crate::{CallError, Client, Labels, Rejection, SentLabels, TenantId, Unit, v1};
+
+/// The freezes of one tenant, by user. Each has its scope and at most one label.
+type TenantFreezes = HashMap<Option<UserId>, Vec<(FreezeScope, Labels)>>;
+
+/// What this gateway knows of the ledger's freezes.
+pub(crate) struct Freezes {
+    by_tenant: RwLock<HashMap<TenantId, TenantFreezes>>,
+    outdated: Mutex<OutdatedEntries>,
+    changed: Notify,
+    count: Gauge,
+}
+
+/// What has to be read again.
+#[derive(Default)]
+struct OutdatedEntries {
+    all_tenants: bool,
+    tenants: BTreeSet<String>,
+    people: BTreeSet<String>,
+}
+
+impl Freezes {
+    pub(crate) fn new(count: Gauge) -> Freezes {
+        Freezes { by_tenant: RwLock::default(), outdated: Mutex::default(), changed: Notify::new(), count }
+    }
+
+    /// Whether this caller is frozen specifically for a provider's model. False if a freeze covers all models of the
+    /// request.
+    pub(crate) fn covers_model(
+        &self,
+        request: &Request,
+        labels: &SentLabels,
+        model: &str,
+        policy: &Policy,
+    ) -> bool {
+        if !self.by_tenant.read().contains_key(&request.tenant) {
+            return false;
+        }
+        let covers =
+            |model| self.find_rejection(&Request { model, ..request.clone() }, labels, policy).is_some();
+        covers(policy.counted_name(request, &[model], &[]).and_then(Result::ok)) && !covers(None)
+    }
+
+    /// The refusal of a request, if a freeze covers it.
+    pub(crate) fn find_rejection(
+        &self,
+        request: &Request,
+        labels: &SentLabels,
+        policy: &Policy,
+    ) -> Option<Rejection> {
+        let by_tenant = self.by_tenant.read();
+        let by_user = by_tenant.get(&request.tenant)?;
+        let route = &policy.route_for(request)?.name;
+        let sent = labels.all();
+        // Only the ledger knows the labels of a tenant. If a freeze of this tenant names such a label, assume that the
+        // tenant has it.
+        let has_label = |label: (&str, &str)| {
+            policy.plan().source_of(label.0) == Some(LabelSource::Tenant)
+                || sent.iter().any(|sent_label| sent_label == label)
+        };
+        // Check the freezes of the whole tenant (`None`), then those of the user.
+        let mut freezes = [&None, &request.user].into_iter().filter_map(|user| by_user.get(user)).flatten();
+        let (scope, _) = freezes.find(|(scope, labels)| {
+            scope.route == *route
+                && (scope.model.is_none() || scope.model == request.model)
+                && (scope.region.is_none() || scope.region == request.region)
+                && labels.iter().all(has_label)
+        })?;
+        Some(Rejection {
+            generation: policy.generation(),
+            limit: route.into(),
+            level: if scope.user.is_some() { Level::User } else { Level::Tenant },
+            unit: Unit::Requests,
+            reason: Reason::Frozen,
+            reset_at_ms: None,
+            retry_after_ms: None,
+        })
+    }
+
+    /// Notes that events may have been missed.
+    pub(super) fn mark_all_outdated(&self) {
+        self.outdated.lock().all_tenants = true;
+        self.changed.notify_one();
+    }
+
+    /// Notes the freezes in these events, and the people whose records have changed.
+    pub(super) fn note_changes(&self, events: &[v1::Event], people: &BTreeSet<&str>) {
+        let is_freeze = |event: &&v1::Event| {
+            !event.shadow && matches!(event.kind.as_str(), "FROZEN" | "UNFROZEN" | "BREACHED")
+        };
+        let mut outdated = self.outdated.lock();
+        outdated.tenants.extend(events.iter().filter(is_freeze).filter_map(|event| event.tenant.clone()));
+        if outdated.tenants.len() > TENANTS_READ_AT_ONCE {
+            outdated.all_tenants = true;
+            outdated.tenants.clear();
+        }
+        if outdated.people.len() < TENANTS_CHANGED_MAX {
+            outdated.people.extend(people.iter().map(ToString::to_string));
+        }
+        if outdated.all_tenants || !outdated.tenants.is_empty() || !outdated.people.is_empty() {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Reloads outdated freezes in a loop. Pauses while the policy lets no request run without the ledger or with
+    /// another model.
+    pub(super) async fn follow(
+        &self,
+        client: &Client,
+        mut policy: LatestPolicy,
+        credentials: &dyn CredentialCache,
+    ) -> Infallible {
+        let mut check_at = Instant::now();
+        loop {
+            let uses_freezes = |policy: &Policy| needs_freezes(policy) || replaces_models(policy);
+            drop(policy.wait_for(|policy| policy.as_deref().is_some_and(uses_freezes)).await);
+
+            let mut due = std::mem::take(&mut *self.outdated.lock());
+            if Instant::now() >= check_at {
+                due.all_tenants = true;
+                check_at = Instant::now() + FREEZES_CHECK;
+            }
+
+            // A person whose record cannot be read stays outdated for the next round.
+            for user in std::mem::take(&mut due.people) {
+                if !credentials.reload_person(&user).await {
+                    self.outdated.lock().people.insert(user);
+                    self.changed.notify_one();
+                }
+            }
+            match self.reload(client, &due).await {
+                Ok(()) => {}
+                Err(CallError::Unavailable(_) | CallError::Unknown(_)) => self.mark_all_outdated(),
+                // Nodes of earlier releases do not show them to a gateway.
+                Err(error) => tracing::debug!(%error, "the gateway may not read the freezes"),
+            }
+            // Changes that come close together share a round.
+            sleep(EVENTS_PAUSE).await;
+            let _ = timeout_at(check_at, self.changed.notified()).await;
+        }
+    }
+
+    async fn reload(&self, client: &Client, due: &OutdatedEntries) -> Result<(), CallError> {
+        if due.all_tenants {
+            let all = read_freezes(client, None).await?;
+            *self.by_tenant.write() = all;
+        } else {
+            for tenant in &due.tenants {
+                let tenant_freezes = read_freezes(client, Some(tenant)).await?;
+                let mut by_tenant = self.by_tenant.write();
+                by_tenant.retain(|known, _| known.as_str() != tenant);
+                by_tenant.extend(tenant_freezes);
+            }
+        }
+        let count: usize = self.by_tenant.read().values().flat_map(HashMap::values).map(Vec::len).sum();
+        self.count.set(count as i64);
+        Ok(())
+    }
+}
+
+fn needs_freezes(policy: &Policy) -> bool {
+    policy.plan().routes.iter().any(|route| route.on_unavailable != OnUnavailable::Closed)
+}
+
+/// The freezes of one tenant, or of all.
+async fn read_freezes(
+    client: &Client,
+    tenant: Option<&String>,
+) -> Result<HashMap<TenantId, TenantFreezes>, CallError> {
+    let mut by_tenant: HashMap<TenantId, TenantFreezes> = HashMap::new();
+    let mut after = String::new();
+    loop {
+        let page = Some(v1::Page { after, ..Default::default() });
+        let page = client
+            .search_freezes(v1::SearchFreezesRequest { tenant: tenant.cloned(), page, stale: false })
+            .await?;
+        for wire in page.freezes.iter().filter_map(|freeze| freeze.scope.as_ref()) {
+            let scope = FreezeScope::try_from(wire)?;
+            let by_user = by_tenant.entry(scope.tenant.clone()).or_default();
+            by_user
+                .entry(scope.user.clone())
+                .or_default()
+                .push((scope, decode_labels("labels", &wire.labels)?));
+        }
+        if page.next.is_empty() {
+            return Ok(by_tenant);
+        }
+        after = page.next;
+    }
+}
+
+/// Whether a request may run with a model that the ledger has not been asked about.
+fn replaces_models(policy: &Policy) -> bool {
+    let mut rewrites =
+        policy.plan().routes.iter().flat_map(|route| [&route.degrade.light, &route.degrade.heavy]);
+    policy.model_settings.has_aliases() || rewrites.any(|rewrite| !rewrite.models.is_empty())
+}

@@ -1,0 +1,11 @@
+//! The details of a request for the usage record, if it has more than one row there.
+
+use crate::usage::{self, Details};
+use crate::v1;
+
+/// The same details without tokens and prices: for another row about the request, which must not count them again.
+pub(crate) fn strip_tokens_and_prices(details: &Details) -> Details {
+    let all = v1::UsageDetails::of(details).unwrap_or_default();
+    let (tokens, fees, factors) = Default::default();
+    usage::details(v1::UsageDetails { tokens, fees, factors, price_generation: 0, ..all })
+}

@@ -1,0 +1,141 @@
+//! Writes emergency shards and their runs to the journal. After a crash, the gateway can then still report what was
+//! used. node/FORMATS.md describes the entries. They are written in this order:
+//!
+//! 1. The certificate of a shard is written, with the secret of this start, before the shard admits anything.
+//! 2. A run is written before it goes upstream, and its end soon afterwards. If the end is missing, its usage is unknown.
+//!    Its row for the usage record is written together with its end.
+//! 3. The report to the ledger is written before it is sent. Then the other entries of the shard are removed.
+
+use std::sync::Arc;
+
+use holdfast_ceiling::Permit;
+use holdfast_proto::ledger::ids::ShardId;
+use prost::Message;
+
+use crate::admission::engine::journal::{Change, Journal, JournalError, Space};
+use crate::admission::engine::reports::Reports;
+use crate::admission::engine::reports::runs::Runs;
+use crate::core::wallet::RunId;
+use crate::v1;
+
+/// A shard that is not closed. Has no `Debug` output, so that its secret cannot reach a log.
+#[derive(Clone, PartialEq, Message)]
+#[prost(skip_debug)]
+pub(super) struct StoredShard {
+    /// The secret of the gateway process that the shard was issued to.
+    #[prost(string, tag = "1")]
+    pub(super) secret: String,
+    /// The newest certificate.
+    #[prost(message, optional, tag = "2")]
+    pub(super) certificate: Option<v1::ShardCertificate>,
+}
+
+/// A request that was admitted from a shard.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct StoredRun {
+    /// What the run holds or, if it has ended, what it used.
+    #[prost(message, optional, tag = "1")]
+    pub(super) amounts: Option<v1::Amounts>,
+    #[prost(bool, tag = "2")]
+    pub(super) has_ended: bool,
+    /// The idempotency key of the request, if it has one.
+    #[prost(message, optional, tag = "3")]
+    pub(super) named: Option<v1::ShardRun>,
+}
+
+/// The entries of shards in the journal.
+pub struct ShardJournal {
+    journal: Arc<Journal>,
+    pub(super) runs: Arc<Runs>,
+    pub(super) reports: Arc<Reports>,
+}
+
+impl ShardJournal {
+    pub fn new(journal: Arc<Journal>, runs: Arc<Runs>, reports: Arc<Reports>) -> ShardJournal {
+        ShardJournal { journal, runs, reports }
+    }
+
+    /// Writes the newest certificate of a shard.
+    pub(super) async fn write_certificate(
+        &self,
+        id: ShardId,
+        secret: &str,
+        certificate: &v1::ShardCertificate,
+    ) -> Result<(), JournalError> {
+        let issued = StoredShard { secret: secret.to_owned(), certificate: Some(certificate.clone()) };
+        self.journal.put(Space::SHARDS, &shard_key(id), issued.encode_to_vec()).await
+    }
+
+    /// Writes a run before it goes upstream.
+    pub(super) async fn write_run_start(&self, id: RunId, run: &StoredRun) -> Result<(), JournalError> {
+        self.journal.put(Space::SHARD_RUNS, &run_key(id), run.encode_to_vec()).await
+    }
+
+    /// Writes what a run used, soon, and its row if it gets one.
+    pub(super) fn write_run_end(&self, id: RunId, run: &StoredRun, row: Option<(Permit, v1::UsageRun)>) {
+        let key = run_key(id);
+        let value = run.encode_to_vec();
+        match row {
+            Some((room, row)) => self.runs.push(room, row, Change::put(Space::SHARD_RUNS, &key, value).ok()),
+            None => drop(self.journal.put_soon(Space::SHARD_RUNS, &key, value)),
+        }
+    }
+
+    /// Removes a run that did not go upstream.
+    pub(super) async fn remove_run(&self, id: RunId) {
+        self.journal.forget(Space::SHARD_RUNS, &run_key(id)).await;
+    }
+
+    /// Writes the report about a shard, then removes its other entries.
+    pub(super) async fn write_close(
+        &self,
+        id: ShardId,
+        request: &v1::CloseShardRequest,
+        last_run: u64,
+    ) -> Result<(), JournalError> {
+        self.journal.put(Space::SHARD_CLOSES, &shard_key(id), request.encode_to_vec()).await?;
+        for number in 1..=last_run {
+            self.journal.forget(Space::SHARD_RUNS, &run_key(RunId { shard: id, number })).await;
+        }
+        self.journal.forget(Space::SHARDS, &shard_key(id)).await;
+        Ok(())
+    }
+
+    /// Removes the report that the ledger has confirmed.
+    pub(super) async fn remove_close(&self, id: ShardId) {
+        self.journal.forget(Space::SHARD_CLOSES, &shard_key(id)).await;
+    }
+}
+
+fn shard_key(id: ShardId) -> [u8; 16] {
+    id.0.to_be_bytes()
+}
+
+fn run_key(id: RunId) -> Vec<u8> {
+    [&shard_key(id.shard)[..], &id.number.to_be_bytes()].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Amounts, Unit};
+
+    #[test]
+    fn stored_bytes_do_not_change_by_accident() {
+        let fence = v1::Fence { term: 1, index: 2, position: 3 };
+        let certificate = v1::ShardCertificate { fence: Some(fence), ..Default::default() };
+        let issued = StoredShard { secret: "ab".to_owned(), certificate: Some(certificate) };
+        let wanted = [0x0A, 2, b'a', b'b', 0x12, 8, 0x32, 6, 8, 1, 0x10, 2, 0x18, 3];
+        assert_eq!(issued.encode_to_vec(), wanted);
+
+        let amounts = Some(Amounts::NONE.with(Unit::Tokens, 7).into());
+        let named = v1::ShardRun { idempotency_key: "k".to_owned(), request_digest: vec![9].into() };
+        let run = StoredRun { amounts, has_ended: true, named: Some(named) };
+        let wanted = [0x0A, 6, 0x0A, 4, 8, 2, 0x10, 7, 0x10, 1, 0x1A, 6, 0x0A, 1, b'k', 0x12, 1, 9];
+        assert_eq!(run.encode_to_vec(), wanted);
+
+        let id = RunId { shard: ShardId(258), number: 3 };
+        let wanted = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 2, 0, 0, 0, 0, 0, 0, 0, 3];
+        assert_eq!(run_key(id), wanted);
+    }
+}

@@ -1,0 +1,274 @@
+//! The background task that keeps emergency shards ready for an outage. It registers this gateway process with the
+//! ledger. Then, in each round, it requests, extends and closes shards.
+//!
+//! Each registration gets a number, its *boot epoch*. A process is *fenced*, and gets no more shards, once a newer one
+//! has registered under its name.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use holdfast_proto::certificate::Certificate;
+use holdfast_proto::ledger::ids::ShardId;
+use tokio_util::sync::CancellationToken;
+
+use super::share::SharingState;
+use super::{Shards, make_shard_plan};
+use crate::admission::engine::limits::{SHARD_TICK_MAX, SHARD_YIELD_PAUSE};
+use crate::admission::engine::policy::Policy;
+use crate::core::keeper::{Ask, AskAnswer};
+use crate::core::wallet::{ShardState, Terms, Wallet};
+use crate::{CallError, ErrorReason, Failure, v1};
+
+/// This gateway process, as the rounds know it.
+struct Registration {
+    /// A random secret that only the ledger gets.
+    secret: String,
+    /// Whether a newer gateway process is registered under the same name.
+    is_fenced: bool,
+    sharing: SharingState,
+}
+
+impl Shards {
+    /// Keeps shards ready until `stop` is cancelled, then gives them back.
+    pub async fn keep_ready(self: Arc<Self>, stop: CancellationToken) {
+        let random: [u8; 32] = rand::random();
+        let secret = random.iter().map(|byte| format!("{byte:02x}")).collect();
+        let mut process = Registration { secret, is_fenced: false, sharing: SharingState::new(&self.name) };
+        let tick = Duration::from_millis(self.round_ms).min(SHARD_TICK_MAX);
+        let mut due_ms = 0;
+        self.write_closes().await;
+        loop {
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => break,
+                // A limit is nearly used up, so return its shards before the next round.
+                () = self.must_yield.notified() => {
+                    if self.breaker.is_reachable() {
+                        self.close_yielding(&process.secret).await;
+                    }
+                    tokio::time::sleep(SHARD_YIELD_PAUSE).await;
+                }
+                () = tokio::time::sleep(tick) => {}
+            }
+            let now_ms = self.clock.now_ms();
+            if !self.breaker.is_reachable() {
+                // Waits a whole round after an outage, so that a bad connection does not make the gateway close and ask for shards
+                // all the time.
+                due_ms = now_ms.saturating_add(self.round_ms);
+            } else if now_ms >= due_ms {
+                due_ms = now_ms.saturating_add(self.round_ms);
+                if stop.run_until_cancelled(self.may_close()).await == Some(true) {
+                    self.run_round(&mut process).await;
+                }
+            }
+        }
+        self.drop_claims(&mut process.sharing);
+        self.give_back(&process.secret).await;
+    }
+
+    /// Whether a round may close shards. Probes the ledger first, because in an outage that nobody has noticed yet,
+    /// callers are about to need the shards.
+    async fn may_close(&self) -> bool {
+        let is_unregistered = self.lock_state().wallet.is_none();
+        is_unregistered || self.breaker.probe().await
+    }
+
+    async fn run_round(&self, process: &mut Registration) {
+        // Shards of earlier starts are closed first, since they take capacity from new ones.
+        self.send_closes().await;
+        let Some(policy) = self.policy.borrow().clone() else { return };
+
+        // Give the keeper the current plan, and remove what has expired.
+        let (is_registered, has_routes) = {
+            let now_ms = self.clock.now_ms();
+            let mut state = self.lock_state();
+            state.slots.forget_expired(now_ms);
+            let plan = make_shard_plan(self.routes.iter().chain(state.routes()), &policy);
+            let has_routes = !plan.routes.is_empty();
+            if !has_routes && state.wallet.is_none() {
+                return;
+            }
+            state.keeper.set_plan(plan);
+            if let Some(wallet) = state.wallet.as_mut() {
+                wallet.expire(now_ms);
+            }
+            (state.wallet.is_some(), has_routes)
+        };
+
+        // A fenced process still closes its shards. Its keeper requests no new shards.
+        if !(process.is_fenced || is_registered || self.register(process).await) {
+            return;
+        }
+        let should_share = has_routes && !process.is_fenced;
+        match should_share {
+            true => self.read_other_shards(&mut process.sharing).await,
+            false => self.drop_claims(&mut process.sharing),
+        }
+
+        // The keeper decides which shards to close and which to request.
+        let now_ms = self.clock.now_ms();
+        let ledger_ms = self.client.ledger_ms();
+        let asks = {
+            let mut state = self.lock_state();
+            let round = state.keeper.round(now_ms, || ShardId::from_parts(ledger_ms, rand::random()));
+            state.closing.extend(round.closes);
+            round.asks
+        };
+
+        // Send these decisions to the ledger. Closing comes first, since it frees capacity.
+        self.close_idle(&process.secret, now_ms);
+        self.send_closes().await;
+        if !asks.is_empty() {
+            self.request_shards(process, asks, &policy).await;
+        }
+        self.count_usable();
+        if should_share {
+            self.claim(&mut process.sharing, &process.secret, &policy).await;
+        }
+    }
+
+    pub(super) fn count_usable(&self) {
+        let usable = self.with_wallet(|wallet, now_ms| {
+            wallet.shards(now_ms).filter(|shard| shard.state == ShardState::Usable).count()
+        });
+        self.metrics.shards.set(usable.unwrap_or(0) as i64);
+    }
+
+    /// Registers this process. The ledger refuses the first attempt if an earlier process was registered. The refusal names the
+    /// boot epoch of the earlier process.
+    async fn register(&self, process: &mut Registration) -> bool {
+        let mut previous_boot_epoch = 0;
+        for _ in 0..2 {
+            match self.client.register_gateway(&self.name, &process.secret, previous_boot_epoch).await {
+                Ok(entry) => {
+                    tracing::info!(
+                        boot_epoch = entry.boot_epoch,
+                        "the gateway is registered for emergency shards"
+                    );
+                    self.lock_state().wallet = Some(Wallet::new(entry.boot_epoch));
+                    return true;
+                }
+                Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::WrongIdentity => {
+                    previous_boot_epoch = read_boot_epoch(&failure);
+                }
+                Err(error) => {
+                    tracing::debug!(%error, "the gateway could not be registered for emergency shards and tries again");
+                    return false;
+                }
+            }
+        }
+        false
+    }
+
+    async fn request_shards(&self, process: &mut Registration, asks: Vec<Ask>, policy: &Policy) {
+        let wire = |ask: &Ask| v1::ShardAsk {
+            id: ask.id.to_string(),
+            subject: Some((&ask.subject).into()),
+            amounts: Some(ask.amounts.into()),
+            minimum: Some(ask.minimum.into()),
+        };
+        let asked_at_ms = self.clock.now_ms();
+        let answers =
+            self.client.issue_shards(&self.name, &process.secret, asks.iter().map(wire).collect()).await;
+        let now_ms = self.clock.now_ms();
+        let answers = match answers {
+            Ok(answers) => answers,
+            Err(error) => {
+                tracing::debug!(%error, "the gateway could not ask for emergency shards and tries again");
+                let mut state = self.lock_state();
+                asks.iter().for_each(|ask| state.keeper.answered(ask, AskAnswer::Lost, now_ms));
+                return;
+            }
+        };
+        let written = asks.iter().zip(&answers).filter_map(|(ask, answer)| {
+            let certificate = answer.as_ref().ok()?;
+            Some(self.journal.write_certificate(ask.id, &process.secret, certificate))
+        });
+        if try_join_all(written).await.is_err() {
+            // The gateway is about to stop. It must not use shards that the journal does not have.
+            return;
+        }
+        for (ask, answer) in asks.iter().zip(answers) {
+            let answer = match answer {
+                Ok(certificate) => self.accept_certificate(ask, &certificate, asked_at_ms, policy),
+                Err(failure) => self.handle_refusal(process, ask, &failure),
+            };
+            self.note_granted(&mut process.sharing, ask, answer, policy);
+            self.lock_state().keeper.answered(ask, answer, now_ms);
+        }
+    }
+
+    fn accept_certificate(
+        &self,
+        ask: &Ask,
+        wire: &v1::ShardCertificate,
+        asked_at_ms: u64,
+        policy: &Policy,
+    ) -> AskAnswer {
+        let certificate = match Certificate::try_from(wire) {
+            Ok(certificate) => certificate,
+            Err(error) => {
+                tracing::error!(%error, "the certificate of an emergency shard cannot be read; start the program that the members run");
+                return AskAnswer::Lost;
+            }
+        };
+        let lives_ms = certificate.expires_at_ms.saturating_sub(certificate.issued_at_ms);
+        let emergency = policy.emergency_of_route(&ask.subject.route);
+        let terms = Terms {
+            id: certificate.id,
+            subject: certificate.subject,
+            allocated: certificate.amounts,
+            tier: certificate.tier,
+            boot_epoch: certificate.boot_epoch,
+            fence: certificate.fence,
+            lives_ms,
+            per_user_max: emergency.map(|emergency| emergency.per_user_max).unwrap_or_default(),
+        };
+        match self.with_wallet(|wallet, _| wallet.take(terms, asked_at_ms)) {
+            Some(Ok(())) => AskAnswer::Granted { allocated: certificate.amounts, lives_ms },
+            Some(Err(refusal)) => {
+                tracing::warn!(
+                    shard = %certificate.id, %refusal,
+                    "the gateway cannot use an emergency shard that the ledger has issued to it"
+                );
+                AskAnswer::Lost
+            }
+            None => AskAnswer::Lost,
+        }
+    }
+
+    fn handle_refusal(&self, process: &mut Registration, ask: &Ask, failure: &Failure) -> AskAnswer {
+        match failure.reason {
+            // All shard requests of one call are refused together, so one log line is enough.
+            ErrorReason::WrongIdentity if process.is_fenced => AskAnswer::Refused,
+            ErrorReason::WrongIdentity => {
+                tracing::error!(
+                    gateway = self.name,
+                    "a newer process is registered under this gateway's name, or the cluster was restored from a backup, so this \
+                     process gets no more emergency shards. Give each gateway its own name, and restart it after a restore"
+                );
+                process.is_fenced = true;
+                self.metrics.shards_fenced.set(1);
+                self.with_wallet(|wallet, _| wallet.fence());
+                self.close_all();
+                AskAnswer::Refused
+            }
+            ErrorReason::NotFound => {
+                // The ledger forgets a gateway that had no shards for a month. The gateway registers again.
+                self.lock_state().wallet = None;
+                AskAnswer::Refused
+            }
+            ErrorReason::EpochClosed => AskAnswer::EpochClosed,
+            _ => {
+                self.note_refused(&mut process.sharing, ask, failure);
+                AskAnswer::Refused
+            }
+        }
+    }
+}
+
+/// The boot epoch that a refusal names.
+fn read_boot_epoch(failure: &Failure) -> u64 {
+    failure.facts.metadata.get("boot_epoch").and_then(|text| text.parse().ok()).unwrap_or(0)
+}
