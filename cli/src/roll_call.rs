@@ -63,15 +63,15 @@ impl RollCall {
             ));
         }
         let deadline = settings.deadline;
-        let asked = list.members.into_iter().map(|member| {
+        let questions = list.members.into_iter().map(|member| {
             let client = client.clone();
             async move {
                 let answer = request_status(&client, &member, deadline).await;
                 MemberReply { member, answer }
             }
         });
-        let members = calls::run_concurrently(asked).await?;
-        let refusal = members.iter().find_map(|asked| asked.answer.as_ref().err());
+        let members = calls::run_concurrently(questions).await?;
+        let refusal = members.iter().find_map(|reply| reply.answer.as_ref().err());
         match refusal.filter(|_| members.iter().all(MemberReply::refuses)).cloned() {
             Some(refusal) => Err(refusal),
             None => Ok(RollCall { cluster_id: list.cluster_id, members }),

@@ -178,8 +178,8 @@ mod tests {
             terminate: signal(SignalKind::user_defined1()).unwrap(),
             interrupt: signal(SignalKind::user_defined2()).unwrap(),
         };
-        let (stop, asked) = oneshot::channel();
-        drop(asked);
+        let (stop, stop_requested) = oneshot::channel();
+        drop(stop_requested);
         assert_eq!(wait_for_stop_deadline(signals, None, stop, Duration::from_millis(1)).await, 1);
     }
 }

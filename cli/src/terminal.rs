@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_line_has_its_place_and_clears_its_rest() {
+    fn every_line_has_its_position_and_clears_its_rest() {
         assert_eq!(frame("a\n\nb\n"), "\x1b[1;1Ha\x1b[K\x1b[2;1H\x1b[K\x1b[3;1Hb\x1b[K\x1b[J");
     }
 }

@@ -1,4 +1,4 @@
-//! The groups of the help, and the place of each command's file.
+//! The groups of the help, and the location of each command's file.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -41,11 +41,11 @@ fn each_command_has_its_file_in_the_folder_of_its_group() {
         let text = std::fs::read_to_string(&file).unwrap();
         let Some(named) = text.strip_prefix("//! `holdfast ") else { continue };
         let name = named.split([' ', '`']).next().unwrap();
-        let place = file.strip_prefix(&root).unwrap().with_extension("");
-        let place: Vec<_> = place.iter().map(|part| part.to_str().unwrap()).collect();
+        let location = file.strip_prefix(&root).unwrap().with_extension("");
+        let location: Vec<_> = location.iter().map(|part| part.to_str().unwrap()).collect();
         let title = titles.get(name).unwrap_or_else(|| panic!("{name} is in no group of the help"));
-        assert!(title.to_lowercase().starts_with(place[0]), "{place:?} is in the group {title:?}");
-        assert_eq!(place.get(1), Some(&name.replace('-', "_").as_str()), "{place:?}");
+        assert!(title.to_lowercase().starts_with(location[0]), "{location:?} is in the group {title:?}");
+        assert_eq!(location.get(1), Some(&name.replace('-', "_").as_str()), "{location:?}");
         without_file.remove(name);
     }
     assert_eq!(without_file, BTreeMap::new());

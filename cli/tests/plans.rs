@@ -34,8 +34,8 @@ fn check(plan: &str) -> (i32, Vec<String>) {
 }
 
 #[track_caller]
-fn assert_warns(plan: &str, places: &[&str]) {
-    assert_eq!(check(plan), (0, places.iter().map(|place| (*place).to_owned()).collect()), "{plan}");
+fn assert_warns(plan: &str, locations: &[&str]) {
+    assert_eq!(check(plan), (0, locations.iter().map(|location| (*location).to_owned()).collect()), "{plan}");
 }
 
 #[test]
@@ -56,8 +56,8 @@ fn a_route_that_earlier_ones_hide_is_refused_by_line() {
         let matches = earlier.iter().chain([&later]).enumerate();
         let routes: String =
             matches.map(|(at, of)| format!("  - name: r{at}\n    match: {{ {of} }}\n")).collect();
-        let place = format!("{} routes[{}]", 4 + 2 * earlier.len(), earlier.len());
-        let wanted = if is_hidden { (1, vec![place]) } else { (0, Vec::new()) };
+        let location = format!("{} routes[{}]", 4 + 2 * earlier.len(), earlier.len());
+        let wanted = if is_hidden { (1, vec![location]) } else { (0, Vec::new()) };
         assert_eq!(check(&plan(&routes, RATE)), wanted, "{routes}");
     }
 }
@@ -67,7 +67,7 @@ fn what_works_only_in_part_is_warned_of_by_line() {
     let slots = |limit: u64| format!("  slots: {{ scope: tenant, unit: slots, concurrency: {limit} }}\n");
     let priced = format!("{MONEY}{PRICES}");
     let shard = format!("on_unavailable: shard\n    {SIZES}");
-    for (keys, limits, places) in [
+    for (keys, limits, locations) in [
         ("match: { model: small }", &priced, &["5 routes[0].match"][..]),
         ("match: { model: 'gpt-*' }", &priced, &["5 routes[0].match"]),
         ("match: { model: 'la*' }", &priced, &[]),
@@ -91,7 +91,7 @@ fn what_works_only_in_part_is_warned_of_by_line() {
         (&shard, &slots(0), &[]),
         ("priority: 1", &total("typo", "tenant", "match: { route: chats }"), &["7 limits.typo"]),
     ] {
-        assert_warns(&plan(&format!("  - name: chat\n    {keys}\n"), limits), places);
+        assert_warns(&plan(&format!("  - name: chat\n    {keys}\n"), limits), locations);
     }
 }
 
@@ -99,7 +99,7 @@ fn what_works_only_in_part_is_warned_of_by_line() {
 fn a_shared_limit_that_nothing_protects_is_warned_of_by_line() {
     let (global, tenant) = (total("all", "global", ""), total("each", "tenant", ""));
     let user_rate = RATE.replace("tenant", "user");
-    for (limits, places) in [
+    for (limits, locations) in [
         (global.clone(), &["6 limits.all"][..]),
         (format!("{global}{tenant}"), &[]),
         (format!("{global}{RATE}"), &["6 limits.all"]),
@@ -113,15 +113,15 @@ fn a_shared_limit_that_nothing_protects_is_warned_of_by_line() {
         (format!("{tenant}{user_rate}"), &["6 limits.each"]),
         (format!("{tenant}{}", total("one", "user", "")), &[]),
     ] {
-        assert_warns(&plan(ALL, &limits), places);
+        assert_warns(&plan(ALL, &limits), locations);
     }
-    for (keys, places) in [
+    for (keys, locations) in [
         ("execution_max: { tokens: 99 }", &[][..]),
         ("debt_max: { tokens: 0 }", &[]),
         ("debt_max: { requests: 9 }", &["7 limits.all"]),
     ] {
         let routes = format!("  - {{ name: a, debt_max: {{ tokens: 9 }} }}\n  - {{ name: b, {keys} }}\n");
-        assert_warns(&plan(&routes, &global), places);
+        assert_warns(&plan(&routes, &global), locations);
     }
 }
 
@@ -140,7 +140,7 @@ fn shared_limits_and_shards_are_judged_with_their_labels() {
     let of = |name: &str, scope: &str, part: &str| total(name, scope, &format!("match: {{ {part} }}"));
     let user_rate = RATE.replace("tenant", "user");
     let in_sales = of("each", "tenant", "labels: { department: 's*' }");
-    for (limits, job, places) in [
+    for (limits, job, locations) in [
         (group.clone(), "", &["6 limits.all"][..]),
         (format!("{group}{tenant}"), "", &[]),
         (format!("{group}{}", total("each", "tenant+key", "")), "", &["6 limits.all"]),
@@ -157,17 +157,17 @@ fn shared_limits_and_shards_are_judged_with_their_labels() {
             &["6 limits.each"],
         ),
     ] {
-        assert_warns(&with_labels(ALL, &limits, "", job), places);
+        assert_warns(&with_labels(ALL, &limits, "", job), locations);
     }
     let shard = format!("  - {{ name: chat, on_unavailable: shard, {SIZES} }}\n");
-    for (keys, places) in [
+    for (keys, locations) in [
         ("scope: department", &["4 routes[0].emergency"][..]),
         ("scope: tenant, match: { labels: { department: sales } }", &["4 routes[0].emergency"]),
         ("scope: tenant+key", &[]),
         ("scope: tenant, match: { labels: { job: night } }", &[]),
     ] {
         let slots = format!("  slots: {{ {keys}, unit: slots, concurrency: 3 }}\n");
-        assert_warns(&with_labels(&shard, &slots, "", ""), places);
+        assert_warns(&with_labels(&shard, &slots, "", ""), locations);
     }
 }
 
@@ -220,13 +220,13 @@ fn a_limit_that_a_caller_escapes_by_leaving_out_a_label_is_warned_of() {
 fn a_tenant_outside_every_group_is_warned_of() {
     let tenants = "tenants:\n  acme: { labels: { department: sales } }\n  beta: {}\n  gamma: {}\n";
     let group = |more: &str| total("all", "department", &format!("overdraft_max: 5, {more}"));
-    for (limit, places) in [
+    for (limit, locations) in [
         (group(""), &["9 tenants.beta"][..]),
         (group("match: { tenant: [acme, gamma] }"), &["10 tenants.gamma"]),
         (group("match: { labels: { department: '*' } }"), &[]),
         (RATE.to_owned(), &[]),
     ] {
-        assert_warns(&with_labels(ALL, &format!("{limit}{tenants}"), "", ""), places);
+        assert_warns(&with_labels(ALL, &format!("{limit}{tenants}"), "", ""), locations);
     }
     let required = with_labels(ALL, &format!("{RATE}{tenants}"), "", "")
         .replace("from: tenant", "from: tenant, required: true");
@@ -235,7 +235,7 @@ fn a_tenant_outside_every_group_is_warned_of() {
 
 #[test]
 fn a_match_on_a_tier_or_a_value_that_cannot_occur_is_warned_of() {
-    for (part, places) in [
+    for (part, locations) in [
         ("tier: [gold, 'g*']", &[][..]),
         ("tier: [gold, glod]", &["6 limits.each.match.tier"]),
         ("labels: { department: 'res*', job: any, key: any }", &[]),
@@ -245,7 +245,7 @@ fn a_match_on_a_tier_or_a_value_that_cannot_occur_is_warned_of() {
             "{}tiers: {{ gold: {{ weight: 2 }} }}\n",
             total("each", "tenant", &format!("match: {{ {part} }}"))
         );
-        assert_warns(&with_labels(ALL, &limits, "", ""), places);
+        assert_warns(&with_labels(ALL, &limits, "", ""), locations);
     }
 }
 
@@ -332,24 +332,24 @@ fn money_without_its_currency_is_warned_of() {
         "{}{RATE}{prices}tenants:\n  acme: {{ limits: {{ money: 400, rate: 9 }} }}\n",
         MONEY.replace("5 EUR", "1_500")
     );
-    let places = [
+    let locations = [
         "6 limits.money.period.limit",
         "10 prices.models.large.input",
         "10 prices.models.large.above.200_000.input",
         "13 tenants.acme.limits.money",
     ];
-    assert_warns(&plan(ALL, &limits), &places);
+    assert_warns(&plan(ALL, &limits), &locations);
 }
 
 #[test]
 fn a_budget_above_one_that_contains_it_is_warned_of() {
     let tenant = total("each", "tenant", "").replace("900", "901");
-    for (global, places) in [
+    for (global, locations) in [
         (total("all", "global", ""), &["7 limits.each"][..]),
         (total("all", "global", "").replace("day", "month"), &["7 limits.each"]),
         (total("all", "global", "").replace("day", "hour"), &[]),
         (total("all", "global", "match: { model: large }"), &[]),
     ] {
-        assert_warns(&plan(ALL, &format!("{global}{tenant}")), places);
+        assert_warns(&plan(ALL, &format!("{global}{tenant}")), locations);
     }
 }

@@ -32,13 +32,13 @@ fn tokens(amount: u64) -> Option<v1::Amounts> {
     Some(v1::Amounts { amounts: vec![v1::UnitAmount { unit, amount }] })
 }
 
-fn ask(id: &str, route: &str, amount: u64) -> v1::ShardAsk {
+fn shard_request(id: &str, route: &str, amount: u64) -> v1::ShardAsk {
     let subject = v1::ShardSubject { tenant: "acme".into(), route: route.into(), ..Default::default() };
     v1::ShardAsk { id: id.into(), subject: Some(subject), amounts: tokens(amount), minimum: None }
 }
 
 async fn issue(client: &Client, secret: &str, id: &str) -> Result<v1::ShardCertificate, Failure> {
-    client.issue_shards("g1", secret, vec![ask(id, "chat", 10)]).await.unwrap().remove(0)
+    client.issue_shards("g1", secret, vec![shard_request(id, "chat", 10)]).await.unwrap().remove(0)
 }
 
 fn reason<T: std::fmt::Debug>(outcome: Result<T, CallError>) -> ErrorReason {
@@ -123,8 +123,8 @@ fn a_shard_is_issued_signed_checked_and_closed_once() {
     let too_early = close(&ids[1], &["--unknown"]);
     assert!(too_early.code != 0 && too_early.stderr.contains("may still spend"), "{}", too_early.stderr);
     node.with_client(async |client| {
-        let asks = vec![ask(&ids[3], "brief", 10)];
-        client.issue_shards("g1", SECRETS[1], asks).await.unwrap().remove(0).unwrap();
+        let requests = vec![shard_request(&ids[3], "brief", 10)];
+        client.issue_shards("g1", SECRETS[1], requests).await.unwrap().remove(0).unwrap();
     });
     let lost = eventually("the shard has expired", || match close(&ids[3], &["--unknown"]) {
         closed if closed.code == 0 => Ok(closed.document()),

@@ -43,16 +43,16 @@ fn turns_per_second(tenants: u32) -> Result<f64, Box<dyn Error>> {
     });
     let turns: Vec<Turn> = turns.collect::<Result<_, Box<dyn Error>>>()?;
     let mut queue = FairQueue::new(1, usize::MAX);
-    let mut asked = HashMap::new();
+    let mut queued = HashMap::new();
     for turn in turns.iter().chain(&turns) {
-        asked.insert(queue.arrive(turn.clone())?, turn);
+        queued.insert(queue.arrive(turn.clone())?, turn);
     }
     let began = cpu_time();
     for _ in 0..TURNS {
         let ticket = queue.start_next().ok_or("nobody waits")?;
-        let turn = asked.remove(&ticket).ok_or("it starts what never came")?;
+        let turn = queued.remove(&ticket).ok_or("it starts what never came")?;
         queue.finish(ticket, turn.cost);
-        asked.insert(queue.arrive(turn.clone())?, turn);
+        queued.insert(queue.arrive(turn.clone())?, turn);
     }
     Ok(f64::from(TURNS) / (cpu_time() - began).as_secs_f64())
 }

@@ -187,8 +187,8 @@ impl Client {
         client
     }
 
-    /// Returns a handle that asks for the quota lines of the tenant and user with every answer about a reservation. This saves
-    /// a second call to tell a caller what is left. See [`Reservation::quota`]; the lines of a refusal are in the failure's
+    /// Returns a handle that asks for the quota rows of the tenant and user with every answer about a reservation. This saves
+    /// a second call to tell a caller what is left. See [`Reservation::quota`]; the rows of a refusal are in the failure's
     /// [`facts`](holdfast_proto::Facts::quota).
     #[must_use]
     pub fn with_quotas(&self) -> Client {

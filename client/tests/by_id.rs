@@ -25,8 +25,8 @@ fn reserve(id: ReservationId) -> Reserve {
 }
 
 /// The operation that a settlement names.
-fn settled(asked: &ReceivedCommand) -> String {
-    match &asked.command.command {
+fn settled(received: &ReceivedCommand) -> String {
+    match &received.command.command {
         Some(Wire::Settle(settle)) => settle.operation.clone(),
         other => panic!("{other:?}"),
     }
@@ -41,10 +41,10 @@ async fn a_reserve_by_id_is_not_released_when_its_caller_hangs_up() {
         let client = client.clone();
         async move { client.reserve_by_id(reserve(id), None).await }
     });
-    let asked = member.next().await;
+    let received = member.next().await;
     reserving.abort();
     assert!(reserving.await.unwrap_err().is_cancelled());
-    asked.answer().await;
+    received.answer().await;
     client.close().await;
     assert!(member.nothing_came(), "the caller may have repeated its request");
 }

@@ -45,8 +45,8 @@ struct Got {
 }
 
 impl Got {
-    fn of(asked: &ReceivedCommand) -> Got {
-        let mut content = asked.command.command.clone().unwrap();
+    fn of(received: &ReceivedCommand) -> Got {
+        let mut content = received.command.command.clone().unwrap();
         if let Wire::Reserve(reserve) = &mut content {
             reserve.attempt = 0;
         }
@@ -58,7 +58,7 @@ impl Got {
             Wire::Renew(_) => "renew",
             Wire::Correct(_) | Wire::ReportUnknown(_) => "none of the table",
         };
-        Got { step, id: asked.id(), content }
+        Got { step, id: received.id(), content }
     }
 }
 
@@ -81,7 +81,7 @@ fn failure_of(answer: &Value) -> Option<Failure> {
     Some(wait_ms.into_iter().fold(failure, Failure::with_retry_after))
 }
 
-async fn give(asked: &ReceivedCommand, answer: &Value) {
+async fn give(received: &ReceivedCommand, answer: &Value) {
     let is = |name: &str| answer[name] == true;
     if is("late") {
         return;
@@ -89,29 +89,29 @@ async fn give(asked: &ReceivedCommand, answer: &Value) {
     if is("cut") {
         // gRPC passes on whole messages only, so half an answer is one without its receipt.
         let half = v1::CommandAnswer { revision: 1, digest: None, outcome: None };
-        return asked.answer_with(half).await;
+        return received.answer_with(half).await;
     }
     if let Some(failure) = failure_of(answer) {
-        return asked.refuse(failure).await;
+        return received.refuse(failure).await;
     }
     match state_of(&answer["body"]) {
         Some(state) => {
-            let receipt = v1::Receipt { state: state as i32, ..asked.receipt() };
+            let receipt = v1::Receipt { state: state as i32, ..received.receipt() };
             let done = v1::command_answer::Outcome::Receipt(receipt);
-            asked.answer_with(v1::CommandAnswer { revision: 1, digest: None, outcome: Some(done) }).await;
+            received.answer_with(v1::CommandAnswer { revision: 1, digest: None, outcome: Some(done) }).await;
         }
         // The answer is lost, or a proxy has answered.
-        None => asked.end_stream().await,
+        None => received.end_stream().await,
     }
 }
 
 /// Gives the answers in their order. The last one repeats.
 async fn answer(member: &mut Fake, answers: &[Value], got: &mut Vec<Got>) -> Infallible {
     loop {
-        let asked = member.next().await;
+        let received = member.next().await;
         let answer = answers.get(got.len()).or(answers.last()).unwrap();
-        got.push(Got::of(&asked));
-        give(&asked, answer).await;
+        got.push(Got::of(&received));
+        give(&received, answer).await;
     }
 }
 

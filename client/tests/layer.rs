@@ -55,8 +55,8 @@ fn ask(service: &Router, path: &str) -> JoinHandle<Response> {
 }
 
 /// The tokens of a settlement, and whether it is an estimate.
-fn settled(asked: &ReceivedCommand) -> (Option<u64>, bool) {
-    let Some(Wire::Settle(settle)) = &asked.command.command else { panic!("{:?}", asked.command) };
+fn settled(received: &ReceivedCommand) -> (Option<u64>, bool) {
+    let Some(Wire::Settle(settle)) = &received.command.command else { panic!("{:?}", received.command) };
     let amounts = settle.actual.iter().flat_map(|actual| &actual.amounts);
     let mut tokens = amounts.filter(|part| part.unit() == v1::Unit::Tokens);
     (tokens.next().map(|part| part.amount), settle.estimated)
@@ -183,10 +183,10 @@ async fn a_settlement_without_an_answer_is_repeated() {
     answering.abort();
     let mut is_lost = false;
     loop {
-        let asked = member.next().await;
-        match asked.is_release() {
+        let received = member.next().await;
+        match received.is_release() {
             true if is_lost => return,
-            true => asked.refuse(is_started()).await,
+            true => received.refuse(is_started()).await,
             false => is_lost = true,
         }
     }

@@ -39,11 +39,11 @@ async fn a_reservation_is_made_started_and_settled() {
     let mut member = Fake::spawn().await;
     let client = client(&[&member.address]);
     let reserving = reserving(&client);
-    let asked = member.next().await;
-    assert_eq!(asked.attempt(), Some(1));
-    asked.answer().await;
+    let received = member.next().await;
+    assert_eq!(received.attempt(), Some(1));
+    received.answer().await;
     let mut reservation = reserving.await.unwrap().unwrap();
-    assert_eq!((reservation.state(), reservation.id().to_string()), (State::Reserved, asked.id()));
+    assert_eq!((reservation.state(), reservation.id().to_string()), (State::Reserved, received.id()));
 
     let running = tokio::spawn(async move {
         reservation.start("op-1").await.unwrap();
@@ -52,7 +52,7 @@ async fn a_reservation_is_made_started_and_settled() {
     });
     for _ in 0..2 {
         let next = member.next().await;
-        assert_eq!(next.id(), asked.id());
+        assert_eq!(next.id(), received.id());
         next.answer().await;
     }
     assert_eq!(running.await.unwrap(), State::Settled);
@@ -200,9 +200,9 @@ async fn losing_every_answer_ends_unknown_and_resolves_by_the_same_id() {
         let client = client.clone();
         async move { client.resolve(*unknown).await }
     });
-    let asked = member.next().await;
-    assert_eq!((asked.id(), asked.attempt()), (ids[0].clone(), Some(attempts + 1)));
-    asked.answer().await;
+    let received = member.next().await;
+    assert_eq!((received.id(), received.attempt()), (ids[0].clone(), Some(attempts + 1)));
+    received.answer().await;
     let Decided { done: Done::Receipt(receipt), .. } = resolving.await.unwrap().unwrap() else { panic!() };
     assert_eq!(receipt.id.to_string(), ids[0]);
 }
@@ -221,10 +221,14 @@ async fn a_reserve_with_an_unknown_outcome_is_resolved_with_its_labels() {
     let stranger = crate::support::client(&[&member.address]);
     assert!(matches!(stranger.resolve(Unknown::clone(&unknown)).await, Err(CallError::Invalid(_))));
     let resolving = tokio::spawn(async move { client.resolve(*unknown).await });
-    let asked = member.next().await;
-    assert_eq!(asked.id(), unanswered.id());
-    assert!(format!("{:?}", asked.command).contains(r#"name: "run", value: "r1""#), "{:?}", asked.command);
-    asked.answer().await;
+    let received = member.next().await;
+    assert_eq!(received.id(), unanswered.id());
+    assert!(
+        format!("{:?}", received.command).contains(r#"name: "run", value: "r1""#),
+        "{:?}",
+        received.command
+    );
+    received.answer().await;
     resolving.await.unwrap().unwrap();
 }
 
@@ -264,9 +268,9 @@ async fn a_status_of_somebody_else_is_never_read_as_certain() {
     let mut member = Fake::spawn().await;
     let client = client(&[&member.address]).with_deadline(Duration::from_millis(50));
     let reserving = reserving(&client);
-    let asked = member.next().await;
+    let received = member.next().await;
     member.refuses_streams(tonic::Status::unavailable("no healthy upstream"));
-    asked.end_stream().await;
+    received.end_stream().await;
     let outcome = reserving.await.unwrap();
     assert!(is_unknown(&outcome), "{outcome:?}");
 }
@@ -276,12 +280,12 @@ async fn an_answer_that_cannot_be_read_proves_nothing() {
     let mut member = Fake::spawn().await;
     let client = client(&[&member.address]);
     let reserving = reserving(&client);
-    let asked = member.next().await;
+    let received = member.next().await;
     let newer =
         holdfast_client::v1::Failure { reason: "REJECTED_BY_MOON_PHASE".into(), ..Default::default() };
-    asked.send(holdfast_client::v1::batch_answer::Outcome::Failure(newer)).await;
+    received.send(holdfast_client::v1::batch_answer::Outcome::Failure(newer)).await;
     let again = member.next().await;
-    assert_eq!((again.id(), again.attempt()), (asked.id(), Some(2)));
+    assert_eq!((again.id(), again.attempt()), (received.id(), Some(2)));
     again.answer().await;
     reserving.await.unwrap().unwrap().detach();
 }
@@ -291,13 +295,13 @@ async fn a_second_answer_meets_nobody() {
     let mut member = Fake::spawn().await;
     let client = client(&[&member.address]);
     let first = reserving(&client);
-    let asked = member.next().await;
-    asked.answer().await;
+    let received = member.next().await;
+    received.answer().await;
     first.await.unwrap().unwrap().detach();
     let second = reserving(&client);
     let other = member.next().await;
-    // The answer to the first command comes again, while the second command waits in the same slot.
-    asked.refuse(spent()).await;
+    // The answer to the first command comes again, while the second command waits in the same entry.
+    received.refuse(spent()).await;
     other.answer().await;
     assert_eq!(second.await.unwrap().unwrap().detach().id.to_string(), other.id());
 }
@@ -307,12 +311,12 @@ async fn a_dropped_reservation_is_released_and_a_started_one_is_not() {
     let mut member = Fake::spawn().await;
     let client = client(&[&member.address]);
     let held = reserving(&client);
-    let asked = member.next().await;
-    asked.answer().await;
+    let received = member.next().await;
+    received.answer().await;
     drop(held.await.unwrap().unwrap());
     let release = member.next().await;
     assert!(release.is_release());
-    assert_eq!(release.id(), asked.id());
+    assert_eq!(release.id(), received.id());
     release.answer().await;
 
     let started = reserving(&client);
@@ -333,11 +337,11 @@ async fn a_reserve_that_is_dropped_on_its_way_is_released() {
     let mut member = Fake::spawn().await;
     let client = client(&[&member.address]);
     let reserving = reserving(&client);
-    let asked = member.next().await;
+    let received = member.next().await;
     reserving.abort();
     let release = member.next().await;
     assert!(release.is_release());
-    assert_eq!(release.id(), asked.id());
+    assert_eq!(release.id(), received.id());
     release.tombstone().await;
     client.close().await;
 }
@@ -388,9 +392,9 @@ async fn deadlines_travel_with_the_commands() {
     let mut member = Fake::spawn().await;
     let client = client(&[&member.address]).with_deadline(Duration::from_secs(20));
     let reserving = reserving(&client);
-    let asked = member.next().await;
-    assert!((1..=20_001).contains(&asked.command.deadline_ms), "{}", asked.command.deadline_ms);
-    asked.answer().await;
+    let received = member.next().await;
+    assert!((1..=20_001).contains(&received.command.deadline_ms), "{}", received.command.deadline_ms);
+    received.answer().await;
     reserving.await.unwrap().unwrap().detach();
 }
 
@@ -400,16 +404,16 @@ async fn many_callers_share_one_stream_and_their_commands_share_messages() {
     let mut member = Fake::spawn().await;
     let client = client(&[&member.address]);
     let callers: Vec<_> = (0..CALLERS).map(|_| reserving(&client)).collect();
-    let mut asked: Vec<ReceivedCommand> = Vec::new();
-    while asked.len() < CALLERS {
+    let mut received: Vec<ReceivedCommand> = Vec::new();
+    while received.len() < CALLERS {
         let next = member.next().await;
         next.answer().await;
-        asked.push(next);
+        received.push(next);
     }
     for caller in callers {
         caller.await.unwrap().unwrap().detach();
     }
-    let messages = asked.iter().map(|asked| asked.message).max().unwrap();
+    let messages = received.iter().map(|received| received.message).max().unwrap();
     assert_eq!(member.streams(), 1);
     assert!(CALLERS / messages >= 16, "{CALLERS} commands went in {messages} messages");
 }
@@ -455,10 +459,10 @@ async fn an_id_is_released_behind_its_callers_back() {
     let client = client(&[&member.address]);
     let id = ReservationId::from_parts(1, 2);
     assert!(client.release_later(id));
-    let asked = member.next().await;
-    assert!(asked.is_release());
-    assert_eq!(asked.id(), id.to_string());
-    asked.tombstone().await;
+    let received = member.next().await;
+    assert!(received.is_release());
+    assert_eq!(received.id(), id.to_string());
+    received.tombstone().await;
     client.clone().close().await;
     assert!(!client.release_later(id), "a closed client releases nothing");
 }
@@ -494,7 +498,7 @@ async fn calls_on_a_closed_client_fail_at_once() {
 
 #[tokio::test]
 async fn an_id_that_is_refused_for_its_time_is_made_anew() {
-    let time = |asked: &ReceivedCommand| asked.id().parse::<ReservationId>().unwrap().time_ms();
+    let time = |received: &ReceivedCommand| received.id().parse::<ReservationId>().unwrap().time_ms();
     let refusals = [
         (ErrorReason::IdInFuture, "latest_ms", -3_600_000_i64),
         (ErrorReason::IdTooOld, "floor_ms", 3_600_000),
@@ -503,10 +507,10 @@ async fn an_id_that_is_refused_for_its_time_is_made_anew() {
         let mut member = Fake::spawn().await;
         let client = client(&[&member.address]);
         let reserving = reserving(&client);
-        let asked = member.next().await;
-        let bound_ms = time(&asked).saturating_add_signed(away_ms);
+        let received = member.next().await;
+        let bound_ms = time(&received).saturating_add_signed(away_ms);
         let refusal = || Failure::new(reason, "the time of the id").with_metadata(fact, bound_ms);
-        asked.refuse(refusal()).await;
+        received.refuse(refusal()).await;
         let again = member.next().await;
         assert_eq!(again.attempt(), Some(1));
         assert!(time(&again).abs_diff(bound_ms) < 600_000, "{reason}");
@@ -519,9 +523,9 @@ async fn an_id_that_is_refused_for_its_time_is_made_anew() {
         let chosen = client.clone();
         let id = ReservationId::from_parts(1, 2);
         let reserving = tokio::spawn(async move { chosen.reserve(request().id(id)).await });
-        let asked = member.next().await;
-        assert_eq!(asked.id(), id.to_string());
-        asked.refuse(refusal()).await;
+        let received = member.next().await;
+        assert_eq!(received.id(), id.to_string());
+        received.refuse(refusal()).await;
         assert!(
             matches!(reserving.await.unwrap(), Err(CallError::Rejected(failure)) if failure.reason == reason)
         );

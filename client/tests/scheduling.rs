@@ -107,9 +107,9 @@ async fn slots_are_neither_lost_nor_had_twice() {
 }
 
 /// A receipt whose hold lasts for `hold` from now.
-fn receipt(asked: &support::ReceivedCommand, hold: Duration) -> v1::CommandAnswer {
+fn receipt(received: &support::ReceivedCommand, hold: Duration) -> v1::CommandAnswer {
     let end = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap() + hold;
-    let receipt = v1::Receipt { expires_at_ms: end.as_millis() as u64, ..asked.receipt() };
+    let receipt = v1::Receipt { expires_at_ms: end.as_millis() as u64, ..received.receipt() };
     v1::CommandAnswer { revision: 1, digest: None, outcome: Some(Done::Receipt(receipt)) }
 }
 
@@ -118,8 +118,8 @@ async fn reserved(member: &mut Fake, client: &Client, hold: Duration) -> Reserva
         let client = client.clone();
         async move { client.reserve(Request::new("acme", "chat").tokens(10)).await }
     });
-    let asked = member.next().await;
-    asked.answer_with(receipt(&asked, hold)).await;
+    let received = member.next().await;
+    received.answer_with(receipt(&received, hold)).await;
     reserving.await.unwrap().unwrap()
 }
 
@@ -141,8 +141,8 @@ async fn a_reservation_is_started_in_the_ledger_when_it_has_its_slot() {
         reservation.renew(TIMEOUT * 10).await.unwrap();
         reservation
     });
-    let asked = member.next().await;
-    asked.answer_with(receipt(&asked, TIMEOUT * 10)).await;
+    let received = member.next().await;
+    received.answer_with(receipt(&received, TIMEOUT * 10)).await;
     let mut reservation = renewing.await.unwrap();
 
     drop(other);

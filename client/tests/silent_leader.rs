@@ -35,9 +35,9 @@ async fn commands_go_to_a_later_leader_before_their_timeout_but_a_publish_waits(
     new.names(&new, 2);
     let mut attempts = Vec::new();
     for _ in &calls {
-        let asked = new.next().await;
-        attempts.push(asked.attempt().unwrap());
-        asked.answer().await;
+        let received = new.next().await;
+        attempts.push(received.attempt().unwrap());
+        received.answer().await;
     }
     attempts.sort_unstable();
     assert_eq!(attempts, [[1; 8].as_slice(), &[2; 4]].concat(), "only sent commands may have taken effect");
@@ -56,9 +56,9 @@ async fn a_slow_member_that_says_it_leads_gets_no_second_attempt() {
     let client =
         Client::builder([&leader.address]).deadline(TIMEOUT).attempt_timeout(attempt).connect_lazy().unwrap();
     let call = tokio::spawn(async move { client.reserve(Request::new("acme", "chat").tokens(1)).await });
-    let asked = leader.next().await;
+    let received = leader.next().await;
     tokio::time::sleep(attempt + attempt / 2).await;
     assert!(leader.nothing_came() && follower.nothing_came());
-    asked.answer().await;
+    received.answer().await;
     call.await.unwrap().unwrap().detach();
 }

@@ -40,11 +40,11 @@ async fn an_earlier_release_gets_its_own_stream_until_it_is_upgraded() {
     member.is_old(true);
     let client = client(&[&member.address]);
     let held = reserving(&client);
-    let asked = member.next().await;
-    assert!(!asked.is_fast);
-    asked.answer().await;
+    let received = member.next().await;
+    assert!(!received.is_fast);
+    received.answer().await;
     let mut reservation = held.await.unwrap().unwrap();
-    assert_eq!(reservation.id().to_string(), asked.id());
+    assert_eq!(reservation.id().to_string(), received.id());
 
     // It is upgraded: the stream ends, and the repeated command comes over the other stream.
     let running = tokio::spawn(async move {
@@ -56,9 +56,9 @@ async fn an_earlier_release_gets_its_own_stream_until_it_is_upgraded() {
     member.is_old(false);
     lost.end_stream().await;
     for _ in 0..2 {
-        let asked = member.next().await;
-        assert!(asked.is_fast);
-        asked.answer().await;
+        let received = member.next().await;
+        assert!(received.is_fast);
+        received.answer().await;
     }
     assert_eq!(running.await.unwrap(), State::Settled);
     client.close().await;
@@ -72,20 +72,20 @@ async fn a_change_of_leader_between_two_releases_is_not_noticed() {
     let client = client(&[&old.address]);
     let first = reserving(&client);
     old.next().await.refuse(leads(&new.address)).await;
-    let asked = new.next().await;
-    assert!(asked.is_fast);
-    asked.answer().await;
+    let received = new.next().await;
+    assert!(received.is_fast);
+    received.answer().await;
     first.await.unwrap().unwrap().detach();
     let second = reserving(&client);
     new.next().await.refuse(leads(&old.address)).await;
-    let asked = old.next().await;
-    assert!(!asked.is_fast);
-    asked.answer().await;
+    let received = old.next().await;
+    assert!(!received.is_fast);
+    received.answer().await;
     second.await.unwrap().unwrap().detach();
 }
 
-fn is_start(asked: &ReceivedCommand) -> bool {
-    matches!(asked.command.command, Some(Wire::Start(_)))
+fn is_start(received: &ReceivedCommand) -> bool {
+    matches!(received.command.command, Some(Wire::Start(_)))
 }
 
 #[tokio::test]
@@ -93,24 +93,24 @@ async fn a_reservation_is_started_in_one_step_or_in_two_if_the_member_only_reser
     let mut member = Fake::spawn().await;
     let client = client(&[&member.address]);
     let held = starting(&client);
-    let asked = member.next().await;
-    assert_eq!(asked.start, "op-1");
-    asked.answer().await;
+    let received = member.next().await;
+    assert_eq!(received.start, "op-1");
+    received.answer().await;
     let mut reservation = held.await.unwrap().unwrap();
     assert_eq!((reservation.state(), reservation.is_new()), (State::Started, true));
     let settling = tokio::spawn(async move { reservation.settle(Amounts::NONE).await.map(drop) });
-    let asked = member.next().await;
-    assert!(matches!(&asked.command.command, Some(Wire::Settle(settle)) if settle.operation == "op-1"));
-    asked.answer().await;
+    let received = member.next().await;
+    assert!(matches!(&received.command.command, Some(Wire::Settle(settle)) if settle.operation == "op-1"));
+    received.answer().await;
     settling.await.unwrap().unwrap();
 
     // The next stream finds an earlier release, which does not know of such a start.
     member.is_old(true);
     let lost = starting(&client);
     member.next().await.end_stream().await;
-    let asked = member.next().await;
-    assert!(!asked.is_fast && asked.start.is_empty());
-    asked.answer().await;
+    let received = member.next().await;
+    assert!(!received.is_fast && received.start.is_empty());
+    received.answer().await;
     let start = member.next().await;
     assert!(is_start(&start));
     start.answer().await;
@@ -118,12 +118,12 @@ async fn a_reservation_is_started_in_one_step_or_in_two_if_the_member_only_reser
 
     // If it certainly cannot be started, nothing stays held.
     let refused = starting(&client);
-    let asked = member.next().await;
-    asked.answer().await;
+    let received = member.next().await;
+    received.answer().await;
     member.next().await.refuse(Failure::new(ErrorReason::WrongState, "the reservation is EXPIRED")).await;
     assert!(matches!(refused.await.unwrap(), Err(CallError::Rejected(_))));
     let release = member.next().await;
-    assert!(release.is_release() && release.id() == asked.id());
+    assert!(release.is_release() && release.id() == received.id());
     release.answer().await;
     client.close().await;
 }
@@ -133,14 +133,14 @@ async fn what_was_started_for_a_caller_that_has_gone_is_settled_as_unused() {
     let mut member = Fake::spawn().await;
     let client = client(&[&member.address]);
     let gone = starting(&client);
-    let asked = member.next().await;
+    let received = member.next().await;
     gone.abort();
     let release = member.next().await;
-    assert!(release.is_release() && release.id() == asked.id());
+    assert!(release.is_release() && release.id() == received.id());
     release.refuse(started()).await;
     let settle = member.next().await;
     let Some(Wire::Settle(settlement)) = &settle.command.command else { panic!("{:?}", settle.command) };
-    assert_eq!((&settlement.id, settlement.operation.as_str()), (&asked.id(), "op-1"));
+    assert_eq!((&settlement.id, settlement.operation.as_str()), (&received.id(), "op-1"));
     assert!(settlement.actual.as_ref().unwrap().amounts.iter().all(|used| used.amount == 0));
     settle.answer().await;
     client.close().await;

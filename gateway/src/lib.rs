@@ -53,8 +53,8 @@
 //! | provider's quota | A rate limit that a provider sets for the platform. |
 //! | candidate | One model at one upstream that may answer a request. |
 //! | group of candidates | Candidates that share a reservation. The ledger counts them under the same model name. |
-//! | run | The part of a forwarded request that is under one reservation. |
-//! | payer | An earlier run, which pays unless another model answers. |
+//! | round | The part of a forwarded request that is under one reservation. |
+//! | payer | An earlier round, which pays unless another model answers. |
 //! | tally, trail | The tally collects a request's usage. The trail has its details for the usage record. |
 //! | batch | A list of requests that a provider runs later, at a lower price. Each is a line of the batch's file. |
 //! | work | A batch or a background response. It runs at the provider after its request has ended. |

@@ -47,13 +47,13 @@ pub const BODY_ROOM_FACTOR: u64 = 16;
 /// enough for any size.
 pub(crate) const UPLOAD_BYTES_PER_MS_MIN: u64 = 250;
 
-/// How long a new connection may take to identify its caller. After this time, another connection can take its place.
+/// How long a new connection may take to identify its caller. After this time, another connection can take its seat.
 pub(crate) const SEAT_GRACE: Duration = Duration::from_millis(400);
 
 /// While all connections are taken, the gateway checks this often whether one has been silent for too long.
 pub const SEAT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Calls of `/api/quota` at the same time. An answer has up to a thousand lines.
+/// Calls of `/api/quota` at the same time. An answer has up to a thousand rows.
 pub const QUOTA_READS_MAX: u64 = 512;
 
 /// The first release's journal counts as damaged after the gateway dies this many times in a row while opening it.
@@ -239,7 +239,7 @@ pub(crate) const BATCH_LINES_MAX: usize = 100_000;
 /// How long a batch or an upload stays in its list.
 pub(crate) const BATCH_LIST_KEPT_MS: u64 = 30 * 24 * 3_600_000;
 
-/// How long a deleted object keeps its place, so that a caller can continue a list after it.
+/// How long a deleted object keeps its position, so that a caller can continue a list after it.
 pub(crate) const DELETED_KEPT_MS: u64 = 120_000;
 
 /// Downloads of results at the same time: from one upstream, and of one tenant. They take no slots of the polls.
@@ -334,7 +334,7 @@ pub const ENVOY_CLOSING: Duration = Duration::from_secs(1);
 /// Hours of traffic in one answer of `/api/usage`. `/api/usage/report` takes any time range.
 pub const USAGE_HOURS_MAX: u64 = 48;
 
-/// The maximum number of lines of an answer of `/api/usage`.
+/// The maximum number of rows of an answer of `/api/usage`.
 pub const USAGE_LINES_MAX: u64 = 1_000;
 
 /// Reads of the usage record at the same time. A page of rows has up to some megabytes.

@@ -25,7 +25,7 @@ use holdfast_ledger::limits::{
 };
 use holdfast_ledger::plan::{Override, TenantRecord};
 use holdfast_ledger::{Amounts, BookSnapshot, Unit};
-use support::{Run, count_asked, publish, request};
+use support::{Run, count_from_arguments, publish, request};
 
 /// Users that reserve and start before any of them settles. They fill at least one entry of any size.
 const USERS_AT_ONCE: u64 = ENTRY_COST_MAX as u64;
@@ -127,7 +127,7 @@ fn come_again(
     };
     let _before_reserves = snapshot(run)?;
     // A step that has no common factor with the number of users spreads them.
-    let settles = admit(run, (0..USERS_LATER).map(|place| place * 7_368_787 % users), times)?;
+    let settles = admit(run, (0..USERS_LATER).map(|index| index * 7_368_787 % users), times)?;
     let _before_settles = snapshot(run)?;
     in_entries(run, &settles, times)
 }
@@ -213,7 +213,7 @@ fn row(users: u64, lineages: u64, times: &Times) -> String {
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let most = count_asked(500_000)?;
+    let most = count_from_arguments(500_000)?;
     allocator::keep_pauses_short()?;
     println!("| lineages | {} | over 10 ms | all | a new user |", PARTS.join(" | "));
     println!("| ---: |{}", " ---: |".repeat(PARTS.len() + 3));

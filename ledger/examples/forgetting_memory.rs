@@ -11,7 +11,7 @@ use std::error::Error;
 use holdfast_ledger::command::{Command, Release, Settle, Start};
 use holdfast_ledger::ids::OperationId;
 use holdfast_ledger::{Amounts, Unit};
-use support::{Run, count_asked, live, request};
+use support::{Run, count_from_arguments, live, request};
 
 const ENTRY: u64 = 512;
 const HOUR_MS: u64 = 3_600_000;
@@ -73,7 +73,7 @@ pub fn measure(users: u64, end: End) -> Result<(usize, usize), Box<dyn Error>> {
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let users = count_asked(1_000_000)?;
+    let users = count_from_arguments(1_000_000)?;
     for end in [End::Release, End::Settle] {
         println!("{users} users that {}", format!("{end:?}").to_lowercase());
         let (before, after) = measure(users, end)?;

@@ -10,7 +10,7 @@ use std::error::Error;
 use holdfast_ledger::command::{Command, Release, Request, Settle, Start};
 use holdfast_ledger::ids::OperationId;
 use holdfast_ledger::{Amounts, ReservationId, Unit};
-use support::{Run, count_asked, live, request};
+use support::{Run, count_from_arguments, live, request};
 
 /// The first waves are smaller, but large enough that the indexes get their parts, which stay.
 const FIRST_WAVE: u64 = 20_000;
@@ -78,6 +78,6 @@ pub fn measure(count: u64, wave_max: u64) -> Result<(usize, usize), Box<dyn Erro
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let (before, after) = measure(count_asked(10_000_000)?, 500_000)?;
+    let (before, after) = measure(count_from_arguments(10_000_000)?, 500_000)?;
     live::judge(before, after)
 }

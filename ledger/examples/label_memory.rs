@@ -13,7 +13,7 @@ use holdfast_ledger::credential::{Credential, Holder, KeyOptions, SecretHash};
 use holdfast_ledger::ids::OperationId;
 use holdfast_ledger::plan::Override;
 use holdfast_ledger::{Amounts, Answer, Labels, Unit};
-use support::{Run, count_asked, live, request};
+use support::{Run, count_from_arguments, live, request};
 
 const PLAN: &str = "
 schema: admissionBudget.v1
@@ -110,7 +110,7 @@ pub fn measure_keys(keys: u64, budget: Option<u64>) -> Result<(), Box<dyn Error>
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let count = count_asked(1_000_000)?;
+    let count = count_from_arguments(1_000_000)?;
     measure_keys(count, None)?;
     measure_keys(count, Some(50))?;
     let (before, after) = measure_runs(count)?;

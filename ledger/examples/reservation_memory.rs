@@ -16,7 +16,7 @@ use holdfast_ledger::command::{Command, Request, Settle, Start};
 use holdfast_ledger::ids::OperationId;
 use holdfast_ledger::limits::PATHS_MAX;
 use holdfast_ledger::{Amounts, Answer, ReservationId, Unit};
-use support::{Run, count_asked, live, request, resident_bytes};
+use support::{Run, count_from_arguments, live, request, resident_bytes};
 
 const ENTRY: usize = 1024;
 
@@ -107,7 +107,7 @@ pub fn measure(users: u64, count: u64) -> Result<([usize; 3], Run), Box<dyn Erro
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let count = count_asked(1_000_000)?;
+    let count = count_from_arguments(1_000_000)?;
     let numbers_of_users = match std::env::args().nth(2) {
         Some(users) => vec![users.parse::<std::num::NonZeroU64>()?.get()],
         None => vec![FEW_USERS, MANY_USERS],

@@ -57,7 +57,7 @@ pub enum Adjustment {
 /// The durable answer to an adjustment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdjustmentReceipt {
-    /// What was asked.
+    /// What was requested.
     pub command: Adjust,
     /// The labels that were sent with it.
     pub labels: Labels,

@@ -129,7 +129,7 @@ pub struct Receipt {
     pub generation: u64,
     /// The tier at admission.
     pub tier: Tier,
-    /// What was reserved, per unit: what was asked, or less where the request named a minimum.
+    /// What was reserved, per unit: the requested amount, or less where the request named a minimum.
     pub reserved: Amounts,
     /// Book time of admission, ms.
     pub reserved_at_ms: u64,
@@ -230,7 +230,7 @@ pub struct Hold {
     pub legs: Box<[LegReceipt]>,
     /// The same amounts as `legs`, but with the indexes of the accounts in the book's tables; empty outside of a book.
     /// The field is here so that a reservation and its receipts share one `Arc`.
-    pub(crate) places: SmallVec<[Leg; 8]>,
+    pub(crate) indexed_legs: SmallVec<[Leg; 8]>,
 }
 
 impl Hold {
@@ -241,7 +241,7 @@ impl Hold {
             labels: Labels::NONE,
             named: Named::default(),
             legs,
-            places: SmallVec::new(),
+            indexed_legs: SmallVec::new(),
         }
     }
 
@@ -257,7 +257,7 @@ impl Hold {
     }
 }
 
-/// Compares what receipts show; `named` and `places` do not count.
+/// Compares what receipts show; `named` and `indexed_legs` do not count.
 impl PartialEq for Hold {
     fn eq(&self, other: &Hold) -> bool {
         self.subject == other.subject && self.labels == other.labels && self.legs == other.legs

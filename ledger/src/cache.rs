@@ -5,17 +5,17 @@
 
 use crate::exact::Exact;
 
-const LINE_BYTES: usize = 64;
+const CACHE_LINE_BYTES: usize = 64;
 
 /// Begins to load all of a value into the processor's cache, and does not wait for it.
 #[inline(always)]
 pub fn prefetch<T: ?Sized>(value: &T) {
     let first = std::ptr::from_ref(value).cast::<u8>();
     let bytes = size_of_val(value);
-    let line = |offset: usize| branches::prefetch_read_data::<u8, 0>(first.wrapping_add(offset));
-    (0..bytes.div_ceil(LINE_BYTES)).for_each(|number| line(number.times(LINE_BYTES)));
-    // A value need not begin where a line begins.
-    line(bytes.saturating_sub(1));
+    let prefetch_at = |offset: usize| branches::prefetch_read_data::<u8, 0>(first.wrapping_add(offset));
+    (0..bytes.div_ceil(CACHE_LINE_BYTES)).for_each(|number| prefetch_at(number.times(CACHE_LINE_BYTES)));
+    // A value need not begin where a cache line begins.
+    prefetch_at(bytes.saturating_sub(1));
 }
 
 /// As [`prefetch`], with the reference counts, which `Arc` keeps in front of the value.

@@ -23,8 +23,8 @@ use crate::unit::{Amounts, Unit};
 use crate::usage::Details;
 use crate::webhook::Webhook;
 
-/// The header of a log entry: its place in the log and its time stamp. `apply` depends on this, the book and the command, and
-/// on nothing else.
+/// The header of a log entry: its position in the log and its time stamp. `apply` depends on this, the book and the
+/// command, and on nothing else.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EntryHeader {
     /// Raft log index.
@@ -213,7 +213,7 @@ impl Request {
         amounts
     }
 
-    /// The amounts that must fit: per unit the minimum if there is one, else what is asked.
+    /// The amounts that must fit: per unit the minimum if there is one, else the requested amount.
     pub fn amounts_least(&self) -> Amounts {
         let mut amounts = self.amounts_asked();
         for (unit, least) in self.minimum.iter() {
@@ -263,8 +263,8 @@ impl Request {
         Unit::ALL.iter().for_each(|unit| put_number(amounts.get(*unit)));
         put_number(self.hold_ttl_ms);
         if self.amounts_least() != amounts {
-            // Written last, and only if there is a minimum below what is asked, so that other requests keep their digest. The
-            // bytes before it have a known end.
+            // Written last, and only if there is a minimum below the requested amount, so that other requests keep
+            // their digest. The bytes before it have a known end.
             let lower_minimum =
                 |unit: &Unit| self.minimum.get(*unit).filter(|least| amounts.get(*unit) != Some(*least));
             Unit::ALL.iter().for_each(|unit| put_number(lower_minimum(unit)));

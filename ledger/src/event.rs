@@ -16,7 +16,7 @@ use crate::record::{Columns, FreezeScope, Lane};
 use crate::shard::{RunTwice, ShardEvent, ShardKeyId};
 use crate::unit::Unit;
 
-/// An event with its place in the order of all events.
+/// An event with its position in the order of all events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// Its number: 1 for the first event, without gaps.

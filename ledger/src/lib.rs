@@ -47,7 +47,8 @@
 //!
 //! The book:
 //!
-//! - A *slot* is the index of a row in its table.
+//! - Most of the state is rows in tables. A row keeps its *row index* until it is removed, so other rows, timers and hash
+//!   indexes refer to it by this number. Later, another row may get the same one.
 //! - To *forget* a row removes it from memory.
 //! - `small_sum` is the part of the digest for the rows that are in no table: the sum of their hashes.
 //! - Constants such as `NEIGHBOURS` and `BOUNDED_WORK` are rules versions. `rules.rs` lists them.

@@ -1,9 +1,9 @@
-//! Everything the book stores, as plain rows: what a snapshot is made of. The `u32` in a `Record` is its slot.
+//! Everything the book stores, as plain rows: what a snapshot is made of. The `u32` in a `Record` is its row index.
 //!
 //! The order in a snapshot is: one header, then plans, tenants, labels of tenants, amounts, calendars, values,
 //! lineages, closed accounts, reservations, tombstones, freezes, disputes, shadow counts, adjustments, webhooks,
 //! credentials, gateways, shard keys, shards, hours of traffic, traffic reporters, last runs, removed members,
-//! statements, events. Within a kind, records are ordered by slot, generation, time, name, disk or sequence.
+//! statements, events. Within a kind, records are ordered by row index, generation, time, name, disk or sequence.
 
 use std::fmt;
 use std::sync::Arc;
@@ -97,11 +97,11 @@ pub enum Record {
 
 impl Record {
     /// The record of a shard.
-    pub fn from_shard(slot: u32, shard: Shard, slot_return: SlotReturn) -> Record {
+    pub fn from_shard(row_index: u32, shard: Shard, slot_return: SlotReturn) -> Record {
         match slot_return {
-            SlotReturn::AtEnd => Record::Shard(slot, Box::new(shard)),
+            SlotReturn::AtEnd => Record::Shard(row_index, Box::new(shard)),
             SlotReturn::At(_) | SlotReturn::Done => {
-                Record::ShardWithSlotReturn(slot, Box::new(shard), slot_return)
+                Record::ShardWithSlotReturn(row_index, Box::new(shard), slot_return)
             }
         }
     }
@@ -362,7 +362,7 @@ pub struct Lineage {
 /// A closed account that reservations still refer to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClosedAccount {
-    /// Slot of its lineage.
+    /// Row index of its lineage.
     pub lineage: u32,
     /// The account.
     pub account: Account,
@@ -373,7 +373,7 @@ pub struct ClosedAccount {
 /// A reservation's amount on one account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leg {
-    /// Slot of the lineage.
+    /// Row index of the lineage.
     pub lineage: u32,
     /// Number of the account within it.
     pub account: u32,
@@ -560,7 +560,7 @@ pub enum RestoreError {
         /// The number found in the snapshot.
         found: u64,
     },
-    /// Two rows in one slot, under one id or with one name.
+    /// Two rows at one row index, under one id or with one name.
     #[error("the snapshot has {0} twice")]
     Duplicate(String),
     /// A row refers to one that is not there.

@@ -155,8 +155,8 @@ pub(crate) fn need_of_webhook(owner: &TenantId, webhook: Option<&Webhook>) -> Op
 }
 
 /// As [`Command::need_beyond`], for the labels of a request.
-pub fn need_of_labels(labels: &SentLabels, in_force: u32) -> Option<Need> {
-    (in_force < NEIGHBOURS && !labels.named.is_empty()).then(|| LABELS_NEED.clone())
+pub fn need_of_labels(labels: &SentLabels, active_version: u32) -> Option<Need> {
+    (active_version < NEIGHBOURS && !labels.named.is_empty()).then(|| LABELS_NEED.clone())
 }
 
 /// A feature, with the rules version that it needs.
@@ -235,8 +235,8 @@ impl Request {
     }
 
     /// As [`Command::need_beyond`], for the reserve of this request.
-    pub(crate) fn need_beyond(&self, in_force: u32) -> Option<Need> {
-        if in_force >= TEXT_NAMES { None } else { self.need() }
+    pub(crate) fn need_beyond(&self, active_version: u32) -> Option<Need> {
+        if active_version >= TEXT_NAMES { None } else { self.need() }
     }
 }
 
@@ -280,8 +280,8 @@ impl Command {
 
     /// The feature for which the command needs a later version than the active one; `None`: it needs none. This runs for every
     /// command, so it looks at names only if they can matter.
-    pub fn need_beyond(&self, in_force: u32) -> Option<Need> {
-        let of_names = if in_force < TEXT_NAMES { self.need_for_names() } else { None };
-        of_names.or_else(|| self.need_for_kind().filter(|need| need.rules_version > in_force))
+    pub fn need_beyond(&self, active_version: u32) -> Option<Need> {
+        let of_names = if active_version < TEXT_NAMES { self.need_for_names() } else { None };
+        of_names.or_else(|| self.need_for_kind().filter(|need| need.rules_version > active_version))
     }
 }

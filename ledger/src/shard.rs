@@ -22,7 +22,7 @@ pub struct Fence {
     pub term: u64,
     /// The log index of its entry.
     pub index: u64,
-    /// Its place in the entry, from 0.
+    /// Its position in the entry, from 0.
     pub position: u32,
 }
 

@@ -45,18 +45,19 @@ fn the_registry_is_a_map_with_versions() {
             let is_live = |value: &EntryValue| value.ends_at_ms.is_none_or(|end_ms| end_ms > now_ms);
             map.retain(|_, (_, value)| is_live(value));
             let mut pick = |all: &[&'static str]| all[random.random_range(0..all.len())];
-            let place = key(pick(&["a", "ab"]), pick(&["", "acme", "b"]), pick(&["1", "2"]));
+            let entry_key = key(pick(&["a", "ab"]), pick(&["", "acme", "b"]), pick(&["1", "2"]));
 
-            for (all_tenants, tenant) in [(true, None), (false, place.tenant.clone())] {
+            for (all_tenants, tenant) in [(true, None), (false, entry_key.tenant.clone())] {
                 let (mut next, mut listed) =
-                    (Some(EntryKey { name: "".into(), tenant, ..place.clone() }), Vec::new());
+                    (Some(EntryKey { name: "".into(), tenant, ..entry_key.clone() }), Vec::new());
                 while let Some(after) = next {
                     let page;
                     (page, next) = book.entries_after(&after, all_tenants, random.random_range(1..4), now_ms);
                     listed.extend(page.into_iter().map(|entry| (entry.key.clone(), plain(entry))));
                 }
-                let is_listed =
-                    |key: &EntryKey| key.space == place.space && (all_tenants || key.tenant == place.tenant);
+                let is_listed = |key: &EntryKey| {
+                    key.space == entry_key.space && (all_tenants || key.tenant == entry_key.tenant)
+                };
                 assert_eq!(
                     listed,
                     Vec::from_iter(map.clone().into_iter().filter(|(key, _)| is_listed(key))),
@@ -66,8 +67,11 @@ fn the_registry_is_a_map_with_versions() {
 
             let ends_at_ms = random.random_bool(0.4).then(|| now_ms + random.random_range(0..60));
             sent.push(WriteEntry {
-                expected: map.get(&place).map(|(version, _)| *version).filter(|_| random.random_bool(0.9)),
-                key: place,
+                expected: map
+                    .get(&entry_key)
+                    .map(|(version, _)| *version)
+                    .filter(|_| random.random_bool(0.9)),
+                key: entry_key,
                 value: random
                     .random_bool(0.6)
                     .then(|| EntryValue { bytes: [random.random::<u8>()].into(), ends_at_ms }),

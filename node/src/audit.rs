@@ -32,8 +32,8 @@ impl Audit {
         // While the snapshot shares a segment, the first write has to copy that segment.
         drop(self.frozen);
         let mut from = Some(0);
-        while let Some(slot) = from {
-            let (found, next) = replica.read(|book| book.audit_index(slot, AUDIT_SLOTS_PER_LOOK));
+        while let Some(row_index) = from {
+            let (found, next) = replica.read(|book| book.audit_index(row_index, AUDIT_SLOTS_PER_LOOK));
             report.add(found);
             from = next;
         }

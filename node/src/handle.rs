@@ -368,7 +368,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
 
     /// What an operator has to do about processes that run with a copy of a member's disk. One sentence for each such member.
     pub fn copied_disks(&self) -> Vec<String> {
-        self.inner.shared.runs.problems()
+        self.inner.shared.incarnations.problems()
     }
 
     /// Answers the calls of this node's peers. The caller connects it to a transport.

@@ -18,6 +18,7 @@
 //! | step | A sudden jump of a wall clock. |
 //! | lane | A separate connection between two members for one kind of call: control, replication or snapshots. |
 //! | to give way | To hand leadership over, and to stop saying that one leads. |
+//! | incarnation | One life of a member's process. A random number names it; messages have it in the field `run`. |
 //! | retired | Said of a member whose id and disk the book records as removed. |
 //! | segment | One file of the Raft log or of the usage record. |
 //! | frame | A numbered batch of records with a checksum, in a segment of the log. |
@@ -47,7 +48,7 @@
 //! | [`config`], [`replica`] | what operators set; entries are applied to the book |
 //! | [`clock`], `signer`, [`usage`] | the ledger's time; the member's key; the usage record |
 //! | [`storage`], [`calendar`], [`http`], [`metrics`] | files; epochs; the HTTP port; figures |
-//! | [`limits`], [`failpoints`] | fixed maxima and timeouts; places where a test can stop the node |
+//! | [`limits`], [`failpoints`] | fixed maxima and timeouts; points where a test can stop the node |
 
 mod api;
 mod audit;

@@ -15,38 +15,37 @@ use crate::{Failure, v1};
 /// The longest wait after a refusal because other requests hold the amounts.
 const HELD_WAIT_MS_MAX: u64 = 5_000;
 
-/// How long a refused caller should wait, ms. `None`: waiting does not help. `lines` are those that count the request.
+/// How long a refused caller should wait, ms. `None`: waiting does not help. `rows` are those that count the request.
 ///
 /// The ledger's wait assumes that nothing comes back. But most of what running requests hold does come back, so a refusal because of
 /// holds gets a short wait, unless another limit has no room even then.
 pub fn wait_ms<'a>(
     failure: &Failure,
-    mut lines: impl Iterator<Item = &'a v1::QuotaLine>,
-    asked: Amounts,
+    mut rows: impl Iterator<Item = &'a v1::QuotaLine>,
+    requested: Amounts,
 ) -> Option<u64> {
     // Whether an enforced limit would refuse the request even if everything that is held or lent to gateways came back.
-    let is_spent = |line: &v1::QuotaLine| {
-        let needed = Unit::of_number(line.unit).and_then(|unit| asked.get(unit)).unwrap_or(1);
-        let at_best =
-            line.remaining.map(|left| left.saturating_add(line.held).saturating_add(line.in_shards));
-        !line.shadow && at_best.is_some_and(|at_best| at_best < needed)
+    let is_spent = |row: &v1::QuotaLine| {
+        let needed = Unit::of_number(row.unit).and_then(|unit| requested.get(unit)).unwrap_or(1);
+        let at_best = row.remaining.map(|left| left.saturating_add(row.held).saturating_add(row.in_shards));
+        !row.shadow && at_best.is_some_and(|at_best| at_best < needed)
     };
     let refused_by_holds =
         failure.facts.rejection.as_ref().filter(|rejection| rejection.reason == Reason::Held);
-    match refused_by_holds.is_some_and(|rejection| {
-        !lines.any(|line| line.limit_id != rejection.limit.as_str() && is_spent(line))
-    }) {
+    match refused_by_holds
+        .is_some_and(|rejection| !rows.any(|row| row.limit_id != rejection.limit.as_str() && is_spent(row)))
+    {
         true => Some(failure.facts.retry_after_ms.unwrap_or(u64::MAX).min(HELD_WAIT_MS_MAX)),
         false => failure.facts.retry_after_ms,
     }
 }
 
-/// What the quota lines of one subject are sorted by.
-pub fn line_order(line: &v1::QuotaLine) -> (&str, [Option<&str>; 3]) {
-    (&line.limit_id, [line.route.as_deref(), line.model.as_deref(), line.region.as_deref()])
+/// What the quota rows of one subject are sorted by.
+pub fn line_order(row: &v1::QuotaLine) -> (&str, [Option<&str>; 3]) {
+    (&row.limit_id, [row.route.as_deref(), row.model.as_deref(), row.region.as_deref()])
 }
 
-/// Compares quota lines by [`line_order`], then by their labels.
+/// Compares quota rows by [`line_order`], then by their labels.
 pub fn compare_lines(one: &v1::QuotaLine, other: &v1::QuotaLine) -> std::cmp::Ordering {
     (line_order(one), &one.labels).cmp(&(line_order(other), &other.labels))
 }
@@ -120,31 +119,31 @@ pub fn why_no_traffic(status: &v1::UpgradeStatusResponse) -> Option<String> {
 }
 
 /// How much of a limit is left: the share in ten-thousandths, then the amount.
-pub fn room(line: &v1::QuotaLine) -> (u128, u64) {
-    let remaining = line.remaining.unwrap_or(0);
-    let limit = line.limit.unwrap_or(0).max(1);
+pub fn room(row: &v1::QuotaLine) -> (u128, u64) {
+    let remaining = row.remaining.unwrap_or(0);
+    let limit = row.limit.unwrap_or(0).max(1);
     (u128::from(remaining) * 10_000 / u128::from(limit), remaining)
 }
 
 /// The main limit of a tenant: its total of tokens, else of money, else of requests. If there are several, the fullest
 /// one.
-pub fn main_line<'a>(lines: impl Iterator<Item = &'a v1::QuotaLine> + Clone) -> Option<&'a v1::QuotaLine> {
-    let is_total = |line: &&v1::QuotaLine| {
-        line.level() == v1::Level::Tenant && line.epoch_start_ms.is_some() && line.limit.is_some()
+pub fn main_line<'a>(rows: impl Iterator<Item = &'a v1::QuotaLine> + Clone) -> Option<&'a v1::QuotaLine> {
+    let is_total = |row: &&v1::QuotaLine| {
+        row.level() == v1::Level::Tenant && row.epoch_start_ms.is_some() && row.limit.is_some()
     };
     MAIN_UNITS.into_iter().find_map(|unit| {
-        let of_unit = |line: &&v1::QuotaLine| line.unit == unit.number();
-        lines.clone().filter(is_total).filter(of_unit).max_by_key(|line| line.ratio_ppm)
+        let of_unit = |row: &&v1::QuotaLine| row.unit == unit.number();
+        rows.clone().filter(is_total).filter(of_unit).max_by_key(|row| row.ratio_ppm)
     })
 }
 
 /// When a total is used up if its usage goes on as in the epoch so far. `None`: it lasts until its reset, or it has no reset or no
 /// amount.
-pub fn used_up_at_ms(line: &v1::QuotaLine, now_ms: u64) -> Option<u64> {
-    let start_ms = line.epoch_start_ms?;
-    let reset_ms = line.reset_at_ms?;
-    let remaining = line.remaining?;
-    at_this_pace_ms(line.used.saturating_add(line.held), remaining, start_ms..reset_ms, now_ms)
+pub fn used_up_at_ms(row: &v1::QuotaLine, now_ms: u64) -> Option<u64> {
+    let start_ms = row.epoch_start_ms?;
+    let reset_ms = row.reset_at_ms?;
+    let remaining = row.remaining?;
+    at_this_pace_ms(row.used.saturating_add(row.held), remaining, start_ms..reset_ms, now_ms)
 }
 
 /// Adds the cost of a request's tokens. `prompt` of them are input, the others output. False: the request names money itself, no
@@ -265,7 +264,7 @@ mod tests {
 
     #[test]
     fn a_total_is_used_up_at_the_rate_of_its_epoch() {
-        let line = v1::QuotaLine {
+        let row = v1::QuotaLine {
             used: 30,
             held: 10,
             remaining: Some(60),
@@ -273,15 +272,15 @@ mod tests {
             reset_at_ms: Some(11_001),
             ..Default::default()
         };
-        assert_eq!(used_up_at_ms(&line, 5_000), Some(11_000));
-        assert_eq!(used_up_at_ms(&v1::QuotaLine { remaining: Some(0), ..line.clone() }, 5_000), Some(5_000));
+        assert_eq!(used_up_at_ms(&row, 5_000), Some(11_000));
+        assert_eq!(used_up_at_ms(&v1::QuotaLine { remaining: Some(0), ..row.clone() }, 5_000), Some(5_000));
         for lasts in [
-            v1::QuotaLine { reset_at_ms: Some(11_000), ..line.clone() },
-            v1::QuotaLine { remaining: Some(u64::MAX), ..line.clone() },
-            v1::QuotaLine { epoch_start_ms: None, ..line.clone() },
-            v1::QuotaLine { reset_at_ms: None, ..line.clone() },
-            v1::QuotaLine { remaining: None, ..line.clone() },
-            v1::QuotaLine { used: 0, held: 0, ..line.clone() },
+            v1::QuotaLine { reset_at_ms: Some(11_000), ..row.clone() },
+            v1::QuotaLine { remaining: Some(u64::MAX), ..row.clone() },
+            v1::QuotaLine { epoch_start_ms: None, ..row.clone() },
+            v1::QuotaLine { reset_at_ms: None, ..row.clone() },
+            v1::QuotaLine { remaining: None, ..row.clone() },
+            v1::QuotaLine { used: 0, held: 0, ..row.clone() },
         ] {
             assert_eq!(used_up_at_ms(&lasts, 5_000), None);
         }

@@ -185,20 +185,20 @@ fn by_generated_code(wire: v1::FastCommand) -> Option<Command> {
 #[test]
 fn damage_is_never_read_as_something_else() {
     let mut random = Random::new(1);
-    let check = |bytes: &[u8], place: usize| {
-        let read = read_command(bytes).ok().and_then(|asked| asked.command.ok());
+    let check = |bytes: &[u8], offset: usize| {
+        let read = read_command(bytes).ok().and_then(|decoded| decoded.command.ok());
         if let (Some(read), Ok(wire)) = (read, v1::FastCommand::decode(bytes)) {
-            assert_eq!(Some(read), by_generated_code(wire), "at {place}");
+            assert_eq!(Some(read), by_generated_code(wire), "at {offset}");
         }
     };
     for _ in 0..300 {
         let command = random.batched();
         let bytes = generated(&head(&mut random, &command), &command).encode_to_vec();
-        (0..bytes.len()).for_each(|place| check(&bytes[..place], place));
-        for place in 0..bytes.len() {
+        (0..bytes.len()).for_each(|offset| check(&bytes[..offset], offset));
+        for offset in 0..bytes.len() {
             let mut flipped = bytes.clone();
-            flipped[place] ^= 1 << (place % 8);
-            check(&flipped, place);
+            flipped[offset] ^= 1 << (offset % 8);
+            check(&flipped, offset);
         }
     }
 }

@@ -177,9 +177,9 @@ fn a_stored_row_is_a_message_and_its_summary_agrees_with_its_columns() {
         let of_key = usage::read_row(&key, 0, true).unwrap();
         for column in COLUMNS {
             assert!(!column.groups || column.value(&of_key) == column.value(&whole), "{column:?}");
-            if let Some(place) = SUMS.iter().position(|sum| *sum == column.name.replace("cost", "micros")) {
+            if let Some(index) = SUMS.iter().position(|sum| *sum == column.name.replace("cost", "micros")) {
                 assert_eq!(
-                    sums[place],
+                    sums[index],
                     if let Value::Number(number) = column.value(&whole) { number } else { 0 },
                     "{column:?}"
                 );

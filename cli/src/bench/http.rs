@@ -31,7 +31,7 @@ pub struct Target {
     /// Values for the header `Authorization`. If empty, callers name their tenant in `X-Tenant`, which needs `dev_identity`.
     pub keys: Arc<[HeaderValue]>,
     /// What to ask for.
-    pub asks: RequestKind,
+    pub request_kind: RequestKind,
     /// The body of each chat.
     pub chat: Bytes,
 }
@@ -52,7 +52,7 @@ pub enum RequestKind {
 impl Target {
     /// The name of this load in the report.
     pub fn mix(&self) -> &'static str {
-        match self.asks {
+        match self.request_kind {
             RequestKind::Chats => "http",
             RequestKind::Streams => "http-stream",
             RequestKind::Messages => "http-messages",
@@ -81,7 +81,7 @@ pub async fn run(load: &Load, target: &Target) -> Outcome<Tally> {
         let target = target.clone();
         let tally = Arc::clone(&tally);
         let gateway = Connection::new(&target.address, target.tls.clone());
-        callers.spawn(match target.asks {
+        callers.spawn(match target.request_kind {
             RequestKind::Reservations => task(json_api::drive(load, target, gateway, bodies.clone(), tally)),
             _ => task(drive(load, target, gateway, tally)),
         });
@@ -127,7 +127,7 @@ async fn request_completion(
     gateway: &mut Connection,
 ) -> Result<u64, &'static str> {
     let (name, value) = target.make_caller_header(load)?;
-    let request = match target.asks {
+    let request = match target.request_kind {
         RequestKind::Messages => Request::post("/v1/messages").header("anthropic-version", "2023-06-01"),
         _ => Request::post("/v1/chat/completions"),
     };

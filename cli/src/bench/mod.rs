@@ -142,7 +142,7 @@ pub async fn measure(plan: &Plan) -> Outcome<Report> {
         body_bytes: plan
             .target
             .as_ref()
-            .filter(|target| target.asks != RequestKind::Reservations)
+            .filter(|target| target.request_kind != RequestKind::Reservations)
             .map(|target| target.chat.len()),
         accounts,
         clients: plan.clients,

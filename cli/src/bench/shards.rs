@@ -22,7 +22,7 @@ const RENEWAL: Duration = Duration::from_secs(60);
 struct Gateway {
     name: String,
     secret: String,
-    asks: Vec<v1::ShardAsk>,
+    requests: Vec<v1::ShardAsk>,
 }
 
 /// Registers the gateways and takes their shards. The returned future renews the shards.
@@ -51,7 +51,7 @@ pub async fn take(client: &Client, plan: &Plan) -> Outcome<impl Future<Output = 
 impl Gateway {
     fn new(plan: &Plan, run: u64, number: u32) -> Gateway {
         let amount = v1::UnitAmount { unit: v1::Unit::Tokens.into(), amount: 10 };
-        let ask = |shard: u32| v1::ShardAsk {
+        let make_request = |shard: u32| v1::ShardAsk {
             id: ShardId::from_parts(run, rand::random()).to_string(),
             subject: Some(v1::ShardSubject {
                 tenant: format!("{}{}", plan.tenant_prefix, (number * 7 + shard) % plan.accounts),
@@ -64,12 +64,12 @@ impl Gateway {
         Gateway {
             name: format!("bench-{run}-{number}"),
             secret: format!("{:032x}", rand::random::<u128>()),
-            asks: (0..SHARDS).map(ask).collect(),
+            requests: (0..SHARDS).map(make_request).collect(),
         }
     }
 
     async fn renew(&self, client: &Client) -> Outcome {
-        let answers = client.issue_shards(&self.name, &self.secret, self.asks.clone()).await;
+        let answers = client.issue_shards(&self.name, &self.secret, self.requests.clone()).await;
         let answers = answers.map_err(|error| calls::failure("take shards", error))?;
         match answers.into_iter().find_map(Result::err) {
             None => Ok(()),

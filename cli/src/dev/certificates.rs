@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use holdfast_tls::authority::{Authority, Validity};
 use holdfast_tls::{Role, ServerSettings, Settings, TlsError};
 
-use super::layout::NodePlace;
+use super::layout::NodeLayout;
 use crate::failure::{Failure, Outcome};
 
 /// How long the certificates are valid. Each start renews them.
@@ -21,7 +21,7 @@ pub struct Identities {
 
 impl Identities {
     /// Makes or renews the certificates of all parts.
-    pub fn make(directory: PathBuf, cluster: &str, nodes: &[NodePlace]) -> Outcome<Identities> {
+    pub fn make(directory: PathBuf, cluster: &str, nodes: &[NodeLayout]) -> Outcome<Identities> {
         let failed = |error: TlsError| Failure::failed(format!("cannot make the certificates: {error}"));
         let valid = Validity::days(DAYS);
         let (authority, _) = Authority::make(&directory, cluster, valid).map_err(failed)?;

@@ -34,7 +34,7 @@ struct SavedLayout {
 
 /// Ports and data directory of one node.
 #[derive(Clone, Debug)]
-pub struct NodePlace {
+pub struct NodeLayout {
     /// Its id, from 1.
     pub id: u64,
     /// Its ports on loopback.
@@ -43,7 +43,7 @@ pub struct NodePlace {
     pub data: PathBuf,
 }
 
-impl NodePlace {
+impl NodeLayout {
     /// Address for clients.
     pub fn client(&self) -> String {
         loopback(self.ports.client)
@@ -79,7 +79,7 @@ pub struct Layout {
     /// Reserves the ports, so that no other program takes one, for example while a node is stopped.
     _held: Vec<HeldPort>,
     /// The nodes, by id.
-    pub nodes: Vec<NodePlace>,
+    pub nodes: Vec<NodeLayout>,
     /// The certificates of all parts. `None`: the cluster has no TLS.
     pub certificates: Option<Identities>,
 }
@@ -122,11 +122,11 @@ impl Layout {
             Some(kept) => reuse_ports(&root, kept, wanted)?,
             None => new_ports(&root, wanted)?,
         };
-        let place = |(i, ports): (usize, &NodePorts)| {
+        let lay_out_node = |(i, ports): (usize, &NodePorts)| {
             let id = i as u64 + 1;
-            NodePlace { id, ports: *ports, data: root.join(format!("node-{id}")) }
+            NodeLayout { id, ports: *ports, data: root.join(format!("node-{id}")) }
         };
-        let nodes = ports.nodes.iter().enumerate().map(place).collect();
+        let nodes = ports.nodes.iter().enumerate().map(lay_out_node).collect();
         let (founded, has_demo_data) = kept.map_or((false, false), |kept| (kept.founded, kept.demo_data));
         let mut layout = Layout {
             root,

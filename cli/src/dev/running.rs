@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::fleet::{ChildExit, Fleet};
 use super::gateway::DevGateway;
-use super::layout::{Layout, LayoutOptions, NodePlace};
+use super::layout::{Layout, LayoutOptions, NodeLayout};
 use super::month;
 use super::ready::wait_until_ready;
 use super::sample::Sample;
@@ -177,7 +177,7 @@ impl DevCluster {
     /// All processes by name.
     pub fn processes(&self) -> Vec<Process> {
         let named =
-            |(node, pid): (&NodePlace, &u32)| Process { name: format!("node-{}", node.id), pid: *pid };
+            |(node, pid): (&NodeLayout, &u32)| Process { name: format!("node-{}", node.id), pid: *pid };
         let of_gateway = self.dev_gateway.iter().flat_map(DevGateway::processes);
         self.layout.nodes.iter().zip(self.nodes.pids()).map(named).chain(of_gateway).collect()
     }

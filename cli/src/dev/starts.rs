@@ -9,7 +9,7 @@ use holdfast_node::config::{Listen, Member, NodeConfig};
 
 use super::certificates::Identities;
 use super::fleet::ChildCommand;
-use super::layout::{CLUSTER_ID, Layout, NodePlace, write_atomically};
+use super::layout::{CLUSTER_ID, Layout, NodeLayout, write_atomically};
 use crate::failure::{Failure, Outcome};
 
 /// How long the gateway's requests may continue when it is stopped, in ms. Must be less than `fleet::STOP_TIMEOUT`.
@@ -31,7 +31,7 @@ impl Layout {
         let tls = self.certificates.as_ref().map(Identities::gateway).unwrap_or_default();
         let config = GatewayConfig {
             listen: self.gateway(),
-            endpoints: self.nodes.iter().map(NodePlace::client).collect(),
+            endpoints: self.nodes.iter().map(NodeLayout::client).collect(),
             data_dir: self.root.join("gateway"),
             // Accepts any tenant from callers on this machine, without keys.
             dev_identity: true,
@@ -70,7 +70,7 @@ impl Layout {
         Ok(path)
     }
 
-    fn prepare_node_command(&self, node: &NodePlace) -> Outcome<ChildCommand> {
+    fn prepare_node_command(&self, node: &NodeLayout) -> Outcome<ChildCommand> {
         let listen = |address: String| Listen { listen: address, advertise: String::new() };
         let config = NodeConfig {
             cluster_id: CLUSTER_ID.into(),
@@ -96,7 +96,7 @@ impl Layout {
     }
 }
 
-pub(super) fn member(node: &NodePlace) -> Member {
+pub(super) fn member(node: &NodeLayout) -> Member {
     Member { id: node.id, peer: node.peer(), client: node.client(), http: node.http() }
 }
 
@@ -136,7 +136,7 @@ mod tests {
         let second = reopen(&wanted(&folder));
         assert!(!second.prepare_node_commands().unwrap().iter().any(founds));
         let addresses = |layout: &Layout| {
-            layout.nodes.iter().map(NodePlace::peer).chain([layout.gateway()]).collect::<Vec<_>>()
+            layout.nodes.iter().map(NodeLayout::peer).chain([layout.gateway()]).collect::<Vec<_>>()
         };
         assert_eq!(addresses(&first), addresses(&second));
     }

@@ -196,7 +196,7 @@ fn read_limits(
     let is_read = |key: &str| is_price(key) || key == "models";
     unsupported::note_settings(params, params_path, is_read, notes);
     unsupported::note_parameters(params, params_path, notes);
-    // LiteLLM also takes rates from these two places.
+    // LiteLLM also takes rates from these two keys.
     for (node, path) in [(entry, path.to_owned()), (info, format!("{path}.model_info"))] {
         unsupported::note_settings(node, &path, is_read, notes);
         for (kind, quota) in budget::read(node, &path, notes) {

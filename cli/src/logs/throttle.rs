@@ -9,7 +9,8 @@ use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-/// Lines that one place in the code may write in a [`WINDOW`]. Enough for a line about each member and tenant of a usual cluster.
+/// Lines that one call site may write in a [`WINDOW`]. Enough for a line about each member and tenant of a usual
+/// cluster.
 const LINES_MAX: u32 = 10;
 
 /// See [`LINES_MAX`].
@@ -26,7 +27,7 @@ pub fn with_quiet_raft(filter: &str) -> String {
     }
 }
 
-/// The lines of one place in the code.
+/// The lines of one call site.
 struct LogSite {
     window_began: Instant,
     lines: u32,
@@ -53,17 +54,17 @@ impl LogSite {
     }
 }
 
-/// Leaves out lines of a place that writes too many. The next line after that says how many are missing.
+/// Leaves out lines of a call site that writes too many. The next line after that says how many are missing.
 #[derive(Default)]
 pub struct Throttle {
-    places: Mutex<HashMap<Identifier, LogSite>>,
+    sites: Mutex<HashMap<Identifier, LogSite>>,
 }
 
 impl Throttle {
-    fn count(&self, place: Identifier) -> (bool, u64) {
+    fn count(&self, site: Identifier) -> (bool, u64) {
         let now = Instant::now();
-        let mut places = self.places.lock();
-        places.entry(place).or_insert_with(|| LogSite::new(now)).count(now)
+        let mut sites = self.sites.lock();
+        sites.entry(site).or_insert_with(|| LogSite::new(now)).count(now)
     }
 }
 
@@ -120,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_repeats_itself_is_cut_short() {
+    fn a_call_site_that_repeats_itself_is_cut_short() {
         let written = Written::default();
         let writer = written.clone();
         let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(move || writer.clone());
@@ -144,14 +145,14 @@ mod tests {
     #[test]
     fn the_next_window_begins_with_the_number_of_missing_lines() {
         let now = Instant::now();
-        let mut place = LogSite::new(now);
+        let mut site = LogSite::new(now);
         for _ in 0..LINES_MAX {
-            assert_eq!(place.count(now), (true, 0));
+            assert_eq!(site.count(now), (true, 0));
         }
         for _ in 0..3 {
-            assert_eq!(place.count(now + WINDOW / 2), (false, 0));
+            assert_eq!(site.count(now + WINDOW / 2), (false, 0));
         }
-        assert_eq!(place.count(now + WINDOW), (true, 3));
-        assert_eq!(place.count(now + WINDOW), (true, 0));
+        assert_eq!(site.count(now + WINDOW), (true, 3));
+        assert_eq!(site.count(now + WINDOW), (true, 0));
     }
 }

@@ -119,7 +119,7 @@ impl ProviderBill {
     }
 
     /// The sums by day and model. The model is empty unless [`ProviderBill::is_by_model`].
-    pub fn lines(&self) -> BTreeMap<(Date, String), Figures> {
+    pub fn rows(&self) -> BTreeMap<(Date, String), Figures> {
         let mut sums = BTreeMap::<_, (i128, i128)>::new();
         let is_by_model = self.is_by_model();
         for Item { day, model, tokens, cost } in &self.items {
@@ -129,6 +129,6 @@ impl ProviderBill {
         }
         let figures =
             |(tokens, cost): (i128, i128)| Figures { tokens, micros: (cost + 500).div_euclid(1_000) };
-        sums.into_iter().map(|(line, sum)| (line, figures(sum))).collect()
+        sums.into_iter().map(|(key, sum)| (key, figures(sum))).collect()
     }
 }

@@ -39,9 +39,9 @@ pub fn family(name: &str) -> String {
     split(name).0
 }
 
-/// Maps each model name to the name of its line in the comparison. `stated` are the provider's names, and `recorded`
-/// those in Holdfast's usage record. A family shares one line, unless all its names have dates: then each has its own.
-pub fn line_names<'a>(
+/// Maps each model name to the name of its row in the comparison. `stated` are the provider's names, and `recorded`
+/// those in Holdfast's usage record. A family shares one row, unless all its names have dates: then each has its own.
+pub fn row_names<'a>(
     stated: &BTreeSet<&'a str>,
     recorded: impl Iterator<Item = &'a str>,
 ) -> BTreeMap<&'a str, &'a str> {
@@ -49,16 +49,16 @@ pub fn line_names<'a>(
     for name in stated.iter().copied().chain(recorded) {
         families.entry(family(name)).or_default().insert(name);
     }
-    let mut lines = BTreeMap::new();
+    let mut rows = BTreeMap::new();
     for names in families.values() {
         let dated_count = names.iter().filter(|name| split(name).1).count();
         // With several dates, only a name without a date can stand for the family. Among the candidates, prefer a
         // provider's name, then one with a date.
         let candidates = names.iter().filter(|name| dated_count < 2 || !split(name).1);
         let shared = candidates.max_by_key(|name| (stated.contains(*name), split(name).1));
-        lines.extend(names.iter().map(|name| (*name, *shared.unwrap_or(name))));
+        rows.extend(names.iter().map(|name| (*name, *shared.unwrap_or(name))));
     }
-    lines
+    rows
 }
 
 #[cfg(test)]
@@ -66,13 +66,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_share_a_line_only_if_a_name_leaves_the_version_open() {
+    fn versions_share_a_row_only_if_a_name_leaves_the_version_open() {
         let (may, august) = ("gpt-4o-2024-05-13", "gpt-4o-2024-08-06");
         for (recorded, wanted) in
             [(august, [may, august]), ("gpt-4o", ["gpt-4o"; 2]), ("gpt-4o-mini", [may, august])]
         {
-            let lines = line_names(&[may, august].into(), [recorded].into_iter());
-            assert_eq!([lines[may], lines[august]], wanted);
+            let rows = row_names(&[may, august].into(), [recorded].into_iter());
+            assert_eq!([rows[may], rows[august]], wanted);
         }
         assert_eq!(family("Claude Opus 4"), family("claude-opus-4-0"));
         assert_ne!(family("Claude Opus 4"), family("claude-opus-4-1@20250805"));

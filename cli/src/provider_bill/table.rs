@@ -251,7 +251,7 @@ mod tests {
             let text = format!("{}day,cost\n2026-11-01{},{}", piece(2), piece(2), piece(6));
             let mut bill = super::ProviderBill::default();
             match bill.add("bill.csv", text.clone().into_bytes()) {
-                Ok(()) => with_items += usize::from(!bill.lines().is_empty()),
+                Ok(()) => with_items += usize::from(!bill.rows().is_empty()),
                 Err(problem) => assert!(problem.contains("line"), "{text:?}: {problem}"),
             }
         }

@@ -15,16 +15,16 @@ pub fn explanation_text(answer: &v1::ExplainResponse, money: &Money) -> String {
     let mut rows = Rows::new(["limit", "for", "amount", "from", "left", "asked", "resets", "verdict"]);
     for limit in &answer.limits {
         let subject = limit.subject.clone().unwrap_or_default();
-        let line = limit.quota.clone().unwrap_or_default();
-        let amount = |amount| money.amount(line.unit, amount);
+        let balance = limit.quota.clone().unwrap_or_default();
+        let amount = |amount| money.amount(balance.unit, amount);
         let unlimited = || "unlimited".to_owned();
-        let reset_ms = line.reset_at_ms.filter(|at_ms| *at_ms > answer.at_ms);
+        let reset_ms = balance.reset_at_ms.filter(|at_ms| *at_ms > answer.at_ms);
         rows.add([
             subject.limit.clone(),
             owner_text(&subject),
-            line.limit.map_or_else(unlimited, |of| money.with_unit(line.unit, of)),
+            balance.limit.map_or_else(unlimited, |of| money.with_unit(balance.unit, of)),
             source_text(limit, &subject),
-            line.remaining.map_or_else(unlimited, amount),
+            balance.remaining.map_or_else(unlimited, amount),
             limit.asked.map(amount).unwrap_or_default(),
             reset_ms.map(|at_ms| format!("in {}", format_duration(at_ms - answer.at_ms))).unwrap_or_default(),
             // `refuses` is the number of a reason, or 0 if the limit does not refuse.
@@ -62,7 +62,7 @@ fn source_text(limit: &v1::ExplainedLimit, subject: &v1::LimitSubject) -> String
         (Source::UserInRecord, _) => "record: user".to_owned(),
         (Source::Set | Source::Unspecified, _) => String::new(),
     };
-    if limit.quota.as_ref().is_some_and(|line| !line.boosts.is_empty()) {
+    if limit.quota.as_ref().is_some_and(|balance| !balance.boosts.is_empty()) {
         text + ", and a boost"
     } else {
         text

@@ -3,15 +3,15 @@
 use holdfast_proto::v1;
 
 use super::Money;
-use super::subject::{join_with_space, keys_text, labels_text, level_of_line};
+use super::subject::{join_with_space, keys_text, labels_text, level_of_balance};
 use super::words::{instant, name, one_line, tier};
 use crate::output::Rows;
 
 /// As text: one row per limit, then the boosts that run and what is frozen.
 pub fn quota_text(quota: &v1::GetQuotaResponse, money: &Money) -> String {
     let mut text =
-        if quota.lines.is_empty() { "no limit applies\n".to_owned() } else { lines_text(quota, money) };
-    if quota.lines.iter().any(|line| !line.boosts.is_empty()) {
+        if quota.lines.is_empty() { "no limit applies\n".to_owned() } else { balances_text(quota, money) };
+    if quota.lines.iter().any(|balance| !balance.boosts.is_empty()) {
         text += &format!("\n{}", boosts_text(&quota.lines, money));
     }
     if !quota.freezes.is_empty() {
@@ -20,40 +20,40 @@ pub fn quota_text(quota: &v1::GetQuotaResponse, money: &Money) -> String {
     text
 }
 
-fn lines_text(quota: &v1::GetQuotaResponse, money: &Money) -> String {
+fn balances_text(quota: &v1::GetQuotaResponse, money: &Money) -> String {
     let mut rows = Rows::new([
         "limit", "level", "unit", "used", "held", "of", "left", "ratio", "tier", "resets", "gen", "note",
     ]);
-    for line in &quota.lines {
-        let amount = |amount| money.amount(line.unit, amount);
+    for balance in &quota.lines {
+        let amount = |amount| money.amount(balance.unit, amount);
         let unlimited = || "unlimited".to_owned();
         rows.add([
-            limit_name(line),
-            level_of_line(line),
-            money.unit(line.unit),
-            amount(line.used),
-            amount(line.held),
-            line.limit.map_or_else(unlimited, amount),
-            line.remaining.map_or_else(unlimited, amount),
-            percent(line.ratio_ppm),
-            tier(line.tier).to_owned(),
-            line.reset_at_ms.map_or_else(String::new, instant),
-            line.generation.to_string(),
+            limit_name(balance),
+            level_of_balance(balance),
+            money.unit(balance.unit),
+            amount(balance.used),
+            amount(balance.held),
+            balance.limit.map_or_else(unlimited, amount),
+            balance.remaining.map_or_else(unlimited, amount),
+            percent(balance.ratio_ppm),
+            tier(balance.tier).to_owned(),
+            balance.reset_at_ms.map_or_else(String::new, instant),
+            balance.generation.to_string(),
             // Freezes have their own table, since they belong to no limit. But members of earlier releases send no such
-            // list, and only set `frozen` on a line.
-            note(line, line.frozen && quota.freezes.is_empty(), money),
+            // list, and only set `frozen` on a balance.
+            note(balance, balance.frozen && quota.freezes.is_empty(), money),
         ]);
     }
     rows.text()
 }
 
 /// Lists the boosts, with the ids that `holdfast adjust --end-boost` takes.
-fn boosts_text(lines: &[v1::QuotaLine], money: &Money) -> String {
+fn boosts_text(balances: &[v1::QuotaLine], money: &Money) -> String {
     let mut rows = Rows::new(["boost", "limit", "more", "until"]);
-    for line in lines {
-        for boost in &line.boosts {
-            let more = money.amount(line.unit, boost.amount);
-            rows.add([boost.id.clone(), limit_name(line), more, instant(boost.until_ms)]);
+    for balance in balances {
+        for boost in &balance.boosts {
+            let more = money.amount(balance.unit, boost.amount);
+            rows.add([boost.id.clone(), limit_name(balance), more, instant(boost.until_ms)]);
         }
     }
     rows.text()
@@ -90,32 +90,32 @@ pub fn percent(ppm: u64) -> String {
     format!("{}.{} %", ppm / 10_000, ppm % 10_000 / 1_000)
 }
 
-fn limit_name(line: &v1::QuotaLine) -> String {
-    format!("{}{}", line.limit_id, keys(line))
+fn limit_name(balance: &v1::QuotaLine) -> String {
+    format!("{}{}", balance.limit_id, keys(balance))
 }
 
 /// The route, model, region and labels that a limit is keyed by, in brackets.
-fn keys(line: &v1::QuotaLine) -> String {
-    let keys = keys_text([&line.route, &line.model, &line.region], &line.labels);
+fn keys(balance: &v1::QuotaLine) -> String {
+    let keys = keys_text([&balance.route, &balance.model, &balance.region], &balance.labels);
     if keys.is_empty() { keys } else { format!(" [{keys}]") }
 }
 
-fn note(line: &v1::QuotaLine, frozen: bool, money: &Money) -> String {
+fn note(balance: &v1::QuotaLine, frozen: bool, money: &Money) -> String {
     let mut notes = Vec::new();
-    if line.shadow {
+    if balance.shadow {
         notes.push("shadow".to_owned());
     }
     if frozen {
         notes.push("frozen".to_owned());
     }
-    if line.suspended {
+    if balance.suspended {
         notes.push("suspended".to_owned());
     }
-    if line.debt > 0 {
-        notes.push(format!("debt {}", money.amount(line.unit, line.debt)));
+    if balance.debt > 0 {
+        notes.push(format!("debt {}", money.amount(balance.unit, balance.debt)));
     }
-    if line.disputed > 0 {
-        notes.push(format!("disputed {}", money.amount(line.unit, line.disputed)));
+    if balance.disputed > 0 {
+        notes.push(format!("disputed {}", money.amount(balance.unit, balance.disputed)));
     }
     notes.join(", ")
 }
@@ -128,7 +128,7 @@ mod tests {
     fn boosts_have_their_ids_and_freezes_their_operator() {
         let boost =
             v1::RunningBoost { id: "01M8Q9Q53R2JJWPWFWMCK9B8MR".into(), amount: 500, until_ms: 60_000 };
-        let line = v1::QuotaLine {
+        let balance = v1::QuotaLine {
             limit_id: "month".into(),
             frozen: true,
             boosts: vec![boost],
@@ -142,7 +142,7 @@ mod tests {
             ..Default::default()
         };
         let mut quota =
-            v1::GetQuotaResponse { lines: vec![line], freezes: vec![freeze], ..Default::default() };
+            v1::GetQuotaResponse { lines: vec![balance], freezes: vec![freeze], ..Default::default() };
         let text = quota_text(&quota, &Money::default());
         assert!(text.contains("\n01M8Q9Q53R2JJWPWFWMCK9B8MR  month   500  1970-01-01T00:01:00Z\n"), "{text}");
         assert!(text.contains("\nacme    chat      1970-01-01T00:00:00Z  kim  abuse\n"), "{text}");

@@ -51,14 +51,14 @@ pub fn level_of_limit(limit: &Limit) -> String {
 }
 
 /// As [`level_of_limit`]. On the wire, a group is of the global level and all below a tenant is of the user level.
-pub fn level_of_line(line: &v1::QuotaLine) -> String {
+pub fn level_of_balance(balance: &v1::QuotaLine) -> String {
     let owner = match () {
-        () if line.labels.is_empty() => return level(line.level),
-        () if line.level() == v1::Level::Global => Level::Global,
-        () if line.user.is_some() => Level::User,
+        () if balance.labels.is_empty() => return level(balance.level),
+        () if balance.level() == v1::Level::Global => Level::Global,
+        () if balance.user.is_some() => Level::User,
         () => Level::Tenant,
     };
-    level_text(owner, line.labels.iter().map(|label| label.name.as_str()))
+    level_text(owner, balance.labels.iter().map(|label| label.name.as_str()))
 }
 
 fn level_text<'a>(owner: Level, labels: impl Iterator<Item = &'a str>) -> String {

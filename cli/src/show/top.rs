@@ -15,11 +15,11 @@ use crate::output::{Rows, document};
 
 /// As a JSON document, with the names of the gateway's `GET /api/usage`.
 pub fn top_document(limit: &Limit, currency: Option<&str>, top: &v1::ListTopResponse) -> Value {
-    let line = |line: &v1::TopLine| {
-        let quota = line.quota.clone().unwrap_or_default();
+    let entry_document = |entry: &v1::TopLine| {
+        let quota = entry.quota.clone().unwrap_or_default();
         document! {
             ..json::Limit::of(&quota),
-            tenant: line.tenant,
+            tenant: entry.tenant,
             user: quota.user,
             share: share_ppm(&quota, top) as f64 / 1e6,
             used_up_at: used_up_at_ms(&quota, top.at_ms).map(instant),
@@ -35,7 +35,7 @@ pub fn top_document(limit: &Limit, currency: Option<&str>, top: &v1::ListTopResp
         revision: top.revision,
         generation: top.generation,
         subjects: top.subjects,
-        lines: Vec::from_iter(top.lines.iter().map(line)),
+        lines: Vec::from_iter(top.lines.iter().map(entry_document)),
     })
 }
 
@@ -65,13 +65,13 @@ pub fn top_text(limit: &Limit, top: &v1::ListTopResponse, money: &Money) -> Stri
 
     let mut rows =
         Rows::new([&level_of_limit(limit), "used", "held", "share", "of", "left", "used up", "resets"]);
-    for line in &top.lines {
-        let quota = line.quota.clone().unwrap_or_default();
+    for entry in &top.lines {
+        let quota = entry.quota.clone().unwrap_or_default();
         let amount = |amount| money.amount(unit, amount);
         let unlimited = || "unlimited".to_owned();
         let until = |at_ms: u64| format!("in {}", format_duration(at_ms.saturating_sub(top.at_ms)));
         rows.add([
-            subject(limit.scope.level, line, &quota),
+            subject(limit.scope.level, entry, &quota),
             amount(quota.used),
             amount(quota.held),
             percent(share_ppm(&quota, top)),
@@ -93,8 +93,8 @@ fn is_total_with_reset(quota: &v1::QuotaLine) -> bool {
     quota.epoch_start_ms.is_some() && quota.reset_at_ms.is_some() && quota.remaining.is_some()
 }
 
-fn subject(level: Level, line: &v1::TopLine, quota: &v1::QuotaLine) -> String {
-    let tenant = name(line.tenant.as_deref().unwrap_or_default());
+fn subject(level: Level, entry: &v1::TopLine, quota: &v1::QuotaLine) -> String {
+    let tenant = name(entry.tenant.as_deref().unwrap_or_default());
     let user = name(quota.user.as_deref().unwrap_or_default());
     let subject = match level {
         Level::Global if quota.labels.is_empty() => "everybody".to_owned(),
@@ -123,7 +123,7 @@ mod tests {
                     month: { scope: tenant, unit: micros, period: { limit: 100 EUR, every: month } }\n";
         let plan = Plan::parse(plan).unwrap();
         let limit = plan.limits.first().unwrap().clone();
-        let line = |tenant: &str, euros: u64, of: Option<u64>| v1::TopLine {
+        let entry = |tenant: &str, euros: u64, of: Option<u64>| v1::TopLine {
             tenant: Some(tenant.into()),
             quota: Some(v1::QuotaLine {
                 unit: limit.unit.number(),
@@ -137,7 +137,7 @@ mod tests {
         };
         let top = v1::ListTopResponse {
             at_ms: 10 * DAY_MS,
-            lines: vec![line("acme", 80, Some(100)), line("\u{e9} b", 20, Some(100)), line("c", 1, None)],
+            lines: vec![entry("acme", 80, Some(100)), entry("\u{e9} b", 20, Some(100)), entry("c", 1, None)],
             subjects: 4,
             used: "102000000".into(),
             held: "0".into(),

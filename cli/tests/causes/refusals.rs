@@ -108,10 +108,10 @@ fn a_refusal_is_no_lost_quorum() {
     let (cert, lost) = (sign(Role::Admin, "kim"), sign(Role::Admin, "eve"));
     site.revoke(&lost);
     let kim = ["--cacert", "ca.pem", "--cert", &cert];
-    let places = [1, 2, 3].map(NodePorts::new);
+    let node_ports = [1, 2, 3].map(NodePorts::new);
     let [one, two, three] =
-        places.each_ref().map(|place| site.node(place, &places.each_ref(), &["--bootstrap"]));
-    let all = places.each_ref().map(|place| place.client.as_str());
+        node_ports.each_ref().map(|ports| site.node(ports, &node_ports.each_ref(), &["--bootstrap"]));
+    let all = node_ports.each_ref().map(|ports| ports.client.as_str());
     let (at, everywhere) = (all[0], all.join(","));
     std::fs::write(site.path().join("plan.yaml"), PLAN).unwrap();
     site.done(at, &kim, "plan apply plan.yaml");

@@ -83,8 +83,8 @@ impl Site {
     }
 
     /// Writes the configuration of a node, and starts it with further arguments.
-    pub fn node(&self, place: &NodePorts, founders: &[&NodePorts], more: &[&str]) -> Process {
-        let NodePorts { id, client, peer, http, .. } = place;
+    pub fn node(&self, ports: &NodePorts, founders: &[&NodePorts], more: &[&str]) -> Process {
+        let NodePorts { id, client, peer, http, .. } = ports;
         let member = |NodePorts { id, client, peer, http, .. }: &&NodePorts| {
             format!("{{ id = {id}, peer = {peer:?}, client = {client:?}, http = {http:?} }}")
         };

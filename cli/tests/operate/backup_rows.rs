@@ -49,8 +49,8 @@ fn used(folder: &Path, count: usize) -> (Node, PathBuf) {
     (node, directory)
 }
 
-fn restore(from: &Path, place: &NodeFile) -> Value {
-    snapshot(&["restore", "--config", place.config.to_str().unwrap()], from).document()
+fn restore(from: &Path, node_file: &NodeFile) -> Value {
+    snapshot(&["restore", "--config", node_file.config.to_str().unwrap()], from).document()
 }
 
 fn edit(file: &Path, change: impl FnOnce(&mut Vec<u8>)) {
@@ -86,9 +86,9 @@ fn each_row_is_written_once_and_comes_back() {
     eventually("doctor is content", || if is_scolded() { Err(String::new()) } else { Ok(()) });
     node.kill();
 
-    let place = NodeFile::new(folder.path(), 1);
-    assert_eq!(restore(&directory, &place)["warnings"], Value::Null);
-    let node = serve(&place, &[&format!("--set=backup.dir={}", directory.display())]);
+    let node_file = NodeFile::new(folder.path(), 1);
+    assert_eq!(restore(&directory, &node_file)["warnings"], Value::Null);
+    let node = serve(&node_file, &[&format!("--set=backup.dir={}", directory.display())]);
     node.ask(&["key", "create", "new", "--operator"]).document();
     assert_eq!(page(&node, None).unwrap().rows[..rows.len()], rows);
     // The new cluster's backup needs no file of the old one.
@@ -142,11 +142,11 @@ fn a_missing_cut_or_foreign_file_costs_only_its_own_rows() {
     for name in [&b"caf\xe9.rows"[..], b"._test.backup"].map(std::ffi::OsStr::from_bytes) {
         std::fs::write(directory.join(name), "something else").unwrap();
     }
-    let place = NodeFile::new(folder.path(), 1);
-    let restored = restore(&directory, &place);
+    let node_file = NodeFile::new(folder.path(), 1);
+    let restored = restore(&directory, &node_file);
     assert_eq!(restored["backup"]["usage_gaps"], json!([0, 2, 4].map(|at| range(&all[at]))));
     assert_eq!(restored["warnings"].as_array().unwrap().len(), 5, "{restored}");
-    let node = serve(&place, &[]);
+    let node = serve(&node_file, &[]);
     let status = node.with_client(async |client| client.record_status().await).unwrap();
     assert_eq!(range(&all[1])["first"], status.first_kept);
     let missing = status.missing.iter().map(|gap| json!({"first": gap.first, "last": gap.last}));
@@ -197,8 +197,8 @@ fn a_damaged_block_stops_no_backup() {
     let (node, directory) = used(folder.path(), 3);
     node.kill();
     // The log of a restored node cannot make the rows again. Each file becomes one block.
-    let (place, data) = (NodeFile::new(folder.path(), 1), folder.path().join("node-1"));
-    let before = restore(&directory, &place);
+    let (node_file, data) = (NodeFile::new(folder.path(), 1), folder.path().join("node-1"));
+    let before = restore(&directory, &node_file);
     let all = files(&directory, "rows");
     let (gaps, second_block) = (json!([range(&all[1])]), all[0].metadata().unwrap().len() as usize - 12);
     edit(&files(&data.join("usage"), "rows")[0], |bytes| bytes[second_block + 45] ^= 1);
@@ -225,7 +225,7 @@ fn a_damaged_block_stops_no_backup() {
             format!("--set=backup.dir={}", directory.display()),
             format!("--set=backup.with_usage={with_usage}"),
         ];
-        let node = serve(&place, &[&flags[0], &flags[1], "--set=backup.every_ms=1000"]);
+        let node = serve(&node_file, &[&flags[0], &flags[1], "--set=backup.every_ms=1000"]);
         assert_eq!(
             node.ask(&["snapshot", "save", "--with-usage", file.to_str().unwrap()]).document()["usage_gaps"],
             gaps
@@ -237,7 +237,7 @@ fn a_damaged_block_stops_no_backup() {
 
 /// The first node of a third cluster.
 fn other(folder: &Path) -> NodeFile {
-    let place = NodeFile::new(folder, 2);
-    edit(&place.config, |text| *text = String::from_utf8_lossy(text).replace("later", "third").into());
-    place
+    let node_file = NodeFile::new(folder, 2);
+    edit(&node_file.config, |text| *text = String::from_utf8_lossy(text).replace("later", "third").into());
+    node_file
 }

@@ -49,14 +49,14 @@ impl Lost {
         Lost { folder, backup, rows, late }
     }
 
-    fn restore(&self, place: &NodeFile) -> Answer {
-        snapshot(&["restore", "--config", place.config.to_str().unwrap()], &self.backup)
+    fn restore(&self, node_file: &NodeFile) -> Answer {
+        snapshot(&["restore", "--config", node_file.config.to_str().unwrap()], &self.backup)
     }
 
     /// The first node of the new cluster, after a settlement.
-    fn restored(&self, place: &NodeFile) -> Node {
-        self.restore(place).document();
-        let node = serve(place, &[]);
+    fn restored(&self, node_file: &NodeFile) -> Node {
+        self.restore(node_file).document();
+        let node = serve(node_file, &[]);
         settle(&node);
         node
     }
@@ -66,9 +66,9 @@ pub(super) fn snapshot(words: &[&str], file: &Path) -> Answer {
     Answer::of(program().args(["--json", "snapshot"]).args(words).arg(file).output().unwrap())
 }
 
-pub(super) fn serve(place: &NodeFile, more: &[&str]) -> Node {
+pub(super) fn serve(node_file: &NodeFile, more: &[&str]) -> Node {
     let mut command = program();
-    command.args(["serve", "--stop-with-stdin", "--config"]).arg(&place.config).args(more);
+    command.args(["serve", "--stop-with-stdin", "--config"]).arg(&node_file.config).args(more);
     Node::start(command)
 }
 
@@ -110,8 +110,8 @@ fn assert_is_clean(node: &Node, members: usize) {
 #[test]
 fn the_rows_of_a_backup_keep_their_id_and_new_ones_get_another() {
     let lost = Lost::with_backup(&["--with-usage"]);
-    let places = [1, 2].map(|id| NodeFile::new(lost.folder.path(), id));
-    let node = lost.restored(&places[0]);
+    let node_files = [1, 2].map(|id| NodeFile::new(lost.folder.path(), id));
+    let node = lost.restored(&node_files[0]);
     let rows = page(&node, None).unwrap().rows;
     let (old, new) = rows.split_at(lost.rows.len());
     assert_eq!(old, lost.rows);
@@ -130,8 +130,8 @@ fn the_rows_of_a_backup_keep_their_id_and_new_ones_get_another() {
         assert_eq!(page(&node, Some(cursor)).unwrap_err().reason(), Some(ErrorReason::Conflict));
     }
 
-    let _joined = serve(&places[1], &["--join"]);
-    node.ask(&["member", "add", "2", "--peer", &places[1].peer]).document();
+    let _joined = serve(&node_files[1], &["--join"]);
+    node.ask(&["member", "add", "2", "--peer", &node_files[1].peer]).document();
     assert_is_clean(&node, 2);
 }
 
@@ -139,8 +139,8 @@ fn the_rows_of_a_backup_keep_their_id_and_new_ones_get_another() {
 fn without_them_the_earlier_rows_are_gone() {
     let lost = Lost::with_backup(&[]);
     assert!(std::fs::read(&lost.backup).unwrap().starts_with(b"HBAK\x01\x00"));
-    let place = NodeFile::new(lost.folder.path(), 1);
-    let node = lost.restored(&place);
+    let node_file = NodeFile::new(lost.folder.path(), 1);
+    let node = lost.restored(&node_file);
     let (gone, first) =
         (page(&node, Some(v1::UsageCursor::default())).unwrap_err(), lost.rows.len() as u64 + 1);
     assert_eq!(gone.reason(), Some(ErrorReason::EventsGone));
@@ -189,7 +189,7 @@ fn without_them_the_earlier_rows_are_gone() {
 #[test]
 fn a_damaged_file_is_refused_and_changes_nothing() {
     let lost = Lost::with_backup(&["--with-usage"]);
-    let (place, whole) = (NodeFile::new(lost.folder.path(), 1), std::fs::read(&lost.backup).unwrap());
+    let (node_file, whole) = (NodeFile::new(lost.folder.path(), 1), std::fs::read(&lost.backup).unwrap());
     let last_block = whole.windows(4).rposition(|bytes| bytes == b"HFU\x01").unwrap();
     let mut flipped = whole.clone();
     *flipped.last_mut().unwrap() ^= 1;
@@ -200,7 +200,7 @@ fn a_damaged_file_is_refused_and_changes_nothing() {
         (&[&whole[..], &whole[last_block..]].concat(), "bytes follow its last row"),
     ] {
         std::fs::write(&lost.backup, bytes).unwrap();
-        for refused in [snapshot(&["status"], &lost.backup), lost.restore(&place)] {
+        for refused in [snapshot(&["status"], &lost.backup), lost.restore(&node_file)] {
             assert!(refused.code == 1 && refused.stderr.contains(why), "{why}: {}", refused.stderr);
         }
         assert!(!lost.folder.path().join("node-1").exists());
@@ -225,10 +225,10 @@ fn a_member_that_lacks_rows_says_so() {
     node.ask(&["snapshot", "save", "--with-usage", backup.to_str().unwrap()]).document();
     node.kill();
     // The log of a restored node cannot make the earlier rows again.
-    let place = NodeFile::new(folder.path(), 1);
-    snapshot(&["restore", "--config", place.config.to_str().unwrap()], &backup).document();
+    let node_file = NodeFile::new(folder.path(), 1);
+    snapshot(&["restore", "--config", node_file.config.to_str().unwrap()], &backup).document();
     std::fs::remove_dir_all(folder.path().join("node-1/usage")).unwrap();
-    let node = serve(&place, &[]);
+    let node = serve(&node_file, &[]);
     let second = folder.path().join("second.backup");
     let saved = node.ask(&["snapshot", "save", "--with-usage", second.to_str().unwrap()]).document();
     assert!(saved["warnings"].to_string().contains("lacks rows 1 to"), "{saved}");

@@ -20,7 +20,7 @@ pub const SECTIONS: &[&str] = &[REPLACE, MOVE, GROW];
 const FOURTH: &str = "10.0.0.4:7421";
 const FIFTH: &str = "10.0.0.5:7421";
 
-/// A node's place: its configuration with free ports.
+/// A node's configuration, with free ports.
 struct NodeSetup {
     id: u64,
     client: String,
@@ -42,8 +42,8 @@ impl NodeSetup {
     /// A member counts as silent after four heartbeats, and a command that needs it is then refused. So the heartbeats are long.
     fn serve(&self, command: &str, founders: &[NodeSetup]) -> Command {
         let NodeSetup { id, client, peer, http, folder, .. } = self;
-        let member = |place: &NodeSetup| {
-            let NodeSetup { id, client, peer, http, .. } = place;
+        let member = |setup: &NodeSetup| {
+            let NodeSetup { id, client, peer, http, .. } = setup;
             format!("{{ id = {id}, peer = {peer:?}, client = {client:?}, http = {http:?} }}")
         };
         let members: Vec<String> = founders.iter().map(member).collect();
@@ -96,7 +96,7 @@ fn a_new_member_tells_the_same_history() {
     let founders = [1, 2, 3].map(|id| NodeSetup::new(folder.path(), id));
     // Snapshots cut the log, so the new member cannot make the rows by itself.
     let found = "holdfast serve --config holdfast.toml --bootstrap --set=snapshot.commands=100 --set=snapshot.entries_kept=0";
-    let [one, _two, three] = founders.each_ref().map(|place| Node::start(place.serve(found, &founders)));
+    let [one, _two, three] = founders.each_ref().map(|setup| Node::start(setup.serve(found, &founders)));
     let plan = concat!("holdfast plan apply ", env!("CARGO_MANIFEST_DIR"), "/plans/bench.yaml");
     eventually("the cluster is founded and has a plan", || {
         let answer = run(&founders[0], plan);
@@ -127,7 +127,7 @@ fn members_are_replaced_moved_added_and_removed() {
     let founders = [1, 2, 3].map(|id| NodeSetup::new(folder.path(), id));
     let [first, second, third] = &founders;
     let found = "holdfast serve --config holdfast.toml --bootstrap";
-    let start = |place: &NodeSetup| Node::start(place.serve(found, &founders));
+    let start = |setup: &NodeSetup| Node::start(setup.serve(found, &founders));
     let (_one, two, three) = (start(first), start(second), start(third));
     let plan =
         concat!("holdfast plan apply ", env!("CARGO_MANIFEST_DIR"), "/../scripts/plans/three-level.yaml");

@@ -200,10 +200,14 @@ const HOLD: &str = r#"mount -t tmpfs -o size=128m holdfast "$0" && echo mounted 
 impl SmallDisk {
     /// Mounts it, if this user may.
     fn mount(at: &Path) -> Option<SmallDisk> {
-        let place = at.with_extension("disk");
-        std::fs::create_dir_all(&place).unwrap();
+        let mount_point = at.with_extension("disk");
+        std::fs::create_dir_all(&mount_point).unwrap();
         let mut command = Command::new("unshare");
-        command.args(["--mount", "sh", "-c", HOLD]).arg(&place).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command
+            .args(["--mount", "sh", "-c", HOLD])
+            .arg(&mount_point)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
         let mut holder = command.stderr(Stdio::null()).spawn().ok()?;
         let mut said = String::new();
         BufReader::new(holder.stdout.take().unwrap()).read_line(&mut said).unwrap();
@@ -212,8 +216,11 @@ impl SmallDisk {
             return None;
         }
         let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap();
-        assert!(!mounts.contains(&place.display().to_string()), "the machine itself has the mount: {mounts}");
-        symlink(format!("/proc/{}/root{}", holder.id(), place.display()), at).unwrap();
+        assert!(
+            !mounts.contains(&mount_point.display().to_string()),
+            "the machine itself has the mount: {mounts}"
+        );
+        symlink(format!("/proc/{}/root{}", holder.id(), mount_point.display()), at).unwrap();
         Some(SmallDisk { at: at.to_owned(), holder })
     }
 

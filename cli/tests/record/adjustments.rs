@@ -25,8 +25,8 @@ fn cells(node: &Node, options: &str, title: &str) -> Vec<String> {
     let text = run(node, &format!("usage export {options}")).stdout;
     assert!(!text.starts_with('\u{feff}'), "programs get no byte order mark");
     let mut lines = text.lines().map(|line| line.split(',').collect::<Vec<_>>());
-    let place = lines.next().unwrap().iter().position(|known| *known == title).unwrap();
-    lines.map(|line| line[place].to_owned()).collect()
+    let column = lines.next().unwrap().iter().position(|known| *known == title).unwrap();
+    lines.map(|line| line[column].to_owned()).collect()
 }
 
 #[test]

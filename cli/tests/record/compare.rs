@@ -217,8 +217,8 @@ fn book_each(node: &Node, requests: &[(&str, v1::UsageDetails)]) -> String {
     let day = book(node);
     let used = Amounts::NONE.with(Unit::Tokens, 1_000).with(Unit::Micros, 1_000_000);
     node.with_client(async |client| {
-        for (asked, details) in requests {
-            let request = Request::new("shop", "chat").model(*asked).tokens(1).micros(1);
+        for (requested_model, details) in requests {
+            let request = Request::new("shop", "chat").model(*requested_model).tokens(1).micros(1);
             let mut held = client.reserve(request).await.unwrap();
             held.start("op").await.unwrap();
             held.set_details(usage::check_details(details).unwrap());

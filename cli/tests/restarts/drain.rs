@@ -61,10 +61,10 @@ fn a_stream_that_is_cut_ends_with_an_error_event() {
     let orders = json!({"stand_in_stall_after": 6});
     let response = json!({"model": "large", "input": "Hello", "stream": true, "metadata": orders});
     let message = chat("large", true, orders);
-    let asked = [(CHAT, &message), ("/v1/responses", &response), ("/v1/messages", &message)];
+    let calls = [(CHAT, &message), ("/v1/responses", &response), ("/v1/messages", &message)];
     let begin = |prefix: &str| {
         let streams =
-            [0, 1, 2].map(|at| gateway.begin(asked[at].0, &format!("{prefix}{at}"), asked[at].1, "data: "));
+            [0, 1, 2].map(|at| gateway.begin(calls[at].0, &format!("{prefix}{at}"), calls[at].1, "data: "));
         until("the provider has stalled", || {
             let requests = provider.seen.requests();
             requests.iter().all(|request| request.events == 6).then_some(()).ok_or(format!("{requests:?}"))

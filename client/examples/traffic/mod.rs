@@ -54,7 +54,7 @@ struct Traffic<'a> {
     random: ChaCha8Rng,
     queue: FairQueue,
     tenants: Vec<Tenant>,
-    asked: BTreeMap<Ticket, QueuedRequest>,
+    requests: BTreeMap<Ticket, QueuedRequest>,
     meter: Meter,
 }
 
@@ -77,7 +77,7 @@ pub fn play(mix: &Mix, seed: u64, starts: u64) -> Result<Errors, Box<dyn Error>>
     let lead = 1 + mix.priority_max.min(PRIORITY_LEAD_MAX - 1);
     let meter = Meter::new(profiles, mix.slots, lead);
     let queue = FairQueue::new(mix.slots, usize::MAX);
-    let mut traffic = Traffic { mix, random, queue, tenants, asked: BTreeMap::new(), meter };
+    let mut traffic = Traffic { mix, random, queue, tenants, requests: BTreeMap::new(), meter };
     traffic.run(starts)?;
     Ok(traffic.meter.errors())
 }
@@ -93,16 +93,16 @@ impl Traffic<'_> {
         while started < starts {
             self.arrivals()?;
             while let Some(ticket) = self.queue.start_next() {
-                let asked = self.asked.get(&ticket).ok_or("it starts what never came")?;
-                let tenant = &mut self.tenants[asked.tenant];
+                let request = self.requests.get(&ticket).ok_or("it starts what never came")?;
+                let tenant = &mut self.tenants[request.tenant];
                 tenant.waits -= 1;
-                self.meter.starts(asked.tenant, asked.actual, tenant.waits > 0);
-                ends.push(Reverse((now + asked.actual, ticket)));
+                self.meter.starts(request.tenant, request.actual, tenant.waits > 0);
+                ends.push(Reverse((now + request.actual, ticket)));
                 started += 1;
             }
             let Reverse((at, ticket)) = ends.pop().ok_or("nothing runs")?;
-            let asked = self.asked.remove(&ticket).ok_or("it ended twice")?;
-            self.queue.finish(ticket, asked.actual);
+            let request = self.requests.remove(&ticket).ok_or("it ended twice")?;
+            self.queue.finish(ticket, request.actual);
             now = at;
         }
         Ok(())
@@ -138,7 +138,7 @@ impl Traffic<'_> {
             self.meter.begins(at);
         }
         tenant.waits += 1;
-        self.asked.insert(ticket, QueuedRequest { tenant: at, actual });
+        self.requests.insert(ticket, QueuedRequest { tenant: at, actual });
         Ok(())
     }
 }

@@ -28,7 +28,7 @@ impl Client {
         answer.gateway.ok_or_else(|| FieldError::missing("gateway").into())
     }
 
-    /// Asks for new shards, or for a longer life and larger amounts of existing ones. Returns one answer for each ask.
+    /// Asks for new shards, or for a longer life and larger amounts of existing ones. Returns one answer for each request.
     /// Repeating the call with the same ids allocates nothing twice.
     pub async fn issue_shards(
         &self,

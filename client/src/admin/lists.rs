@@ -142,7 +142,7 @@ impl Client {
         self.unary(Kind::Read, request, methods::QUOTAS_GET_QUOTA).await
     }
 
-    /// As [`Client::quota`], without the lines of other routes, models and regions than those of a reservation. `tenant` and
+    /// As [`Client::quota`], without the rows of other routes, models and regions than those of a reservation. `tenant` and
     /// `user` must be those of the reservation.
     pub async fn quota_of_reservation(
         &self,
@@ -204,10 +204,10 @@ trait PagedResponse {
     fn join(&mut self, later: Self);
 }
 
-/// Implements `PagedResponse` for answers with a sorted list in the field `$entries`. `$place` is the sort key of an
+/// Implements `PagedResponse` for answers with a sorted list in the field `$entries`. `$sort_key` is the sort key of an
 /// `$entry`. With `max $field`, the joined answer gets the largest value of that field from all pages.
 macro_rules! paged {
-    ($($answer:ident: $entries:ident by $entry:ident => $place:expr $(, max $field:ident)?;)*) => {
+    ($($answer:ident: $entries:ident by $entry:ident => $sort_key:expr $(, max $field:ident)?;)*) => {
         $(impl PagedResponse for v1::$answer {
             fn next(&self) -> &str {
                 &self.next
@@ -217,8 +217,8 @@ macro_rules! paged {
                 // A member of the first release does not support pagination and returns the whole list. So drop the
                 // entries that earlier pages already had.
                 if let Some($entry) = self.$entries.last() {
-                    let last = $place;
-                    later.$entries.retain(|$entry| $place > last);
+                    let last = $sort_key;
+                    later.$entries.retain(|$entry| $sort_key > last);
                 }
                 self.$entries.extend(later.$entries);
                 self.next = later.next;

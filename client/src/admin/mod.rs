@@ -251,7 +251,7 @@ impl Client {
         join_all(audits).await
     }
 
-    /// A page of the reservations in state USAGE_UNKNOWN, oldest first. `after` is the place of the last entry of the page
+    /// A page of the reservations in state USAGE_UNKNOWN, oldest first. `after` is the position of the last entry of the page
     /// before.
     pub async fn unknowns(
         &self,

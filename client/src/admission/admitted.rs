@@ -19,7 +19,7 @@ use crate::{Amounts, Meter, ReservationId, Tier};
 pub struct Admitted {
     pub(super) running: RunningRequest,
     pub(super) usage_deadline: Duration,
-    /// The ledger's time of the quota lines.
+    /// The ledger's time of the quota rows.
     pub(super) admitted_at_ms: u64,
 }
 

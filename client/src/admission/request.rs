@@ -117,9 +117,9 @@ impl LimiterState {
 
 impl Bookkeeper for RequestContext {
     fn price(&self, terms: &Terms, usage: &Usage) -> UsageToBook {
-        let admitted = self.checked.model.as_ref().map_or("", ModelName::as_str);
+        let requested = self.checked.model.as_ref().map_or("", ModelName::as_str);
         let mut to_book = usage.to_usage_to_book(&terms.reserved, |answered, used| {
-            Some((self.policy.bill(admitted, answered, used)?, self.policy.generation()))
+            Some((self.policy.bill(requested, answered, used)?, self.policy.generation()))
         });
         let lacks_money = terms.reserved.get(Unit::Micros).is_some()
             && super::engine::admit::money::lacks_money(&to_book.end.actual);

@@ -55,7 +55,7 @@ impl LimiterState {
         let _slots = self.accounting.shards.count_slots(request, policy);
         let tier = grant.tier();
         let reserved = grant.reserved();
-        let quota = select_applicable_lines(policy, request, grant.quota());
+        let quota = select_applicable_rows(policy, request, grant.quota());
         let (execution, key_claim) = match self.admission.begin(grant, request, labels, "").await {
             Ok(begun) => begun,
             Err(why) => return drop(answer.send(Err(convert_start_error(why, request, policy)))),
@@ -168,19 +168,15 @@ impl LimiterState {
     }
 }
 
-/// Selects the quota lines (usage and remainder of each limit) of the limits that apply to a request.
-fn select_applicable_lines(
-    policy: &Policy,
-    request: &command::Request,
-    lines: &[QuotaLine],
-) -> Vec<QuotaLine> {
-    policy.list_applicable_limits(request, lines).map(|counted| counted.line.clone()).collect()
+/// Selects the quota rows of the limits that apply to a request.
+fn select_applicable_rows(policy: &Policy, request: &command::Request, rows: &[QuotaLine]) -> Vec<QuotaLine> {
+    policy.list_applicable_limits(request, rows).map(|counted| counted.line.clone()).collect()
 }
 
 fn convert_refusal(refusal: Refusal, request: &command::Request, policy: &Policy) -> CallError {
     match refusal {
         Refusal::Limit(mut failure) => {
-            failure.facts.quota = select_applicable_lines(policy, request, &failure.facts.quota);
+            failure.facts.quota = select_applicable_rows(policy, request, &failure.facts.quota);
             failure.facts.retry_after_ms =
                 wait_ms(&failure, failure.facts.quota.iter(), request.amounts_least());
             CallError::Rejected(failure)

@@ -39,29 +39,29 @@ impl Routes {
     }
 
     /// Records that the asked member acted as the leader.
-    pub fn keep(&mut self, asked: &str) {
+    pub fn keep(&mut self, asked_member: &str) {
         if self.leader.is_none() {
-            self.leader = Some(asked.to_owned());
+            self.leader = Some(asked_member.to_owned());
         }
     }
 
     /// Records the leader that the asked member named. Does nothing if the client has chosen another member meanwhile.
-    pub fn follow(&mut self, asked: &str, leader: &str) {
-        if self.pick() == asked || self.leader.is_none() {
+    pub fn follow(&mut self, asked_member: &str, leader: &str) {
+        if self.pick() == asked_member || self.leader.is_none() {
             self.remember(leader);
             self.leader = Some(leader.to_owned());
         }
     }
 
     /// The asked member does not lead, or does not answer.
-    pub fn leave(&mut self, asked: &str) {
-        if self.pick() != asked {
+    pub fn leave(&mut self, asked_member: &str) {
+        if self.pick() != asked_member {
             return;
         }
         self.leader = None;
         for _ in 0..self.members.len() {
             self.next = (self.next + 1) % self.members.len();
-            if self.members[self.next] != asked {
+            if self.members[self.next] != asked_member {
                 return;
             }
         }
@@ -70,12 +70,12 @@ impl Routes {
     /// A member sent the list of all members. The configured addresses stay, since they may be the only ones that can be
     /// reached from here.
     pub fn learn(&mut self, members: impl IntoIterator<Item = String>) {
-        let asked = self.members[self.next % self.members.len()].clone();
+        let asked_member = self.members[self.next % self.members.len()].clone();
         self.members.truncate(self.configured);
         for member in members {
             self.remember(&member);
         }
-        self.next = self.members.iter().position(|member| *member == asked).unwrap_or(0);
+        self.next = self.members.iter().position(|member| *member == asked_member).unwrap_or(0);
     }
 
     fn remember(&mut self, member: &str) {

@@ -23,7 +23,7 @@ impl Waiter {
         Waiter { ends_at_ms, place: None }
     }
 
-    /// Makes the next ask the last one, which ends the place.
+    /// Makes the next attempt the last one, which gives up the place.
     pub fn give_up(&mut self) {
         self.ends_at_ms = 0;
     }
@@ -35,14 +35,14 @@ impl Waiter {
         (wait != Wait::default()).then_some(wait)
     }
 
-    /// The pause before the next ask, ms. `None`: the refusal is final.
+    /// The pause before the next attempt, ms. `None`: the refusal is final.
     pub fn on_refusal(&mut self, failure: &Failure, now_ms: u64) -> Option<u64> {
         let waiting = failure.waiting()?;
         self.place = Some((waiting.place, now_ms.saturating_add(waiting.left_ms).min(self.ends_at_ms)));
         Some(waiting.pause_ms.min(self.ends_at_ms.saturating_sub(now_ms)))
     }
 
-    /// The pause after an ask that the ledger has not decided, ms. `None`: the request has no place, or its time is over.
+    /// The pause after an attempt that the ledger has not decided, ms. `None`: the request has no place, or its time is over.
     pub fn on_outage(&self, now_ms: u64) -> Option<u64> {
         let (_, until_ms) = self.place?;
         (now_ms < until_ms).then(|| WAIT_OUTAGE_PAUSE_MS.min(until_ms - now_ms))

@@ -40,8 +40,8 @@ pub(crate) fn make_refusal_response(error: &CallError, request: &HeaderMap, now_
     let mut headers = vec![("content-type", "application/problem+json".to_owned())];
     match error.failure().filter(|_| status == StatusCode::TOO_MANY_REQUESTS) {
         Some(failure) => {
-            let refused_by = find_refusing_line(failure);
-            let remaining = refused_by.and_then(|line| line.remaining);
+            let refused_by = find_refusing_row(failure);
+            let remaining = refused_by.and_then(|row| row.remaining);
             let retry_after_ms = failure.facts.retry_after_ms;
             problem.insert(
                 "policyGeneration".into(),
@@ -117,9 +117,9 @@ fn grpc_code(status: StatusCode) -> Code {
 }
 
 /// Adds the quota headers of an admitted request.
-pub(crate) fn add_quota(headers: &mut HeaderMap, tier: Tier, lines: &[QuotaLine], now_ms: u64) {
+pub(crate) fn add_quota(headers: &mut HeaderMap, tier: Tier, rows: &[QuotaLine], now_ms: u64) {
     add_absent(headers, vec![("x-quota-tier", tier.as_str().to_owned())]);
-    add_absent(headers, make_quota_headers(lines, None, now_ms));
+    add_absent(headers, make_quota_headers(rows, None, now_ms));
 }
 
 fn add_absent(headers: &mut HeaderMap, more: Vec<(&'static str, String)>) {
@@ -131,10 +131,10 @@ fn add_absent(headers: &mut HeaderMap, more: Vec<(&'static str, String)>) {
     }
 }
 
-/// The line of the limit that has refused. `None` if it is shared with other tenants.
-fn find_refusing_line(failure: &Failure) -> Option<&QuotaLine> {
+/// The quota row of the limit that has refused. `None` if it is shared with other tenants.
+fn find_refusing_row(failure: &Failure) -> Option<&QuotaLine> {
     let rejection = failure.facts.rejection.as_ref()?;
-    failure.facts.quota.iter().find(|line| line.limit_id == rejection.limit.as_str())
+    failure.facts.quota.iter().find(|row| row.limit_id == rejection.limit.as_str())
 }
 
 /// The headers that tell the client when to retry. `None`: waiting does not help, or the time is not known.
@@ -153,24 +153,24 @@ fn make_retry_headers(retry_after_ms: Option<u64>) -> Vec<(&'static str, String)
 
 /// What is left of the caller's quotas.
 fn make_quota_headers(
-    lines: &[QuotaLine],
+    rows: &[QuotaLine],
     refused_by: Option<&QuotaLine>,
     now_ms: u64,
 ) -> Vec<(&'static str, String)> {
     let mut headers = Vec::new();
-    if let Some(main) = main_line(lines.iter()) {
+    if let Some(main) = main_line(rows.iter()) {
         headers.push(("x-quota-used", main.used.saturating_add(main.held).to_string()));
         headers.push(("x-quota-limit", main.limit.unwrap_or(u64::MAX).to_string()));
         headers.extend(main.reset_at_ms.map(|reset_at_ms| ("x-quota-reset", instant(reset_at_ms))));
     }
     for (unit, [limit, remaining, reset]) in UNITS {
         // Show the limit that has refused, or else the one with the least room.
-        let of_unit = || lines.iter().filter(|line| line.unit() == unit && line.limit.is_some());
-        let refusing = refused_by.filter(|line| line.unit() == unit && line.limit.is_some());
-        let Some(line) = refusing.or_else(|| of_unit().min_by_key(|line| room(line))) else { continue };
-        let reset_ms = line.reset_at_ms.unwrap_or(0).saturating_sub(now_ms);
-        headers.push((limit, line.limit.unwrap_or(u64::MAX).to_string()));
-        headers.push((remaining, line.remaining.unwrap_or(u64::MAX).to_string()));
+        let of_unit = || rows.iter().filter(|row| row.unit() == unit && row.limit.is_some());
+        let refusing = refused_by.filter(|row| row.unit() == unit && row.limit.is_some());
+        let Some(row) = refusing.or_else(|| of_unit().min_by_key(|row| room(row))) else { continue };
+        let reset_ms = row.reset_at_ms.unwrap_or(0).saturating_sub(now_ms);
+        headers.push((limit, row.limit.unwrap_or(u64::MAX).to_string()));
+        headers.push((remaining, row.remaining.unwrap_or(u64::MAX).to_string()));
         headers.push((reset, format!("{}s", reset_ms.div_ceil(1_000))));
     }
     headers

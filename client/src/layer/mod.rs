@@ -47,35 +47,35 @@ type UsageFn = dyn Fn(&response::Parts) -> Option<Amounts> + Send + Sync;
 #[derive(Clone)]
 pub struct ReserveLayer {
     source: Source,
-    ask: Arc<RequestFn>,
+    make_request: Arc<RequestFn>,
     measure: Arc<UsageFn>,
 }
 
 impl ReserveLayer {
-    /// Makes a layer without a journal. `ask` says what to reserve for a request; `None` lets it pass without a reservation.
+    /// Makes a layer without a journal. `make_request` says what to reserve for a request; `None` lets it pass without a reservation.
     ///
     /// While the ledger does not answer, the client repeats settlements in the background. If the process ends first, the units stay
     /// held until the route's `settle_unknown_after`, or until an operator resolves them.
     pub fn new(
         client: &Client,
-        ask: impl Fn(&request::Parts) -> Option<Request> + Send + Sync + 'static,
+        make_request: impl Fn(&request::Parts) -> Option<Request> + Send + Sync + 'static,
     ) -> ReserveLayer {
-        ReserveLayer::from_source(Source::Client(client.with_quotas()), Arc::new(ask))
+        ReserveLayer::from_source(Source::Client(client.with_quotas()), Arc::new(make_request))
     }
 
     /// As [`ReserveLayer::new`], with the journal and the emergency shards of a [`Limiter`](crate::Limiter).
     #[cfg(feature = "admission")]
     pub fn with_limiter(
         limiter: &crate::Limiter,
-        ask: impl Fn(&request::Parts) -> Option<Request> + Send + Sync + 'static,
+        make_request: impl Fn(&request::Parts) -> Option<Request> + Send + Sync + 'static,
     ) -> ReserveLayer {
-        ReserveLayer::from_source(Source::Limiter(limiter.clone()), Arc::new(ask))
+        ReserveLayer::from_source(Source::Limiter(limiter.clone()), Arc::new(make_request))
     }
 
-    fn from_source(source: Source, ask: Arc<RequestFn>) -> ReserveLayer {
+    fn from_source(source: Source, make_request: Arc<RequestFn>) -> ReserveLayer {
         let used =
             |response: &response::Parts| response.extensions.get::<Used>().map(|Used(amounts)| *amounts);
-        ReserveLayer { source, ask, measure: Arc::new(used) }
+        ReserveLayer { source, make_request, measure: Arc::new(used) }
     }
 
     /// Sets a closure that reads the used amounts from the response, for example from a header. `None`: they are not known.
@@ -99,11 +99,11 @@ impl ReserveLayer {
         request: http::Request<B>,
     ) -> Result<(http::Request<B>, Option<RunningRequest>), http::Response<String>> {
         let (mut head, body) = request.into_parts();
-        let Some(asked) = (self.ask)(&head) else {
+        let Some(to_reserve) = (self.make_request)(&head) else {
             head.extensions.insert(MeterReader::new(Terms::default(), None).new_meter());
             return Ok((http::Request::from_parts(head, body), None));
         };
-        let running = self.source.admit(asked, &head.headers).await?;
+        let running = self.source.admit(to_reserve, &head.headers).await?;
         head.extensions.insert(running.reader.new_meter());
         Ok((http::Request::from_parts(head, body), Some(running)))
     }

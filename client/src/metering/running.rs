@@ -16,7 +16,7 @@ pub(crate) trait Hold: Send + Sync {
 /// An admitted request. If it is dropped, it is settled when its last meter is gone.
 pub(crate) struct RunningRequest {
     pub(crate) reader: MeterReader,
-    /// The quota lines at its admission.
+    /// The quota rows at its admission.
     pub(crate) quota: Vec<QuotaLine>,
     /// How long meters may keep the hold after the drop.
     pub(crate) wait_max: Duration,

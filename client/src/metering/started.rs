@@ -110,7 +110,7 @@ impl ClientHold {
 }
 
 async fn reserve_and_start(client: &Client, request: Request) -> Result<Reservation, CallError> {
-    // Each run needs an operation of its own.
+    // Each request needs an operation of its own.
     let operation = ReservationId::from_parts(client.ledger_ms(), rand::random()).to_string();
     let started = client.reserve_started(request, &operation).await.map_err(CallError::without_access);
     // The service does not run, so nothing may stay held.

@@ -26,7 +26,7 @@ pub struct Brief {
     pub started_at_ms: Option<u64>,
     /// The debt that remained after the settlement.
     pub debt: Amounts,
-    /// The subject's quota lines, if the client was made with [`Client::with_quotas`](crate::Client::with_quotas).
+    /// The subject's quota rows, if the client was made with [`Client::with_quotas`](crate::Client::with_quotas).
     pub quota: Vec<v1::QuotaLine>,
 }
 

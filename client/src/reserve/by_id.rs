@@ -40,8 +40,8 @@ impl Client {
         let began = Instant::now();
         let id = reserve.id;
         let command = Command::Reserve(reserve);
-        let ask = AnswerSelection::whole_receipt(start).with_handle_settings(self);
-        let decided = self.core().run(&self.options, self.pinned(), command.into(), 0, ask).await?;
+        let selection = AnswerSelection::whole_receipt(start).with_handle_settings(self);
+        let decided = self.core().run(&self.options, self.pinned(), command.into(), 0, selection).await?;
         let (Some(operation), Done::Receipt(receipt)) = (start, &decided.done) else { return Ok(decided) };
         // An earlier request may have used the same idempotency key. The receipt then has that request's id and operation.
         if receipt.id != id || receipt.operation.as_ref() == Some(operation) {

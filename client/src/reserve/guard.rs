@@ -75,7 +75,7 @@ impl Reservation {
     }
 
     /// What the tenant and the user have used and have left of each limit, as of the latest answer that contained it. A limit
-    /// by route, model or region has only the line of this reservation. Empty unless the client was made with [`Client::with_quotas`].
+    /// by route, model or region has only the row of this reservation. Empty unless the client was made with [`Client::with_quotas`].
     pub fn quota(&self) -> &[v1::QuotaLine] {
         &self.quota
     }

@@ -133,9 +133,9 @@ impl Request {
     }
 
     /// Waits up to this long for limits that have `wait_max`, instead of being refused at once. The shorter of both times counts. The
-    /// client's deadline applies to each ask, not to the whole wait.
+    /// client's deadline applies to each reserve, not to the whole wait.
     ///
-    /// Each ask needs a new id, so the request is *invalid* with [`Request::id`].
+    /// Each reserve needs a new id, so the request is *invalid* with [`Request::id`].
     #[must_use]
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = wait;

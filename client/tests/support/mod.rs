@@ -40,7 +40,7 @@ pub fn client(members: &[&str]) -> Client {
 /// A member under the test's control.
 pub struct Fake {
     pub address: String,
-    asked: mpsc::UnboundedReceiver<ReceivedCommand>,
+    received: mpsc::UnboundedReceiver<ReceivedCommand>,
     published: mpsc::UnboundedReceiver<Published>,
     member: Member,
 }
@@ -65,7 +65,7 @@ pub struct Published {
 
 #[derive(Clone)]
 struct Member {
-    asked: mpsc::UnboundedSender<ReceivedCommand>,
+    received: mpsc::UnboundedSender<ReceivedCommand>,
     published: mpsc::UnboundedSender<Published>,
     streams: Arc<AtomicUsize>,
     /// Whether it lacks `FastLedger`.
@@ -89,10 +89,10 @@ impl Fake {
     pub async fn spawn() -> Fake {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let (asked_to, asked) = mpsc::unbounded_channel();
+        let (received_to, received) = mpsc::unbounded_channel();
         let (published_to, published) = mpsc::unbounded_channel();
         let member = Member {
-            asked: asked_to,
+            received: received_to,
             published: published_to,
             streams: Arc::default(),
             is_old: Arc::default(),
@@ -110,7 +110,7 @@ impl Fake {
             .add_service(UsageServer::new(member.clone()))
             .serve_with_incoming(TcpListenerStream::new(listener));
         tokio::spawn(serving);
-        Fake { address, asked, published, member }
+        Fake { address, received, published, member }
     }
 
     /// Sets the list of members that this member returns.
@@ -163,7 +163,10 @@ impl Fake {
 
     /// Waits for the next command.
     pub async fn next(&mut self) -> ReceivedCommand {
-        tokio::time::timeout(TIMEOUT, self.asked.recv()).await.expect("a command should have come").unwrap()
+        tokio::time::timeout(TIMEOUT, self.received.recv())
+            .await
+            .expect("a command should have come")
+            .unwrap()
     }
 
     /// Waits for the next publish.
@@ -174,7 +177,7 @@ impl Fake {
 
     /// Whether no further command has come.
     pub fn nothing_came(&mut self) -> bool {
-        self.asked.try_recv().is_err()
+        self.received.try_recv().is_err()
     }
 }
 
@@ -278,14 +281,14 @@ impl Member {
         }
         self.streams.fetch_add(1, Ordering::SeqCst);
         let (answers, stream_of_answers) = mpsc::channel(1_024);
-        let asked = self.asked.clone();
+        let received = self.received.clone();
         tokio::spawn(async move {
             let mut message = 0;
             while let Some(commands) = messages.next().await {
                 message += 1;
                 for (command, start) in commands {
                     let answers = answers.clone();
-                    let _ = asked.send(ReceivedCommand { command, start, is_fast, message, answers });
+                    let _ = received.send(ReceivedCommand { command, start, is_fast, message, answers });
                 }
             }
         });

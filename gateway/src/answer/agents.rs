@@ -37,21 +37,21 @@ impl Agent {
     pub(crate) fn respond(
         name: &str,
         status_402_for: &[String],
-        problem: &ErrorAnswer,
+        error: &ErrorAnswer,
         style: Style,
     ) -> Response {
         let agent = Agent::from_name(name.as_bytes());
         let retries_every_429 = status_402_for.iter().any(|pattern| pattern_matches(pattern, name));
-        if problem.is_of_total() && problem.is_held() && (retries_every_429 || agent.is_some()) {
+        if error.is_of_total() && error.is_held() && (retries_every_429 || agent.is_some()) {
             // The agent's own sub-agents may hold the rest of the budget. If the agent were told to wait until the end
             // of the month, it would give up.
-            return problem.as_rate(AGENT_HELD_PAUSE_MS).respond(style);
+            return error.as_rate(AGENT_HELD_PAUSE_MS).respond(style);
         }
-        if agent != Some(Agent::Codex) || !problem.is_of_total() {
-            let Some(problem) = problem.to_payment_required().filter(|_| retries_every_429) else {
-                return problem.respond(style);
+        if agent != Some(Agent::Codex) || !error.is_of_total() {
+            let Some(error) = error.to_payment_required().filter(|_| retries_every_429) else {
+                return error.respond(style);
             };
-            let mut response = problem.respond(style);
+            let mut response = error.respond(style);
             // The agent opencode retries five times if an error's text contains digits such as 500. It takes its pause
             // from this header, so 0 lets it show the error quickly.
             response.headers_mut().insert("retry-after-ms", 0.into());
@@ -59,13 +59,13 @@ impl Agent {
         }
         // Codex does not show the message of a 429. But for the error type `usage_limit_reached`, it shows the text of
         // the header `x-codex-promo-message`.
-        let (mut headers, body) = problem.to_headers_and_body(style);
+        let (mut headers, body) = error.to_headers_and_body(style);
         let mut body: Value = serde_json::from_str(&body).unwrap_or_default();
         body["error"]["type"] = "usage_limit_reached".into();
         let visible = |char: char| if char == ' ' || char.is_ascii_graphic() { char } else { '?' };
-        if let Ok(text) = HeaderValue::try_from(problem.detail().chars().map(visible).collect::<String>()) {
+        if let Ok(text) = HeaderValue::try_from(error.detail().chars().map(visible).collect::<String>()) {
             headers.insert("x-codex-promo-message", text);
         }
-        (problem.status(), headers, body.to_string()).into_response()
+        (error.status(), headers, body.to_string()).into_response()
     }
 }

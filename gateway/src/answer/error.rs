@@ -61,7 +61,7 @@ struct LimitRefusal {
     /// The limit and the reason.
     rejection: Option<Rejection>,
     /// What is left of the caller's quotas.
-    standing: RemainingQuota,
+    remaining_quota: RemainingQuota,
     /// `None` for a freeze.
     limit: Option<RefusingLimit>,
 }
@@ -108,16 +108,16 @@ impl ErrorAnswer {
     }
 
     /// The gateway has no such path. `right` is the path that the caller probably meant.
-    pub(crate) fn no_path(asked: &str, right: Option<&str>) -> Self {
+    pub(crate) fn no_path(path: &str, right: Option<&str>) -> Self {
         let help = match right {
             Some(right) => format!("the right path is {right}"),
             // The client has the right base URL.
-            None if asked.starts_with("/v1/") || asked.starts_with("/openai/") => {
+            None if path.starts_with("/v1/") || path.starts_with("/openai/") => {
                 "to forward it, an operator adds a [[paths]] entry to gateway.toml".to_owned()
             }
             None => "check the base URL of your client: it ends in /v1".to_owned(),
         };
-        let detail = format!("this gateway has no path {asked}; {help}");
+        let detail = format!("this gateway has no path {path}; {help}");
         ErrorAnswer::new(StatusCode::NOT_FOUND, "not_found", detail)
     }
 
@@ -212,10 +212,10 @@ impl ErrorAnswer {
     /// the amounts are unknown and left empty.
     pub(crate) fn remaining(&self) -> Option<Amounts> {
         let refusal = self.refusal.as_ref()?;
-        let rejected = refusal.rejection.as_ref()?;
-        let by_size = matches!(rejected.unit, Unit::Tokens | Unit::Micros)
-            && matches!(rejected.reason, Reason::NeverFits | Reason::Held | Reason::Spent);
-        by_size.then(|| refusal.standing.remaining(rejected.limit.as_str()))
+        let rejection = refusal.rejection.as_ref()?;
+        let by_size = matches!(rejection.unit, Unit::Tokens | Unit::Micros)
+            && matches!(rejection.reason, Reason::NeverFits | Reason::Held | Reason::Spent);
+        by_size.then(|| refusal.remaining_quota.remaining(rejection.limit.as_str()))
     }
 
     /// Whether a total has refused the request.
@@ -226,7 +226,7 @@ impl ErrorAnswer {
     /// Whether the request would fit all its limits if other requests held nothing.
     pub(super) fn is_held(&self) -> bool {
         self.should_retry == Some(true)
-            && self.rejection().is_some_and(|rejected| rejected.reason == Reason::Held)
+            && self.rejection().is_some_and(|rejection| rejection.reason == Reason::Held)
     }
 
     /// Presents this refusal as the refusal of a rate limit, so that clients wait and try again.
@@ -247,7 +247,7 @@ impl ErrorAnswer {
 
     /// The unit of the limit that has refused.
     pub(crate) fn unit(&self) -> Option<Unit> {
-        self.refused_by().map(|rejected| rejected.unit)
+        self.refused_by().map(|rejection| rejection.unit)
     }
 
     /// Whether the client may try again by itself. Official SDKs ignore long waits, and would come back at once.
@@ -288,27 +288,27 @@ impl ErrorAnswer {
         let RefusedBy { labels, raise, .. } = RefusedBy::of(&failure, None);
         let retry_after_ms = wait_ms(&failure, request, policy.as_deref());
         let Failure { mut message, facts, .. } = failure;
-        let refused_by = facts.rejection.as_ref().filter(|rejected| !is_freeze(rejected));
+        let refused_by = facts.rejection.as_ref().filter(|rejection| !is_freeze(rejection));
         if refused_by.is_none() && facts.rejection.is_some() {
             message = FROZEN.to_owned();
         }
         let is_total = refused_by
             .zip(policy.as_ref())
-            .is_some_and(|(rejected, policy)| policy.is_total(&rejected.limit));
+            .is_some_and(|(rejection, policy)| policy.is_total(&rejection.limit));
         let code = if is_total { OF_TOTAL } else { OF_RATE };
-        let mut problem = ErrorAnswer::new(StatusCode::TOO_MANY_REQUESTS, code, message);
-        problem.retry_after_ms = retry_after_ms;
+        let mut answer = ErrorAnswer::new(StatusCode::TOO_MANY_REQUESTS, code, message);
+        answer.retry_after_ms = retry_after_ms;
         // Coding agents treat the error code of a total as final. If only the holds of running requests are in the way
         // and the wait is short, tell them explicitly to retry.
-        let is_held = is_total && refused_by.is_some_and(|rejected| rejected.reason == Reason::Held);
-        problem.should_retry = match retry_after_ms {
+        let is_held = is_total && refused_by.is_some_and(|rejection| rejection.reason == Reason::Held);
+        answer.should_retry = match retry_after_ms {
             None => Some(false),
             Some(ms) => (is_held && u128::from(ms) < RETRY_WORTHWHILE.as_millis()).then_some(true),
         };
-        let standing = RemainingQuota::from_refusal(&facts.quota, refused_by, request, policy);
-        let limit = refused_by.map(|rejected| RefusingLimit::of(rejected, labels, raise));
-        problem.refusal = Some(Box::new(LimitRefusal { rejection: facts.rejection, standing, limit }));
-        problem
+        let remaining_quota = RemainingQuota::from_refusal(&facts.quota, refused_by, request, policy);
+        let limit = refused_by.map(|rejection| RefusingLimit::of(rejection, labels, raise));
+        answer.refusal = Some(Box::new(LimitRefusal { rejection: facts.rejection, remaining_quota, limit }));
+        answer
     }
 
     /// The answer, in the error format of a path.
@@ -321,7 +321,7 @@ impl ErrorAnswer {
     pub(crate) fn to_headers_and_body(&self, style: Style) -> (HeaderMap, String) {
         crate::spans::note(|span| {
             span.record("holdfast.outcome", self.code);
-            span.record("holdfast.limit", self.refused_by().map(|rejected| rejected.limit.as_str()));
+            span.record("holdfast.limit", self.refused_by().map(|rejection| rejection.limit.as_str()));
         });
         let (body, content_type) = match style {
             Style::Api(api) => ((api.error_body)(self.object(api)), "application/json"),
@@ -342,7 +342,7 @@ impl ErrorAnswer {
             headers.insert(super::RESERVATION, id);
         }
         if let Some(refusal) = &self.refusal {
-            refusal.standing.write_as(style, &mut headers);
+            refusal.remaining_quota.write_as(style, &mut headers);
         }
         (headers, body.to_string())
     }
@@ -355,7 +355,7 @@ impl ErrorAnswer {
 
     /// Why the ledger has refused the request.
     pub(crate) fn refusal_reason(&self) -> Option<Reason> {
-        self.rejection().map(|rejected| rejected.reason)
+        self.rejection().map(|rejection| rejection.reason)
     }
 
     fn rejection(&self) -> Option<&Rejection> {
@@ -364,7 +364,7 @@ impl ErrorAnswer {
 
     /// The limit that refused. `None` also for a freeze.
     fn refused_by(&self) -> Option<&Rejection> {
-        self.rejection().filter(|rejected| !is_freeze(rejected))
+        self.rejection().filter(|rejection| !is_freeze(rejection))
     }
 
     fn write_wait_headers(&self, headers: &mut HeaderMap) {
@@ -386,7 +386,7 @@ impl ErrorAnswer {
             code: self.code,
             message: &self.detail,
             is_refusal: self.refusal.is_some(),
-            unit: self.refused_by().map(|rejected| rejected.unit),
+            unit: self.refused_by().map(|rejection| rejection.unit),
         });
         error.extend(object(self.facts()));
         error
@@ -409,8 +409,8 @@ impl ErrorAnswer {
 
 /// Whether a freeze caused the refusal. The ledger still names a limit. After an operator's freeze, it names an arbitrary limit
 /// of the request.
-fn is_freeze(rejected: &Rejection) -> bool {
-    rejected.reason == Reason::Frozen
+fn is_freeze(rejection: &Rejection) -> bool {
+    rejection.reason == Reason::Frozen
 }
 
 /// Lets the handlers of the gateway's own paths use `?`.
@@ -460,8 +460,8 @@ mod tests {
     #[test]
     fn clients_of_anthropic_get_its_errors() {
         let kind = |status: u16, code: &'static str| {
-            let problem = ErrorAnswer::new(StatusCode::from_u16(status).unwrap(), code, "why");
-            let (_, body) = problem.to_headers_and_body(Style::Api(Form::Messages.spec().api));
+            let answer = ErrorAnswer::new(StatusCode::from_u16(status).unwrap(), code, "why");
+            let (_, body) = answer.to_headers_and_body(Style::Api(Form::Messages.spec().api));
             let body: Value = serde_json::from_str(&body).unwrap();
             assert_eq!((&body["type"], &body["error"]["message"]), (&json!("error"), &json!("why")));
             assert_eq!(body["error"]["code"], code);
@@ -494,7 +494,7 @@ mod tests {
         assert_eq!((&body["code"], &body["error"]["code"]), (&json!("not_found"), &json!("not_found")));
         assert_eq!(body["detail"], body["error"]["message"]);
         assert_eq!(body["detail"], "this gateway has no path //v1/x\"; the right path is /v1/x");
-        let help = |asked: &str| ErrorAnswer::no_path(asked, None).detail;
+        let help = |path: &str| ErrorAnswer::no_path(path, None).detail;
         assert!(help("/files").contains("check the base URL"));
         assert!(help("/openai/files").contains("an operator adds a [[paths]] entry"));
     }

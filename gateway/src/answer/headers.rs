@@ -9,7 +9,7 @@ use holdfast_proto::json::instant;
 use holdfast_proto::v1::Unit;
 
 use super::Style;
-use super::quota::{Line, RemainingQuota};
+use super::quota::{QuotaRow, RemainingQuota};
 use crate::llm::QuotaReset;
 
 const fn name(name: &'static str) -> HeaderName {
@@ -53,14 +53,14 @@ impl Writer<'_> {
 
 /// Writes all headers that have a value.
 pub(super) fn write(quotas: &RemainingQuota, style: Style, headers: &mut HeaderMap) {
-    let mut out = Writer { headers, value: BytesMut::with_capacity(128 * (1 + quotas.lines.len())) };
+    let mut out = Writer { headers, value: BytesMut::with_capacity(128 * (1 + quotas.rows.len())) };
     if let Some(tier) = quotas.tier {
         out.set(const { name("x-quota-tier") }, tier.as_str());
     }
     if let Some(granted) = quotas.granted {
         out.set(const { name("x-quota-granted-tokens") }, granted);
     }
-    if let Some(main) = main_line(quotas.lines.iter().map(|line| &line.quota)) {
+    if let Some(main) = main_line(quotas.rows.iter().map(|row| &row.quota)) {
         out.set(const { name("x-quota-used") }, main.used.saturating_add(main.held));
         out.set(const { name("x-quota-limit") }, main.limit.unwrap_or(u64::MAX));
         if let Some(reset_at_ms) = main.reset_at_ms {
@@ -69,17 +69,17 @@ pub(super) fn write(quotas: &RemainingQuota, style: Style, headers: &mut HeaderM
     }
     let api = style.api();
     for (unit, [limit, remaining, reset]) in api.quota_headers {
-        let Some(line) = quotas.find_tightest(*unit) else { continue };
-        out.set(limit.clone(), line.limit.unwrap_or(u64::MAX));
-        out.set(remaining.clone(), line.remaining.unwrap_or(u64::MAX));
+        let Some(row) = quotas.find_tightest(*unit) else { continue };
+        out.set(limit.clone(), row.limit.unwrap_or(u64::MAX));
+        out.set(remaining.clone(), row.remaining.unwrap_or(u64::MAX));
         match api.quota_reset {
             QuotaReset::Instant => {
                 out.set(
                     reset.clone(),
-                    instant(quotas.reset_at_ms(line).div_ceil(1_000).saturating_mul(1_000)),
+                    instant(quotas.reset_at_ms(row).div_ceil(1_000).saturating_mul(1_000)),
                 );
             }
-            QuotaReset::Seconds => out.set(reset.clone(), format_args!("{}s", quotas.reset_s(line))),
+            QuotaReset::Seconds => out.set(reset.clone(), format_args!("{}s", quotas.reset_s(row))),
         }
     }
     write_draft(quotas, &mut out);
@@ -89,8 +89,8 @@ pub(super) fn write(quotas: &RemainingQuota, style: Style, headers: &mut HeaderM
 /// and unit (`qu`). `RateLimit` has what remains (`r`) and the seconds until the reset (`t`). The newest revision
 /// renamed `r` and `t` to `a` and `w`; both names are sent.
 fn write_draft(quotas: &RemainingQuota, out: &mut Writer<'_>) {
-    let limited = quotas.lines.iter().filter_map(|line| Some((line, line.amount?, line.quota.remaining?)));
-    for (Line { quota, window_s, .. }, amount, _) in limited.clone() {
+    let limited = quotas.rows.iter().filter_map(|row| Some((row, row.amount?, row.quota.remaining?)));
+    for (QuotaRow { quota, window_s, .. }, amount, _) in limited.clone() {
         out.begin_item(&quota.limit_id);
         out.add(format_args!(";q={}", clamp_for_draft(amount)));
         if let Some(seconds) = window_s {
@@ -99,7 +99,7 @@ fn write_draft(quotas: &RemainingQuota, out: &mut Writer<'_>) {
         out.add(format_args!(";qu=\"{}\"", unit_in_draft(quota.unit())));
     }
     out.finish(const { name("ratelimit-policy") });
-    for (Line { quota, .. }, _, remaining) in limited {
+    for (QuotaRow { quota, .. }, _, remaining) in limited {
         let remaining = clamp_for_draft(remaining);
         let reset = quotas.reset_s(quota);
         out.begin_item(&quota.limit_id);

@@ -35,19 +35,19 @@ pub(crate) struct Facts<'a> {
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // A field `name?: T` is left out of the JSON if it is blank, such as `None`.
 documents! {
-    pub(super) struct RefusingLimit::of(no: &Rejection, labels: Labels, raise: Option<String>) {
-        limit: String = no.limit.to_string(),
-        level: &'static str = no.level.as_str(),
-        unit: &'static str = no.unit.as_str(),
+    pub(super) struct RefusingLimit::of(rejection: &Rejection, labels: Labels, raise: Option<String>) {
+        limit: String = rejection.limit.to_string(),
+        level: &'static str = rejection.level.as_str(),
+        unit: &'static str = rejection.unit.as_str(),
         /// The labels by which the limit that refused is keyed
         labels?: Labels = labels,
         /// The command with which an operator raises that limit for these labels
         raise?: Option<String> = raise,
     }
 
-    pub(super) struct WhyRefused::of(no: &Rejection) {
-        reason: &'static str = no.reason.as_str(),
-        resetAt: Option<Instant> = no.reset_at_ms.map(Instant),
-        policyGeneration: Bare = Bare(no.generation),
+    pub(super) struct WhyRefused::of(rejection: &Rejection) {
+        reason: &'static str = rejection.reason.as_str(),
+        resetAt: Option<Instant> = rejection.reset_at_ms.map(Instant),
+        policyGeneration: Bare = Bare(rejection.generation),
     }
 }

@@ -29,7 +29,7 @@ pub(crate) fn wait_ms(failure: &Failure, request: &Request, policy: Option<&Poli
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RemainingQuota {
     /// The limits that count the request.
-    pub(super) lines: Vec<Line>,
+    pub(super) rows: Vec<QuotaRow>,
     /// The request and the plan by which these limits are found. `None` if the plan is not known.
     by: Option<Box<(Request, Arc<Policy>)>>,
     pub(super) tier: Option<Tier>,
@@ -43,7 +43,7 @@ pub(crate) struct RemainingQuota {
 
 /// What is left of one limit.
 #[derive(Clone, Debug)]
-pub(super) struct Line {
+pub(super) struct QuotaRow {
     pub(super) quota: QuotaLine,
     /// The amount that the limit gives in `window_s`. `None`: unlimited.
     pub(super) amount: Option<u64>,
@@ -51,21 +51,25 @@ pub(super) struct Line {
     pub(super) window_s: Option<u64>,
 }
 
-impl Line {
-    fn new(ApplicableLimit { limit, line }: ApplicableLimit<'_>, policy: &Policy, request: &Request) -> Line {
-        let bucket = line.limit.and_then(|burst| Some((policy.rate(limit, request, burst)?, burst)));
+impl QuotaRow {
+    fn new(
+        ApplicableLimit { limit, line: row }: ApplicableLimit<'_>,
+        policy: &Policy,
+        request: &Request,
+    ) -> QuotaRow {
+        let bucket = row.limit.and_then(|burst| Some((policy.rate(limit, request, burst)?, burst)));
         let (amount, window_s) = match bucket {
             Some(((amount, per_ms), burst)) => {
                 let (amount, window_s) = rate_of(amount, per_ms, burst);
                 (Some(amount), Some(window_s))
             }
             None => {
-                let period = line.epoch_start_ms.zip(line.reset_at_ms);
+                let period = row.epoch_start_ms.zip(row.reset_at_ms);
                 let window_s = period.map(|(start, end)| end.saturating_sub(start).div_ceil(1_000).max(1));
-                (line.limit, window_s)
+                (row.limit, window_s)
             }
         };
-        Line { quota: line.clone(), amount, window_s }
+        QuotaRow { quota: row.clone(), amount, window_s }
     }
 }
 
@@ -85,9 +89,9 @@ fn rate_of(amount: u64, per_ms: u64, burst: u64) -> (u64, u64) {
 }
 
 impl RemainingQuota {
-    /// The remaining quotas after an admission. `lines` are lines of the tenant and the user.
+    /// The remaining quotas after an admission. `rows` are rows of the tenant and the user.
     pub(crate) fn from_admission(
-        lines: &[QuotaLine],
+        rows: &[QuotaLine],
         tier: Tier,
         request: &Request,
         policy: &Arc<Policy>,
@@ -95,13 +99,13 @@ impl RemainingQuota {
         let by = Some(Box::new((request.clone(), Arc::clone(policy))));
         let mut quotas =
             RemainingQuota { tier: Some(tier), by, now_ms: unix_ms(), ..RemainingQuota::default() };
-        quotas.update_lines(lines);
+        quotas.update_rows(rows);
         quotas
     }
 
     /// The remaining quotas after a refusal.
     pub(crate) fn from_refusal(
-        lines: &[QuotaLine],
+        rows: &[QuotaLine],
         rejection: Option<&Rejection>,
         request: &Request,
         policy: Option<Arc<Policy>>,
@@ -109,7 +113,7 @@ impl RemainingQuota {
         let refused_by = rejection.map(|no| (no.limit.to_string(), no.reset_at_ms));
         let by = policy.map(|policy| Box::new((request.clone(), policy)));
         let mut quotas = RemainingQuota { refused_by, by, now_ms: unix_ms(), ..RemainingQuota::default() };
-        quotas.update_lines(lines);
+        quotas.update_rows(rows);
         quotas
     }
 
@@ -118,16 +122,16 @@ impl RemainingQuota {
         self.granted = Some(completion_tokens);
     }
 
-    /// Replaces the quota lines with newer ones, if there are any.
-    pub(crate) fn update_lines(&mut self, lines: &[QuotaLine]) {
-        if let (false, Some(by)) = (lines.is_empty(), &self.by) {
+    /// Replaces the quota rows with newer ones, if there are any.
+    pub(crate) fn update_rows(&mut self, rows: &[QuotaLine]) {
+        if let (false, Some(by)) = (rows.is_empty(), &self.by) {
             let (request, policy) = &**by;
-            self.lines.clear();
-            self.lines.reserve_exact(lines.len().min(8));
-            self.lines.extend(
+            self.rows.clear();
+            self.rows.reserve_exact(rows.len().min(8));
+            self.rows.extend(
                 policy
-                    .list_applicable_limits(request, lines)
-                    .map(|counted| Line::new(counted, policy, request)),
+                    .list_applicable_limits(request, rows)
+                    .map(|counted| QuotaRow::new(counted, policy, request)),
             );
         }
     }
@@ -135,12 +139,12 @@ impl RemainingQuota {
     /// The smallest remaining amounts of tokens and money over all limits. Empty if `refused_by` is not one of these limits.
     pub(crate) fn remaining(&self, refused_by: &str) -> Amounts {
         let mut remaining = Amounts::NONE;
-        if self.lines.iter().any(|line| line.quota.limit_id == refused_by) {
+        if self.rows.iter().any(|row| row.quota.limit_id == refused_by) {
             for (unit, ledger_unit) in
                 [(Unit::Tokens, ledger::Unit::Tokens), (Unit::Micros, ledger::Unit::Micros)]
             {
-                let of_unit = self.lines.iter().filter(|line| line.quota.unit() == unit);
-                remaining.set(ledger_unit, of_unit.filter_map(|line| line.quota.remaining).min());
+                let of_unit = self.rows.iter().filter(|row| row.quota.unit() == unit);
+                remaining.set(ledger_unit, of_unit.filter_map(|row| row.quota.remaining).min());
             }
         }
         remaining
@@ -148,29 +152,29 @@ impl RemainingQuota {
 
     /// The limit that the headers of a unit describe: the limit that refused, or else the limit closest to being used up.
     pub(super) fn find_tightest(&self, unit: Unit) -> Option<&QuotaLine> {
-        let quotas = || self.lines.iter().map(|line| &line.quota);
-        let of_unit = || quotas().filter(|line| line.unit() == unit && line.limit.is_some());
+        let quotas = || self.rows.iter().map(|row| &row.quota);
+        let of_unit = || quotas().filter(|row| row.unit() == unit && row.limit.is_some());
         let refusing =
-            of_unit().find(|line| self.refused_by.as_ref().is_some_and(|(limit, _)| *limit == line.limit_id));
-        refusing.or_else(|| of_unit().min_by_key(|line| room(line)))
+            of_unit().find(|row| self.refused_by.as_ref().is_some_and(|(limit, _)| *limit == row.limit_id));
+        refusing.or_else(|| of_unit().min_by_key(|row| room(row)))
     }
 
-    pub(super) fn reset_s(&self, line: &QuotaLine) -> u64 {
-        (self.reset_at_ms(line) - self.now_ms).div_ceil(1_000)
+    pub(super) fn reset_s(&self, row: &QuotaLine) -> u64 {
+        (self.reset_at_ms(row) - self.now_ms).div_ceil(1_000)
     }
 
     /// When a limit resets: now, if it does not reset by time.
-    pub(super) fn reset_at_ms(&self, line: &QuotaLine) -> u64 {
-        let refused = self.refused_by.as_ref().filter(|(limit, _)| *limit == line.limit_id);
-        let reset_at_ms = refused.and_then(|(_, reset_at_ms)| *reset_at_ms).or(line.reset_at_ms);
+    pub(super) fn reset_at_ms(&self, row: &QuotaLine) -> u64 {
+        let refused = self.refused_by.as_ref().filter(|(limit, _)| *limit == row.limit_id);
+        let reset_at_ms = refused.and_then(|(_, reset_at_ms)| *reset_at_ms).or(row.reset_at_ms);
         reset_at_ms.unwrap_or(0).max(self.now_ms)
     }
 }
 
 impl RemainingQuota {
     /// What is left of the caller's quotas after the admission.
-    pub(crate) fn from_grant(admitted: &Grant, request: &Request) -> RemainingQuota {
-        RemainingQuota::from_admission(admitted.quota(), admitted.tier(), request, &admitted.policy)
+    pub(crate) fn from_grant(grant: &Grant, request: &Request) -> RemainingQuota {
+        RemainingQuota::from_admission(grant.quota(), grant.tier(), request, &grant.policy)
     }
 
     /// Chooses the headers of the clients that read this format of errors.
@@ -199,7 +203,7 @@ mod tests {
     use super::*;
     use crate::llm::Form;
 
-    fn line(limit: &str, level: Level, unit: Unit, used: u64, of: Option<u64>, total: bool) -> Line {
+    fn row(limit: &str, level: Level, unit: Unit, used: u64, of: Option<u64>, total: bool) -> QuotaRow {
         let quota = QuotaLine {
             limit_id: limit.into(),
             level: level.into(),
@@ -212,29 +216,29 @@ mod tests {
             reset_at_ms: total.then_some(1_060_500),
             ..QuotaLine::default()
         };
-        Line { quota, amount: of, window_s: Some(if total { 61 } else { 1 }) }
+        QuotaRow { quota, amount: of, window_s: Some(if total { 61 } else { 1 }) }
     }
 
-    fn written(standing: &RemainingQuota) -> HeaderMap {
+    fn written(remaining_quota: &RemainingQuota) -> HeaderMap {
         let mut headers = HeaderMap::new();
-        standing.write(&mut headers);
+        remaining_quota.write(&mut headers);
         headers
     }
 
     #[test]
     fn each_ecosystem_finds_what_it_looks_for() {
-        let standing = RemainingQuota {
-            lines: vec![
-                line("qps", Level::Tenant, Unit::Requests, 2, Some(10), false),
-                line("month", Level::Tenant, Unit::Tokens, 96, Some(100), true),
-                line("day", Level::Tenant, Unit::Tokens, 5, Some(1_000), true),
-                line("free", Level::Tenant, Unit::Tokens, 5, None, true),
+        let remaining_quota = RemainingQuota {
+            rows: vec![
+                row("qps", Level::Tenant, Unit::Requests, 2, Some(10), false),
+                row("month", Level::Tenant, Unit::Tokens, 96, Some(100), true),
+                row("day", Level::Tenant, Unit::Tokens, 5, Some(1_000), true),
+                row("free", Level::Tenant, Unit::Tokens, 5, None, true),
             ],
             tier: Some(Tier::DegradedHeavy),
             now_ms: 1_000_500,
             ..RemainingQuota::default()
         };
-        let headers = written(&standing);
+        let headers = written(&remaining_quota);
         let is = |name: &str, wanted: &str| assert_eq!(headers.get(name).unwrap(), wanted, "{name}");
         is("x-quota-tier", "DEGRADED_HEAVY");
         is("x-quota-used", "96");
@@ -255,12 +259,12 @@ mod tests {
 
     #[test]
     fn clients_of_anthropic_find_its_headers() {
-        let lines = vec![
-            line("qps", Level::Tenant, Unit::Requests, 2, Some(10), false),
-            line("month", Level::Tenant, Unit::Tokens, 96, Some(100), true),
+        let rows = vec![
+            row("qps", Level::Tenant, Unit::Requests, 2, Some(10), false),
+            row("month", Level::Tenant, Unit::Tokens, 96, Some(100), true),
         ];
-        let standing = RemainingQuota { lines, now_ms: 1_000_500, ..RemainingQuota::default() };
-        let headers = written(&standing.in_style(Style::Api(Form::Messages.spec().api)));
+        let remaining_quota = RemainingQuota { rows, now_ms: 1_000_500, ..RemainingQuota::default() };
+        let headers = written(&remaining_quota.in_style(Style::Api(Form::Messages.spec().api)));
         for (name, wanted) in [
             ("anthropic-ratelimit-requests-limit", "10"),
             ("anthropic-ratelimit-requests-remaining", "8"),
@@ -299,27 +303,27 @@ mod tests {
 
     #[test]
     fn what_is_left_is_the_least_of_all_limits() {
-        let lines = vec![
-            line("month", Level::Tenant, Unit::Tokens, 96, Some(100), true),
-            line("day", Level::User, Unit::Tokens, 5, Some(1_000), true),
-            line("free", Level::Tenant, Unit::Tokens, 5, None, true),
-            line("qps", Level::Tenant, Unit::Requests, 2, Some(3), false),
+        let rows = vec![
+            row("month", Level::Tenant, Unit::Tokens, 96, Some(100), true),
+            row("day", Level::User, Unit::Tokens, 5, Some(1_000), true),
+            row("free", Level::Tenant, Unit::Tokens, 5, None, true),
+            row("qps", Level::Tenant, Unit::Requests, 2, Some(3), false),
         ];
-        let standing = RemainingQuota { lines, ..RemainingQuota::default() };
-        assert_eq!(standing.remaining("day"), Amounts::NONE.with(ledger::Unit::Tokens, 4));
-        assert_eq!(standing.remaining("all"), Amounts::NONE);
+        let remaining_quota = RemainingQuota { rows, ..RemainingQuota::default() };
+        assert_eq!(remaining_quota.remaining("day"), Amounts::NONE.with(ledger::Unit::Tokens, 4));
+        assert_eq!(remaining_quota.remaining("all"), Amounts::NONE);
     }
 
     #[test]
     fn the_limit_that_refused_speaks() {
-        let lines = [
-            line("minute", Level::User, Unit::Requests, 4, Some(5), false),
-            line("year", Level::User, Unit::Requests, 99_999, Some(100_000), true),
+        let rows = [
+            row("minute", Level::User, Unit::Requests, 4, Some(5), false),
+            row("year", Level::User, Unit::Requests, 99_999, Some(100_000), true),
         ];
-        let mut standing = RemainingQuota { lines: lines.to_vec(), ..RemainingQuota::default() };
-        assert_eq!(written(&standing).get("x-ratelimit-limit-requests").unwrap(), "100000");
-        standing.refused_by = Some(("minute".into(), Some(12_001)));
-        let headers = written(&standing);
+        let mut remaining_quota = RemainingQuota { rows: rows.to_vec(), ..RemainingQuota::default() };
+        assert_eq!(written(&remaining_quota).get("x-ratelimit-limit-requests").unwrap(), "100000");
+        remaining_quota.refused_by = Some(("minute".into(), Some(12_001)));
+        let headers = written(&remaining_quota);
         assert_eq!(headers.get("x-ratelimit-limit-requests").unwrap(), "5");
         assert_eq!(headers.get("x-ratelimit-reset-requests").unwrap(), "13s");
         assert_eq!(written(&RemainingQuota::default()).len(), 0);

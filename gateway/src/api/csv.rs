@@ -5,12 +5,12 @@ use serde_json::Value;
 /// The type of the text that [`table`] writes.
 pub(super) const CONTENT_TYPE: &str = "text/csv; charset=utf-8";
 
-/// A table with these columns. Each line has its cells under the columns' names.
-pub(super) fn table(columns: &[&str], lines: &[Value]) -> String {
+/// A table with these columns. Each row has its cells under the columns' names.
+pub(super) fn table(columns: &[&str], rows: &[Value]) -> String {
     let mut table = format!("{}\r\n", columns.join(","));
-    for line in lines {
+    for row in rows {
         let cells: Vec<String> =
-            columns.iter().map(|column| line.get(*column).map_or_else(String::new, cell)).collect();
+            columns.iter().map(|column| row.get(*column).map_or_else(String::new, cell)).collect();
         table.push_str(&cells.join(","));
         table.push_str("\r\n");
     }
@@ -42,7 +42,7 @@ mod tests {
 
     use super::*;
 
-    fn line(tenant: &str, used: u64) -> Value {
+    fn row(tenant: &str, used: u64) -> Value {
         json!({"tenant": tenant, "used": used, "left": null})
     }
 
@@ -69,10 +69,10 @@ mod tests {
 
     #[test]
     fn a_formula_stays_text_and_a_number_stays_a_number() {
-        let lines = [line("=cmd|'/c calc'!A1", 5), line("a \"b\", c", u64::MAX)];
+        let rows = [row("=cmd|'/c calc'!A1", 5), row("a \"b\", c", u64::MAX)];
         let wanted =
             "tenant,used,left\r\n\"'=cmd|'/c calc'!A1\",5,\r\n\"a \"\"b\"\", c\",18446744073709551615,\r\n";
-        assert_eq!(table(&["tenant", "used", "left"], &lines), wanted);
+        assert_eq!(table(&["tenant", "used", "left"], &rows), wanted);
         for formula in ["=1", "+1", "-1", "@a", "\t=1", "\r=1", "＝1"] {
             assert_eq!(quote_text(formula), format!("\"'{formula}\""));
         }
@@ -86,7 +86,7 @@ mod tests {
         for _ in 0..20_000 {
             let length = random.random_range(0..8_usize);
             let name: String = (0..length).map(|_| CHARS[random.random_range(0..CHARS.len())]).collect();
-            let mut rows = read(&table(&["tenant", "used"], &[line(&name, 7), line("b", 8)]));
+            let mut rows = read(&table(&["tenant", "used"], &[row(&name, 7), row("b", 8)]));
             for cell in rows[1][0].split(';') {
                 assert!(!cell.trim_start_matches([' ', '"']).starts_with(['=', '-', '\r']), "{name:?}");
             }

@@ -78,7 +78,7 @@ pub(super) fn may_see(caller: &Caller, name: &str, value: &str, policy: Option<&
     labels.get(name) == Some(value) || source.is_some_and(|source| source != LabelSource::Credential)
 }
 
-/// As [`may_see`], for all labels of a quota line or a freeze.
+/// As [`may_see`], for all labels of a quota row or a freeze.
 pub(super) fn may_see_all(caller: &Caller, labels: &[v1::Label], policy: Option<&Policy>) -> bool {
     labels.iter().all(|label| may_see(caller, &label.name, &label.value, policy))
 }

@@ -34,13 +34,13 @@ pub(super) struct Quota {
 
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 documents! {
-    struct MainLimit::of(line: &v1::QuotaLine) {
-        used: u64 = line.used,
-        held: u64 = line.held,
-        limit: Option<u64> = line.limit,
-        remaining: Option<u64> = line.remaining,
-        ratio: f64 = line.ratio_ppm as f64 / 1e6,
-        resetAt: Option<Instant> = line.reset_at_ms.map(Instant),
+    struct MainLimit::of(row: &v1::QuotaLine) {
+        used: u64 = row.used,
+        held: u64 = row.held,
+        limit: Option<u64> = row.limit,
+        remaining: Option<u64> = row.remaining,
+        ratio: f64 = row.ratio_ppm as f64 / 1e6,
+        resetAt: Option<Instant> = row.reset_at_ms.map(Instant),
     }
 }
 
@@ -50,7 +50,7 @@ struct Options<'a> {
     user: Option<&'a str>,
     /// Adds the limits that are keyed by these labels.
     labels: Labels,
-    /// `next` of the page before, or empty for the first page. `None`: all lines.
+    /// `next` of the page before, or empty for the first page. `None`: all rows.
     after: Option<&'a str>,
 }
 
@@ -110,21 +110,21 @@ pub(super) async fn get(
 pub(super) async fn labels_to_read(
     api: &JsonApi,
     caller: &Caller,
-    asked: Labels,
+    requested: Labels,
 ) -> Result<Labels, ErrorAnswer> {
-    if !asked.is_empty() {
+    if !requested.is_empty() {
         let policy = api.admission.wait_for_policy().await;
         let policy =
             policy.ok_or_else(|| ErrorAnswer::ledger_unavailable(&api.breaker.explain_missing_plan()))?;
-        let accepted = policy.plan().accept_labels(&policy.plan().sort_labels(&asked));
+        let accepted = policy.plan().accept_labels(&policy.plan().sort_labels(&requested));
         accepted.map_err(|problem| ErrorAnswer::invalid(&problem))?;
-        if !asked.iter().all(|(name, value)| labels::may_see(caller, name, value, Some(&policy))) {
+        if !requested.iter().all(|(name, value)| labels::may_see(caller, name, value, Some(&policy))) {
             return Err(ErrorAnswer::not_found());
         }
     }
     Ok(match caller {
-        Caller::Tenant { labels, .. } => asked.joined(labels),
-        _ => asked,
+        Caller::Tenant { labels, .. } => requested.joined(labels),
+        _ => requested,
     })
 }
 
@@ -158,7 +158,7 @@ pub(super) async fn document(
     quota.freezes.retain(|freeze| {
         freeze.scope.iter().all(|scope| labels::may_see_all(caller, &scope.labels, policy.as_deref()))
     });
-    let worst = quota.lines.iter().filter_map(|line| Tier::of_number(line.tier)).max().unwrap_or_default();
+    let worst = quota.lines.iter().filter_map(|row| Tier::of_number(row.tier)).max().unwrap_or_default();
     let all = SubjectQuota::of(tenant.as_str(), user, &quota);
     let main = main_line(quota.lines.iter());
     Ok(Quota { all, main: main.map(MainLimit::of), tier: TierName(worst.number()), next: quota.next })

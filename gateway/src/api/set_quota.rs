@@ -104,23 +104,23 @@ pub(super) async fn post(
         .quota(tenant.as_str(), None)
         .await
         .map_err(convert_call_error)?;
-    let line = line_for(&quota.lines, set.limit_id.as_deref(), &labels)?;
-    if set.used.is_some() && line.epoch_start_ms.is_none() {
-        let detail = format!("{} is not a total: you can set `limit`, but not `used`", line.limit_id);
+    let row = find_row(&quota.lines, set.limit_id.as_deref(), &labels)?;
+    if set.used.is_some() && row.epoch_start_ms.is_none() {
+        let detail = format!("{} is not a total: you can set `limit`, but not `used`", row.limit_id);
         return Err(ErrorAnswer::invalid(&detail));
     }
-    if let (Some(_), Some(key)) = (set.used, other_key(line)) {
+    if let (Some(_), Some(key)) = (set.used, other_key(row)) {
         let detail = format!(
             "{} counts each {key} by itself: `used` cannot be set here; use `holdfast adjust`",
-            line.limit_id
+            row.limit_id
         );
         return Err(ErrorAnswer::invalid(&detail));
     }
     let limit: LimitId =
-        line.limit_id.parse().map_err(|error| ErrorAnswer::invalid(&format!("limitId {error}")))?;
+        row.limit_id.parse().map_err(|error| ErrorAnswer::invalid(&format!("limitId {error}")))?;
 
     // Make the changes.
-    let new_limit = set.limit.filter(|amount| line.limit != Some(*amount));
+    let new_limit = set.limit.filter(|amount| row.limit != Some(*amount));
     if let Some(amount) = new_limit {
         set_limit(&client, &tenant, &limit, &labels, amount, actor).await.map_err(convert_change_error)?;
     }
@@ -136,16 +136,16 @@ pub(super) async fn post(
     // Read the new quota for the response.
     let has_changed = new_limit.is_some() || set.used.is_some();
     let quota =
-        document(&api, &caller, &tenant, None, labels, None).await.map_err(|problem| match has_changed {
+        document(&api, &caller, &tenant, None, labels, None).await.map_err(|error| match has_changed {
             true => outcome_unknown("everything is set, but the new figures cannot be read".to_owned()),
-            false => problem,
+            false => error,
         })?;
     Ok(Json(quota))
 }
 
 /// The key other than the tenant by which a limit counts, if the ledger has such accounts for the limit.
-fn other_key(line: &QuotaLine) -> Option<&'static str> {
-    let keys = [("route", &line.route), ("model", &line.model), ("region", &line.region)];
+fn other_key(row: &QuotaLine) -> Option<&'static str> {
+    let keys = [("route", &row.route), ("model", &row.model), ("region", &row.region)];
     keys.into_iter().find(|(_, value)| value.is_some()).map(|(key, _)| key)
 }
 
@@ -171,45 +171,44 @@ fn partial_change_error(limit: &LimitId, error: &CallError) -> ErrorAnswer {
     outcome_unknown(format!("limit {limit} is set, and {usage} ({error}); send the request again"))
 }
 
-/// The quota line of the named limit. Without a name: of the only limit that is keyed by the labels, or without labels, of the
+/// The quota row of the named limit. Without a name: of the only limit that is keyed by the labels, or without labels, of the
 /// tenant's only total in tokens.
-fn line_for<'a>(
-    lines: &'a [QuotaLine],
+fn find_row<'a>(
+    rows: &'a [QuotaLine],
     named: Option<&str>,
     labels: &Labels,
 ) -> Result<&'a QuotaLine, ErrorAnswer> {
     if !labels.is_empty() {
         let wanted = encode_labels(labels);
-        let fits =
-            |line: &&QuotaLine| line.labels == wanted && named.is_none_or(|named| line.limit_id == named);
+        let fits = |row: &&QuotaLine| row.labels == wanted && named.is_none_or(|named| row.limit_id == named);
         let limit = named.map_or("limit".to_owned(), |named| format!("limit {named:?}"));
-        return require_single_line(
-            lines.iter().filter(fits),
+        return require_single_row(
+            rows.iter().filter(fits),
             &format!("the tenant has no {limit} that is keyed by exactly these labels"),
         );
     }
-    let of_tenant = || lines.iter().filter(|line| line.level() == Level::Tenant);
+    let of_tenant = || rows.iter().filter(|row| row.level() == Level::Tenant);
     if let Some(named) = named {
         let missing = || ErrorAnswer::invalid(&format!("there is no limit {named:?} at the tenant level"));
-        return of_tenant().find(|line| line.limit_id == named).ok_or_else(missing);
+        return of_tenant().find(|row| row.limit_id == named).ok_or_else(missing);
     }
-    let totals = of_tenant().filter(|line| line.unit() == Unit::Tokens && line.epoch_start_ms.is_some());
-    require_single_line(totals, "the tenant has no total in tokens: name a limit with `limitId`")
+    let totals = of_tenant().filter(|row| row.unit() == Unit::Tokens && row.epoch_start_ms.is_some());
+    require_single_row(totals, "the tenant has no total in tokens: name a limit with `limitId`")
 }
 
-/// The only one of some lines. `missing_message`: the message if there is none.
-fn require_single_line<'a>(
-    lines: impl Iterator<Item = &'a QuotaLine>,
+/// The only one of some rows. `missing_message`: the message if there is none.
+fn require_single_row<'a>(
+    rows: impl Iterator<Item = &'a QuotaLine>,
     missing_message: &str,
 ) -> Result<&'a QuotaLine, ErrorAnswer> {
-    let mut lines: Vec<_> = lines.collect();
-    // A limit has a line for each of its routes, models and regions.
-    lines.dedup_by_key(|line| &line.limit_id);
-    match lines.as_slice() {
-        [line] => Ok(line),
+    let mut rows: Vec<_> = rows.collect();
+    // A limit has a row for each of its routes, models and regions.
+    rows.dedup_by_key(|row| &row.limit_id);
+    match rows.as_slice() {
+        [row] => Ok(row),
         [] => Err(ErrorAnswer::invalid(missing_message)),
         several => {
-            let names: Vec<_> = several.iter().map(|line| line.limit_id.as_str()).collect();
+            let names: Vec<_> = several.iter().map(|row| row.limit_id.as_str()).collect();
             Err(ErrorAnswer::invalid(&format!("which limit? name one with `limitId`: {}", names.join(", "))))
         }
     }

@@ -31,10 +31,10 @@ pub(super) async fn check(
                 "this takes the role {may}; the credential has the role {role}"
             )))
         }
-        Err(problem) if problem.code() == "limiter_unavailable" => {
+        Err(error) if error.code() == "limiter_unavailable" => {
             Err(Status::unavailable("the ledger did not answer, so the credential could not be checked"))
         }
-        Err(problem) if problem.detail() == EXPIRED => Err(Status::unauthenticated(EXPIRED)),
+        Err(error) if error.detail() == EXPIRED => Err(Status::unauthenticated(EXPIRED)),
         Err(_) => {
             let why = "send a gateway's credential as `authorization: Bearer …` (initial_metadata of the grpc_service), or show \
                        a gateway's certificate";

@@ -21,12 +21,11 @@ use crate::answer::{ErrorAnswer, RemainingQuota, Style};
 use crate::unix_ms;
 
 /// The answer to an admitted request.
-pub(super) fn build_admission(described: &DescribedRequest, admitted: &Grant) -> RateLimitResponse {
-    let held = admitted.reserved().unwrap_or_default();
-    let lines: Vec<_> =
-        admitted.quota().iter().map(|line| predict_line(line, &held, &described.used)).collect();
+pub(super) fn build_admission(described: &DescribedRequest, grant: &Grant) -> RateLimitResponse {
+    let held = grant.reserved().unwrap_or_default();
+    let rows: Vec<_> = grant.quota().iter().map(|row| predict_row(row, &held, &described.used)).collect();
     let mut headers = HeaderMap::new();
-    let shard = match &admitted.backing {
+    let shard = match &grant.backing {
         Backing::Shard(run, _) => Some(run.shard().to_string()),
         _ => None,
     };
@@ -34,14 +33,14 @@ pub(super) fn build_admission(described: &DescribedRequest, admitted: &Grant) ->
         // Only the ledger knows what is left of the quota.
         Some(id) => drop(headers.insert("x-holdfast-shard", id)),
         None => {
-            let mut remaining_quota = RemainingQuota::from_grant(admitted, &described.request);
-            remaining_quota.update_lines(&lines);
+            let mut remaining_quota = RemainingQuota::from_grant(grant, &described.request);
+            remaining_quota.update_rows(&rows);
             remaining_quota.write(&mut headers);
         }
     }
     RateLimitResponse {
         overall_code: Code::Ok.into(),
-        statuses: list_statuses(described, &lines, None, Some(&admitted.policy)),
+        statuses: list_statuses(described, &rows, None, Some(&grant.policy)),
         response_headers_to_add: convert_headers(&headers),
         ..RateLimitResponse::default()
     }
@@ -55,8 +54,8 @@ pub(super) fn build_refusal(
 ) -> RateLimitResponse {
     let refused_by = failure.facts.rejection.clone();
     let statuses = list_statuses(described, &failure.facts.quota, refused_by.as_ref(), policy.as_deref());
-    let problem = ErrorAnswer::from_refusal(Refusal::Limit(failure), &described.request, policy);
-    let (headers, body) = problem.to_headers_and_body(Style::Problem);
+    let error = ErrorAnswer::from_refusal(Refusal::Limit(failure), &described.request, policy);
+    let (headers, body) = error.to_headers_and_body(Style::Problem);
     RateLimitResponse {
         overall_code: Code::OverLimit.into(),
         statuses,
@@ -68,8 +67,8 @@ pub(super) fn build_refusal(
 
 /// The answer to an invalid request. `detail` is for the caller.
 pub(super) fn invalid(descriptors: usize, detail: &str) -> RateLimitResponse {
-    let problem = ErrorAnswer::new(StatusCode::TOO_MANY_REQUESTS, "invalid_request", detail);
-    let (headers, body) = problem.with_should_retry(false).to_headers_and_body(Style::Problem);
+    let error = ErrorAnswer::new(StatusCode::TOO_MANY_REQUESTS, "invalid_request", detail);
+    let (headers, body) = error.with_should_retry(false).to_headers_and_body(Style::Problem);
     RateLimitResponse {
         response_headers_to_add: convert_headers(&headers),
         raw_body: body.into_bytes(),
@@ -84,8 +83,8 @@ pub(super) fn unavailable(descriptors: usize, outage: &Outage) -> RateLimitRespo
 }
 
 /// Refuses a request that no limit has refused.
-pub(super) fn refuse_without_limit(descriptors: usize, problem: &ErrorAnswer) -> RateLimitResponse {
-    let (headers, body) = problem.to_headers_and_body(Style::Problem);
+pub(super) fn refuse_without_limit(descriptors: usize, error: &ErrorAnswer) -> RateLimitResponse {
+    let (headers, body) = error.to_headers_and_body(Style::Problem);
     RateLimitResponse {
         overall_code: Code::OverLimit.into(),
         response_headers_to_add: convert_headers(&headers),
@@ -105,32 +104,34 @@ pub(super) fn without_numbers(code: Code, descriptors: usize) -> RateLimitRespon
     }
 }
 
-/// A quota line as it will be when the reservation is settled. A request with 0 hits holds 1 of each unit and uses nothing.
-fn predict_line(line: &QuotaLine, held: &Amounts, used: &Amounts) -> QuotaLine {
-    let mut line = line.clone();
-    let unit = Unit::of_number(line.unit);
+/// A quota row as it will be when the reservation is settled. A request with 0 hits holds 1 of each unit and uses nothing.
+fn predict_row(row: &QuotaLine, held: &Amounts, used: &Amounts) -> QuotaLine {
+    let mut row = row.clone();
+    let unit = Unit::of_number(row.unit);
     let amounts = unit.and_then(|unit| held.get(unit).zip(used.get(unit)));
     if let Some((held, used)) = amounts.filter(|(held, used)| held != used) {
-        line.held = line.held.saturating_sub(held);
-        line.used = line.used.saturating_add(used);
-        line.remaining = line.remaining.map(|left| left.saturating_add(held).saturating_sub(used));
+        row.held = row.held.saturating_sub(held);
+        row.used = row.used.saturating_add(used);
+        row.remaining = row.remaining.map(|left| left.saturating_add(held).saturating_sub(used));
     }
-    line
+    row
 }
 
 fn list_statuses(
-    asked: &DescribedRequest,
-    lines: &[QuotaLine],
+    described: &DescribedRequest,
+    rows: &[QuotaLine],
     refused_by: Option<&Rejection>,
     policy: Option<&Policy>,
 ) -> Vec<DescriptorStatus> {
-    let counted: Vec<_> =
-        policy.into_iter().flat_map(|policy| policy.list_applicable_limits(&asked.request, lines)).collect();
+    let counted: Vec<_> = policy
+        .into_iter()
+        .flat_map(|policy| policy.list_applicable_limits(&described.request, rows))
+        .collect();
     let refused = refused_by.map(|rejection| {
         let limit = policy.and_then(|policy| policy.limit(&rejection.limit));
-        LimitRefusal { rejection, limit, asked: asked.request.amounts_asked() }
+        LimitRefusal { rejection, limit, requested: described.request.amounts_asked() }
     });
-    statuses(&asked.shown, &counted, refused, unix_ms())
+    statuses(&described.shown, &counted, refused, unix_ms())
 }
 
 fn convert_headers(headers: &HeaderMap) -> Vec<HeaderValue> {

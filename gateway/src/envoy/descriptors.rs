@@ -360,28 +360,30 @@ mod tests {
 
     #[test]
     fn descriptors_make_one_subject_together() {
-        let asked = read(&[
+        let described = read(&[
             &[("tenant", "acme")],
             &[("route", "search"), ("remote_address", "10.0.0.1")],
             &[("tenant", "acme"), ("user", "ada"), ("model", "large")],
         ])
         .unwrap();
-        let Request { tenant, user, route, model, .. } = &asked.request;
+        let Request { tenant, user, route, model, .. } = &described.request;
         assert_eq!((tenant.as_str(), route.as_str()), ("acme", "search"));
         assert_eq!((user.as_ref().unwrap().as_str(), model.as_ref().unwrap().as_str()), ("ada", "large"));
         assert_eq!(
-            asked.shown.iter().map(|shown| shown.level).collect::<Vec<_>>(),
+            described.shown.iter().map(|shown| shown.level).collect::<Vec<_>>(),
             [Level::Tenant, Level::Global, Level::User]
         );
 
-        let asked = read(&[&[("tenant", "acme")]]).unwrap();
-        assert_eq!((asked.request.route.as_str(), asked.request.user), ("http", None));
+        let described = read(&[&[("tenant", "acme")]]).unwrap();
+        assert_eq!((described.request.route.as_str(), described.request.user), ("http", None));
     }
 
     #[test]
     fn an_address_counts_as_its_path() {
         let route = |text: &str| {
-            read(&[&[("tenant", "acme"), ("route", text)]]).map(|asked| asked.request.route.to_string()).ok()
+            read(&[&[("tenant", "acme"), ("route", text)]])
+                .map(|described| described.request.route.to_string())
+                .ok()
         };
         assert_eq!(route(&format!("/login?next={}", "x".repeat(300))).unwrap(), "/login");
         assert_eq!(route(&format!("/{}", "é".repeat(300))).unwrap(), format!("/{}", "é".repeat(127)));
@@ -414,9 +416,9 @@ mod tests {
     #[test]
     fn names_get_ids_for_earlier_rules() {
         let subject = |user: &str| {
-            let mut asked = read(&[&[("tenant", "acme"), ("user", user), ("route", "/api")]]).unwrap();
-            assert!(asked.use_ids() && !asked.use_ids());
-            let Request { tenant, user, route, .. } = asked.request;
+            let mut described = read(&[&[("tenant", "acme"), ("user", user), ("route", "/api")]]).unwrap();
+            assert!(described.use_ids() && !described.use_ids());
+            let Request { tenant, user, route, .. } = described.request;
             assert_eq!(tenant.as_str(), "acme");
             assert!(is_id(route.as_str()));
             user.unwrap().to_string()
@@ -440,8 +442,11 @@ mod tests {
         request.extend(one);
         request.extend(unknown);
         let request = RateLimitRequest::decode(request.as_slice()).unwrap();
-        let asked = read_all(request.descriptors).unwrap();
-        assert_eq!((asked.request.tenant.as_str(), asked.used.get(Unit::Requests)), ("acme", Some(1)));
+        let described = read_all(request.descriptors).unwrap();
+        assert_eq!(
+            (described.request.tenant.as_str(), described.used.get(Unit::Requests)),
+            ("acme", Some(1))
+        );
     }
 
     #[test]
@@ -478,12 +483,12 @@ mod tests {
             let request = RateLimitRequest { descriptors, hits_addend: 0 };
             DescribedRequest::read(&names, None, None, &Questions::new(), &request).unwrap()
         };
-        let asked = read(vec![with("other", None), with("tokens", Some(0)), with("estimate", Some(70))]);
+        let described = read(vec![with("other", None), with("tokens", Some(0)), with("estimate", Some(70))]);
         let amounts = |requests, tokens, micros| {
             Amounts::NONE.with(Unit::Requests, requests).with(Unit::Tokens, tokens).with(Unit::Micros, micros)
         };
-        assert_eq!((asked.used, asked.request.amounts), (amounts(1, 0, 70), amounts(1, 1, 70)));
-        assert!(asked.reported.is_empty() && !asked.is_question());
+        assert_eq!((described.used, described.request.amounts), (amounts(1, 0, 70), amounts(1, 1, 70)));
+        assert!(described.reported.is_empty() && !described.is_question());
 
         let report = read(vec![with("tokens", Some(500))]);
         let tokens = |amount| Amounts::NONE.with(Unit::Tokens, amount);

@@ -77,8 +77,8 @@ impl EnvoyService {
         let model_check =
             policy.as_ref().map(|policy| check_model(policy, &mut described.request, &described.labels));
         // What was used is booked, also with a model that is not allowed.
-        if let Some(Err(problem)) = model_check.filter(|_| !described.has_run()) {
-            return Ok(refuse_without_limit(described.shown.len(), &problem));
+        if let Some(Err(error)) = model_check.filter(|_| !described.has_run()) {
+            return Ok(refuse_without_limit(described.shown.len(), &error));
         }
 
         // Ask for a permit to book. A full ceiling is handled further down.
@@ -134,7 +134,7 @@ impl EnvoyService {
         AdmitOptions {
             deadline: Some(until.saturating_duration_since(Instant::now())),
             may_start: !described.is_question() && described.hold.is_none(),
-            hurried: Some(&self.state.outage),
+            detector: Some(&self.state.outage),
             ..AdmitOptions::default()
         }
     }

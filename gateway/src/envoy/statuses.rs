@@ -32,7 +32,7 @@ pub(super) struct LimitRefusal<'a> {
     /// `None` if the gateway's plan lacks it.
     pub(super) limit: Option<&'a Limit>,
     /// What the request has asked for.
-    pub(super) asked: Amounts,
+    pub(super) requested: Amounts,
 }
 
 impl DescriptorSubject {
@@ -87,7 +87,7 @@ pub(super) fn statuses(
     // The ledger names only the widest limit that refuses. Descriptors with labels are not wider or narrower than each
     // other, so each limit with labels is also shown as refusing if it has less left than the request needs.
     let refuses_too = |ApplicableLimit { limit, line }: &&ApplicableLimit<'_>| {
-        let requested = refused.and_then(|refused| refused.asked.get(limit.unit));
+        let requested = refused.and_then(|refused| refused.requested.get(limit.unit));
         let has_labels = !limit.labels.is_empty() || !limit.audience.labels.is_empty();
         has_labels && line.remaining.zip(requested).is_some_and(|(left, requested)| left < requested)
     };
@@ -202,7 +202,7 @@ limits:
   tokens: { scope: user, unit: tokens, period: { limit: 10, every: 30d } }
 ";
 
-    /// Quota lines: limit id, limit and what is left.
+    /// Quota rows: limit id, limit and what is left.
     fn lines(left: &[(&str, u64, u64)]) -> Vec<QuotaLine> {
         let line = |(id, limit, remaining): &(&str, u64, u64)| QuotaLine {
             limit_id: (*id).into(),
@@ -286,7 +286,7 @@ limits:
         let counted = counted(&plan, &lines);
         let told = |levels: &[Level], limit: &str, level| {
             let refused =
-                LimitRefusal { rejection: &rejection(limit, level), limit: None, asked: Amounts::NONE };
+                LimitRefusal { rejection: &rejection(limit, level), limit: None, requested: Amounts::NONE };
             statuses(&of_requests(levels), &counted, Some(refused), 1_000)
         };
         let both = [Level::Tenant, Level::User];

@@ -50,8 +50,8 @@ pub(super) async fn check(State(guard): State<Guard>, request: Request, next: Ne
     }
 
     // Check the origin even without a session cookie, because in dev mode the console's paths need no credential.
-    if is_console_path && let Err(problem) = guard.site.check_origin(&head.headers) {
-        return problem.respond(Style::Problem);
+    if is_console_path && let Err(error) = guard.site.check_origin(&head.headers) {
+        return error.respond(Style::Problem);
     }
 
     // Identify the visitor.
@@ -72,8 +72,8 @@ pub(super) async fn check(State(guard): State<Guard>, request: Request, next: Ne
     // Compare the visitor's rights with the rule.
     match visitor {
         Ok(visitor) if rule.admits(visitor.rights()) => {
-            if let Err(problem) = assign_seat(&mut head.extensions, visitor.tenant()) {
-                return problem.respond(Style::Problem);
+            if let Err(error) = assign_seat(&mut head.extensions, visitor.tenant()) {
+                return error.respond(Style::Problem);
             }
             if let Some(caller) = visitor.caller_for(rule.may) {
                 head.extensions.insert(caller);
@@ -82,16 +82,16 @@ pub(super) async fn check(State(guard): State<Guard>, request: Request, next: Ne
             next.run(Request::from_parts(head, body)).await
         }
         Ok(visitor) => role_denied_error(visitor.role_name(), rule).respond(Style::Problem),
-        Err(problem) => refuse_unidentified(problem, &path, is_page),
+        Err(error) => refuse_unidentified(error, &path, is_page),
     }
 }
 
 /// The response to a caller who could not be identified.
-fn refuse_unidentified(problem: ErrorAnswer, path: &str, is_page: bool) -> Response {
+fn refuse_unidentified(error: ErrorAnswer, path: &str, is_page: bool) -> Response {
     if path.starts_with("/v1/") {
-        return from_identity_error(problem).respond(Style::Problem);
+        return from_identity_error(error).respond(Style::Problem);
     }
-    let mut response = problem.respond(Style::Problem);
+    let mut response = error.respond(Style::Problem);
     if is_page && response.status() == StatusCode::UNAUTHORIZED {
         // A browser then asks for a user name and a password. The name is ignored, and the password is the credential.
         let basic = HeaderValue::from_static("Basic realm=\"holdfast\"");
@@ -117,8 +117,8 @@ fn refuse_unlisted_route(method: &Method, path: &str) -> Response {
     }
     let detail =
         format!("this path does not take {method}; the header Allow lists the methods that it takes");
-    let problem = ErrorAnswer::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", detail);
-    ([(ALLOW, methods.join(","))], problem.respond(Style::Problem)).into_response()
+    let error = ErrorAnswer::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", detail);
+    ([(ALLOW, methods.join(","))], error.respond(Style::Problem)).into_response()
 }
 
 fn role_denied_error(role: &str, rule: Rule) -> ErrorAnswer {

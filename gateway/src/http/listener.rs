@@ -28,7 +28,7 @@ use crate::spans;
 
 /// The HTTP port.
 pub(crate) struct Listener {
-    pub(crate) bounds: Requests,
+    pub(crate) settings: Requests,
     pub(crate) acceptor: Acceptor,
     pub(crate) paths: Arc<Paths>,
     pub(crate) seats: Seats,
@@ -74,13 +74,13 @@ impl Listener {
         let paths = Arc::clone(&self.paths);
 
         // Set the timeouts of the connection.
-        let arrival_timeout = Duration::from_millis(self.bounds.arrival_ms);
+        let arrival_timeout = Duration::from_millis(self.settings.arrival_ms);
         // A forwarded stream ends by itself after `unread_ms`. The connection waits twice as long, so that the caller
         // can still read the error.
-        let unread_timeout = Duration::from_millis(self.bounds.unread_ms.saturating_mul(2));
+        let unread_timeout = Duration::from_millis(self.settings.unread_ms.saturating_mul(2));
         let overdue = phases.clone().wait_until_overdue(
             arrival_timeout,
-            Duration::from_millis(self.bounds.idle_ms),
+            Duration::from_millis(self.settings.idle_ms),
             unread_timeout,
         );
         let stream = Stream::new(stream, phases.clone());
@@ -114,7 +114,7 @@ impl Listener {
         });
 
         // Serve the connection in a task, until it ends, is overdue, or loses its seat.
-        let header_limit = usize::try_from(self.bounds.header_bytes_max).unwrap_or(usize::MAX);
+        let header_limit = usize::try_from(self.settings.header_bytes_max).unwrap_or(usize::MAX);
         let connection = hyper::server::conn::http1::Builder::new()
             // `overdue` limits the time.
             .header_read_timeout(None::<Duration>)

@@ -109,8 +109,8 @@ async fn refuse_method(method: http::Method, headers: http::HeaderMap) -> Respon
     }
     let detail =
         format!("this path does not take {method}; the header Allow lists the methods that it takes");
-    let problem = ErrorAnswer::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", detail);
-    problem.respond(Style::Both)
+    let error = ErrorAnswer::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", detail);
+    error.respond(Style::Both)
 }
 
 /// Leads a browser from `/` to the console. Any other request gets an error, which may suggest the right path.

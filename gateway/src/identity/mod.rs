@@ -266,7 +266,7 @@ impl Credentials {
                     }
                     lookup
                 }
-                (Err(problem), None | Some(CredentialLookup::Nobody)) => return Err(problem),
+                (Err(error), None | Some(CredentialLookup::Nobody)) => return Err(error),
                 // While the ledger does not answer, the last answer stays valid.
                 (Err(_), Some(last)) => last,
             },

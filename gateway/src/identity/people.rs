@@ -37,7 +37,7 @@ impl Credentials {
             // While the ledger is unreachable, a valid token is enough, because some routes work without the ledger. A
             // ledger that is only busy must not let anybody pass unchecked.
             Err(_) if !self.breaker.is_reachable() => Ok(person),
-            Err(problem) => Err(problem),
+            Err(error) => Err(error),
         }
     }
 
@@ -50,7 +50,7 @@ impl Credentials {
                     || record.stopped_in.iter().any(|stopped| stopped == tenant.as_str()))
             }
             Err(_) if !self.breaker.is_reachable() => Ok(false),
-            Err(problem) => Err(problem),
+            Err(error) => Err(error),
         }
     }
 
@@ -94,7 +94,7 @@ impl Credentials {
         });
         let record = match response {
             Ok(record) => Arc::new(record),
-            Err(problem) => return cached.map(|cached| cached.record).ok_or(problem),
+            Err(error) => return cached.map(|cached| cached.record).ok_or(error),
         };
 
         // Cache the record.

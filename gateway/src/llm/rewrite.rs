@@ -104,8 +104,8 @@ mod tests {
 
     #[test]
     fn fields_that_need_tools_go_with_them() {
-        let asked = r#"{"max_tokens":9,"tools":[1],"tool_choice":"auto","parallel_tool_calls":false}"#;
-        assert_eq!(degraded(asked).0, r#"{"max_tokens":9}"#);
+        let original = r#"{"max_tokens":9,"tools":[1],"tool_choice":"auto","parallel_tool_calls":false}"#;
+        assert_eq!(degraded(original).0, r#"{"max_tokens":9}"#);
     }
 
     #[test]

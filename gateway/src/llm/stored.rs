@@ -1,4 +1,4 @@
-//! Finds the places where a request refers to objects that a provider has stored earlier, such as files. The gateway
+//! Finds where a request refers to objects that a provider has stored earlier, such as files. The gateway
 //! must check that these objects belong to the caller, and cannot measure how much they add to the prompt.
 
 use memchr::memmem;
@@ -8,7 +8,7 @@ use super::Api;
 use super::body::{Body, KeyPath};
 use super::json::{elements, find_members, members};
 
-/// The keys of the ids of files. Providers keep adding places for them, so they count at any place.
+/// The keys of the ids of files. Providers keep adding fields for them, so they count anywhere.
 const FILE_IDS: [&str; 2] = ["file_id", "file_ids"];
 
 /// Keys whose values only the caller reads, or that repeat what an earlier answer has cited. A provider opens no file for them.
@@ -133,7 +133,7 @@ impl Body {
         let is_id = |written: &str| written.starts_with('"') && written != "\"auto\"";
         let mut references = api.references.iter().filter(|reference| !reference.is_hint);
         let mut is_named = STORED_PROMPTS.iter().any(|field| self.raw(field).is_some())
-            || references.any(|reference| self.find_raw_values(reference.place).any(is_id));
+            || references.any(|reference| self.find_raw_values(reference.path).any(is_id));
         for field in self.fields() {
             self.walk(field, |member| is_named |= member.names_unseen_content());
         }
@@ -141,9 +141,9 @@ impl Body {
     }
 }
 
-/// A place in a request for the id of a stored object.
+/// Where a request may have the id of a stored object.
 pub(crate) struct Reference {
-    pub(crate) place: KeyPath,
+    pub(crate) path: KeyPath,
     /// The kind of object, in messages.
     pub(crate) what: &'static str,
     /// Whether the request means the same without it. An unknown id is then left out, and not refused.
@@ -151,12 +151,12 @@ pub(crate) struct Reference {
 }
 
 impl Reference {
-    pub(super) const fn new(what: &'static str, place: KeyPath) -> Reference {
-        Reference { place, what, is_hint: false }
+    pub(super) const fn new(what: &'static str, path: KeyPath) -> Reference {
+        Reference { path, what, is_hint: false }
     }
 
-    pub(super) const fn hint(place: KeyPath) -> Reference {
-        Reference { place, what: "", is_hint: true }
+    pub(super) const fn hint(path: KeyPath) -> Reference {
+        Reference { path, what: "", is_hint: true }
     }
 }
 

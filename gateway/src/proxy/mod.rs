@@ -53,12 +53,12 @@ pub(crate) async fn forward(proxy: Arc<Proxy>, rule: &PathRule, request: Request
     let agent = request.headers().get(USER_AGENT).cloned();
     match Box::pin(handle(&proxy, rule, api, request)).await {
         Ok(response) => stream::with_comments(response, &proxy.services.config.requests),
-        Err(problem) => {
-            proxy.services.metrics.count(problem.code());
-            let problem = problem.with_longest_wait(proxy.services.config.retry_after_max_ms);
+        Err(error) => {
+            proxy.services.metrics.count(error.code());
+            let error = error.with_longest_wait(proxy.services.config.retry_after_max_ms);
             let style = Style::Api(api);
             let agent = String::from_utf8_lossy(agent.as_ref().map_or(&[], HeaderValue::as_bytes));
-            Agent::respond(&agent, &proxy.services.config.requests.status_402_for, &problem, style)
+            Agent::respond(&agent, &proxy.services.config.requests.status_402_for, &error, style)
         }
     }
 }

@@ -52,28 +52,26 @@ pub async fn above_a_wider_budget(
 
     // Read the current amounts: those of the tenant and user, then those of its groups and the global ones.
     let mut labels = v1::LimitSubject::from(subject).labels;
-    let mut lines = Vec::new();
+    let mut rows = Vec::new();
     if let Some(tenant) = subject.tenant.as_ref().map(|tenant| tenant.as_str()) {
         let tenant_entry =
             client.tenant_labels_page(Some(tenant), "").await.into_iter().flat_map(|page| page.tenants);
         labels.extend(tenant_entry.flat_map(|tenant_entry| tenant_entry.labels));
         let quota = client.quota(tenant, subject.user.as_ref().map(|user| user.as_str())).await;
-        lines.extend(quota.into_iter().flat_map(|quota| quota.lines));
+        rows.extend(quota.into_iter().flat_map(|quota| quota.lines));
     }
     let named = Labels::new(labels.iter().map(|label| (label.name.as_str(), label.value.as_str()))).ok()?;
     let group_labels = named.filter(|name| plan.source_of(name) == Some(LabelSource::Tenant));
-    lines.extend(
+    rows.extend(
         client.with_labels(group_labels).quota_global().await.into_iter().flat_map(|quota| quota.lines),
     );
 
     // Find the smallest wider budget that is below the new amount.
-    let wider_budgets = lines
-        .iter()
-        .filter(|line| line.labels.iter().all(|label| labels.contains(label)))
-        .filter_map(|line| {
+    let wider_budgets =
+        rows.iter().filter(|row| row.labels.iter().all(|label| labels.contains(label))).filter_map(|row| {
             Some((
-                line.limit?,
-                list_wider_budgets(plan, limit).find(|wider| wider.id.as_str() == line.limit_id)?,
+                row.limit?,
+                list_wider_budgets(plan, limit).find(|wider| wider.id.as_str() == row.limit_id)?,
             ))
         });
     let (wider_amount, wider) = wider_budgets
@@ -106,14 +104,14 @@ async fn check_earlier_spending(client: &Client, plan: &Plan, key: &Key) -> Opti
     let tenant = key.holder.tenant()?;
     let id = key.id.as_str();
     let quota = client.with_labels(Labels::new([(KEY, id)]).ok()?).quota(tenant.as_str(), None).await.ok()?;
-    quota.lines.iter().filter(|line| line.used > 0).find_map(|line| {
-        let limit = plan.limits.iter().find(|limit| limit.id.as_str() == line.limit_id)?;
-        let is_limited = line.limit.is_some() || key.amounts.iter().any(|(id, _)| *id == limit.id);
+    quota.lines.iter().filter(|row| row.used > 0).find_map(|row| {
+        let limit = plan.limits.iter().find(|limit| limit.id.as_str() == row.limit_id)?;
+        let is_limited = row.limit.is_some() || key.amounts.iter().any(|(id, _)| *id == limit.id);
         (is_limited && limit.shape.calendar().is_some() && limit.labels == [KEY]).then(|| {
             format!(
                 "an earlier key with this name has used {} of {}, and that counts for the new key too; to begin at 0, run \
                  `holdfast adjust {1} --tenant {tenant} --label key={id} --set-used 0 --reason TEXT`",
-                amount_text(plan, limit.unit, line.used),
+                amount_text(plan, limit.unit, row.used),
                 limit.id
             )
         })

@@ -1,4 +1,4 @@
-//! Changes one place in the text of a plan. Comments and layout stay as they are.
+//! Changes one part of the text of a plan. Comments and layout stay as they are.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -131,7 +131,7 @@ fn replace_value(
     Some(())
 }
 
-/// The place and the text of entries that the mapping does not have yet.
+/// The position and the text of entries that the mapping does not have yet.
 fn insertion(
     offsets: &Offsets<'_>,
     parent: &Node,
@@ -196,7 +196,7 @@ fn apply(document: &str, mut edits: Vec<(Range<usize>, String)>) -> Option<Strin
     Some(text)
 }
 
-/// Finds the places of a tree in its text, in bytes.
+/// Finds the positions of a tree in its text, in bytes.
 struct Offsets<'a> {
     document: &'a str,
     line_starts: Vec<usize>,

@@ -51,7 +51,7 @@ async fn has_data(client: &Client, tenant: &str) -> Result<bool, CallError> {
         .is_some_and(|answer| answer.tenant.is_some_and(|entry| entry.record.is_some()))
         || if_there(labels)?.is_some_and(|page| page.tenants.iter().any(|entry| !entry.labels.is_empty()))
         || if_there(amounts)?.is_some_and(|page| !page.amounts.is_empty())
-        || quota?.lines.iter().any(|line| line.used > 0 || line.held > 0);
+        || quota?.lines.iter().any(|row| row.used > 0 || row.held > 0);
     Ok(is_known)
 }
 

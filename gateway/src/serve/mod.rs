@@ -246,11 +246,12 @@ impl Gateway {
             leaving.cancel();
             closed.cancel();
         };
-        let bounds = config.requests.clone();
-        let seats = Seats::new(metrics.admission.ceilings.add("connections", bounds.connections_max.into()))
-            .with_grace(crate::limits::SEAT_GRACE);
+        let settings = config.requests.clone();
+        let seats =
+            Seats::new(metrics.admission.ceilings.add("connections", settings.connections_max.into()))
+                .with_grace(crate::limits::SEAT_GRACE);
         let paths = Arc::new(Paths::new(&config, credentials, current_proxy, api));
-        let port = Listener { bounds, seats, acceptor: http, paths, leaving: leaving.clone() };
+        let port = Listener { settings, seats, acceptor: http, paths, leaving: leaving.clone() };
         let journal_error = tokio::select! {
             connections = port.serve(listener, shutdown) => {
                 drain(&config, tasks, &proxy, connections).await;

@@ -19,8 +19,8 @@ use crate::limits::{MODEL_LIST_VALUES_MAX, MODELS_TIMEOUT};
 use crate::llm::{AbridgedDocument, Api, vertex};
 
 /// Reads a whole body, within its limits.
-pub(crate) async fn collect(mut body: PooledBody, bounds: &config::Upstream) -> Result<Bytes, String> {
-    let pause = Duration::from_millis(bounds.pause_ms);
+pub(crate) async fn collect(mut body: PooledBody, config: &config::Upstream) -> Result<Bytes, String> {
+    let pause = Duration::from_millis(config.pause_ms);
     let mut whole = BytesMut::new();
     loop {
         match lazy_timeout(pause, body.frame()).await {
@@ -29,8 +29,8 @@ pub(crate) async fn collect(mut body: PooledBody, bounds: &config::Upstream) -> 
             Ok(Some(Err(error))) => return Err(with_causes(&error)),
             Err(_) => return Err("the answer stalled".to_owned()),
         }
-        if whole.len() as u64 > bounds.answer_bytes_max {
-            return Err(format!("the answer has more than {} bytes", bounds.answer_bytes_max));
+        if whole.len() as u64 > config.answer_bytes_max {
+            return Err(format!("the answer has more than {} bytes", config.answer_bytes_max));
         }
         if body.is_end_stream() {
             return Ok(whole.freeze());

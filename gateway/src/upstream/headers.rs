@@ -170,17 +170,17 @@ pub(crate) fn for_caller(headers: &HeaderMap) -> HeaderMap {
 }
 
 /// The path and the query without the caller's secrets.
-pub(crate) fn address(asked: &PathAndQuery) -> Cow<'_, str> {
+pub(crate) fn address(requested: &PathAndQuery) -> Cow<'_, str> {
     let is_secret = |pair: &&str| {
         let name = pair.split_once('=').map_or(*pair, |(name, _)| name);
         names_secret(&percent_decode_str(name).decode_utf8_lossy())
     };
-    let Some(query) = asked.query().filter(|query| query.split('&').any(|pair| is_secret(&pair))) else {
-        return Cow::Borrowed(asked.as_str());
+    let Some(query) = requested.query().filter(|query| query.split('&').any(|pair| is_secret(&pair))) else {
+        return Cow::Borrowed(requested.as_str());
     };
     let kept: Vec<&str> = query.split('&').filter(|pair| !is_secret(pair)).collect();
     let mark = if kept.is_empty() { "" } else { "?" };
-    Cow::Owned(format!("{}{mark}{}", asked.path(), kept.join("&")))
+    Cow::Owned(format!("{}{mark}{}", requested.path(), kept.join("&")))
 }
 
 /// Whether a header or a query parameter with this name carries a secret.
@@ -188,7 +188,7 @@ fn names_secret(name: &str) -> bool {
     let backwards =
         name.bytes().rev().filter(u8::is_ascii_alphanumeric).map(|letter| letter.to_ascii_lowercase());
     let ends_with = |end: &str| backwards.clone().take(end.len()).eq(end.bytes().rev());
-    // `page_token` is a place in a list, and `metadata[key]` is a filter.
+    // `page_token` is a position in a list, and `metadata[key]` is a filter.
     SECRET_ENDS.into_iter().any(ends_with) && !ends_with("pagetoken") && !name.contains('[')
 }
 

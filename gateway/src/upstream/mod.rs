@@ -399,9 +399,9 @@ mod tests {
     }
 
     /// The whole address that a request goes to.
-    fn uri(url: &str, asked: &str) -> String {
+    fn uri(url: &str, requested: &str) -> String {
         let upstream = upstream(url);
-        let (url, target) = (&upstream.url, upstream.target(None, &asked.parse().unwrap()).unwrap());
+        let (url, target) = (&upstream.url, upstream.target(None, &requested.parse().unwrap()).unwrap());
         format!("{}://{}{target}", url.scheme().unwrap(), url.authority().unwrap())
     }
 
@@ -439,7 +439,7 @@ mod tests {
         ] {
             assert_eq!(chat(base), format!("{wanted}?a=/v1"), "{base}");
         }
-        let path = |base: &str, asked| config::upstream_path(&base.parse().unwrap(), asked);
+        let path = |base: &str, requested| config::upstream_path(&base.parse().unwrap(), requested);
         assert_eq!(path("/v1", "/v1"), "/v1");
         assert_eq!(path("/v1", "/v1x/y"), "/v1/v1x/y");
         assert_eq!(path("/v1", "/rerank"), "/v1/rerank");
@@ -451,7 +451,7 @@ mod tests {
 
     #[test]
     fn a_key_goes_where_the_api_wants_it() {
-        let at = |url: &str, dialect, tenant: &str, asked: Dialect| {
+        let at = |url: &str, dialect, tenant: &str, requested: Dialect| {
             // Any variable that is set can stand for a key.
             let tenant_keys = BTreeMap::from([("acme".to_owned(), "HOME".to_owned())]);
             let (url, api_key_env) = (url.to_owned(), "PATH".to_owned());
@@ -461,12 +461,12 @@ mod tests {
                 None,
                 &mut headers,
                 &tenant.parse().unwrap(),
-                asked.apis()[0],
+                requested.apis()[0],
             );
             let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap().to_owned());
             (text("authorization"), text("x-api-key"), text("anthropic-version"))
         };
-        let with = |dialect, tenant: &str, asked| at("http://10.0.0.7:8000", dialect, tenant, asked);
+        let with = |dialect, tenant: &str, requested| at("http://10.0.0.7:8000", dialect, tenant, requested);
         let (own, shared) = (std::env::var("HOME").unwrap(), std::env::var("PATH").unwrap());
         let version = Some("2023-06-01".to_owned());
         let bearer = |key: &str| (Some(format!("Bearer {key}")), None, None);

@@ -48,8 +48,8 @@ impl Upstream {
 }
 
 /// The segment after the version. A server may have its resources under different prefixes.
-pub(super) fn resource(asked: &Uri) -> &str {
-    asked.path().split('/').nth(2).unwrap_or_default()
+pub(super) fn resource(uri: &Uri) -> &str {
+    uri.path().split('/').nth(2).unwrap_or_default()
 }
 
 /// The path at which an SDK would ask for `gateway_path`, which is a path of the gateway.

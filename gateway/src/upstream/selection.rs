@@ -67,7 +67,7 @@ pub(crate) struct Target<'a> {
     pub(crate) model: Option<&'a ModelName>,
     /// The body if it is forwarded unread, otherwise empty.
     pub(crate) body: &'a [u8],
-    pub(crate) home: UpstreamAffinity,
+    pub(crate) affinity: UpstreamAffinity,
 }
 
 impl Upstreams {
@@ -105,28 +105,31 @@ impl Upstreams {
     pub(crate) fn for_request(
         &self,
         config: &GatewayConfig,
-        Target { api, path, form, model, body, home }: Target<'_>,
+        Target { api, path, form, model, body, affinity }: Target<'_>,
     ) -> Result<Vec<Arc<Upstream>>, ErrorAnswer> {
-        if self.is_only_one && form == Form::Plain && (home.fits_hosted || config.upstream.hosted.is_none()) {
+        if self.is_only_one
+            && form == Form::Plain
+            && (affinity.fits_hosted || config.upstream.hosted.is_none())
+        {
             return Ok(self.all.clone());
         }
-        if self.list_supporting(api, home).next().is_none() {
+        if self.list_supporting(api, affinity).next().is_none() {
             let detail = config.describe_unsupported_api(Some(api));
             return Err(ErrorAnswer::new(StatusCode::NOT_FOUND, "not_found", detail));
         }
         if let Some(model) = model {
-            return self.for_model(api, model.as_str(), home);
+            return self.for_model(api, model.as_str(), affinity);
         }
         if path == MODELS_PATH {
-            return Ok(self.list_supporting(api, home).cloned().collect());
+            return Ok(self.list_supporting(api, affinity).cloned().collect());
         }
         if let Some(id) = model_in_path(path) {
-            return self.for_model(api, &id, home);
+            return self.for_model(api, &id, affinity);
         }
         // An unparsed body may have anything in its `model` field. So the field is used only if an upstream serves that model.
         let body_model = serde_json::from_slice::<ModelField>(body).ok();
         if let Some(Ok(candidates)) =
-            body_model.as_ref().map(|body_model| self.for_model(api, &body_model.model, home))
+            body_model.as_ref().map(|body_model| self.for_model(api, &body_model.model, affinity))
         {
             return Ok(candidates);
         }
@@ -135,8 +138,8 @@ impl Upstreams {
         let may_take = |upstream: &&Arc<Upstream>| {
             body_model.as_ref().is_none_or(|body_model| !self.is_left_to_others(upstream, &body_model.model))
         };
-        match (self.list_supporting(api, home).find(may_take), &body_model) {
-            (None, Some(body_model)) => self.for_model(api, &body_model.model, home),
+        match (self.list_supporting(api, affinity).find(may_take), &body_model) {
+            (None, Some(body_model)) => self.for_model(api, &body_model.model, affinity),
             (first, _) => Ok(first.into_iter().cloned().collect()),
         }
     }
@@ -284,11 +287,11 @@ mod tests {
             form,
             model: model.as_ref(),
             body: body.as_bytes(),
-            home: UpstreamAffinity::default(),
+            affinity: UpstreamAffinity::default(),
         };
         match Upstreams::open(config).unwrap().for_request(config, target) {
             Ok(chosen) => names(&chosen),
-            Err(problem) => problem.to_headers_and_body(Style::Problem).1,
+            Err(error) => error.to_headers_and_body(Style::Problem).1,
         }
     }
 
@@ -379,8 +382,8 @@ mod tests {
         ]);
         let all = Upstreams::open(&config).unwrap();
         let chosen = |model, sealed_at| {
-            let home = UpstreamAffinity { sealed_at, ..UpstreamAffinity::default() };
-            names(&all.for_model(DEFAULT_API, model, home).unwrap())
+            let affinity = UpstreamAffinity { sealed_at, ..UpstreamAffinity::default() };
+            names(&all.for_model(DEFAULT_API, model, affinity).unwrap())
         };
         assert_eq!((chosen("a", None), chosen("a", Some(1))), ("one two three".into(), "two".into()));
         assert_eq!(chosen("b", Some(0)), "two three");

@@ -49,7 +49,7 @@ impl UpstreamState {
     }
 }
 
-/// The indexes in their new order. Upstreams without a weight keep their places. Of the others, full and overloaded ones come last.
+/// The indexes in their new order. Upstreams without a weight keep their positions. Of the others, full and overloaded ones come last.
 pub(crate) fn order_by_weight(states: &[UpstreamState]) -> Vec<usize> {
     let serving = || states.iter().filter(|state| state.weight > 0 && !state.is_resting);
     let all_weight: f64 = serving().map(|state| f64::from(state.weight)).sum();

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::ask::Ask;
 use super::orders::UsageOrder;
+use super::request::ModelRequest;
 
 /// A fixed time, so that answers never differ: 2026-01-01T00:00:00Z in seconds since 1970.
 pub const CREATED: u64 = 1_767_225_600;
@@ -20,13 +20,13 @@ pub fn token(model: &str, at: u64) -> String {
 }
 
 /// The whole text of one answer.
-pub fn text(ask: &Ask) -> String {
-    (0..ask.text_tokens()).map(|at| token(&ask.model, at)).collect()
+pub fn text(request: &ModelRequest) -> String {
+    (0..request.text_tokens()).map(|at| token(&request.model, at)).collect()
 }
 
 /// Whether the answer ends because it has reached the limit of the request.
-pub fn is_cut_short(ask: &Ask) -> bool {
-    ask.max_tokens.is_some_and(|most| ask.completion_tokens() >= most)
+pub fn is_cut_short(request: &ModelRequest) -> bool {
+    request.max_tokens.is_some_and(|most| request.completion_tokens() >= most)
 }
 
 /// The field names of the usage in one interface.
@@ -55,15 +55,15 @@ pub const RESPONSE_NAMES: UsageNames = UsageNames {
 };
 
 /// The usage of the request; `null` if the orders leave it out.
-pub fn usage(ask: &Ask, names: UsageNames) -> Value {
-    let orders = &ask.orders;
-    let completion = ask.completion_tokens() * ask.choices;
+pub fn usage(request: &ModelRequest, names: UsageNames) -> Value {
+    let orders = &request.orders;
+    let completion = request.completion_tokens() * request.choices;
     let written = orders.cache_write_tokens;
     let mut usage = json!({
-        names.prompt: ask.prompt_tokens,
+        names.prompt: request.prompt_tokens,
         names.completion: completion,
         names.prompt_details: {"cached_tokens": orders.cached_tokens, "cache_write_tokens": written},
-        names.completion_details: {"reasoning_tokens": ask.reasoning_tokens() * ask.choices},
+        names.completion_details: {"reasoning_tokens": request.reasoning_tokens() * request.choices},
     });
     if orders.cache_write_hour_tokens > 0 {
         let long = orders.cache_write_hour_tokens;
@@ -79,15 +79,15 @@ pub fn usage(ask: &Ask, names: UsageNames) -> Value {
         }
     }
     match orders.usage {
-        UsageOrder::Full => usage["total_tokens"] = (ask.prompt_tokens + completion).into(),
+        UsageOrder::Full => usage["total_tokens"] = (request.prompt_tokens + completion).into(),
         UsageOrder::NoTotal => {}
         UsageOrder::NoCompletion => {
-            usage["total_tokens"] = ask.prompt_tokens.into();
+            usage["total_tokens"] = request.prompt_tokens.into();
             usage[names.completion] = 0.into();
         }
         UsageOrder::Apart => {
-            usage["total_tokens"] = (ask.prompt_tokens + completion).into();
-            usage[names.completion] = (ask.text_tokens() * ask.choices).into();
+            usage["total_tokens"] = (request.prompt_tokens + completion).into();
+            usage[names.completion] = (request.text_tokens() * request.choices).into();
         }
         UsageOrder::None => usage = Value::Null,
     }

@@ -8,8 +8,8 @@ use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::ask::Ask;
 use super::limits::REQUESTS_KEPT;
+use super::request::ModelRequest;
 use super::responses;
 
 /// The last background responses. Clones share them.
@@ -21,7 +21,7 @@ pub struct Background {
 #[derive(Debug)]
 struct BackgroundResponse {
     id: String,
-    ask: Ask,
+    request: ModelRequest,
     began: Instant,
     /// How many text tokens the response had when it was cancelled.
     cancelled: Option<u64>,
@@ -41,17 +41,17 @@ pub enum Found {
 
 impl Background {
     /// Begins a response. Returns its first state.
-    pub fn begin(&self, ask: &Ask) -> Value {
+    pub fn begin(&self, request: &ModelRequest) -> Value {
         let mut last = self.lock();
         if last.len() == REQUESTS_KEPT {
             last.pop_front();
         }
-        let id = responses::id(ask);
-        let ask = ask.clone();
-        let queued = responses::unfinished(&ask, "queued");
+        let id = responses::id(request);
+        let request = request.clone();
+        let queued = responses::unfinished(&request, "queued");
         last.push_back(BackgroundResponse {
             id,
-            ask,
+            request,
             began: Instant::now(),
             cancelled: None,
             is_deleted: false,
@@ -107,21 +107,21 @@ impl Background {
 impl BackgroundResponse {
     /// How many text tokens the response has.
     fn written_tokens(&self) -> u64 {
-        let pause_ns = self.ask.orders.pause.as_nanos();
-        let all = self.ask.text_tokens();
+        let pause_ns = self.request.orders.pause.as_nanos();
+        let all = self.request.text_tokens();
         let written = self.began.elapsed().as_nanos().checked_div(pause_ns);
         written.map_or(all, |written| u64::try_from(written).unwrap_or(u64::MAX).min(all))
     }
 
     fn has_ended(&self) -> bool {
-        self.cancelled.is_some() || self.written_tokens() == self.ask.text_tokens()
+        self.cancelled.is_some() || self.written_tokens() == self.request.text_tokens()
     }
 
     fn document(&self) -> Value {
         match self.cancelled {
-            Some(written) => responses::cancelled(&self.ask, written),
-            None if self.has_ended() => responses::ended(&self.ask),
-            None => responses::unfinished(&self.ask, "in_progress"),
+            Some(written) => responses::cancelled(&self.request, written),
+            None if self.has_ended() => responses::ended(&self.request),
+            None => responses::unfinished(&self.request, "in_progress"),
         }
     }
 }

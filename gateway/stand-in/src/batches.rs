@@ -22,10 +22,10 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::answer::CREATED;
-use super::ask::Ask;
 use super::error::{Provider, ProviderError};
 use super::limits::{BODY_BYTES_MAX, REQUESTS_KEPT};
 use super::orders::Orders;
+use super::request::ModelRequest;
 use super::{media, messages, routes};
 
 type SharedStore = State<Arc<Mutex<Store>>>;
@@ -35,7 +35,7 @@ type Answer = Result<Json<Value>, ProviderError>;
 #[derive(Default)]
 struct Store {
     /// The default orders. A line can override them.
-    habits: Orders,
+    default_orders: Orders,
     /// The number of ids that were issued.
     ids_issued: u64,
     /// Each file's JSON object and its content.
@@ -66,7 +66,7 @@ struct Line {
 }
 
 /// The routes.
-pub fn routes(habits: Orders) -> Router {
+pub fn routes(default_orders: Orders) -> Router {
     let mut routes = Router::new()
         .route("/v1/files", post(upload).get(files))
         .route("/v1/files/{id}", get(file).delete(file))
@@ -88,7 +88,7 @@ pub fn routes(habits: Orders) -> Router {
             .route(&format!("{path}/{{id}}"), get(batch).delete(batch))
             .route(&format!("{path}/{{id}}/cancel"), post(batch));
     }
-    let store = Store { habits, ..Store::default() };
+    let store = Store { default_orders, ..Store::default() };
     routes.layer(DefaultBodyLimit::max(BODY_BYTES_MAX)).with_state(Arc::new(Mutex::new(store)))
 }
 
@@ -248,11 +248,11 @@ impl Store {
         let mut orders = Orders::default();
         let mut run = || {
             let endpoint = endpoint.ok_or_else(|| ProviderError::invalid("url", "there is no such path"))?;
-            let ask = Ask::read(body.to_string().as_bytes(), &endpoint, &self.habits)?;
-            orders = ask.orders.clone();
+            let request = ModelRequest::read(body.to_string().as_bytes(), &endpoint, &self.default_orders)?;
+            orders = request.orders.clone();
             match orders.status {
                 Some(status) => Err(ProviderError::new(status, format!("failed with {status} as ordered"))),
-                None => Ok((endpoint.whole)(&ask)?.parse().unwrap_or_default()),
+                None => Ok((endpoint.whole)(&request)?.parse().unwrap_or_default()),
             }
         };
         let answer = run();

@@ -4,9 +4,9 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::answer::{self, COMPLETION_NAMES, CREATED};
-use super::ask::Ask;
 use super::error::{Provider, ProviderError};
 use super::events::{Event, Events};
+use super::request::ModelRequest;
 use super::routes::Endpoint;
 
 /// The endpoint.
@@ -19,31 +19,31 @@ pub const ENDPOINT: Endpoint = Endpoint {
     events: Some(events),
 };
 
-fn id(ask: &Ask) -> String {
-    format!("chatcmpl-{:016x}", ask.mark)
+fn id(request: &ModelRequest) -> String {
+    format!("chatcmpl-{:016x}", request.mark)
 }
 
-fn finish_reason(ask: &Ask) -> &'static str {
-    if answer::is_cut_short(ask) { "length" } else { "stop" }
+fn finish_reason(request: &ModelRequest) -> &'static str {
+    if answer::is_cut_short(request) { "length" } else { "stop" }
 }
 
-fn build_answer(ask: &Ask) -> Result<String, ProviderError> {
-    let text = answer::text(ask);
-    let usage = answer::usage(ask, COMPLETION_NAMES);
+fn build_answer(request: &ModelRequest) -> Result<String, ProviderError> {
+    let text = answer::text(request);
+    let usage = answer::usage(request, COMPLETION_NAMES);
     let choice = |index| WholeChoice {
         index,
         message: Message { role: "assistant", content: &text, refusal: None, annotations: [] },
         logprobs: None,
-        finish_reason: finish_reason(ask),
+        finish_reason: finish_reason(request),
     };
     let document = Document {
-        id: &id(ask),
+        id: &id(request),
         object: "chat.completion",
         created: CREATED,
-        model: &ask.answered_model,
-        choices: &(0..ask.choices).map(choice).collect::<Vec<_>>(),
+        model: &request.answered_model,
+        choices: &(0..request.choices).map(choice).collect::<Vec<_>>(),
         usage: Some(&usage).filter(|usage| !usage.is_null()),
-        service_tier: ask.orders.service_tier.as_deref(),
+        service_tier: request.orders.service_tier.as_deref(),
     };
     Ok(serde_json::to_string(&document).unwrap_or_default())
 }
@@ -95,16 +95,16 @@ struct Delta<'a> {
     content: Option<&'a str>,
 }
 
-fn events(ask: Ask) -> Events {
-    let usage = answer::usage(&ask, COMPLETION_NAMES);
-    Box::new(ChatEvents { id: id(&ask), ask, usage, at: 0 })
+fn events(request: ModelRequest) -> Events {
+    let usage = answer::usage(&request, COMPLETION_NAMES);
+    Box::new(ChatEvents { id: id(&request), request, usage, at: 0 })
 }
 
 /// Each answer begins with the role, continues with one token per event, and ends with the reason. The usage comes after all
 /// answers.
 struct ChatEvents {
     id: String,
-    ask: Ask,
+    request: ModelRequest,
     usage: Value,
     /// The number of the next event.
     at: u64,
@@ -116,21 +116,21 @@ impl ChatEvents {
             id: &self.id,
             object: "chat.completion.chunk",
             created: CREATED,
-            model: &self.ask.answered_model,
+            model: &self.request.answered_model,
             choices,
-            usage: self.ask.include_usage.then_some(usage),
-            service_tier: self.ask.orders.service_tier.as_deref(),
+            usage: self.request.include_usage.then_some(usage),
+            service_tier: self.request.orders.service_tier.as_deref(),
         })
     }
 
     /// An event with one token of the reasoning.
     fn reasoning_event(&self, field: &str, index: u64, at: u64) -> Event {
-        let delta = json!({ field: answer::token(&self.ask.model, at) });
+        let delta = json!({ field: answer::token(&self.request.model, at) });
         Event::data(&json!({
             "id": self.id,
             "object": "chat.completion.chunk",
             "created": CREATED,
-            "model": self.ask.answered_model,
+            "model": self.request.answered_model,
             "choices": [{"index": index, "delta": delta, "logprobs": null, "finish_reason": null}],
         }))
     }
@@ -144,28 +144,28 @@ impl Iterator for ChatEvents {
     type Item = Event;
 
     fn next(&mut self) -> Option<Event> {
-        let field = self.ask.orders.reasoning_field.as_deref();
-        let reasoning_tokens = field.map_or(0, |_| self.ask.reasoning_tokens());
-        let tokens = reasoning_tokens + self.ask.text_tokens();
+        let field = self.request.orders.reasoning_field.as_deref();
+        let reasoning_tokens = field.map_or(0, |_| self.request.reasoning_tokens());
+        let tokens = reasoning_tokens + self.request.text_tokens();
         // Each choice has one event per token and two more: the role at its start, and the finish reason at its end.
         let index = self.at / (tokens + 2);
         let step = self.at % (tokens + 2);
         self.at += 1;
-        if index < self.ask.choices {
+        if index < self.request.choices {
             return Some(match step {
                 0 => self.choice(index, Delta { role: Some("assistant"), content: Some("") }, None),
                 _ if step <= reasoning_tokens => {
                     self.reasoning_event(field.unwrap_or_default(), index, step - 1).token()
                 }
                 _ if step <= tokens => {
-                    let token = answer::token(&self.ask.model, step - 1 - reasoning_tokens);
+                    let token = answer::token(&self.request.model, step - 1 - reasoning_tokens);
                     self.choice(index, Delta { role: None, content: Some(&token) }, None).token()
                 }
-                _ => self.choice(index, Delta::default(), Some(finish_reason(&self.ask))),
+                _ => self.choice(index, Delta::default(), Some(finish_reason(&self.request))),
             });
         }
         // All choices are sent. The usage follows if it was requested, and then `[DONE]`.
-        let wants_usage = self.ask.include_usage && !self.usage.is_null();
+        let wants_usage = self.request.include_usage && !self.usage.is_null();
         match (step, wants_usage) {
             (0, true) => Some(self.chunk(&[], &self.usage)),
             (0, false) | (1, true) => Some(Event::done()),

@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use super::answer::{self, COMPLETION_NAMES, CREATED};
-use super::ask::Ask;
 use super::error::{Provider, ProviderError};
 use super::events::{Event, Events};
+use super::request::ModelRequest;
 use super::routes::Endpoint;
 
 /// The endpoint.
@@ -14,16 +14,16 @@ pub const ENDPOINT: Endpoint = Endpoint {
     provider: Provider::OpenAi,
     prompt: "prompt",
     needs_length: false,
-    whole: |ask| Ok(build_answer(ask)?.to_string()),
+    whole: |request| Ok(build_answer(request)?.to_string()),
     events: Some(events),
 };
 
-fn document(ask: &Ask, choices: Vec<Value>) -> Value {
+fn document(request: &ModelRequest, choices: Vec<Value>) -> Value {
     json!({
-        "id": format!("cmpl-{:016x}", ask.mark),
+        "id": format!("cmpl-{:016x}", request.mark),
         "object": "text_completion",
         "created": CREATED,
-        "model": ask.answered_model,
+        "model": request.answered_model,
         "choices": choices,
     })
 }
@@ -32,35 +32,38 @@ fn choice(index: u64, text: &str, finish_reason: Option<&str>) -> Value {
     json!({"index": index, "text": text, "logprobs": null, "finish_reason": finish_reason})
 }
 
-fn finish_reason(ask: &Ask) -> Option<&'static str> {
-    Some(if answer::is_cut_short(ask) { "length" } else { "stop" })
+fn finish_reason(request: &ModelRequest) -> Option<&'static str> {
+    Some(if answer::is_cut_short(request) { "length" } else { "stop" })
 }
 
-fn build_answer(ask: &Ask) -> Result<Value, ProviderError> {
-    let text = answer::text(ask);
-    let choices = (0..ask.choices).map(|index| choice(index, &text, finish_reason(ask))).collect();
-    let mut document = document(ask, choices);
-    answer::put_usage(&mut document, answer::usage(ask, COMPLETION_NAMES));
+fn build_answer(request: &ModelRequest) -> Result<Value, ProviderError> {
+    let text = answer::text(request);
+    let choices = (0..request.choices).map(|index| choice(index, &text, finish_reason(request))).collect();
+    let mut document = document(request, choices);
+    answer::put_usage(&mut document, answer::usage(request, COMPLETION_NAMES));
     Ok(document)
 }
 
 /// The event of the last token has the reason for the end.
-fn events(ask: Ask) -> Events {
-    let last =
-        ask.include_usage.then(|| answer::usage(&ask, COMPLETION_NAMES)).filter(|usage| !usage.is_null());
+fn events(request: ModelRequest) -> Events {
+    let last = request
+        .include_usage
+        .then(|| answer::usage(&request, COMPLETION_NAMES))
+        .filter(|usage| !usage.is_null());
     let last = last.map(|usage| {
-        let mut document = document(&ask, Vec::new());
+        let mut document = document(&request, Vec::new());
         document["usage"] = usage;
         Event::data(&document)
     });
-    let tokens = ask.text_tokens();
-    let choices = ask.choices;
+    let tokens = request.text_tokens();
+    let choices = request.choices;
     let token = move |at| {
         let index = at / tokens;
         let step = at % tokens;
-        let finish = if step + 1 == tokens { finish_reason(&ask) } else { None };
-        let mut document = document(&ask, vec![choice(index, &answer::token(&ask.model, step), finish)]);
-        if ask.include_usage {
+        let finish = if step + 1 == tokens { finish_reason(&request) } else { None };
+        let mut document =
+            document(&request, vec![choice(index, &answer::token(&request.model, step), finish)]);
+        if request.include_usage {
             document["usage"] = Value::Null;
         }
         Event::data(&document).token()

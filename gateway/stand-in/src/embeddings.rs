@@ -5,10 +5,10 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::ask::Ask;
 use super::error::{Provider, ProviderError};
 use super::limits::{DIMENSIONS_DEFAULT, DIMENSIONS_MAX, INPUTS_MAX};
 use super::number::whole_of;
+use super::request::ModelRequest;
 use super::routes::Endpoint;
 
 /// The endpoint. Embeddings have no stream.
@@ -17,12 +17,12 @@ pub const ENDPOINT: Endpoint = Endpoint {
     provider: Provider::OpenAi,
     prompt: "input",
     needs_length: false,
-    whole: |ask| Ok(build_answer(ask)?.to_string()),
+    whole: |request| Ok(build_answer(request)?.to_string()),
     events: None,
 };
 
-fn build_answer(ask: &Ask) -> Result<Value, ProviderError> {
-    let dimensions = match ask.fields.get("dimensions") {
+fn build_answer(request: &ModelRequest) -> Result<Value, ProviderError> {
+    let dimensions = match request.fields.get("dimensions") {
         None | Some(Value::Null) => DIMENSIONS_DEFAULT,
         Some(value) => {
             whole_of(value).filter(|number| (1..=DIMENSIONS_MAX).contains(number)).ok_or_else(|| {
@@ -34,8 +34,8 @@ fn build_answer(ask: &Ask) -> Result<Value, ProviderError> {
         }
     };
     // The official clients ask for base64 by default: it is a third as long.
-    let as_base64 = ask.fields.get("encoding_format").is_some_and(|format| format == "base64");
-    let inputs = inputs(&ask.fields["input"]);
+    let as_base64 = request.fields.get("encoding_format").is_some_and(|format| format == "base64");
+    let inputs = inputs(&request.fields["input"]);
     if inputs.len() > INPUTS_MAX {
         return Err(ProviderError::invalid("input", format!("there are more than {INPUTS_MAX} inputs")));
     }
@@ -48,8 +48,8 @@ fn build_answer(ask: &Ask) -> Result<Value, ProviderError> {
             json!({"object": "embedding", "index": index, "embedding": embedding})
         })
         .collect();
-    let usage = json!({"prompt_tokens": ask.prompt_tokens, "total_tokens": ask.prompt_tokens});
-    Ok(json!({"object": "list", "data": data, "model": ask.model, "usage": usage}))
+    let usage = json!({"prompt_tokens": request.prompt_tokens, "total_tokens": request.prompt_tokens});
+    Ok(json!({"object": "list", "data": data, "model": request.model, "usage": usage}))
 }
 
 /// The input is one text, many texts, one text as token numbers, or many of those.

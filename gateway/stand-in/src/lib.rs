@@ -55,7 +55,6 @@
 //! | `stand_in_refuses` | names of fields, separated by commas: a request with one of them gets 400, as if the field were unknown |
 
 mod answer;
-mod ask;
 mod background;
 mod batches;
 mod chat;
@@ -70,6 +69,7 @@ mod media;
 mod messages;
 mod number;
 mod orders;
+mod request;
 mod responses;
 mod routes;
 mod seen;
@@ -93,7 +93,7 @@ pub struct StandIn {
     listener: TcpListener,
     address: SocketAddr,
     seen: Seen,
-    habits: Orders,
+    default_orders: Orders,
 }
 
 impl StandIn {
@@ -101,7 +101,7 @@ impl StandIn {
     pub async fn bind(address: impl ToSocketAddrs) -> std::io::Result<StandIn> {
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?;
-        Ok(StandIn { listener, address, seen: Seen::default(), habits: Orders::default() })
+        Ok(StandIn { listener, address, seen: Seen::default(), default_orders: Orders::default() })
     }
 
     /// Gives orders for all requests, written as in the `metadata` of one.
@@ -109,7 +109,7 @@ impl StandIn {
     /// # Errors
     /// There is no such order, or its value is wrong.
     pub fn with_orders(mut self, metadata: &Value) -> Result<StandIn, String> {
-        self.habits = self.habits.with(Some(metadata)).map_err(|error| error.message)?;
+        self.default_orders = self.default_orders.with(Some(metadata)).map_err(|error| error.message)?;
         Ok(self)
     }
 
@@ -132,7 +132,7 @@ impl StandIn {
 
     /// Answers until `shutdown` completes, then ends at once. Running requests are cut off, as by a provider that dies.
     pub async fn run(self, shutdown: impl Future<Output = ()>) {
-        let routes = routes::routes(self.seen, self.habits);
+        let routes = routes::routes(self.seen, self.default_orders);
         tokio::select! {
             () = connections::serve(self.listener, routes) => {}
             () = shutdown => {}

@@ -10,10 +10,10 @@ use futures_util::stream;
 use serde_json::{Map, Value, json};
 
 use super::answer::{CREATED, put_usage};
-use super::ask::Ask;
 use super::error::{Provider, ProviderError};
 use super::events::{Event, Events};
 use super::orders::UsageOrder;
+use super::request::ModelRequest;
 use super::routes::Endpoint;
 
 /// A PNG of one pixel.
@@ -35,8 +35,8 @@ const SPEECH: &str = "/v1/audio/speech";
 const fn endpoint(
     path: &'static str,
     prompt: &'static str,
-    whole: fn(&Ask) -> Result<String, ProviderError>,
-    events: Option<fn(Ask) -> Events>,
+    whole: fn(&ModelRequest) -> Result<String, ProviderError>,
+    events: Option<fn(ModelRequest) -> Events>,
 ) -> Endpoint {
     Endpoint { path, provider: Provider::OpenAi, prompt, needs_length: false, whole, events }
 }
@@ -44,20 +44,30 @@ const fn endpoint(
 /// Each endpoint has a path, the name of its input field, a function for a whole answer, and optionally one for a
 /// stream.
 pub const ENDPOINTS: [Endpoint; 9] = [
-    endpoint("/v1/images/generations", "prompt", images, Some(|ask| image_events(&ask, "image_generation"))),
-    endpoint("/v1/images/edits", "prompt", images, Some(|ask| image_events(&ask, "image_edit"))),
+    endpoint(
+        "/v1/images/generations",
+        "prompt",
+        images,
+        Some(|request| image_events(&request, "image_generation")),
+    ),
+    endpoint("/v1/images/edits", "prompt", images, Some(|request| image_events(&request, "image_edit"))),
     endpoint("/v1/images/variations", "image", images, None),
     endpoint(SPEECH, "input", speech, Some(speech_events)),
-    endpoint("/v1/audio/transcriptions", "file", |ask| Ok(transcript(ask, true)), Some(transcript_events)),
-    endpoint("/v1/audio/translations", "file", |ask| Ok(transcript(ask, false)), None),
-    endpoint("/v1/rerank", "documents", |ask| Ok(ranks(ask, false)), None),
-    endpoint("/v2/rerank", "documents", |ask| Ok(ranks(ask, true)), None),
+    endpoint(
+        "/v1/audio/transcriptions",
+        "file",
+        |request| Ok(transcript(request, true)),
+        Some(transcript_events),
+    ),
+    endpoint("/v1/audio/translations", "file", |request| Ok(transcript(request, false)), None),
+    endpoint("/v1/rerank", "documents", |request| Ok(ranks(request, false)), None),
+    endpoint("/v2/rerank", "documents", |request| Ok(ranks(request, true)), None),
     endpoint("/v1/moderations", "input", moderation, None),
 ];
 
 /// The type of a whole answer that is not JSON.
-pub fn content_type(path: &str, ask: &Ask) -> Option<&'static str> {
-    let is_text = matches!(word(ask, "response_format"), Some("text" | "srt" | "vtt"));
+pub fn content_type(path: &str, request: &ModelRequest) -> Option<&'static str> {
+    let is_text = matches!(word(request, "response_format"), Some("text" | "srt" | "vtt"));
     if path == SPEECH { Some("audio/pcm") } else { is_text.then_some("text/plain; charset=utf-8") }
 }
 
@@ -102,13 +112,13 @@ pub async fn as_json(headers: &HeaderMap, body: &Bytes) -> Result<Bytes, Provide
     Ok(Value::Object(fields).to_string().into())
 }
 
-fn word<'a>(ask: &'a Ask, field: &str) -> Option<&'a str> {
-    ask.fields.get(field)?.as_str()
+fn word<'a>(request: &'a ModelRequest, field: &str) -> Option<&'a str> {
+    request.fields.get(field)?.as_str()
 }
 
 /// Returns `usage`, or `null` if the orders ask for an answer without usage.
-fn usage(ask: &Ask, usage: Value) -> Value {
-    if ask.orders.usage == UsageOrder::None { Value::Null } else { usage }
+fn usage(request: &ModelRequest, usage: Value) -> Value {
+    if request.orders.usage == UsageOrder::None { Value::Null } else { usage }
 }
 
 fn tokens(input: u64, output: u64) -> Value {
@@ -116,33 +126,33 @@ fn tokens(input: u64, output: u64) -> Value {
 }
 
 /// What answers and events say about their images. DALL·E says nothing.
-fn describe_images(ask: &Ask, count: u64) -> Value {
-    if ask.model.starts_with("dall-e") {
+fn describe_images(request: &ModelRequest, count: u64) -> Value {
+    if request.model.starts_with("dall-e") {
         return json!({});
     }
-    let chosen = |field, usual| word(ask, field).filter(|word| *word != "auto").unwrap_or(usual);
+    let chosen = |field, usual| word(request, field).filter(|word| *word != "auto").unwrap_or(usual);
     let mut about = json!({
         "quality": chosen("quality", "medium"),
         "size": chosen("size", "1024x1024"),
         "background": "opaque",
         "output_format": "png",
     });
-    let has_image = ask.fields.contains_key("image") || ask.fields.contains_key("images");
+    let has_image = request.fields.contains_key("image") || request.fields.contains_key("images");
     let shown = if has_image { PICTURE_TOKENS } else { 0 };
-    let mut used = tokens(ask.prompt_tokens + shown, count * PICTURE_TOKENS);
-    used["input_tokens_details"] = json!({"text_tokens": ask.prompt_tokens, "image_tokens": shown});
-    put_usage(&mut about, usage(ask, used));
+    let mut used = tokens(request.prompt_tokens + shown, count * PICTURE_TOKENS);
+    used["input_tokens_details"] = json!({"text_tokens": request.prompt_tokens, "image_tokens": shown});
+    put_usage(&mut about, usage(request, used));
     about
 }
 
-fn images(ask: &Ask) -> Result<String, ProviderError> {
-    let mut answer = describe_images(ask, ask.choices);
+fn images(request: &ModelRequest) -> Result<String, ProviderError> {
+    let mut answer = describe_images(request, request.choices);
     answer["created"] = CREATED.into();
-    answer["data"] = (0..ask.choices).map(|_| json!({"b64_json": PICTURE})).collect();
+    answer["data"] = (0..request.choices).map(|_| json!({"b64_json": PICTURE})).collect();
     Ok(answer.to_string())
 }
 
-fn image_events(ask: &Ask, kind: &str) -> Events {
+fn image_events(request: &ModelRequest, kind: &str) -> Events {
     let event = |mut event: Value, step: &str| {
         event["type"] = format!("{kind}.{step}").into();
         event["b64_json"] = PICTURE.into();
@@ -150,83 +160,86 @@ fn image_events(ask: &Ask, kind: &str) -> Events {
         Event::named(&event).token()
     };
     let mut events = vec![event(json!({"partial_image_index": 0}), "partial_image")];
-    events.extend((0..ask.choices).map(|_| event(describe_images(ask, 1), "completed")));
+    events.extend((0..request.choices).map(|_| event(describe_images(request, 1), "completed")));
     Box::new(events.into_iter())
 }
 
-fn spoken_seconds(ask: &Ask) -> u64 {
-    let characters = word(ask, "input").unwrap_or_default().chars().count() as u64;
+fn spoken_seconds(request: &ModelRequest) -> u64 {
+    let characters = word(request, "input").unwrap_or_default().chars().count() as u64;
     characters.min(CHARACTERS_MAX).div_ceil(CHARACTERS_PER_S)
 }
 
-fn speech(ask: &Ask) -> Result<String, ProviderError> {
-    Ok("\0".repeat((spoken_seconds(ask) * SPOKEN_BYTES_PER_S) as usize))
+fn speech(request: &ModelRequest) -> Result<String, ProviderError> {
+    Ok("\0".repeat((spoken_seconds(request) * SPOKEN_BYTES_PER_S) as usize))
 }
 
-fn speech_events(ask: Ask) -> Events {
+fn speech_events(request: ModelRequest) -> Events {
     let mut done = json!({"type": "speech.audio.done"});
-    put_usage(&mut done, usage(&ask, tokens(ask.prompt_tokens, spoken_seconds(&ask) * SOUND_TOKENS_PER_S)));
+    put_usage(
+        &mut done,
+        usage(&request, tokens(request.prompt_tokens, spoken_seconds(&request) * SOUND_TOKENS_PER_S)),
+    );
     let sound = Event::data(&json!({"type": "speech.audio.delta", "audio": "AAAA"})).token();
     Box::new([sound, Event::data(&done), Event::done()].into_iter())
 }
 
-fn recording_seconds(ask: &Ask) -> u64 {
-    let bytes = ask.fields.get("file").and_then(Value::as_u64).unwrap_or(0);
+fn recording_seconds(request: &ModelRequest) -> u64 {
+    let bytes = request.fields.get("file").and_then(Value::as_u64).unwrap_or(0);
     bytes.saturating_sub(WAVE_HEAD_BYTES).div_ceil(HEARD_BYTES_PER_S)
 }
 
 /// Whisper counts seconds, and other models count tokens.
-fn transcript_usage(ask: &Ask) -> Value {
-    let seconds = recording_seconds(ask);
-    if ask.model.contains("whisper") {
-        return usage(ask, json!({"type": "duration", "seconds": seconds}));
+fn transcript_usage(request: &ModelRequest) -> Value {
+    let seconds = recording_seconds(request);
+    if request.model.contains("whisper") {
+        return usage(request, json!({"type": "duration", "seconds": seconds}));
     }
-    let mut used = tokens(seconds * SOUND_TOKENS_PER_S, ask.completion_tokens());
+    let mut used = tokens(seconds * SOUND_TOKENS_PER_S, request.completion_tokens());
     used["type"] = "tokens".into();
     used["input_token_details"] = json!({"text_tokens": 0, "audio_tokens": seconds * SOUND_TOKENS_PER_S});
-    usage(ask, used)
+    usage(request, used)
 }
 
 /// The answer to a transcription or a translation. `has_usage` is false for a translation.
-fn transcript(ask: &Ask, has_usage: bool) -> String {
-    let mut answer = match word(ask, "response_format") {
+fn transcript(request: &ModelRequest, has_usage: bool) -> String {
+    let mut answer = match word(request, "response_format") {
         Some("text") => return format!("{TRANSCRIPT}\n"),
         Some("srt") => return format!("1\n00:00:00,000 --> 00:00:01,000\n{TRANSCRIPT}\n\n"),
         Some("vtt") => return format!("WEBVTT\n\n00:00:00.000 --> 00:00:01.000\n{TRANSCRIPT}\n\n"),
         Some("verbose_json" | "diarized_json") => {
-            json!({"task": "transcribe", "language": "english", "duration": recording_seconds(ask), "segments": []})
+            json!({"task": "transcribe", "language": "english", "duration": recording_seconds(request), "segments": []})
         }
         _ => json!({}),
     };
     answer["text"] = TRANSCRIPT.into();
-    put_usage(&mut answer, if has_usage { transcript_usage(ask) } else { Value::Null });
+    put_usage(&mut answer, if has_usage { transcript_usage(request) } else { Value::Null });
     answer.to_string()
 }
 
-fn transcript_events(ask: Ask) -> Events {
+fn transcript_events(request: ModelRequest) -> Events {
     let mut done = json!({"type": "transcript.text.done", "text": TRANSCRIPT});
-    put_usage(&mut done, transcript_usage(&ask));
+    put_usage(&mut done, transcript_usage(&request));
     let text = Event::data(&json!({"type": "transcript.text.delta", "delta": TRANSCRIPT})).token();
     Box::new([text, Event::data(&done), Event::done()].into_iter())
 }
 
 /// The answer to a rerank request. With `counts_searches`, the usage is in searches of up to 100 documents, as at
 /// Cohere. Otherwise it is in tokens, as at Jina and vLLM.
-fn ranks(ask: &Ask, counts_searches: bool) -> String {
-    let count = ask.fields["documents"].as_array().map_or(0, Vec::len);
+fn ranks(request: &ModelRequest, counts_searches: bool) -> String {
+    let count = request.fields["documents"].as_array().map_or(0, Vec::len);
     let rank = |index: usize| json!({"index": index, "relevance_score": 1.0 / (index + 1) as f64});
-    let mut answer =
-        json!({"id": format!("rerank-{:016x}", ask.mark), "results": Value::from_iter((0..count).map(rank))});
+    let mut answer = json!({"id": format!("rerank-{:016x}", request.mark), "results": Value::from_iter((0..count).map(rank))});
     if counts_searches {
-        answer["meta"] = usage(ask, json!({"billed_units": {"search_units": count.div_ceil(100)}}));
+        answer["meta"] = usage(request, json!({"billed_units": {"search_units": count.div_ceil(100)}}));
     } else {
-        answer["model"] = ask.model.as_str().into();
-        put_usage(&mut answer, usage(ask, json!({"total_tokens": ask.prompt_tokens})));
+        answer["model"] = request.model.as_str().into();
+        put_usage(&mut answer, usage(request, json!({"total_tokens": request.prompt_tokens})));
     }
     answer.to_string()
 }
 
-fn moderation(ask: &Ask) -> Result<String, ProviderError> {
+fn moderation(request: &ModelRequest) -> Result<String, ProviderError> {
     let result = json!({"flagged": false, "categories": {}, "category_scores": {}, "category_applied_input_types": {}});
-    Ok(json!({"id": format!("modr-{:016x}", ask.mark), "model": ask.model, "results": [result]}).to_string())
+    Ok(json!({"id": format!("modr-{:016x}", request.mark), "model": request.model, "results": [result]})
+        .to_string())
 }

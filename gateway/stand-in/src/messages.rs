@@ -4,10 +4,10 @@ use axum::http::header::{HeaderMap, HeaderValue};
 use serde_json::{Value, json};
 
 use super::answer;
-use super::ask::Ask;
 use super::error::{Provider, ProviderError};
 use super::events::{Event, Events};
 use super::orders::UsageOrder;
+use super::request::ModelRequest;
 use super::routes::Endpoint;
 
 /// The endpoint.
@@ -16,7 +16,7 @@ pub const ENDPOINT: Endpoint = Endpoint {
     provider: Provider::Anthropic,
     prompt: "messages",
     needs_length: true,
-    whole: |ask| Ok(build_answer(ask)?.to_string()),
+    whole: |request| Ok(build_answer(request)?.to_string()),
     events: Some(events),
 };
 
@@ -26,7 +26,7 @@ pub const COUNT: Endpoint = Endpoint {
     provider: Provider::Anthropic,
     prompt: "messages",
     needs_length: false,
-    whole: |ask| Ok(count(ask)?.to_string()),
+    whole: |request| Ok(count(request)?.to_string()),
     events: None,
 };
 
@@ -46,31 +46,36 @@ pub fn put_headers(headers: &mut HeaderMap) {
     }
 }
 
-fn count(ask: &Ask) -> Result<Value, ProviderError> {
-    Ok(json!({"input_tokens": ask.prompt_tokens}))
+fn count(request: &ModelRequest) -> Result<Value, ProviderError> {
+    Ok(json!({"input_tokens": request.prompt_tokens}))
 }
 
-fn message(ask: &Ask, content: &[Value], stop_reason: Option<&str>, output_tokens: u64) -> Value {
+fn message(
+    request: &ModelRequest,
+    content: &[Value],
+    stop_reason: Option<&str>,
+    output_tokens: u64,
+) -> Value {
     let mut message = json!({
-        "id": format!("msg_{:016x}", ask.mark),
+        "id": format!("msg_{:016x}", request.mark),
         "type": "message",
         "role": "assistant",
-        "model": ask.answered_model,
+        "model": request.answered_model,
         "content": content,
         "stop_reason": stop_reason,
         "stop_sequence": null,
     });
-    answer::put_usage(&mut message, usage(ask, output_tokens));
+    answer::put_usage(&mut message, usage(request, output_tokens));
     message
 }
 
-fn stop_reason(ask: &Ask) -> &'static str {
-    if answer::is_cut_short(ask) { "max_tokens" } else { "end_turn" }
+fn stop_reason(request: &ModelRequest) -> &'static str {
+    if answer::is_cut_short(request) { "max_tokens" } else { "end_turn" }
 }
 
 /// The usage; `null` if the orders leave it out. What was read from the cache or written to it is not in `input_tokens`.
-fn usage(ask: &Ask, output_tokens: u64) -> Value {
-    let orders = &ask.orders;
+fn usage(request: &ModelRequest, output_tokens: u64) -> Value {
+    let orders = &request.orders;
     let output_tokens = match orders.usage {
         UsageOrder::None => return Value::Null,
         UsageOrder::NoCompletion => 0,
@@ -80,7 +85,7 @@ fn usage(ask: &Ask, output_tokens: u64) -> Value {
     let written = orders.cache_write_tokens;
     let long = orders.cache_write_hour_tokens;
     json!({
-        "input_tokens": ask.prompt_tokens.saturating_sub(cached + written),
+        "input_tokens": request.prompt_tokens.saturating_sub(cached + written),
         "cache_creation_input_tokens": written,
         "cache_read_input_tokens": cached,
         "cache_creation": {
@@ -88,29 +93,30 @@ fn usage(ask: &Ask, output_tokens: u64) -> Value {
             "ephemeral_1h_input_tokens": long,
         },
         "output_tokens": output_tokens,
-        "output_tokens_details": {"thinking_tokens": ask.reasoning_tokens().min(output_tokens)},
+        "output_tokens_details": {"thinking_tokens": request.reasoning_tokens().min(output_tokens)},
         "service_tier": orders.service_tier.as_deref().unwrap_or("standard"),
     })
 }
 
-fn build_answer(ask: &Ask) -> Result<Value, ProviderError> {
+fn build_answer(request: &ModelRequest) -> Result<Value, ProviderError> {
     let mut content = Vec::new();
-    if ask.reasoning_tokens() > 0 {
-        let thinking: String = (0..ask.reasoning_tokens()).map(|at| answer::token(&ask.model, at)).collect();
+    if request.reasoning_tokens() > 0 {
+        let thinking: String =
+            (0..request.reasoning_tokens()).map(|at| answer::token(&request.model, at)).collect();
         content.push(json!({"type": "thinking", "thinking": thinking, "signature": SIGNATURE}));
     }
-    if ask.text_tokens() > 0 {
-        content.push(json!({"type": "text", "text": answer::text(ask)}));
+    if request.text_tokens() > 0 {
+        content.push(json!({"type": "text", "text": answer::text(request)}));
     }
-    Ok(message(ask, &content, Some(stop_reason(ask)), ask.completion_tokens()))
+    Ok(message(request, &content, Some(stop_reason(request)), request.completion_tokens()))
 }
 
-fn events(ask: Ask) -> Events {
-    let begun = json!({"type": "message_start", "message": message(&ask, &[], None, 1)});
+fn events(request: ModelRequest) -> Events {
+    let begun = json!({"type": "message_start", "message": message(&request, &[], None, 1)});
     let begun = [begun, json!({"type": "ping"})];
-    let stop = json!({"stop_reason": stop_reason(&ask), "stop_sequence": null});
+    let stop = json!({"stop_reason": stop_reason(&request), "stop_sequence": null});
     let mut ended = json!({"type": "message_delta", "delta": stop});
-    let mut usage = usage(&ask, ask.completion_tokens());
+    let mut usage = usage(&request, request.completion_tokens());
     if let Some(fields) = usage.as_object_mut() {
         // Only the first event has these details.
         fields.remove("cache_creation");
@@ -119,10 +125,10 @@ fn events(ask: Ask) -> Events {
     answer::put_usage(&mut ended, usage);
     let ended = [ended, json!({"type": "message_stop"})];
 
-    let thoughts = ask.reasoning_tokens();
-    let tokens = ask.text_tokens();
-    let thinking = (thoughts > 0).then(|| block(0, "thinking", thoughts, ask.model.clone()));
-    let text = (tokens > 0).then(|| block(u64::from(thoughts > 0), "text", tokens, ask.model.clone()));
+    let thoughts = request.reasoning_tokens();
+    let tokens = request.text_tokens();
+    let thinking = (thoughts > 0).then(|| block(0, "thinking", thoughts, request.model.clone()));
+    let text = (tokens > 0).then(|| block(u64::from(thoughts > 0), "text", tokens, request.model.clone()));
     let blocks = thinking.into_iter().chain(text).flatten();
     let named = |event: Value| Event::named(&event);
     Box::new(begun.into_iter().map(named).chain(blocks).chain(ended.into_iter().map(named)))

@@ -14,13 +14,13 @@ use futures_util::StreamExt;
 use serde_json::{Value, json};
 
 use super::answer::CREATED;
-use super::ask::Ask;
 use super::background::{Background, Found};
 use super::connections::Closed;
 use super::error::{Provider, ProviderError};
 use super::events::{self, Event, Events};
 use super::limits::{BODY_BYTES_MAX, TOKENS_DEFAULT};
 use super::orders::Orders;
+use super::request::ModelRequest;
 use super::seen::{Entry, RequestEnd, Seen};
 use super::{batches, chat, completions, embeddings, media, messages, responses, strict};
 
@@ -40,9 +40,9 @@ pub struct Endpoint {
     /// Whether a request has to limit its answer.
     pub needs_length: bool,
     /// Makes the answer as one document.
-    pub whole: fn(&Ask) -> Result<String, ProviderError>,
+    pub whole: fn(&ModelRequest) -> Result<String, ProviderError>,
     /// Makes the answer as events, if the path supports streams.
-    pub events: Option<fn(Ask) -> Events>,
+    pub events: Option<fn(ModelRequest) -> Events>,
 }
 
 const ENDPOINTS: [Endpoint; 6] = [
@@ -64,14 +64,15 @@ pub fn endpoints() -> impl Iterator<Item = Endpoint> {
 struct StandInState {
     seen: Seen,
     /// The default orders. A request can override them.
-    habits: Arc<Orders>,
+    default_orders: Arc<Orders>,
     background: Background,
 }
 
 /// All routes of the stand-in.
-pub fn routes(seen: Seen, habits: Orders) -> Router {
-    let batches = batches::routes(habits.clone());
-    let shared = StandInState { seen, habits: Arc::new(habits), background: Background::default() };
+pub fn routes(seen: Seen, default_orders: Orders) -> Router {
+    let batches = batches::routes(default_orders.clone());
+    let shared =
+        StandInState { seen, default_orders: Arc::new(default_orders), background: Background::default() };
     let mut routes = Router::new()
         .route("/v1/models", get(models))
         .route("/v1/responses/{id}", get(serve_stored_response).delete(serve_stored_response))
@@ -107,58 +108,59 @@ async fn answer(
     headers: &HeaderMap,
     body: &Bytes,
 ) -> Result<Response, ProviderError> {
-    let mut ask = Ask::read(&media::as_json(headers, body).await?, &endpoint, &shared.habits)?;
+    let mut request =
+        ModelRequest::read(&media::as_json(headers, body).await?, &endpoint, &shared.default_orders)?;
     let client = headers.get(USER_AGENT).map_or(&[][..], |name| name.as_bytes());
     // Claude Code and Codex always allow a very long answer, so end theirs early by default.
     if client.starts_with(b"claude-cli/") || client.starts_with(b"codex") {
-        ask.orders.stop_after.get_or_insert(TOKENS_DEFAULT);
+        request.orders.stop_after.get_or_insert(TOKENS_DEFAULT);
     }
-    let mut entry = shared.seen.record_arrival(endpoint.path, query, &ask, headers);
+    let mut entry = shared.seen.record_arrival(endpoint.path, query, &request, headers);
     if let Some(orders) = entry.ask_director() {
-        ask.add_orders(&orders)?;
+        request.add_orders(&orders)?;
     }
-    check_request(endpoint.provider, headers, &ask, &mut entry)?;
+    check_request(endpoint.provider, headers, &request, &mut entry)?;
 
     // Play the delay and the faults that are ordered before the first byte.
-    if !ask.orders.delay.is_zero() {
-        tokio::time::sleep(ask.orders.delay).await;
+    if !request.orders.delay.is_zero() {
+        tokio::time::sleep(request.orders.delay).await;
     }
-    if ask.orders.stall_after == Some(0) {
+    if request.orders.stall_after == Some(0) {
         std::future::pending::<()>().await;
     }
-    if ask.orders.cut_after == Some(0) {
+    if request.orders.cut_after == Some(0) {
         entry.end(RequestEnd::Cut);
         let mut response = Response::new(Body::empty());
         response.extensions_mut().insert(Closed);
         return Ok(response);
     }
-    if let Some(status) = ask.orders.status {
+    if let Some(status) = request.orders.status {
         entry.end(RequestEnd::Failed);
         return Err(ProviderError::new(status, format!("failed with {status} as ordered")));
     }
 
     // Answer with a queued background response, a stream, or one document.
-    let is_background =
-        endpoint.path == responses::ENDPOINT.path && ask.fields.get("background") == Some(&Value::Bool(true));
+    let is_background = endpoint.path == responses::ENDPOINT.path
+        && request.fields.get("background") == Some(&Value::Bool(true));
     if is_background {
-        let queued = shared.background.begin(&ask);
-        if !ask.stream {
+        let queued = shared.background.begin(&request);
+        if !request.stream {
             entry.end(RequestEnd::Answered);
             return Ok(document(&queued));
         }
     }
     match endpoint.events {
-        Some(events) if ask.stream => {
-            let orders = ask.orders.clone();
+        Some(events) if request.stream => {
+            let orders = request.orders.clone();
             let headers = [(CONTENT_TYPE, "text/event-stream; charset=utf-8"), (CACHE_CONTROL, "no-cache")];
-            let id = is_background.then(|| responses::id(&ask));
-            let body = events::body(events(ask), orders, endpoint.provider, entry);
+            let id = is_background.then(|| responses::id(&request));
+            let body = events::body(events(request), orders, endpoint.provider, entry);
             let Some(id) = id else { return Ok((headers, body).into_response()) };
             let background = shared.background.clone();
             let goes_on = move |_: &_| std::future::ready(!background.is_cancelled(&id));
             Ok((headers, Body::from_stream(body.into_data_stream().take_while(goes_on))).into_response())
         }
-        _ => respond_without_stream(&ask, (endpoint.whole)(&ask)?, endpoint, entry).await,
+        _ => respond_without_stream(&request, (endpoint.whole)(&request)?, endpoint, entry).await,
     }
 }
 
@@ -166,13 +168,13 @@ async fn answer(
 fn check_request(
     provider: Provider,
     headers: &HeaderMap,
-    ask: &Ask,
+    request: &ModelRequest,
     entry: &mut Entry,
 ) -> Result<(), ProviderError> {
-    if ask.orders.is_strict {
-        strict::check(provider, headers, ask).inspect_err(|_| entry.end(RequestEnd::Failed))?;
+    if request.orders.is_strict {
+        strict::check(provider, headers, request).inspect_err(|_| entry.end(RequestEnd::Failed))?;
     }
-    if let Some(field) = ask.orders.refuses.iter().find(|field| ask.fields.contains_key(*field)) {
+    if let Some(field) = request.orders.refuses.iter().find(|field| request.fields.contains_key(*field)) {
         entry.end(RequestEnd::Failed);
         return Err(ProviderError::invalid(field, format!("unrecognized request argument: {field}")));
     }
@@ -180,16 +182,16 @@ fn check_request(
 }
 
 async fn respond_without_stream(
-    ask: &Ask,
+    request: &ModelRequest,
     text: String,
     Endpoint { path, provider, .. }: Endpoint,
     mut entry: Entry,
 ) -> Result<Response, ProviderError> {
-    let kind = media::content_type(path, ask).unwrap_or(JSON);
-    if !ask.orders.pause.is_zero() {
-        tokio::time::sleep(ask.duration()).await;
+    let kind = media::content_type(path, request).unwrap_or(JSON);
+    if !request.orders.pause.is_zero() {
+        tokio::time::sleep(request.duration()).await;
     }
-    if ask.orders.cut_after.is_none() && ask.orders.stall_after.is_none() {
+    if request.orders.cut_after.is_none() && request.orders.stall_after.is_none() {
         entry.end(RequestEnd::Answered);
         return Ok(([(CONTENT_TYPE, kind)], text).into_response());
     }
@@ -198,8 +200,8 @@ async fn respond_without_stream(
     let halves = [Event::piece(first), Event::piece(second)];
     let after_one = |order: Option<u64>| order.map(|_| 1);
     let orders = Orders {
-        cut_after: after_one(ask.orders.cut_after),
-        stall_after: after_one(ask.orders.stall_after),
+        cut_after: after_one(request.orders.cut_after),
+        stall_after: after_one(request.orders.stall_after),
         ..Orders::default()
     };
     let headers = [(CONTENT_TYPE, kind.to_owned()), (CONTENT_LENGTH, text.len().to_string())];

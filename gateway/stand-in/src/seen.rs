@@ -9,9 +9,9 @@ use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::ask::Ask;
 use super::director::Director;
 use super::limits::REQUESTS_KEPT;
+use super::request::ModelRequest;
 
 /// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,18 +110,18 @@ impl Seen {
         &self,
         path: &'static str,
         query: &str,
-        ask: &Ask,
+        request: &ModelRequest,
         headers: &HeaderMap,
     ) -> Entry {
         let text = |value: &axum::http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
-        let mut request = SeenRequest {
+        let mut seen_request = SeenRequest {
             number: 0,
             path: path.to_owned(),
             query: query.to_owned(),
-            model: ask.model.clone(),
-            stream: ask.stream,
-            max_tokens: ask.max_tokens,
-            fields: ask.fields.keys().cloned().collect::<BTreeSet<_>>().into_iter().collect(),
+            model: request.model.clone(),
+            stream: request.stream,
+            max_tokens: request.max_tokens,
+            fields: request.fields.keys().cloned().collect::<BTreeSet<_>>().into_iter().collect(),
             headers: headers.iter().map(|(name, value)| (name.to_string(), text(value))).collect(),
             events: 0,
             ended: None,
@@ -129,11 +129,11 @@ impl Seen {
         let mut book = self.lock();
         *book.by_path.entry(path).or_default() += 1;
         let number = book.by_path.values().sum();
-        request.number = number;
+        seen_request.number = number;
         if book.last.len() == REQUESTS_KEPT {
             book.last.pop_front();
         }
-        book.last.push_back(request);
+        book.last.push_back(seen_request);
         book.running += 1;
         book.most_at_once = book.most_at_once.max(book.running);
         drop(book);
@@ -207,10 +207,10 @@ mod tests {
     fn only_the_last_requests_are_remembered_and_all_are_counted() {
         let seen = Seen::default();
         let body = br#"{"model":"m","input":"x"}"#;
-        let ask = Ask::read(body, &embeddings::ENDPOINT, &Orders::default()).unwrap();
-        let mut first = seen.record_arrival("/a", "", &ask, &HeaderMap::new());
+        let parsed = ModelRequest::read(body, &embeddings::ENDPOINT, &Orders::default()).unwrap();
+        let mut first = seen.record_arrival("/a", "", &parsed, &HeaderMap::new());
         for _ in 0..REQUESTS_KEPT {
-            seen.record_arrival("/b", "", &ask, &HeaderMap::new()).end(RequestEnd::Answered);
+            seen.record_arrival("/b", "", &parsed, &HeaderMap::new()).end(RequestEnd::Answered);
         }
         first.end(RequestEnd::Cut);
         let requests = seen.requests();

@@ -5,22 +5,22 @@ use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
 use serde_json::Value;
 
-use super::ask::Ask;
 use super::error::{Provider, ProviderError};
+use super::request::ModelRequest;
 
 /// The smallest `max_output_tokens` of OpenAI.
 const OUTPUT_TOKENS_MIN: u64 = 16;
 /// The smallest `thinking.budget_tokens` of Anthropic.
 const THINKING_TOKENS_MIN: u64 = 1_024;
 
-pub fn check(provider: Provider, headers: &HeaderMap, ask: &Ask) -> Result<(), ProviderError> {
-    let field = |name: &str| ask.fields.get(name).filter(|value| !value.is_null());
+pub fn check(provider: Provider, headers: &HeaderMap, request: &ModelRequest) -> Result<(), ProviderError> {
+    let field = |name: &str| request.fields.get(name).filter(|value| !value.is_null());
     let content_type = headers.get(CONTENT_TYPE).map_or(&[][..], |content_type| content_type.as_bytes());
     let is_supported_type =
         content_type.starts_with(b"application/json") || content_type.starts_with(b"multipart/form-data");
     // Each rule is (whether the request breaks it, the field or header, the rest of the error message).
     let openai_rules = [
-        (field("stream_options").is_some() && !ask.stream, "stream_options", "needs stream"),
+        (field("stream_options").is_some() && !request.stream, "stream_options", "needs stream"),
         (
             field("tool_choice").is_some() && field("messages").is_some() && field("tools").is_none(),
             "tool_choice",
@@ -42,7 +42,7 @@ pub fn check(provider: Provider, headers: &HeaderMap, ask: &Ask) -> Result<(), P
         (!headers.contains_key("anthropic-version"), "anthropic-version", "is a required header"),
         (
             thinking.is_some_and(|most| {
-                !(THINKING_TOKENS_MIN..ask.max_tokens.unwrap_or(u64::MAX)).contains(&most)
+                !(THINKING_TOKENS_MIN..request.max_tokens.unwrap_or(u64::MAX)).contains(&most)
             }),
             "thinking.budget_tokens",
             "must be at least 1024, and less than max_tokens",

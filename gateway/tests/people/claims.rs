@@ -119,9 +119,9 @@ fn every_algorithm_counts_only_if_the_configuration_names_it() {
         );
         let mut random = ChaCha8Rng::seed_from_u64(37);
         for _ in 0..40 {
-            let (mut bytes, place) = (token.as_bytes().to_vec(), random.random_range(0..token.len()));
-            bytes[place] ^= random.random_range(1..128u8);
-            assert!(all.verify_now(&String::from_utf8(bytes).unwrap()).is_err(), "{name}, byte {place}");
+            let (mut bytes, offset) = (token.as_bytes().to_vec(), random.random_range(0..token.len()));
+            bytes[offset] ^= random.random_range(1..128u8);
+            assert!(all.verify_now(&String::from_utf8(bytes).unwrap()).is_err(), "{name}, byte {offset}");
         }
     }
 }

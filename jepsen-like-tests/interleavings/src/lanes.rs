@@ -16,24 +16,24 @@ pub enum Rollout {
     Users(u8),
 }
 
-/// The *place* of each subject on each route: a number from 0 to 99, as docs/reference/plan.md defines it. A roll-out
-/// is enforced for the subjects whose place is below its percentage. The values are constants, so that they do not
-/// depend on the ledger.
+/// The percentile of each subject on each route: a number from 0 to 99, which the ledger derives from their names. A
+/// roll-out is enforced for the subjects whose percentile is below its percentage. The values are constants, so that
+/// they do not depend on the ledger.
 ///
 /// The indexes are route, tenant and user. User index 0 is the tenant without a user.
-const PLACES: [[[u8; 3]; 2]; 2] = [[[55, 15, 64], [29, 84, 35]], [[44, 38, 31], [78, 4, 12]]];
+const PERCENTILES: [[[u8; 3]; 2]; 2] = [[[55, 15, 64], [29, 84, 35]], [[44, 38, 31], [78, 4, 12]]];
 
 impl Rollout {
     /// Whether a request is in the enforced lane.
     pub fn enforces(self, request: &Subject) -> bool {
         let index = |dimension| request.index(dimension).unwrap_or(0);
-        let places = PLACES[index(Dimension::Route)][index(Dimension::Tenant)];
+        let percentiles = PERCENTILES[index(Dimension::Route)][index(Dimension::Tenant)];
         let user = request.index(Dimension::User);
         match self {
             Rollout::Everybody => true,
             Rollout::Nobody => false,
-            Rollout::Tenants(percent) => places[0] < percent,
-            Rollout::Users(percent) => places[user.map_or(0, |user| user + 1)] < percent,
+            Rollout::Tenants(percent) => percentiles[0] < percent,
+            Rollout::Users(percent) => percentiles[user.map_or(0, |user| user + 1)] < percent,
         }
     }
 
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_places_are_those_of_the_ledger() {
+    fn the_percentiles_are_those_of_the_ledger() {
         for (route, (tenant, id)) in
             ROUTES.iter().flat_map(|route| TENANT_IDS.iter().enumerate().map(move |tenant| (route, tenant)))
         {

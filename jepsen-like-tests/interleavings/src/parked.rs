@@ -18,7 +18,7 @@ thread_local! {
 /// Reports a later panic of this thread to `listener` and stops the thread. Other threads panic as usual.
 pub fn listen(listener: impl FnOnce(String) + 'static) {
     install();
-    LISTENER.with(|slot| *slot.borrow_mut() = Some(Box::new(listener)));
+    LISTENER.with(|cell| *cell.borrow_mut() = Some(Box::new(listener)));
 }
 
 fn install() {
@@ -26,7 +26,7 @@ fn install() {
     HOOK.call_once(|| {
         let previous_hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
-            let Some(listener) = LISTENER.with(|slot| slot.borrow_mut().take()) else {
+            let Some(listener) = LISTENER.with(|cell| cell.borrow_mut().take()) else {
                 return previous_hook(panic);
             };
             listener(panic.to_string().replace('\n', " "));

@@ -185,7 +185,7 @@ impl Subject {
         self.0.iter().find(|(known, _)| *known == dimension).map(|(_, value)| *value)
     }
 
-    /// The place of a value in [`Dimension::values`].
+    /// The index of a value in [`Dimension::values`].
     pub fn index(&self, dimension: Dimension) -> Option<usize> {
         let value = self.get(dimension)?;
         dimension.values().iter().position(|known| *known == value)
@@ -210,7 +210,7 @@ impl Subject {
         }
     }
 
-    /// Its place in the order of refusals: global, group, tenant, user, then other labels by name.
+    /// Its position in the order of refusals: global, group, tenant, user, then other labels by name.
     pub fn breadth(&self) -> (Level, Option<Dimension>) {
         (self.named_level(), self.each_label().next().map(|(label, _)| label))
     }
@@ -327,9 +327,9 @@ impl<'a> From<&'a LineageId> for Named<'a> {
 }
 
 impl<'a> Named<'a> {
-    /// The lineage of a line in the quotas of a tenant; `None`: in the global ones.
-    pub fn of_line(tenant: Option<&str>, line: &'a QuotaLine) -> Self {
-        let QuotaLine { limit, user, route, model, region, labels, lane, .. } = line;
+    /// The lineage of a row in the quotas of a tenant; `None`: in the global ones.
+    pub fn of_quota(tenant: Option<&str>, quota: &'a QuotaLine) -> Self {
+        let QuotaLine { limit, user, route, model, region, labels, lane, .. } = quota;
         let subject = Subject::from_names([tenant, text!(user), text!(route), text!(model), text!(region)]);
         let subject = subject.and_then(|subject| subject.with_labels(labels));
         Named { limit: limit.as_str(), lane: *lane, subject }

@@ -13,7 +13,7 @@ fn history(story: &str) -> String {
     let line = |line: &str| {
         let words: Vec<&str> = line.split_whitespace().collect();
         let number = |at: usize| words.get(at).map(|word| word.parse::<u64>().unwrap());
-        let (asked, told) = (json!({ "tokens": number(4) }), json!({ "tokens": number(6).unwrap_or(0) }));
+        let (requested, told) = (json!({ "tokens": number(4) }), json!({ "tokens": number(6).unwrap_or(0) }));
         let (outcome, answered) = match words[5] {
             outcome @ ("unknown" | "unavailable") => (outcome, Value::Null),
             "refused" => {
@@ -23,7 +23,7 @@ fn history(story: &str) -> String {
             state => ("ok", json!({ "receipt": { "state": state, "reserved": told, "actual": told } })),
         };
         let line = json!({
-            "id": words[2], "op": words[3], "tenant": "acme", "route": "budget", "amounts": asked, "actual": asked,
+            "id": words[2], "op": words[3], "tenant": "acme", "route": "budget", "amounts": requested, "actual": requested,
             "invoked_us": number(0), "returned_us": number(1), "outcome": outcome, "answered": answered,
         });
         format!("{line}\n")

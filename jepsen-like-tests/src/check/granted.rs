@@ -60,19 +60,19 @@ mod tests {
 
     #[test]
     fn all_of_it_or_less_within_the_minimum_passes() {
-        let asked = fixture::TOKENS;
-        assert_eq!(check(&[granted(asked, None, false), granted(asked - 1, Some(5), true)]), vec![]);
+        let requested = fixture::TOKENS;
+        assert_eq!(check(&[granted(requested, None, false), granted(requested - 1, Some(5), true)]), vec![]);
     }
 
     #[test]
     fn too_little_too_much_and_less_that_is_not_told_are_found() {
-        let asked = fixture::TOKENS;
+        let requested = fixture::TOKENS;
         for wrong in [
-            granted(asked - 1, None, true),
+            granted(requested - 1, None, true),
             granted(4, Some(5), true),
-            granted(asked + 1, Some(5), true),
-            granted(asked - 1, Some(5), false),
-            granted(asked, Some(5), true),
+            granted(requested + 1, Some(5), true),
+            granted(requested - 1, Some(5), false),
+            granted(requested, Some(5), true),
         ] {
             assert_eq!(check(&[wrong]).len(), 1);
         }

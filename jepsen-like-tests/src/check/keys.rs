@@ -39,9 +39,9 @@ mod tests {
     use super::*;
     use crate::fixture;
 
-    fn keyed(asked: u128, answered: u128) -> Operation {
+    fn keyed(requested: u128, answered: u128) -> Operation {
         let mut operation = fixture::reserve(1, 0, 10, answered);
-        operation.id = fixture::id(asked).to_string();
+        operation.id = fixture::id(requested).to_string();
         fixture::receipt_mut(&mut operation).extras.key = Some("k".into());
         if let Call::Reserve { key, .. } = &mut operation.call {
             *key = Some("k".into());

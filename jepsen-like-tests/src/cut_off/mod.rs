@@ -132,14 +132,14 @@ pub async fn run(options: &Options) -> Result<Outcome, CutOffError> {
     for gateway_process in gateway_processes {
         gateway_process.stop(TIMEOUT).await?;
     }
-    let line = poll_until("the return of all capacity", async || {
-        let lines = ledger.quota(TENANT, None).await.ok()?.lines;
-        lines.into_iter().find(|line| line.held == 0 && line.in_shards == 0)
+    let balance = poll_until("the return of all capacity", async || {
+        let balances = ledger.quota(TENANT, None).await.ok()?.lines;
+        balances.into_iter().find(|balance| balance.held == 0 && balance.in_shards == 0)
     })
     .await?;
 
     // Compare the counts of the callers, the provider and the ledger.
-    outcome.used = line.used;
+    outcome.used = balance.used;
     outcome.upstream = upstream_requests.count();
     let evidence = collect(&cluster, &ledger, &[], Vec::new(), Vec::new()).await;
     let rows = evidence.records.iter().take(1).flat_map(|record| &record.rows);

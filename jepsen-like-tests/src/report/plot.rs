@@ -54,8 +54,8 @@ impl<'a> Plots<'a> {
         let mut latencies = vec![Vec::new(); buckets];
         for (at, operation) in returned() {
             let bucket = (at / bucket_us) as usize;
-            let place = OUTCOMES.iter().position(|(outcome, _)| *outcome == operation.outcome).unwrap_or(0);
-            counts[bucket][place] += 1;
+            let index = OUTCOMES.iter().position(|(outcome, _)| *outcome == operation.outcome).unwrap_or(0);
+            counts[bucket][index] += 1;
             if operation.outcome == Outcome::Ok {
                 latencies[bucket].push(at.saturating_sub(operation.invoked_us));
             }
@@ -68,7 +68,7 @@ impl<'a> Plots<'a> {
         LEFT + (WIDTH - LEFT - RIGHT) * us.min(self.end_us) as f64 / self.end_us as f64
     }
 
-    /// The place of a bucket's point.
+    /// The position of a bucket's point.
     fn bucket_x(&self, bucket: usize) -> f64 {
         self.x(bucket as u64 * self.bucket_us)
     }
@@ -88,11 +88,11 @@ impl<'a> Plots<'a> {
             value += step;
         }
         let mut low = vec![0.0; self.counts.len()];
-        for (place, (_, class)) in OUTCOMES.iter().enumerate() {
+        for (index, (_, class)) in OUTCOMES.iter().enumerate() {
             let high: Vec<f64> = low
                 .iter()
                 .zip(&self.counts)
-                .map(|(low, counts)| low + counts[place] as f64 * a_second)
+                .map(|(low, counts)| low + counts[index] as f64 * a_second)
                 .collect();
             let point =
                 |(bucket, value): (usize, &f64)| format!("{:.1},{:.1}", self.bucket_x(bucket), y(*value));

@@ -27,9 +27,9 @@ const LAST_FRAME_BYTES: u64 = 40;
 impl World {
     /// A node with a bad disk may end, but must say that the disk is the reason.
     pub(super) fn note_end(&self, node: u64, why: &str) {
-        let has_bad_disk = self.with_place(node, |place| {
-            place.has_ended = place.has_bad_disk;
-            place.has_bad_disk
+        let has_bad_disk = self.with_host(node, |host| {
+            host.has_ended = host.has_bad_disk;
+            host.has_bad_disk
         });
         if has_bad_disk != Some(true) {
             self.mishap(format!("node {node} failed: {why}"));
@@ -40,12 +40,12 @@ impl World {
 
     /// Allows a node to end by itself, because its disk has a fault. Ends with [`World::restart_if_ended`].
     pub fn expect_end(&self, node: u64) {
-        self.with_place(node, |place| place.has_bad_disk = true);
+        self.with_host(node, |host| host.has_bad_disk = true);
     }
 
     /// Whether a node has ended by itself because of its disk.
     pub fn has_ended(&self, node: u64) -> bool {
-        self.with_place(node, |place| place.has_ended) == Some(true)
+        self.with_host(node, |host| host.has_ended) == Some(true)
     }
 
     /// Repairs the disk. If the node had ended, starts it again. The machine had power all the time.
@@ -60,7 +60,7 @@ impl World {
                 machine.run(async move { handle.abandon().await }).await;
             }
         }
-        self.with_place(node, |place| (place.has_bad_disk, place.has_ended) = (false, false));
+        self.with_host(node, |host| (host.has_bad_disk, host.has_ended) = (false, false));
         self.ensure_up(node).await;
     }
 }

@@ -24,28 +24,28 @@ impl World {
     /// Adds a machine with an empty disk, whose node will ask the others to join. Returns its id.
     pub fn add_machine(&self) -> u64 {
         let seeds = self.nodes().into_iter().map(address_of).collect();
-        let node = self.places.lock().keys().next_back().map_or(1, |last| last + 1);
+        let node = self.hosts.lock().keys().next_back().map_or(1, |last| last + 1);
         self.cluster().add_seat(node);
-        self.add_place(node, RaftStartMode::Join(seeds));
+        self.add_host(node, RaftStartMode::Join(seeds));
         node
     }
 
     /// The machine and its disk are lost for good.
     pub async fn lose(&self, node: u64) {
         self.crash(node, Loss::All).await;
-        self.with_place(node, |place| place.is_lost = true);
+        self.with_host(node, |host| host.is_lost = true);
     }
 
     /// A lost machine's node is no longer in the membership.
     pub fn removed(&self, node: u64) {
-        self.with_place(node, |place| place.is_removed = true);
+        self.with_host(node, |host| host.is_removed = true);
     }
 
     /// How many more nodes may be down while the others still have a quorum. Lost members that were not removed have a vote.
     pub fn spare(&self) -> usize {
-        let places = self.places.lock();
-        let alive = places.values().filter(|place| !place.is_lost).count();
-        let voters = places.values().filter(|place| !place.is_removed).count();
+        let hosts = self.hosts.lock();
+        let alive = hosts.values().filter(|host| !host.is_lost).count();
+        let voters = hosts.values().filter(|host| !host.is_removed).count();
         alive.saturating_sub(voters / 2 + 1)
     }
 

@@ -69,8 +69,8 @@ impl Partition {
 
 /// Whether the distance of two nodes on the ring is so small that each node has a majority within it.
 fn are_near(ring: &[u64], one: u64, other: u64) -> bool {
-    let place = |node: u64| ring.iter().position(|at| *at == node);
-    let (Some(one), Some(other)) = (place(one), place(other)) else { return true };
+    let position_of = |node: u64| ring.iter().position(|at| *at == node);
+    let (Some(one), Some(other)) = (position_of(one), position_of(other)) else { return true };
     let apart = one.abs_diff(other);
     if ring.len() <= 3 {
         return apart <= 1;

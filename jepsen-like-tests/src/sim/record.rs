@@ -88,7 +88,7 @@ pub(super) async fn damage(world: &World, node: u64, damage: Damage, is_stopped:
     }
     let disk = world.disk(node);
     let names = disk.list("usage").unwrap_or_default();
-    if let Some(name) = at.checked_rem(names.len() as u64).map(|place| &names[place as usize]) {
+    if let Some(name) = at.checked_rem(names.len() as u64).map(|index| &names[index as usize]) {
         let path = format!("usage/{name}");
         let size = disk.contents(&path).map_or(0, |bytes| bytes.len() as u64);
         let byte = (at >> 16).checked_rem(size).unwrap_or(0);

@@ -307,22 +307,22 @@ async fn collect(world: &World, recorder: &Recorder) -> Evidence {
 fn usage(world: &World) -> Vec<FinalUsage> {
     let Some((_, handle)) = world.leader().and_then(|leader| world.handle(leader)) else { return Vec::new() };
     handle.replica().read(|book| {
-        let mut lines = Vec::new();
+        let mut usages = Vec::new();
         for tenant in tenant_names(4) {
             let Ok(id) = tenant.parse() else { continue };
-            for line in book.quota(&id, None, book.clock_ms()) {
-                if line.limit.as_str() == limit_names::TENANT_TOKENS {
-                    lines.push(FinalUsage {
+            for balance in book.quota(&id, None, book.clock_ms()) {
+                if balance.limit.as_str() == limit_names::TENANT_TOKENS {
+                    usages.push(FinalUsage {
                         tenant: tenant.clone(),
-                        limit: line.limit.to_string(),
-                        unit: line.unit.to_string(),
-                        used: line.used,
-                        disputed: line.disputed,
-                        held: line.held,
+                        limit: balance.limit.to_string(),
+                        unit: balance.unit.to_string(),
+                        used: balance.used,
+                        disputed: balance.disputed,
+                        held: balance.held,
                     });
                 }
             }
         }
-        lines
+        usages
     })
 }

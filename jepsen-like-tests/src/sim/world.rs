@@ -60,7 +60,7 @@ impl Default for WorldOptions {
 #[derive(Clone)]
 pub struct World {
     cluster: Arc<Mutex<Cluster<Sim>>>,
-    pub(super) places: Hosts,
+    pub(super) hosts: Hosts,
     links: Arc<SimLinks>,
     leaders: Arc<Mutex<Vec<LeaderSeen>>>,
     mishaps: Arc<Mutex<Vec<String>>>,
@@ -76,11 +76,11 @@ impl World {
         settings.unsafe_leader_restore = mutant == Some(Mutant::LeaderRestore);
         settings.unsafe_lease_reads = mutant == Some(Mutant::LeaseRead);
         let links = Arc::new(SimLinks::new(seed::stream(seed, "links", 0)));
-        let places = Hosts::default();
-        let hosts = places.clone();
+        let hosts = Hosts::default();
+        let shared_hosts = hosts.clone();
         let sync_latency = Arc::new(move |node: u64| {
-            let places = hosts.lock();
-            places.get(&node).map_or(Duration::ZERO, |place| place.pace.sync())
+            let hosts = shared_hosts.lock();
+            hosts.get(&node).map_or(Duration::ZERO, |host| host.pace.sync())
         });
         let ids: Vec<u64> = (1..=nodes).collect();
         let mut cluster = Cluster::<Sim>::new(&ids, settings, links.clone(), sync_latency);
@@ -88,7 +88,7 @@ impl World {
         *cluster.log_mut() =
             LogConfig { segment_bytes: 64 << 10, cache_bytes: 4 << 10, ..LogConfig::default() };
         let world = World {
-            places,
+            hosts,
             links,
             leaders: Arc::default(),
             mishaps: Arc::default(),
@@ -99,28 +99,28 @@ impl World {
         };
         let first = world.cluster().bootstrap();
         for id in ids {
-            world.add_place(id, first.clone());
+            world.add_host(id, first.clone());
         }
         world
     }
 
-    pub(super) fn add_place(&self, node: u64, first: RaftStartMode) {
+    pub(super) fn add_host(&self, node: u64, first: RaftStartMode) {
         let sync = Duration::from_micros(self.rng.lock().random_range(200..3_000));
-        self.places.lock().insert(node, Host::new(first, sync));
+        self.hosts.lock().insert(node, Host::new(first, sync));
     }
 
     pub(super) fn cluster(&self) -> MutexGuard<'_, Cluster<Sim>> {
         self.cluster.lock()
     }
 
-    pub(super) fn with_place<T>(&self, node: u64, look: impl FnOnce(&mut Host) -> T) -> Option<T> {
-        self.places.lock().get_mut(&node).map(look)
+    pub(super) fn with_host<T>(&self, node: u64, look: impl FnOnce(&mut Host) -> T) -> Option<T> {
+        self.hosts.lock().get_mut(&node).map(look)
     }
 
     /// The ids of all nodes whose machines are not lost.
     pub fn nodes(&self) -> Vec<u64> {
-        let places = self.places.lock();
-        places.iter().filter(|(_, place)| !place.is_lost).map(|(node, _)| *node).collect()
+        let hosts = self.hosts.lock();
+        hosts.iter().filter(|(_, host)| !host.is_lost).map(|(node, _)| *node).collect()
     }
 
     /// The links.
@@ -155,12 +155,12 @@ impl World {
 
     /// Sets the duration of a sync on a machine. Returns the earlier one.
     pub fn set_sync(&self, node: u64, takes: Duration) -> Duration {
-        self.with_place(node, |place| place.pace.set_sync(takes)).unwrap_or_default()
+        self.with_host(node, |host| host.pace.set_sync(takes)).unwrap_or_default()
     }
 
     /// Sets how long a node's machine is busy with each entry that it applies.
     pub fn set_apply(&self, node: u64, takes: Duration) {
-        self.with_place(node, |place| place.pace.set_apply(takes));
+        self.with_host(node, |host| host.pace.set_apply(takes));
     }
 
     /// Records a problem that no checker finds.
@@ -180,10 +180,10 @@ impl World {
 
     /// The applied entries of all nodes, also of lost ones.
     pub fn applied(&self) -> Vec<NodeApplied> {
-        let places = self.places.lock();
+        let hosts = self.hosts.lock();
         let applied =
-            |(node, place): (&u64, &Host)| NodeApplied { node: *node, entries: place.applied.lock().clone() };
-        places.iter().map(applied).collect()
+            |(node, host): (&u64, &Host)| NodeApplied { node: *node, entries: host.applied.lock().clone() };
+        hosts.iter().map(applied).collect()
     }
 
     /// The failpoints that any node has reached.
@@ -223,7 +223,7 @@ impl World {
         };
         let handle = booting.await?;
         let life = self.cluster().seat_node(node, handle.clone());
-        self.with_place(node, |place| place.has_started = true);
+        self.with_host(node, |host| host.has_started = true);
         drop(Sim::spawn(self.clone().watch_leader(node, handle.clone())));
         drop(Sim::spawn(self.clone().watch_fatal(node, life, handle)));
         Ok(())
@@ -231,9 +231,9 @@ impl World {
 
     fn parts(&self, node: u64) -> NodeParts {
         let machine = self.machine(node);
-        let started = self.with_place(node, |place| {
-            let mode = if place.has_started { RaftStartMode::Normal } else { place.first.clone() };
-            (mode, Tap { applied: place.applied.clone(), pace: place.pace.clone(), machine })
+        let started = self.with_host(node, |host| {
+            let mode = if host.has_started { RaftStartMode::Normal } else { host.first.clone() };
+            (mode, Tap { applied: host.applied.clone(), pace: host.pace.clone(), machine })
         });
         let (mode, tap) = started.expect("only machines of this world start");
         let mut parts = self.cluster().parts(node, mode);

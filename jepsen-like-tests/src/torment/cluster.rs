@@ -77,7 +77,7 @@ pub struct Cluster {
     /// The program of another release. Nodes alternate between both.
     pub(super) beside: Option<PathBuf>,
     pub(super) directory: PathBuf,
-    pub(super) seats: BTreeMap<u64, NodeSetup>,
+    pub(super) setups: BTreeMap<u64, NodeSetup>,
     /// Nodes that were replaced. Their files are evidence.
     pub(super) removed: Vec<NodeSetup>,
     pub(super) network: Option<Network>,
@@ -93,12 +93,12 @@ impl Cluster {
     /// Prepares a cluster in `directory` on free ports, without starting it.
     pub fn lay_out(program: PathBuf, directory: &Path, count: u64) -> Result<Cluster, ClusterError> {
         let ids: Vec<u64> = (1..=count).collect();
-        let seats = NodeSetup::prepare(directory, &ids, false).map_err(io_error("directories and ports"))?;
+        let setups = NodeSetup::prepare(directory, &ids, false).map_err(io_error("directories and ports"))?;
         let cluster = Cluster {
             program,
             beside: None,
             directory: directory.to_owned(),
-            seats: ids.into_iter().zip(seats).collect(),
+            setups: ids.into_iter().zip(setups).collect(),
             removed: Vec::new(),
             network: None,
             clocks: Clocks::Fixed,
@@ -113,16 +113,16 @@ impl Cluster {
     /// Sets the addresses that the nodes tell clients, in order of node ids. The harness uses this to put a proxy in between. Call
     /// it before the first start.
     pub fn tell_clients(&mut self, addresses: &[String]) -> Result<(), ClusterError> {
-        for (seat, address) in self.seats.values_mut().zip(addresses) {
-            seat.client.told.clone_from(address);
+        for (setup, address) in self.setups.values_mut().zip(addresses) {
+            setup.client.told.clone_from(address);
         }
         self.write_configs()
     }
 
     /// Puts a network between the nodes, and between them and their clients. Call it before the first start.
     pub async fn connect_through(&mut self, network: &Network) -> Result<(), ClusterError> {
-        for seat in self.seats.values_mut() {
-            seat.connect_through(network).await.map_err(io_error("proxies"))?;
+        for setup in self.setups.values_mut() {
+            setup.connect_through(network).await.map_err(io_error("proxies"))?;
         }
         self.network = Some(network.clone());
         self.write_configs()
@@ -138,16 +138,16 @@ impl Cluster {
 
     /// Adds tables to the configuration of one node. Call it before the first start.
     pub fn configure(&mut self, node: u64, tables: String) -> Result<(), ClusterError> {
-        if let Some(seat) = self.seats.get_mut(&node) {
-            seat.tables = tables;
+        if let Some(setup) = self.setups.get_mut(&node) {
+            setup.tables = tables;
         }
         self.write_configs()
     }
 
     /// Lets the nodes tell others the name `node-ID.test` instead of an IP address. Call it before the first start.
     pub fn tell_names(&mut self) -> Result<(), ClusterError> {
-        for (id, seat) in &mut self.seats {
-            for port in [&mut seat.client, &mut seat.peer] {
+        for (id, setup) in &mut self.setups {
+            for port in [&mut setup.client, &mut setup.peer] {
                 port.told = port.told.replace("127.0.0.1", &format!("node-{id}.test"));
             }
         }
@@ -155,10 +155,10 @@ impl Cluster {
     }
 
     fn write_configs(&self) -> Result<(), ClusterError> {
-        let founders: String = self.seats.values().map(NodeSetup::member).collect();
-        for seat in self.seats.values() {
-            let path = seat.config_path();
-            seat.write_config(&founders, &self.more).map_err(io_error(path.display().to_string()))?;
+        let founders: String = self.setups.values().map(NodeSetup::member).collect();
+        for setup in self.setups.values() {
+            let path = setup.config_path();
+            setup.write_config(&founders, &self.more).map_err(io_error(path.display().to_string()))?;
         }
         Ok(())
     }
@@ -172,37 +172,37 @@ impl Cluster {
 
     /// The node's log file, for all its starts.
     pub fn log_path(&self, node: u64) -> PathBuf {
-        self.seats[&node].log()
+        self.setups[&node].log()
     }
 
     /// The nodes' ids.
     pub fn ids(&self) -> Vec<u64> {
-        self.seats.keys().copied().collect()
+        self.setups.keys().copied().collect()
     }
 
     /// All nodes of the run, including those that were replaced.
     pub(super) fn all_nodes(&self) -> impl Iterator<Item = &NodeSetup> {
-        self.seats.values().chain(&self.removed)
+        self.setups.values().chain(&self.removed)
     }
 
     /// The nodes' client addresses.
     pub fn endpoints(&self) -> Vec<String> {
-        self.seats.values().map(|seat| seat.client.listen.clone()).collect()
+        self.setups.values().map(|setup| setup.client.listen.clone()).collect()
     }
 
     /// The addresses that the nodes tell clients.
     pub fn told_endpoints(&self) -> Vec<String> {
-        self.seats.values().map(|seat| seat.client.told.clone()).collect()
+        self.setups.values().map(|setup| setup.client.told.clone()).collect()
     }
 
     /// A node's client address.
     pub fn endpoint(&self, node: u64) -> &str {
-        &self.seats[&node].client.listen
+        &self.setups[&node].client.listen
     }
 
     /// A node's address for HTTP.
     pub fn http_address(&self, node: u64) -> &str {
-        &self.seats[&node].http
+        &self.setups[&node].http
     }
 
     /// Starts a node. The first start founds the cluster, or joins it.
@@ -211,31 +211,36 @@ impl Cluster {
     }
 
     pub(super) fn start_with(&mut self, node: u64, launch: &Launch) -> Result<(), ClusterError> {
-        let seat = &self.seats[&node];
-        let log = seat.log();
+        let setup = &self.setups[&node];
+        let log = setup.log();
         let stderr = OpenOptions::new().create(true).append(true).open(&log);
         let stderr = stderr.map_err(io_error(log.display().to_string()))?;
         let program = match &self.beside {
-            Some(other) if (node + seat.starts).is_multiple_of(2) => other,
+            Some(other) if (node + setup.starts).is_multiple_of(2) => other,
             _ => &self.program,
         };
         let mut command = super::binary::isolated_command(program);
-        command.arg("serve").arg("--config").arg(seat.config_path()).arg("--applied-log").arg(seat.applied());
+        command
+            .arg("serve")
+            .arg("--config")
+            .arg(setup.config_path())
+            .arg("--applied-log")
+            .arg(setup.applied());
         // The node stops when the harness ends, however it ends.
         command.arg("--stop-with-stdin").stdin(Stdio::piped()).stdout(Stdio::null()).stderr(stderr);
-        match (seat.starts, seat.joins) {
+        match (setup.starts, setup.joins) {
             (0, false) => _ = command.arg("--bootstrap"),
             (0, true) => _ = command.arg("--join"),
             _ => {}
         }
-        self.add_fault_settings(&mut command, seat, launch)?;
+        self.add_fault_settings(&mut command, setup, launch)?;
         let process = command.spawn().map_err(io_error(program.display().to_string()))?;
         if let Some(network) = &self.network {
             network.set_process(node, process.id());
         }
-        if let Some(seat) = self.seats.get_mut(&node) {
-            seat.process = Some(process);
-            seat.starts += 1;
+        if let Some(setup) = self.setups.get_mut(&node) {
+            setup.process = Some(process);
+            setup.starts += 1;
         }
         Ok(())
     }
@@ -244,11 +249,11 @@ impl Cluster {
     fn add_fault_settings(
         &self,
         command: &mut Command,
-        seat: &NodeSetup,
+        setup: &NodeSetup,
         launch: &Launch,
     ) -> Result<(), ClusterError> {
         if self.network.is_some() {
-            command.env("HOLDFAST_TEST_DISK", seat.disk_orders());
+            command.env("HOLDFAST_TEST_DISK", setup.disk_orders());
         }
         if let Some(points) = &launch.points {
             command.env("HOLDFAST_TEST_POINTS", points);
@@ -257,7 +262,7 @@ impl Cluster {
             command.arg(format!("--clock-ahead-ms={}", launch.clock_ahead_ms));
         }
         if let Clocks::Library(library) = &self.clocks {
-            let clock = seat.clock();
+            let clock = setup.clock();
             fs::write(&clock, "+0\n").map_err(io_error(clock.display().to_string()))?;
             command.env("LD_PRELOAD", library).env("FAKETIME_TIMESTAMP_FILE", clock);
             // The name of the last one depends on the library's version.
@@ -270,7 +275,7 @@ impl Cluster {
 
     /// Kills a node with SIGKILL and waits for its end. Only kills a process that this cluster started.
     pub fn kill(&mut self, node: u64) -> Result<(), ClusterError> {
-        let Some(mut process) = self.seats.get_mut(&node).and_then(|seat| seat.process.take()) else {
+        let Some(mut process) = self.setups.get_mut(&node).and_then(|setup| setup.process.take()) else {
             return Ok(());
         };
         process.kill().map_err(io_error(format!("kill node {node}")))?;
@@ -321,7 +326,7 @@ impl Cluster {
     }
 
     fn process_id(&self, node: u64) -> Option<u32> {
-        Some(self.seats.get(&node)?.process.as_ref()?.id())
+        Some(self.setups.get(&node)?.process.as_ref()?.id())
     }
 
     pub(super) fn is_running(&self, node: u64) -> bool {
@@ -330,11 +335,11 @@ impl Cluster {
 
     /// The exit status of a node that has ended and was not waited for yet.
     fn poll_exit(&mut self, node: u64) -> Result<Option<ExitStatus>, ClusterError> {
-        let Some(seat) = self.seats.get_mut(&node) else { return Ok(None) };
-        let Some(process) = &mut seat.process else { return Ok(None) };
+        let Some(setup) = self.setups.get_mut(&node) else { return Ok(None) };
+        let Some(process) = &mut setup.process else { return Ok(None) };
         let status = process.try_wait().map_err(io_error(format!("wait for node {node}")))?;
         if status.is_some() {
-            seat.process = None;
+            setup.process = None;
         }
         Ok(status)
     }
@@ -374,11 +379,11 @@ impl Cluster {
     /// Asks the running nodes for the leader.
     pub async fn leader(&mut self, client: &Client) -> Option<u64> {
         let mut newest: Option<(u64, u64)> = None;
-        for seat in self.seats.values() {
-            if seat.process.is_none() {
+        for setup in self.setups.values() {
+            if setup.process.is_none() {
                 continue;
             }
-            let member_client = client.at(&seat.client.listen).with_deadline(Duration::from_millis(500));
+            let member_client = client.at(&setup.client.listen).with_deadline(Duration::from_millis(500));
             let Ok(v1::ListMembersResponse { term, leader: Some(leader), .. }) =
                 member_client.members().await
             else {
@@ -386,7 +391,7 @@ impl Cluster {
             };
             self.leaders.push(LeaderSeen { term, node: leader.node_id });
             // Ignore a dead leader that a node still names.
-            let runs = self.seats.get(&leader.node_id).is_some_and(|seat| seat.process.is_some());
+            let runs = self.setups.get(&leader.node_id).is_some_and(|setup| setup.process.is_some());
             if runs && newest.is_none_or(|(newest, _)| term > newest) {
                 newest = Some((term, leader.node_id));
             }

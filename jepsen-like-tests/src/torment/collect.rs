@@ -54,16 +54,16 @@ async fn read_final_usage(client: &Client, tenants: &[String], mishaps: &mut Vec
     for tenant in tenants {
         match client.quota(tenant, None).await {
             Ok(quota) => usage.extend(
-                quota.lines.iter().filter(|line| line.limit_id == limit_names::TENANT_TOKENS).map(|line| {
-                    FinalUsage {
+                quota.lines.iter().filter(|balance| balance.limit_id == limit_names::TENANT_TOKENS).map(
+                    |balance| FinalUsage {
                         tenant: tenant.clone(),
-                        limit: line.limit_id.clone(),
+                        limit: balance.limit_id.clone(),
                         unit: Unit::Tokens.to_string(),
-                        used: line.used,
-                        disputed: line.disputed,
-                        held: line.held,
-                    }
-                }),
+                        used: balance.used,
+                        disputed: balance.disputed,
+                        held: balance.held,
+                    },
+                ),
             ),
             Err(error) => mishaps.push(format!("the quota of {tenant} cannot be read: {error}")),
         }
@@ -74,13 +74,13 @@ async fn read_final_usage(client: &Client, tenants: &[String], mishaps: &mut Vec
 /// Reads the entries that each node has applied. Adds failed reads and logged panics to `mishaps`.
 fn read_node_logs(cluster: &Cluster, mishaps: &mut Vec<String>) -> Vec<NodeApplied> {
     let mut applied = Vec::new();
-    for seat in cluster.all_nodes() {
-        let node = seat.id;
-        match read_applied_log(&seat.applied()) {
+    for setup in cluster.all_nodes() {
+        let node = setup.id;
+        match read_applied_log(&setup.applied()) {
             Ok(entries) => applied.push(NodeApplied { node, entries }),
             Err(error) => mishaps.push(error.to_string()),
         }
-        let messages = tail_of(&seat.log(), usize::MAX);
+        let messages = tail_of(&setup.log(), usize::MAX);
         if let Some(line) = messages.lines().find(|line| line.contains("panicked at")) {
             mishaps.push(format!("node {node} panicked: {line}"));
         }
@@ -99,9 +99,9 @@ pub struct Excerpt {
 
 /// Lines of each node's log that may explain a violation.
 pub(super) fn excerpts(cluster: &Cluster) -> Vec<Excerpt> {
-    let excerpt = |seat: &NodeSetup| {
-        let text = tail_of(&seat.log(), usize::MAX);
-        Excerpt { node: seat.id, lines: select_relevant_lines(&text) }
+    let excerpt = |setup: &NodeSetup| {
+        let text = tail_of(&setup.log(), usize::MAX);
+        Excerpt { node: setup.id, lines: select_relevant_lines(&text) }
     };
     cluster.all_nodes().map(excerpt).collect()
 }

@@ -310,10 +310,10 @@ async fn read_booked_requests(ledger: &Client, tenant: &str, timeout: Duration) 
     let began = Instant::now();
     loop {
         let problem = match ledger.quota(tenant, None).await {
-            Ok(quota) => match quota.lines.iter().find(|line| line.limit_id == GATEWAY_LIMIT) {
-                Some(line) if line.in_shards == 0 => return Ok(line.used + line.held),
-                Some(line) => {
-                    format!("{} requests of {tenant} are still in emergency shards", line.in_shards)
+            Ok(quota) => match quota.lines.iter().find(|balance| balance.limit_id == GATEWAY_LIMIT) {
+                Some(balance) if balance.in_shards == 0 => return Ok(balance.used + balance.held),
+                Some(balance) => {
+                    format!("{} requests of {tenant} are still in emergency shards", balance.in_shards)
                 }
                 None => format!("{tenant} has no limit {GATEWAY_LIMIT}"),
             },

@@ -72,7 +72,7 @@ impl Cluster {
 
     /// Gives the disk of a node an order (`node/src/testing/faulty_disk.rs`), or withdraws it.
     pub fn order_disk(&self, node: u64, order: Option<&str>) -> Result<(), ClusterError> {
-        let orders = self.seats[&node].disk_orders();
+        let orders = self.setups[&node].disk_orders();
         let written = match order {
             Some(order) => fs::write(&orders, order),
             None if orders.exists() => fs::remove_file(&orders),
@@ -83,19 +83,19 @@ impl Cluster {
 
     /// Replaces a node that has lost its disk by a new one. Returns the id of the new node.
     pub(super) async fn replace(&mut self, lost: u64, timeout: Duration) -> Result<u64, ClusterError> {
-        let new = self.all_nodes().map(|seat| seat.id).max().unwrap_or(0) + 1;
+        let new = self.all_nodes().map(|setup| setup.id).max().unwrap_or(0) + 1;
         let prepared =
             NodeSetup::prepare(&self.directory, &[new], true).map_err(io_error("a new node's files"))?;
         let endpoints = self.endpoints().join(",");
-        for mut seat in prepared {
+        for mut setup in prepared {
             if let Some(network) = self.network.clone() {
-                seat.connect_through(&network).await.map_err(io_error("proxies"))?;
+                setup.connect_through(&network).await.map_err(io_error("proxies"))?;
             }
-            seat.write_config("", &self.more).map_err(io_error("a new node's configuration"))?;
-            self.seats.insert(new, seat);
+            setup.write_config("", &self.more).map_err(io_error("a new node's configuration"))?;
+            self.setups.insert(new, setup);
         }
         self.start(new)?;
-        let peer = &self.seats[&new].peer.told;
+        let peer = &self.setups[&new].peer.told;
         let lost_id = lost.to_string();
         let new_id = new.to_string();
         let words = ["member", "replace", &lost_id, "--with", &new_id, "--peer", peer];
@@ -107,7 +107,7 @@ impl Cluster {
             }
             tokio::time::sleep(10 * POLL).await;
         }
-        self.removed.extend(self.seats.remove(&lost));
+        self.removed.extend(self.setups.remove(&lost));
         Ok(new)
     }
 

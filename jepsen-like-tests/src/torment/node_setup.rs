@@ -1,4 +1,4 @@
-//! A node's place in the cluster: its addresses, files and configuration, also while it does not run.
+//! A node's addresses, files and configuration, also while it does not run.
 
 use std::fs;
 use std::io;
@@ -38,7 +38,7 @@ pub(super) struct NodeSetup {
 impl NodeSetup {
     /// Prepares the directories and free ports of these nodes.
     pub(super) fn prepare(directory: &Path, ids: &[u64], joins: bool) -> io::Result<Vec<NodeSetup>> {
-        let seat = |id: &u64| -> io::Result<NodeSetup> {
+        let setup = |id: &u64| -> io::Result<NodeSetup> {
             let mut held = Vec::new();
             let mut port = || -> io::Result<Port> {
                 let port = HeldPort::any()?;
@@ -66,7 +66,7 @@ impl NodeSetup {
                 _held: held,
             })
         };
-        ids.iter().map(seat).collect()
+        ids.iter().map(setup).collect()
     }
 
     /// Puts proxies in front of the ports for clients and peers. The node tells others the addresses of the proxies.

@@ -25,14 +25,14 @@ pub async fn spend_budgets<D: TestClient>(
     while !is_winding_down() {
         let id = ReservationId::from_parts(test_client.wall_ms(), rng.random::<u128>()).to_string();
         let tenant = format!("budget-{group}-{}", test_client.now_us() / BUDGET_LIFE_US);
-        let asked = rng.random_range(1..=BUDGET_TOKENS / 2);
-        let call = reserve(&tenant, BUDGET_ROUTE, asked);
+        let requested = rng.random_range(1..=BUDGET_TOKENS / 2);
+        let call = reserve(&tenant, BUDGET_ROUTE, requested);
         let outcome = call_once(client, &mut test_client, &recorder, id.clone(), call).await.outcome;
         let operation = format!("op-{id}");
         let settle =
             |used| Call::Settle { operation: operation.clone(), actual: tokens(used), estimated: false };
         let start = Call::Start { operation: operation.clone() };
-        let used = rng.random_range(0..=asked / 4);
+        let used = rng.random_range(0..=requested / 4);
         let calls = match (outcome, rng.random_range(0..4)) {
             (Outcome::Ok, 0) => vec![start, settle(used)],
             // The later ends must change nothing.

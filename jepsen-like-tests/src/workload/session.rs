@@ -249,8 +249,8 @@ mod tests {
         (operation.id, operation.call) = (id.clone(), call);
         (operation.outcome, operation.answered) = (Outcome::Unknown, None);
         session.observe(&operation);
-        let (asked, call) = session.next_call(fixture::AT_MS).unwrap();
-        assert_eq!((asked, &call), (id, &Call::Get));
+        let (called_id, call) = session.next_call(fixture::AT_MS).unwrap();
+        assert_eq!((called_id, &call), (id, &Call::Get));
         operation.call = call;
         (operation.outcome, operation.answered) = (Outcome::Ok, Some(Answered::Absent));
         session.observe(&operation);

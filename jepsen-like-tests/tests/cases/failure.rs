@@ -26,9 +26,9 @@ fn the_new_leader_gives_the_receipt_that_the_old_one_could_not_send() {
         world.links().cut(leader, CLIENTS_FROM + u64::from(client));
         let id = id(&scenario, 1);
         let (mut test_client, recorder) = (scenario.another_client(client), scenario.recorder.clone());
-        let (asked, call) = (id.clone(), reserve("acme", "tokens", 40));
+        let (called_id, call) = (id.clone(), reserve("acme", "tokens", 40));
         let task =
-            Sim::spawn(async move { call_once(client, &mut test_client, &recorder, asked, call).await });
+            Sim::spawn(async move { call_once(client, &mut test_client, &recorder, called_id, call).await });
         let is_applied =
             || world.handle(leader).is_some_and(|(_, handle)| handle.replica().revision() > before);
         assert!(world.wait_until(TIMEOUT, is_applied).await, "the command was never applied");

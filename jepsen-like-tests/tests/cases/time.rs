@@ -47,8 +47,8 @@ async fn steps(trusted_ms: u64) -> Steps {
     while world.now_us() - began_us < 30_000_000 {
         at += 1;
         let id = id(&scenario, at);
-        let asked = scenario.call(&id, reserve("acme", "requests", 1)).await;
-        admitted += u64::from(asked.outcome == Outcome::Ok);
+        let operation = scenario.call(&id, reserve("acme", "requests", 1)).await;
+        admitted += u64::from(operation.outcome == Outcome::Ok);
         let elapsed_ms = (world.now_us() - began_us) / 1000;
         let most = BURST + RATE * (elapsed_ms + bound_ms) / 1000 + 1;
         if admitted > most && too_many.is_none() {

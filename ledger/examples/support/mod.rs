@@ -110,7 +110,7 @@ pub fn request(tenant: u64, user: u64) -> Result<Request, Box<dyn Error>> {
 }
 
 /// The number in the first argument, or a default.
-pub fn count_asked(otherwise: u64) -> Result<u64, Box<dyn Error>> {
+pub fn count_from_arguments(otherwise: u64) -> Result<u64, Box<dyn Error>> {
     Ok(match std::env::args().nth(1) {
         Some(text) => text.parse()?,
         None => otherwise,

@@ -38,10 +38,15 @@ impl Book {
             let booking = self.build_run_booking(run, gateway);
             let used = &run.request.amounts;
             if let Some(id) = run.shard {
-                let open_shard_slot =
-                    self.derived.shards.find(id).filter(|slot| self.shards.get(*slot).state.is_open());
-                match open_shard_slot {
-                    Some(slot) => self.change_shard(slot, |row| add_amounts(&mut row.in_runs, used)),
+                let open_shard_index = self
+                    .derived
+                    .shards
+                    .find(id)
+                    .filter(|row_index| self.shards.get(*row_index).state.is_open());
+                match open_shard_index {
+                    Some(row_index) => {
+                        self.change_shard(row_index, |row| add_amounts(&mut row.in_runs, used))
+                    }
                     None => {
                         let usage = usage_of_ended_shards.entry(id).or_insert_with(|| EndedShardUsage {
                             booking: self.build_shard_booking(id, &booking),

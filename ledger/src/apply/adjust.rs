@@ -31,10 +31,10 @@ impl Book {
         }
         let key = Arc::new(LineageId::new(&adjust.lineage, labels));
         self.check_limit_and_scope(&key)?;
-        let (slot, mut lineage) = self.lineage_to_adjust(&key)?;
+        let (row_index, mut lineage) = self.lineage_to_adjust(&key)?;
         self.check_epoch(adjust, &lineage)?;
         // Open reservations may still hold amounts on accounts that a change of the limit has closed.
-        let held_before = slot.map_or(0, |slot| self.held_on_earlier_accounts(slot, &lineage));
+        let held_before = row_index.map_or(0, |row_index| self.held_on_earlier_accounts(row_index, &lineage));
         let before = lineage.to_standing(held_before);
         let mut sink = LineageOutput::default();
         let debt_before = lineage.debt;
@@ -58,9 +58,9 @@ impl Book {
         }
         // Only a change of usage gets a booking in the usage record. A change of capacity does not.
         let charged = lineage.current.columns.used().minus(used_before);
-        let slot = self.store_adjusted_lineage(slot, lineage, sink);
+        let row_index = self.store_adjusted_lineage(row_index, lineage, sink);
         if charged != 0 {
-            self.add_adjustment_row(adjust, slot, charged);
+            self.add_adjustment_row(adjust, row_index, charged);
         }
         self.remember_adjustment(Arc::clone(&receipt));
         Ok(Answer::Adjusted(receipt))
@@ -81,12 +81,12 @@ impl Book {
         Ok(())
     }
 
-    /// A copy of the lineage as it is now, with its slot if the book has it. A copy, because a refused adjustment changes
-    /// nothing.
+    /// A copy of the lineage as it is now, with its row index if the book has it. A copy, because a refused adjustment
+    /// changes nothing.
     fn lineage_to_adjust(&mut self, key: &Arc<LineageId>) -> Result<(Option<u32>, Lineage), Refusal> {
-        if let Some(slot) = self.derived.find_lineage(&self.lineages, key.as_ref().into()) {
-            self.touch(slot)?;
-            return Ok((Some(slot), self.lineages.get(slot).clone()));
+        if let Some(row_index) = self.derived.find_lineage(&self.lineages, key.as_ref().into()) {
+            self.touch(row_index)?;
+            return Ok((Some(row_index), self.lineages.get(row_index).clone()));
         }
         self.check_new_account(Lane::Enforced, key.tenant.as_ref())?;
         self.check_new_values(key)?;
@@ -106,33 +106,38 @@ impl Book {
         }
     }
 
-    fn store_adjusted_lineage(&mut self, slot: Option<u32>, lineage: Lineage, sink: LineageOutput) -> u32 {
-        let slot = match slot {
-            Some(slot) => {
-                *self.lineages.get_mut(slot) = lineage;
-                slot
+    fn store_adjusted_lineage(
+        &mut self,
+        row_index: Option<u32>,
+        lineage: Lineage,
+        sink: LineageOutput,
+    ) -> u32 {
+        let row_index = match row_index {
+            Some(row_index) => {
+                *self.lineages.get_mut(row_index) = lineage;
+                row_index
             }
             None => {
-                let slot = self.lineages.insert(lineage);
-                self.index_lineage(slot);
-                self.count_account(slot, CountChange::Added);
-                self.note_opened(slot);
-                slot
+                let row_index = self.lineages.insert(lineage);
+                self.index_lineage(row_index);
+                self.count_account(row_index, CountChange::Added);
+                self.note_opened(row_index);
+                row_index
             }
         };
         self.derived.sink = sink;
-        self.store_lineage_output(slot);
-        self.schedule_drop(slot);
-        slot
+        self.store_lineage_output(row_index);
+        self.schedule_drop(row_index);
+        row_index
     }
 
-    fn add_adjustment_row(&mut self, adjust: &Adjust, slot: u32, charged: i128) {
-        let lineage = self.lineages.get(slot);
+    fn add_adjustment_row(&mut self, adjust: &Adjust, row_index: u32, charged: i128) {
+        let lineage = self.lineages.get(row_index);
         let key = Arc::clone(&lineage.key);
         let unit = lineage.unit;
         let account = lineage.current.number;
         // `(0, 0)`: no amounts of an emergency shard are involved.
-        self.add_leg(&Leg { lineage: slot, account, amount: 0 }, charged, (0, 0));
+        self.add_leg(&Leg { lineage: row_index, account, amount: 0 }, charged, (0, 0));
         let LineageKey { limit, tenant, user, route, model, region, .. } = key.key();
         let booking = Booking {
             kind: BookingKind::Adjustment(adjust.actor.clone(), limit),

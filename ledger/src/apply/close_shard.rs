@@ -24,8 +24,8 @@ use crate::unit::{Amounts, Unit};
 
 impl Book {
     pub(super) fn apply_close_shard(&mut self, close: &CloseShard) -> Result<Answer, Refusal> {
-        let slot = self.derived.shards.find(close.id).ok_or(Refusal::NoShard)?;
-        let row = self.shards.get(slot);
+        let row_index = self.derived.shards.find(close.id).ok_or(Refusal::NoShard)?;
+        let row = self.shards.get(row_index);
         check_closer(row, &close.by)?;
         let mut said = check_usage(row, close)?;
         if matches!(close.by, ShardCloser::Operator { .. }) && self.header.rules_version >= PLAIN_CHANGES {
@@ -37,62 +37,62 @@ impl Book {
             ShardCloser::Operator { actor, reason } => (Some(actor), reason.as_str()),
         };
         if row.state.is_open() {
-            return self.close_open_shard(slot, close, said, actor, reason);
+            return self.close_open_shard(row_index, close, said, actor, reason);
         }
         // The shard has ended already. A repetition of the command that closed it gets the same answer.
         let Some(end) = &row.end else { return Err(conflict) };
         if end.said == said && end.actor.as_ref() == actor && row.state != ShardState::Lost {
-            return Ok(self.answer_shard(slot));
+            return Ok(self.answer_shard(row_index));
         }
         // Any other report is a correction, which only an operator may make. It must replace unknown usage with exact
         // figures. A repeated correction gets the same answer.
         let Some(actor) = actor else { return Err(conflict) };
         match &end.correction {
             Some(known) if known.spent == close.spent && close.unknown.is_empty() => {
-                Ok(self.answer_shard(slot))
+                Ok(self.answer_shard(row_index))
             }
             None if !end.said.unknown.is_empty() && close.unknown.is_empty() => {
-                self.correct_shard(slot, &close.spent, actor, reason)
+                self.correct_shard(row_index, &close.spent, actor, reason)
             }
             _ => Err(conflict),
         }
     }
 
-    fn answer_shard(&self, slot: u32) -> Answer {
-        Answer::Shard(Arc::new(self.shards.get(slot).shard.clone()))
+    fn answer_shard(&self, row_index: u32) -> Answer {
+        Answer::Shard(Arc::new(self.shards.get(row_index).shard.clone()))
     }
 
     fn close_open_shard(
         &mut self,
-        slot: u32,
+        row_index: u32,
         close: &CloseShard,
         said: ShardUsage,
         actor: Option<&ActorName>,
         reason: &str,
     ) -> Result<Answer, Refusal> {
-        self.touch_shard(slot)?;
-        let row = self.shards.get(slot);
+        self.touch_shard(row_index)?;
+        let row = self.shards.get(row_index);
         let (back, over) = compute_unused_and_overrun(row, &said);
         // `true`: the shard was open until now.
-        self.end_shard_legs(slot, &back, &over, true);
-        self.end_shard(slot, ShardState::Closed, said, back, actor.cloned());
-        self.push_run_twice_events(slot, &close.runs);
+        self.end_shard_legs(row_index, &back, &over, true);
+        self.end_shard(row_index, ShardState::Closed, said, back, actor.cloned());
+        self.push_run_twice_events(row_index, &close.runs);
         if actor.is_some() || !said.spent.is_empty() || !said.unknown.is_empty() {
-            self.push_shard_event(slot, ShardStep::Closed, &said, actor, reason);
+            self.push_shard_event(row_index, ShardStep::Closed, &said, actor, reason);
         }
-        Ok(self.answer_shard(slot))
+        Ok(self.answer_shard(row_index))
     }
 
     /// Replaces the unknown usage of a closed shard by an operator's figure: once, and never with less than the known usage.
     fn correct_shard(
         &mut self,
-        slot: u32,
+        row_index: u32,
         spent: &Amounts,
         actor: &ActorName,
         reason: &str,
     ) -> Result<Answer, Refusal> {
-        self.touch_shard(slot)?;
-        let row = self.shards.get(slot);
+        self.touch_shard(row_index)?;
+        let row = self.shards.get(row_index);
         let Some(end) = &row.end else { return Err(Refusal::ShardConflict { state: row.state }) };
         let mut back = Amounts::NONE;
         let mut over = Amounts::NONE;
@@ -112,38 +112,38 @@ impl Book {
             still.set(unit, None);
         }
         // `false`: the shard had ended before.
-        self.end_shard_legs(slot, &back, &over, false);
+        self.end_shard_legs(row_index, &back, &over, false);
         let at_ms = self.header.clock_ms;
         let correction = ShardCorrection { at_ms, spent: *spent, back, actor: actor.clone() };
-        self.change_shard(slot, |row| {
+        self.change_shard(row_index, |row| {
             row.state = ShardState::Corrected;
             if let Some(end) = row.end.as_mut() {
                 end.correction = Some(correction);
             }
         });
         let told = ShardUsage { spent: *spent, unknown: still, runs_digest: 0 };
-        self.push_shard_event(slot, ShardStep::Corrected, &told, Some(actor), reason);
-        Ok(self.answer_shard(slot))
+        self.push_shard_event(row_index, ShardStep::Corrected, &told, Some(actor), reason);
+        Ok(self.answer_shard(row_index))
     }
 
     fn push_shard_event(
         &mut self,
-        slot: u32,
+        row_index: u32,
         step: ShardStep,
         usage: &ShardUsage,
         actor: Option<&ActorName>,
         reason: &str,
     ) {
-        let mut event = self.shards.get(slot).to_event(step, usage);
+        let mut event = self.shards.get(row_index).to_event(step, usage);
         event.actor = actor.cloned();
         event.reason = reason.to_owned();
         self.push_event(EventKind::Shard(Box::new(event)));
     }
 
     /// Writes an event for each request that ran on the shard and that the ledger admitted too.
-    fn push_run_twice_events(&mut self, slot: u32, runs: &[ShardRun]) {
+    fn push_run_twice_events(&mut self, row_index: u32, runs: &[ShardRun]) {
         for run in runs {
-            let row = self.shards.get(slot);
+            let row = self.shards.get(row_index);
             let Some(reserved) = self.find_key(&row.subject.tenant, &run.key) else { continue };
             let twice = RunTwice {
                 shard: row.id,

@@ -17,18 +17,18 @@ use crate::usage::reversal::Obstacle;
 
 impl Book {
     pub(super) fn apply_correct(&mut self, correct: &Correct) -> Result<CommandOutcome, Refusal> {
-        let (slot, row) = self.require_reservation(correct.id)?;
+        let (row_index, row) = self.require_reservation(correct.id)?;
         self.check_operation(&row, &correct.operation)?;
         let state = self.current_state(&row);
         let Some(ended) = &row.ended else { return Err(Refusal::WrongState { state }) };
         let actual = corrected_amounts(&row, &ended.actual, &correct.actual)?;
-        self.correct_usage(slot, row, actual)
+        self.correct_usage(row_index, row, actual)
     }
 
     /// Replaces the usage of a reservation that has ended.
     pub(super) fn correct_usage(
         &mut self,
-        slot: u32,
+        row_index: u32,
         mut row: BookReservation,
         actual: Amounts,
     ) -> Result<CommandOutcome, Refusal> {
@@ -43,7 +43,7 @@ impl Book {
             None => Some(before),
         };
         match known {
-            Some(known) if known == actual => return Ok(CommandOutcome::Reservation(slot)),
+            Some(known) if known == actual => return Ok(CommandOutcome::Reservation(row_index)),
             Some(_) => return Err(Refusal::Conflict { state }),
             None => {}
         }
@@ -60,7 +60,7 @@ impl Book {
         let correction = Some(Correction { at_ms, revision, actual, debt });
         self.derived.sums.remove_reservation(&row);
         row.extras_mut().estimate = Some(Estimate { correction });
-        let receipt = self.store_corrected_end(slot, &mut row, state_after_settlement(&debt));
+        let receipt = self.store_corrected_end(row_index, &mut row, state_after_settlement(&debt));
         self.add_reservation_end_row(&row, Arc::clone(&receipt), (before, disputed));
         if let Some(breach) = breach {
             self.freeze_after_breach(&row, &breach, &actual);
@@ -98,11 +98,15 @@ impl Book {
 }
 
 /// The usage after a correction, per unit that was reserved: as reported, else as estimated. Slots are never corrected.
-fn corrected_amounts(row: &BookReservation, before: &Amounts, said: &Amounts) -> Result<Amounts, Refusal> {
-    check_reserved(row, said)?;
+fn corrected_amounts(
+    row: &BookReservation,
+    before: &Amounts,
+    reported: &Amounts,
+) -> Result<Amounts, Refusal> {
+    check_reserved(row, reported)?;
     let mut actual = *before;
     for (unit, _) in before.iter().filter(|(unit, _)| *unit != Unit::Slots) {
-        if let Some(amount) = said.get(unit) {
+        if let Some(amount) = reported.get(unit) {
             actual.set(unit, Some(amount));
         }
     }

@@ -69,7 +69,7 @@ impl Book {
         // If the id is known, this command extends the shard at that index. Otherwise it creates a shard.
         let known = self.derived.shards.find(issue.id);
         match known {
-            Some(slot) => self.check_same_shard(slot, issue)?,
+            Some(row_index) => self.check_same_shard(row_index, issue)?,
             None => {
                 self.check_id_time_is_fresh(issue.id.time_ms(), self.header.clock_ms)?;
                 if self.shards.len() >= SHARDS_MAX {
@@ -79,9 +79,10 @@ impl Book {
             }
         }
         let request = issue.subject.request(issue.amounts);
-        let (place, mut path) = self.derived.paths.lend(&self.generations, &request, SentLabels::none())?;
+        let (cache_index, mut path) =
+            self.derived.paths.lend(&self.generations, &request, SentLabels::none())?;
         let answer = self.issue_on_path(&mut path, issue, start, known);
-        self.derived.paths.give_back(place, path);
+        self.derived.paths.give_back(cache_index, path);
         answer
     }
 
@@ -109,8 +110,8 @@ impl Book {
         }
     }
 
-    fn check_same_shard(&self, slot: u32, issue: &IssueShard) -> Result<(), Refusal> {
-        let row = self.shards.get(slot);
+    fn check_same_shard(&self, row_index: u32, issue: &IssueShard) -> Result<(), Refusal> {
+        let row = self.shards.get(row_index);
         let same = row.holder == issue.holder
             && row.subject == issue.subject
             && row.amounts.unit_bits() == issue.amounts.unit_bits();
@@ -133,31 +134,31 @@ impl Book {
         // A subject that is frozen or in debt gets no shard.
         self.judge_path(path, &Amounts::NONE, &unopened)?;
         // `has` is what the shard has already, and `more` below is what this command adds.
-        let has = known.map_or(Amounts::NONE, |slot| self.shards.get(slot).amounts);
-        if let Some(slot) = known {
-            self.check_extension(path, slot, issue, &terms)?;
+        let has = known.map_or(Amounts::NONE, |row_index| self.shards.get(row_index).amounts);
+        if let Some(row_index) = known {
+            self.check_extension(path, row_index, issue, &terms)?;
             if !has.is_empty() && !issue.holder.returns_unused() {
                 // A limiter's budget never grows.
-                return Ok(Answer::Shard(Arc::new(self.shards.get(slot).shard.clone())));
+                return Ok(Answer::Shard(Arc::new(self.shards.get(row_index).shard.clone())));
             }
         }
         let more = self.shard_amounts(path, issue, &has, &terms, &unopened).map_err(Refusal::Rejected)?;
         self.check_new_accounts(&unopened)?;
         self.open_legs(path, unopened);
         let legs = self.move_to_shard(path, &more, known.is_none(), issue.holder.returns_unused());
-        let slot = match known {
-            Some(slot) => slot,
+        let row_index = match known {
+            Some(row_index) => row_index,
             None => self.insert_shard(issue, &terms),
         };
-        self.write_issue(slot, issue, start, &terms, &more, &legs);
+        self.write_issue(row_index, issue, start, &terms, &more, &legs);
         if let ShardHolder::Limiter { actor, .. } = &issue.holder {
-            let row = self.shards.get(slot);
+            let row = self.shards.get(row_index);
             let mut event =
                 row.to_event(ShardStep::Issued, &ShardUsage { spent: row.amounts, ..ShardUsage::default() });
             event.actor = Some(actor.clone());
             self.push_event(EventKind::Shard(Box::new(event)));
         }
-        Ok(Answer::Shard(Arc::new(self.shards.get(slot).shard.clone())))
+        Ok(Answer::Shard(Arc::new(self.shards.get(row_index).shard.clone())))
     }
 
     fn shard_terms(&self, path: &Path, issue: &IssueShard) -> Result<ShardTerms, Refusal> {
@@ -198,15 +199,17 @@ impl Book {
     fn check_extension(
         &self,
         path: &Path,
-        slot: u32,
+        row_index: u32,
         issue: &IssueShard,
         terms: &ShardTerms,
     ) -> Result<(), Refusal> {
-        let row = self.shards.get(slot);
+        let row = self.shards.get(row_index);
         // The accounts that the shard would use now must be those that it was taken from. Each is identified by its
         // lineage and its account number.
         let counted = path.legs.iter().filter(|leg| row.amounts.get(leg.unit).is_some());
-        let now = counted.map(|leg| leg.slot().map(|slot| (slot, self.lineages.get(slot).current.number)));
+        let now = counted.map(|leg| {
+            leg.row_index().map(|row_index| (row_index, self.lineages.get(row_index).current.number))
+        });
         if row.route != terms.route || !now.eq(row.legs.iter().map(|leg| Some((leg.lineage, leg.account)))) {
             let starts = row.legs.iter().map(|leg| self.lineages.get(leg.lineage).current.epoch_start_ms);
             return Err(Refusal::EpochClosed { running_start_ms: starts.flatten().max() });
@@ -264,14 +267,16 @@ impl Book {
             }
             // This amount only selects the lineages that count the unit.
             let one = Amounts::NONE.with(unit, 1);
-            for ask in self.list_lineage_requests(path, &one, unopened).filter(|ask| ask.amount.is_some()) {
+            for request in
+                self.list_lineage_requests(path, &one, unopened).filter(|request| request.amount.is_some())
+            {
                 let (most, reason) = match &terms.emergency {
-                    Some(emergency) => ask.lineage.max_shard_amount(emergency.share_percent),
-                    None => (u128::from(ask.lineage.clamp_to_available(u64::MAX)), Reason::Spent),
+                    Some(emergency) => request.lineage.max_shard_amount(emergency.share_percent),
+                    None => (u128::from(request.lineage.clamp_to_available(u64::MAX)), Reason::Spent),
                 };
                 if most < gives {
                     gives = most;
-                    least_by = (Some(ask.lineage), reason);
+                    least_by = (Some(request.lineage), reason);
                 }
             }
             // A gateway accepts less than it wants, down to its minimum. A limiter gets its whole budget or nothing.
@@ -310,14 +315,14 @@ impl Book {
     fn move_to_shard(&mut self, path: &Path, more: &Amounts, is_new: bool, is_lent: bool) -> Vec<Leg> {
         let mut legs = Vec::new();
         for leg in &path.legs {
-            let (Some(slot), Some(amount)) = (leg.slot(), more.get(leg.unit)) else { continue };
-            self.cancel_drop(slot);
-            let row = self.lineages.get_mut(slot);
+            let (Some(row_index), Some(amount)) = (leg.row_index(), more.get(leg.unit)) else { continue };
+            self.cancel_drop(row_index);
+            let row = self.lineages.get_mut(row_index);
             row.move_to_shard(u128::from(amount), is_lent || leg.unit == Unit::Slots);
             if is_new {
                 row.add_leg();
             }
-            legs.push(Leg { lineage: slot, account: row.current.number, amount });
+            legs.push(Leg { lineage: row_index, account: row.current.number, amount });
         }
         legs
     }
@@ -345,14 +350,14 @@ impl Book {
             key: None,
             end: None,
         };
-        let slot = self.shards.insert(ShardRow { shard, slot_return: SlotReturn::AtEnd });
-        self.derived.shards.add(slot, self.shards.get(slot));
-        slot
+        let row_index = self.shards.insert(ShardRow { shard, slot_return: SlotReturn::AtEnd });
+        self.derived.shards.add(row_index, self.shards.get(row_index));
+        row_index
     }
 
     fn write_issue(
         &mut self,
-        slot: u32,
+        row_index: u32,
         issue: &IssueShard,
         start: GatewayProcess,
         terms: &ShardTerms,
@@ -365,7 +370,7 @@ impl Book {
         let lineages = || legs.iter().map(|leg| self.lineages.get(leg.lineage));
         let tier = lineages().map(|lineage| tier_after_using(lineage, 0)).max().unwrap_or_default();
         let epoch_start_ms = lineages().filter_map(|lineage| lineage.current.epoch_start_ms).max();
-        self.change_shard(slot, |ShardRow { shard: row, slot_return }| {
+        self.change_shard(row_index, |ShardRow { shard: row, slot_return }| {
             for (unit, amount) in more.iter() {
                 row.amounts.set(unit, Some(row.amounts.get(unit).unwrap_or(0).plus(amount)));
             }
@@ -402,7 +407,7 @@ fn check_amounts(issue: &IssueShard) -> Result<(), Refusal> {
     for (unit, least) in issue.minimum.iter() {
         match issue.amounts.get(unit) {
             None => return Err(invalid("minimum", format!("{unit} is not asked for"))),
-            Some(asked) if least > asked => {
+            Some(requested) if least > requested => {
                 return Err(invalid("minimum", format!("{unit} is over what is asked")));
             }
             Some(_) => {}

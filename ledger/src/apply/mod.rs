@@ -5,7 +5,7 @@
 
 use crate::adjust::Adjust;
 use crate::answer::{Answer, Refusal, State};
-use crate::book::{Book, BookReservation, IdSlot, MissingEpochBounds};
+use crate::book::{Book, BookReservation, IdRow, MissingEpochBounds};
 use crate::capacity::ReserveOptions;
 use crate::command::{
     AdvanceWebhook, Correct, Freeze, PublishPlan, Release, RemoveCredential, Renew, Report, ReportUnknown,
@@ -231,7 +231,7 @@ table::commands! {
 
 /// What a command did. Its receipt is built only if somebody reads the answer.
 pub(crate) enum CommandOutcome {
-    /// The command changed or found the reservation in this slot.
+    /// The command changed or found the reservation at this row index.
     Reservation(u32),
     /// Nobody reads the answers of this entry.
     Unread,
@@ -264,7 +264,7 @@ impl Book {
     /// The answer to a command, with the receipt of its reservation.
     pub(crate) fn build_answer(&self, applied: CommandOutcome) -> Answer {
         match applied {
-            CommandOutcome::Reservation(slot) => Answer::Reservation(self.build_receipt(slot)),
+            CommandOutcome::Reservation(row_index) => Answer::Reservation(self.build_receipt(row_index)),
             CommandOutcome::Answer(answer) => answer,
             CommandOutcome::Unread => unreachable!("an entry with answers is not quiet"),
         }
@@ -277,12 +277,12 @@ impl Book {
         Some(Refusal::NeedsRules { need, in_force })
     }
 
-    /// The reservation that a command names, with its slot.
+    /// The reservation that a command names, with its row index.
     #[inline(always)]
     fn require_reservation(&self, id: ReservationId) -> Result<(u32, BookReservation), Refusal> {
         match self.find_by_id(id) {
-            Some(IdSlot::Reservation(slot)) => Ok((slot, self.reservations.get(slot))),
-            Some(IdSlot::Tombstone(_)) => Err(Refusal::WrongState { state: State::Released }),
+            Some(IdRow::Reservation(row_index)) => Ok((row_index, self.reservations.get(row_index))),
+            Some(IdRow::Tombstone(_)) => Err(Refusal::WrongState { state: State::Released }),
             None => Err(Refusal::NotFound),
         }
     }

@@ -3,7 +3,7 @@
 
 use crate::answer::{Answer, Refusal, State};
 use crate::apply::CommandOutcome;
-use crate::book::{Book, Ceiling, IdSlot};
+use crate::book::{Book, Ceiling, IdRow};
 use crate::command::Release;
 use crate::ids::{ReservationId, TenantId};
 use crate::record::Tombstone;
@@ -16,19 +16,19 @@ impl Book {
         release: &Release,
         tenant: Option<&TenantId>,
     ) -> Result<CommandOutcome, Refusal> {
-        let slot = match self.find_by_id(release.id) {
-            Some(IdSlot::Reservation(slot)) => slot,
-            Some(IdSlot::Tombstone(_)) => return Ok(Answer::Tombstone { id: release.id }.into()),
+        let row_index = match self.find_by_id(release.id) {
+            Some(IdRow::Reservation(row_index)) => row_index,
+            Some(IdRow::Tombstone(_)) => return Ok(Answer::Tombstone { id: release.id }.into()),
             None => return self.leave_tombstone(release.id, tenant),
         };
-        let mut row = self.reservations.get(slot);
+        let mut row = self.reservations.get(row_index);
         match self.current_state(&row) {
             State::Reserved | State::Expiring => {
                 let legs = self.touch_legs(&row)?;
                 self.end_legs(release.id, &legs, &Amounts::NONE);
-                Ok(self.end_reservation(slot, &mut row, State::Released, Amounts::NONE, Amounts::NONE))
+                Ok(self.end_reservation(row_index, &mut row, State::Released, Amounts::NONE, Amounts::NONE))
             }
-            State::Released => Ok(CommandOutcome::Reservation(slot)),
+            State::Released => Ok(CommandOutcome::Reservation(row_index)),
             state => Err(Refusal::WrongState { state }),
         }
     }
@@ -42,13 +42,13 @@ impl Book {
         self.check_id_is_fresh(id)?;
         self.check_ceiling(Ceiling::Reservations, tenant)?;
         let forget_at_ms = self.forget_at_ms(id.time_ms());
-        let slot = self.tombstones.insert(Tombstone {
+        let row_index = self.tombstones.insert(Tombstone {
             id,
             tenant: tenant.cloned(),
             at_ms: self.header.clock_ms,
             forget_at_ms,
         });
-        self.index_tombstone(slot);
+        self.index_tombstone(row_index);
         Ok(Answer::Tombstone { id }.into())
     }
 }

@@ -7,7 +7,7 @@ use crate::command::Renew;
 
 impl Book {
     pub(super) fn apply_renew(&mut self, renew: &Renew) -> Result<CommandOutcome, Refusal> {
-        let (slot, mut row) = self.require_reservation(renew.id)?;
+        let (row_index, mut row) = self.require_reservation(renew.id)?;
         if renew.extend_ms == 0 {
             return Err(invalid("extend_ms", "must be at least 1"));
         }
@@ -23,11 +23,11 @@ impl Book {
         }
         let until_ms = self.header.clock_ms.saturating_add(renew.extend_ms);
         if until_ms > row.expires_at_ms {
-            self.cancel_reservation_timer(slot, &row);
+            self.cancel_reservation_timer(row_index, &row);
             row.expires_at_ms = until_ms;
-            self.reservations.put(slot, &row);
-            self.schedule_reservation_timer(slot, &row);
+            self.reservations.put(row_index, &row);
+            self.schedule_reservation_timer(row_index, &row);
         }
-        Ok(CommandOutcome::Reservation(slot))
+        Ok(CommandOutcome::Reservation(row_index))
     }
 }

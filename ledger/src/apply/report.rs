@@ -45,9 +45,9 @@ impl Book {
             self.check_events(&report.request.tenant)?;
         }
         let operation = id.to_string().parse().map_err(|error| invalid("id", format!("{error}")))?;
-        let (place, mut path) = self.derived.paths.lend(&self.generations, &report.request, labels)?;
+        let (cache_index, mut path) = self.derived.paths.lend(&self.generations, &report.request, labels)?;
         let answer = self.report_on_path(&mut path, &reserve, report.used(), operation, by);
-        self.derived.paths.give_back(place, path);
+        self.derived.paths.give_back(cache_index, path);
         answer
     }
 
@@ -78,7 +78,7 @@ impl Book {
         };
         let shadow = shadow.map(Arc::new);
         let admission = Admission {
-            asked: amounts,
+            requested: amounts,
             amounts,
             tier: Tier::Normal,
             legs: legs.clone(),
@@ -94,7 +94,7 @@ impl Book {
         }
         row.operation = Some(operation);
         row.started_at_ms = self.header.clock_ms;
-        let slot = self.store_new_reservation(&row);
-        Ok(self.book_usage(slot, &mut row, &legs, used))
+        let row_index = self.store_new_reservation(&row);
+        Ok(self.book_usage(row_index, &mut row, &legs, used))
     }
 }

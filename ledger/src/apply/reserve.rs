@@ -9,7 +9,7 @@ use crate::answer::{Extras, Hold, Refusal, State, Tier};
 use crate::apply::{CommandOutcome, invalid};
 use crate::book::judge;
 use crate::book::{
-    Book, BookReservation, Ceiling, CountChange, IdSlot, Legs, LineageRequest, MissingEpochBounds, Path,
+    Book, BookReservation, Ceiling, CountChange, IdRow, Legs, LineageRequest, MissingEpochBounds, Path,
     PathLeg, RowKind, amounts_at_full_rate, can_share,
 };
 use crate::capacity::ReserveOptions;
@@ -31,7 +31,7 @@ pub(super) type NewLineages = SmallVec<[(usize, Box<Lineage>); 2]>;
 
 /// The decision on a request, ready to be booked.
 pub(super) struct Admission {
-    pub(super) asked: Amounts,
+    pub(super) requested: Amounts,
     pub(super) amounts: Amounts,
     pub(super) tier: Tier,
     pub(super) legs: Legs,
@@ -75,39 +75,39 @@ impl Book {
                 Path::from_upstream_attempt(&self.generations, &reserve.request, upstream, by_gateway)?;
             return self.reserve_on_path(&mut path, reserve, options, by_gateway);
         }
-        let (place, mut path) = self.derived.paths.lend(&self.generations, &reserve.request, labels)?;
+        let (cache_index, mut path) = self.derived.paths.lend(&self.generations, &reserve.request, labels)?;
         let answer = match path.lane {
             Lane::Enforced => self.reserve_on_path(&mut path, reserve, options, by_gateway),
             Lane::Shadow => self.reserve_in_shadow(&mut path, reserve, options, by_gateway),
         };
-        self.derived.paths.give_back(place, path);
+        self.derived.paths.give_back(cache_index, path);
         answer
     }
 
     /// The row with a reserve's id, else the one with its idempotency key.
-    pub(crate) fn find_by_id_or_key(&self, reserve: &Reserve) -> Option<IdSlot> {
+    pub(crate) fn find_by_id_or_key(&self, reserve: &Reserve) -> Option<IdRow> {
         self.find_by_id(reserve.id).or_else(|| {
-            let slot = self.find_key(&reserve.request.tenant, reserve.key.as_ref()?)?;
-            Some(IdSlot::Reservation(slot))
+            let row_index = self.find_key(&reserve.request.tenant, reserve.key.as_ref()?)?;
+            Some(IdRow::Reservation(row_index))
         })
     }
 
     /// Answers a known id or key: the same request gets the same receipt, whatever else has changed.
     pub(super) fn repeat_reserve(
         &self,
-        found: IdSlot,
+        found: IdRow,
         reserve: &Reserve,
         by_gateway: bool,
     ) -> Result<CommandOutcome, Refusal> {
         match found {
-            IdSlot::Tombstone(_) => Err(Refusal::WrongState { state: State::Released }),
-            IdSlot::Reservation(slot) => {
-                let row = self.reservations.get(slot);
+            IdRow::Tombstone(_) => Err(Refusal::WrongState { state: State::Released }),
+            IdRow::Reservation(row_index) => {
+                let row = self.reservations.get(row_index);
                 // A caller can make a reservation with the key that its gateway will use. The gateway must not run under it.
                 let is_callers =
                     by_gateway && row.id != reserve.id && row.ended.is_none() && !row.is_run_by_gateway();
                 match row.request_digest == reserve.request_digest && !is_callers {
-                    true => Ok(CommandOutcome::Reservation(slot)),
+                    true => Ok(CommandOutcome::Reservation(row_index)),
                     false => Err(Refusal::Conflict { state: self.current_state(&row) }),
                 }
             }
@@ -158,20 +158,20 @@ impl Book {
     ) -> Result<CommandOutcome, Refusal> {
         let plan = &self.generations.plan().ok_or_else(no_plan_refusal)?.published.plan;
         let route = &plan.routes[path.route];
-        let asked = path.check_request(&reserve.request, route)?;
+        let requested = path.check_request(&reserve.request, route)?;
         path.check_labels()?;
         let hold_ttl_ms = reserve.request.hold_ttl_ms.unwrap_or(route.hold_ttl_ms);
         let grace_ms = plan.expiring_grace_ms;
         self.check_accounts_under_old_rules(Lane::Enforced)?;
         self.check_legs(path)?;
-        let unopened = self.touch_path(path, &asked)?;
-        let granted = self.grant(path, &asked, &reserve.request, options, &unopened);
+        let unopened = self.touch_path(path, &requested)?;
+        let granted = self.grant(path, &requested, &reserve.request, options, &unopened);
         let (amounts, tier) =
             granted.inspect_err(|_| self.note_refusal(path, &reserve.request.amounts_least()))?;
         self.check_new_accounts(&unopened)?;
         let legs = self.hold_path(path, &amounts, unopened);
         let admission =
-            Admission { asked, amounts, tier, legs, shadow: None, hold_ttl_ms, grace_ms, by_gateway };
+            Admission { requested, amounts, tier, legs, shadow: None, hold_ttl_ms, grace_ms, by_gateway };
         Ok(self.book_reservation(path, reserve, admission))
     }
 
@@ -201,7 +201,8 @@ impl Book {
         reserve: &Reserve,
         admission: Admission,
     ) -> BookReservation {
-        let Admission { asked, amounts, tier, legs, shadow, hold_ttl_ms, grace_ms, by_gateway } = admission;
+        let Admission { requested, amounts, tier, legs, shadow, hold_ttl_ms, grace_ms, by_gateway } =
+            admission;
         let hold = self.share_hold(path, &legs);
         let now_ms = self.header.clock_ms;
         BookReservation {
@@ -221,23 +222,23 @@ impl Book {
             unknown_at_ms: 0,
             shadow,
             ended: None,
-            extras: build_extras(reserve, &asked, &amounts, by_gateway),
+            extras: build_extras(reserve, &requested, &amounts, by_gateway),
         }
     }
 
-    /// Adds a reservation to its table, and to all indexes and sums. Returns its slot.
+    /// Adds a reservation to its table, and to all indexes and sums. Returns its row index.
     pub(super) fn store_new_reservation(&mut self, row: &BookReservation) -> u32 {
         self.derived.shares.count_reservation(row, CountChange::Added);
         self.mark_values_used(&row.hold.subject.tenant, &row.hold.labels, row.lane());
         self.derived.sums.add_reservation(row);
-        let slot = self.reservations.insert(row);
-        self.derived.add_id(row.id, IdSlot::Reservation(slot));
-        self.derived.keys.add(row, slot);
-        self.derived.holds.add(&row.hold, slot);
+        let row_index = self.reservations.insert(row);
+        self.derived.add_id(row.id, IdRow::Reservation(row_index));
+        self.derived.keys.add(row, row_index);
+        self.derived.holds.add(&row.hold, row_index);
         self.derived.tally.increment(row.state);
-        self.schedule_reservation_timer(slot, row);
-        self.derived.made.reservations.increase(1);
-        slot
+        self.schedule_reservation_timer(row_index, row);
+        self.derived.new_rows.reservations.increase(1);
+        row_index
     }
 
     /// Advances the path's lineages to now. Lineages that the book does not have are returned, not stored, because a refused
@@ -248,14 +249,14 @@ impl Book {
         amounts: &Amounts,
     ) -> Result<NewLineages, MissingEpochBounds> {
         let mut unopened = NewLineages::new();
-        for place in 0..path.legs.len() {
-            self.find_leg(path, place);
-            let leg = path.legs[place];
-            match leg.slot() {
-                Some(slot) => self.touch(slot)?,
+        for leg_index in 0..path.legs.len() {
+            self.find_leg(path, leg_index);
+            let leg = path.legs[leg_index];
+            match leg.row_index() {
+                Some(row_index) => self.touch(row_index)?,
                 None if amounts.get(leg.unit).is_some() => {
                     let opened = self.open_leg(path, &leg)?;
-                    unopened.extend(opened.map(|lineage| (place, Box::new(lineage))));
+                    unopened.extend(opened.map(|lineage| (leg_index, Box::new(lineage))));
                 }
                 None => {}
             }
@@ -271,42 +272,42 @@ impl Book {
     }
 
     /// Finds the row of a path's leg, if it is no longer where it was found last.
-    fn find_leg(&self, path: &mut Path, place: usize) {
-        let leg = path.legs[place];
-        // A slot can be reused for another lineage. The row's number shows whether it is still the same one.
-        if leg.found.is_some_and(|(slot, number)| self.lineages.number(slot) == Some(number)) {
+    fn find_leg(&self, path: &mut Path, leg_index: usize) {
+        let leg = path.legs[leg_index];
+        // A row index can be reused for another lineage. The row's number shows whether it is still the same one.
+        if leg.found.is_some_and(|(row_index, number)| self.lineages.number(row_index) == Some(number)) {
             return;
         }
         let Some(plan) = self.generations.plan() else { return };
         let names = path.lineage_names(&plan.published.plan.limits[leg.limit]);
-        let slot = self.derived.find_lineage(&self.lineages, names);
-        let found = slot.and_then(|slot| Some((slot, self.lineages.number(slot)?)));
+        let row_index = self.derived.find_lineage(&self.lineages, names);
+        let found = row_index.and_then(|row_index| Some((row_index, self.lineages.number(row_index)?)));
         if found != leg.found {
-            path.legs[place].found = found;
+            path.legs[leg_index].found = found;
             path.last = None;
         }
     }
 
-    /// The path's lineages with what is asked of each.
+    /// The path's lineages with the amount that is requested of each.
     pub(super) fn list_lineage_requests<'a>(
         &'a self,
         path: &'a Path,
         amounts: &'a Amounts,
         unopened: &'a NewLineages,
     ) -> impl Iterator<Item = LineageRequest<'a>> + Clone {
-        path.legs.iter().enumerate().filter_map(move |(place, leg)| {
+        path.legs.iter().enumerate().filter_map(move |(leg_index, leg)| {
             let amount = amounts.get(leg.unit);
-            match leg.slot() {
-                Some(slot) => {
-                    let lineage = self.lineages.get(slot);
+            match leg.row_index() {
+                Some(row_index) => {
+                    let lineage = self.lineages.get(row_index);
                     Some(LineageRequest {
                         lineage,
                         amount,
-                        held_before: self.held_on_earlier_accounts(slot, lineage),
+                        held_before: self.held_on_earlier_accounts(row_index, lineage),
                     })
                 }
                 None => {
-                    let (_, lineage) = unopened.iter().find(|(known, _)| *known == place)?;
+                    let (_, lineage) = unopened.iter().find(|(known, _)| *known == leg_index)?;
                     Some(LineageRequest { lineage, amount, held_before: 0 })
                 }
             }
@@ -317,24 +318,25 @@ impl Book {
     pub(super) fn grant(
         &self,
         path: &Path,
-        asked: &Amounts,
+        requested: &Amounts,
         request: &Request,
         options: &ReserveOptions,
         unopened: &NewLineages,
     ) -> Result<(Amounts, Tier), Refusal> {
         if request.minimum.is_empty() {
-            return Ok((*asked, self.judge_path(path, asked, unopened)?));
+            return Ok((*requested, self.judge_path(path, requested, unopened)?));
         }
         // With this option, a momentary shortage of a rate limit does not reduce the grant.
         if options.full_rate {
             let granted = amounts_at_full_rate(
                 request,
-                self.list_lineage_requests(path, asked, unopened).map(|ask| ask.lineage),
+                self.list_lineage_requests(path, requested, unopened)
+                    .map(|lineage_request| lineage_request.lineage),
             );
             return Ok((granted, self.judge_path(path, &granted, unopened)?));
         }
         self.judge_path(path, &request.amounts_least(), unopened)?;
-        let granted = self.most_that_fits(path, asked, &request.minimum, unopened);
+        let granted = self.most_that_fits(path, requested, &request.minimum, unopened);
         Ok((granted, self.judge_path(path, &granted, unopened)?))
     }
 
@@ -343,14 +345,18 @@ impl Book {
     fn most_that_fits(
         &self,
         path: &Path,
-        asked: &Amounts,
+        requested: &Amounts,
         minimum: &Amounts,
         unopened: &NewLineages,
     ) -> Amounts {
-        let mut granted = *asked;
-        for ask in self.list_lineage_requests(path, minimum, unopened) {
-            let (Some(_), Some(wanted)) = (ask.amount, granted.get(ask.lineage.unit)) else { continue };
-            granted.set(ask.lineage.unit, Some(ask.lineage.clamp_to_available(wanted)));
+        let mut granted = *requested;
+        for lineage_request in self.list_lineage_requests(path, minimum, unopened) {
+            let (Some(_), Some(wanted)) = (lineage_request.amount, granted.get(lineage_request.lineage.unit))
+            else {
+                continue;
+            };
+            granted
+                .set(lineage_request.lineage.unit, Some(lineage_request.lineage.clamp_to_available(wanted)));
         }
         granted
     }
@@ -361,9 +367,9 @@ impl Book {
         amounts: &Amounts,
         unopened: &NewLineages,
     ) -> Result<Tier, Refusal> {
-        let asks = self.list_lineage_requests(path, amounts, unopened);
+        let lineage_requests = self.list_lineage_requests(path, amounts, unopened);
         let freeze = self.find_freeze_for_path(path);
-        judge(asks, freeze, self.header.clock_ms, self.header.generation, &self.calendars)
+        judge(lineage_requests, freeze, self.header.clock_ms, self.header.generation, &self.calendars)
     }
 
     /// The freeze that applies to requests on a path.
@@ -412,16 +418,16 @@ impl Book {
 
     /// Returns the hold for a new reservation. To save memory, it reuses the hold of the path's last reservation if
     /// possible. Otherwise the path remembers the new hold.
-    fn share_hold(&mut self, path: &mut Path, places: &[Leg]) -> Arc<Hold> {
+    fn share_hold(&mut self, path: &mut Path, legs: &[Leg]) -> Arc<Hold> {
         let in_shadow = path.lane == Lane::Shadow;
-        if let Some(same) = path.last.as_ref().filter(|known| can_share(known, in_shadow, places)) {
+        if let Some(same) = path.last.as_ref().filter(|known| can_share(known, in_shadow, legs)) {
             return Arc::clone(same);
         }
         let named = match self.is_recording() {
             true => Named::new(path.model.as_ref(), path.region.as_ref()).at_upstream(path.upstream.as_ref()),
             false => Named::default(),
         };
-        let hold = self.find_or_make_hold(&path.subject, &path.labels, named, path.lane, places);
+        let hold = self.find_or_make_hold(&path.subject, &path.labels, named, path.lane, legs);
         Arc::clone(path.last.insert(hold))
     }
 
@@ -430,11 +436,11 @@ impl Book {
         self.open_legs(path, unopened);
         let mut legs = Legs::new();
         for leg in &path.legs {
-            let (Some(slot), Some(amount)) = (leg.slot(), amounts.get(leg.unit)) else { continue };
-            self.cancel_drop(slot);
-            let (row, tag) = self.lineages.get_mut_with_tag(slot);
+            let (Some(row_index), Some(amount)) = (leg.row_index(), amounts.get(leg.unit)) else { continue };
+            self.cancel_drop(row_index);
+            let (row, tag) = self.lineages.get_mut_with_tag(row_index);
             row.hold(amount);
-            legs.push(Leg { lineage: slot, account: row.current.number, amount });
+            legs.push(Leg { lineage: row_index, account: row.current.number, amount });
             self.derived.tally.held_by_legs[leg.unit as usize].increase(u128::from(amount));
             self.derived.sums.hold(tag, amount);
         }
@@ -443,13 +449,13 @@ impl Book {
 
     /// Stores the lineages that `touch_path` opened.
     pub(super) fn open_legs(&mut self, path: &mut Path, unopened: NewLineages) {
-        for (place, lineage) in unopened {
-            let slot = self.lineages.insert(*lineage);
-            self.index_lineage(slot);
-            self.count_account(slot, CountChange::Added);
-            self.note_opened(slot);
-            self.derived.made.lineages.increase(1);
-            path.legs[place].found = self.lineages.number(slot).map(|number| (slot, number));
+        for (leg_index, lineage) in unopened {
+            let row_index = self.lineages.insert(*lineage);
+            self.index_lineage(row_index);
+            self.count_account(row_index, CountChange::Added);
+            self.note_opened(row_index);
+            self.derived.new_rows.lineages.increase(1);
+            path.legs[leg_index].found = self.lineages.number(row_index).map(|number| (row_index, number));
             path.last = None;
         }
     }
@@ -458,15 +464,15 @@ impl Book {
 /// The extras of a receipt: the gateway's mark, the idempotency key, and the requested amounts of units of which less was granted.
 fn build_extras(
     reserve: &Reserve,
-    asked: &Amounts,
+    requested: &Amounts,
     granted: &Amounts,
     by_gateway: bool,
 ) -> Option<Arc<Extras>> {
-    if !by_gateway && asked == granted && reserve.key.is_none() {
+    if !by_gateway && requested == granted && reserve.key.is_none() {
         return None;
     }
-    let mut cut = *asked;
-    for unit in Unit::ALL.into_iter().filter(|unit| asked.get(*unit) == granted.get(*unit)) {
+    let mut cut = *requested;
+    for unit in Unit::ALL.into_iter().filter(|unit| requested.get(*unit) == granted.get(*unit)) {
         cut.set(unit, None);
     }
     Some(Arc::new(Extras { asked: cut, key: reserve.key.clone(), by_gateway, ..Extras::default() }))
@@ -493,7 +499,7 @@ impl Route {
     }
 }
 
-/// Checks a request against its route. Returns what is asked, with defaults.
+/// Checks a request against its route. Returns the requested amounts, with defaults.
 pub(crate) fn check_request(request: &Request, route: &Route) -> Result<Amounts, Refusal> {
     let amounts = check_form(request, route)?;
     match find_unit_over_reservation_max(&amounts, route) {
@@ -529,13 +535,13 @@ pub(crate) fn check_form(request: &Request, route: &Route) -> Result<Amounts, Re
     }
 }
 
-/// Checks that each minimum is of a unit that is asked for, and not larger than what is asked.
-fn check_minimum(minimum: &Amounts, asked: &Amounts) -> Result<(), Refusal> {
+/// Checks that each minimum is of a requested unit, and not larger than the requested amount.
+fn check_minimum(minimum: &Amounts, requested: &Amounts) -> Result<(), Refusal> {
     for (unit, least) in minimum.iter() {
-        let problem = match asked.get(unit) {
+        let problem = match requested.get(unit) {
             _ if least == 0 && unit != Unit::Micros => format!("{unit} must be at least 1"),
             None => format!("{unit} is not asked for"),
-            Some(asked) if least > asked => format!("{unit} is over what is asked"),
+            Some(requested) if least > requested => format!("{unit} is over what is asked"),
             Some(_) => continue,
         };
         return Err(invalid("minimum", problem));

@@ -5,7 +5,7 @@
 //! reservation.
 
 use crate::answer::{Answer, Refusal};
-use crate::book::{Book, IdSlot, amount, keep_largest_debt};
+use crate::book::{Book, IdRow, amount, keep_largest_debt};
 use crate::dispute::{Dispute, DisputeStep, DisputedLeg, ResolveDispute, Verdict};
 use crate::exact::Exact;
 use crate::ids::ActorName;
@@ -49,7 +49,7 @@ impl Book {
         if self.lineages.get(leg.lineage).current.number == leg.account {
             self.lineages.get_mut(leg.lineage).charge(leg.amount, &mut self.derived.sink);
         } else {
-            let closed = self.find_closed_slot(&leg.make_leg());
+            let closed = self.find_closed_index(&leg.make_leg());
             self.note_closed(closed);
             let account = &mut self.closed.get_mut(closed).account;
             self.lineages.get_mut(leg.lineage).charge_closed(account, leg.amount, &mut self.derived.sink);
@@ -73,8 +73,8 @@ impl Book {
         }
         let Dispute { id, tenant, user, route, .. } = dispute.clone();
         let mut who = Who { tenant: Some(tenant), user, route, ..Who::default() };
-        if let (Some(IdSlot::Reservation(slot)), false) = (self.find_by_id(id), dispute.is_sum) {
-            let hold = self.reservations.get(slot).hold;
+        if let (Some(IdRow::Reservation(row_index)), false) = (self.find_by_id(id), dispute.is_sum) {
+            let hold = self.reservations.get(row_index).hold;
             who.model = hold.named.model().and_then(|model| model.parse().ok());
             who.region = hold.named.region().and_then(|region| region.parse().ok());
             who.labels = hold.labels.clone();
@@ -87,10 +87,10 @@ impl Book {
 
     /// From now on, a correction of the reservation finds all its usage spent on every limit.
     fn confirm_on_receipt(&mut self, dispute: &Dispute) {
-        if let (Some(IdSlot::Reservation(slot)), false) = (self.find_by_id(dispute.id), dispute.is_sum) {
-            let mut row = self.reservations.get(slot);
+        if let (Some(IdRow::Reservation(row_index)), false) = (self.find_by_id(dispute.id), dispute.is_sum) {
+            let mut row = self.reservations.get(row_index);
             row.extras_mut().disputed = None;
-            self.reservations.put(slot, &row);
+            self.reservations.put(row_index, &row);
         }
     }
 }

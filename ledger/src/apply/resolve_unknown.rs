@@ -14,7 +14,7 @@ impl Book {
         &mut self,
         resolve: &ResolveUnknown,
     ) -> Result<CommandOutcome, Refusal> {
-        let (slot, mut row) = self.require_reservation(resolve.id)?;
+        let (row_index, mut row) = self.require_reservation(resolve.id)?;
         let state = self.current_state(&row);
         if row.operation.is_none() {
             return Err(Refusal::WrongState { state });
@@ -24,7 +24,7 @@ impl Book {
         if let Some(ended) = &row.ended {
             // The executor may have settled the reservation first. Equal usage is then not a conflict.
             return match ended.actual == actual {
-                true => Ok(CommandOutcome::Reservation(slot)),
+                true => Ok(CommandOutcome::Reservation(row_index)),
                 false => Err(Refusal::Conflict { state }),
             };
         }
@@ -42,15 +42,15 @@ impl Book {
         let legs = self.touch_legs(&row)?;
         self.push_event(event);
         row.extras_mut().resolved_by = Some(resolve.actor.clone());
-        Ok(self.book_usage(slot, &mut row, &legs, actual))
+        Ok(self.book_usage(row_index, &mut row, &legs, actual))
     }
 }
 
 /// Checks that an operator names every unit that was held, if need be with 0: a missing unit does not mean unused.
-fn check_all_units_named(row: &BookReservation, said: &Amounts) -> Result<(), Refusal> {
+fn check_all_units_named(row: &BookReservation, reported: &Amounts) -> Result<(), Refusal> {
     let held = row.reserved.iter().map(|(unit, _)| unit);
     let mut silent =
-        held.filter(|unit| said.get(*unit).is_none() && !matches!(unit, Unit::Requests | Unit::Slots));
+        held.filter(|unit| reported.get(*unit).is_none() && !matches!(unit, Unit::Requests | Unit::Slots));
     match silent.next() {
         Some(unit) => Err(invalid(
             "actual",

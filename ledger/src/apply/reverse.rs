@@ -22,7 +22,7 @@ impl Book {
         let Reverse { id, amounts, actor, reason, booking } = reverse;
         let mut parts = self.reversals.get(&booking.id).map_or_else(Vec::new, |known| known.parts.clone());
         for leg in &booking.legs {
-            self.find_lineage_for_recorded_leg(leg).map_or(Ok(()), |slot| self.touch(slot))?;
+            self.find_lineage_for_recorded_leg(leg).map_or(Ok(()), |row_index| self.touch(row_index))?;
         }
         // A repeated command gets its answer again, marked as not new.
         if let Some(known) = parts.iter().find(|known| known.id == *id) {
@@ -80,7 +80,7 @@ impl Book {
             true if booking.is_reversed => Obstacle::TooOld,
             // A correction or a dispute has changed the booking since it was read for this command.
             true if self.open_ends(booking.id) != booking.open_ends => Obstacle::Changed,
-            _ if has_nothing || returned.iter().any(|(unit, asked)| Some(asked) > before.get(unit)) => {
+            _ if has_nothing || returned.iter().any(|(unit, wanted)| Some(wanted) > before.get(unit)) => {
                 Obstacle::Left(before)
             }
             _ if earlier.len() >= REVERSALS_IN_PART_MAX && !left.is_empty() => Obstacle::TooManyParts,
@@ -89,14 +89,14 @@ impl Book {
         Err(Refusal::Reversal(obstacle))
     }
 
-    /// The slot of a leg's lineage. `None`: the book has dropped it, so it has neither usage nor debt.
+    /// The row index of a leg's lineage. `None`: the book has dropped it, so it has neither usage nor debt.
     fn find_lineage_for_recorded_leg(&self, leg: &RecordedLeg) -> Option<u32> {
-        let slot = self.derived.find_lineage(&self.lineages, leg.lineage.as_ref().into());
-        slot.filter(|slot| self.lineages.get(*slot).unit == leg.unit)
+        let row_index = self.derived.find_lineage(&self.lineages, leg.lineage.as_ref().into());
+        row_index.filter(|row_index| self.lineages.get(*row_index).unit == leg.unit)
     }
 
-    fn is_in_epoch(&self, slot: u32, leg: &RecordedLeg) -> bool {
-        let lineage = self.lineages.get(slot);
+    fn is_in_epoch(&self, row_index: u32, leg: &RecordedLeg) -> bool {
+        let lineage = self.lineages.get(row_index);
         // The epoch of a withdrawn limit ends without a next one.
         let runs = lineage.epoch_end_ms.is_none_or(|end_ms| end_ms > self.header.clock_ms);
         runs && lineage.kind == LimitKind::Total
@@ -105,11 +105,11 @@ impl Book {
 
     /// Credits an amount of a leg whose lineage was touched. Returns the account whose usage it has lowered, and by how much.
     fn reverse_leg(&mut self, leg: &RecordedLeg, amount: u64) -> Option<Leg> {
-        let slot = self.find_lineage_for_recorded_leg(leg)?;
-        self.note_lineage(slot);
-        let is_in_epoch = self.is_in_epoch(slot, leg);
-        let held_before = self.held_on_earlier_accounts(slot, self.lineages.get(slot));
-        let lineage = self.lineages.get_mut(slot);
+        let row_index = self.find_lineage_for_recorded_leg(leg)?;
+        self.note_lineage(row_index);
+        let is_in_epoch = self.is_in_epoch(row_index, leg);
+        let held_before = self.held_on_earlier_accounts(row_index, self.lineages.get(row_index));
+        let lineage = self.lineages.get_mut(row_index);
         let sink = &mut self.derived.sink;
         // In the running epoch, the refund lowers the usage. After the epoch has ended, it only repays debt.
         let changed = if is_in_epoch {
@@ -117,16 +117,16 @@ impl Book {
             let amount =
                 amount.min(saturate(u128::try_from(lineage.settled_usage(held_before)).unwrap_or(0)));
             lineage.refund(amount.into(), sink);
-            Some(Leg { lineage: slot, account: lineage.current.number, amount })
+            Some(Leg { lineage: row_index, account: lineage.current.number, amount })
         } else {
             lineage.refund_after_epoch(amount.into(), sink);
             None
         };
         if changed.is_some_and(|leg| leg.amount > 0) && self.header.rules_version >= PLAIN_CHANGES {
-            self.rearm_thresholds(slot);
+            self.rearm_thresholds(row_index);
         }
-        self.store_lineage_output(slot);
-        self.schedule_drop(slot);
+        self.store_lineage_output(row_index);
+        self.schedule_drop(row_index);
         changed
     }
 
@@ -162,8 +162,8 @@ impl Book {
         // debt, up to the refunded amount.
         let ended = reverse.booking.legs.iter().filter_map(|leg| {
             let repaid = match self.find_lineage_for_recorded_leg(leg) {
-                Some(slot) if self.is_in_epoch(slot, leg) => return None,
-                Some(slot) => saturate(self.lineages.get(slot).earlier_repaid),
+                Some(row_index) if self.is_in_epoch(row_index, leg) => return None,
+                Some(row_index) => saturate(self.lineages.get(row_index).earlier_repaid),
                 None => 0,
             };
             let taken_back = leg.amount.saturating_sub(part.left.get(leg.unit).unwrap_or(0));

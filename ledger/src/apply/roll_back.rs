@@ -15,7 +15,7 @@ impl Book {
     /// forced, even if the restored plan lacks a limit that has holds.
     pub(super) fn apply_roll_back(&mut self, roll_back: &RollBack) -> Result<Answer, Refusal> {
         let generation = self.header.generation;
-        let in_force = self.generations.plan().ok_or_else(no_plan_refusal)?;
+        let active = self.generations.plan().ok_or_else(no_plan_refusal)?;
         let known = self.plan_at(roll_back.to).filter(|_| roll_back.to <= generation);
         let Some(target) = known else {
             return Err(invalid(
@@ -23,7 +23,7 @@ impl Book {
                 format!("the plan of generation {} is not kept", roll_back.to),
             ));
         };
-        if in_force.has_same_meaning(&target.plan, &target.document) {
+        if active.has_same_meaning(&target.plan, &target.document) {
             return Ok(Answer::Published { generation, changed: false });
         }
         self.check_generation(roll_back.expected_generation)?;

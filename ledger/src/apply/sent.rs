@@ -3,7 +3,7 @@
 
 use crate::answer::Refusal;
 use crate::apply::CommandOutcome;
-use crate::book::{Book, IdSlot};
+use crate::book::{Book, IdRow};
 use crate::capacity::ReserveOptions;
 use crate::command::{Command, Sender};
 use crate::labels::SentLabels;
@@ -45,6 +45,6 @@ impl Book {
 
     fn targets_gateway_reservation(&self, command: &Command) -> bool {
         let found = command.reservation().and_then(|id| self.find_by_id(id));
-        matches!(found, Some(IdSlot::Reservation(slot)) if self.reservations.get(slot).is_run_by_gateway())
+        matches!(found, Some(IdRow::Reservation(row_index)) if self.reservations.get(row_index).is_run_by_gateway())
     }
 }

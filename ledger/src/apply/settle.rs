@@ -20,20 +20,20 @@ use crate::unit::{Amounts, Unit};
 
 impl Book {
     pub(super) fn apply_settle(&mut self, settle: &Settle) -> Result<CommandOutcome, Refusal> {
-        let (slot, mut row) = self.require_reservation(settle.id)?;
+        let (row_index, mut row) = self.require_reservation(settle.id)?;
         self.check_operation(&row, &settle.operation)?;
         let state = self.current_state(&row);
         let actual = actual_amounts(&row, &settle.actual, settle.estimated)?;
         // The usage was unknown for so long that the ledger booked the held amounts. This late settlement corrects
         // them.
         if row.extras.as_ref().is_some_and(|extras| extras.settled_as_held) {
-            return self.correct_usage(slot, row, actual);
+            return self.correct_usage(row_index, row, actual);
         }
         // A repeated settlement must equal the first one.
         if let Some(ended) = &row.ended {
             let same = ended.actual == actual && row.estimate().is_some() == settle.estimated;
             return match same {
-                true => Ok(CommandOutcome::Reservation(slot)),
+                true => Ok(CommandOutcome::Reservation(row_index)),
                 false => Err(Refusal::Conflict { state }),
             };
         }
@@ -45,14 +45,14 @@ impl Book {
         if settle.estimated {
             row.extras_mut().estimate = Some(Estimate::default());
         }
-        Ok(self.book_usage(slot, &mut row, &legs, actual))
+        Ok(self.book_usage(row_index, &mut row, &legs, actual))
     }
 
     /// Ends a reservation with its usage. `legs`: those that it holds, whose lineages were touched.
     #[inline]
     pub(crate) fn book_usage(
         &mut self,
-        slot: u32,
+        row_index: u32,
         row: &mut BookReservation,
         legs: &[Leg],
         actual: Amounts,
@@ -70,7 +70,7 @@ impl Book {
             self.book_as_disputed(row, &excess);
             debts
         };
-        let applied = self.end_reservation(slot, row, state_after_settlement(&debts), actual, debts);
+        let applied = self.end_reservation(row_index, row, state_after_settlement(&debts), actual, debts);
         if let Some(breach) = breach {
             self.freeze_after_breach(row, &breach, &actual);
         }
@@ -221,16 +221,16 @@ pub(super) fn state_after_settlement(debts: &Amounts) -> State {
 /// held, others as 0, or as held if the settlement is an estimate. Slots are always 0.
 pub(super) fn actual_amounts(
     row: &BookReservation,
-    said: &Amounts,
+    reported: &Amounts,
     estimated: bool,
 ) -> Result<Amounts, Refusal> {
-    check_reserved(row, said)?;
+    check_reserved(row, reported)?;
     let mut actual = Amounts::NONE;
     for (unit, held) in row.reserved.iter() {
         let amount = match unit {
             Unit::Slots => 0,
-            Unit::Requests => said.get(unit).unwrap_or(held),
-            Unit::Tokens | Unit::Micros => said.get(unit).unwrap_or(if estimated { held } else { 0 }),
+            Unit::Requests => reported.get(unit).unwrap_or(held),
+            Unit::Tokens | Unit::Micros => reported.get(unit).unwrap_or(if estimated { held } else { 0 }),
         };
         actual.set(unit, Some(amount));
     }
@@ -238,8 +238,8 @@ pub(super) fn actual_amounts(
 }
 
 /// Refuses usage of a unit that was not reserved.
-pub(super) fn check_reserved(row: &BookReservation, said: &Amounts) -> Result<(), Refusal> {
-    match said.iter().find(|(unit, amount)| *amount > 0 && row.reserved.get(*unit).is_none()) {
+pub(super) fn check_reserved(row: &BookReservation, reported: &Amounts) -> Result<(), Refusal> {
+    match reported.iter().find(|(unit, amount)| *amount > 0 && row.reserved.get(*unit).is_none()) {
         Some((unit, _)) => Err(invalid("actual", format!("{unit} was not reserved"))),
         None => Ok(()),
     }

@@ -25,12 +25,12 @@ impl Book {
     ) -> Result<CommandOutcome, Refusal> {
         let plan = &self.generations.plan().ok_or_else(no_plan_refusal)?.published.plan;
         let route = &plan.routes[path.route];
-        let asked = check_form(&reserve.request, route)?;
+        let requested = check_form(&reserve.request, route)?;
         let hold_ttl_ms = reserve.request.hold_ttl_ms.unwrap_or(route.hold_ttl_ms);
         let grace_ms = plan.expiring_grace_ms;
-        let held = match find_unit_over_reservation_max(&asked, route) {
+        let held = match find_unit_over_reservation_max(&requested, route) {
             Some(_) => Err(ShadowDecision::Undecided(Undecided::ReservationMax)),
-            None => self.hold_in_shadow(path, &asked, &reserve.request, options),
+            None => self.hold_in_shadow(path, &requested, &reserve.request, options),
         };
         let (decision, legs) = match held {
             Ok((tier, legs)) => (ShadowDecision::Admitted { tier }, legs),
@@ -40,30 +40,33 @@ impl Book {
         // Gateways act on the tier, and the shadow lane must not change what they do.
         let tier = Tier::Normal;
         let shadow = Some(Arc::new(decision));
-        // The caller is granted all that it asked, even if less is held in the shadow lane.
-        let amounts = asked;
-        let admission = Admission { asked, amounts, tier, legs, shadow, hold_ttl_ms, grace_ms, by_gateway };
+        // The caller is granted all that it requested, even if less is held in the shadow lane.
+        let amounts = requested;
+        let admission =
+            Admission { requested, amounts, tier, legs, shadow, hold_ttl_ms, grace_ms, by_gateway };
         Ok(self.book_reservation(path, reserve, admission))
     }
 
     fn hold_in_shadow(
         &mut self,
         path: &mut Path,
-        asked: &Amounts,
+        requested: &Amounts,
         request: &Request,
         options: &ReserveOptions,
     ) -> Result<(Tier, Legs), ShadowDecision> {
         let is_full = |_| ShadowDecision::Undecided(Undecided::AccountsMax);
         self.check_accounts_under_old_rules(Lane::Shadow).map_err(is_full)?;
         self.check_legs(path).map_err(|_| ShadowDecision::Undecided(Undecided::LegsMax))?;
-        let unopened =
-            self.touch_path(path, asked).map_err(|_| ShadowDecision::Undecided(Undecided::EpochBounds))?;
-        let (amounts, tier) = self.grant(path, asked, request, options, &unopened).map_err(|refusal| {
-            refusal
-                .rejection()
-                .cloned()
-                .map_or(ShadowDecision::Undecided(Undecided::AccountsMax), ShadowDecision::Rejected)
-        })?;
+        let unopened = self
+            .touch_path(path, requested)
+            .map_err(|_| ShadowDecision::Undecided(Undecided::EpochBounds))?;
+        let (amounts, tier) =
+            self.grant(path, requested, request, options, &unopened).map_err(|refusal| {
+                refusal
+                    .rejection()
+                    .cloned()
+                    .map_or(ShadowDecision::Undecided(Undecided::AccountsMax), ShadowDecision::Rejected)
+            })?;
         self.check_new_accounts(&unopened).map_err(is_full)?;
         Ok((tier, self.hold_path(path, &amounts, unopened)))
     }

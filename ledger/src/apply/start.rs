@@ -14,25 +14,25 @@ impl Book {
             self.store_new_reservation(&row);
             return Ok(self.answer_with_receipt(&row));
         }
-        let (slot, mut row) = self.require_reservation(start.id)?;
+        let (row_index, mut row) = self.require_reservation(start.id)?;
         let state = self.current_state(&row);
         if let Some(bound) = &row.operation {
             return match *bound == start.operation {
-                true => Ok(CommandOutcome::Reservation(slot)),
+                true => Ok(CommandOutcome::Reservation(row_index)),
                 false => Err(Refusal::Conflict { state }),
             };
         }
         if state != State::Reserved {
             return Err(Refusal::WrongState { state });
         }
-        self.cancel_reservation_timer(slot, &row);
+        self.cancel_reservation_timer(row_index, &row);
         self.derived.sums.remove_reservation(&row);
         self.bind_operation(&mut row, start);
         self.derived.sums.add_reservation(&row);
         self.derived.tally.decrement(State::Reserved);
         self.derived.tally.increment(State::Started);
-        self.reservations.put(slot, &row);
-        self.schedule_reservation_timer(slot, &row);
+        self.reservations.put(row_index, &row);
+        self.schedule_reservation_timer(row_index, &row);
         Ok(self.answer_with_receipt(&row))
     }
 

@@ -21,11 +21,15 @@ impl Book {
     /// Writes the alert events of a lineage that are due. `has_spent`: the command has booked usage on it. The forecast
     /// is checked only then: it also changes with time alone, and its event must not depend on when else the book looks
     /// at the lineage.
-    pub(crate) fn announce_crossings(&mut self, slot: u32, has_spent: bool) {
-        if self.lineages.find(slot).is_some_and(|row| row.held_full_since_ms > 0 && !row.is_nearly_full()) {
-            self.lineages.get_mut(slot).held_full_since_ms = 0;
+    pub(crate) fn announce_crossings(&mut self, row_index: u32, has_spent: bool) {
+        if self
+            .lineages
+            .find(row_index)
+            .is_some_and(|row| row.held_full_since_ms > 0 && !row.is_nearly_full())
+        {
+            self.lineages.get_mut(row_index).held_full_since_ms = 0;
         }
-        let Some(row) = self.lineages.find(slot) else { return };
+        let Some(row) = self.lineages.find(row_index) else { return };
         let Some(ladder) = row.ladder else { return };
         let tiers =
             [(ladder.alert_percent, Tier::DegradedLight), (ladder.degrade_percent, Tier::DegradedHeavy)];
@@ -40,7 +44,7 @@ impl Book {
             return;
         }
         let Some(ratio) =
-            row.alert_ratio(self.held_on_earlier_accounts(slot, row), self.header.rules_version)
+            row.alert_ratio(self.held_on_earlier_accounts(row_index, row), self.header.rules_version)
         else {
             return;
         };
@@ -57,38 +61,38 @@ impl Book {
             }
             untold &= !threshold_bit(percent);
             if of_tiers & threshold_bit(percent) == 0 {
-                self.push_threshold_event(slot, percent, Tier::Normal, ratio);
+                self.push_threshold_event(row_index, percent, Tier::Normal, ratio);
             }
             // Both tiers may begin at one threshold.
             for (_, tier) in tiers.into_iter().filter(|(begins, _)| *begins == percent) {
-                self.push_threshold_event(slot, percent, tier, ratio);
+                self.push_threshold_event(row_index, percent, tier, ratio);
             }
         }
         if tells_forecast {
-            self.push_threshold_event(slot, FORECAST, Tier::Normal, ratio);
+            self.push_threshold_event(row_index, FORECAST, Tier::Normal, ratio);
         }
     }
 
     /// Allows the alerts of those thresholds again that the lineage is now below.
-    pub(crate) fn rearm_thresholds(&mut self, slot: u32) {
-        let held_before = self.held_on_earlier_accounts(slot, self.lineages.get(slot));
-        self.lineages.get_mut(slot).rearm_alerts(held_before, self.header.rules_version);
+    pub(crate) fn rearm_thresholds(&mut self, row_index: u32) {
+        let held_before = self.held_on_earlier_accounts(row_index, self.lineages.get(row_index));
+        self.lineages.get_mut(row_index).rearm_alerts(held_before, self.header.rules_version);
     }
 
     /// What the book must record if a lineage refuses this request. `None`: it does not refuse, or there is nothing new
     /// to record.
     pub(crate) fn find_refusal_alert(
         &self,
-        ask: &LineageRequest<'_>,
+        request: &LineageRequest<'_>,
         path: &Path,
         now_ms: u64,
     ) -> Option<RefusalAlert> {
         let route =
             &self.plan().filter(|_| self.header.rules_version >= SPENT_ALERTS)?.plan.routes[path.route];
-        let reason = find_refusal_reason(ask).filter(|_| self.find_freeze_for_path(path).is_none())?;
-        ask.lineage.find_refusal_alert(
+        let reason = find_refusal_reason(request).filter(|_| self.find_freeze_for_path(path).is_none())?;
+        request.lineage.find_refusal_alert(
             reason,
-            ask.held_before,
+            request.held_before,
             now_ms,
             route.usage_deadline_ms.min(HELD_FULL_MS_MAX),
         )
@@ -98,22 +102,24 @@ impl Book {
     #[cold]
     pub(crate) fn note_refusal(&mut self, path: &Path, least: &Amounts) {
         let now_ms = self.header.clock_ms;
-        for (slot, unit) in path.legs.iter().filter_map(|leg| Some((leg.slot()?, leg.unit))) {
+        for (row_index, unit) in path.legs.iter().filter_map(|leg| Some((leg.row_index()?, leg.unit))) {
             if self.header.rules_version < SPENT_ALERTS {
                 return;
             }
             // A lowered limit may have reached a threshold. Its event must come first, since it arms the event of a refusal.
-            self.announce_crossings(slot, false);
-            let lineage = self.lineages.get(slot);
-            let ask = LineageRequest {
+            self.announce_crossings(row_index, false);
+            let lineage = self.lineages.get(row_index);
+            let request = LineageRequest {
                 lineage,
                 amount: least.get(unit),
-                held_before: self.held_on_earlier_accounts(slot, lineage),
+                held_before: self.held_on_earlier_accounts(row_index, lineage),
             };
-            match self.find_refusal_alert(&ask, path, now_ms).zip(ratio(lineage, 0)) {
-                Some((RefusalAlert::HeldFull, _)) => self.lineages.get_mut(slot).held_full_since_ms = now_ms,
+            match self.find_refusal_alert(&request, path, now_ms).zip(ratio(lineage, 0)) {
+                Some((RefusalAlert::HeldFull, _)) => {
+                    self.lineages.get_mut(row_index).held_full_since_ms = now_ms
+                }
                 Some((RefusalAlert::Refusing, ratio)) => {
-                    self.push_threshold_event(slot, REFUSING, Tier::Normal, ratio)
+                    self.push_threshold_event(row_index, REFUSING, Tier::Normal, ratio)
                 }
                 None => {}
             }
@@ -121,14 +127,14 @@ impl Book {
     }
 
     #[cold]
-    fn push_threshold_event(&mut self, slot: u32, percent: u8, tier: Tier, ratio: (u128, u128)) {
-        let row = self.lineages.get_mut(slot);
+    fn push_threshold_event(&mut self, row_index: u32, percent: u8, tier: Tier, ratio: (u128, u128)) {
+        let row = self.lineages.get_mut(row_index);
         // Each new threshold allows the alert about refusals again.
         if percent != FORECAST {
             row.crossed &= !threshold_bit(REFUSING);
         }
         row.crossed |= threshold_bit(percent);
-        let row = self.lineages.get(slot);
+        let row = self.lineages.get(row_index);
         let progress = (self.header.rules_version >= NEIGHBOURS)
             .then(|| Box::new(self.build_progress(row, percent, ratio)));
         let lineage = Arc::clone(&row.key);

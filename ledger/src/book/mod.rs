@@ -125,7 +125,7 @@ pub(crate) use reservations::paths::{Path, PathLeg};
 pub(crate) use reservations::row::{BookReservation, Legs, can_share};
 pub(crate) use reservations::shadow::CountChange;
 pub(crate) use store::bytes::RowBytes;
-pub(crate) use store::derived::IdSlot;
+pub(crate) use store::derived::IdRow;
 pub(crate) use store::hashing::{hash_freeze, hash_plan, hash_tenant};
 pub(crate) use usage::amount;
 
@@ -262,7 +262,7 @@ impl Book {
     /// Ends the entry: does more timer work if that is behind, and hashes the rows that the entry touched.
     pub fn end_entry(&mut self) {
         self.do_extra_timer_work();
-        self.derived.openings.clear();
+        self.derived.templates.clear();
         let bytes = &mut self.derived.bytes;
         self.lineages.hash_dirty(bytes);
         self.closed.hash_dirty(bytes);

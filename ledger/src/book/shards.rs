@@ -36,7 +36,7 @@ struct RouteShardSums {
 #[derive(Debug, Default)]
 pub(crate) struct ShardIndex {
     ids: BTreeMap<ShardId, u32>,
-    /// (when its next timer work is due, slot)
+    /// (when its next timer work is due, row index)
     due: BTreeSet<(u64, u32)>,
     /// Shards whose usage has not been reported yet.
     open: u64,
@@ -59,9 +59,9 @@ impl ShardIndex {
     }
 
     /// Adds a row. Call [`ShardIndex::remove`] before the row changes.
-    pub(crate) fn add(&mut self, slot: u32, row: &ShardRow) {
-        self.ids.insert(row.id, slot);
-        self.due.insert((row.due_ms(), slot));
+    pub(crate) fn add(&mut self, row_index: u32, row: &ShardRow) {
+        self.ids.insert(row.id, row_index);
+        self.due.insert((row.due_ms(), row_index));
         self.open.increase(u64::from(row.state.is_open()));
         if !row.counts_against_caps() {
             return;
@@ -75,9 +75,9 @@ impl ShardIndex {
     }
 
     /// Removes a row.
-    pub(crate) fn remove(&mut self, slot: u32, row: &ShardRow) {
+    pub(crate) fn remove(&mut self, row_index: u32, row: &ShardRow) {
         self.ids.remove(&row.id);
-        self.due.remove(&(row.due_ms(), slot));
+        self.due.remove(&(row.due_ms(), row_index));
         self.open.decrease(u64::from(row.state.is_open()));
         let Some(out) = self.out.get_mut(&row.route).filter(|_| row.counts_against_caps()) else { return };
         let Some(one) = out.by_gateway.get_mut(row.holder.name()) else { return };
@@ -139,33 +139,34 @@ impl ShardRow {
 
 impl Book {
     /// Changes a shard and updates the indexes.
-    pub(crate) fn change_shard(&mut self, slot: u32, change: impl FnOnce(&mut ShardRow)) {
-        self.derived.shards.remove(slot, self.shards.get(slot));
-        let row = self.shards.get_mut(slot);
+    pub(crate) fn change_shard(&mut self, row_index: u32, change: impl FnOnce(&mut ShardRow)) {
+        self.derived.shards.remove(row_index, self.shards.get(row_index));
+        let row = self.shards.get_mut(row_index);
         change(row);
-        self.derived.shards.add(slot, row);
+        self.derived.shards.add(row_index, row);
     }
 
     /// Does due timer work of shards and registrations, a bounded amount of it.
     pub(crate) fn run_shard_timers(&mut self, now_ms: u64) {
         for _ in 0..self.timer_work_limits().timers {
-            let Some(&(due_ms, slot)) = self.derived.shards.due.first() else { break };
+            let Some(&(due_ms, row_index)) = self.derived.shards.due.first() else { break };
             if due_ms > now_ms {
                 break;
             }
-            match self.shards.get(slot).state {
-                ShardState::Issued => self.change_shard(slot, |row| row.state = ShardState::Expired),
+            match self.shards.get(row_index).state {
+                ShardState::Issued => self.change_shard(row_index, |row| row.state = ShardState::Expired),
                 ShardState::Expired => {
                     // An expired shard has two timers: one returns its concurrency slots, the other ends the wait for
                     // its report.
-                    let is_lost = due_ms == self.shards.get(slot).lost_at_ms;
-                    let served = if is_lost { self.lose_shard(slot) } else { self.return_shard_slots(slot) };
+                    let is_lost = due_ms == self.shards.get(row_index).lost_at_ms;
+                    let served =
+                        if is_lost { self.lose_shard(row_index) } else { self.return_shard_slots(row_index) };
                     if served.is_err() {
                         // Epoch bounds are missing. This shard and the rest wait until the leader sends them.
                         break;
                     }
                 }
-                ShardState::Closed | ShardState::Lost | ShardState::Corrected => self.forget_shard(slot),
+                ShardState::Closed | ShardState::Lost | ShardState::Corrected => self.forget_shard(row_index),
             }
             self.finish_touched();
         }
@@ -173,9 +174,9 @@ impl Book {
     }
 
     /// Returns the slots of an expired shard. Its gateway may still report the usage of the other units.
-    fn return_shard_slots(&mut self, slot: u32) -> Result<(), MissingEpochBounds> {
-        self.touch_shard(slot)?;
-        let row = self.shards.get(slot);
+    fn return_shard_slots(&mut self, row_index: u32) -> Result<(), MissingEpochBounds> {
+        self.touch_shard(row_index)?;
+        let row = self.shards.get(row_index);
         let generation = row.generation;
         for leg in &row.legs.clone() {
             if self.lineages.get(leg.lineage).unit == Unit::Slots {
@@ -183,14 +184,14 @@ impl Book {
                 self.end_shard_leg(leg, ShardLegEnd { allocated: slots, back: slots, over: 0 }, generation);
             }
         }
-        self.change_shard(slot, |row| row.slot_return = SlotReturn::Done);
+        self.change_shard(row_index, |row| row.slot_return = SlotReturn::Done);
         Ok(())
     }
 
     /// Ends a shard whose usage nobody reported in time. All of it counts as used, except slots, which are never used up.
-    fn lose_shard(&mut self, slot: u32) -> Result<(), MissingEpochBounds> {
-        self.touch_shard(slot)?;
-        let row = self.shards.get(slot);
+    fn lose_shard(&mut self, row_index: u32) -> Result<(), MissingEpochBounds> {
+        self.touch_shard(row_index)?;
+        let row = self.shards.get(row_index);
         let mut unknown = row.amounts;
         let mut back = Amounts::NONE;
         if let Some(slots) = row.amounts.get(Unit::Slots) {
@@ -204,26 +205,26 @@ impl Book {
             false => ShardUsage { spent: unknown, ..ShardUsage::default() },
         };
         // Nothing was used beyond the shard. `true`: the shard was open until now.
-        self.end_shard_legs(slot, &back, &Amounts::NONE, true);
+        self.end_shard_legs(row_index, &back, &Amounts::NONE, true);
         let state = if is_lent { ShardState::Lost } else { ShardState::Closed };
-        self.end_shard(slot, state, said, back, None);
+        self.end_shard(row_index, state, said, back, None);
         if is_lent {
-            let event = self.shards.get(slot).to_event(ShardStep::Lost, &said);
+            let event = self.shards.get(row_index).to_event(ShardStep::Lost, &said);
             self.push_event(EventKind::Shard(Box::new(event)));
         }
         Ok(())
     }
 
     /// Advances the limits that a shard was taken from to now. After an error the command must be refused.
-    pub(crate) fn touch_shard(&mut self, slot: u32) -> Result<(), MissingEpochBounds> {
-        let legs = self.shards.get(slot).legs.clone();
+    pub(crate) fn touch_shard(&mut self, row_index: u32) -> Result<(), MissingEpochBounds> {
+        let legs = self.shards.get(row_index).legs.clone();
         legs.iter().try_for_each(|leg| self.touch(leg.lineage))
     }
 
     /// Books on a shard's accounts what comes back and what was used beyond the shard, per unit. `ends`: the shard was open
     /// until now. The caller has advanced the limits to now.
-    pub(crate) fn end_shard_legs(&mut self, slot: u32, back: &Amounts, over: &Amounts, ends: bool) {
-        let row = self.shards.get(slot);
+    pub(crate) fn end_shard_legs(&mut self, row_index: u32, back: &Amounts, over: &Amounts, ends: bool) {
+        let row = self.shards.get(row_index);
         let legs = row.legs.clone();
         let generation = row.generation;
         let was_lent = Unit::ALL.map(|unit| ends && row.returns_unused(unit));
@@ -241,7 +242,7 @@ impl Book {
             };
             self.end_shard_leg(leg, end, generation);
         }
-        self.add_shard_end(slot, back, over, ends);
+        self.add_shard_end(row_index, back, over, ends);
     }
 
     fn end_shard_leg(&mut self, leg: &Leg, end: ShardLegEnd, generation: u64) {
@@ -250,7 +251,7 @@ impl Book {
         if lineage.current.number == leg.account {
             self.lineages.get_mut(leg.lineage).end_shard_current(end, &mut self.derived.sink);
         } else {
-            let closed = self.find_closed_slot(leg);
+            let closed = self.find_closed_index(leg);
             self.note_closed(closed);
             let lineage = self.lineages.get_mut(leg.lineage);
             let account = &mut self.closed.get_mut(closed).account;
@@ -263,7 +264,7 @@ impl Book {
     /// Stores how a shard ended. Its accounts must be booked already.
     pub(crate) fn end_shard(
         &mut self,
-        slot: u32,
+        row_index: u32,
         state: ShardState,
         said: ShardUsage,
         back: Amounts,
@@ -271,7 +272,7 @@ impl Book {
     ) {
         let at_ms = self.header.clock_ms;
         let revision = self.header.revision;
-        let row = self.shards.get(slot);
+        let row = self.shards.get(row_index);
         let mut forget_at_ms = self.forget_at_ms(row.id.time_ms());
         // A shard with unknown usage is kept longer, so that an operator can correct it.
         if !said.unknown.is_empty() {
@@ -281,7 +282,7 @@ impl Book {
             let window_ms = window_ms.unwrap_or(CORRECTION_WINDOW_MS);
             forget_at_ms = forget_at_ms.max(at_ms.saturating_add(window_ms));
         }
-        self.change_shard(slot, |row| {
+        self.change_shard(row_index, |row| {
             row.state = state;
             row.end = Some(Box::new(ShardEnd {
                 at_ms,
@@ -296,25 +297,25 @@ impl Book {
     }
 
     /// Forgets an ended shard. If its id is still recent enough to be accepted as new, the shard is kept longer.
-    fn forget_shard(&mut self, slot: u32) {
-        let id = self.shards.get(slot).id;
+    fn forget_shard(&mut self, row_index: u32) {
+        let id = self.shards.get(row_index).id;
         if id.time_ms() >= self.header.id_floor_ms {
             let at_ms = self.postponed_forget_time_ms(id.time_ms());
-            self.change_shard(slot, |row| {
+            self.change_shard(row_index, |row| {
                 if let Some(end) = row.end.as_mut() {
                     end.forget_at_ms = at_ms;
                 }
             });
             return;
         }
-        self.derived.shards.remove(slot, self.shards.get(slot));
-        let row = self.shards.remove(slot);
+        self.derived.shards.remove(row_index, self.shards.get(row_index));
+        let row = self.shards.remove(row_index);
         for leg in &row.legs {
             let amount = u128::from(leg.amount);
             if self.lineages.get(leg.lineage).current.number == leg.account {
                 self.lineages.get_mut(leg.lineage).current.shards_past.increase(amount);
             } else {
-                let closed = self.find_closed_slot(leg);
+                let closed = self.find_closed_index(leg);
                 self.closed.get_mut(closed).account.shards_past.increase(amount);
             }
             self.forget_leg(leg);
@@ -352,7 +353,7 @@ impl Book {
 
     /// Shards from an id on, in the order of their ids.
     pub fn shards_from(&self, id: ShardId) -> impl Iterator<Item = &Shard> {
-        self.derived.shards.ids.range(id..).map(|(_, slot)| &self.shards.get(*slot).shard)
+        self.derived.shards.ids.range(id..).map(|(_, row_index)| &self.shards.get(*row_index).shard)
     }
 
     /// The number of shards whose usage has not been reported yet.

@@ -157,8 +157,8 @@ impl Book {
     }
 
     /// Adds the row of a shard that ends or is corrected. The arguments are those of [`Book::end_shard_legs`].
-    pub(crate) fn add_shard_end(&mut self, slot: u32, back: &Amounts, over: &Amounts, ends: bool) {
-        let shard = self.shards.get(slot).clone();
+    pub(crate) fn add_shard_end(&mut self, row_index: u32, back: &Amounts, over: &Amounts, ends: bool) {
+        let shard = self.shards.get(row_index).clone();
         let legs_before = self.derived.rows.legs.len();
         for leg in &shard.legs {
             let unit = self.lineages.get(leg.lineage).unit;
@@ -230,10 +230,12 @@ impl BookSnapshot {
         }
         let mut closed: BTreeMap<u32, Vec<&Account>> = BTreeMap::new();
         self.closed.iter().for_each(|(_, row)| closed.entry(row.lineage).or_default().push(&row.account));
-        for (slot, lineage) in self.lineages.iter().filter(|(_, row)| row.kind == LimitKind::Total) {
-            for account in closed.remove(&slot).into_iter().flatten().chain([&lineage.current]) {
+        for (row_index, lineage) in self.lineages.iter().filter(|(_, row)| row.kind == LimitKind::Total) {
+            for account in closed.remove(&row_index).into_iter().flatten().chain([&lineage.current]) {
                 let mut booked = account.columns.booked();
-                booked.by_shards.decrease(in_open_shards.get(&(slot, account.number)).copied().unwrap_or(0));
+                booked
+                    .by_shards
+                    .decrease(in_open_shards.get(&(row_index, account.number)).copied().unwrap_or(0));
                 visit(lineage, account, booked);
             }
         }

@@ -26,7 +26,7 @@ pub struct ReserveOptions {
 pub struct Wait {
     /// How much longer the caller would wait.
     pub left_ms: u64,
-    /// The caller's place in the queue: the id of its first reserve. `None` until the caller was told to wait.
+    /// The caller's place in the line: the id of its first reserve. `None` until the caller was told to wait.
     pub place: Option<ReservationId>,
 }
 

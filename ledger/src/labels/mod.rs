@@ -191,8 +191,8 @@ fn split_at_end(text: &str) -> Option<(&str, &str)> {
 /// `project=atlas run="nightly build"`.
 impl fmt::Display for Labels {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, (name, value)) in self.iter().enumerate() {
-            write!(f, "{}{name}={}", if place > 0 { " " } else { "" }, Quoted(value))?;
+        for (index, (name, value)) in self.iter().enumerate() {
+            write!(f, "{}{name}={}", if index > 0 { " " } else { "" }, Quoted(value))?;
         }
         Ok(())
     }

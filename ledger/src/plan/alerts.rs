@@ -11,7 +11,7 @@ use crate::limits::NOTIFY_THRESHOLDS_MAX;
 /// The `notify` setting among a limit's thresholds: events that change no tier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Notify {
-    /// Ascending. Unused places are 0 and come last.
+    /// Ascending. Unused elements are 0 and come last.
     percents: [u8; NOTIFY_THRESHOLDS_MAX],
     forecast: bool,
 }

@@ -40,7 +40,7 @@ pub struct Metered {
     pub options: BTreeMap<String, String>,
 }
 
-/// One line of a [`Bill`].
+/// One item of a [`Bill`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BillItem {
     /// A class of tokens, or another quantity.

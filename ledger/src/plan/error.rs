@@ -1,6 +1,6 @@
 //! Errors in documents.
 
-/// One error in a document, with its place.
+/// One error in a document, with its location.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {path}: {problem}")]
 pub struct PlanError {

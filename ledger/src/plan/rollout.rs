@@ -33,8 +33,8 @@ pub enum RolloutBy {
 }
 
 impl Rollout {
-    /// The lane of a subject on a route. A subject always maps to the same place from 0 to 99, so a larger share only adds
-    /// subjects to the enforced lane.
+    /// The lane of a subject on a route. A subject always maps to the same percentile from 0 to 99, so a larger share
+    /// only adds subjects to the enforced lane.
     pub fn lane(self, route: &RouteName, tenant: &TenantId, user: Option<&UserId>) -> Lane {
         let enforced = match self {
             Rollout::Shadow => false,
@@ -48,8 +48,9 @@ impl Rollout {
     }
 }
 
-/// A subject's place on a route, 0 to 99. It is the upper half of the 128-bit product of 100 and the 64-bit hash (XXH3, seed 0)
-/// of `holdfast.rollout.v1 NUL route NUL tenant [NUL user]`. It must never change: a published plan depends on it.
+/// A subject's percentile on a route, 0 to 99. It is the upper half of the 128-bit product of 100 and the 64-bit hash
+/// (XXH3, seed 0) of `holdfast.rollout.v1 NUL route NUL tenant [NUL user]`. It must never change: a published plan
+/// depends on it.
 fn compute_percentile(route: &RouteName, tenant: &TenantId, user: Option<&UserId>) -> u8 {
     let mut bytes = Vec::with_capacity(128);
     bytes.extend_from_slice(b"holdfast.rollout.v1");
@@ -75,15 +76,15 @@ mod tests {
 
     /// A change here moves live subjects between lanes.
     #[test]
-    fn places_are_pinned() {
-        let places = [
+    fn percentiles_are_pinned() {
+        let percentiles = [
             at("chat", "acme", None),
             at("chat", "acme", Some("ada")),
             at("chat", "beta", None),
             at("embeddings", "acme", None),
             at("chat.generate", "demo", Some("u1")),
         ];
-        assert_eq!(places, [55, 37, 27, 38, 64]);
+        assert_eq!(percentiles, [55, 37, 27, 38, 64]);
     }
 
     #[test]

@@ -253,10 +253,10 @@ impl Run {
     }
 
     /// Asks the book about the reserve that a line would be with that verb.
-    fn described<T>(&mut self, text: &str, ask: impl Fn(&Book, &Reserve, &SentLabels, u64) -> T) -> T {
+    fn described<T>(&mut self, text: &str, query: impl Fn(&Book, &Reserve, &SentLabels, u64) -> T) -> T {
         let command = self.command(&Words::of(&format!("reserve {}", text.split_once(' ').unwrap().1)), &[]);
         let Command::Reserve(reserve) = command.plain() else { unreachable!() };
-        ask(&self.book, reserve, command.labels(), self.now_ms)
+        query(&self.book, reserve, command.labels(), self.now_ms)
     }
 
     /// `repeat 50 reserve r{i} …`: runs a command several times and counts equal answers.
@@ -295,13 +295,13 @@ impl Run {
         let answers = self.book.apply_entry(&header, std::slice::from_ref(command));
         let twins = self.twin.apply_entry(&header, std::slice::from_ref(command));
         self.bookings.take(&self.book);
-        let place = format!("{} revision {}", self.name, self.book.revision());
-        assert_eq!(answers, twins, "{place}: the replicas answer differently");
-        assert_eq!(self.book.digest(), self.twin.digest(), "{place}: the replicas' digests differ");
+        let location = format!("{} revision {}", self.name, self.book.revision());
+        assert_eq!(answers, twins, "{location}: the replicas answer differently");
+        assert_eq!(self.book.digest(), self.twin.digest(), "{location}: the replicas' digests differ");
         let audit = self.book.audit();
-        assert!(audit.ok, "{place}: {:#?}", audit.violations);
+        assert!(audit.ok, "{location}: {:#?}", audit.violations);
         let snapshot = self.book.snapshot();
-        self.twin = Book::restore(snapshot.records()).unwrap_or_else(|error| panic!("{place}: {error}"));
+        self.twin = Book::restore(snapshot.records()).unwrap_or_else(|error| panic!("{location}: {error}"));
         let answer = answers.into_iter().next().unwrap();
         if let Some(previewed) = previewed {
             let refused = match &answer {
@@ -310,7 +310,7 @@ impl Run {
                 Answer::Refused(refusal) => Some(refusal.clone()),
                 _ => None,
             };
-            assert_eq!(previewed, refused, "{place}: the preview said otherwise");
+            assert_eq!(previewed, refused, "{location}: the preview said otherwise");
         }
         if let Answer::Reservation(receipt) = &answer {
             self.note_state(receipt.id, receipt.state.as_str());

@@ -281,18 +281,18 @@ fn account(account: &Account) -> String {
 /// Every account of the book as a line, by lineage and number.
 pub fn accounts(book: &mut Book) -> BTreeMap<(String, u32), String> {
     let snapshot = book.snapshot();
-    let mut slots = BTreeMap::new();
+    let mut lineage_keys = BTreeMap::new();
     let mut shown = BTreeMap::new();
     for record in snapshot.records() {
         match record {
-            Record::Lineage(slot, row) => {
+            Record::Lineage(row_index, row) => {
                 let debt = if row.debt > 0 { format!(", lineage debt {}", row.debt) } else { String::new() };
                 let line = format!("{}{debt}", account(&row.current));
                 shown.insert((row.key.to_string(), row.current.number), line);
-                slots.insert(slot, row.key.to_string());
+                lineage_keys.insert(row_index, row.key.to_string());
             }
             Record::ClosedAccount(_, row) => {
-                let key = slots.get(&row.lineage).cloned().unwrap();
+                let key = lineage_keys.get(&row.lineage).cloned().unwrap();
                 shown.insert((key, row.account.number), format!("{} (closed)", account(&row.account)));
             }
             _ => {}

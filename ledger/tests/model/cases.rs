@@ -8,7 +8,7 @@ use crate::drive::{Outcome, run};
 use crate::epochs::BEGIN_MS;
 use crate::lineage::Balance;
 use crate::plans::Scale;
-use crate::script::{Act, Asker, Id, Marks, Script, Step};
+use crate::script::{Act, Caller, Id, Marks, Script, Step};
 use crate::shrink::report;
 use crate::subject::{Key, Subject};
 
@@ -19,8 +19,8 @@ struct Writer {
     last: u64,
 }
 
-const SUBJECT: Asker =
-    Asker { tenant: 0, user: Some(0), route: 0, model: None, region: None, marks: Marks::NONE };
+const SUBJECT: Caller =
+    Caller { tenant: 0, user: Some(0), route: 0, model: None, region: None, marks: Marks::NONE };
 
 impl Writer {
     fn new(limits: &str) -> Writer {

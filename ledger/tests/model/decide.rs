@@ -56,18 +56,18 @@ pub fn reason_rank(reason: Reason) -> u8 {
 
 /// Whether a limit refuses an amount, and why.
 pub fn hit(balance: &Balance, amount: u64) -> Option<Reason> {
-    let ask = i128::from(amount);
+    let requested = i128::from(amount);
     if matches!(balance.rule.as_ref()?, Rule::Unlimited { .. }) {
         return None;
     }
     let most_ever = balance.most_ever;
-    if balance.debt == 0 && ask <= balance.available {
+    if balance.debt == 0 && requested <= balance.available {
         None
-    } else if ask > most_ever.max(balance.available) {
+    } else if requested > most_ever.max(balance.available) {
         Some(Reason::NeverFits)
     } else if balance.debt > 0 {
         Some(Reason::Debt)
-    } else if balance.available + balance.held >= ask {
+    } else if balance.available + balance.held >= requested {
         Some(Reason::Held)
     } else {
         Some(Reason::Spent)

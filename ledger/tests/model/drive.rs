@@ -395,9 +395,9 @@ pub fn leaves_no_trace(script: &Script, lane: Lane) -> Result<usize, Difference>
         }
     }
     let last = |text: String| Difference { step: script.steps.len() - 1, text };
-    let (lines, lines_alone) = (enforced_quotas(&with), enforced_quotas(&without));
-    if lines != lines_alone {
-        return Err(last(format!("with the lane: {lines:#?}\nand without: {lines_alone:#?}")));
+    let (quotas, quotas_alone) = (enforced_quotas(&with), enforced_quotas(&without));
+    if quotas != quotas_alone {
+        return Err(last(format!("with the lane: {quotas:#?}\nand without: {quotas_alone:#?}")));
     }
     let (told, told_alone) = (enforced_events(&with, &left_out), enforced_events(&without, &left_out));
     if told != told_alone {
@@ -418,14 +418,14 @@ fn without_keys(script: &Script) -> Script {
 
 fn enforced_quotas(book: &Book) -> Vec<QuotaLine> {
     let at_ms = book.clock_ms() + 4_321;
-    let mut lines = book.quota_global(Lane::Enforced, at_ms);
+    let mut quotas = book.quota_global(Lane::Enforced, at_ms);
     for tenant in ["t0", "t1"].map(|tenant| tenant.parse().unwrap()) {
         for user in [None, Some("u0"), Some("u1")] {
             let user = user.map(|user| user.parse().unwrap());
-            lines.extend(book.quota(&tenant, user.as_ref(), at_ms));
+            quotas.extend(book.quota(&tenant, user.as_ref(), at_ms));
         }
     }
-    lines
+    quotas
 }
 
 /// The events of the enforced lane with their times. Without their numbers, which count the events of both lanes.

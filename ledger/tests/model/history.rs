@@ -13,8 +13,8 @@ use crate::verdict::{Sketch, Verdict};
 
 impl Model {
     /// Whether amounts that did not fit would fit at a later time, if nothing else happened until then.
-    pub fn fits(&self, asks: &[(Key, u64)], at_ms: u64) -> bool {
-        asks.iter().all(|(key, amount)| hit(&self.balance(key, at_ms), *amount).is_none())
+    pub fn fits(&self, needs: &[(Key, u64)], at_ms: u64) -> bool {
+        needs.iter().all(|(key, amount)| hit(&self.balance(key, at_ms), *amount).is_none())
     }
 
     /// The rule of a lineage in an era.

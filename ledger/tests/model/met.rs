@@ -22,14 +22,14 @@ impl Model {
         };
         let mut limits = row.legs.iter().filter_map(|(key, _)| plan.limit(&key.limit));
         let is_by_model = limits.any(|limit| scope_of(limit).contains(&Dimension::Model));
-        let asked = Subject::of_request(&row.request);
+        let requested = Subject::of_request(&row.request);
         let is_beside = |frozen: &Subject| frozen.only(|of| of != Dimension::Model).covers(&row.subject);
         self.meet([
             ("money: 0 held", free().next().is_some()),
             ("money: 0 held on nothing", free().any(is_used_up)),
-            ("model: absent", is_by_model && !asked.has(Dimension::Model)),
+            ("model: absent", is_by_model && !requested.has(Dimension::Model)),
             ("model: admitted beside a frozen one", self.frozen.iter().any(is_beside)),
-            ("match: does not fit", plan.limits.iter().any(|limit| !asked.fits(&limit.matches))),
+            ("match: does not fit", plan.limits.iter().any(|limit| !requested.fits(&limit.matches))),
         ]);
         row.legs.iter().for_each(|(key, _)| self.meet_amounts(key));
     }
@@ -40,7 +40,7 @@ impl Model {
         let (counts, is_whole) =
             (era.amount_of(key).is_some(), amounts.iter().any(|(of, _)| **of == key.subject));
         let has_tier = key.limit.as_str() == "u-run-total"
-            && self.placed(key.subject.clone()).get(Dimension::Tier) == Some("gold");
+            && self.with_tenant_labels(key.subject.clone()).get(Dimension::Tier) == Some("gold");
         let cases = [
             ("amount: for some values", counts && !is_whole),
             ("amount: the narrowest of several", amounts.len() > 1),
@@ -58,7 +58,7 @@ impl Model {
         let mut in_groups =
             open.filter(|known| known.legs.iter().any(|(key, _)| key.subject.has(DEPARTMENT)));
         let has_left = in_groups.any(|known| {
-            let now = self.placed(known.subject.only(|of| of == Dimension::Tenant));
+            let now = self.with_tenant_labels(known.subject.only(|of| of == Dimension::Tenant));
             known.receipt.generation + 1 == self.generation()
                 && now.get(DEPARTMENT) != known.subject.get(DEPARTMENT)
         });

@@ -317,21 +317,21 @@ impl Model {
         }
         let Some(plan) = self.plan().cloned() else { return Verdict::Invalid };
         let Some(route) = route_of(&plan, &reserve.request) else { return Verdict::Invalid };
-        let asked = reserve.request.amounts_asked();
+        let requested = reserve.request.amounts_asked();
         let ttl = reserve.request.hold_ttl_ms.unwrap_or(route.hold_ttl_ms);
         let too_large = |(unit, amount)| route.reservation_max.get(unit).is_some_and(|most| amount > most);
         let zero = |(unit, amount)| amount == 0 && unit != Unit::Micros;
-        if asked.iter().any(zero) || ttl == 0 || ttl > route.hold_ttl_ms_max {
+        if requested.iter().any(zero) || ttl == 0 || ttl > route.hold_ttl_ms_max {
             return Verdict::Invalid;
         }
         let minimum = reserve.request.minimum;
-        let foreign = |(unit, least)| asked.get(unit).is_none_or(|most| least > most);
+        let foreign = |(unit, least)| requested.get(unit).is_none_or(|most| least > most);
         if minimum.iter().any(zero) || minimum.iter().any(foreign) {
             return Verdict::Invalid;
         }
-        let mut needed = asked;
+        let mut needed = requested;
         minimum.iter().for_each(|(unit, least)| needed.set(unit, Some(least)));
-        let too_large = asked.iter().any(too_large);
+        let too_large = requested.iter().any(too_large);
         let in_shadow = lane_of(route, &reserve.request) == Lane::Shadow;
         if self.has_bad_labels(&plan, &reserve.request, in_shadow) {
             return Verdict::Invalid;
@@ -346,7 +346,7 @@ impl Model {
             (true, true, _) => Some(Shadow::Undecided),
             (true, false, Some(no)) => Some(Shadow::of(&no)),
             (_, false, None) => {
-                match self.has_too_many_values(&self.keys_for(&plan, route, &reserve.request, asked)) {
+                match self.has_too_many_values(&self.keys_for(&plan, route, &reserve.request, requested)) {
                     true if !in_shadow => return Verdict::TooManyValues,
                     is_full => is_full.then_some(Shadow::Undecided),
                 }
@@ -354,7 +354,7 @@ impl Model {
         };
         let (granted, mut cut) = match refused {
             Some(_) => (Amounts::NONE, Amounts::NONE),
-            None => self.grant(&plan, route, &reserve.request, asked),
+            None => self.grant(&plan, route, &reserve.request, requested),
         };
         // In the shadow lane the caller is granted all that it asks; only the held amounts may be less.
         if in_shadow {
@@ -368,7 +368,7 @@ impl Model {
             self.seen.insert(decision.word());
             *self.shadow.entry((route.name.clone(), decision.clone().counted())).or_default() += 1;
             (row.receipt.tier, row.receipt.reserved, row.receipt.shadow) =
-                (Tier::Normal, asked, Some(decision));
+                (Tier::Normal, requested, Some(decision));
         }
         if !in_shadow {
             self.meet_admission(&plan, &row);
@@ -456,22 +456,22 @@ impl Model {
 
     /// What is granted if the minimum fits, and what was asked for units with less. Each limit in turn lowers the amount to
     /// what it has.
-    fn grant(&self, plan: &Plan, route: &Route, request: &Request, asked: Amounts) -> (Amounts, Amounts) {
-        let (mut granted, mut cut) = (asked, Amounts::NONE);
+    fn grant(&self, plan: &Plan, route: &Route, request: &Request, requested: Amounts) -> (Amounts, Amounts) {
+        let (mut granted, mut cut) = (requested, Amounts::NONE);
         for (limit, key) in self.lineages_of(plan, route, request) {
             let balance = self.balance(&key, self.clock_ms);
             let bounded = !matches!(balance.rule, Some(Rule::Unlimited { .. }));
             let over = i128::from(granted.get(limit.unit).unwrap_or(0)) - balance.available;
             if request.minimum.get(limit.unit).is_some() && bounded && over > 0 {
                 granted.set(limit.unit, u64::try_from(balance.available).ok());
-                cut.set(limit.unit, asked.get(limit.unit));
+                cut.set(limit.unit, requested.get(limit.unit));
             }
         }
         (granted, cut)
     }
 
     /// The refusal by a limit, if there is one. The order of reporting is that of docs/reference/ledger-rules.md.
-    fn reject(&self, plan: &Plan, route: &Route, request: &Request, asked: Amounts) -> Option<No> {
+    fn reject(&self, plan: &Plan, route: &Route, request: &Request, requested: Amounts) -> Option<No> {
         let now = self.clock_ms;
         let generation = self.generation();
         let subject = self.subject_of(plan, route, request);
@@ -487,15 +487,15 @@ impl Model {
                 reason,
                 by: None,
                 by_breadth: false,
-                asks: Vec::new(),
+                needs: Vec::new(),
                 hint: false,
             });
         }
-        let (mut hits, mut asks, mut hint) = (Vec::new(), Vec::new(), false);
+        let (mut hits, mut needs, mut hint) = (Vec::new(), Vec::new(), false);
         for (limit, key) in self.lineages_of(plan, route, request) {
             let balance = self.balance(&key, now);
             // A limit in debt suspends the subject, also for requests of other units.
-            let amount = asked.get(limit.unit);
+            let amount = requested.get(limit.unit);
             if amount.is_none() && balance.debt == 0 {
                 continue;
             }
@@ -523,14 +523,14 @@ impl Model {
             // Limits that fit now are included, because they may no longer fit later. Slots are not, because the time at which
             // they come back is unknown.
             if !slots_are_free {
-                asks.push((key, amount));
+                needs.push((key, amount));
             }
         }
         hits.sort_by(|a, b| (a.0, a.1, a.2, &a.3).cmp(&(b.0, b.1, b.2, &b.3)));
         let by_breadth =
             matches!(&hits[..], [a, b, ..] if (a.0, a.1) == (b.0, b.1) && a.3 > b.3 && a.2.1.is_some());
         let (_, _, (level, _), limit, unit, reason, key) = hits.into_iter().next()?;
-        Some(No { generation, limit, level, unit, reason, by: Some(key), by_breadth, asks, hint })
+        Some(No { generation, limit, level, unit, reason, by: Some(key), by_breadth, needs, hint })
     }
 
     fn start(&mut self, start: &Start) -> Verdict {

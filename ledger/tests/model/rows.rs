@@ -68,7 +68,7 @@ impl Reservation {
 /// Something that may change balances.
 #[derive(Clone, Debug)]
 pub enum Happening {
-    /// An era begins. With its place in the list.
+    /// An era begins. With its index in the list.
     Era(usize),
     /// Something happened to a lineage.
     Leg(Key, Fact),

@@ -127,8 +127,8 @@ impl Subject {
         (self.0.len(), self.each_label().count(), self.has(User), self.has(Tenant))
     }
 
-    /// Its place in the order of refusals: global, group, tenant, user, then other labels by name. The first part is the level that
-    /// answers name.
+    /// Its position in the order of refusals: global, group, tenant, user, then other labels by name. The first part is
+    /// the level that answers name.
     pub fn breadth(&self) -> (Level, Option<&'static str>) {
         let label = self.each_label().next().map(|(name, _)| name);
         (if label.is_some() && self.has(Tenant) { Level::User } else { self.level() }, label)
@@ -195,9 +195,9 @@ impl Key {
         subject.suits(limit).then(|| Key { limit: limit.id.clone(), lane, subject })
     }
 
-    /// The lineage of a line in the quotas of a tenant; `None`: in the global ones.
-    pub fn of_line(tenant: Option<&TenantId>, line: &QuotaLine) -> Key {
-        let QuotaLine { limit, user, route, model, region, labels, lane, .. } = line;
+    /// The lineage of one of the quotas of a tenant; `None`: in the global ones.
+    pub fn of_quota(tenant: Option<&TenantId>, quota: &QuotaLine) -> Key {
+        let QuotaLine { limit, user, route, model, region, labels, lane, .. } = quota;
         let subject = Subject::of([text!(tenant), text!(user), text!(route), text!(model), text!(region)]);
         Key { limit: limit.clone(), lane: *lane, subject: subject.with_labels(labels) }
     }

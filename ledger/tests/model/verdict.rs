@@ -64,7 +64,7 @@ pub struct No {
     /// Whether a label in a scope has decided which limit is named.
     pub by_breadth: bool,
     /// What must fit for an admission. The test uses these to check the suggested wait.
-    pub asks: Vec<(Key, u64)>,
+    pub needs: Vec<(Key, u64)>,
     /// The wait is only a hint, because the time at which a slot comes back is unknown.
     pub hint: bool,
 }

@@ -32,7 +32,7 @@ fn bytes_of(path: &std::path::Path) -> std::io::Result<u64> {
 }
 
 fn main() -> Result<(), Error> {
-    let number = |place, default| std::env::args().nth(place).map_or(Ok(default), |text| text.parse());
+    let number = |index, default| std::env::args().nth(index).map_or(Ok(default), |text| text.parse());
     let (requests, users, dir) = (number(1, 10_000_000)?, number(2, 1_000)?, tempfile::tempdir()?);
     eprintln!("applying {requests} requests of {users} users");
     let (_, record) = month::month(dir.path(), requests, users)?;
@@ -53,9 +53,9 @@ fn main() -> Result<(), Error> {
         let time = median(|| {
             let mut reader = Reader::new(&record, Some(&index));
             let numbers = reader.between(START_MS, START_MS + 30 * DAY_MS)?;
-            let mut lines = Lines::new(numbers, Selector::default(), Grouping::new(&by, zone)?);
-            while lines.step(&mut reader)? {}
-            let counted: i128 = lines.finish().iter().map(|(.., sums)| sums[1]).sum();
+            let mut report = Lines::new(numbers, Selector::default(), Grouping::new(&by, zone)?);
+            while report.step(&mut reader)? {}
+            let counted: i128 = report.finish().iter().map(|(.., sums)| sums[1]).sum();
             if counted == requests.into() {
                 Ok(())
             } else {

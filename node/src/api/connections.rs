@@ -44,7 +44,7 @@ pub(crate) struct Connections {
 pub(crate) struct Connection {
     commands: Arc<AtomicUsize>,
     all: Arc<Connections>,
-    place: Arc<Allowance>,
+    allowance: Arc<Allowance>,
     /// Notified if the caller's tenant has used up its share of the connections.
     refused: Arc<Notify>,
     caller: Arc<Caller>,
@@ -53,7 +53,7 @@ pub(crate) struct Connection {
 /// Which maximum a connection counts against.
 enum Allowance {
     Seat(Seat),
-    /// One of the further places for operators.
+    /// One of the further connections for operators.
     Spare,
     /// Past the limit: calls only get an error.
     TurnedAway,
@@ -87,11 +87,11 @@ impl Connections {
     }
 
     /// Counts a new connection. Past `connections_max` the connection is turned away: its calls only get an error. Some more
-    /// places are left for certificates of operators and admins.
+    /// connections are left for certificates of operators and admins.
     /// `None` if too many are being turned away already: the node closes the connection without an answer.
     pub(crate) fn admit(self: &Arc<Self>, caller: Caller) -> Option<(Connection, ConnectionPermit)> {
         let may_use_spare = caller.peer.as_ref().is_some_and(Peer::keeps_a_place);
-        let place = match self.seats.take(Instant::now()) {
+        let allowance = match self.seats.take(Instant::now()) {
             Some(seat) => Allowance::Seat(seat),
             None if may_use_spare && try_add(&self.spare, 1, OPERATOR_CONNECTIONS) => Allowance::Spare,
             None => {
@@ -103,7 +103,7 @@ impl Connections {
         let connection = Connection {
             commands: Arc::default(),
             all: Arc::clone(self),
-            place: Arc::new(place),
+            allowance: Arc::new(allowance),
             refused: Arc::default(),
             caller: Arc::new(caller),
         };
@@ -120,8 +120,8 @@ impl Connections {
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let Connection { all, place, .. } = &self.0;
-        match **place {
+        let Connection { all, allowance, .. } = &self.0;
+        match **allowance {
             Allowance::Seat(_) => {}
             Allowance::Spare => _ = all.spare.fetch_sub(1, Ordering::AcqRel),
             Allowance::TurnedAway => _ = all.turned_away.fetch_sub(1, Ordering::AcqRel),
@@ -138,7 +138,7 @@ impl Connection {
     /// # Errors
     /// The tenant has used up its share of the connections. The node closes this connection soon.
     pub(super) fn assign_to_caller(&self, tenant: Option<&TenantId>) -> Result<(), Full> {
-        match &*self.place {
+        match &*self.allowance {
             Allowance::Seat(seat) if !seat.is_named() => {
                 seat.name(tenant).inspect_err(|_| self.refused.notify_one())
             }
@@ -149,7 +149,7 @@ impl Connection {
     /// Completes when the node has to close the connection. A refused caller gets the time to read its error.
     pub(crate) async fn wait_until_must_close(self) {
         let wait_for_error_delivery = async || tokio::time::sleep(TURNED_AWAY_LIFE).await;
-        match &*self.place {
+        match &*self.allowance {
             Allowance::Seat(seat) => {
                 let refused = async {
                     loop {
@@ -183,7 +183,7 @@ impl Connection {
 
     /// Whether this connection is past the limit, so that its calls only get an error.
     pub(crate) fn is_turned_away(&self) -> bool {
-        matches!(*self.place, Allowance::TurnedAway)
+        matches!(*self.allowance, Allowance::TurnedAway)
     }
 
     /// Counts `commands` more commands as under way.
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn operators_find_a_place_when_callers_have_taken_all() {
+    fn operators_find_room_when_callers_have_taken_all() {
         let all = connections();
         let _served: Vec<_> = (0..2).map(|_| all.admit(anybody()).unwrap()).collect();
         let with = |role| {
@@ -274,8 +274,8 @@ mod tests {
     #[test]
     fn commands_are_bounded_by_connection_and_over_all() {
         let all = connections();
-        let (one, _place) = all.admit(anybody()).unwrap();
-        let (two, _place) = all.admit(anybody()).unwrap();
+        let (one, _permit) = all.admit(anybody()).unwrap();
+        let (two, _permit) = all.admit(anybody()).unwrap();
         let ten = one.take_commands(10).unwrap();
         assert_eq!(one.take_commands(1).err(), Some("queue.connection_commands_max"));
         let five = two.take_commands(5).unwrap();

@@ -70,8 +70,8 @@ impl Context {
         let most = page.map_or(usize::MAX, |page| self.entries_max(page.entries_max));
         loop {
             let revision;
-            (revision, after) = self.read_with_permissions(|reach, book| {
-                (book.revision(), look(reach, book, after.as_ref(), &mut found))
+            (revision, after) = self.read_with_permissions(|permissions, book| {
+                (book.revision(), look(permissions, book, after.as_ref(), &mut found))
             });
             if after.is_none() || found.len() > most {
                 return (revision, found);
@@ -80,12 +80,13 @@ impl Context {
         }
     }
 
-    /// The entries for an answer, and the text for `next`. `entries` begin after `page.after`; `place` names an entry.
+    /// The entries for an answer, and the text for `next`. `entries` begin after `page.after`; `cursor_of` names an
+    /// entry.
     pub(super) fn fill_page<T: Message>(
         &self,
         page: Option<&v1::Page>,
         entries: impl Iterator<Item = T>,
-        place: impl Fn(&T) -> String,
+        cursor_of: impl Fn(&T) -> String,
     ) -> Result<(Vec<T>, String), FieldError> {
         let Some(page) = page else {
             return match take_first_entries(entries, usize::MAX, ENTRIES_BYTES_MAX) {
@@ -98,7 +99,7 @@ impl Context {
             };
         };
         let (entries, more) = take_first_entries(entries, self.entries_max(page.entries_max), PAGE_BYTES_MAX);
-        let next = entries.last().filter(|_| more).map(place).unwrap_or_default();
+        let next = entries.last().filter(|_| more).map(cursor_of).unwrap_or_default();
         Ok((entries, next))
     }
 }

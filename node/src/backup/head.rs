@@ -1,5 +1,5 @@
-//! The head of a backup file: magic, version, length, checksum, and a protobuf message. In version 2, the place of the usage
-//! record is before the message.
+//! The head of a backup file: magic, version, length, checksum, and a protobuf message. In version 2, the location of
+//! the usage record is before the message.
 
 use bytes::Bytes;
 use holdfast_ledger::BookSnapshot;
@@ -20,7 +20,7 @@ const VERSION_PLAIN: u16 = 1;
 const VERSION_WITH_USAGE: u16 = 2;
 /// Magic, version, reserved, length of the message, checksum.
 const PREFIX_BYTES: usize = 16;
-/// Place of the checksum, which covers all other bytes of the head.
+/// Position of the checksum, which covers all other bytes of the head.
 const CHECKSUM_AT: usize = 12;
 /// Largest message: enough for hundreds of members with long addresses.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;

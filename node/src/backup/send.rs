@@ -31,19 +31,19 @@ use crate::usage::UsageRecord;
 pub(crate) struct Backups {
     disk: Arc<dyn Disk>,
     free_bytes_min: u64,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 impl Backups {
     /// Writes them to `disk` before it sends them. The node stops if the disk has less than `free_bytes_min` free.
     pub(crate) fn new(disk: Arc<dyn Disk>, free_bytes_min: u64) -> Self {
         let free_bytes_min = free_bytes_min.saturating_add(BACKUP_FREE_BYTES_MIN);
-        Backups { disk, free_bytes_min, places: Arc::new(Semaphore::new(BACKUPS_AT_ONCE_MAX)) }
+        Backups { disk, free_bytes_min, permits: Arc::new(Semaphore::new(BACKUPS_AT_ONCE_MAX)) }
     }
 
     /// A permit for one more backup. `None`: the maximum number of backups is already running.
     pub(crate) fn try_acquire_permit(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.places).try_acquire_owned().ok()
+        Arc::clone(&self.permits).try_acquire_owned().ok()
     }
 
     pub(crate) fn disk(&self) -> Arc<dyn Disk> {
@@ -68,7 +68,7 @@ pub(crate) struct BackupSender {
     /// Becomes true when the node stops.
     pub(crate) stop: watch::Receiver<bool>,
     pub(crate) runtime: Handle,
-    pub(crate) _place: OwnedSemaphorePermit,
+    pub(crate) _permit: OwnedSemaphorePermit,
 }
 
 /// Why a backup was not sent to its end.
@@ -269,18 +269,18 @@ mod tests {
     ) -> (BackupSender, mpsc::Receiver<Result<v1::SaveBackupResponse, Status>>, watch::Sender<bool>) {
         let (parts, received) = mpsc::channel(1);
         let (stopping, stop) = watch::channel(false);
-        let place = backups.try_acquire_permit().unwrap();
+        let permit = backups.try_acquire_permit().unwrap();
         let (disk, free_bytes_min) = (backups.disk(), backups.free_bytes_min());
         let (head, runtime) = (v1::BackupHead::default(), Handle::current());
         (
-            BackupSender { disk, free_bytes_min, head, record: None, parts, stop, runtime, _place: place },
+            BackupSender { disk, free_bytes_min, head, record: None, parts, stop, runtime, _permit: permit },
             received,
             stopping,
         )
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_caller_that_does_not_read_holds_only_a_place() {
+    async fn a_caller_that_does_not_read_holds_only_a_permit() {
         let disk = SimDisk::new();
         let backups = Backups::new(Arc::new(disk.clone()), 1 << 20);
         let (sending, mut received, _stopping) = sending(&backups);

@@ -2,7 +2,7 @@
 
 macro_rules! points {
     ($($point:ident $name:literal $when:literal)*) => {
-        /// A named place in the node's code.
+        /// A named point in the node's code.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Point {
             $(#[doc = $when] $point,)*

@@ -1,8 +1,8 @@
-//! Failpoints: named places in the node's code where a test can make the node crash, fail or wait.
+//! Failpoints: named points in the node's code where a test can make the node crash, fail or wait.
 //!
-//! The code names a place in one line: `failpoints::hit(Point::LogSynced)?;`. [`Point`] has all names. In a simulated cluster
-//! each machine has its own [orders](crate::testing::machine::Machine::order). A real process takes them from the
-//! environment variable [`VARIABLE`].
+//! The code names a point in one line: `failpoints::hit(Point::LogSynced)?;`. [`Point`] has all names. In a simulated
+//! cluster each machine has its own [orders](crate::testing::machine::Machine::order). A real process takes them from
+//! the environment variable [`VARIABLE`].
 //!
 //! Only builds with debug assertions have failpoints. In a release build `hit` does nothing, and the variable is ignored.
 

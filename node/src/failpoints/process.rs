@@ -1,4 +1,4 @@
-//! Injects faults into a real process, for tests. An environment variable has the *orders*: at which named place in the
+//! Injects faults into a real process, for tests. An environment variable has the *orders*: at which named point in the
 //! code the process must crash, fail or wait.
 
 use std::io;

@@ -3,7 +3,7 @@
 /// The most requests that wait at the leader. Each asks at least once a second.
 pub(crate) const PLACES_MAX: u64 = 8_192;
 
-/// The bounds of the usual pause between two asks.
+/// The bounds of the usual pause between two attempts.
 pub(crate) const PAUSE_MS_MIN: u64 = 50;
 pub(crate) const PAUSE_MS_MAX: u64 = 1_000;
 
@@ -12,11 +12,11 @@ pub(crate) const NEAR_PAUSE_MS_MIN: u64 = 10;
 
 /// A waiting request pauses for the time until its expected turn, divided by one of these numbers. A bucket refills
 /// steadily and stores what is not used at once. But a slot of a concurrency cap can become free at any moment, and is
-/// wasted until the next ask.
-pub(crate) const ASKS_BEFORE_REFILL: u64 = 2;
-pub(crate) const ASKS_BEFORE_RETURN: u64 = 8;
+/// wasted until the next attempt.
+pub(crate) const ATTEMPTS_BEFORE_REFILL: u64 = 2;
+pub(crate) const ATTEMPTS_BEFORE_RETURN: u64 = 8;
 
-/// A request loses its place if its next ask is this much overdue.
+/// A request loses its place if its next attempt is this much overdue.
 pub(crate) const LAPSE_MS: u64 = 1_000;
 
 /// The least time between two forecasts, which estimate when each place of a line gets its turn. A long line waits 1 ms

@@ -54,14 +54,14 @@ pub const HTTP_HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause after a failure to accept a connection (no file descriptor is free), to avoid a busy loop.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Slots of the book that an audit compares with the index under one lock: about 1 ms, like applying a full entry.
+/// Rows of the book's table that an audit compares with the index under one lock: about 1 ms, like applying a full entry.
 pub const AUDIT_SLOTS_PER_LOOK: u32 = 8_192;
 
-/// Slots of the book that a search for a limit's top users reads under one lock. This takes at most 0.5 ms if all slots belong to
-/// the limit.
+/// Rows of the book's table that a search for a limit's top users reads under one lock. This takes at most 0.5 ms if
+/// all rows belong to the limit.
 pub const TOP_SLOTS_PER_LOOK: u32 = 1_024;
 
-/// Slots of the book that a search for open reservations reads under one lock.
+/// Rows of the book's table that a search for open reservations reads under one lock.
 pub const OPEN_SLOTS_PER_LOOK: u32 = 1_024;
 
 /// Most such looks for one page of the list. A book with ten million reservations takes 40 pages.
@@ -79,14 +79,15 @@ pub const QUOTA_FREEZES_MAX: usize = 500;
 /// Accounts that a read of quotas looks at under one lock: less than a search for top users reads.
 pub const QUOTA_ACCOUNTS_PER_LOOK: usize = 256;
 
-/// The most that the lines of these accounts take in a message: each has five names of up to 256 bytes, numbers and 16 boosts.
+/// The most that the quotas of these accounts take in a message: each has five names of up to 256 bytes, numbers and 16
+/// boosts.
 pub const QUOTA_LOOK_BYTES_MAX: usize = QUOTA_ACCOUNTS_PER_LOOK * 2_560;
 
 /// The maximum number of accounts in an answer with quotas if the caller asks for no page, as programs of earlier releases do. At 32
-/// bytes a line, they fill a message.
+/// bytes each, they fill a message.
 pub const QUOTA_ACCOUNTS_MAX: usize = 131_072;
 
-/// Most bytes of the quota lines that come with the answer to a command. Only a plan with thousands of limits has more.
+/// Most bytes of the quotas that come with the answer to a command. Only a plan with thousands of limits has more.
 pub const ANSWER_QUOTA_BYTES_MAX: usize = 1 << 20;
 
 /// Calls of `GetQuota` that keys of tenants have at a time. An answer may take megabytes until its caller has read it.
@@ -146,8 +147,9 @@ pub const CLIENT_HANDSHAKES_MAX: usize = 256;
 /// How long a surplus connection stays open: long enough to receive the error.
 pub const TURNED_AWAY_LIFE: Duration = Duration::from_secs(2);
 
-/// Commands under way on all batched streams, per place in the queue of commands to propose. A command is under way
-/// until its client has read the answer. The default queue of 65 536 commands gives 100 MiB, at up to 400 bytes each.
+/// Commands under way on all batched streams, for each command that the queue to propose has room for. A command is
+/// under way until its client has read the answer. The default queue of 65 536 commands gives 100 MiB, at up to 400
+/// bytes each.
 pub const STREAM_COMMANDS_PER_QUEUED: u64 = 4;
 
 /// Silence after which the node sends a keepalive ping to a client.
@@ -182,7 +184,7 @@ pub(crate) const PEOPLE_PER_LOOK: usize = 256;
 pub(crate) const PERSON_KEYS_LISTED_MAX: usize = 500;
 
 /// How many changes a member or a lead can make at once, and the pause between further ones. So one person fills at most
-/// 4 200 of the book's 65 536 places for adjustments in an hour.
+/// 4 200 of the book's 65 536 entries for adjustments in an hour.
 pub(crate) const PERSON_CHANGES_AT_ONCE: u32 = 600;
 pub(crate) const PERSON_CHANGE_PAUSE: Duration = Duration::from_secs(1);
 
@@ -229,7 +231,8 @@ pub const BACKUP_BLOCK_BYTES: usize = 256 << 10;
 /// Messages of a backup that wait for the caller to read them.
 pub const BACKUP_MESSAGES_WAITING: usize = 4;
 
-/// A caller that reads nothing of a backup for this long does not get the rest. Its place and the space on the disk are free then.
+/// A caller that reads nothing of a backup for this long does not get the rest. Its permit and the space on the disk
+/// are free then.
 pub const BACKUP_IDLE: Duration = Duration::from_secs(60);
 
 /// Records of a backup that are written before the caller is told of the progress: some tenths of a second.
@@ -386,7 +389,7 @@ pub const USAGE_KEYS_REMEMBERED_MAX: usize = 1 << 18;
 
 /// Most columns that a report is grouped by.
 pub const USAGE_GROUPINGS_MAX: usize = 8;
-/// Most lines of a report.
+/// Most rows of a report.
 pub const USAGE_LINES_MAX: usize = 250_000;
 
 /// Most rows on a page.

@@ -326,12 +326,12 @@ mod tests {
         MemberView { is_voter: false, ..voter(id) }
     }
 
-    fn dead(seat: MemberView) -> MemberView {
-        MemberView { answers: false, is_dead: true, ..seat }
+    fn dead(view: MemberView) -> MemberView {
+        MemberView { answers: false, is_dead: true, ..view }
     }
 
-    fn retired(seat: MemberView) -> MemberView {
-        MemberView { is_retired: true, ..seat }
+    fn retired(view: MemberView) -> MemberView {
+        MemberView { is_retired: true, ..view }
     }
 
     /// Node 1 leads.
@@ -341,7 +341,7 @@ mod tests {
 
     #[test]
     fn a_learner_gets_its_vote_when_it_has_caught_up() {
-        let next = |seat| views([voter(1), seat]).next_duty();
+        let next = |view| views([voter(1), view]).next_duty();
         assert_eq!(next(learner(4)), Some(Duty::Promote(4)));
         assert_eq!(next(MemberView { lag: None, ..learner(4) }), None);
         assert_eq!(next(MemberView { lag: Some(CAUGHT_UP_ENTRIES + 1), ..learner(4) }), None);
@@ -354,7 +354,7 @@ mod tests {
     #[test]
     fn a_member_is_replaced_step_by_step() {
         let member = Member { replaces: Some(3), ..Member::default() };
-        let new = |seat| MemberView { member: member.clone(), ..seat };
+        let new = |view| MemberView { member: member.clone(), ..view };
         let next = |new, old| views([voter(1), voter(2), old, new]).next_duty();
         assert_eq!(next(new(learner(4)), dead(voter(3))), Some(Duty::Promote(4)));
         assert_eq!(next(MemberView { rows_missing: 1, ..new(voter(4)) }, voter(3)), None);

@@ -299,11 +299,11 @@ fn answer_all<R: AsyncRuntime>(waiting: Vec<QueuedProposal<R>>, error: &ProposeE
 }
 
 /// Gives each proposal its part of the entry's answers.
-fn distribute_answers<R: AsyncRuntime>(entry: AppliedCommands, mut waiting: Vec<QueuedProposal<R>>) {
+fn distribute_answers<R: AsyncRuntime>(applied: AppliedCommands, mut waiting: Vec<QueuedProposal<R>>) {
     if waiting.len() == 1 {
-        return waiting.remove(0).answer(Ok(entry));
+        return waiting.remove(0).answer(Ok(applied));
     }
-    let AppliedCommands { index, term, mut first_revision, clock_ms, answers } = entry;
+    let AppliedCommands { index, term, mut first_revision, clock_ms, answers } = applied;
     let mut answers = answers.into_iter();
     for one in waiting {
         let count = one.count;

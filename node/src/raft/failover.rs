@@ -89,12 +89,12 @@ impl<R: AsyncRuntime> Failover<R> {
             let seen = metrics.borrow_watched();
             (seen.current_leader?, seen.vote)
         };
-        let heard = &self.shared.heard;
+        let contacts = &self.shared.contacts;
         Some(FollowedLeader {
             leader,
             vote,
-            heard_at: heard.leader_heard_at(leader)?,
-            is_given_up: heard.has_given_up_leader(),
+            heard_at: contacts.leader_heard_at(leader)?,
+            is_given_up: contacts.has_given_up_leader(),
         })
     }
 
@@ -131,7 +131,7 @@ impl<R: AsyncRuntime> Failover<R> {
         if !self.is_still_silent(gone) {
             return;
         }
-        self.shared.heard.give_up_leader();
+        self.shared.contacts.give_up_leader();
         let raft = self.leadership.raft();
         // Tells the local Raft of a hand-over from the leader to itself. Its only effect is that this node ends the
         // leader's lease.
@@ -154,6 +154,6 @@ impl<R: AsyncRuntime> Failover<R> {
 impl<R: AsyncRuntime> Shared<R> {
     /// Whether this node has heard a leader within the shortest election timeout, and has not found it gone since.
     pub(super) fn hears_its_leader(&self) -> bool {
-        !self.heard.has_given_up_leader() && self.heard.has_heard_leader(self.timeouts.election_min)
+        !self.contacts.has_given_up_leader() && self.contacts.has_heard_leader(self.timeouts.election_min)
     }
 }

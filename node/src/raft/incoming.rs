@@ -59,7 +59,7 @@ impl<R: AsyncRuntime> PeerServer<R> {
     fn note_leader(&self, from: &Identity, outcome: &AppendResult<TypeConfig<R>>) -> bool {
         let leads = !matches!(outcome, Err(AppendError::HigherVote(_)));
         if leads {
-            self.shared.heard.note_leader(from.node_id);
+            self.shared.contacts.note_leader(from.node_id);
         }
         // Raft answers after the entries were synced.
         if let Ok(Some(last)) = outcome {
@@ -78,7 +78,7 @@ impl<R: AsyncRuntime> PeerServer<R> {
         let from = self.shared.check_request(&append.envelope)?;
 
         // Record what the sender reports about itself and the other members.
-        self.shared.heard.note(from.node_id);
+        self.shared.contacts.note(from.node_id);
         self.shared.note_acknowledgements(from.node_id, &request.acknowledged);
         self.shared.note_disk_copies(&request.copies);
         self.shared.check_leader(append.vote.as_ref())?;
@@ -171,7 +171,7 @@ impl<R: AsyncRuntime> PeerServer<R> {
         is_pre_vote: bool,
     ) -> Result<v1::VoteResponse, PeerError> {
         let from = self.shared.check_request(&request.envelope)?;
-        self.shared.heard.note(from.node_id);
+        self.shared.contacts.note(from.node_id);
         self.shared.note_acknowledgements(from.node_id, &request.acknowledged);
         let may_vote = self.shared.rollback.may_vote();
         hit(Point::VoteAsked)?;

@@ -363,7 +363,7 @@ pub(super) fn known_leader<R: AsyncRuntime>(
     if is_me && is_alone {
         return Ok(leader);
     }
-    let age = if is_me { quorum_acked.map(|at| (*at).elapsed()) } else { shared.heard.leader_age(leader) };
+    let age = if is_me { quorum_acked.map(|at| (*at).elapsed()) } else { shared.contacts.leader_age(leader) };
     if age.is_some_and(|age| age <= shared.timeouts.leader_silence) {
         return Ok(leader);
     }

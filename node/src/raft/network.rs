@@ -143,13 +143,13 @@ impl<R: AsyncRuntime> Link<R> {
             ledger_ms,
             missed_ms,
             acknowledged: self.shared.report_acknowledgements(),
-            copies: self.shared.runs.copies(),
+            copies: self.shared.incarnations.copies(),
         };
         let mut response = self.peer.heartbeat(request, within).await?;
         let append =
             response.append.take().ok_or_else(|| PeerError::Malformed("append is missing".into()))?;
         self.shared.check_answer(&append.envelope, &self.to, Some(sent))?;
-        self.shared.heard.note(self.to.node_id);
+        self.shared.contacts.note(self.to.node_id);
         // Learn the ledger's time before recording the peer's clock. This node may stamp as soon as it knows the clocks of a
         // quorum.
         self.shared.clock.learn((response.ledger_ms, response.missed_ms));
@@ -172,7 +172,9 @@ impl<R: AsyncRuntime> Link<R> {
     fn check_may_replicate(&self, vote: &RaftVote) -> Result<(), PeerError> {
         let shared = &self.shared;
         let has_handed_over = shared.unanswered_in.load(Ordering::Relaxed) == vote.leader_id.term().max(1);
-        match has_handed_over && !shared.heard.has_heard_of(self.to.node_id, shared.timeouts.leader_silence) {
+        match has_handed_over
+            && !shared.contacts.has_heard_of(self.to.node_id, shared.timeouts.leader_silence)
+        {
             true => {
                 Err(PeerError::Unreachable("it does not answer, and this leader has handed over".to_owned()))
             }
@@ -192,7 +194,7 @@ impl<R: AsyncRuntime> Link<R> {
         let sent = R::Instant::now();
         let response = self.peer.vote(request, is_pre_vote, Self::timeout(option)).await?;
         self.shared.check_answer(&response.envelope, &self.to, Some(sent))?;
-        self.shared.heard.note(self.to.node_id);
+        self.shared.contacts.note(self.to.node_id);
         wire::decode_vote_response(response)
     }
 }

@@ -1,7 +1,4 @@
 //! What this node knows of the others: who they are, where they listen, whether they answer, and whether they may take part.
-//!
-//! A *run* is a random number that identifies one process of a member. It reveals a second process with a copy of the
-//! member's disk.
 
 use holdfast_proto::v1;
 use openraft_rt::{AsyncRuntime, Instant};
@@ -28,8 +25,11 @@ pub(crate) async fn identify<R: AsyncRuntime>(
     if let Ok(identity) = wire::decode_identity(answer.identity.clone())
         && shared.member(identity.node_id).is_some_and(|member| member.disk_id == identity.disk_id)
     {
-        let answered =
-            shared.runs.note_answer(identity.node_id, wire::run_of(&answer.identity), Some(sent_at));
+        let answered = shared.incarnations.note_answer(
+            identity.node_id,
+            wire::incarnation_of(&answer.identity),
+            Some(sent_at),
+        );
         answered.map_err(PeerError::WrongIdentity)?;
     }
     Ok(answer)
@@ -49,7 +49,7 @@ pub(crate) fn identify_request<R: AsyncRuntime>(shared: &Shared<R>) -> v1::Ident
 pub(crate) fn attendance<R: AsyncRuntime>(shared: &Shared<R>) -> Attendance {
     let voters = shared.voters();
     let within = shared.timeouts.leader_silence * 2;
-    let is_silent = |id: &NodeId| *id != shared.me() && !shared.heard.has_heard_of(*id, within);
+    let is_silent = |id: &NodeId| *id != shared.me() && !shared.contacts.has_heard_of(*id, within);
     let silent = voters.iter().copied().filter(is_silent);
     let with_address = |id| (id, shared.member(id).map(|member| member.client_address).unwrap_or_default());
     Attendance { voters: voters.len(), silent: silent.map(with_address).collect() }
@@ -67,7 +67,7 @@ impl<R: AsyncRuntime> Shared<R> {
     pub(crate) fn note_presence(&self, request: &v1::IdentifyRequest) -> String {
         let Ok(from) = wire::decode_identity(request.from.clone()) else { return String::new() };
         if let Some(known) = self.member(from.node_id).filter(|known| known.disk_id == from.disk_id) {
-            if let Err(why) = self.runs.note_call(from.node_id, wire::run_of(&request.from)) {
+            if let Err(why) = self.incarnations.note_call(from.node_id, wire::incarnation_of(&request.from)) {
                 return why;
             }
             self.note_acknowledgements(from.node_id, &request.acknowledged);

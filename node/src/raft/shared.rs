@@ -1,6 +1,4 @@
 //! The state that the parts of one node share: identity, clock, replica, and the reports of its peers.
-//!
-//! A *run* identifies one process of a member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,7 +22,7 @@ use super::types::{GROUP, Member, NodeId, RaftStoredMembership, TypeConfig};
 use super::useless_leader::Stall;
 use super::wire;
 use crate::clock::StampClock;
-use crate::guards::disk_copies::Runs;
+use crate::guards::disk_copies::Incarnations;
 use crate::guards::disk_space::LastDiskUsage;
 use crate::guards::divergence::{DivergedMember, find_diverged};
 use crate::guards::rollback::RollbackGuard;
@@ -82,9 +80,9 @@ pub(crate) struct Shared<R: AsyncRuntime> {
     pub(crate) clock: Arc<StampClock<R>>,
     pub(crate) replica: Arc<Replica>,
     /// When this node last heard from each member, and from a leader.
-    pub(crate) heard: Contacts<R>,
+    pub(crate) contacts: Contacts<R>,
     /// Which processes of the members take part.
-    pub(crate) runs: Runs<R>,
+    pub(crate) incarnations: Incarnations<R>,
     /// What the members have acknowledged, and whether this one may vote.
     pub(crate) rollback: RollbackGuard,
     pub(super) log_needs: LogNeeds<R>,
@@ -135,13 +133,13 @@ impl<R: AsyncRuntime> Shared<R> {
         let (fatal, _) = R::Watch::channel(None);
         let (stopping, _) = R::Watch::channel(false);
         Shared {
-            runs: Runs::new(identity.node_id),
+            incarnations: Incarnations::new(identity.node_id),
             identity,
             timeouts,
             rules_version,
             clock,
             replica,
-            heard: Contacts::default(),
+            contacts: Contacts::default(),
             rollback: RollbackGuard::default(),
             log_needs: LogNeeds::default(),
             disk_usage: LastDiskUsage::default(),
@@ -281,7 +279,7 @@ impl<R: AsyncRuntime> Shared<R> {
 
     /// This node as the sender of a message.
     pub(crate) fn sender(&self) -> v1::Identity {
-        v1::Identity { run: self.runs.own_run(), ..wire::encode_identity(&self.identity) }
+        v1::Identity { run: self.incarnations.own_id(), ..wire::encode_identity(&self.identity) }
     }
 
     /// The head of a message to another node.
@@ -291,7 +289,7 @@ impl<R: AsyncRuntime> Shared<R> {
 
     /// Notes copies of members' disks that another member reports. Stops this node if it runs with one.
     pub(super) fn note_disk_copies(&self, copies: &[v1::DiskCopy]) {
-        match self.runs.note_reported_copies(copies) {
+        match self.incarnations.note_reported_copies(copies) {
             // The new address may belong to the copy. The real member will report its address again.
             Ok(copied) => copied.into_iter().for_each(|member| self.moved.forget(member)),
             Err(why) => {
@@ -321,10 +319,12 @@ impl<R: AsyncRuntime> Shared<R> {
                 "{from} is not the member: the membership has node {} on disk {}",
                 from.node_id, member.disk_id
             ))),
-            Some(_) => match self.runs.note_call(from.node_id, wire::run_of(&envelope.from)) {
-                Ok(()) => Ok(from),
-                Err(why) => Err(PeerError::WrongIdentity(why)),
-            },
+            Some(_) => {
+                match self.incarnations.note_call(from.node_id, wire::incarnation_of(&envelope.from)) {
+                    Ok(()) => Ok(from),
+                    Err(why) => Err(PeerError::WrongIdentity(why)),
+                }
+            }
             None => match self.explain_refusal(&from) {
                 Some(why) => Err(PeerError::WrongIdentity(why)),
                 None => Ok(from),
@@ -343,7 +343,8 @@ impl<R: AsyncRuntime> Shared<R> {
         let from = wire::decode_identity(envelope.from.clone())?;
         let to = wire::decode_identity(envelope.to.clone())?;
         if from == *called && to == self.identity {
-            let answered = self.runs.note_answer(from.node_id, wire::run_of(&envelope.from), sent_at);
+            let answered =
+                self.incarnations.note_answer(from.node_id, wire::incarnation_of(&envelope.from), sent_at);
             return answered.map_err(PeerError::WrongIdentity);
         }
         Err(PeerError::WrongIdentity(format!("{} called {called}, but {from} answered {to}", self.identity)))

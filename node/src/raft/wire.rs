@@ -35,8 +35,8 @@ pub(super) fn encode_identity(identity: &Identity) -> v1::Identity {
     }
 }
 
-/// The sender's *run*, the random number that identifies its process. 0: the sender did not send one.
-pub(crate) fn run_of(sender: &Option<v1::Identity>) -> u64 {
+/// The number of the sender's incarnation. 0: the sender did not send one.
+pub(crate) fn incarnation_of(sender: &Option<v1::Identity>) -> u64 {
     sender.as_ref().map_or(0, |sender| sender.run)
 }
 

@@ -25,7 +25,7 @@ use crate::storage::{Disk, clock_note};
 enum LogAction {
     Nothing,
     /// Log that the trouble has begun or still lasts.
-    Line,
+    Warn,
     /// Log that the trouble has ended. Applies only to a trouble that was logged before.
     End,
 }
@@ -54,7 +54,7 @@ impl<I: Instant> Trouble<I> {
             return LogAction::Nothing;
         }
         self.logged = Some(now);
-        LogAction::Line
+        LogAction::Warn
     }
 }
 
@@ -104,7 +104,7 @@ fn check_quorum<R: AsyncRuntime>(
     // This wait is longer than an election, and longer than the timeout after which a member counts as silent.
     match quorum.check(leader.is_err(), shared.timeouts.leader_silence * 2) {
         LogAction::Nothing => {}
-        LogAction::Line => tracing::warn!(
+        LogAction::Warn => tracing::warn!(
             node = shared.me(),
             "{}. Writes and linearizable reads wait for a leader",
             attendance(shared)
@@ -165,7 +165,7 @@ impl<I: Instant> ClockTroubles<I> {
         let step_ms = clock.unconfirmed_ms(node, voters);
         match self.step.check(step_ms.is_some(), Duration::ZERO) {
             LogAction::Nothing => {}
-            LogAction::Line => tracing::warn!(
+            LogAction::Warn => tracing::warn!(
                 node,
                 "the members' clocks are {} ahead of the ledger's time, which does not follow such a step at once. If the \
                  clocks are right, run `holdfast clock accept`. If not, correct their time source",
@@ -179,7 +179,7 @@ impl<I: Instant> ClockTroubles<I> {
         let off_ms = off_ms.filter(|by_ms| step_ms.is_none() && clock.is_beyond(*by_ms));
         match self.local_clock.check(off_ms.is_some(), Duration::ZERO) {
             LogAction::Nothing => {}
-            LogAction::Line => {
+            LogAction::Warn => {
                 let fault = ClockFault::Off { node_id: node, by_ms: off_ms.unwrap_or_default() };
                 tracing::warn!(node, "{fault}");
             }
@@ -191,7 +191,7 @@ impl<I: Instant> ClockTroubles<I> {
         let behind_ms = clocks_ms.map_or(0, |clocks_ms| clock.now_ms().saturating_sub(clocks_ms));
         match self.behind.check(behind_ms > HEALTH_CLOCK_MS, Duration::ZERO) {
             LogAction::Nothing => {}
-            LogAction::Line => tracing::warn!(
+            LogAction::Warn => tracing::warn!(
                 node,
                 "the members' clocks are {} behind the ledger's time, which never goes back. It runs {} % slower until they \
                  agree. If the clocks are wrong, correct their time source",
@@ -223,7 +223,7 @@ mod tests {
                 }
                 SimRuntime::sleep(Duration::from_secs(1)).await;
             }
-            let expected: Vec<_> = (0..10).map(|minute| (4 + 60 * minute, LogAction::Line)).collect();
+            let expected: Vec<_> = (0..10).map(|minute| (4 + 60 * minute, LogAction::Warn)).collect();
             assert_eq!(logged, expected);
             assert_eq!(trouble.check(false, timeout), LogAction::End);
             assert_eq!(trouble.check(false, timeout), LogAction::Nothing);

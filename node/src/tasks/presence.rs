@@ -77,7 +77,7 @@ impl<R: AsyncRuntime> Presence<R> {
 
     /// If two processes call as the same member, asks at the member's address: the one that does not answer there is refused.
     async fn check_copies(&self) {
-        for id in self.shared.runs.members_in_doubt() {
+        for id in self.shared.incarnations.members_in_doubt() {
             if let Some(member) = self.shared.member(id) {
                 // This also notes which process has answered.
                 drop(identify(&self.shared, self.transport.as_ref(), id, &member.peer_address).await);
@@ -107,7 +107,7 @@ impl<R: AsyncRuntime> Presence<R> {
         }
     }
 
-    /// Tells the others where this node is. If it has moved back, they may look for it at the wrong place.
+    /// Tells the others where this node is. If it has moved back, they may look for it at the wrong address.
     async fn call_others(&self) {
         let Addresses { peer, client, http } = Addresses::from(&self.me);
         let request = v1::IdentifyRequest {

@@ -142,7 +142,7 @@ impl<R: AsyncRuntime> Cluster<R> {
         cluster
     }
 
-    /// Adds a place for one more node, with an empty disk and a correct clock.
+    /// Adds a seat for one more node, with an empty disk and a correct clock.
     pub fn add_seat(&mut self, id: NodeId) {
         let clock = Arc::new(SimClock::new(self.began));
         let seat =

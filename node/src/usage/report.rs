@@ -28,7 +28,7 @@ enum GroupingColumn {
     Period(&'static str),
 }
 
-/// The columns and periods to group by. The report has one line for each combination of their values.
+/// The columns and periods to group by. The report has one *report row* for each combination of their values.
 #[derive(Debug)]
 pub struct Grouping {
     by: Vec<GroupingColumn>,
@@ -115,8 +115,8 @@ impl ValueInterner {
 enum Target {
     /// The filters refuse them.
     Nowhere,
-    /// To the lines with these fields.
-    Lines(usize),
+    /// To the report rows with these fields.
+    ReportRows(usize),
     /// To the adjustments of one limit.
     Adjustments(usize),
 }
@@ -131,7 +131,7 @@ pub struct Lines {
     by_key: HashMap<Vec<u8>, Target>,
     /// A cache: the quarter of an hour that was looked up last, and its id in `periods`.
     quarter: Option<(u64, usize)>,
-    /// The sums of each line, by its ids in `fields` and `periods`.
+    /// The sums of each report row, by its ids in `fields` and `periods`.
     sums: HashMap<(usize, usize), Sums>,
     /// Each limit with its currency, and the sums of its adjustments.
     adjustments: Vec<(Vec<String>, String, Sums)>,
@@ -159,7 +159,7 @@ impl Lines {
         self.scan.numbers.end - self.scan.numbers.start
     }
 
-    /// The number of lines so far.
+    /// The number of report rows so far.
     pub fn count(&self) -> usize {
         self.sums.len()
     }
@@ -230,7 +230,7 @@ impl Lines {
         };
         match target {
             Target::Nowhere => {}
-            Target::Lines(fields) => add(self.sums.entry((fields, period)).or_default(), more),
+            Target::ReportRows(fields) => add(self.sums.entry((fields, period)).or_default(), more),
             Target::Adjustments(index) => add(&mut self.adjustments[index].2, more),
         }
         Ok(())
@@ -242,7 +242,7 @@ impl Lines {
             return Target::Nowhere;
         }
         if row.kind() != v1::UsageKind::Adjustment {
-            return Target::Lines(self.fields.intern(self.grouping.fields(&row)));
+            return Target::ReportRows(self.fields.intern(self.grouping.fields(&row)));
         }
         let limit = vec![row.limit];
         let currency = row.currency;
@@ -253,18 +253,19 @@ impl Lines {
         }))
     }
 
-    /// What the lines leave out: the sums of adjustments, as a line for each limit.
+    /// What the report rows leave out: the sums of adjustments, as a row for each limit.
     pub fn adjustments(&self) -> Vec<(Vec<String>, String, Sums)> {
-        let mut lines = self.adjustments.clone();
-        lines.sort_unstable();
-        lines
+        let mut report_rows = self.adjustments.clone();
+        report_rows.sort_unstable();
+        report_rows
     }
 
-    /// The lines in order: the values of the grouping, the currency, and the sums. Lines that only count rows are left out.
+    /// The report rows in order: the values of the grouping, the currency, and the sums. Those that only count rows are
+    /// left out.
     pub fn finish(self) -> Vec<(Vec<String>, String, Sums)> {
         let fields = self.fields.into_values();
         let periods = self.periods.into_values();
-        let line = |((field, period), sums): ((usize, usize), Sums)| {
+        let report_row = |((field, period), sums): ((usize, usize), Sums)| {
             let mut fields = fields[field].iter();
             let mut periods = periods[period].iter();
             let next = |by: &GroupingColumn| {
@@ -274,13 +275,13 @@ impl Lines {
             (values, fields.next().cloned().unwrap_or_default(), sums)
         };
         // The first sum is the number of rows.
-        let mut lines: Vec<_> = self
+        let mut report_rows: Vec<_> = self
             .sums
             .into_iter()
             .filter(|(_, sums)| sums[1..].iter().any(|sum| *sum != 0))
-            .map(line)
+            .map(report_row)
             .collect();
-        lines.sort_unstable();
-        lines
+        report_rows.sort_unstable();
+        report_rows
     }
 }

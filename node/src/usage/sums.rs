@@ -41,7 +41,7 @@ pub(super) struct OpenSums {
     key_bytes: Vec<u8>,
     sums: Vec<Sums>,
     /// Where each key is in `key_bytes`, and where its sums are.
-    places: HashTable<(Range<usize>, usize)>,
+    positions: HashTable<(Range<usize>, usize)>,
     hasher: DefaultHashBuilder,
 }
 
@@ -61,21 +61,23 @@ impl OpenSums {
     }
 
     pub(super) fn add(&mut self, key: &[u8], more: &Sums) {
-        let OpenSums { key_bytes, sums, places, hasher, .. } = self;
+        let OpenSums { key_bytes, sums, positions, hasher, .. } = self;
         let hash = hasher.hash_one(key);
-        if let Some((_, place)) = places.find(hash, |(known, _)| key_bytes[known.clone()] == *key) {
-            return add(&mut sums[*place], more);
+        if let Some((_, position)) = positions.find(hash, |(known, _)| key_bytes[known.clone()] == *key) {
+            return add(&mut sums[*position], more);
         }
         let new = (key_bytes.len()..key_bytes.len() + key.len(), sums.len());
         key_bytes.extend_from_slice(key);
         sums.push(*more);
-        places.insert_unique(hash, new, |(known, _)| hasher.hash_one(&key_bytes[known.clone()]));
+        positions.insert_unique(hash, new, |(known, _)| hasher.hash_one(&key_bytes[known.clone()]));
     }
 
     /// Stores the sums, and begins new ones.
     pub(super) fn store(&mut self, index: &UsageIndex, tree: Tree) {
-        let listed =
-            self.places.iter().map(|(key, place)| (&self.key_bytes[key.clone()], &self.sums[*place]));
+        let listed = self
+            .positions
+            .iter()
+            .map(|(key, position)| (&self.key_bytes[key.clone()], &self.sums[*position]));
         let mut stored = StoredSums { times: self.times, sums: listed.collect() };
         // Similar keys are compressed better next to each other.
         stored.sums.sort_unstable_by_key(|(key, _)| *key);
@@ -87,6 +89,6 @@ impl OpenSums {
         (self.numbers, self.times) = Default::default();
         self.key_bytes.clear();
         self.sums.clear();
-        self.places.clear();
+        self.positions.clear();
     }
 }

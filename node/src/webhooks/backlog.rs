@@ -14,8 +14,8 @@ pub(super) type Turn = Option<TenantId>;
 pub(super) struct Backlog {
     events: BTreeMap<u64, Arc<Event>>,
     /// The numbers of each tenant's events, ascending. No list is empty.
-    lines: BTreeMap<Turn, VecDeque<u64>>,
-    /// The keys of `lines`, the next one first.
+    queues: BTreeMap<Turn, VecDeque<u64>>,
+    /// The keys of `queues`, the next one first.
     turns: VecDeque<Turn>,
 }
 
@@ -27,11 +27,11 @@ impl Backlog {
     /// Adds an event that is later than all others.
     pub(super) fn push(&mut self, event: &Arc<Event>) {
         let turn = event.kind.addressee();
-        let line = self.lines.entry(turn.clone()).or_default();
-        if line.is_empty() {
+        let queue = self.queues.entry(turn.clone()).or_default();
+        if queue.is_empty() {
             self.turns.push_back(turn);
         }
-        line.push_back(event.sequence);
+        queue.push_back(event.sequence);
         self.events.insert(event.sequence, Arc::clone(event));
     }
 
@@ -41,7 +41,7 @@ impl Backlog {
 
     /// The event to send next.
     pub(super) fn next(&self) -> Option<&Arc<Event>> {
-        self.events.get(self.lines.get(self.turns.front()?)?.front()?)
+        self.events.get(self.queues.get(self.turns.front()?)?.front()?)
     }
 
     /// Removes the next event if it has this number, and gives the turn to the next tenant.
@@ -51,10 +51,10 @@ impl Backlog {
         }
         self.events.remove(&sequence);
         let Some(turn) = self.turns.pop_front() else { return };
-        let Some(line) = self.lines.get_mut(&turn) else { return };
-        line.pop_front();
-        if line.is_empty() {
-            self.lines.remove(&turn);
+        let Some(queue) = self.queues.get_mut(&turn) else { return };
+        queue.pop_front();
+        if queue.is_empty() {
+            self.queues.remove(&turn);
         } else {
             self.turns.push_back(turn);
         }
@@ -63,7 +63,7 @@ impl Backlog {
     /// For each tenant that has events below this number: how many it has.
     pub(super) fn counts_below(&self, sequence: u64) -> impl Iterator<Item = (&Turn, usize)> {
         let counts =
-            self.lines.iter().map(move |(turn, line)| (turn, line.partition_point(|at| *at < sequence)));
+            self.queues.iter().map(move |(turn, queue)| (turn, queue.partition_point(|at| *at < sequence)));
         counts.filter(|(_, count)| *count > 0)
     }
 
@@ -72,14 +72,14 @@ impl Backlog {
     pub(super) fn drop_below(&mut self, sequence: u64, tenants: &[Turn]) -> Option<(u64, u64)> {
         let mut dropped = Vec::new();
         for turn in tenants {
-            let Some(line) = self.lines.get_mut(turn) else { continue };
-            dropped.extend(line.drain(..line.partition_point(|number| *number < sequence)));
+            let Some(queue) = self.queues.get_mut(turn) else { continue };
+            dropped.extend(queue.drain(..queue.partition_point(|number| *number < sequence)));
         }
         for sequence in &dropped {
             self.events.remove(sequence);
         }
-        self.lines.retain(|_, line| !line.is_empty());
-        self.turns.retain(|turn| self.lines.contains_key(turn));
+        self.queues.retain(|_, queue| !queue.is_empty());
+        self.turns.retain(|turn| self.queues.contains_key(turn));
         Some((*dropped.iter().min()?, *dropped.iter().max()?))
     }
 }

@@ -19,8 +19,8 @@ async fn book(channel: &Channel) -> Book {
     let audit =
         Operations::new(channel.clone()).audit(v1::AuditRequest::default()).await.unwrap().into_inner();
     assert!(audit.ok, "{audit:#?}");
-    let ask = v1::GetQuotaRequest { tenant: "acme".into(), user: Some("u1".into()), ..Default::default() };
-    let quota = Quotas::new(channel.clone()).get_quota(ask).await.unwrap().into_inner();
+    let query = v1::GetQuotaRequest { tenant: "acme".into(), user: Some("u1".into()), ..Default::default() };
+    let quota = Quotas::new(channel.clone()).get_quota(query).await.unwrap().into_inner();
     let tokens = quota.lines.iter().filter(|line| line.unit() == v1::Unit::Tokens);
     Book {
         generation: audit.generation,
@@ -113,13 +113,13 @@ async fn malformed_calls_of_every_other_kind_name_their_field() {
     assert_invalid(ledger.get_reservation(read).await, "id");
 
     let mut quotas = Quotas::new(channel.clone());
-    let ask = |tenant: &str, user: Option<&str>| v1::GetQuotaRequest {
+    let query = |tenant: &str, user: Option<&str>| v1::GetQuotaRequest {
         tenant: tenant.into(),
         user: user.map(Into::into),
         ..Default::default()
     };
-    assert_invalid(quotas.get_quota(ask("", None)).await, "tenant");
-    assert_invalid(quotas.get_quota(ask("acme", Some(""))).await, "user");
+    assert_invalid(quotas.get_quota(query("", None)).await, "tenant");
+    assert_invalid(quotas.get_quota(query("acme", Some(""))).await, "user");
     let of = |tenant: &str, user: Option<&str>, limit: Option<&str>| v1::ListStatementsRequest {
         tenant: tenant.into(),
         user: user.map(Into::into),

@@ -204,8 +204,8 @@ async fn roll_backs_and_what_is_asked_of_the_past_and_of_the_future() {
         ..Default::default()
     };
     assert_invalid(operations.list_unknown(of(Some("a\nb"), None)).await, "tenant");
-    let place = v1::UnknownPlace { since_ms: 1, id: "?".into() };
-    assert_invalid(operations.list_unknown(of(None, Some(place))).await, "after.id");
+    let cursor = v1::UnknownPlace { since_ms: 1, id: "?".into() };
+    assert_invalid(operations.list_unknown(of(None, Some(cursor))).await, "after.id");
 
     // A request for future events is no error: it returns none.
     let mut quotas = Quotas::new(channel.clone());

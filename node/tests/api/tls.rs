@@ -106,7 +106,7 @@ async fn every_port_refuses_what_has_no_right_certificate() {
     assert!(!answers(peer, &nobody).await && !answers(peer, &admin).await, "only nodes are peers");
     assert!(answers(peer, &trusting(site.node(2))).await);
 
-    // Callers take all connections of clients. Operators and admins find a place.
+    // Callers take all connections of clients. Operators and admins find room.
     let caller = Connector::new(&site.person(Role::Caller), Server::Node, Protocol::Http2).unwrap();
     let (host, port) = client.rsplit_once(':').unwrap();
     let port: u16 = port.parse().unwrap();

@@ -138,13 +138,13 @@ fn a_target_whose_tests_are_not_built_has_none() {
         let manifest = manifest(folder);
         let programs = manifest.get("bin").and_then(toml::Value::as_array).into_iter().flatten();
         let programs = programs.map(|program| (program, program["path"].as_str().unwrap()));
-        for (target, place) in programs.chain(manifest.get("lib").map(|library| (library, "src"))) {
+        for (target, directory) in programs.chain(manifest.get("lib").map(|library| (library, "src"))) {
             for (key, marks) in [("test", ["#[test]", "#[tokio::test"]), ("doctest", ["/// ```", "//! ```"])]
             {
                 if target.get(key).and_then(toml::Value::as_bool) != Some(false) {
                     continue;
                 }
-                for file in sources(&format!("{folder}/{place}")) {
+                for file in sources(&format!("{folder}/{directory}")) {
                     let text = std::fs::read_to_string(root().join(&file)).unwrap();
                     let count = |mark: &str| text.matches(mark).count();
                     // A block of plain text has two marks, and is no test.

@@ -96,8 +96,8 @@ fn paths_of_the_repository_in_pages_exist() {
 #[test]
 fn the_tests_and_checkers_of_the_guarantees_exist() {
     let read = |path: &str| std::fs::read_to_string(root().join(path)).unwrap();
-    let places = ["cli/tests", "gateway/tests", "node/tests", "jepsen-like-tests/tests"];
-    let tests: String = places.into_iter().flat_map(crate::sources).map(|path| read(&path)).collect();
+    let directories = ["cli/tests", "gateway/tests", "node/tests", "jepsen-like-tests/tests"];
+    let tests: String = directories.into_iter().flat_map(crate::sources).map(|path| read(&path)).collect();
     let page = read("docs/concepts/guarantees.md");
     let (checkers, invariants) = (read("TESTING.md"), read("ledger/INVARIANTS.md"));
     let cells = page.lines().filter_map(|row| row.strip_suffix(" |")?.rsplit(" | ").next());

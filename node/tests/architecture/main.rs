@@ -14,16 +14,16 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
-/// Every Rust file at or below `place`, as a path from the root.
-fn sources(place: &str) -> Vec<String> {
-    let at = root().join(place);
+/// Every Rust file at or below `location`, as a path from the root.
+fn sources(location: &str) -> Vec<String> {
+    let at = root().join(location);
     if at.is_file() {
-        return vec![place.to_owned()];
+        return vec![location.to_owned()];
     }
     let mut found = Vec::new();
-    let entries = std::fs::read_dir(&at).unwrap_or_else(|error| panic!("{place}: {error}"));
+    let entries = std::fs::read_dir(&at).unwrap_or_else(|error| panic!("{location}: {error}"));
     for entry in entries {
-        let name = format!("{place}/{}", entry.unwrap().file_name().to_string_lossy());
+        let name = format!("{location}/{}", entry.unwrap().file_name().to_string_lossy());
         if root().join(&name).is_dir() {
             found.extend(sources(&name));
         } else if name.ends_with(".rs") {

@@ -8,8 +8,8 @@ use crate::{root, sources};
 struct Rule {
     sentence: &'static str,
     /// Files and directories that the rule covers, from the root of the workspace.
-    places: &'static [&'static str],
-    /// Files and directories in `places` that are exceptions.
+    locations: &'static [&'static str],
+    /// Files and directories in `locations` that are exceptions.
     allowed: &'static [&'static str],
     breaks: fn(&str) -> bool,
     /// Examples of lines that break the rule, and below of lines that do not. They test the rule itself.
@@ -23,7 +23,7 @@ const EVERYWHERE: &[&str] =
 const RULES: &[Rule] = &[
     Rule {
         sentence: "only node/src/raft/ names an openraft type",
-        places: EVERYWHERE,
+        locations: EVERYWHERE,
         allowed: &["node/src/raft/"],
         breaks: |line| ["openraft::", "use openraft;", "use openraft as"].iter().any(|name| has(line, name)),
         bad: &["use openraft::Raft;", "fn f(e: &openraft::errors::Fatal) {}", "pub use openraft as raft;"],
@@ -31,7 +31,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         sentence: "only node/src/storage/ touches a file",
-        places: &["node/src"],
+        locations: &["node/src"],
         // The disk for tests of real processes reads its orders from a file.
         allowed: &["node/src/storage/", "node/src/testing/faulty_disk.rs"],
         breaks: |line| {
@@ -48,7 +48,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         sentence: "only node/src/clock/mod.rs reads the wall clock",
-        places: &["ledger/src", "proto/src", "node/src"],
+        locations: &["ledger/src", "proto/src", "node/src"],
         allowed: &["node/src/clock/mod.rs"],
         breaks: |line| {
             let names =
@@ -60,7 +60,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         sentence: "only support/tls/ and support/http-client/ name a type of rustls",
-        places: EVERYWHERE,
+        locations: EVERYWHERE,
         allowed: &["support/tls/", "support/http-client/"],
         breaks: |line| ["rustls::", "webpki::", "rcgen::"].iter().any(|name| has(line, name)),
         bad: &[
@@ -72,7 +72,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         sentence: "what runs in the simulator takes tasks, time and randomness from the runtime type",
-        places: &[
+        locations: &[
             "node/src/propose",
             "node/src/raft",
             "node/src/peers",
@@ -112,7 +112,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         sentence: "what runs Raft knows neither the ports nor the process",
-        places: &[
+        locations: &[
             "node/src/raft",
             "node/src/peers",
             "node/src/membership",
@@ -129,7 +129,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         sentence: "the node does not use its test machinery",
-        places: &["node/src"],
+        locations: &["node/src"],
         // The machinery itself, the disk that a debug build may ask for, and tests.
         allowed: &["node/src/testing/", "node/src/serve/data.rs", "node/src/raft/storage/suite.rs"],
         // An indented line is in a module of tests.
@@ -139,7 +139,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         sentence: "the ledger adds up numbers only with a check for overflows",
-        places: &["ledger/src"],
+        locations: &["ledger/src"],
         allowed: &[],
         // The lint in `ledger/src/lib.rs` finds operators, but not these methods. A table's `sum` is its hash.
         breaks: |line| {
@@ -150,7 +150,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         sentence: "the ledger knows no clock, randomness, async, disk, network, protobuf, floats or hash order",
-        places: &["ledger/src", "support/yaml/src"],
+        locations: &["ledger/src", "support/yaml/src"],
         allowed: &[],
         breaks: |line| {
             let names = [
@@ -226,7 +226,7 @@ fn code(line: &str) -> &str {
 
 fn violations(rule: &Rule) -> Vec<String> {
     let mut found = Vec::new();
-    for file in rule.places.iter().flat_map(|place| sources(place)) {
+    for file in rule.locations.iter().flat_map(|location| sources(location)) {
         if file == file!() || rule.allowed.iter().any(|allowed| file.starts_with(allowed)) {
             continue;
         }

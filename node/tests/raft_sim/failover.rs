@@ -79,12 +79,12 @@ fn a_silent_leader_is_replaced_before_its_lease_ends() {
 /// Only one follower has the last entry, so only that one can be elected. The leader sends it the entry again and again.
 #[test]
 fn a_leader_that_hears_no_answers_does_not_keep_a_follower_from_an_election() {
-    for place in 1..=2 {
-        run(place, async move {
+    for offset in 1..=2 {
+        run(offset, async move {
             let (sim, wires, leader) = founded_with_default_timers(&[1, 2, 3], 1).await;
             put_acked(&sim, 1).await;
             SimRuntime::sleep(ms(500)).await;
-            let listening = (leader + place - 1) % 3 + 1;
+            let listening = (leader + offset - 1) % 3 + 1;
             wires.cut(leader, 6 - leader - listening);
             wires.cut_one_way(listening, leader);
             sim.node(leader).unwrap().propose(&[mark(2)], soon(ms(500))).await.unwrap_err();

@@ -304,20 +304,20 @@ fn assert_rebuilt_with(dir: &Path, config: HistoryConfig, context: &str) {
 
 /// Counts the reads of the book.
 fn counted(tell: fn(TakeRetained<'_>) -> Result<(), HistoryError>) -> (Arc<AtomicUsize>, TellRetained) {
-    let asked = Arc::new(AtomicUsize::new(0));
-    let counter = Arc::clone(&asked);
+    let refill_requests = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&refill_requests);
     let tell = move |take: TakeRetained<'_>| {
         counter.fetch_add(1, Ordering::Relaxed);
         tell(take)
     };
-    (asked, Box::new(tell))
+    (refill_requests, Box::new(tell))
 }
 
 #[test]
 fn an_index_that_lost_nothing_asks_for_nothing() {
     let dir = tempfile::tempdir().unwrap();
     filled(dir.path());
-    let (asked, tell) = counted(tell_from_391);
+    let (refill_requests, tell) = counted(tell_from_391);
     let running = start_telling(dir.path(), HistoryConfig::default(), tell);
     running.feed.start_after(150);
     (151..=201).for_each(|index| offer(&running.feed, batch(index)));
@@ -325,7 +325,7 @@ fn an_index_that_lost_nothing_asks_for_nothing() {
     let page = running.reader.reservation(id(10)).unwrap();
     assert_eq!((page.records.len(), page.complete_from_revision, page.statements_from_revision), (1, 1, 1));
     running.thread.stop();
-    assert_eq!(asked.load(Ordering::Relaxed), 0);
+    assert_eq!(refill_requests.load(Ordering::Relaxed), 0);
 }
 
 #[test]
@@ -363,7 +363,7 @@ fn a_rebuild_that_was_cut_off_claims_nothing_and_is_made_good() {
             if parts == 2 { Err(HistoryError::Unavailable("the process ends".into())) } else { take(part) }
         })
     };
-    let (asked, tell) = counted(cut_off);
+    let (refill_requests, tell) = counted(cut_off);
     let running = start_telling(dir.path(), HistoryConfig::default(), tell);
     running.feed.start_after(210);
     let deadline = Instant::now() + Duration::from_secs(60);
@@ -373,7 +373,7 @@ fn a_rebuild_that_was_cut_off_claims_nothing_and_is_made_good() {
     }
     assert_eq!(running.reader.reservation(id(404)).unwrap().complete_from_revision, 0);
     running.thread.stop();
-    assert_eq!(asked.load(Ordering::Relaxed), 1);
+    assert_eq!(refill_requests.load(Ordering::Relaxed), 1);
 
     let running = start_telling(dir.path(), HistoryConfig::default(), Box::new(tell_from_391));
     running.feed.start_after(210);
@@ -464,11 +464,11 @@ fn other_files_damaged_drop_it_too() {
 #[test]
 fn missing_records_are_read_from_the_book_while_further_ones_keep_coming() {
     let dir = tempfile::tempdir().unwrap();
-    let (asked, tell) = counted(tell_from_391);
+    let (refill_requests, tell) = counted(tell_from_391);
     let running = start_telling(dir.path(), HistoryConfig::default(), tell);
     offer(&running.feed, batch(1));
     running.feed.start_after(210);
-    for index in (211..).take_while(|_| asked.load(Ordering::Relaxed) == 0) {
+    for index in (211..).take_while(|_| refill_requests.load(Ordering::Relaxed) == 0) {
         assert!(index < 10_000, "the book was not asked");
         offer(&running.feed, batch(index));
         std::thread::sleep(Duration::from_millis(5));

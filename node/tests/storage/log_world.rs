@@ -201,7 +201,7 @@ impl World {
         }
     }
 
-    /// Ends this run of the log. Returns the data for the check after a restart.
+    /// Ends this incarnation of the log. Returns the data for the check after a restart.
     pub fn end(self) -> Life {
         let acked = self.acked.load(Ordering::SeqCst);
         Life { disk: self.disk, config: self.config, states: self.states, acked, committed: self.committed }

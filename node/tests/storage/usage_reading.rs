@@ -33,10 +33,10 @@ fn report(
     filter: &str,
 ) -> Report {
     let selector = Selector::new(&[parse_filter(filter).unwrap()]).unwrap();
-    let mut lines =
+    let mut report =
         Lines::new(reader.between(from_ms, until_ms)?, selector, Grouping::new(by, zone).unwrap());
-    while lines.step(&mut reader)? {}
-    Ok(lines.finish())
+    while report.step(&mut reader)? {}
+    Ok(report.finish())
 }
 
 #[test]

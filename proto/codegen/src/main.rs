@@ -47,11 +47,11 @@ const HOLDFAST: [&str; 20] = [
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
-    for (place, generate) in PACKAGES {
-        let place = repository_root().join(place);
-        fs::create_dir_all(&place)?;
-        generate(&place)?;
-        println!("written: {}", place.display());
+    for (directory, generate) in PACKAGES {
+        let directory = repository_root().join(directory);
+        fs::create_dir_all(&directory)?;
+        generate(&directory)?;
+        println!("written: {}", directory.display());
     }
     Ok(())
 }
@@ -118,8 +118,8 @@ mod tests {
 
     use super::*;
 
-    fn files(place: &Path) -> BTreeMap<String, Vec<u8>> {
-        let entries = fs::read_dir(place).unwrap().map(Result::unwrap);
+    fn files(directory: &Path) -> BTreeMap<String, Vec<u8>> {
+        let entries = fs::read_dir(directory).unwrap().map(Result::unwrap);
         entries
             .map(|entry| (entry.file_name().into_string().unwrap(), fs::read(entry.path()).unwrap()))
             .collect()
@@ -127,16 +127,17 @@ mod tests {
 
     #[test]
     fn the_committed_code_is_what_the_definitions_say() {
-        for (place, generate) in PACKAGES {
+        for (directory, generate) in PACKAGES {
             let fresh = tempfile::tempdir().unwrap();
             generate(fresh.path()).unwrap();
-            let (committed, fresh) = (files(&repository_root().join(place)), files(fresh.path()));
-            assert!(committed.keys().eq(fresh.keys()), "{place} has {:?}", committed.keys());
+            let committed = files(&repository_root().join(directory));
+            let fresh = files(fresh.path());
+            assert!(committed.keys().eq(fresh.keys()), "{directory} has {:?}", committed.keys());
             for (name, content) in fresh {
                 let same = committed[&name] == content;
                 assert!(
                     same,
-                    "{place}/{name} is out of date: run cargo run --bin holdfast-codegen, and commit it"
+                    "{directory}/{name} is out of date: run cargo run --bin holdfast-codegen, and commit it"
                 );
             }
         }

@@ -39,7 +39,7 @@ pub struct Decided {
     pub digest: Option<DigestAt>,
     /// The effect.
     pub done: Done,
-    /// The subject's quota lines, if the caller wanted them.
+    /// The subject's quota rows, if the caller wanted them.
     pub quota: Vec<v1::QuotaLine>,
 }
 
@@ -124,7 +124,7 @@ pub(crate) fn answer_to_failure(answer: &Answer, revision: u64) -> Failure {
     }
 }
 
-/// Encodes one answer of a batch, without quota lines.
+/// Encodes one answer of a batch, without quota rows.
 pub fn encode_batched_answer(
     correlation: u64,
     outcome: Result<v1::CommandAnswer, Failure>,

@@ -45,7 +45,7 @@ pub struct Facts {
     pub violations: Vec<FieldError>,
     /// `NOT_LEADER`: the leader.
     pub leader: Option<LeaderHint>,
-    /// The subject's quota lines, if the caller wanted them. Only answers of the batched stream have them.
+    /// The subject's quota rows, if the caller wanted them. Only answers of the batched stream have them.
     pub quota: Vec<v1::QuotaLine>,
     /// Other facts by name: `floor_ms`, `latest_ms`, `generation`, `ceiling`, …
     pub metadata: BTreeMap<String, String>,

@@ -83,7 +83,8 @@ impl Failure {
             .and_then(|info| info.retry_delay)
             .and_then(|delay| u64::try_from(delay.as_millis()).ok());
         let violations = details.bad_request().map_or(Vec::new(), |bad| {
-            let error = |v: &FieldViolation| FieldError::new(&v.field, &v.description);
+            let error =
+                |violation: &FieldViolation| FieldError::new(&violation.field, &violation.description);
             bad.field_violations.iter().map(error).collect()
         });
         let facts = Facts { retry_after_ms, violations, ..decode_facts(reason, info, retry_after_ms) };

@@ -23,7 +23,7 @@ pub struct Reply {
     pub detail: Detail,
     /// The ledger's decision, or why there is none.
     pub outcome: Result<Decision, Failure>,
-    /// The quota lines, if the caller wanted them.
+    /// The quota rows, if the caller wanted them.
     pub quota: Vec<v1::QuotaLine>,
 }
 
@@ -66,7 +66,7 @@ impl Detail {
 
 /// Encodes a `FastResponse`.
 pub fn write_answers(replies: Vec<Reply>) -> Bytes {
-    // An estimate: 64 bytes for each answer, and 128 for each quota line.
+    // An estimate: 64 bytes for each answer, and 128 for each quota row.
     let mut out = Vec::with_capacity(replies.iter().map(|reply| 64 * (1 + 2 * reply.quota.len())).sum());
     for reply in replies {
         put_message(&mut out, 1, |out| put_answer(out, reply));
@@ -112,7 +112,7 @@ pub struct FastAnswer {
     pub digest: Option<DigestAt>,
     /// The effect.
     pub done: FastDone,
-    /// The subject's quota lines, if the caller wanted them.
+    /// The subject's quota rows, if the caller wanted them.
     pub quota: Vec<v1::QuotaLine>,
 }
 
@@ -188,7 +188,7 @@ pub fn read_answer(bytes: &[u8]) -> Result<Heard, FieldError> {
             (3, Value::Bytes(bytes)) => receipt = Some(bytes),
             (4, Value::Bytes(bytes)) => failure = Some(decode::<v1::Failure>(bytes)?),
             (5, Value::Bytes(bytes)) => {
-                // A quota line is large, and many answers have only one. So allocate exactly one at first.
+                // A quota row is large, and many answers have only one. So allocate exactly one at first.
                 quota.reserve_exact(usize::from(quota.is_empty()));
                 quota.push(decode::<v1::QuotaLine>(bytes)?);
             }

@@ -52,7 +52,7 @@ pub struct Head {
 pub struct Want {
     /// The whole receipt.
     pub receipt: bool,
-    /// The subject's quota lines.
+    /// The subject's quota rows.
     pub quota: bool,
     /// The digest of the ledger's state.
     pub digest: bool,

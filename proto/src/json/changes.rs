@@ -70,9 +70,9 @@ fn format_duration(ms: u64) -> String {
 fn is_money(path: &str, plan: Option<&Plan>) -> bool {
     path.ends_with(".micros")
         || plan.iter().flat_map(|plan| &plan.limits).filter(|limit| limit.unit == Unit::Micros).any(|limit| {
-            let place = format!("limits.{}", limit.id);
-            path.ends_with(&format!(".{place}"))
-                || path.strip_prefix(&format!("{place}.")).is_some_and(|key| AMOUNTS.contains(&key))
+            let limit_path = format!("limits.{}", limit.id);
+            path.ends_with(&format!(".{limit_path}"))
+                || path.strip_prefix(&format!("{limit_path}.")).is_some_and(|key| AMOUNTS.contains(&key))
         })
 }
 

@@ -24,36 +24,36 @@ documents! {
     }
 
     /// A subject's balance of one limit
-    pub struct Limit::of(line: &v1::QuotaLine) {
+    pub struct Limit::of(row: &v1::QuotaLine) {
         #[schemars(length(min = 1, max = 128), pattern(ID_PATTERN))]
-        id: String = line.limit_id.clone(),
+        id: String = row.limit_id.clone(),
         /// A group's limit is of the global level, and a key's or a run's of the user level
         #[schemars(with = "LevelName")]
-        level: Option<&'static str> = Level::of_number(line.level).map(Level::as_str),
+        level: Option<&'static str> = Level::of_number(row.level).map(Level::as_str),
         #[schemars(with = "UnitName")]
-        unit: Option<&'static str> = Unit::of_number(line.unit).map(Unit::as_str),
+        unit: Option<&'static str> = Unit::of_number(row.unit).map(Unit::as_str),
         #[schemars(with = "TierName")]
-        tier: Option<&'static str> = Tier::of_number(line.tier).map(Tier::as_str),
-        used: u64 = line.used,
-        held: u64 = line.held,
-        limit: Option<u64> = line.limit,
-        remaining: Option<u64> = line.remaining,
-        debt: u64 = line.debt,
+        tier: Option<&'static str> = Tier::of_number(row.tier).map(Tier::as_str),
+        used: u64 = row.used,
+        held: u64 = row.held,
+        limit: Option<u64> = row.limit,
+        remaining: Option<u64> = row.remaining,
+        debt: u64 = row.debt,
         /// Usage of a breach that waits for an operator. It takes nothing from the limit
-        disputed: u64 = line.disputed,
-        ratio: f64 = line.ratio_ppm as f64 / 1e6,
-        suspended: bool = line.suspended,
-        frozen: bool = line.frozen,
-        lane: LaneName = LaneName(line.shadow),
-        reset_at: Option<Instant> = line.reset_at_ms.map(Instant),
-        epoch: String = line.epoch_start_ms.map_or_else(|| "continuous".to_owned(), instant),
-        generation: u64 = line.generation,
-        route?: Option<String> = line.route.clone(),
-        model?: Option<String> = line.model.clone(),
-        region?: Option<String> = line.region.clone(),
+        disputed: u64 = row.disputed,
+        ratio: f64 = row.ratio_ppm as f64 / 1e6,
+        suspended: bool = row.suspended,
+        frozen: bool = row.frozen,
+        lane: LaneName = LaneName(row.shadow),
+        reset_at: Option<Instant> = row.reset_at_ms.map(Instant),
+        epoch: String = row.epoch_start_ms.map_or_else(|| "continuous".to_owned(), instant),
+        generation: u64 = row.generation,
+        route?: Option<String> = row.route.clone(),
+        model?: Option<String> = row.model.clone(),
+        region?: Option<String> = row.region.clone(),
         /// The labels by which the limit is keyed. Absent if there are none
-        labels?: Labels = Labels::of(&line.labels),
-        boosts?: Vec<Boost> = line.boosts.iter().map(Boost::of).collect(),
+        labels?: Labels = Labels::of(&row.labels),
+        boosts?: Vec<Boost> = row.boosts.iter().map(Boost::of).collect(),
     }
 
     /// A boost that runs

@@ -38,7 +38,7 @@ pub fn encode_record(record: &Record, buffer: &mut Vec<u8>) {
     match record {
         // Reservations are the most frequent rows, so they have a faster encoder. 7 is their field number in
         // `SnapshotRecord`.
-        Record::Reservation(slot, row) => put_message(buffer, 7, |out| reservation::put(out, *slot, row)),
+        Record::Reservation(index, row) => put_message(buffer, 7, |out| reservation::put(out, *index, row)),
         _ => v1::SnapshotRecord::from(record).encode_raw(buffer),
     }
 }
@@ -72,20 +72,20 @@ variants! {
         TrafficHour "traffic_hour", LastRun "last_run", TrafficReporter "traffic_reporter",
         RetiredMember "retired_member", Statement "statement", Event "event",
     }
-    // The rows with a slot. Their conversions leave it at 0.
+    // The rows with an index. Their conversions leave it at 0.
     encode {
-        Record::Value(slot, row) => Wire::Value(v1::StoredValue { slot: *slot, ..row.into() }),
-        Record::Lineage(slot, row) => Wire::Lineage(v1::StoredLineage { slot: *slot, ..row.to_wire() }),
-        Record::ClosedAccount(slot, row) => {
-            Wire::ClosedAccount(v1::StoredClosedAccount { slot: *slot, ..row.to_wire() })
+        Record::Value(index, row) => Wire::Value(v1::StoredValue { slot: *index, ..row.into() }),
+        Record::Lineage(index, row) => Wire::Lineage(v1::StoredLineage { slot: *index, ..row.to_wire() }),
+        Record::ClosedAccount(index, row) => {
+            Wire::ClosedAccount(v1::StoredClosedAccount { slot: *index, ..row.to_wire() })
         }
-        Record::Reservation(slot, row) => {
-            Wire::Reservation(v1::StoredReservation { slot: *slot, ..row.into() })
+        Record::Reservation(index, row) => {
+            Wire::Reservation(v1::StoredReservation { slot: *index, ..row.into() })
         }
-        Record::Tombstone(slot, row) => Wire::Tombstone(v1::StoredTombstone { slot: *slot, ..row.into() }),
-        Record::Shard(slot, row) => Wire::Shard(v1::StoredShard { slot: *slot, ..row.to_wire() }),
-        Record::ShardWithSlotReturn(slot, row, slot_return) => Wire::Shard(v1::StoredShard {
-            slot: *slot,
+        Record::Tombstone(index, row) => Wire::Tombstone(v1::StoredTombstone { slot: *index, ..row.into() }),
+        Record::Shard(index, row) => Wire::Shard(v1::StoredShard { slot: *index, ..row.to_wire() }),
+        Record::ShardWithSlotReturn(index, row, slot_return) => Wire::Shard(v1::StoredShard {
+            slot: *index,
             slots_return_at_ms: slot_return.due_ms(),
             has_returned_slots: *slot_return == SlotReturn::Done,
             ..row.to_wire()

@@ -48,8 +48,8 @@ convert! {
 /// Writes the same bytes as `StoredReservation`, without its allocations. Nearly all rows of a busy book are
 /// reservations. With the generated code, a reservation with its settlement takes 4 % more CPU time in
 /// `holdfast bench --dev --mix started --seconds 40`.
-pub(super) fn put(out: &mut Vec<u8>, slot: u32, row: &ReservationRow) {
-    put_number(out, 1, slot.into());
+pub(super) fn put(out: &mut Vec<u8>, index: u32, row: &ReservationRow) {
+    put_number(out, 1, index.into());
     put_bytes(out, 2, &row.id.0.to_be_bytes());
     put_bytes(out, 3, &row.request_digest);
     put_bytes(out, 4, row.subject.tenant.as_str().as_bytes());

@@ -103,7 +103,7 @@ pub struct Column {
     pub name: &'static str,
     /// What it holds.
     pub kind: ColumnType,
-    /// Whether reports can have a line for each of its values.
+    /// Whether reports can have a row for each of its values.
     pub groups: bool,
     read: fn(&UsageRow) -> Value<'_>,
 }

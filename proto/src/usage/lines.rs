@@ -15,33 +15,33 @@ use crate::json::{Decimal, EXACT_IN_JAVASCRIPT, Members};
 use crate::v1::{UsageLine, UsageReport};
 
 /// The sum with this name in [`SUMS`].
-pub fn line_sum(line: &UsageLine, name: &str) -> i128 {
-    line.sums.get(name).and_then(|digits| digits.parse().ok()).unwrap_or(0)
+pub fn line_sum(row: &UsageLine, name: &str) -> i128 {
+    row.sums.get(name).and_then(|digits| digits.parse().ok()).unwrap_or(0)
 }
 
-fn cost(line: &UsageLine) -> Cow<'static, str> {
-    ColumnType::Money.show(Value::Number(line_sum(line, "micros")))
+fn cost(row: &UsageLine) -> Cow<'static, str> {
+    ColumnType::Money.show(Value::Number(line_sum(row, "micros")))
 }
 
 documents! {
     /// A sum may be negative. Over 2^53 it is also there as text, under `NAME_str`
-    pub struct SumLine::of(by: &[String], line: &UsageLine)
+    pub struct SumLine::of(by: &[String], row: &UsageLine)
         let text = |text: &String| (!text.is_empty()).then(|| text.clone());
     {
-        ..sums: LineSums = LineSums(SUMS.map(|name| line_sum(line, name))),
-        by: BTreeMap<String, Option<String>> = by.iter().cloned().zip(line.values.iter().map(text)).collect(),
-        currency: Option<String> = text(&line.currency),
+        ..sums: LineSums = LineSums(SUMS.map(|name| line_sum(row, name))),
+        by: BTreeMap<String, Option<String>> = by.iter().cloned().zip(row.values.iter().map(text)).collect(),
+        currency: Option<String> = text(&row.currency),
         /// `micros` as a decimal number
-        cost: Decimal = Decimal(cost(line).into()),
+        cost: Decimal = Decimal(cost(row).into()),
         /// The line has all values together that `most` has left out
         rest?: bool = false,
     }
 }
 
 impl SumLine {
-    /// What a report has left out: a line by `limit` for each limit with adjustments.
+    /// What a report has left out: a row by `limit` for each limit with adjustments.
     pub fn of_adjustments(report: &UsageReport) -> Vec<SumLine> {
-        report.adjustments.iter().map(|line| SumLine::of(&["limit".to_owned()], line)).collect()
+        report.adjustments.iter().map(|row| SumLine::of(&["limit".to_owned()], row)).collect()
     }
 }
 
@@ -67,11 +67,11 @@ impl Members for LineSums {
     }
 }
 
-/// The titles and the lines: the values of `by`, the currency, the cost and all sums.
-pub fn lines_csv(by: &[String], lines: &[UsageLine]) -> Vec<u8> {
+/// The titles and the rows: the values of `by`, the currency, the cost and all sums.
+pub fn lines_csv(by: &[String], rows: &[UsageLine]) -> Vec<u8> {
     let mut out = Vec::new();
     let mut put_line = |values: &[String], currency: Option<&String>, rest: String| {
-        // Every line has its currency anyway.
+        // Every row has its currency anyway.
         let values = by.iter().zip(values).filter(|(name, _)| *name != "currency").map(|(_, value)| value);
         for text in values.chain(currency) {
             if !text.is_empty() {
@@ -82,9 +82,9 @@ pub fn lines_csv(by: &[String], lines: &[UsageLine]) -> Vec<u8> {
         out.extend(rest.bytes().chain(*b"\r\n"));
     };
     put_line(by, None, format!("currency,cost,{}", SUMS.join(",")));
-    for line in lines {
-        let sums = SUMS.map(|name| line_sum(line, name).to_string());
-        put_line(&line.values, Some(&line.currency), format!("{},{}", cost(line), sums.join(",")));
+    for row in rows {
+        let sums = SUMS.map(|name| line_sum(row, name).to_string());
+        put_line(&row.values, Some(&row.currency), format!("{},{}", cost(row), sums.join(",")));
     }
     out
 }
@@ -98,13 +98,13 @@ mod tests {
         let sums = [("micros", "-1500"), ("tokens", "36893488147419103232")];
         let sums = sums.into_iter().map(|(name, sum)| (name.to_owned(), sum.to_owned())).collect();
         let by = ["tenant".to_owned(), "currency".to_owned()];
-        let line = UsageLine { values: vec!["-1".into(), "EUR".into()], currency: "EUR".into(), sums };
-        let document = crate::json::value(SumLine::of(&by, &line));
+        let row = UsageLine { values: vec!["-1".into(), "EUR".into()], currency: "EUR".into(), sums };
+        let document = crate::json::value(SumLine::of(&by, &row));
         assert_eq!(
             (&document["cost"], &document["tokens_str"]),
             (&json!("-0.001500"), &json!("36893488147419103232"))
         );
-        let csv = String::from_utf8_lossy(&lines_csv(&by, &[line])).into_owned();
+        let csv = String::from_utf8_lossy(&lines_csv(&by, &[row])).into_owned();
         assert!(
             csv.starts_with("\"tenant\",currency,cost,") && csv.contains("\r\n\"'-1\",\"EUR\",-0.001500,"),
             "{csv}"

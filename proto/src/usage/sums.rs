@@ -26,13 +26,13 @@ pub const SUMS: [&str; 13] = [
     "audio_output_tokens",
 ];
 
-/// The place of the first class of tokens in [`SUMS`].
+/// The index of the first class of tokens in [`SUMS`].
 const FIRST_CLASS: usize = SUMS.len() - CLASSES.len();
-/// The place of `rows` in `SUMS`.
+/// The index of `rows` in `SUMS`.
 const ROW_COUNT: usize = 0;
-/// The place of `requests` in `SUMS`. `tokens` and `micros` follow it.
+/// The index of `requests` in `SUMS`. `tokens` and `micros` follow it.
 const FIRST_UNIT: usize = 1;
-/// The place of `refused` in `SUMS`.
+/// The index of `refused` in `SUMS`.
 const REFUSED_COUNT: usize = 4;
 
 /// A number for each of [`SUMS`].

@@ -497,8 +497,8 @@ impl Log {
     #[cfg(not(before_0_2_0))]
     fn close_shard(&mut self) -> Option<Command> {
         let reach = self.shards.len().min(4);
-        let place = self.random.random_range(0..reach.max(1));
-        let id = *self.shards.iter().rev().nth(place)?;
+        let offset = self.random.random_range(0..reach.max(1));
+        let id = *self.shards.iter().rev().nth(offset)?;
         let by = match self.random.random_ratio(2, 3) {
             true => ShardCloser::Gateway { boot: SecretHash([1; 32]), journal: None },
             false => ShardCloser::Operator { actor: actor(), reason: "test".to_owned() },

@@ -28,14 +28,14 @@ pub(crate) struct ConfigReader<'a> {
     pub findings: Findings,
 }
 
-/// The place of a value.
+/// Where a value is in the configuration.
 struct ValueOrigin<'a> {
     key: String,
     /// A valid value of the same type.
     form: &'a Value,
     /// Whether the value is an element of a list. Elements have no defaults.
     is_element: bool,
-    /// Makes a configuration with a value at this place and valid values everywhere else.
+    /// Makes a configuration with a value at this key and valid values everywhere else.
     whole: &'a dyn Fn(Value) -> Value,
 }
 
@@ -88,9 +88,9 @@ impl<'a> ConfigReader<'a> {
 
     fn read_document(&mut self, document: &Document<'_>, table: &DeTable<'_>) {
         let sample = Value::Table(self.sample.clone());
-        let place =
+        let origin =
             ValueOrigin { key: String::new(), form: &sample, is_element: false, whole: &|whole| whole };
-        let fitting = self.read_table(document, &place, table, &self.sample.clone());
+        let fitting = self.read_table(document, &origin, table, &self.sample.clone());
         overlay(&mut self.set, fitting);
     }
 
@@ -98,7 +98,7 @@ impl<'a> ConfigReader<'a> {
     fn read_table(
         &mut self,
         document: &Document<'_>,
-        place: &ValueOrigin<'_>,
+        origin: &ValueOrigin<'_>,
         found: &DeTable<'_>,
         form: &Table,
     ) -> Table {
@@ -106,7 +106,7 @@ impl<'a> ConfigReader<'a> {
         for (name, value) in found {
             let key_offset = name.span().start;
             let name = name.get_ref().as_ref();
-            let key = if place.key.is_empty() { name.to_owned() } else { format!("{}.{name}", place.key) };
+            let key = if origin.key.is_empty() { name.to_owned() } else { format!("{}.{name}", origin.key) };
             // Skip entries after a syntax error from which the parser could not recover.
             if !document.reaches(if value.get_ref().is_table() { key_offset } else { value.span().end }) {
                 continue;
@@ -120,19 +120,19 @@ impl<'a> ConfigReader<'a> {
             let whole = |value| {
                 let mut table = form.clone();
                 table.insert(name.to_owned(), value);
-                (place.whole)(Value::Table(table))
+                (origin.whole)(Value::Table(table))
             };
-            let entry_place = ValueOrigin { key, form: entry_form, is_element: false, whole: &whole };
-            if let Some(value) = self.read_value(document, &entry_place, key_offset, value) {
+            let entry_origin = ValueOrigin { key, form: entry_form, is_element: false, whole: &whole };
+            if let Some(value) = self.read_value(document, &entry_origin, key_offset, value) {
                 fitting.insert(name.to_owned(), value);
-            } else if place.is_element {
+            } else if origin.is_element {
                 // A list element has no defaults, so the sample's value replaces the wrong one. Then the other checks
                 // can still run.
                 fitting.insert(name.to_owned(), entry_form.clone());
             }
         }
-        if place.is_element && document.is_whole() {
-            self.report_missing_keys(place, found, form, &mut fitting);
+        if origin.is_element && document.is_whole() {
+            self.report_missing_keys(origin, found, form, &mut fitting);
         }
         fitting
     }
@@ -140,7 +140,7 @@ impl<'a> ConfigReader<'a> {
     /// Reports the required keys that an element of a list does not have.
     fn report_missing_keys(
         &mut self,
-        place: &ValueOrigin<'_>,
+        origin: &ValueOrigin<'_>,
         found: &DeTable<'_>,
         form: &Table,
         fitting: &mut Table,
@@ -148,8 +148,8 @@ impl<'a> ConfigReader<'a> {
         for (name, sample) in form.iter().filter(|(name, _)| !found.contains_key(name.as_str())) {
             let mut without = form.clone();
             without.remove(name);
-            if (self.accepts)((place.whole)(Value::Table(without))).is_err() {
-                self.findings.report_unusable(&format!("{}.{name}", place.key), "is missing");
+            if (self.accepts)((origin.whole)(Value::Table(without))).is_err() {
+                self.findings.report_unusable(&format!("{}.{name}", origin.key), "is missing");
                 fitting.insert(name.clone(), sample.clone());
             }
         }
@@ -159,14 +159,14 @@ impl<'a> ConfigReader<'a> {
     fn read_value(
         &mut self,
         document: &Document<'_>,
-        place: &ValueOrigin<'_>,
+        origin: &ValueOrigin<'_>,
         key_offset: usize,
         found: &Spanned<DeValue<'_>>,
     ) -> Option<Value> {
-        let ValueOrigin { key, form, .. } = place;
+        let ValueOrigin { key, form, .. } = origin;
         // Record no source for a whole table, unless it is a list element. Otherwise its unset keys would seem to come
         // from that line.
-        if place.is_element || !(found.get_ref().is_table() && form.is_table()) {
+        if origin.is_element || !(found.get_ref().is_table() && form.is_table()) {
             self.findings.record_source(key, document.source(key_offset));
         }
         let problem = match (document.unreadable(key_offset), found.get_ref(), form) {
@@ -178,13 +178,13 @@ impl<'a> ConfigReader<'a> {
                 format!("is {word}; must be {}", add_article(form.type_str()))
             }
             (None, DeValue::Table(found), Value::Table(form)) => {
-                return Some(Value::Table(self.read_table(document, place, found, form)));
+                return Some(Value::Table(self.read_table(document, origin, found, form)));
             }
             (None, DeValue::Array(found), Value::Array(list)) => {
-                return Some(self.read_array(document, place, found, list.first()?));
+                return Some(self.read_array(document, origin, found, list.first()?));
             }
             (None, found, form) => match read_scalar(found) {
-                Some(value) if value.same_type(form) => match (self.accepts)((place.whole)(value.clone())) {
+                Some(value) if value.same_type(form) => match (self.accepts)((origin.whole)(value.clone())) {
                     Ok(()) => return Some(value),
                     Err(why) => describe_refusal(&value, &why),
                 },
@@ -202,17 +202,17 @@ impl<'a> ConfigReader<'a> {
     fn read_array(
         &mut self,
         document: &Document<'_>,
-        place: &ValueOrigin<'_>,
+        origin: &ValueOrigin<'_>,
         found: &[Spanned<DeValue<'_>>],
         form: &Value,
     ) -> Value {
-        let key = &place.key;
-        let whole = |value| (place.whole)(Value::Array(vec![value]));
+        let key = &origin.key;
+        let whole = |value| (origin.whole)(Value::Array(vec![value]));
         let mut fitting = Vec::new();
         for (i, item) in found.iter().enumerate() {
-            let element_place =
+            let element_origin =
                 ValueOrigin { key: format!("{key}[{i}]"), form, is_element: true, whole: &whole };
-            let value = self.read_value(document, &element_place, item.span().start, item);
+            let value = self.read_value(document, &element_origin, item.span().start, item);
             fitting.push(value.unwrap_or_else(|| form.clone()));
         }
         Value::Array(fitting)

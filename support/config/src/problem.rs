@@ -1,4 +1,4 @@
-//! The problems of a configuration, with their places.
+//! The problems of a configuration, with their locations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,6 +1,6 @@
 //! Cuts secrets from text for logs and traces. People paste keys into wrong places: a URL, a model's name, a variable's name.
 //!
-//! A *run* is an unbroken sequence of ASCII letters and digits within a word.
+//! A *chunk* is an unbroken sequence of ASCII letters and digits within a word.
 
 use std::borrow::Cow;
 
@@ -8,18 +8,19 @@ use std::borrow::Cow;
 const PREFIXES: [&str; 11] =
     ["hf_", "whsec_", "sk-", "sk_", "gsk_", "xai-", "nvapi-", "AIza", "ya29.", "ABSK", "eyJ"];
 
-/// The shortest run that looks random. A word that has one of `PREFIXES` and such a run is a key.
-const RUN_MIN: usize = 16;
+/// The shortest chunk that looks random. A word that has one of `PREFIXES` and such a chunk is a key.
+const CHUNK_MIN: usize = 16;
 
-/// A word with one of `PREFIXES` is also a key if its runs change at least this often between digits, capitals and small letters.
+/// A word with one of `PREFIXES` is also a key if its chunks change at least this often between digits, capitals and
+/// small letters.
 const CHANGES_MIN: usize = 8;
 
 /// The most bytes that `is_key` examines, from the start of the word.
 const KEY_BYTES_MAX: usize = 256;
 
-/// The shortest run that is a key without a prefix, if it mixes digits, capitals and small letters.
+/// The shortest chunk that is a key without a prefix, if it mixes digits, capitals and small letters.
 /// The ids of providers' responses are shorter.
-const MIXED_RUN_MIN: usize = 32;
+const MIXED_CHUNK_MIN: usize = 32;
 
 /// Which words count as secrets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,10 +56,13 @@ fn has_prefix(word: &str) -> bool {
 /// Whether a word begins as keys do, and looks random.
 pub fn is_key(word: &str) -> bool {
     let classify = |byte: u8| (byte.is_ascii_digit(), byte.is_ascii_uppercase());
-    let runs = word.as_bytes()[..word.len().min(KEY_BYTES_MAX)].split(|byte| !byte.is_ascii_alphanumeric());
-    let changes =
-        runs.clone().flat_map(|run| run.windows(2)).filter(|pair| classify(pair[0]) != classify(pair[1]));
-    has_prefix(word) && (runs.clone().any(|run| run.len() >= RUN_MIN) || changes.count() >= CHANGES_MIN)
+    let chunks = word.as_bytes()[..word.len().min(KEY_BYTES_MAX)].split(|byte| !byte.is_ascii_alphanumeric());
+    let changes = chunks
+        .clone()
+        .flat_map(|chunk| chunk.windows(2))
+        .filter(|pair| classify(pair[0]) != classify(pair[1]));
+    has_prefix(word)
+        && (chunks.clone().any(|chunk| chunk.len() >= CHUNK_MIN) || changes.count() >= CHANGES_MIN)
 }
 
 /// Where a secret begins in a word of ASCII characters. It reaches to the end of the word.
@@ -77,11 +81,11 @@ fn find_secret(word: &str, suspects: Suspects) -> Option<usize> {
         return Some(WHOLE_WORD);
     }
     let mut start = 0;
-    for run in word.split(|char: char| !char.is_ascii_alphanumeric()) {
-        let has = |class: fn(&u8) -> bool| run.as_bytes().iter().any(class);
+    for chunk in word.split(|char: char| !char.is_ascii_alphanumeric()) {
+        let has = |class: fn(&u8) -> bool| chunk.as_bytes().iter().any(class);
         let rest = &word[start..];
         // Rule 2: a key after an escape in a path, such as `Bearer%20sk-…`.
-        let is_escape = word[..start].ends_with('%') && run.len() > ESCAPE_DIGITS;
+        let is_escape = word[..start].ends_with('%') && chunk.len() > ESCAPE_DIGITS;
         if is_escape && is_key(&rest[ESCAPE_DIGITS..]) {
             return Some(start + ESCAPE_DIGITS);
         }
@@ -89,20 +93,20 @@ fn find_secret(word: &str, suspects: Suspects) -> Option<usize> {
         if is_key(rest) || (is_strict && has_prefix(rest)) {
             return Some(start);
         }
-        // Rule 4: a long run with a digit, which may be an id or a key.
-        if is_strict && run.len() >= RUN_MIN && has(u8::is_ascii_digit) {
+        // Rule 4: a long chunk with a digit, which may be an id or a key.
+        if is_strict && chunk.len() >= CHUNK_MIN && has(u8::is_ascii_digit) {
             return Some(WHOLE_WORD);
         }
         // Rule 5: a key without a known prefix.
-        if run.len() >= MIXED_RUN_MIN
+        if chunk.len() >= MIXED_CHUNK_MIN
             && has(u8::is_ascii_lowercase)
             && has(u8::is_ascii_uppercase)
             && has(u8::is_ascii_digit)
         {
             return Some(start);
         }
-        // Skip the run and the one character that ends it.
-        start += run.len() + 1;
+        // Skip the chunk and the one character that ends it.
+        start += chunk.len() + 1;
     }
     None
 }

@@ -115,9 +115,9 @@ impl FairQueue {
 
     /// Adds a request to the queue.
     ///
-    /// A tenant may have at most as many waiting requests as there are free places (dynamic thresholds: A. K. Choudhury, E. L.
-    /// Hahne, IEEE/ACM Transactions on Networking 6(2), 1998). Otherwise one tenant could fill the queue, and all others would
-    /// be refused.
+    /// A tenant may have at most as many waiting requests as the queue has room left for (dynamic thresholds: A. K.
+    /// Choudhury, E. L. Hahne, IEEE/ACM Transactions on Networking 6(2), 1998). Otherwise one tenant could fill the
+    /// queue, and all others would be refused.
     pub fn arrive(&mut self, turn: Turn) -> Result<Ticket, QueueFull> {
         self.arrive_as(turn, None)
     }

@@ -1,5 +1,5 @@
-//! Tests of each rule of the queue, and of random calls. `client/tests/fairness.rs` measures how fair it is over long runs of
-//! traffic.
+//! Tests of each rule of the queue, and of random calls. `client/tests/fairness.rs` measures how fair it is over long
+//! stretches of traffic.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
@@ -137,9 +137,9 @@ fn higher_priority_goes_first_and_the_oldest_request_is_not_forgotten() {
     let low: Vec<Ticket> = (0..3).map(|_| queue.arrive(turn("a", 1, 0, 1)).unwrap()).collect();
     let high: Vec<Ticket> = (0..30).map(|_| queue.arrive(turn("a", 1, 5, 1)).unwrap()).collect();
     let order: Vec<Ticket> = (0..33).map(|_| run_next(&mut queue, 1)).collect();
-    let place = |ticket: &Ticket| order.iter().position(|other| other == ticket).unwrap();
-    assert_eq!(low.iter().map(place).collect::<Vec<_>>(), [7, 15, 23]);
-    assert!(high.iter().map(place).is_sorted());
+    let position = |ticket: &Ticket| order.iter().position(|other| other == ticket).unwrap();
+    assert_eq!(low.iter().map(position).collect::<Vec<_>>(), [7, 15, 23]);
+    assert!(high.iter().map(position).is_sorted());
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn whatever_is_asked_of_it_nothing_is_lost_or_left_over() {
         let mut queue = FairQueue::new(slots, room);
         let (mut waiting, mut running) = (Vec::new(), Vec::new());
         for step in 0..2_000 {
-            let place = format!("seed {seed}, step {step}");
+            let context = format!("seed {seed}, step {step}");
             let cost = if random.random_ratio(1, 50) { u64::MAX } else { random.random_range(0..100) };
             match random.random_range(0..10) {
                 0..5 => {
@@ -205,35 +205,35 @@ fn whatever_is_asked_of_it_nothing_is_lost_or_left_over() {
                     match queue.arrive(turn(&tenant, random.random_range(0..20_000), priority, cost)) {
                         Ok(ticket) => waiting.push(ticket),
                         Err(QueueFull) => {
-                            assert!(2 * waiting.len() >= room, "{place}: refused with room for all")
+                            assert!(2 * waiting.len() >= room, "{context}: refused with room for all")
                         }
                     }
                 }
                 5..8 if !running.is_empty() => {
                     let ticket = running.swap_remove(random.random_range(0..running.len()));
-                    assert!(queue.finish(ticket, cost), "{place}");
+                    assert!(queue.finish(ticket, cost), "{context}");
                 }
                 8 if !waiting.is_empty() => {
                     let ticket = waiting.swap_remove(random.random_range(0..waiting.len()));
-                    assert!(queue.cancel(ticket) && !queue.cancel(ticket), "{place}");
+                    assert!(queue.cancel(ticket) && !queue.cancel(ticket), "{context}");
                 }
                 9 if !running.is_empty() => {
                     let ticket = running.swap_remove(random.random_range(0..running.len()));
-                    assert!(queue.cancel(ticket) && !queue.finish(ticket, 1), "{place}");
+                    assert!(queue.cancel(ticket) && !queue.finish(ticket, 1), "{context}");
                 }
                 _ => {}
             }
             while let Some(ticket) = queue.start_next() {
                 let at = waiting.iter().position(|other| *other == ticket);
-                waiting.swap_remove(at.unwrap_or_else(|| panic!("{place}: {ticket:?} did not wait")));
+                waiting.swap_remove(at.unwrap_or_else(|| panic!("{context}: {ticket:?} did not wait")));
                 running.push(ticket);
             }
-            assert_eq!((queue.waiting(), queue.running()), (waiting.len(), running.len()), "{place}");
+            assert_eq!((queue.waiting(), queue.running()), (waiting.len(), running.len()), "{context}");
             assert!(
                 running.len() == slots || waiting.is_empty(),
-                "{place}: a slot is free and somebody waits"
+                "{context}: a slot is free and somebody waits"
             );
-            assert!(waiting.len() <= room, "{place}");
+            assert!(waiting.len() <= room, "{context}");
         }
         for ticket in waiting.into_iter().chain(running) {
             assert!(queue.cancel(ticket), "seed {seed}");

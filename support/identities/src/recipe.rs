@@ -193,14 +193,14 @@ impl Recipe {
 impl fmt::Display for Recipe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let endpoint = &self.settings.endpoint;
-        let place = match self.source {
+        let location = match self.source {
             IdentitySource::AwsEnvironment => return f.write_str(self.source.as_str()),
             IdentitySource::GoogleFile => &crate::google::find_token_url(&self.settings).unwrap_or_default(),
             // At ECS, the path alone gives access to the credential.
             _ if endpoint.starts_with(&format!("{ECS_ADDRESS}/")) => ECS_ADDRESS,
             _ => endpoint.split('?').next().unwrap_or_default(),
         };
-        write!(f, "{} at {place}", self.source.as_str())
+        write!(f, "{} at {location}", self.source.as_str())
     }
 }
 

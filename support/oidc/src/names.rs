@@ -1,5 +1,5 @@
 //! Derives names for the events and API keys of people who sign in with SSO. A user's name can be any text, but the
-//! ledger accepts only a restricted syntax in these places.
+//! ledger accepts only a restricted syntax for these names.
 
 use std::fmt::Write;
 

@@ -44,7 +44,7 @@ struct ProviderState {
     /// The published keys. The last one signs.
     keys: Mutex<Vec<EcdsaKeyPair>>,
     orders: Mutex<Orders>,
-    /// Each code with the query that it answered.
+    /// The authorization codes that are not yet redeemed, each with the query of its authorization request.
     codes: Mutex<HashMap<String, Fields>>,
 }
 
@@ -64,7 +64,7 @@ pub struct Orders {
 }
 
 impl Provider {
-    /// Starts one with a new key.
+    /// Starts a provider with a new key.
     pub async fn start() -> Provider {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let issuer = format!("http://{}", listener.local_addr().unwrap());
@@ -93,7 +93,7 @@ impl Provider {
         format!("[oidc]\nissuer = \"{}\"\nclient_id = \"holdfast\"\n{RULES}\n", self.shared.issuer)
     }
 
-    /// The same as settings.
+    /// [`Provider::toml`], parsed.
     pub fn settings(&self) -> Settings {
         let mut table: holdfast_config::Table = self.toml().parse().unwrap();
         holdfast_config::from_value(table.remove("oidc").unwrap()).unwrap()
@@ -106,10 +106,13 @@ impl Provider {
 
     /// Publishes a new key, which signs from now on.
     pub fn rotate(&self) {
-        let how = &ECDSA_P256_SHA256_FIXED_SIGNING;
+        let algorithm = &ECDSA_P256_SHA256_FIXED_SIGNING;
         let random = SystemRandom::new();
-        let document = EcdsaKeyPair::generate_pkcs8(how, &random).unwrap();
-        self.shared.keys.lock().push(EcdsaKeyPair::from_pkcs8(how, document.as_ref(), &random).unwrap());
+        let document = EcdsaKeyPair::generate_pkcs8(algorithm, &random).unwrap();
+        self.shared
+            .keys
+            .lock()
+            .push(EcdsaKeyPair::from_pkcs8(algorithm, document.as_ref(), &random).unwrap());
     }
 
     /// Withdraws the oldest key.
@@ -134,7 +137,7 @@ impl Drop for Provider {
     }
 }
 
-/// A header or the claims as a part of a token.
+/// Encodes the header or the claims of a token.
 pub fn part(value: &Value) -> String {
     URL_SAFE_NO_PAD.encode(value.to_string())
 }
@@ -203,12 +206,12 @@ async fn user_info(State(shared): State<Arc<ProviderState>>, headers: HeaderMap)
     shared.answer(if headers["authorization"] == "Bearer opaque" { claims } else { Value::Null })
 }
 
-async fn authorize(State(shared): State<Arc<ProviderState>>, Query(asked): Query<Fields>) -> Redirect {
-    let code = hash_text(&asked["state"]);
+async fn authorize(State(shared): State<Arc<ProviderState>>, Query(query): Query<Fields>) -> Redirect {
+    let code = hash_text(&query["state"]);
     let outcome =
         if shared.orders.lock().signs_in.is_null() { ("error", "access_denied") } else { ("code", &*code) };
-    let back = format!("{}?{}", asked["redirect_uri"], encode_form(&[outcome, ("state", &asked["state"])]));
-    shared.codes.lock().insert(code, asked);
+    let back = format!("{}?{}", query["redirect_uri"], encode_form(&[outcome, ("state", &query["state"])]));
+    shared.codes.lock().insert(code, query);
     Redirect::to(&back)
 }
 
@@ -219,15 +222,15 @@ async fn redeem(State(shared): State<Arc<ProviderState>>, headers: HeaderMap, bo
         (orders.signs_in.clone(), orders.client_secret.clone())
     };
     let basic = secret.map(|secret| format!("Basic {}", STANDARD.encode(format!("holdfast:{secret}"))));
-    let asked = shared.codes.lock().remove(&sent["code"]).filter(|asked| {
-        asked["code_challenge"] == hash_text(&sent["code_verifier"])
-            && asked["redirect_uri"] == sent["redirect_uri"]
+    let query = shared.codes.lock().remove(&sent["code"]).filter(|query| {
+        query["code_challenge"] == hash_text(&sent["code_verifier"])
+            && query["redirect_uri"] == sent["redirect_uri"]
             && headers.get("authorization").map(|value| value.to_str().unwrap()) == basic.as_deref()
     });
-    let Some(asked) = asked else {
+    let Some(query) = query else {
         return (StatusCode::BAD_REQUEST, Json(json!({ "error": "invalid_grant" }))).into_response();
     };
-    claims.as_object_mut().unwrap().entry("nonce").or_insert(json!(asked["nonce"]));
+    claims.as_object_mut().unwrap().entry("nonce").or_insert(json!(query["nonce"]));
     shared
         .answer(json!({ "id_token": shared.token(claims), "access_token": "opaque", "token_type": "Bearer" }))
 }

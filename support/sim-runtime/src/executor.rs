@@ -26,7 +26,7 @@ thread_local! {
 
 type RunQueue = Mutex<VecDeque<Arc<Ticket>>>;
 
-/// A task's place in the run queue, and its waker.
+/// A task's entry in the run queue, and its waker.
 struct Ticket {
     task_id: u64,
     is_queued: AtomicBool,

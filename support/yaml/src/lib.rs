@@ -1,4 +1,4 @@
-//! Reads a YAML document into a tree of bounded size, in which every value knows its place.
+//! Reads a YAML document into a tree of bounded size, in which every value knows its position.
 //!
 //! [`read_strict`] is for plans, and [`read_merged`] for the files of other programs. Scalars stay text: the caller decides what is
 //! a number.

@@ -12,7 +12,7 @@ const MERGE: &str = "<<";
 pub struct Duplicate {
     /// The key.
     pub key: String,
-    /// The place of the entry that was dropped.
+    /// The position of the entry that was dropped.
     pub dropped: At,
     /// The line of the entry that replaced it.
     pub kept_line: usize,

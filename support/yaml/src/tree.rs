@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-/// The place that a message names.
+/// The position that a message names.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct At {
     /// The file, as messages name it. Empty from [`read_strict`](crate::read_strict).
@@ -36,7 +36,7 @@ pub struct Span {
     pub end: Mark,
 }
 
-/// A value with its place.
+/// A value with its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
     /// Where a problem with it is reported.

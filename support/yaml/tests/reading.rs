@@ -60,7 +60,7 @@ fn own_keys_win_over_merged_ones_and_the_last_over_the_first() {
 }
 
 #[test]
-fn values_know_their_places() {
+fn values_know_their_positions() {
     let text = "a:\n\nb:\n  é: { c: 1 } # note\n";
     let lines = |root: Node| root.entries().iter().map(|entry| entry.node.at.line).collect::<Vec<_>>();
     let root = read_strict(text, LIMITS).unwrap();

@@ -27,7 +27,7 @@ pub enum Command {
         #[arg(long)]
         cluster: String,
         #[command(flatten)]
-        place: CertFiles,
+        files: CertFiles,
     },
     /// Make or renew the certificate of a node
     Node {
@@ -37,7 +37,7 @@ pub enum Command {
         #[command(flatten)]
         addresses: Addresses,
         #[command(flatten)]
-        place: CertFiles,
+        files: CertFiles,
     },
     /// Make or renew the certificate of a gateway
     Gateway {
@@ -46,7 +46,7 @@ pub enum Command {
         #[command(flatten)]
         addresses: Addresses,
         #[command(flatten)]
-        place: CertFiles,
+        files: CertFiles,
     },
     /// Make or renew the certificate of a person or a program
     Person {
@@ -56,7 +56,7 @@ pub enum Command {
         #[arg(long, value_parser = parse_role)]
         role: Role,
         #[command(flatten)]
-        place: CertFiles,
+        files: CertFiles,
     },
     /// Revoke certificates before they expire, for example of a lost laptop, with all others of the same keys
     Revoke {
@@ -113,26 +113,26 @@ fn parse_host(text: &str) -> Result<String, String> {
 /// Makes the certificate.
 pub fn run(settings: &Settings, command: Command) -> Outcome {
     match command {
-        Command::Authority { cluster, place } => {
-            let made = Authority::make(&place.dir, &cluster, place.validity(AUTHORITY_DAYS));
+        Command::Authority { cluster, files } => {
+            let made = Authority::make(&files.dir, &cluster, files.validity(AUTHORITY_DAYS));
             let (_, issued) = made.map_err(convert_tls_error)?;
             let next = "Whoever connects to the cluster needs a copy of the certificate. Keep the key here: with it, anybody can be \
                         anybody. Nodes and gateways also need ca.crl, the list of revoked certificates. Next: `holdfast cert node`.";
-            show(settings, &format!("the authority of cluster {cluster}"), &place.dir, &issued, next)
+            show(settings, &format!("the authority of cluster {cluster}"), &files.dir, &issued, next)
         }
-        Command::Node { id, addresses, place } => {
+        Command::Node { id, addresses, files } => {
             let next = "Copy both files, ca.pem and ca.crl to the node, and name them in its configuration: tls.cert, tls.key, tls.ca \
                         and tls.crl.";
-            sign(settings, Role::Node, &id.to_string(), &addresses.address, &place, SERVER_DAYS, next)
+            sign(settings, Role::Node, &id.to_string(), &addresses.address, &files, SERVER_DAYS, next)
         }
-        Command::Gateway { name, addresses, place } => {
+        Command::Gateway { name, addresses, files } => {
             let next = "Copy both files, ca.pem and ca.crl to the gateway, and name them in its configuration: ledger.cert, \
                         ledger.key, ledger.ca and ledger.crl; for its callers also tls.cert and tls.key.";
-            sign(settings, Role::Gateway, &name, &addresses.address, &place, SERVER_DAYS, next)
+            sign(settings, Role::Gateway, &name, &addresses.address, &files, SERVER_DAYS, next)
         }
-        Command::Person { name, role, place } => {
+        Command::Person { name, role, files } => {
             let next = "Set HOLDFAST_CERT to the certificate and HOLDFAST_CACERT to that of the authority.";
-            sign(settings, role, &name, &[], &place, PERSON_DAYS, next)
+            sign(settings, role, &name, &[], &files, PERSON_DAYS, next)
         }
         Command::Revoke { certificates, dir } => revoke(settings, &certificates, &dir),
     }
@@ -167,15 +167,15 @@ fn sign(
     role: Role,
     name: &str,
     addresses: &[String],
-    place: &CertFiles,
+    files: &CertFiles,
     days: u32,
     next: &str,
 ) -> Outcome {
     check_name(role, name)?;
-    let authority = Authority::open(&place.dir).map_err(convert_tls_error)?;
-    let issued = authority.sign(role, name, addresses, place.validity(days)).map_err(convert_tls_error)?;
+    let authority = Authority::open(&files.dir).map_err(convert_tls_error)?;
+    let issued = authority.sign(role, name, addresses, files.validity(days)).map_err(convert_tls_error)?;
     let holder = format!("{role} {name} of cluster {}", authority.cluster());
-    show(settings, &holder, &place.dir, &issued, next)
+    show(settings, &holder, &files.dir, &issued, next)
 }
 
 /// Refuses a name that nodes would refuse. The ledger records who changes something.

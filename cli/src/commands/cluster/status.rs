@@ -33,7 +33,7 @@ pub async fn run(settings: &Settings, _: Args) -> Outcome {
         "cluster_id": call.cluster_id,
         "leader": call.leader(),
         "quorum": call.attendance().has_quorum(),
-        "members": call.members.iter().map(|asked| member_document(asked, last)).collect::<Vec<_>>(),
+        "members": call.members.iter().map(|reply| member_document(reply, last)).collect::<Vec<_>>(),
         "notes": notes,
         "open": list_open_access_notes(&call),
         "warnings": warnings,
@@ -47,7 +47,7 @@ pub(super) fn lag(present: &StatusAnswer, highest_index: Option<u64>) -> u64 {
     highest_index.unwrap_or(present.status.last_index).saturating_sub(present.status.applied_index)
 }
 
-fn member_document(asked: &MemberReply, last: Option<u64>) -> Map<String, Value> {
+fn member_document(reply: &MemberReply, last: Option<u64>) -> Map<String, Value> {
     let of_present = |present: &StatusAnswer| {
         let v1::MemberStatus { term, last_index, committed_index, applied_index, snapshot_index, .. } =
             present.status;
@@ -64,14 +64,14 @@ fn member_document(asked: &MemberReply, last: Option<u64>) -> Map<String, Value>
         }
     };
     document! {
-        ..asked.answer.as_ref().ok().map(of_present),
-        ..json!({"id": asked.member.id}),
-        client: asked.member.client_address,
-        peer: asked.member.peer_address,
-        http: asked.member.http_address,
-        voter: asked.member.voter,
-        reachable: asked.answer.is_ok(),
-        problem?: asked.answer.as_ref().err().map(|failure| &failure.problem),
+        ..reply.answer.as_ref().ok().map(of_present),
+        ..json!({"id": reply.member.id}),
+        client: reply.member.client_address,
+        peer: reply.member.peer_address,
+        http: reply.member.http_address,
+        voter: reply.member.voter,
+        reachable: reply.answer.is_ok(),
+        problem?: reply.answer.as_ref().err().map(|failure| &failure.problem),
     }
 }
 

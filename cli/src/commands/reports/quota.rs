@@ -55,7 +55,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         document.insert("tenant".into(), Value::Null);
     }
     let units =
-        quota.lines.iter().map(|line| line.unit).chain(quota.freezes.iter().map(|freeze| freeze.unit));
+        quota.lines.iter().map(|balance| balance.unit).chain(quota.freezes.iter().map(|freeze| freeze.unit));
     let money = money::load_format(settings, &client, units).await;
     settings.output.show(&document, || quota_text(&quota, &money))
 }

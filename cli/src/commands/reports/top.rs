@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         args: Args,
     }
@@ -252,7 +252,7 @@ mod tests {
                     user-qps: { scope: user, unit: requests, bucket: { amount: 5 } }\n";
         let plan = Plan::parse(plan).unwrap();
         let of = |line: &str| {
-            let args = Line::try_parse_from(line.split(' ')).unwrap().args;
+            let args = CommandLine::try_parse_from(line.split(' ')).unwrap().args;
             choose_limit(&plan, &args).map(|limit| limit.id.to_string())
         };
         assert_eq!(of("top").unwrap(), "day");
@@ -269,7 +269,7 @@ mod tests {
             assert!(failure.advice.as_ref().unwrap().contains(advice), "{line}: {failure}");
         }
         let only_tenants = Plan { limits: plan.limits[1..2].to_vec(), ..plan.clone() };
-        let args = Line::try_parse_from(["top", "users"]).unwrap().args;
+        let args = CommandLine::try_parse_from(["top", "users"]).unwrap().args;
         let failure = choose_limit(&only_tenants, &args).unwrap_err();
         assert!(failure.advice.as_ref().unwrap().contains("`scope: user`"), "{failure}");
     }

@@ -120,14 +120,14 @@ pub struct Args {
 
 /// Measures and reports.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
-    let asks = choose_request_kind(&args);
+    let request_kind = choose_request_kind(&args);
     let chat =
         Chat { bytes: args.prompt_bytes.map(|bytes| bytes as usize), answer_tokens: args.answer_tokens };
     let target = match args.http.or(args.json_api) {
         None => None,
         // Exactly one of an address and `--dev` must be given.
         Some(address) if address.is_some() == args.dev => {
-            let flag = if asks == RequestKind::Reservations { "--json-api" } else { "--http" };
+            let flag = if request_kind == RequestKind::Reservations { "--json-api" } else { "--http" };
             let problem =
                 format!("{flag} needs the address HOST:PORT of a gateway; with --dev it takes none");
             return Err(Failure::usage(problem));
@@ -135,7 +135,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         Some(address) => {
             let (address, tls) = parse_gateway_address(settings, &address.unwrap_or_default())?;
             let keys = args.keys.as_deref().map_or(Ok(Arc::default()), read_keys)?;
-            Some(Target { address, tls, keys, asks, chat: chat.body(args.stream).into() })
+            Some(Target { address, tls, keys, request_kind, chat: chat.body(args.stream).into() })
         }
     };
 
@@ -201,7 +201,7 @@ async fn measure(
         running.start_gateway(stop).await?;
         target.address = running.gateway();
         target.tls = running.gateway_tls()?;
-        plan.upstream = (target.asks != RequestKind::Reservations).then(|| running.upstream());
+        plan.upstream = (target.request_kind != RequestKind::Reservations).then(|| running.upstream());
     }
     plan.endpoints = running.client_addresses();
     plan.certificates = running.certificates.clone();

@@ -101,8 +101,9 @@ async fn ladder_tenant(client: &Client) -> Outcome<String> {
         let quota = client.quota(&tenant, None).await;
         let quota = quota.map_err(|error| calls::failure(&format!("quota of {tenant}"), error))?;
         let tenant_level = v1::Level::Tenant as i32;
-        if quota.lines.iter().all(|line| line.level != tenant_level || line.used + line.held == 0) {
-            if quota.lines.iter().any(|line| line.limit_id == LADDER_LIMIT) {
+        if quota.lines.iter().all(|balance| balance.level != tenant_level || balance.used + balance.held == 0)
+        {
+            if quota.lines.iter().any(|balance| balance.limit_id == LADDER_LIMIT) {
                 let set = set_amount((LADDER_LIMIT, Some(&tenant), None, None), LADDER_TOKENS)?;
                 client.set_amount(&set).await.map_err(|error| calls::failure("setting an amount", error))?;
             }

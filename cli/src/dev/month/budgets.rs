@@ -62,12 +62,13 @@ pub fn make_all(plan: &Plan, schedule: &Schedule) -> Outcome<Vec<Command>> {
 /// month.
 pub fn tighten(book: &Book, caller: &Caller, percent: u64, at_ms: u64) -> Outcome<Option<Command>> {
     let user = caller.person.map(parse_name).transpose()?;
-    let lines = book.quota(&parse_name(caller.team.name)?, user.as_ref(), at_ms);
+    let balances = book.quota(&parse_name(caller.team.name)?, user.as_ref(), at_ms);
     let personal_limit = caller.person.map(|person| ("person-month", Some(person)));
     let new_budget = personal_limit.into_iter().chain(TEAM_MONEY.map(|limit| (limit, None))).find_map(
         |(limit, person)| {
-            let line = lines.iter().find(|line| line.limit.as_str() == limit && line.used > 0)?;
-            Some(((limit, Some(caller.team.name), person, None), line.used * 100 / percent))
+            let balance =
+                balances.iter().find(|balance| balance.limit.as_str() == limit && balance.used > 0)?;
+            Some(((limit, Some(caller.team.name), person, None), balance.used * 100 / percent))
         },
     );
     new_budget

@@ -110,7 +110,7 @@ impl Table {
     /// The statement takes one text array for each column. It skips existing rows, which occur only after the cursor
     /// was deleted.
     pub(super) fn insert_sql(&self, columns: &[Column]) -> String {
-        let arrays = (1..).zip(columns).map(|(place, column)| format!("${place}::{}[]", sql_type(column)));
+        let arrays = (1..).zip(columns).map(|(number, column)| format!("${number}::{}[]", sql_type(column)));
         format!(
             "INSERT INTO {} ({}) SELECT * FROM unnest({}) ON CONFLICT DO NOTHING",
             self.rows_table(),

@@ -78,12 +78,12 @@ fn collect_upstreams<'a>(groups: &'a [ModelGroup], notes: &mut Notes) -> Vec<Ups
                         && (weight.is_none() || known.weight.is_none() || known.weight == weight)
                         && known.names.get(&name).is_none_or(|known| *known == model)
                 };
-                let place = upstreams.iter().position(fits).unwrap_or_else(|| {
+                let index = upstreams.iter().position(fits).unwrap_or_else(|| {
                     upstreams.push(Upstream { target, names: BTreeMap::new(), weight });
                     upstreams.len() - 1
                 });
-                upstreams[place].names.insert(name, model);
-                upstreams[place].weight = weight.or(upstreams[place].weight);
+                upstreams[index].names.insert(name, model);
+                upstreams[index].weight = weight.or(upstreams[index].weight);
             }
         }
     }

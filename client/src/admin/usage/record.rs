@@ -50,7 +50,7 @@ pub struct UsageRows {
 impl UsageRows {
     /// The next page; `None` after the last one. A page without rows tells how far the reader has come.
     ///
-    /// After an error, and if the future is dropped, the next call continues at the same place.
+    /// After an error, and if the future is dropped, the next call continues at the same position.
     pub async fn next(&mut self) -> Result<Option<v1::UsagePage>, CallError> {
         loop {
             match (self.is_at_end, self.follow) {
@@ -136,13 +136,13 @@ impl Client {
             let request =
                 v1::UsageReportRequest { stale: request.stale || client.options.stale, ..request.clone() };
             let mut stream = open!(client, report, request).await?;
-            let mut lines = Vec::new();
+            let mut rows = Vec::new();
             loop {
                 let mut part: v1::UsageReport = next_message(&mut stream).await?;
                 lock(progress)(part.rows_done, part.rows);
-                lines.append(&mut part.lines);
+                rows.append(&mut part.lines);
                 if part.done {
-                    return Ok(v1::UsageReport { lines, ..part });
+                    return Ok(v1::UsageReport { lines: rows, ..part });
                 }
             }
         })

@@ -140,7 +140,7 @@ impl ClockedBook {
         if let Some((id, operation)) = new_id.filter(|id| self.book.knows(*id)).zip(head.start) {
             answer = self.apply(&Command::Start(Start { id, operation }));
         }
-        let lines = match (command.plain(), &answer) {
+        let rows = match (command.plain(), &answer) {
             _ if !head.want.quota => Vec::new(),
             (Command::Reserve(reserve), _) => {
                 self.book.quota_of_request_with(&reserve.request, command.labels(), self.now_ms())
@@ -153,7 +153,7 @@ impl ClockedBook {
             correlation: head.correlation,
             detail,
             outcome,
-            quota: lines.iter().map(Into::into).collect(),
+            quota: rows.iter().map(Into::into).collect(),
         })
     }
 
@@ -171,12 +171,12 @@ impl ClockedBook {
         let labels = decode_labels("labels", &request.labels)?;
         let subject = QuerySubject { tenant: tenant.as_ref(), user: user.as_ref(), labels: &labels };
         let lane = if request.shadow { Lane::Shadow } else { Lane::Enforced };
-        let (lines, _) = self.book.quota_part_of(subject, lane, self.now_ms(), None, usize::MAX);
+        let (rows, _) = self.book.quota_part_of(subject, lane, self.now_ms(), None, usize::MAX);
         Ok(v1::GetQuotaResponse {
             revision: self.book.revision(),
             at_ms: self.now_ms(),
             generation: self.book.generation(),
-            lines: lines.iter().map(Into::into).collect(),
+            lines: rows.iter().map(Into::into).collect(),
             freezes: tenant
                 .iter()
                 .flat_map(|tenant| self.book.freezes_of(tenant, user.as_ref()))

@@ -40,22 +40,27 @@ impl ClockedBook {
             name: parse_name("gateway", &request.gateway)?,
             boot: SecretHash::of(&request.secret),
         };
-        let answers = request.asks.iter().map(|ask| match self.issue_shard(ask, holder.clone()) {
-            Ok(certificate) => v1::shard_answer::Answer::Certificate(certificate.encode(&[0; 64])),
-            Err(failure) => v1::shard_answer::Answer::Refused(failure.into()),
-        });
+        let answers =
+            request.asks.iter().map(|shard_request| match self.issue_shard(shard_request, holder.clone()) {
+                Ok(certificate) => v1::shard_answer::Answer::Certificate(certificate.encode(&[0; 64])),
+                Err(failure) => v1::shard_answer::Answer::Refused(failure.into()),
+            });
         Ok(v1::IssueShardsResponse {
             answers: answers.map(|answer| v1::ShardAnswer { answer: Some(answer) }).collect(),
         })
     }
 
-    fn issue_shard(&mut self, ask: &v1::ShardAsk, holder: ShardHolder) -> Result<Certificate, Failure> {
+    fn issue_shard(
+        &mut self,
+        shard_request: &v1::ShardAsk,
+        holder: ShardHolder,
+    ) -> Result<Certificate, Failure> {
         let issue = IssueShard {
-            id: parse_name("id", &ask.id)?,
+            id: parse_name("id", &shard_request.id)?,
             holder,
-            subject: decode_subject(ask.subject.as_ref())?,
-            amounts: decode_amounts("amounts", ask.amounts.as_ref())?,
-            minimum: decode_amounts("minimum", ask.minimum.as_ref())?,
+            subject: decode_subject(shard_request.subject.as_ref())?,
+            amounts: decode_amounts("amounts", shard_request.amounts.as_ref())?,
+            minimum: decode_amounts("minimum", shard_request.minimum.as_ref())?,
             ttl_ms: None,
             key: Some(KEY),
         };

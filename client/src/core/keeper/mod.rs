@@ -7,7 +7,7 @@
 //! A subject that is no longer among the busiest keeps its shard until it expires. Otherwise subjects with about equal traffic
 //! would replace each other in every round.
 
-mod place;
+mod shortages;
 mod size;
 #[cfg(test)]
 mod tests;
@@ -21,10 +21,10 @@ use holdfast_proto::ledger::ids::RouteName;
 use holdfast_proto::ledger::plan::Match;
 use holdfast_proto::ledger::{Amounts, Unit};
 
-pub use self::place::Place;
-use self::place::RecentShortages;
+pub use self::shortages::Place;
+use self::shortages::RecentShortages;
 use self::size::{Size, scale};
-use self::watched::{AskReason, SubjectState};
+use self::watched::{RequestReason, SubjectState};
 use super::wallet::{ShardId, ShardSubject};
 use crate::limits::{SHARD_ASKS_MAX, SHARDS_MAX, SUBJECTS_WATCHED_MAX};
 
@@ -58,7 +58,7 @@ pub struct ShardCaps {
     pub per_gateway_max: Amounts,
 }
 
-/// What to send to the ledger in one round. Send the closes first: they make room for the asks.
+/// What to send to the ledger in one round. Send the closes first: they make room for the new shards.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Round {
     /// Shards to close. Each is listed in one round only, so the caller has to repeat a close that fails. The ledger may not
@@ -68,7 +68,7 @@ pub struct Round {
     pub asks: Vec<Ask>,
 }
 
-/// Asks for a new shard, or for a longer life and possibly larger amounts of an existing one.
+/// A request for a new shard, or for a longer life and possibly larger amounts of an existing one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ask {
     /// The shard.
@@ -81,7 +81,7 @@ pub struct Ask {
     pub minimum: Amounts,
 }
 
-/// The result of an ask.
+/// The result of a request for a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AskAnswer {
     /// The shard was issued, or extended.
@@ -191,14 +191,14 @@ impl Keeper {
 
     /// Notes that a total or a cap, global or of a tenant, refused a request or crossed the threshold at which requests are
     /// degraded.
-    pub fn ran_short(&mut self, place: Place, at_ms: u64) {
-        self.note_shortage(place, &Match::default(), at_ms);
+    pub fn ran_short(&mut self, balance: Place, at_ms: u64) {
+        self.note_shortage(balance, &Match::default(), at_ms);
     }
 
     /// As [`Keeper::ran_short`], for a limit that applies only to some requests. Returns false if this shortage is
     /// already known.
-    pub(crate) fn note_shortage(&mut self, place: Place, matches: &Match, at_ms: u64) -> bool {
-        self.short.add(place, matches, at_ms)
+    pub(crate) fn note_shortage(&mut self, balance: Place, matches: &Match, at_ms: u64) -> bool {
+        self.short.add(balance, matches, at_ms)
     }
 
     /// Notes that a shard was used while the ledger did not answer. The next round closes it and asks for another one.
@@ -221,13 +221,13 @@ impl Keeper {
             let state = self.subjects.get_mut(&wanted.subject);
             closes.extend(state.and_then(|state| state.close_unfit(&wanted.amounts, now_ms)));
         }
-        Round { closes, asks: self.make_asks(&wanted, now_ms, new_id) }
+        Round { closes, asks: self.make_shard_requests(&wanted, now_ms, new_id) }
     }
 
-    /// Records the answer to an ask.
-    pub fn answered(&mut self, ask: &Ask, answer: AskAnswer, now_ms: u64) {
-        if let Some(state) = self.subjects.get_mut(&ask.subject) {
-            state.record_answer(ask, answer, now_ms);
+    /// Records the answer to a request for a shard.
+    pub fn answered(&mut self, shard_request: &Ask, answer: AskAnswer, now_ms: u64) {
+        if let Some(state) = self.subjects.get_mut(&shard_request.subject) {
+            state.record_answer(shard_request, answer, now_ms);
         }
     }
 
@@ -299,7 +299,7 @@ impl Keeper {
         eligible.take(self.shards_max).map(|(_, _, subject, state)| (subject, state)).collect()
     }
 
-    fn make_asks(
+    fn make_shard_requests(
         &mut self,
         wanted: &[TargetShard],
         now_ms: u64,
@@ -307,28 +307,28 @@ impl Keeper {
     ) -> Vec<Ask> {
         let shards = self.subjects.values().filter(|state| state.shard_id().is_some()).count();
         let mut new_shards_left = self.shards_max.saturating_sub(shards);
-        let mut due: Vec<(AskReason, &TargetShard)> = Vec::new();
+        let mut due: Vec<(RequestReason, &TargetShard)> = Vec::new();
         for wanted in wanted {
             let state = self.subjects.get(&wanted.subject);
-            let reason = state.and_then(|state| state.find_ask_reason(&wanted.amounts, now_ms));
+            let reason = state.and_then(|state| state.find_request_reason(&wanted.amounts, now_ms));
             due.extend(reason.map(|due| (due, wanted)));
         }
         // The most urgent reason comes first. The sort is stable, so busier subjects come first within a reason.
         due.sort_by_key(|(due, _)| *due);
-        let mut asks = Vec::new();
+        let mut shard_requests = Vec::new();
         for (due, wanted) in due {
-            if asks.len() >= SHARD_ASKS_MAX || due == AskReason::New && new_shards_left == 0 {
+            if shard_requests.len() >= SHARD_ASKS_MAX || due == RequestReason::New && new_shards_left == 0 {
                 continue;
             }
             let Some(state) = self.subjects.get_mut(&wanted.subject) else { continue };
             let Some(caps) = self.plan.routes.get(&wanted.subject.route) else { continue };
-            new_shards_left -= usize::from(due == AskReason::New);
-            let id = state.record_ask(&wanted.amounts, now_ms, caps.ttl_ms, &mut new_id);
+            new_shards_left -= usize::from(due == RequestReason::New);
+            let id = state.record_request(&wanted.amounts, now_ms, caps.ttl_ms, &mut new_id);
             let minimum = if state.is_granted() { Amounts::NONE } else { wanted.least };
             let amounts = state.raise_to_granted(wanted.amounts);
-            asks.push(Ask { id, subject: wanted.subject.clone(), amounts, minimum });
+            shard_requests.push(Ask { id, subject: wanted.subject.clone(), amounts, minimum });
         }
-        asks
+        shard_requests
     }
 
     /// Forgets the quarter of the subjects that is least busy, except those with a shard. So a busy subject stays even while

@@ -28,8 +28,8 @@ struct World {
     grants: fn(&Ask) -> AskAnswer,
 }
 
-fn everything(ask: &Ask) -> AskAnswer {
-    AskAnswer::Granted { allocated: ask.amounts, lives_ms: TTL_MS }
+fn everything(shard_request: &Ask) -> AskAnswer {
+    AskAnswer::Granted { allocated: shard_request.amounts, lives_ms: TTL_MS }
 }
 
 impl World {
@@ -54,7 +54,9 @@ impl World {
     }
 
     fn answer(&mut self, round: &Round, answer: fn(&Ask) -> AskAnswer) {
-        round.asks.iter().for_each(|ask| self.keeper.answered(ask, answer(ask), self.now_ms));
+        round.asks.iter().for_each(|shard_request| {
+            self.keeper.answered(shard_request, answer(shard_request), self.now_ms)
+        });
     }
 
     fn round(&mut self) -> Round {
@@ -79,10 +81,10 @@ impl World {
     }
 }
 
-/// Tenant, shard id and requests of each ask.
-fn asked(round: &Round) -> Vec<(&str, u128, u64)> {
-    let ask = |ask: &Ask| ask.amounts.get(Unit::Requests).unwrap_or(0);
-    round.asks.iter().map(|asked| (asked.subject.tenant.as_str(), asked.id.0, ask(asked))).collect()
+/// Tenant, shard id and requests of each shard that a round asks for.
+fn list_requested(round: &Round) -> Vec<(&str, u128, u64)> {
+    let count = |shard_request: &Ask| shard_request.amounts.get(Unit::Requests).unwrap_or(0);
+    round.asks.iter().map(|wanted| (wanted.subject.tenant.as_str(), wanted.id.0, count(wanted))).collect()
 }
 
 #[test]
@@ -95,7 +97,7 @@ fn the_busiest_get_shards_for_one_ttl_like_their_busiest_minute() {
         world.admit("rare", rare);
     }
     let round = world.round();
-    assert_eq!(asked(&round), [("acme", 1, 35), ("beta", 2, 5)]);
+    assert_eq!(list_requested(&round), [("acme", 1, 35), ("beta", 2, 5)]);
     assert_eq!(round.asks[0].minimum, requests(1));
     assert_eq!(world.round(), Round::default());
 }
@@ -113,12 +115,12 @@ fn a_size_is_at_least_one_average_request_and_slots_are_not_used_up_by_time() {
             let amounts = requests(1).with(Unit::Tokens, tokens).with(Unit::Slots, 1);
             world.keeper.admitted(&subject("acme"), &amounts, world.now_ms);
         }
-        let ask = &world.ask().asks[0];
+        let shard_request = &world.ask().asks[0];
         assert_eq!(
-            (ask.amounts.get(Unit::Tokens), ask.amounts.get(Unit::Slots)),
+            (shard_request.amounts.get(Unit::Tokens), shard_request.amounts.get(Unit::Slots)),
             (Some(tokens), Some(slots))
         );
-        assert_eq!(ask.minimum, requests(1).with(Unit::Tokens, 450).with(Unit::Slots, 1));
+        assert_eq!(shard_request.minimum, requests(1).with(Unit::Tokens, 450).with(Unit::Slots, 1));
     }
 }
 
@@ -172,7 +174,9 @@ fn shards_are_extended_at_half_of_their_life() {
     let rounds = world.rounds(TTL_MS + SHARD_ROUND_MS, 1);
     let asks: Vec<_> = rounds
         .iter()
-        .flat_map(|(at_ms, round)| asked(round).into_iter().map(|ask| (*at_ms, ask.1)))
+        .flat_map(|(at_ms, round)| {
+            list_requested(round).into_iter().map(|shard_request| (*at_ms, shard_request.1))
+        })
         .collect();
     assert_eq!(asks, [(10_000, 1), (30_000, 1), (180_000, 1)], "before that it grew");
     let extension = &rounds[2].1.asks[0];
@@ -191,7 +195,7 @@ fn a_shard_is_filled_in_every_round_while_that_brings_something() {
     let mut has = 0;
     for asks in 1..=12 {
         let round = world.ask();
-        assert_eq!(asked(&round), [("acme", 1, 60)], "ask {asks}");
+        assert_eq!(list_requested(&round), [("acme", 1, 60)], "ask {asks}");
         has += 5;
         let granted = AskAnswer::Granted { allocated: requests(has), lives_ms: TTL_MS };
         world.keeper.answered(&round.asks[0], granted, world.now_ms);
@@ -203,7 +207,7 @@ fn a_shard_is_filled_in_every_round_while_that_brings_something() {
 #[test]
 fn when_the_ledger_is_asked_again_for_what_it_did_not_give() {
     let some = |_: &Ask| AskAnswer::Granted { allocated: requests(2), lives_ms: TTL_MS };
-    // Columns: name, whether the shard exists before, the answer. Expected: when the next ask comes, and whether it has the
+    // Columns: name, whether the shard exists before, the answer. Expected: when it asks again, and whether it has the
     // same id.
     for (name, has, answer, again_ms, same_id) in [
         ("refused", false, (|_| AskAnswer::Refused) as fn(&Ask) -> AskAnswer, SHARD_RETRY_MS, false),
@@ -225,8 +229,8 @@ fn when_the_ledger_is_asked_again_for_what_it_did_not_give() {
             world.now_ms += SHARD_ROUND_MS;
             let round = world.ask();
             assert_eq!(round.closes, [], "{name}");
-            if let Some(ask) = round.asks.first() {
-                break ask.id;
+            if let Some(shard_request) = round.asks.first() {
+                break shard_request.id;
             }
         };
         assert_eq!((world.now_ms - refused_ms, again == round.asks[0].id), (again_ms, same_id), "{name}");
@@ -239,18 +243,18 @@ fn a_refusal_after_a_lost_ask_does_not_mean_that_there_is_no_shard() {
     world.admit("acme", 1);
     for answer in [(|_| AskAnswer::Lost) as fn(&Ask) -> AskAnswer, |_| AskAnswer::Refused] {
         let round = world.ask();
-        assert_eq!((asked(&round).len(), round.asks[0].minimum), (1, requests(1)));
+        assert_eq!((list_requested(&round).len(), round.asks[0].minimum), (1, requests(1)));
         world.answer(&round, answer);
     }
     assert_eq!(world.ask(), Round { closes: vec![ShardId(1)], asks: vec![] });
 }
 
-/// Advances to half of a shard's life, and answers the ask for its extension.
+/// Advances to half of a shard's life, and answers the request for its extension.
 fn extend(world: &mut World, answer: fn(&Ask) -> AskAnswer) {
     world.now_ms += TTL_MS / 2;
     world.admit("acme", 10);
     let round = world.ask();
-    assert_eq!((asked(&round), round.closes.len()), (vec![("acme", 1, 50)], 0));
+    assert_eq!((list_requested(&round), round.closes.len()), (vec![("acme", 1, 50)], 0));
     world.answer(&round, answer);
 }
 
@@ -305,14 +309,14 @@ fn every_reason_to_close_a_shard() {
     for (name, count, happens, closed_after_ms, asked_after_ms) in reasons {
         let mut world = World::new(8, Amounts::NONE);
         world.admit("acme", 10);
-        assert_eq!(asked(&world.round()), [("acme", 1, 50)]);
+        assert_eq!(list_requested(&world.round()), [("acme", 1, 50)]);
         happens(&mut world);
         let rounds = world.rounds(2 * TTL_MS + MINUTE_MS, count);
         let first =
             |is: fn(&Round) -> bool| rounds.iter().find(|(_, round)| is(round)).map(|(at_ms, _)| *at_ms);
         assert_eq!(first(|round| round.closes.contains(&ShardId(1))), closed_after_ms, "{name}");
         assert_eq!(
-            first(|round| round.asks.iter().any(|ask| ask.id != ShardId(1))),
+            first(|round| round.asks.iter().any(|shard_request| shard_request.id != ShardId(1))),
             asked_after_ms,
             "{name}"
         );
@@ -343,7 +347,7 @@ fn a_limit_counts_where_it_is_keyed() {
         model: model.parse().ok(),
         region: region.parse().ok(),
     };
-    for (place, is_short) in [
+    for (balance, is_short) in [
         (keyed("", "", ""), true),
         (keyed("chat", "large", "eu"), true),
         (keyed("", "large", ""), true),
@@ -352,9 +356,9 @@ fn a_limit_counts_where_it_is_keyed() {
         (keyed("", "", "us"), false),
     ] {
         let mut short = RecentShortages::default();
-        short.add(place.clone(), &Default::default(), 0);
-        assert_eq!(short.has(&chat, TTL_MS, TTL_MS - 1), is_short, "{place:?}");
-        assert!(!short.has(&chat, TTL_MS, TTL_MS), "{place:?}");
+        short.add(balance.clone(), &Default::default(), 0);
+        assert_eq!(short.has(&chat, TTL_MS, TTL_MS - 1), is_short, "{balance:?}");
+        assert!(!short.has(&chat, TTL_MS, TTL_MS), "{balance:?}");
     }
 }
 
@@ -390,7 +394,7 @@ fn a_round_asks_for_so_many_and_the_next_one_for_others() {
     let mut shards = 0;
     for _ in 0..SHARDS_MAX / SHARD_ASKS_MAX {
         let round = world.round();
-        assert!(asked(&round).iter().all(|(_, _, requests)| *requests == 10), "the busier half");
+        assert!(list_requested(&round).iter().all(|(_, _, requests)| *requests == 10), "the busier half");
         assert_eq!(round.asks.len(), SHARD_ASKS_MAX);
         shards += round.asks.len();
     }
@@ -406,7 +410,7 @@ fn a_shard_that_would_end_comes_before_new_ones() {
     for tenant in 0..SHARD_ASKS_MAX {
         world.admit(&format!("t{tenant}"), 2);
     }
-    assert_eq!(asked(&world.round())[0], ("acme", 1, 5));
+    assert_eq!(list_requested(&world.round())[0], ("acme", 1, 5));
 }
 
 #[test]
@@ -443,7 +447,7 @@ fn who_is_not_among_the_busiest_any_more_makes_room_when_the_shard_expires() {
     let rounds = world.rounds(TTL_MS - 2 * SHARD_ROUND_MS, 0);
     let [(at_ms, round)] = &rounds[..] else { panic!("{rounds:?}") };
     assert_eq!(
-        (*at_ms, &round.closes[..], asked(round)),
+        (*at_ms, &round.closes[..], list_requested(round)),
         (TTL_MS - 2 * SHARD_ROUND_MS, &[ShardId(1)][..], vec![("beta", 2, 500)])
     );
 }
@@ -469,12 +473,12 @@ fn memory_is_bounded_and_the_busiest_are_not_forgotten() {
 }
 
 #[test]
-fn places_that_are_short_are_remembered_up_to_a_limit() {
+fn balances_that_are_short_are_remembered_up_to_a_limit() {
     let mut short = RecentShortages::default();
-    let place = |tenant: u64| Place { tenant: format!("t{tenant}").parse().ok(), ..Place::default() };
+    let balance = |tenant: u64| Place { tenant: format!("t{tenant}").parse().ok(), ..Place::default() };
     let last = 3 * PLACES_SHORT_MAX as u64;
     for tenant in 0..=last {
-        short.add(place(tenant), &Default::default(), tenant);
+        short.add(balance(tenant), &Default::default(), tenant);
     }
     let remembered =
         (0..=last).filter(|tenant| short.has(&subject(&format!("t{tenant}")), u64::MAX, 0)).count();
@@ -494,7 +498,7 @@ fn a_subject_that_needs_other_units_gets_a_new_shard_at_once() {
         world.answer(&first, answer);
         world.admit("acme", 1);
         let second = world.round();
-        assert_eq!((asked(&second), &second.closes[..]), (vec![("acme", 2, 5)], &[ShardId(1)][..]));
+        assert_eq!((list_requested(&second), &second.closes[..]), (vec![("acme", 2, 5)], &[ShardId(1)][..]));
         assert_eq!(second.asks[0].amounts.get(Unit::Tokens), Some(25));
         assert_eq!(world.round(), Round::default());
     }
@@ -506,14 +510,19 @@ fn a_shard_that_gave_way_stays_smaller_for_one_ttl() {
     for (has, half) in [(50, Some(25)), (1, None)] {
         let mut world = World::new(1, Amounts::NONE);
         world.admit("acme", 10);
-        let ask = &world.ask().asks[0];
+        let shard_request = &world.ask().asks[0];
         let granted = AskAnswer::Granted { allocated: requests(has), lives_ms: TTL_MS };
-        world.keeper.answered(ask, granted, world.now_ms);
-        world.keeper.give_way(&subject("acme"), ask.id, Unit::Requests, world.now_ms);
+        world.keeper.answered(shard_request, granted, world.now_ms);
+        world.keeper.give_way(&subject("acme"), shard_request.id, Unit::Requests, world.now_ms);
         let round = world.round();
-        assert_eq!((&round.closes[..], asked(&round).first().map(|ask| ask.2)), (&[ask.id][..], half));
+        assert_eq!(
+            (&round.closes[..], list_requested(&round).first().map(|shard_request| shard_request.2)),
+            (&[shard_request.id][..], half)
+        );
         let rounds = world.rounds(2 * TTL_MS, 2);
-        let grown = rounds.iter().find(|(_, round)| asked(round).iter().any(|ask| ask.2 > 25));
+        let grown = rounds
+            .iter()
+            .find(|(_, round)| list_requested(round).iter().any(|shard_request| shard_request.2 > 25));
         assert!(grown.unwrap().0 >= TTL_MS, "{has}: {rounds:?}");
     }
 }

@@ -33,9 +33,9 @@ struct RequestedShard {
     lives_ms: u64,
     /// When the unanswered ask was sent, if there is one.
     asked_at_ms: Option<u64>,
-    /// The last ask brought only a part of its amounts.
+    /// The last answer of the ledger brought only a part of its amounts.
     is_filling: bool,
-    /// The answer to an ask was lost, so a later refusal does not mean that the shard does not exist.
+    /// An answer of the ledger was lost, so a later refusal does not mean that the shard does not exist.
     may_exist: bool,
     /// The next round closes the shard, whatever its subject does.
     is_given_up: bool,
@@ -43,12 +43,12 @@ struct RequestedShard {
 
 /// The reasons to ask for a shard, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum AskReason {
+pub(super) enum RequestReason {
     /// Half of its life is over, or it is not known whether it was issued.
     Extend,
     /// The subject has no shard.
     New,
-    /// The shard is too small: the last ask brought only a part, or the subject needs more than twice what was asked for.
+    /// The shard is too small: the last answer brought only a part, or the subject needs more than twice what was asked for.
     Fill,
 }
 
@@ -128,8 +128,8 @@ impl SubjectState {
         })
     }
 
-    /// Closes the shard if it is far larger than it should be, or if the next ask would have other units. The ledger refuses such
-    /// an ask.
+    /// Closes the shard if it is far larger than it should be, or if it would be requested with other units. The ledger refuses
+    /// such a request.
     pub(super) fn close_unfit(&mut self, amounts: &Amounts, now_ms: u64) -> Option<ShardId> {
         let units = self.raise_to_granted(*amounts).unit_bits();
         if let Some(id) = self.close_if(|shard| shard.units != units) {
@@ -147,7 +147,7 @@ impl SubjectState {
         })
     }
 
-    /// Closes the shard if `is_over` says so. Does nothing while an ask is unanswered, because a shard must not be extended after
+    /// Closes the shard if `is_over` says so. Does nothing while an answer is pending, because a shard must not be extended after
     /// it was closed.
     fn close_if(&mut self, is_over: impl FnOnce(&RequestedShard) -> bool) -> Option<ShardId> {
         let shard = self.shard.take_if(|shard| shard.asked_at_ms.is_none() && is_over(shard));
@@ -155,18 +155,18 @@ impl SubjectState {
     }
 
     /// The reason to ask the ledger for these amounts. `None` if no ask is due.
-    pub(super) fn find_ask_reason(&self, amounts: &Amounts, now_ms: u64) -> Option<AskReason> {
+    pub(super) fn find_request_reason(&self, amounts: &Amounts, now_ms: u64) -> Option<RequestReason> {
         let Some(shard) = &self.shard else {
-            return (now_ms >= self.ask_again_at_ms).then_some(AskReason::New);
+            return (now_ms >= self.ask_again_at_ms).then_some(RequestReason::New);
         };
         let Some(allocated) = &shard.allocated else {
-            return shard.asked_at_ms.is_none().then_some(AskReason::Extend);
+            return shard.asked_at_ms.is_none().then_some(RequestReason::Extend);
         };
         if shard.asked_at_ms.is_some() {
             return None;
         }
         if now_ms >= shard.extended_at_ms.saturating_add(shard.lives_ms / 2) {
-            return Some(AskReason::Extend);
+            return Some(RequestReason::Extend);
         }
         // Ask before the next extension only if the shard is still being filled, or if the need has more than doubled.
         // Measured slots have no safety margin, so any increase of them is enough.
@@ -176,11 +176,11 @@ impl SubjectState {
             false if is_exact(unit) => shard.wanted.get(unit).unwrap_or(0) < amount,
             false => shard.wanted.get(unit).unwrap_or(0) < amount / 2,
         };
-        amounts.iter().any(needs_more).then_some(AskReason::Fill)
+        amounts.iter().any(needs_more).then_some(RequestReason::Fill)
     }
 
     /// Notes that the gateway asks for the shard. Returns its id, a new one if there is no shard.
-    pub(super) fn record_ask(
+    pub(super) fn record_request(
         &mut self,
         amounts: &Amounts,
         now_ms: u64,
@@ -203,8 +203,8 @@ impl SubjectState {
         shard.id
     }
 
-    pub(super) fn record_answer(&mut self, ask: &Ask, answer: AskAnswer, now_ms: u64) {
-        let Some(shard) = self.shard.as_mut().filter(|shard| shard.id == ask.id) else { return };
+    pub(super) fn record_answer(&mut self, shard_request: &Ask, answer: AskAnswer, now_ms: u64) {
+        let Some(shard) = self.shard.as_mut().filter(|shard| shard.id == shard_request.id) else { return };
         let Some(asked_at_ms) = shard.asked_at_ms.take() else { return };
         match answer {
             AskAnswer::Granted { allocated, lives_ms } => {
@@ -212,11 +212,11 @@ impl SubjectState {
                     let before = before.unwrap_or_default();
                     now.iter().any(|(unit, amount)| amount > before.get(unit).unwrap_or(0))
                 };
-                // Keep filling while the shard is smaller than requested and the last ask made it grow.
-                let is_partial = is_more(&ask.amounts, Some(allocated));
+                // Keep filling while the shard is smaller than requested and the last answer made it grow.
+                let is_partial = is_more(&shard_request.amounts, Some(allocated));
                 shard.is_filling = is_partial && is_more(&allocated, shard.allocated);
                 shard.allocated = Some(allocated);
-                shard.wanted = ask.amounts;
+                shard.wanted = shard_request.amounts;
                 shard.extended_at_ms = asked_at_ms;
                 shard.lives_ms = lives_ms;
             }

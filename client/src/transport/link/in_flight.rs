@@ -1,25 +1,25 @@
 //! Commands that were sent and wait for their answer.
 //!
 //! Each command is sent with a *correlation*, a number that its answer repeats. The low 32 bits are the index of the
-//! command's slot, and the high 32 bits are that slot's generation.
+//! command's entry, and the high 32 bits are that entry's generation.
 
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::{AttemptOutcome, AttemptTiming};
 
-/// The unanswered commands of one stream, by correlation. When a slot is used again, its generation grows, so that a late or
+/// The unanswered commands of one stream, by correlation. When an entry is used again, its generation grows, so that a late or
 /// repeated answer reaches no other command.
 #[derive(Debug, Default)]
 pub(super) struct InFlightCommands {
-    slots: Vec<Slot>,
+    entries: Vec<Entry>,
     free: Vec<u32>,
 }
 
 #[derive(Debug, Default)]
-struct Slot {
+struct Entry {
     generation: u32,
-    /// `None` if the slot is free.
+    /// `None` if the entry is free.
     command: Option<UnansweredCommand>,
 }
 
@@ -31,31 +31,31 @@ struct UnansweredCommand {
 
 impl InFlightCommands {
     pub(super) fn len(&self) -> usize {
-        self.slots.len() - self.free.len()
+        self.entries.len() - self.free.len()
     }
 
     /// Whether any caller still waits for an answer.
     pub(super) fn is_awaited(&self) -> bool {
-        self.slots
+        self.entries
             .iter()
-            .filter_map(|slot| slot.command.as_ref())
+            .filter_map(|entry| entry.command.as_ref())
             .any(|unanswered| !unanswered.reply.is_closed())
     }
 
     /// Adds a command and returns its correlation.
     pub(super) fn insert(&mut self, time: AttemptTiming, reply: oneshot::Sender<AttemptOutcome>) -> u64 {
         let index = self.free.pop().unwrap_or_else(|| {
-            self.slots.push(Slot::default());
-            (self.slots.len() - 1) as u32
+            self.entries.push(Entry::default());
+            (self.entries.len() - 1) as u32
         });
-        let slot = &mut self.slots[index as usize];
-        slot.command = Some(UnansweredCommand { time, reply });
-        u64::from(slot.generation) << 32 | u64::from(index)
+        let entry = &mut self.entries[index as usize];
+        entry.command = Some(UnansweredCommand { time, reply });
+        u64::from(entry.generation) << 32 | u64::from(index)
     }
 
     /// Brings the channel of a command into the processor's cache. In a loop, the processor waits for many channels at once.
     pub(super) fn prefetch(&self, correlation: u64) {
-        let command = self.slots.get(correlation as u32 as usize).and_then(|slot| slot.command.as_ref());
+        let command = self.entries.get(correlation as u32 as usize).and_then(|entry| entry.command.as_ref());
         std::hint::black_box(command.map(|unanswered| unanswered.reply.is_closed()));
     }
 
@@ -63,9 +63,9 @@ impl InFlightCommands {
     pub(super) fn end(&mut self, correlation: u64, outcome: AttemptOutcome) -> bool {
         let index = correlation as u32;
         let generation = (correlation >> 32) as u32;
-        match self.slots.get_mut(index as usize) {
-            Some(slot) if slot.generation == generation && slot.command.is_some() => {
-                self.end_slot(index, outcome);
+        match self.entries.get_mut(index as usize) {
+            Some(entry) if entry.generation == generation && entry.command.is_some() => {
+                self.end_entry(index, outcome);
                 true
             }
             _ => false,
@@ -81,13 +81,13 @@ impl InFlightCommands {
         mut make_outcome: impl FnMut() -> AttemptOutcome,
     ) -> Option<Instant> {
         let mut next = None;
-        for index in 0..self.slots.len() {
-            match self.slots[index]
+        for index in 0..self.entries.len() {
+            match self.entries[index]
                 .command
                 .as_ref()
                 .map(|unanswered| unanswered.time.expires_at(last_heard_at))
             {
-                Some(expires_at) if expires_at <= now => self.end_slot(index as u32, make_outcome()),
+                Some(expires_at) if expires_at <= now => self.end_entry(index as u32, make_outcome()),
                 Some(expires_at) => {
                     next = Some(next.map_or(expires_at, |next: Instant| next.min(expires_at)))
                 }
@@ -99,17 +99,17 @@ impl InFlightCommands {
 
     /// Ends all commands.
     pub(super) fn end_all(&mut self, mut make_outcome: impl FnMut() -> AttemptOutcome) {
-        for index in 0..self.slots.len() {
-            if self.slots[index].command.is_some() {
-                self.end_slot(index as u32, make_outcome());
+        for index in 0..self.entries.len() {
+            if self.entries[index].command.is_some() {
+                self.end_entry(index as u32, make_outcome());
             }
         }
     }
 
-    fn end_slot(&mut self, index: u32, outcome: AttemptOutcome) {
-        let slot = &mut self.slots[index as usize];
-        slot.generation = slot.generation.wrapping_add(1);
-        if let Some(unanswered) = slot.command.take() {
+    fn end_entry(&mut self, index: u32, outcome: AttemptOutcome) {
+        let entry = &mut self.entries[index as usize];
+        entry.generation = entry.generation.wrapping_add(1);
+        if let Some(unanswered) = entry.command.take() {
             self.free.push(index);
             // Fails if the caller has gone, which is fine.
             let _ = unanswered.reply.send(outcome);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_answer_meets_nobody_even_when_the_slot_is_taken_again() {
+    fn a_second_answer_meets_nobody_even_when_the_entry_is_taken_again() {
         let mut in_flight = InFlightCommands::default();
         let now = Instant::now();
         let (first, mut first_answer) = oneshot::channel();

@@ -135,7 +135,7 @@ impl Router {
     }
 
     /// Records what a call learned about the member that it asked.
-    pub(crate) fn apply_advice(&self, asked: &Peer, advice: Advice) {
+    pub(crate) fn apply_advice(&self, asked_member: &Peer, advice: Advice) {
         if advice != Advice::Leave {
             self.connecting.refusals.clear();
         }
@@ -145,13 +145,13 @@ impl Router {
                 if state.routes.has_leader() {
                     return;
                 }
-                state.routes.keep(asked.address());
+                state.routes.keep(asked_member.address());
             }
             Advice::Leader(leader) => {
-                state.routes.follow(asked.address(), &leader.address);
-                state.lookout.note_leader(asked.address(), Some(leader), self.ms_at(Instant::now()));
+                state.routes.follow(asked_member.address(), &leader.address);
+                state.lookout.note_leader(asked_member.address(), Some(leader), self.ms_at(Instant::now()));
             }
-            Advice::Leave => state.routes.leave(asked.address()),
+            Advice::Leave => state.routes.leave(asked_member.address()),
         }
         state.chosen = None;
     }
@@ -166,8 +166,8 @@ impl Router {
             && let Some(leader) = list.leader
             && !leader.address.is_empty()
         {
-            let asked = state.routes.pick().to_owned();
-            state.routes.follow(&asked, &leader.address);
+            let asked_member = state.routes.pick().to_owned();
+            state.routes.follow(&asked_member, &leader.address);
         }
         state.chosen = None;
         drop(state);

@@ -15,7 +15,7 @@ documents! {
     pub(super) struct SubjectLimits::of(
         tenant: Option<String>, user: Option<String>, quota: &v1::GetQuotaResponse, plan: Option<&Plan>
     ) {
-        limits: Vec<Balance> = lines(tenant.as_deref(), quota),
+        limits: Vec<Balance> = list_balances(tenant.as_deref(), quota),
         freezes: Vec<Freeze> = quota.freezes.iter().map(Freeze::of).collect(),
         tenant: Option<String> = tenant,
         user: Option<String> = user,
@@ -34,10 +34,10 @@ documents! {
     }
 
     /// A balance with the subject that changes of it name, and its forecast
-    pub(super) struct Balance::of(tenant: Option<&str>, line: &v1::QuotaLine, at_ms: u64) {
-        ..limit: Limit = Limit::of(line),
-        subject: SubjectNames = SubjectNames::of(&subject_of(tenant, line)),
-        forecast: Option<Forecast> = forecast(line, at_ms),
+    pub(super) struct Balance::of(tenant: Option<&str>, row: &v1::QuotaLine, at_ms: u64) {
+        ..limit: Limit = Limit::of(row),
+        subject: SubjectNames = SubjectNames::of(&subject_of(tenant, row)),
+        forecast: Option<Forecast> = forecast(row, at_ms),
     }
 }
 
@@ -89,28 +89,28 @@ pub(super) async fn freezes(call: &Call) -> Answer<Freezes> {
     Ok(Freezes::of(found.freezes.iter().map(Freeze::of), &found.next))
 }
 
-pub(super) fn lines(tenant: Option<&str>, quota: &v1::GetQuotaResponse) -> Vec<Balance> {
+pub(super) fn list_balances(tenant: Option<&str>, quota: &v1::GetQuotaResponse) -> Vec<Balance> {
     quota.lines.iter().map(|one| Balance::of(tenant, one, quota.at_ms)).collect()
 }
 
-pub(super) fn subject_of(tenant: Option<&str>, line: &v1::QuotaLine) -> v1::LimitSubject {
-    let v1::QuotaLine { limit_id: limit, user, route, model, region, labels, .. } = line.clone();
+pub(super) fn subject_of(tenant: Option<&str>, row: &v1::QuotaLine) -> v1::LimitSubject {
+    let v1::QuotaLine { limit_id: limit, user, route, model, region, labels, .. } = row.clone();
     v1::LimitSubject { limit, tenant: tenant.map(str::to_owned), user, route, model, region, labels }
 }
 
 /// Extrapolates the usage so far linearly to the end of the period. `None` if the limit has no period, or less than a
 /// tenth of it has passed.
-fn forecast(line: &v1::QuotaLine, at_ms: u64) -> Option<Forecast> {
-    let period = line.epoch_start_ms?..line.reset_at_ms?;
+fn forecast(row: &v1::QuotaLine, at_ms: u64) -> Option<Forecast> {
+    let period = row.epoch_start_ms?..row.reset_at_ms?;
     let whole_ms = period.end.checked_sub(period.start)?;
     let passed_ms = at_ms.checked_sub(period.start)?;
-    let at_reset = (u128::from(line.used) * u128::from(whole_ms))
+    let at_reset = (u128::from(row.used) * u128::from(whole_ms))
         .checked_div(passed_ms.into())
         .filter(|_| passed_ms >= whole_ms / 10)?;
     // What reservations and emergency shards hold is not spent yet, so it counts as left.
     let left =
-        line.remaining.map(|remaining| remaining.saturating_add(line.held).saturating_add(line.in_shards));
-    let runs_out = left.and_then(|left| runs_out_ms(line.used, left, period, at_ms));
+        row.remaining.map(|remaining| remaining.saturating_add(row.held).saturating_add(row.in_shards));
+    let runs_out = left.and_then(|left| runs_out_ms(row.used, left, period, at_ms));
     Some(Forecast {
         runs_out_at: runs_out.map(Instant),
         at_reset: u64::try_from(at_reset).unwrap_or(u64::MAX),

@@ -71,13 +71,13 @@ async fn decide(call: &Call, verdict: Verdict, reason: &str) -> Answer<Changed> 
 
 pub(super) async fn list_unknown(call: &Call) -> Answer<Unknowns> {
     let (client, after) = call.paging()?;
-    let place = after
+    let cursor = after
         .split_once(' ')
         .and_then(|(since, id)| Some(v1::UnknownPlace { since_ms: since.parse().ok()?, id: id.to_owned() }));
-    if place.is_none() && !after.is_empty() {
+    if cursor.is_none() && !after.is_empty() {
         return Err(NO_CURSOR.into());
     }
-    let page = client.unknowns(call.get("tenant"), place).await?;
+    let page = client.unknowns(call.get("tenant"), cursor).await?;
     let entries = || page.entries.iter().filter_map(|entry| Some((entry.since_ms, entry.receipt.as_ref()?)));
     let next = entries()
         .next_back()

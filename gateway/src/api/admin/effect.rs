@@ -75,8 +75,8 @@ fn check_balance(
     diff: &v1::DiffPlansResponse,
 ) -> Option<Stopped> {
     let LimitChange { before, after, old, new } = *change;
-    let line = top.quota?;
-    let wire = subject_of(top.tenant.as_deref(), &line);
+    let row = top.quota?;
+    let wire = subject_of(top.tenant.as_deref(), &row);
     let subject = LineageId::try_from(&wire).ok().filter(|_| !is_hidden(&wire, diff))?;
     let amount = |plan: &Plan, limit: &Limit| {
         let record = subject
@@ -92,10 +92,10 @@ fn check_balance(
     let new_amount = amount(after, new)?;
     // Boosts, grants and carry-over raise a balance above the plan's amount. They still apply under the new
     // plan.
-    let added = old_amount.zip(line.limit).map_or(0, |(old_amount, limit)| limit.saturating_sub(old_amount));
+    let added = old_amount.zip(row.limit).map_or(0, |(old_amount, limit)| limit.saturating_sub(old_amount));
     let is_stopped = old_amount.is_none_or(|old_amount| new_amount < old_amount)
-        && line.used.saturating_add(line.held) >= new_amount.saturating_add(added);
-    is_stopped.then(|| Stopped::of(&wire, &line, old_amount, new_amount))
+        && row.used.saturating_add(row.held) >= new_amount.saturating_add(added);
+    is_stopped.then(|| Stopped::of(&wire, &row, old_amount, new_amount))
 }
 
 /// Whether a change names the limit or a tier.
@@ -120,10 +120,10 @@ fn is_hidden(subject: &v1::LimitSubject, diff: &v1::DiffPlansResponse) -> bool {
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 documents! {
     /// A balance that has used what the new plan allows
-    pub(super) struct Stopped::of(subject: &v1::LimitSubject, line: &v1::QuotaLine, before: Option<u64>, after: u64) {
+    pub(super) struct Stopped::of(subject: &v1::LimitSubject, row: &v1::QuotaLine, before: Option<u64>, after: u64) {
         subject: SubjectNames = SubjectNames::of(subject),
-        unit: UnitName = UnitName(line.unit),
-        used: u64 = line.used,
+        unit: UnitName = UnitName(row.unit),
+        used: u64 = row.used,
         before: Option<u64> = before,
         after: u64 = after,
     }

@@ -13,7 +13,6 @@ use super::call::Call;
 use super::fields::{self, LabelValues, Name, Quantities, name, optional_name};
 use super::problem::{Answer, Problem};
 
-// `documents!` declares structs that are sent as JSON.
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // `..name: T` puts the fields of the document `T` into the same JSON object.
 documents! {

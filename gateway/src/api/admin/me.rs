@@ -13,7 +13,7 @@ use holdfast_proto::ledger::plan::Period;
 use holdfast_proto::ledger::plan::{Label, Ladder, Limit, ModelList, Plan, pattern_matches};
 use holdfast_proto::words::Word;
 
-use super::balances::{Balance, lines};
+use super::balances::{Balance, list_balances};
 use super::call::Call;
 use super::fields::RoleName;
 use super::keys::own_prefix;
@@ -48,7 +48,7 @@ documents! {
         left: Option<Left> = currency.and_then(|currency| find_money_left(&quota.lines, currency)),
         /// `null`: the caller has no tenant, or the plan has no route for chats
         standing: Option<Standing> = standing,
-        limits: Vec<Balance> = lines(visitor.tenant().map(|tenant| tenant.as_str()), quota),
+        limits: Vec<Balance> = list_balances(visitor.tenant().map(|tenant| tenant.as_str()), quota),
         freezes: Vec<Freeze> = quota.freezes.iter().map(Freeze::of).collect(),
         plan: Option<PlanNames> = in_force.map(|(generation, plan)| PlanNames::of(call, generation, plan)),
     }
@@ -67,11 +67,11 @@ documents! {
     }
 
     /// The total of money with the least left
-    pub(super) struct Left::of(line: &v1::QuotaLine, remaining: u64, currency: &str) {
+    pub(super) struct Left::of(row: &v1::QuotaLine, remaining: u64, currency: &str) {
         amount: Decimal = Decimal(ColumnType::Money.show(Cell::Number(remaining.into())).into()),
         currency: String = currency.into(),
-        until: Option<Instant> = line.reset_at_ms.map(Instant),
-        limit: String = line.limit_id.clone(),
+        until: Option<Instant> = row.reset_at_ms.map(Instant),
+        limit: String = row.limit_id.clone(),
     }
 
     /// The names that forms and filters need
@@ -152,16 +152,16 @@ fn key_tenants(call: &Call) -> Vec<String> {
 
 /// Finds the money budget with the least left. Ignores budgets for a single route, model or region, since they do not
 /// stop all spending.
-fn find_money_left(lines: &[v1::QuotaLine], currency: &str) -> Option<Left> {
+fn find_money_left(rows: &[v1::QuotaLine], currency: &str) -> Option<Left> {
     let is_general =
-        |line: &&v1::QuotaLine| line.route.is_none() && line.model.is_none() && line.region.is_none();
-    let totals = lines
+        |row: &&v1::QuotaLine| row.route.is_none() && row.model.is_none() && row.region.is_none();
+    let totals = rows
         .iter()
         .filter(is_general)
-        .filter(|line| line.unit() == v1::Unit::Micros && line.epoch_start_ms.is_some());
-    let (remaining, line) =
-        totals.filter_map(|line| Some((line.remaining?, line))).min_by_key(|(remaining, _)| *remaining)?;
-    Some(Left::of(line, remaining, currency))
+        .filter(|row| row.unit() == v1::Unit::Micros && row.epoch_start_ms.is_some());
+    let (remaining, row) =
+        totals.filter_map(|row| Some((row.remaining?, row))).min_by_key(|(remaining, _)| *remaining)?;
+    Some(Left::of(row, remaining, currency))
 }
 
 /// Whether the caller may see a limit. Limits that apply only to other tenants are hidden, because their names may

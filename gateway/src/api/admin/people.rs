@@ -34,16 +34,16 @@ pub(super) async fn get(call: &Call) -> Answer<PersonReport> {
     Ok(PersonReport::of(&call.client.person(call.parse_path_name::<UserId>("user")?.as_str()).await?))
 }
 
-pub(super) async fn freeze(call: &Call, asked: Reason) -> Answer<PersonReport> {
-    stop(call, Act::Freeze, asked).await
+pub(super) async fn freeze(call: &Call, body: Reason) -> Answer<PersonReport> {
+    stop(call, Act::Freeze, body).await
 }
 
-pub(super) async fn unfreeze(call: &Call, asked: Reason) -> Answer<PersonReport> {
-    stop(call, Act::Unfreeze, asked).await
+pub(super) async fn unfreeze(call: &Call, body: Reason) -> Answer<PersonReport> {
+    stop(call, Act::Unfreeze, body).await
 }
 
-pub(super) async fn remove(call: &Call, asked: Reason) -> Answer<PersonReport> {
-    stop(call, Act::Remove, asked).await
+pub(super) async fn remove(call: &Call, body: Reason) -> Answer<PersonReport> {
+    stop(call, Act::Remove, body).await
 }
 
 async fn stop(call: &Call, act: Act, Reason { reason }: Reason) -> Answer<PersonReport> {

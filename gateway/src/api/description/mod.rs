@@ -103,9 +103,9 @@ impl Entry<'_> {
     }
 
     /// Adds parameters of the `path`, the `query` or the `header`. [`parameters`] says how `words` names them.
-    pub(super) fn parameters(&mut self, place: &str, words: &str) -> &mut Self {
+    pub(super) fn parameters(&mut self, location: &str, words: &str) -> &mut Self {
         if let Value::Array(all) = &mut self.operation["parameters"] {
-            all.extend(parameters::describe(place, words));
+            all.extend(parameters::describe(location, words));
         }
         self
     }

@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 use crate::api::usage::HOURS;
 use crate::limits::{USAGE_HOURS_MAX, USAGE_LINES_MAX};
 
-pub(super) fn describe(place: &str, words: &str) -> Vec<Value> {
+pub(super) fn describe(location: &str, words: &str) -> Vec<Value> {
     let words = words.replace("selection", "from until month zone where tenant:column");
     let parameter = |word: &str| {
         let (name, kind) = word.split_once(':').unwrap_or((word, word));
         let (schema, meaning) = meaning(kind);
-        let is_required = place == "path" || kind == "neededLimit";
-        let mut parameter = json!({"name": name, "in": place, "required": is_required, "schema": schema});
+        let is_required = location == "path" || kind == "neededLimit";
+        let mut parameter = json!({"name": name, "in": location, "required": is_required, "schema": schema});
         if !meaning.is_empty() {
             parameter["description"] = meaning.into();
         }

@@ -49,7 +49,7 @@ pub(super) struct Call {
     pub(super) api: Arc<JsonApi>,
     pub(super) caller: Arc<Caller>,
     pub(super) body: Bytes,
-    /// Whether the answer has the quota lines of the subject.
+    /// Whether the answer has the quota rows of the subject.
     pub(super) wants_quota: bool,
     /// From the header `traceparent`.
     pub(super) trace_id: Option<String>,
@@ -210,15 +210,14 @@ impl Call {
         }
     }
 
-    /// Answers with a document, and with quota lines if the caller wants them.
+    /// Answers with a document, and with quota rows if the caller wants them.
     pub(super) fn answer_with(&self, mut document: Answered, quota: &[v1::QuotaLine]) -> Response {
         if self.wants_quota {
             // The reservation may have been made with another API key of the tenant, whose limits this caller must not
             // see.
             let policy = self.api.admission.policy();
-            let visible = quota
-                .iter()
-                .filter(|line| labels::may_see_all(&self.caller, &line.labels, policy.as_deref()));
+            let visible =
+                quota.iter().filter(|row| labels::may_see_all(&self.caller, &row.labels, policy.as_deref()));
             document.quota = Some(visible.map(Limit::of).collect());
         }
         Json(document).into_response()

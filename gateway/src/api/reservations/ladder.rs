@@ -28,12 +28,12 @@ pub(super) struct Degrade {
 
 pub(super) fn headers(
     request: &Request,
-    lines: &[v1::QuotaLine],
+    rows: &[v1::QuotaLine],
     tier: Tier,
     policy: &Arc<Policy>,
 ) -> BTreeMap<String, String> {
     let mut headers = HeaderMap::new();
-    RemainingQuota::from_admission(lines, tier, request, policy).write(&mut headers);
+    RemainingQuota::from_admission(rows, tier, request, policy).write(&mut headers);
     headers
         .iter()
         .filter_map(|(name, value)| Some((name.to_string(), value.to_str().ok()?.to_owned())))

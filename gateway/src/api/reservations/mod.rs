@@ -168,11 +168,11 @@ async fn settle(PathId(id): PathId, call: Call) -> Result<Response, ErrorAnswer>
         });
         return settled.await.unwrap_or_else(|error| Err(problem::unknown_outcome(&error.to_string())));
     }
-    let problem = match settle_in_ledger(&call, id, OperationEnd { actual, estimated }, &details).await {
-        Err(problem) if problem::is_outage(&problem) => problem,
+    let outage_error = match settle_in_ledger(&call, id, OperationEnd { actual, estimated }, &details).await {
+        Err(error) if problem::is_outage(&error) => error,
         decided => return decided,
     };
-    Err(settle_after_outage(&call, id, OperationEnd { actual, estimated }, details, problem).await)
+    Err(settle_after_outage(&call, id, OperationEnd { actual, estimated }, details, outage_error).await)
 }
 
 /// Sends a settlement to the ledger, and counts its usage.
@@ -321,7 +321,7 @@ impl Call {
         policy.ok_or_else(|| problem::from_outage(&self.api.breaker.explain_missing_plan()))
     }
 
-    /// The quota lines of a tenant and a user for one of their reservations, if the caller wants them.
+    /// The quota rows of a tenant and a user for one of their reservations, if the caller wants them.
     async fn quota(
         &self,
         tenant: &TenantId,

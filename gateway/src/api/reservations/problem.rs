@@ -95,9 +95,9 @@ pub(super) fn person_frozen() -> ErrorAnswer {
 }
 
 /// The plan does not let the request use its model.
-pub(super) fn from_model_error(problem: ErrorAnswer) -> ErrorAnswer {
-    let is_denied = problem.status() == StatusCode::FORBIDDEN;
-    Cause::of(if is_denied { ErrorReason::Denied } else { ErrorReason::Invalid }).add_to(problem)
+pub(super) fn from_model_error(answer: ErrorAnswer) -> ErrorAnswer {
+    let is_denied = answer.status() == StatusCode::FORBIDDEN;
+    Cause::of(if is_denied { ErrorReason::Denied } else { ErrorReason::Invalid }).add_to(answer)
 }
 
 /// The request was refused or is invalid. Nothing was changed.
@@ -128,8 +128,8 @@ pub(super) fn unknown_outcome(why: &str) -> ErrorAnswer {
 }
 
 /// Whether the error means that the ledger has not answered. An answer that the ledger is busy is not an outage.
-pub(super) fn is_outage(problem: &ErrorAnswer) -> bool {
-    matches!(problem.code(), "limiter_unavailable" | "outcome_unknown")
+pub(super) fn is_outage(answer: &ErrorAnswer) -> bool {
+    matches!(answer.code(), "limiter_unavailable" | "outcome_unknown")
 }
 
 /// The gateway has stored a settlement in its journal file and will send it later. The status is an error, because
@@ -153,15 +153,15 @@ pub(super) fn maybe_on_other_shard() -> ErrorAnswer {
 }
 
 /// The answer to a caller whose credential was not accepted.
-pub(crate) fn from_identity_error(problem: ErrorAnswer) -> ErrorAnswer {
-    let cause = match problem.code() {
+pub(crate) fn from_identity_error(answer: ErrorAnswer) -> ErrorAnswer {
+    let cause = match answer.code() {
         "invalid_api_key" => Cause::of(ErrorReason::Unauthenticated),
         "limiter_unavailable" | "identity_provider_unavailable" => {
-            Cause::without_effect(problem.outage.unwrap_or_default().reason())
+            Cause::without_effect(answer.outage.unwrap_or_default().reason())
         }
         _ => Cause::of(ErrorReason::Invalid),
     };
-    cause.add_to(problem)
+    cause.add_to(answer)
 }
 
 /// The answer to a call of the ledger that failed.

@@ -115,7 +115,7 @@ pub(super) async fn reserve(PathId(id): PathId, call: Call) -> Result<Response, 
 }
 
 /// Reads how the caller waits for a limit. `None`: it does not wait. A waiting caller sends back the `place` from its last
-/// refusal, to keep its position in the waiting line.
+/// refusal, to keep its place in the line.
 fn parse_wait(wait_ms: Option<u64>, place: Option<String>) -> Result<Option<Wait>, ErrorAnswer> {
     let place = place
         .map(|place| place.parse())

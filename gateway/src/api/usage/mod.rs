@@ -47,13 +47,13 @@ pub(super) struct Options {
     tenant: Option<String>,
     /// For models and refusals: the number of hours to count, including the current hour.
     hours: Option<u64>,
-    /// The maximum number of lines.
+    /// The maximum number of rows.
     most: Option<u32>,
     /// By default as the header `Accept` says.
     format: Option<Format>,
 }
 
-/// What the lines are about.
+/// What the rows are about.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Grouping {
@@ -86,7 +86,7 @@ pub(super) enum Usage {
     Refusals(traffic::Refusals),
 }
 
-/// An answer, and the columns of its lines as CSV.
+/// An answer, and the columns of its rows as CSV.
 type Figures = Result<(Usage, Vec<&'static str>), ErrorAnswer>;
 
 /// An answer in the format that the caller wants.
@@ -96,7 +96,7 @@ pub(super) enum Table<T> {
 }
 
 /// A header with the *coverage* as JSON: the part of the time range for which the usage record keeps its rows. A CSV
-/// file has no place for it.
+/// file has no room for it.
 pub(super) fn coverage_header(coverage: Option<&v1::UsageCoverage>) -> HeaderMap {
     let text = coverage.and_then(|coverage| value(Coverage::from(coverage)).to_string().parse().ok());
     HeaderMap::from_iter(text.map(|text| (HeaderName::from_static("x-holdfast-coverage"), text)))
@@ -231,8 +231,8 @@ mod tests {
 
     #[test]
     fn wrong_parameters_are_named() {
-        let asked = read("by=users&limit=user-day&tenant=auth0%7C5f&most=5").unwrap();
-        assert_eq!((asked.most, asked.hours, asked.tenant.unwrap().as_str()), (5, 24, "auth0|5f"));
+        let parsed = read("by=users&limit=user-day&tenant=auth0%7C5f&most=5").unwrap();
+        assert_eq!((parsed.most, parsed.hours, parsed.tenant.unwrap().as_str()), (5, 24, "auth0|5f"));
         for (query, wanted) in [
             ("by=models&limit=day", "limit is only for usage by tenants"),
             ("hours=3", "hours is only for usage by models"),

@@ -37,7 +37,7 @@ pub(in crate::api) async fn report(reader: Reader) -> Result<Table<UsageSums>, E
 
 impl Reader {
     /// Adds up the chosen rows. `own` lists the route's query parameters, besides those that choose rows. With `most`,
-    /// only that many values of the first column that is not a time get their own lines: see [`sum_largest`].
+    /// only that many values of the first column that is not a time get their own rows: see [`sum_largest`].
     pub(in crate::api) async fn sums(
         &self,
         own: &[&str],
@@ -62,7 +62,7 @@ impl Reader {
         };
         let _permit = self.permit()?;
         let column = request.by.iter().position(|by| !matches!(by.as_str(), "hour" | "day" | "month"));
-        let (report, rest_line_count) = match most.zip(column) {
+        let (report, rest_row_count) = match most.zip(column) {
             Some((most, column)) => sum_largest(self, &request, column, most).await?,
             None => (self.add_up(request.clone()).await?, 0),
         };
@@ -72,25 +72,25 @@ impl Reader {
                 coverage_header(report.coverage.as_ref()),
             ));
         }
-        let mut lines: Vec<_> = report.lines.iter().map(|line| SumLine::of(&request.by, line)).collect();
-        lines.iter_mut().rev().take(rest_line_count).for_each(|line| line.rest = true);
+        let mut lines: Vec<_> = report.lines.iter().map(|row| SumLine::of(&request.by, row)).collect();
+        lines.iter_mut().rev().take(rest_row_count).for_each(|row| row.rest = true);
         let record_began_at = time(report.began_at_ms);
         let coverage = report.coverage.as_ref().map(Coverage::from);
-        let of_limit = |line| SumLine::of(&["limit".to_owned()], line);
+        let of_limit = |row| SumLine::of(&["limit".to_owned()], row);
         let adjustments = report.adjustments.iter().map(of_limit).collect();
         let v1::UsageReportRequest { by, zone, .. } = request;
         Ok(Table::Json(UsageSums { by, from, until, zone, record_began_at, coverage, lines, adjustments }))
     }
 
-    async fn add_up(&self, asked: v1::UsageReportRequest) -> Result<v1::UsageReport, ErrorAnswer> {
-        self.client.usage_report(asked, |_, _| ()).await.map_err(self.of_error)
+    async fn add_up(&self, request: v1::UsageReportRequest) -> Result<v1::UsageReport, ErrorAnswer> {
+        self.client.usage_report(request, |_, _| ()).await.map_err(self.of_error)
     }
 }
 
-/// Makes a report in which only the `most` largest values of one column have their own lines. The last lines sum up all
-/// other values together. Returns the report and the number of these last lines.
+/// Makes a report in which only the `most` largest values of one column have their own rows. The last rows sum up all
+/// other values together. Returns the report and the number of these last rows.
 ///
-/// The node adds up the other values, so that it never makes a line for each tenant and day.
+/// The node adds up the other values, so that it never makes a row for each tenant and day.
 async fn sum_largest(
     reader: &Reader,
     request: &v1::UsageReportRequest,
@@ -101,10 +101,10 @@ async fn sum_largest(
     let totals = reader.add_up(v1::UsageReportRequest { by: vec![by.clone()], ..request.clone() }).await?;
     // Values are ranked by money, then by tokens, requests and refusals.
     let mut sizes = BTreeMap::<&str, [i128; 4]>::new();
-    for line in &totals.lines {
-        let size = sizes.entry(line.values.first().map_or("", String::as_str)).or_default();
+    for row in &totals.lines {
+        let size = sizes.entry(row.values.first().map_or("", String::as_str)).or_default();
         for (size, sum) in size.iter_mut().zip(["micros", "tokens", "requests", "refused"]) {
-            *size = size.saturating_add(line_sum(line, sum));
+            *size = size.saturating_add(line_sum(row, sum));
         }
     }
     if sizes.len() <= most {
@@ -124,8 +124,8 @@ async fn sum_largest(
     let mut others = filter_by_largest(v1::usage_filter::Test::IsNot);
     others.by.remove(column);
     let mut rest = reader.add_up(others).await?.lines;
-    // Give these lines an empty value in the column, so that all lines have the same columns.
-    rest.iter_mut().for_each(|line| line.values.insert(column.min(line.values.len()), String::new()));
+    // Give these rows an empty value in the column, so that all rows have the same columns.
+    rest.iter_mut().for_each(|row| row.values.insert(column.min(row.values.len()), String::new()));
     let count = rest.len();
     report.lines.append(&mut rest);
     report.adjustments = totals.adjustments.clone();

@@ -62,17 +62,17 @@ documents! {
         held_str?: Option<String> = text(held),
     }
 
-    pub(in crate::api) struct UsedLimit::of(line: &QuotaLine, at_ms: u64) {
-        ..limit: Limit = Limit::of(line),
+    pub(in crate::api) struct UsedLimit::of(row: &QuotaLine, at_ms: u64) {
+        ..limit: Limit = Limit::of(row),
         /// When it is used up at the present rate. `null`: not before its reset, or it is not a total
-        used_up_at: Option<Instant> = used_up_at_ms(line, at_ms).map(Instant),
+        used_up_at: Option<Instant> = used_up_at_ms(row, at_ms).map(Instant),
     }
 
-    pub(in crate::api) struct SubjectLine::of(line: &TopLine, at_ms: u64, all: u128)
-        let quota = line.quota.clone().unwrap_or_default();
+    pub(in crate::api) struct SubjectLine::of(row: &TopLine, at_ms: u64, all: u128)
+        let quota = row.quota.clone().unwrap_or_default();
     {
         ..limit: UsedLimit = UsedLimit::of(&quota, at_ms),
-        tenant: Option<String> = line.tenant.clone(),
+        tenant: Option<String> = row.tenant.clone(),
         /// The part of all usage, from 0 to 1
         #[schemars(range(min = 0, max = 1))]
         share: f64 = share(&quota, all),
@@ -135,7 +135,7 @@ pub(super) async fn top(api: &JsonApi, query: &UsageQuery, level: Level) -> Figu
     let tenant = query.tenant.as_ref().map(|tenant| tenant.as_str());
     let top = api.client.top(limit.as_str(), tenant, query.most).await.map_err(convert_read_error)?;
     let [used, held] = [&top.used, &top.held].map(|sum| sum.parse::<u128>().unwrap_or(0));
-    let line = |line| SubjectLine::of(line, top.at_ms, used.saturating_add(held));
+    let row = |row| SubjectLine::of(row, top.at_ms, used.saturating_add(held));
     let usage = SubjectUsage {
         all: AllSubjects::of(used, held),
         by: if level == Level::User { "users" } else { "tenants" },
@@ -147,7 +147,7 @@ pub(super) async fn top(api: &JsonApi, query: &UsageQuery, level: Level) -> Figu
         currency: plan.currency.clone(),
         limits: limits_at_level().map(|limit| limit.id.to_string()).collect(),
         subjects: top.subjects,
-        lines: top.lines.iter().map(line).collect(),
+        lines: top.lines.iter().map(row).collect(),
     };
     let scope = plan.limit(limit).map(|limit| &limit.scope);
     let keys = scope.map_or([false; 3], |scope| [scope.route, scope.model, scope.region]);
@@ -161,22 +161,22 @@ pub(super) async fn global(api: &JsonApi, query: &UsageQuery) -> Figures {
     let plan = policy.as_ref().map(|policy| policy.plan());
     // Limits without labels come first, then the groups with the fullest limits, so that these remain when the table is
     // cut.
-    quota.lines.sort_by_key(|line| (!line.labels.is_empty()).then_some(Reverse(line.ratio_ppm)));
+    quota.lines.sort_by_key(|row| (!row.labels.is_empty()).then_some(Reverse(row.ratio_ppm)));
     quota.lines.truncate(query.most as usize);
-    let has = |key: fn(&QuotaLine) -> &Option<String>| quota.lines.iter().any(|line| key(line).is_some());
-    let keys = [has(|line| &line.route), has(|line| &line.model), has(|line| &line.region)];
+    let has = |key: fn(&QuotaLine) -> &Option<String>| quota.lines.iter().any(|row| key(row).is_some());
+    let keys = [has(|row| &row.route), has(|row| &row.model), has(|row| &row.region)];
     let usage = GlobalUsage {
         by: "global",
         at: Instant(quota.at_ms),
         revision: quota.revision,
         generation: quota.generation,
         currency: plan.and_then(|plan| plan.currency.clone()),
-        lines: quota.lines.iter().map(|line| UsedLimit::of(line, quota.at_ms)).collect(),
+        lines: quota.lines.iter().map(|row| UsedLimit::of(row, quota.at_ms)).collect(),
     };
     Ok((Usage::Global(usage), columns(&GLOBAL, keys, plan.is_some_and(|plan| plan.has_labels))))
 }
 
-/// The usual columns, then those of [`KEYS`] that tell the lines apart, then `labels` if the plan has labels.
+/// The usual columns, then those of [`KEYS`] that tell the rows apart, then `labels` if the plan has labels.
 fn columns(usual: &[&'static str], keys: [bool; 3], has_labels: bool) -> Vec<&'static str> {
     let further = KEYS.into_iter().zip(keys).chain([("labels", has_labels)]);
     usual.iter().copied().chain(further.filter_map(|(name, is_there)| is_there.then_some(name))).collect()
@@ -188,8 +188,8 @@ fn no_limit(level: Level) -> ErrorAnswer {
 }
 
 /// The part of all usage that a subject has, from 0 to 1.
-fn share(line: &QuotaLine, all: u128) -> f64 {
-    let used_and_held = u128::from(line.used) + u128::from(line.held);
+fn share(row: &QuotaLine, all: u128) -> f64 {
+    let used_and_held = u128::from(row.used) + u128::from(row.held);
     let millionths = (used_and_held * 1_000_000).checked_div(all).unwrap_or(0).min(1_000_000);
     millionths as f64 / 1e6
 }
@@ -201,10 +201,10 @@ mod tests {
 
     #[test]
     fn shares_and_large_sums_are_exact() {
-        let line = |used| QuotaLine { used, ..QuotaLine::default() };
-        assert_eq!(share(&line(1), 3), 0.333_333);
-        assert_eq!(share(&line(u64::MAX), u128::from(u64::MAX)), 1.0);
-        assert_eq!(share(&line(0), 0), 0.0);
+        let row = |used| QuotaLine { used, ..QuotaLine::default() };
+        assert_eq!(share(&row(1), 3), 0.333_333);
+        assert_eq!(share(&row(u64::MAX), u128::from(u64::MAX)), 1.0);
+        assert_eq!(share(&row(0), 0), 0.0);
         let object = holdfast_proto::json::value(AllSubjects::of(u128::from(u64::MAX) + 1, 0));
         assert_eq!(object["used_str"], "18446744073709551616");
     }

@@ -113,11 +113,11 @@ pub(super) async fn models(api: &JsonApi, query: &UsageQuery) -> Figures {
     let mut rows: Vec<_> = by_model.into_iter().collect();
     rows.sort_by_key(|(_, sums)| Reverse((sums.micros, sums.tokens, sums.requests)));
     let currency = api.admission.policy().and_then(|policy| policy.plan().currency.clone());
-    let line = |(model, sums): (&str, TrafficSums)| {
+    let to_row = |(model, sums): (&str, TrafficSums)| {
         let cost = currency.is_some().then_some(sums.micros as f64 / 1e6);
         ModelLine { sums, model: to_optional_name(model), cost, currency: currency.clone() }
     };
-    let lines = rows.into_iter().take(query.most as usize).map(line).collect();
+    let lines = rows.into_iter().take(query.most as usize).map(to_row).collect();
     Ok((Usage::Models(ModelUsage { hours, all, by: "models", currency, lines }), MODELS.into()))
 }
 
@@ -128,7 +128,7 @@ pub(super) async fn refusals(api: &JsonApi, query: &UsageQuery) -> Figures {
     let mut rows = sum_by_key(refused.map(|row| ([&row.tenant, &row.limit, &row.reason], row.requests)));
     rows.sort_by_key(|(_, requests)| Reverse(*requests));
     let requests = rows.iter().fold(0_u64, |sum, (_, requests)| sum.saturating_add(*requests));
-    let line = |([tenant, limit, reason], requests): ([&String; 3], u64)| RefusalLine {
+    let to_row = |([tenant, limit, reason], requests): ([&String; 3], u64)| RefusalLine {
         tenant: to_optional_name(tenant),
         limit: to_optional_name(limit),
         reason: reason.clone(),
@@ -138,7 +138,7 @@ pub(super) async fn refusals(api: &JsonApi, query: &UsageQuery) -> Figures {
         from: Instant(hour.start_ms),
         reasons: sum_by_key(hour.refused.iter().map(|row| (&row.reason, row.requests))).into_iter().collect(),
     };
-    let lines = rows.into_iter().take(query.most as usize).map(line).collect();
+    let lines = rows.into_iter().take(query.most as usize).map(to_row).collect();
     let per_hour = traffic.iter().rev().map(hour).collect();
     Ok((Usage::Refusals(Refusals { hours, by: "refusals", requests, lines, per_hour }), REFUSALS.into()))
 }

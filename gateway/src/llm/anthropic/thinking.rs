@@ -7,16 +7,16 @@ use crate::llm::body::{Body, to_whole_number};
 /// The smallest `budget_tokens` that the provider accepts.
 const BUDGET_MIN: u64 = 1_024;
 
-/// Shortens the reasoning in proportion, since `max_tokens` was lowered from `asked` to `most`. So the answer keeps its share.
+/// Shortens the reasoning in proportion, since `max_tokens` was lowered from `requested` to `most`. So the answer keeps its share.
 /// If the smallest budget does not fit, the model answers without reasoning.
-pub(super) fn shorten(body: &mut Body, asked: u64, most: u64) {
+pub(super) fn shorten(body: &mut Body, requested: u64, most: u64) {
     // What the gateway cannot read is left to the provider.
     let Ok(Some(mut thinking)) = body.read_options("thinking") else { return };
     let Some(budget) = thinking.get("budget_tokens").and_then(to_whole_number) else { return };
     if most <= BUDGET_MIN {
         return remove(body);
     }
-    let share = u128::from(budget) * u128::from(most) / u128::from(asked.max(1));
+    let share = u128::from(budget) * u128::from(most) / u128::from(requested.max(1));
     let share = u64::try_from(share).unwrap_or(u64::MAX).clamp(BUDGET_MIN, most - 1);
     if share < budget {
         thinking.insert("budget_tokens".to_owned(), share.into());

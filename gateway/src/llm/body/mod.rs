@@ -1,6 +1,6 @@
 //! The JSON object of a request. Only its top level is parsed, and its values stay in the memory in which they have arrived.
 
-mod places;
+mod key_paths;
 mod scan;
 mod strings;
 #[cfg(test)]
@@ -22,7 +22,7 @@ use super::json::AbridgedDocument;
 use super::size::Size;
 use crate::limits::BODY_FIELDS_MAX;
 
-pub(crate) use places::KeyPath;
+pub(crate) use key_paths::KeyPath;
 
 /// A value of this size is not copied when the body is written. Smaller ones cost less to copy than to send apart.
 const PIECE_BYTES_MIN: usize = 4 << 10;

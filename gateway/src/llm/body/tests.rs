@@ -214,10 +214,10 @@ fn check_against_serde(text: &[u8]) -> bool {
     for name in NAMES {
         assert_eq!(body.size_of(name), plain.size_of(name), "{name} in {shown}");
     }
-    let places: [KeyPath; 6] =
+    let paths: [KeyPath; 6] =
         [&["a"], &["a", "a"], &["a", "*"], &["a", "*", "a"], &["a", "a", "*", "b"], &["a", "*", "*", "a"]];
-    for place in places {
-        assert!(body.find_raw_values(place).eq(plain.find_raw_values(place)), "{place:?} in {shown}");
+    for path in paths {
+        assert!(body.find_raw_values(path).eq(plain.find_raw_values(path)), "{path:?} in {shown}");
     }
     is_scanned
 }

@@ -1,16 +1,16 @@
-//! Computes the cost of a request. `asked` reads the paid options and tools in the request, `charges` reads what the
+//! Computes the cost of a request. `extras` reads the paid options and tools in the request, `charges` reads what the
 //! response reports, and `pricing` makes the bill.
 
-mod asked;
 mod charges;
+mod extras;
 mod pricing;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use asked::RequestExtras;
-pub(super) use asked::default_picture_model;
 pub(crate) use charges::Charges;
 pub(super) use charges::Iterations;
+pub(crate) use extras::RequestExtras;
+pub(super) use extras::default_picture_model;
 pub use pricing::bill_of_answer;
 pub(crate) use pricing::{ModelResolver, Pricing, is_priced_option};
 

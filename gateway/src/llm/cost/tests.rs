@@ -133,7 +133,7 @@ fn each_attempt_has_the_price_of_its_model() {
 #[test]
 fn options_of_the_answer_count_and_those_of_the_request_only_upwards() {
     assert_eq!(cost(json!({"speed": "fast", "inference_geo": "us", "service_tier": "standard"})), 9_900);
-    for (asked, answered, wanted) in [
+    for (requested, answered, wanted) in [
         ("priority", Some("default"), 1_500),
         ("auto", Some("priority"), 2_500),
         ("fast", None, 2_500),
@@ -141,10 +141,10 @@ fn options_of_the_answer_count_and_those_of_the_request_only_upwards() {
         ("flex", None, 1_500),
     ] {
         let bill = bill(
-            json!({"service_tier": asked}),
+            json!({"service_tier": requested}),
             json!({"service_tier": answered, "usage": usage(json!({}))}),
         );
-        assert_eq!((bill.cost(), marks(&bill)), (wanted, vec![]), "{asked} {answered:?}");
+        assert_eq!((bill.cost(), marks(&bill)), (wanted, vec![]), "{requested} {answered:?}");
     }
     let unknown = bill(json!({}), json!({"service_tier": "ultrafast", "usage": usage(json!({}))}));
     assert_eq!(marks(&unknown), ["service_tier=ultrafast"]);

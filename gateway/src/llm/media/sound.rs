@@ -237,19 +237,19 @@ fn fragment_ticks(fragment: &[u8], track: u64, sample_ticks: u64) -> Option<u64>
     } else {
         read_big_endian(head, 8 + 8 * (flags & 1) + 2 * (flags & 2), 4)?
     };
-    let measure_run = |run: &[u8]| {
-        let flags = read_big_endian(run, 0, 4)? as usize;
-        let count = read_big_endian(run, 4, 4)?;
+    let measure_trun = |trun: &[u8]| {
+        let flags = read_big_endian(trun, 0, 4)? as usize;
+        let count = read_big_endian(trun, 4, 4)?;
         // Flag 0x100: each sample has its own duration. It is the first of the sample's fields, one for each flag in
         // 0xf00.
         if flags & 0x100 == 0 {
             return Some(count * sample_ticks);
         }
         let samples =
-            run.get(8 + 4 * (flags & 1) + (flags & 4)..)?.chunks(4 * (flags & 0xf00).count_ones() as usize);
+            trun.get(8 + 4 * (flags & 1) + (flags & 4)..)?.chunks(4 * (flags & 0xf00).count_ones() as usize);
         samples.take(count as usize).map(|sample| read_big_endian(sample, 0, 4)).sum()
     };
-    Some(boxes(fragment, b"trun").filter_map(measure_run).fold(0, u64::saturating_add))
+    Some(boxes(fragment, b"trun").filter_map(measure_trun).fold(0, u64::saturating_add))
 }
 
 /// Browsers record without a duration. Then the time of the last block counts.
@@ -321,15 +321,15 @@ fn frames(file: &[u8]) -> Option<(u64, u64)> {
     let mut at = tag_end(0).unwrap_or(0);
     let mut in_tag_until = 0;
     let mut nanos = 0;
-    // The duration of the current run: the frames since the last bytes that were no frame.
-    let mut run_nanos = 0;
+    // The duration of the current stretch: the frames since the last bytes that were no frame.
+    let mut stretch_nanos = 0;
     let mut last_rate = 0;
     let mut sound_bytes = 0;
     let mut other_bytes = 0;
-    while at < file.len() || run_nanos > 0 {
+    while at < file.len() || stretch_nanos > 0 {
         // Other bytes may look like the head of a frame.
         let is_real = |(length, _, rate): &(u64, u64, u64)| {
-            run_nanos > 0
+            stretch_nanos > 0
                 || sound_bytes == 0
                 || *rate == last_rate
                 || frame_at(at + *length as usize).is_some()
@@ -338,17 +338,17 @@ fn frames(file: &[u8]) -> Option<(u64, u64)> {
             at += length as usize;
             sound_bytes += length;
             last_rate = rate;
-            run_nanos += samples * NANOS / rate;
+            stretch_nanos += samples * NANOS / rate;
             continue;
         }
 
-        // This byte begins no frame, so the run ends here.
+        // This byte begins no frame, so the stretch ends here.
         // A decoder also looks for frames within a tag that is not at the start.
         in_tag_until = tag_end(at).unwrap_or(0).max(in_tag_until);
         other_bytes += u64::from(at >= in_tag_until);
-        nanos += run_nanos - if run_nanos >= SHORT_NANOS && nanos > 0 { PADDING_NANOS } else { 0 };
+        nanos += stretch_nanos - if stretch_nanos >= SHORT_NANOS && nanos > 0 { PADDING_NANOS } else { 0 };
         at += 1;
-        run_nanos = 0;
+        stretch_nanos = 0;
     }
     (other_bytes <= sound_bytes / 10).then_some((nanos, NANOS))
 }
@@ -416,8 +416,8 @@ mod tests {
         );
         let defaults = part(b"mvex", &[&words(b"trex", &[0, 1, 1, 10])]);
         let movie = part(b"moov", &[&words(b"mvhd", &[0, 0, 0, 1_000, 0]), &track, &defaults]);
-        let fragment = |head: &[u32], run: &[u32]| {
-            part(b"moof", &[&part(b"traf", &[&words(b"tfhd", head), &words(b"trun", run)])])
+        let fragment = |head: &[u32], trun: &[u32]| {
+            part(b"moof", &[&part(b"traf", &[&words(b"tfhd", head), &words(b"trun", trun)])])
         };
         // The length of a sample is that of the track, that of the fragment, and its own.
         let fragments = [

@@ -17,9 +17,9 @@ use crate::upstream::{Assignment, Upstream, UpstreamState, order_by_weight};
 /// What all candidates under one reservation have in common.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Group {
-    /// 0 for the asked name, 1 for its first fallback, and so on.
+    /// 0 for the requested name, 1 for its first fallback, and so on.
     pub(crate) rank: usize,
-    /// The asked name or the fallback's. It may be an alias.
+    /// The requested name or the fallback's. It may be an alias.
     pub(crate) name: Option<ModelName>,
     /// The name under which the ledger counts the request.
     pub(crate) counted: Option<ModelName>,
@@ -185,7 +185,7 @@ impl Candidates {
         self.iter().filter(move |candidate| candidate.group == *group)
     }
 
-    /// Whether the request is meant for this name: the asked one, or the fallback whose conversation it continues.
+    /// Whether the request is meant for this name: the requested one, or the fallback whose conversation it continues.
     pub(crate) fn is_primary(&self, group: &Group) -> bool {
         group.rank == self.primary_rank
     }

@@ -22,7 +22,7 @@ impl RoutedRequest {
         let GroupRequest { group, parsed, .. } = &mut hold.own;
         let rewrite = route.and_then(|route| route.degrade.at(hold.grant.tier()));
         let Some((rewrite, body)) = rewrite.zip(parsed.body.as_mut()) else { return Ok(false) };
-        let max_tokens = rewrite.max_tokens.filter(|_| takes_bound(self.asked.head.uri.path()));
+        let max_tokens = rewrite.max_tokens.filter(|_| takes_bound(self.incoming.head.uri.path()));
         let before = body.clone();
         degrade(
             parsed.form,
@@ -48,10 +48,13 @@ impl RoutedRequest {
             .in_group(group)
             .filter(|original| group.name.is_some() && original.cheaper.is_none());
         let cheaper = original
-            .flat_map(|original| self.asked.policy.list_model_names(original.model()))
+            .flat_map(|original| self.incoming.policy.list_model_names(original.model()))
             .find_map(|name| rewrite.model(name))?;
-        let serving =
-            self.store.services.upstreams.for_model(self.asked.api, cheaper.as_str(), self.asked.home());
+        let serving = self.store.services.upstreams.for_model(
+            self.incoming.api,
+            cheaper.as_str(),
+            self.incoming.affinity(),
+        );
         let allowed = serving.and_then(|mut upstreams| {
             self.models.keep_allowed(&mut upstreams, std::iter::once(cheaper.as_str())).map(|()| upstreams)
         });
@@ -64,7 +67,7 @@ impl RoutedRequest {
             return None;
         };
         upstreams
-            .retain(|upstream| !is_frozen(&self.store.services, &self.asked, upstream, cheaper.as_str()));
+            .retain(|upstream| !is_frozen(&self.store.services, &self.incoming, upstream, cheaper.as_str()));
         (!upstreams.is_empty()).then_some((cheaper, upstreams))
     }
 }

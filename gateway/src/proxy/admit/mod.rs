@@ -23,7 +23,7 @@ use self::models::Models;
 use self::waiting::read_waiter;
 use super::receive::free_paths::costs_nothing;
 use super::receive::labels;
-use super::receive::parse::{CallerRequest, RawRequest};
+use super::receive::parse::{IncomingRequest, RawRequest};
 use super::request::parsed::ParsedRequest;
 use super::services::readers;
 use super::stored::Store;
@@ -36,7 +36,7 @@ use crate::upstream::Target;
 /// A request with the upstreams and models that may answer it.
 pub(super) struct RoutedRequest {
     pub(super) store: Arc<Store>,
-    pub(super) asked: CallerRequest,
+    pub(super) incoming: IncomingRequest,
     pub(super) models: Models,
     pub(super) candidates: Candidates,
     /// The deadline for waiting when a limit has no room. Each admission begins with a copy. `None` if the request
@@ -80,41 +80,43 @@ fn read_on_this_thread(
     raw: RawRequest,
 ) -> Result<RoutedRequest, ErrorAnswer> {
     let services = &store.services;
-    let mut asked = raw.parse(services, store, rule)?;
+    let mut incoming = raw.parse(services, store, rule)?;
 
     // Find the upstreams that can take the request.
     let target = Target {
-        api: asked.api,
-        path: asked.head.uri.path(),
-        form: asked.parsed.form,
-        model: asked.parsed.model.as_ref(),
-        body: &asked.parsed.bytes,
-        home: asked.home(),
+        api: incoming.api,
+        path: incoming.head.uri.path(),
+        form: incoming.parsed.form,
+        model: incoming.parsed.model.as_ref(),
+        body: &incoming.parsed.bytes,
+        affinity: incoming.affinity(),
     };
     let upstreams = services.upstreams.for_request(&services.config, target)?;
 
     // List the candidates, and the keys that decide their order.
     let is_load_balanced = services.upstreams.have_weights() && runs_anywhere(rule);
     let keys = OrderKeys {
-        sealed_at: asked.home().sealed_at,
-        conversation: is_load_balanced.then(|| conversation_of(&asked.request, &asked.labels, &asked.parsed)),
+        sealed_at: incoming.affinity().sealed_at,
+        conversation: is_load_balanced
+            .then(|| conversation_of(&incoming.request, &incoming.labels, &incoming.parsed)),
         // Another model needs another reservation, but an `Idempotency-Key` stands for only one.
-        may_change_model: runs_anywhere(rule) && asked.parsed.upload.is_none() && asked.key.is_none(),
-        tokens: asked.parsed.estimate.total().max(1),
+        may_change_model: runs_anywhere(rule) && incoming.parsed.upload.is_none() && incoming.key.is_none(),
+        tokens: incoming.parsed.estimate.total().max(1),
     };
-    let models = Models::new(&asked);
+    let models = Models::new(&incoming);
     let candidates =
-        models.list_candidates(services, &mut asked, upstreams, keys.may_change_model).inspect_err(
-            |problem| services.refusal_log.log_refusal(&asked.request.tenant, asked.model(), problem),
+        models.list_candidates(services, &mut incoming, upstreams, keys.may_change_model).inspect_err(
+            |error| services.refusal_log.log_refusal(&incoming.request.tenant, incoming.model(), error),
         )?;
 
-    if rule.admission_form() == Form::Plain && costs_nothing(services, &asked.head, rule) {
-        asked.labels = labels::without_new_values(std::mem::take(&mut asked.labels), asked.policy.plan());
+    if rule.admission_form() == Form::Plain && costs_nothing(services, &incoming.head, rule) {
+        incoming.labels =
+            labels::without_new_values(std::mem::take(&mut incoming.labels), incoming.policy.plan());
     }
     Ok(RoutedRequest {
         store: Arc::clone(store),
-        waiter: read_waiter(services, &asked)?,
-        asked,
+        waiter: read_waiter(services, &incoming)?,
+        incoming,
         models,
         candidates: Candidates::new(candidates, keys),
         path_kind: rule.kind(),

@@ -16,7 +16,7 @@ use crate::answer::ErrorAnswer;
 use crate::limits::MODELS_PER_REQUEST_MAX;
 use crate::llm::{Body, Form};
 use crate::proxy::receive::azure::deployment_in;
-use crate::proxy::receive::parse::CallerRequest;
+use crate::proxy::receive::parse::IncomingRequest;
 use crate::proxy::receive::query;
 use crate::proxy::services::Services;
 use crate::upstream::{Upstream, model_in_path};
@@ -29,46 +29,48 @@ pub(crate) struct Models {
 }
 
 impl Models {
-    pub(super) fn new(asked: &CallerRequest) -> Models {
+    pub(super) fn new(incoming: &IncomingRequest) -> Models {
         Models {
-            further: asked.parsed.other_models.clone(),
-            allowed: asked.policy.allowed_models(&asked.request, &asked.labels),
+            further: incoming.parsed.other_models.clone(),
+            allowed: incoming.policy.allowed_models(&incoming.request, &incoming.labels),
         }
     }
 
-    /// The candidates that the caller may use: those of the asked name at `upstreams`, then those of each fallback. Without
+    /// The candidates that the caller may use: those of the requested name at `upstreams`, then those of each fallback. Without
     /// `may_change_model`, all have one counted name, and there is no fallback.
     ///
     /// # Errors
-    /// The asked name has no candidate that the caller may use.
+    /// The requested name has no candidate that the caller may use.
     pub(super) fn list_candidates(
         &self,
         services: &Services,
-        asked: &mut CallerRequest,
+        incoming: &mut IncomingRequest,
         mut upstreams: Vec<Arc<Upstream>>,
         may_change_model: bool,
     ) -> Result<Vec<Candidate>, ErrorAnswer> {
-        let is_parsed = asked.parsed.form != Form::Plain;
-        let models_in_query = query::models(&asked.head.uri);
+        let is_parsed = incoming.parsed.form != Form::Plain;
+        let models_in_query = query::models(&incoming.head.uri);
         self.keep_allowed(&mut upstreams, models_in_query.iter().map(String::as_str))?;
         if is_parsed && !models_in_query.is_empty() {
-            asked.head.uri = query::without_models(&asked.head.uri, &models_in_query, asked.model())?;
+            incoming.head.uri =
+                query::without_models(&incoming.head.uri, &models_in_query, incoming.model())?;
         }
-        let other_names = self.list_other_names(asked)?;
+        let other_names = self.list_other_names(incoming)?;
 
-        let mut group = Group { rank: 0, name: asked.request.model.clone(), counted: None };
+        let mut group = Group { rank: 0, name: incoming.request.model.clone(), counted: None };
         if !may_change_model {
-            let main_model = is_parsed.then(|| asked.model());
+            let main_model = is_parsed.then(|| incoming.model());
             self.keep_allowed(
                 &mut upstreams,
                 main_model.into_iter().chain(other_names.iter().map(String::as_str)),
             )?;
             if is_parsed {
                 // If all are frozen, the ledger refuses the request.
-                if !upstreams.iter().all(|upstream| is_frozen(services, asked, upstream, asked.model())) {
-                    upstreams.retain(|upstream| !is_frozen(services, asked, upstream, asked.model()));
+                if !upstreams.iter().all(|upstream| is_frozen(services, incoming, upstream, incoming.model()))
+                {
+                    upstreams.retain(|upstream| !is_frozen(services, incoming, upstream, incoming.model()));
                 }
-                group.counted = find_common_name(asked, &other_names, &mut upstreams)?;
+                group.counted = find_common_name(incoming, &other_names, &mut upstreams)?;
             }
             return Ok(upstreams
                 .into_iter()
@@ -78,13 +80,14 @@ impl Models {
 
         // The model may change: the requested name has rank 0, and its fallbacks follow.
         let mut candidates = Vec::with_capacity(upstreams.len());
-        self.add_candidates(&mut candidates, asked, &group, &other_names, upstreams)?;
-        for (fallback, rank) in services.config.fallbacks.get(asked.model()).into_iter().flatten().zip(1..) {
+        self.add_candidates(&mut candidates, incoming, &group, &other_names, upstreams)?;
+        for (fallback, rank) in services.config.fallbacks.get(incoming.model()).into_iter().flatten().zip(1..)
+        {
             let Ok(name) = fallback.parse() else { continue };
             let group = Group { rank, name: Some(name), counted: None };
-            let upstreams = services.upstreams.for_model(asked.api, fallback, asked.home());
+            let upstreams = services.upstreams.for_model(incoming.api, fallback, incoming.affinity());
             if let Err(why) = upstreams.and_then(|upstreams| {
-                self.add_candidates(&mut candidates, asked, &group, &other_names, upstreams)
+                self.add_candidates(&mut candidates, incoming, &group, &other_names, upstreams)
             }) {
                 tracing::debug!(fallback, why = why.detail(), "a fallback is left out");
             }
@@ -96,7 +99,7 @@ impl Models {
     fn add_candidates(
         &self,
         all: &mut Vec<Candidate>,
-        asked: &CallerRequest,
+        incoming: &IncomingRequest,
         group: &Group,
         others: &[String],
         mut upstreams: Vec<Arc<Upstream>>,
@@ -105,7 +108,7 @@ impl Models {
         let name = group.name.as_ref().map_or("", ModelName::as_str);
         self.keep_allowed(&mut upstreams, std::iter::once(name).chain(others.iter().map(String::as_str)))?;
         for (at, upstream) in upstreams.into_iter().enumerate() {
-            let counted = match find_counted_name(asked, name, others, std::slice::from_ref(&upstream)) {
+            let counted = match find_counted_name(incoming, name, others, std::slice::from_ref(&upstream)) {
                 Ok(counted) => counted,
                 Err(ambiguous) if at == 0 => return Err(ambiguous),
                 Err(_) => continue,
@@ -119,26 +122,26 @@ impl Models {
     }
 
     /// The names that the body and the path have beside the request's model. Empty if the plan does not care about them.
-    fn list_other_names(&self, asked: &CallerRequest) -> Result<Vec<String>, ErrorAnswer> {
-        if self.allowed.is_all() && !asked.policy.distinguishes_models() {
+    fn list_other_names(&self, incoming: &IncomingRequest) -> Result<Vec<String>, ErrorAnswer> {
+        if self.allowed.is_all() && !incoming.policy.distinguishes_models() {
             return Ok(Vec::new());
         }
-        let mut names = match &asked.parsed.body {
+        let mut names = match &incoming.parsed.body {
             Some(body) => body.models(),
             None if self.allowed.is_all() => Vec::new(),
             None => {
-                Body::from_bytes(asked.parsed.bytes.clone()).map(|body| body.models()).unwrap_or_default()
+                Body::from_bytes(incoming.parsed.bytes.clone()).map(|body| body.models()).unwrap_or_default()
             }
         };
-        let path = asked.head.uri.path();
+        let path = incoming.head.uri.path();
         names.extend(model_in_path(path).or_else(|| deployment_in(path)));
-        let is_other = |name: &String| asked.request.model.is_none() || name != asked.model();
+        let is_other = |name: &String| incoming.request.model.is_none() || name != incoming.model();
         if names.iter().filter(|name| is_other(name)).count() > MODELS_PER_REQUEST_MAX {
             return Err(ErrorAnswer::invalid(&format!(
                 "the request names more than {MODELS_PER_REQUEST_MAX} further models; name fewer"
             )));
         }
-        // If the body names the asked model twice, that model may still answer in a fallback.
+        // If the body names the requested model twice, that model may still answer in a fallback.
         names.retain(|name| is_other(name) || self.further.contains(name));
         Ok(names)
     }
@@ -166,13 +169,18 @@ impl Models {
 
 /// Whether a model is frozen for this request. The gateway checks this itself if the model would run under the
 /// reservation of another model, because the ledger cannot check it then.
-pub(super) fn is_frozen(services: &Services, asked: &CallerRequest, upstream: &Upstream, name: &str) -> bool {
-    services.admission.is_model_frozen(&asked.request, &asked.labels, upstream.config.model_for(name))
+pub(super) fn is_frozen(
+    services: &Services,
+    incoming: &IncomingRequest,
+    upstream: &Upstream,
+    name: &str,
+) -> bool {
+    services.admission.is_model_frozen(&incoming.request, &incoming.labels, upstream.config.model_for(name))
 }
 
 /// The name for the ledger, if the models behind `name` at these upstreams may answer.
 fn find_counted_name(
-    asked: &CallerRequest,
+    incoming: &IncomingRequest,
     name: &str,
     others: &[String],
     upstreams: &[Arc<Upstream>],
@@ -180,22 +188,24 @@ fn find_counted_name(
     let at_each = |name| upstreams.iter().map(move |upstream| upstream.config.model_for(name));
     let main_models: Vec<&str> = at_each(name).collect();
     let further_models: Vec<&str> = others.iter().flat_map(|name| at_each(name.as_str())).collect();
-    let counted = asked.policy.counted_name(&asked.request, &main_models, &further_models);
+    let counted = incoming.policy.counted_name(&incoming.request, &main_models, &further_models);
     counted.transpose().map_err(|ambiguous| ErrorAnswer::ambiguous_model(&ambiguous))
 }
 
 /// One counted name for all upstreams. If no name fits the limits of all their models, keeps only the first upstream that works, and
 /// those that fit with it.
 fn find_common_name(
-    asked: &CallerRequest,
+    incoming: &IncomingRequest,
     others: &[String],
     upstreams: &mut Vec<Arc<Upstream>>,
 ) -> Result<Option<ModelName>, ErrorAnswer> {
-    let name_at = |upstreams: &[Arc<Upstream>]| find_counted_name(asked, asked.model(), others, upstreams);
+    let name_at =
+        |upstreams: &[Arc<Upstream>]| find_counted_name(incoming, incoming.model(), others, upstreams);
     if let Ok(name) = name_at(upstreams) {
         return Ok(name);
     }
-    let works = |upstream: &Arc<Upstream>| !upstream.is_resting(upstream.config.model_for(asked.model()), 0);
+    let works =
+        |upstream: &Arc<Upstream>| !upstream.is_resting(upstream.config.model_for(incoming.model()), 0);
     let first = upstreams.iter().position(works).unwrap_or(0);
     let mut rest = std::mem::take(upstreams);
     upstreams.extend((first < rest.len()).then(|| rest.remove(first)));

@@ -19,7 +19,7 @@ use super::waiting::{Pause, RefusalOrWait};
 use super::{RoutedRequest, shorten};
 use crate::answer::ErrorAnswer;
 use crate::llm::{estimator_digest, satisfies_estimator};
-use crate::proxy::receive::parse::CallerRequest;
+use crate::proxy::receive::parse::IncomingRequest;
 use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::services::idempotency::Key;
 use crate::proxy::stored::batches;
@@ -51,13 +51,13 @@ impl RoutedRequest {
         let mut parsed = self.copy_for(first);
         let store = &self.store;
         let services = &store.services;
-        let CallerRequest { head, api, request, labels, policy, ids, .. } = &mut self.asked;
+        let IncomingRequest { head, api, request, labels, policy, ids, .. } = &mut self.incoming;
         let mut request = command::Request { model: first.group.counted.clone(), ..request.clone() };
         shorten::set_min_completion(&mut parsed, head, self.path_min_tokens, policy, &request);
         check_estimator(policy, &request)?;
         let mut price =
-            find_prices(policy, &request, &mut parsed, &services.config.requests).inspect_err(|problem| {
-                services.refusal_log.log_refusal(&request.tenant, first.name(), problem);
+            find_prices(policy, &request, &mut parsed, &services.config.requests).inspect_err(|error| {
+                services.refusal_log.log_refusal(&request.tenant, first.name(), error);
                 services.traffic.count_unpriced(&request, labels);
             })?;
         request.amounts = parsed.amounts(price.as_deref());
@@ -83,14 +83,14 @@ impl RoutedRequest {
     /// The parsed request with the models of a group. The last group takes the original.
     fn copy_for(&mut self, first: &Candidate) -> ParsedRequest {
         let mut parsed = if self.candidates.iter().all(|candidate| candidate.group == first.group) {
-            std::mem::replace(&mut self.asked.parsed, ParsedRequest::from_unread_body(Bytes::new()))
+            std::mem::replace(&mut self.incoming.parsed, ParsedRequest::from_unread_body(Bytes::new()))
         } else {
-            self.asked.parsed.clone()
+            self.incoming.parsed.clone()
         };
-        if first.name() != self.asked.model() {
+        if first.name() != self.incoming.model() {
             parsed.set_model(first.name());
         }
-        if first.model() != self.asked.model() {
+        if first.model() != self.incoming.model() {
             parsed.model = first.model().parse().ok();
         }
         let mut others = BTreeSet::new();
@@ -106,7 +106,7 @@ impl RoutedRequest {
     /// start the request. `None` if no slot is free, or if one of the conditions below forbids this.
     pub(crate) fn take_free_slot(&self, group_request: &GroupRequest, first: &Candidate) -> Option<FreeSlot> {
         let services = &self.store.services;
-        let CallerRequest { key, policy, labels, .. } = &self.asked;
+        let IncomingRequest { key, policy, labels, .. } = &self.incoming;
         let keeps_model =
             |route: &Route| route.degrade.light.models.is_empty() && route.degrade.heavy.models.is_empty();
         // An idempotency key may belong to an earlier reservation.
@@ -134,7 +134,7 @@ impl RoutedRequest {
     ) -> Result<Grant, RefusalOrWait> {
         let services = &self.store.services;
         let GroupRequest { request, parsed, price, stored, .. } = group_request;
-        let CallerRequest { head, labels, key, policy, .. } = &self.asked;
+        let IncomingRequest { head, labels, key, policy, .. } = &self.incoming;
         let key = key.map(Key::for_admission);
         let reserve = ReserveOptions {
             wait: waiter.and_then(|waiter| waiter.next_wait_option()),
@@ -155,7 +155,7 @@ impl RoutedRequest {
 
         self.refused = None;
         let refusal = match services.admission.admit(request, labels, options).await {
-            Ok(admitted) => return Ok(admitted),
+            Ok(grant) => return Ok(grant),
             Err(refusal) => refusal,
         };
 
@@ -173,7 +173,7 @@ impl RoutedRequest {
     /// Counts the last admission for the reports on traffic, if it was refused.
     pub(crate) fn count_refusal(&mut self) {
         if let Some((refusal, request)) = self.refused.take().as_deref() {
-            self.store.services.admission.count_refusal(refusal, request, &self.asked.labels);
+            self.store.services.admission.count_refusal(refusal, request, &self.incoming.labels);
         }
     }
 }

@@ -61,16 +61,16 @@ pub(crate) fn explain_refusal(
     price: Option<&Price>,
 ) -> ErrorAnswer {
     let policy = services.admission.policy();
-    let mut problem = ErrorAnswer::from_refusal(refusal, request, policy.clone());
-    let Some(remaining) = problem.remaining() else { return problem };
-    let of_money = policy.filter(|_| problem.unit() == Some(Unit::Micros));
+    let mut error = ErrorAnswer::from_refusal(refusal, request, policy.clone());
+    let Some(remaining) = error.remaining() else { return error };
+    let of_money = policy.filter(|_| error.unit() == Some(Unit::Micros));
     if let Some(help) = of_money.and_then(|policy| money_help(request, remaining, &policy)) {
-        problem = problem.with_help(&help);
+        error = error.with_help(&help);
         if let Some(advice) = parsed.prices.advise_on_guess(parsed.model.as_ref(), price) {
-            problem = problem.with_help(&format!("the price of this model is a guess, so {advice}"));
+            error = error.with_help(&format!("the price of this model is a guess, so {advice}"));
         }
     }
-    problem.with_help(&parsed.size_help(remaining, price))
+    error.with_help(&parsed.size_help(remaining, price))
 }
 
 /// What a refused request may cost and what is left, as text for the caller. `None` if the plan has no currency.

@@ -8,7 +8,7 @@ use holdfast_proto::ledger::answer::Reason;
 
 use crate::answer::ErrorAnswer;
 use crate::proxy::receive::free_paths::is_cancel;
-use crate::proxy::receive::parse::CallerRequest;
+use crate::proxy::receive::parse::IncomingRequest;
 use crate::proxy::services::Services;
 
 /// With this header, a caller waits less than the plan allows.
@@ -53,12 +53,14 @@ impl Pause {
 /// The one deadline for all waits of a request. `None` if it never waits.
 pub(super) fn read_waiter(
     services: &Services,
-    asked: &CallerRequest,
+    incoming: &IncomingRequest,
 ) -> Result<Option<AdmissionWaiter>, ErrorAnswer> {
-    let longest_ms = asked.policy.extension().limits.values().filter_map(|limit| limit.wait_max_ms).max();
+    let longest_ms = incoming.policy.extension().limits.values().filter_map(|limit| limit.wait_max_ms).max();
     // A cancel must not wait for the work that it would end.
-    let Some(longest_ms) = longest_ms.filter(|_| !is_cancel(services, &asked.head)) else { return Ok(None) };
-    let requested_ms = match asked.head.headers.get(WAIT_HEADER) {
+    let Some(longest_ms) = longest_ms.filter(|_| !is_cancel(services, &incoming.head)) else {
+        return Ok(None);
+    };
+    let requested_ms = match incoming.head.headers.get(WAIT_HEADER) {
         None => longest_ms,
         Some(value) => value.to_str().ok().and_then(|text| text.trim().parse().ok()).ok_or_else(|| {
             ErrorAnswer::invalid(

@@ -63,7 +63,7 @@ impl Dispatch {
             let slot = Box::pin(self.wait(candidate.upstream.wait_for_slot(turn), caller)).await?;
             match slot {
                 Ok(slot) => return Some(AttemptPermit { candidate, slot, quota }),
-                Err(problem) => self.note_busy(&candidate, problem, began),
+                Err(error) => self.note_busy(&candidate, error, began),
             }
         }
     }
@@ -119,8 +119,8 @@ impl Dispatch {
             let pause = match quota.reserve(&full[queued_index], &mut waiter, true).await {
                 Ok(hold) => break (queued_index, hold),
                 Err(RefusalOrWait::Waiting(pause)) => pause,
-                Err(RefusalOrWait::Refused(problem)) => {
-                    full.iter().for_each(|candidate| self.note_busy(candidate, problem.clone(), began));
+                Err(RefusalOrWait::Refused(error)) => {
+                    full.iter().for_each(|candidate| self.note_busy(candidate, error.clone(), began));
                     return None;
                 }
             };
@@ -142,8 +142,8 @@ impl Dispatch {
         Some((candidate, hold))
     }
 
-    fn note_busy(&mut self, candidate: &Candidate, problem: ErrorAnswer, began: Instant) {
-        self.error.add_busy(self.routed.candidates.is_primary(&candidate.group), problem);
+    fn note_busy(&mut self, candidate: &Candidate, error: ErrorAnswer, began: Instant) {
+        self.error.add_busy(self.routed.candidates.is_primary(&candidate.group), error);
         self.note_attempt(candidate, "busy", 0, began);
     }
 }

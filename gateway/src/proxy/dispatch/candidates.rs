@@ -15,7 +15,7 @@ use holdfast_client::admission::engine::Execution;
 use super::Dispatch;
 use super::acquire::{AttemptNeeds, AttemptPermit};
 use super::errors::{ErrorKind, ErrorReply};
-use super::start::Run;
+use super::start::Round;
 use crate::proxy::admit::candidates::Candidate;
 use crate::proxy::admit::reserve::Hold;
 use crate::proxy::relay::outcome::{AttemptResult, Outcome};
@@ -23,7 +23,7 @@ use crate::proxy::relay::reply::{Caller, ReplyTail};
 use crate::upstream::is_of_account;
 
 /// How the attempts under one reservation have ended.
-enum RunEnd {
+enum RoundEnd {
     Answer(ReplyTail),
     /// The request is over, without an answer.
     Failure(ReplyTail),
@@ -37,7 +37,7 @@ impl Dispatch {
         let services = Arc::clone(&self.services);
         let mut last_id = None;
         loop {
-            if let Some((mut run, execution, permit)) = self.start(hold, &mut caller).await {
+            if let Some((mut round, execution, permit)) = self.start(hold, &mut caller).await {
                 if let Some((earlier, id)) =
                     std::mem::replace(&mut last_id, execution.id()).zip(execution.id())
                 {
@@ -45,18 +45,18 @@ impl Dispatch {
                 }
                 services.metrics.running.inc();
                 let end = tokio::select! {
-                    end = self.try_group(&mut run, &execution, permit, caller) => end,
+                    end = self.try_group(&mut round, &execution, permit, caller) => end,
                     never = execution.renew(&services.admission) => match never {},
                 };
                 services.metrics.running.dec();
                 caller = match end {
-                    RunEnd::Answer(last) => return self.settle_answer(run, execution, last).await,
-                    RunEnd::Failure(last) => {
-                        return Box::pin(self.settle_failure(run, execution, last)).await;
+                    RoundEnd::Answer(last) => return self.settle_answer(round, execution, last).await,
+                    RoundEnd::Failure(last) => {
+                        return Box::pin(self.settle_failure(round, execution, last)).await;
                     }
-                    RunEnd::NextGroup(caller) => caller,
+                    RoundEnd::NextGroup(caller) => caller,
                 };
-                Box::pin(self.pass_on(run, execution)).await;
+                Box::pin(self.pass_on(round, execution)).await;
             }
             match Box::pin(self.admit_next(Some(&mut caller))).await {
                 Some(next) => hold = next,
@@ -68,42 +68,43 @@ impl Dispatch {
     /// Tries the candidates of one reservation, as long as they are next.
     async fn try_group(
         &mut self,
-        run: &mut Run,
+        round: &mut Round,
         execution: &Execution,
         mut permit: AttemptPermit,
         mut caller: Caller,
-    ) -> RunEnd {
+    ) -> RoundEnd {
         // A request that stores something at the provider first reserves its entries in the registry, where all
         // gateways can find it.
-        if let (Some(stored), Execution::ByLedger(running)) = (&mut run.stored, execution)
-            && let Err(problem) =
-                Box::pin(stored.reserve_entries(running, &permit.candidate.upstream, &run.tally)).await
+        if let (Some(stored), Execution::ByLedger(running)) = (&mut round.stored, execution)
+            && let Err(error) =
+                Box::pin(stored.reserve_entries(running, &permit.candidate.upstream, &round.tally)).await
         {
-            return RunEnd::Failure(ReplyTail::Problem(caller, problem));
+            return RoundEnd::Failure(ReplyTail::Error(caller, error));
         }
-        if self.asks_for_list(run) {
-            return RunEnd::Answer(Box::pin(self.answer_with_list(run, permit, caller)).await);
+        if self.asks_for_list(round) {
+            return RoundEnd::Answer(Box::pin(self.answer_with_list(round, permit, caller)).await);
         }
         loop {
-            let result = self.send(run, &permit.candidate, permit.slot, caller).await;
+            let result = self.send(round, &permit.candidate, permit.slot, caller).await;
             if let Some(quota) = permit.quota.filter(|_| result.was_sent()) {
-                quota.settle(&result.ending, &run.tally);
+                quota.settle(&result.ending, &round.tally);
             }
             if result.outcome == Outcome::Answered {
-                run.ending = result.ending;
-                return RunEnd::Answer(result.last);
+                round.ending = result.ending;
+                return RoundEnd::Answer(result.last);
             }
-            caller = match Box::pin(self.judge(run, permit.candidate, result)).await {
+            caller = match Box::pin(self.judge(round, permit.candidate, result)).await {
                 ControlFlow::Continue(caller) => caller,
-                ControlFlow::Break(last) => return RunEnd::Failure(last),
+                ControlFlow::Break(last) => return RoundEnd::Failure(last),
             };
-            let needs = AttemptNeeds { group: &run.group, turn: &run.turn, quota: run.quota.as_deref() };
+            let needs =
+                AttemptNeeds { group: &round.group, turn: &round.turn, quota: round.quota.as_deref() };
             permit = match self.acquire(needs, None, &mut caller).await {
                 Some(next) => next,
                 None if self.routed.candidates.is_empty() => {
-                    return RunEnd::Failure(self.error.reply_to(caller));
+                    return RoundEnd::Failure(self.error.reply_to(caller));
                 }
-                None => return RunEnd::NextGroup(caller),
+                None => return RoundEnd::NextGroup(caller),
             };
         }
     }
@@ -111,48 +112,50 @@ impl Dispatch {
     /// Decides what follows from an attempt without an answer: for its upstream, for the charge, and for the other candidates.
     async fn judge(
         &mut self,
-        run: &mut Run,
+        round: &mut Round,
         failed: Candidate,
         result: AttemptResult,
     ) -> ControlFlow<ReplyTail, Caller> {
         let AttemptResult { outcome, ending, last, retry_after } = result;
-        blame_upstream(&failed, &run.turn, outcome, retry_after);
+        blame_upstream(&failed, &round.turn, outcome, retry_after);
         // The caller must learn of the error that it pays for, even if that is a fallback's.
-        let is_primary =
-            self.routed.candidates.is_primary(&run.group) || (ending.estimated && !self.may_have_run(run));
-        run.note_error(&last);
+        let is_primary = self.routed.candidates.is_primary(&round.group)
+            || (ending.estimated && !self.may_have_run(round));
+        round.note_error(&last);
         if ending.estimated {
-            // For now the attempt counts as free. `end_unanswered` charges one such attempt if the run gets no answer.
-            run.tally.trail.free_attempts += 1;
-            run.may_run_at = Some(failed.upstream.config.name.clone());
+            // For now the attempt counts as free. `end_unanswered` charges one such attempt if the round gets no answer.
+            round.tally.trail.free_attempts += 1;
+            round.may_run_at = Some(failed.upstream.config.name.clone());
         }
 
-        // Take the error out of the reply. If no other attempt may follow, the run ends with this reply.
+        // Take the error out of the reply. If no other attempt may follow, the round ends with this reply.
         let may_go_on = outcome != Outcome::GivenUp;
         let (mut caller, reply) = match last {
-            ReplyTail::Problem(caller, problem) if may_go_on => {
-                (caller, ErrorReply::Own(problem.with_reservation(run.reply.reservation)))
+            ReplyTail::Error(caller, error) if may_go_on => {
+                (caller, ErrorReply::Own(error.with_reservation(round.reply.reservation)))
             }
             ReplyTail::Whole { caller, status, headers, body } if may_go_on => {
                 (caller, ErrorReply::OfProvider { status, headers, body })
             }
             last => {
-                run.ending = ending;
+                round.ending = ending;
                 return ControlFlow::Break(last);
             }
         };
 
         let kind = classify_error(outcome, &reply, ending.estimated);
-        // If the caller will get this error, the run costs what this attempt costs.
+        // If the caller will get this error, the round costs what this attempt costs.
         if self.error.add_attempt(is_primary, kind, reply) {
-            run.ending = ending;
+            round.ending = ending;
             if !self.payer_may_have_run() {
                 self.release_payer().await;
             }
         }
 
         // Stop if the request may be running and must not run twice, if the caller has left, or if the gateway stops.
-        if (ending.estimated && !run.may_run_twice) || caller.is_closed() || self.services.cut.is_cancelled()
+        if (ending.estimated && !round.may_run_twice)
+            || caller.is_closed()
+            || self.services.cut.is_cancelled()
         {
             self.routed.candidates.clear();
         } else if kind == ErrorKind::Transient
@@ -164,8 +167,8 @@ impl Dispatch {
     }
 
     /// Whether an earlier attempt may still run, and so costs a hold.
-    pub(super) fn may_have_run(&self, run: &Run) -> bool {
-        run.may_run_at.is_some() || self.payer_may_have_run()
+    pub(super) fn may_have_run(&self, round: &Round) -> bool {
+        round.may_run_at.is_some() || self.payer_may_have_run()
     }
 }
 
@@ -187,9 +190,7 @@ fn blame_upstream(failed: &Candidate, turn: &Turn, outcome: Outcome, retry_after
 fn classify_error(outcome: Outcome, reply: &ErrorReply, may_still_run: bool) -> ErrorKind {
     match (outcome, reply) {
         _ if may_still_run => ErrorKind::Charged,
-        (Outcome::Failed(label), ErrorReply::Own(problem))
-            if label != "refused" && problem.allows_retry() =>
-        {
+        (Outcome::Failed(label), ErrorReply::Own(error)) if label != "refused" && error.allows_retry() => {
             ErrorKind::Transient
         }
         _ => ErrorKind::Permanent,

@@ -53,19 +53,19 @@ impl ErrorChoice {
         self.has_failure
     }
 
-    pub(super) fn add_refusal(&mut self, is_primary: bool, problem: ErrorAnswer) {
+    pub(super) fn add_refusal(&mut self, is_primary: bool, error: ErrorAnswer) {
         self.add(RankedError {
             rank: (is_primary, Stage::Admission),
             kind: ErrorKind::Permanent,
-            reply: ErrorReply::Own(problem),
+            reply: ErrorReply::Own(error),
         });
     }
 
-    pub(super) fn add_busy(&mut self, is_primary: bool, problem: ErrorAnswer) {
+    pub(super) fn add_busy(&mut self, is_primary: bool, error: ErrorAnswer) {
         self.add(RankedError {
             rank: (is_primary, Stage::Slot),
             kind: ErrorKind::Transient,
-            reply: ErrorReply::Own(problem),
+            reply: ErrorReply::Own(error),
         });
     }
 
@@ -89,21 +89,21 @@ impl ErrorChoice {
     }
 
     /// The error of a request that was never sent.
-    pub(super) fn take_problem(&mut self) -> ErrorAnswer {
+    pub(super) fn take_own_error(&mut self) -> ErrorAnswer {
         match self.best.take().map(|best| best.reply) {
-            Some(ErrorReply::Own(problem)) => problem,
+            Some(ErrorReply::Own(error)) => error,
             _ => no_slot_error("no other one is left"),
         }
     }
 
     pub(super) fn reply_to(&mut self, caller: Caller) -> ReplyTail {
         match self.best.take().map(|best| best.reply) {
-            Some(ErrorReply::Own(problem)) => ReplyTail::Problem(caller, problem),
+            Some(ErrorReply::Own(error)) => ReplyTail::Error(caller, error),
             Some(ErrorReply::OfProvider { status, headers, body }) => {
                 ReplyTail::Whole { caller, status, headers, body }
             }
             None if caller.is_closed() => ReplyTail::Nobody,
-            None => ReplyTail::Problem(caller, self.take_problem()),
+            None => ReplyTail::Error(caller, self.take_own_error()),
         }
     }
 }

@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use super::Dispatch;
 use super::acquire::AttemptPermit;
-use super::start::Run;
+use super::start::Round;
 use crate::answer::ErrorAnswer;
 use crate::llm::Api;
 use crate::proxy::relay::reply::{Caller, ReplyTail};
@@ -24,7 +24,7 @@ use crate::proxy::stored::batches::BatchCall;
 use crate::proxy::stored::call::StoredCall;
 use crate::upstream::{MODELS_PATH, Upstream, model_in_path};
 
-impl Run {
+impl Round {
     fn object_list(&self) -> Option<(&StoredCall, &BatchCall)> {
         let stored = self.stored.as_deref()?;
         Some((stored, stored.batch.as_ref().filter(|call| call.is_list())?))
@@ -33,28 +33,28 @@ impl Run {
 
 impl Dispatch {
     /// Whether the gateway itself makes the response, which is a list.
-    pub(super) fn asks_for_list(&self, run: &Run) -> bool {
-        self.lists_models() || run.object_list().is_some()
+    pub(super) fn asks_for_list(&self, round: &Round) -> bool {
+        self.lists_models() || round.object_list().is_some()
     }
 
     pub(super) async fn answer_with_list(
         &mut self,
-        run: &mut Run,
+        round: &mut Round,
         permit: AttemptPermit,
         caller: Caller,
     ) -> ReplyTail {
-        let (ending, last) = match run.object_list() {
+        let (ending, last) = match round.object_list() {
             Some((stored, call)) => self.list_objects(stored, call, caller).await,
             None => self.list_models(permit, caller).await,
         };
-        run.ending = ending;
+        round.ending = ending;
         last
     }
 
     /// Whether the request asks for a list that no single upstream has, or for an alias.
     fn lists_models(&self) -> bool {
         let upstreams = &self.services.upstreams;
-        let path = self.routed.asked.head.uri.path();
+        let path = self.routed.incoming.head.uri.path();
         let needs_gateway_list = || {
             !upstreams.is_only_one
                 || upstreams.have_aliases()
@@ -62,7 +62,7 @@ impl Dispatch {
                 || !self.routed.models.allowed.is_all()
                 || self.lacks_price("")
         };
-        self.routed.asked.head.method == Method::GET
+        self.routed.incoming.head.method == Method::GET
             && model_in_path(path)
                 .map_or_else(|| path == MODELS_PATH && needs_gateway_list(), |id| upstreams.is_alias(&id))
     }
@@ -71,8 +71,8 @@ impl Dispatch {
     fn lacks_price(&self, model: &str) -> bool {
         let route = if model.contains("embed") { "embeddings" } else { "chat.generate" };
         let Ok(route) = route.parse() else { return false };
-        let request = Request { route, model: model.parse().ok(), ..self.routed.asked.request.clone() };
-        self.routed.asked.policy.cost(&request, request.model.as_ref(), true) == Cost::Unknown
+        let request = Request { route, model: model.parse().ok(), ..self.routed.incoming.request.clone() };
+        self.routed.incoming.policy.cost(&request, request.model.as_ref(), true) == Cost::Unknown
     }
 
     /// Asks all upstreams that speak the caller's API, and joins their lists. Those that do not answer are left out.
@@ -84,17 +84,17 @@ impl Dispatch {
         upstreams.sort_by_key(|upstream| services.upstreams.position(upstream));
 
         // Fetch the whole lists, even if the caller asks for one model.
-        let requested_model = model_in_path(self.routed.asked.head.uri.path());
+        let requested_model = model_in_path(self.routed.incoming.head.uri.path());
         if let Some(list_path) =
-            self.routed.asked.api.all_models.or(requested_model.as_ref().map(|_| MODELS_PATH))
+            self.routed.incoming.api.all_models.or(requested_model.as_ref().map(|_| MODELS_PATH))
         {
-            self.routed.asked.head.uri = Uri::from_static(list_path);
+            self.routed.incoming.head.uri = Uri::from_static(list_path);
         }
         let lists = tokio::select! {
             biased;
             lists = join_all(upstreams.iter().map(|upstream| self.models_of(upstream))) => lists,
             () = caller.closed() => return (OperationEnd::used(Amounts::NONE), ReplyTail::Nobody),
-            () = services.cut.cancelled() => return (OperationEnd::unused(), ReplyTail::Problem(caller, ErrorAnswer::stopping())),
+            () = services.cut.cancelled() => return (OperationEnd::unused(), ReplyTail::Error(caller, ErrorAnswer::stopping())),
         };
         slot.finish(1);
 
@@ -108,15 +108,15 @@ impl Dispatch {
             requested_model.as_ref().is_none_or(|requested_model| model["id"] == requested_model.as_str())
         });
         if models.is_empty() && (!has_list || requested_model.is_some()) {
-            let problem = ErrorAnswer::bad_upstream("no list of models could be read");
-            return (OperationEnd::unused(), ReplyTail::Problem(caller, problem));
+            let error = ErrorAnswer::bad_upstream("no list of models could be read");
+            return (OperationEnd::unused(), ReplyTail::Error(caller, error));
         }
 
         // Answer with the one model, or with the joined list.
         let list = if requested_model.is_some() {
             models.swap_remove(0)
         } else {
-            join_model_lists(self.routed.asked.api, models)
+            join_model_lists(self.routed.incoming.api, models)
         };
         let json = HeaderValue::from_static("application/json");
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, json)]);
@@ -142,7 +142,7 @@ impl Dispatch {
         };
         let body = match page {
             Ok(page) => page.to_string().into(),
-            Err(problem) => return (OperationEnd::unused(), ReplyTail::Problem(caller, problem)),
+            Err(error) => return (OperationEnd::unused(), ReplyTail::Error(caller, error)),
         };
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         (
@@ -162,7 +162,11 @@ impl Dispatch {
             );
         };
         upstream
-            .models(&self.routed.asked.head, &self.routed.asked.request.tenant, self.routed.asked.api)
+            .models(
+                &self.routed.incoming.head,
+                &self.routed.incoming.request.tenant,
+                self.routed.incoming.api,
+            )
             .await
             .map_err(|error| error.problem)
             .inspect_err(report)
@@ -181,7 +185,7 @@ impl Dispatch {
         }
         let describe = |(alias, model): (&String, &String)| {
             let known = listed.iter().find(|listed| listed["id"] == model.as_str());
-            let mut described = known.cloned().unwrap_or_else(self.routed.asked.api.unlisted_model);
+            let mut described = known.cloned().unwrap_or_else(self.routed.incoming.api.unlisted_model);
             described["id"] = alias.as_str().into();
             if let Some(shown) = described.get_mut("display_name") {
                 *shown = alias.as_str().into();

@@ -60,7 +60,7 @@ pub(super) async fn begin(
 ) -> Result<ResponseHandle, ErrorAnswer> {
     let services = Arc::clone(&store.services);
     let routed = read_request(store, rule, raw).await?;
-    let in_progress = match routed.asked.key.map(|key| services.replays.begin(key)).transpose()? {
+    let in_progress = match routed.incoming.key.map(|key| services.replays.begin(key)).transpose()? {
         Some(ReplayDecision::Replay(response)) => return Ok(ResponseHandle::from_replay(response)),
         Some(ReplayDecision::Run(in_progress)) => Some(in_progress),
         None => None,
@@ -74,7 +74,7 @@ pub(super) async fn begin(
         sent: 0,
         _in_progress: in_progress,
     });
-    if dispatch.routed.waiter.is_some() && dispatch.routed.asked.parsed.streams {
+    if dispatch.routed.waiter.is_some() && dispatch.routed.incoming.parsed.streams {
         return Box::pin(dispatch.admit_stream()).await;
     }
     dispatch.admit_and_spawn().await
@@ -86,7 +86,7 @@ impl Dispatch {
         match self.admit_next(None).await {
             // 4. Degrade, 5. wait, 6. forward and 7. settle. They go on if the caller hangs up, since what runs has to be settled.
             Some(hold) => Ok(self.spawn(hold)),
-            None => Err(self.error.take_problem()),
+            None => Err(self.error.take_own_error()),
         }
     }
 
@@ -109,7 +109,7 @@ impl Dispatch {
         mut caller: Option<&mut Caller>,
     ) -> Result<Option<Box<Hold>>, ErrorAnswer> {
         let own = self.routed.estimate(first).await?;
-        let mut waiter = self.routed.waiter.filter(|_| self.routed.asked.policy.may_wait(&own.request));
+        let mut waiter = self.routed.waiter.filter(|_| self.routed.incoming.policy.may_wait(&own.request));
         let mut wait = None;
         loop {
             let free = self.routed.take_free_slot(&own, first);
@@ -139,7 +139,7 @@ impl Dispatch {
         candidates.skip(group);
         let is_frozen = refusal.refusal_reason() == Some(Reason::Frozen);
         let has_other_model = is_frozen && candidates.iter().any(|other| other.group.rank == 0);
-        // A refusal of the asked name ends the request. The exceptions: only one of the name's models is frozen, or an
+        // A refusal of the requested name ends the request. The exceptions: only one of the name's models is frozen, or an
         // upstream has already failed.
         if group.rank == 0 && !has_other_model && !self.error.has_failure() {
             candidates.clear();

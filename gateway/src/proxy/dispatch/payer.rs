@@ -15,7 +15,7 @@ use holdfast_proto::ledger::ids::OperationId;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Dispatch;
-use super::start::Run;
+use super::start::Round;
 use crate::limits::SETTLE_TIMEOUT;
 use crate::proxy::relay::outgoing::UpstreamBody;
 use crate::proxy::relay::reply::{Caller, ReplyTail};
@@ -23,13 +23,13 @@ use crate::proxy::services::Services;
 use crate::proxy::usage::trail::Mark;
 
 pub(super) struct Payer {
-    run: Box<Run>,
+    round: Box<Round>,
     booking: Booking,
     /// Renews the usage deadline of an open reservation.
     renewal: Option<AbortOnDropHandle<Infallible>>,
 }
 
-/// What the ledger knows of a run.
+/// What the ledger knows of a round.
 pub(super) enum Booking {
     Open(Execution),
     Estimate(Box<EarlyEstimate>),
@@ -42,7 +42,7 @@ pub(super) struct EarlyEstimate {
 }
 
 impl EarlyEstimate {
-    /// Replaces the estimate, if the run has ended otherwise. If the ledger is slow, this goes on in the background.
+    /// Replaces the estimate, if the round has ended otherwise. If the ledger is slow, this goes on in the background.
     pub(super) async fn correct(self, services: &Arc<Services>, ending: OperationEnd, details: Details) {
         if ending.actual == self.actual {
             return;
@@ -59,47 +59,47 @@ impl EarlyEstimate {
     }
 }
 
-/// Ranks what a run without an answer costs, from low to high: nothing, a request without tokens, or all held amounts.
+/// Ranks what a round without an answer costs, from low to high: nothing, a request without tokens, or all held amounts.
 fn rank_charge(ending: OperationEnd) -> (bool, bool) {
     (ending.estimated, ending != OperationEnd::unused())
 }
 
 impl Dispatch {
     pub(super) fn payer_may_have_run(&self) -> bool {
-        self.payer.as_ref().is_some_and(|payer| payer.run.ending.estimated)
+        self.payer.as_ref().is_some_and(|payer| payer.round.ending.estimated)
     }
 
-    /// Leaves a run without an answer, since the request goes on to another model. The run becomes the payer if it
+    /// Leaves a round without an answer, since the request goes on to another model. The round becomes the payer if it
     /// costs more than the current payer. Otherwise it ends without a charge.
-    pub(super) async fn pass_on(&mut self, mut run: Box<Run>, execution: Execution) {
-        run.end_unanswered();
-        let payer_ending = self.payer.as_ref().map_or(OperationEnd::unused(), |payer| payer.run.ending);
-        if rank_charge(run.ending) <= rank_charge(payer_ending) {
-            run.tally.trail.mark(Mark::PassedOn);
-            return self.end_free(run, Booking::Open(execution)).await;
+    pub(super) async fn pass_on(&mut self, mut round: Box<Round>, execution: Execution) {
+        round.end_unanswered();
+        let payer_ending = self.payer.as_ref().map_or(OperationEnd::unused(), |payer| payer.round.ending);
+        if rank_charge(round.ending) <= rank_charge(payer_ending) {
+            round.tally.trail.mark(Mark::PassedOn);
+            return self.end_free(round, Booking::Open(execution)).await;
         }
         self.release_payer().await;
-        run.body = UpstreamBody::default();
+        round.body = UpstreamBody::default();
         let renewal = if let Execution::ByLedger(running) = &execution {
             Some(self.services.spawn_renewal(running))
         } else {
             None
         };
-        self.payer = Some(Box::new(Payer { run, booking: Booking::Open(execution), renewal }));
+        self.payer = Some(Box::new(Payer { round, booking: Booking::Open(execution), renewal }));
     }
 
     /// Ends the payer without a charge.
     pub(super) async fn release_payer(&mut self) {
         if let Some(mut payer) = self.payer.take() {
-            payer.run.tally.trail.mark(Mark::PassedOn);
-            Box::pin(self.end_free(payer.run, payer.booking)).await;
+            payer.round.tally.trail.mark(Mark::PassedOn);
+            Box::pin(self.end_free(payer.round, payer.booking)).await;
         }
     }
 
-    async fn end_free(&mut self, mut run: Box<Run>, booking: Booking) {
-        run.tally.trail.free_attempts += u32::from(run.ending.estimated);
-        run.ending = OperationEnd::unused();
-        self.book(&mut run, booking).await;
+    async fn end_free(&mut self, mut round: Box<Round>, booking: Booking) {
+        round.tally.trail.free_attempts += u32::from(round.ending.estimated);
+        round.ending = OperationEnd::unused();
+        self.book(&mut round, booking).await;
     }
 
     /// Settles an open payer as an estimate, which frees its slot. Returns whether there was one.
@@ -107,9 +107,9 @@ impl Dispatch {
         let Some(payer) = &mut self.payer else { return false };
         let Booking::Open(Execution::ByLedger(running)) = &payer.booking else { return false };
         let Ok(operation) = running.name().parse() else { return false };
-        let ending = OperationEnd::guessed(payer.run.ending.actual);
+        let ending = OperationEnd::guessed(payer.round.ending.actual);
         let estimate = Box::new(EarlyEstimate { ids: (running.id(), operation), actual: ending.actual });
-        let mut tally = payer.run.tally.clone();
+        let mut tally = payer.round.tally.clone();
         tally.trail.mark(Mark::PassedOn);
         tally.trail.attempts.clone_from(&self.attempts);
         payer.renewal = None;
@@ -120,44 +120,49 @@ impl Dispatch {
         true
     }
 
-    /// Ends a request whose last run has no answer.
-    pub(super) async fn settle_failure(&mut self, mut run: Box<Run>, execution: Execution, last: ReplyTail) {
-        run.end_unanswered();
+    /// Ends a request whose last round has no answer.
+    pub(super) async fn settle_failure(
+        &mut self,
+        mut round: Box<Round>,
+        execution: Execution,
+        last: ReplyTail,
+    ) {
+        round.end_unanswered();
         let Some(payer) =
-            self.payer.take_if(|payer| rank_charge(payer.run.ending) >= rank_charge(run.ending))
+            self.payer.take_if(|payer| rank_charge(payer.round.ending) >= rank_charge(round.ending))
         else {
             self.release_payer().await;
-            return self.charge(run, Booking::Open(execution), last).await;
+            return self.charge(round, Booking::Open(execution), last).await;
         };
         // One of the request's rows in the usage record stays without the mark `PassedOn`. Usually that is the payer's
-        // row. But a payer that was settled early has the mark already, so then it is this run's row.
+        // row. But a payer that was settled early has the mark already, so then it is this round's row.
         if matches!(payer.booking, Booking::Open(_)) {
-            run.tally.trail.mark(Mark::PassedOn);
+            round.tally.trail.mark(Mark::PassedOn);
         }
-        self.end_free(run, Booking::Open(execution)).await;
-        self.charge(payer.run, payer.booking, last).await;
+        self.end_free(round, Booking::Open(execution)).await;
+        self.charge(payer.round, payer.booking, last).await;
     }
 
-    /// Ends a request that cannot start another run.
+    /// Ends a request that cannot start another round.
     pub(super) async fn give_up(&mut self, caller: Caller) {
         let last = self.error.reply_to(caller);
         if let Some(payer) = self.payer.take() {
-            return self.charge(payer.run, payer.booking, last).await;
+            return self.charge(payer.round, payer.booking, last).await;
         }
         self.count_outcome(&last);
         // A provider's own response costs a request, so it always has a payer.
-        if let ReplyTail::Problem(caller, problem) = last {
-            drop(caller.send(Err(problem)));
+        if let ReplyTail::Error(caller, error) = last {
+            drop(caller.send(Err(error)));
         }
     }
 
-    async fn charge(&mut self, run: Box<Run>, booking: Booking, last: ReplyTail) {
+    async fn charge(&mut self, round: Box<Round>, booking: Booking, last: ReplyTail) {
         let last = match last {
-            ReplyTail::Problem(caller, problem) if run.ending.estimated => {
-                ReplyTail::Problem(caller, problem.with_should_retry(false))
+            ReplyTail::Error(caller, error) if round.ending.estimated => {
+                ReplyTail::Error(caller, error.with_should_retry(false))
             }
             last => last,
         };
-        self.settle(run, booking, last).await;
+        self.settle(round, booking, last).await;
     }
 }

@@ -7,7 +7,7 @@ use tracing::Span;
 
 use super::Dispatch;
 use super::health::record_health;
-use super::start::Run;
+use super::start::Round;
 use crate::proxy::admit::candidates::Candidate;
 use crate::proxy::relay::attempt::{AttemptPosition, Relay};
 use crate::proxy::relay::outcome::{AttemptResult, Outcome};
@@ -20,36 +20,38 @@ use crate::upstream::{AcceptedFields, Upstream};
 impl Dispatch {
     pub(super) async fn send(
         &mut self,
-        run: &mut Run,
+        round: &mut Round,
         candidate: &Candidate,
         slot: Slot,
         caller: Caller,
     ) -> AttemptResult {
         let upstream = &candidate.upstream;
         let span = spans::attempt(&upstream.config.name);
-        spans::propagate(&span, &mut self.routed.asked.head.headers);
+        spans::propagate(&span, &mut self.routed.incoming.head.headers);
         let began = Instant::now();
-        if run.group.fallback().is_some() || self.sent > 0 {
+        if round.group.fallback().is_some() || self.sent > 0 {
             spans::note(|request| {
-                request.record("holdfast.model", run.group.name.as_ref().map(|name| name.as_str()));
-                request
-                    .record("holdfast.asked_model", run.group.fallback().map(|_| self.routed.asked.model()));
+                request.record("holdfast.model", round.group.name.as_ref().map(|name| name.as_str()));
+                request.record(
+                    "holdfast.asked_model",
+                    round.group.fallback().map(|_| self.routed.incoming.model()),
+                );
             });
         }
-        self.take_prices(run, candidate);
-        let mut relay = self.open_relay(run, candidate);
+        self.take_prices(round, candidate);
+        let mut relay = self.open_relay(round, candidate);
         let result = send_adapted(&mut relay, upstream, caller).await;
         record_health(&relay, upstream, &result, began);
         if !span.is_disabled() {
             describe(&relay, &span, began, result.outcome, &result.last);
         }
-        slot.finish(result.ending.actual.get(Unit::Tokens).unwrap_or(run.turn.cost).max(1));
+        slot.finish(result.ending.actual.get(Unit::Tokens).unwrap_or(round.turn.cost).max(1));
         if let Some(name) = upstream.label() {
             self.services.metrics.count_attempt(name, result.outcome.label());
         }
         self.sent += 1;
         if result.outcome != Outcome::Answered || !self.attempts.is_empty() {
-            self.note_attempt(candidate, result.outcome.label(), run.tally.trail.status, began);
+            self.note_attempt(candidate, result.outcome.label(), round.tally.trail.status, began);
         }
         result
     }
@@ -65,48 +67,48 @@ impl Dispatch {
     }
 
     /// Takes the models that this candidate has for the request, with their prices.
-    fn take_prices(&self, run: &mut Run, candidate: &Candidate) {
-        let policy = &self.routed.asked.policy;
+    fn take_prices(&self, round: &mut Round, candidate: &Candidate) {
+        let policy = &self.routed.incoming.policy;
         // A batch has the models of its lines.
-        let Some(before) = run.parsed.model.as_ref().filter(|_| run.group.name.is_some()) else { return };
+        let Some(before) = round.parsed.model.as_ref().filter(|_| round.group.name.is_some()) else { return };
         let model = candidate.model();
         if model != before.as_str() {
-            run.tally.price = policy.price(model).or(run.tally.price.take());
-            run.parsed.model = model.parse().ok();
-            run.tally.model.clone_from(&run.parsed.model);
+            round.tally.price = policy.price(model).or(round.tally.price.take());
+            round.parsed.model = model.parse().ok();
+            round.tally.model.clone_from(&round.parsed.model);
         }
         let further = self.routed.models.further.iter().map(|name| candidate.upstream.config.model_for(name));
-        run.tally.prices.others =
+        round.tally.prices.others =
             further.filter_map(|model| Some((model.to_owned(), policy.price(model)?))).collect();
     }
 
-    fn open_relay<'a>(&'a mut self, run: &'a mut Run, candidate: &Candidate) -> Relay<'a> {
+    fn open_relay<'a>(&'a mut self, round: &'a mut Round, candidate: &Candidate) -> Relay<'a> {
         let has_next = !self.routed.candidates.is_empty();
         let position = AttemptPosition {
             is_spare_upstream: !candidate.is_preferred,
-            is_spare_model: !self.routed.candidates.is_primary(&run.group),
-            earlier_may_run: self.may_have_run(run),
+            is_spare_model: !self.routed.candidates.is_primary(&round.group),
+            earlier_may_run: self.may_have_run(round),
             has_next,
             may_send_again: has_next || candidate.may_retry(),
         };
-        let asked = &mut self.routed.asked;
+        let incoming = &mut self.routed.incoming;
         Relay {
             services: &self.services,
-            head: &asked.head,
-            parsed: &mut run.parsed,
-            tenant: &run.turn.tenant,
-            user: asked.request.user.as_ref(),
-            api: asked.api,
-            hides_usage: run.body.hides_usage,
-            body: &mut run.body,
-            original: &mut asked.parsed.body,
-            reply: &mut run.reply,
-            memory: &mut asked.memory,
+            head: &incoming.head,
+            parsed: &mut round.parsed,
+            tenant: &round.turn.tenant,
+            user: incoming.request.user.as_ref(),
+            api: incoming.api,
+            hides_usage: round.body.hides_usage,
+            body: &mut round.body,
+            original: &mut incoming.parsed.body,
+            reply: &mut round.reply,
+            memory: &mut incoming.memory,
             position,
-            may_run_twice: run.may_run_twice,
+            may_run_twice: round.may_run_twice,
             unreported: 0,
-            stored: run.stored.as_deref_mut(),
-            tally: &mut run.tally,
+            stored: round.stored.as_deref_mut(),
+            tally: &mut round.tally,
         }
     }
 }

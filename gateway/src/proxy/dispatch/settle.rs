@@ -9,22 +9,22 @@ use holdfast_proto::ledger::ids::ModelName;
 
 use super::Dispatch;
 use super::payer::Booking;
-use super::start::Run;
+use super::start::Round;
 use crate::metrics::Fallback;
 use crate::proxy::relay::reply::ReplyTail;
 use crate::proxy::usage::trail::Mark;
 use crate::spans;
 
-impl Run {
+impl Round {
     pub(super) fn note_error(&mut self, last: &ReplyTail) {
         self.error = last.error();
         // Record the gateway's own error status if the upstream has sent no status (0), or has sent 200.
-        if let (ReplyTail::Problem(_, problem), 0 | 200) = (last, self.tally.trail.status) {
-            self.tally.trail.status = problem.status().as_u16();
+        if let (ReplyTail::Error(_, error), 0 | 200) = (last, self.tally.trail.status) {
+            self.tally.trail.status = error.status().as_u16();
         }
     }
 
-    /// Decides the cost of a run without an answer. If one of its attempts may still run at the provider, the whole
+    /// Decides the cost of a round without an answer. If one of its attempts may still run at the provider, the whole
     /// hold is charged for that attempt.
     pub(super) fn end_unanswered(&mut self) {
         self.reply.fallback = None;
@@ -39,95 +39,97 @@ impl Run {
 impl Dispatch {
     pub(super) async fn settle_answer(
         &mut self,
-        mut run: Box<Run>,
+        mut round: Box<Round>,
         execution: Execution,
         mut last: ReplyTail,
     ) {
         self.release_payer().await;
-        if let Some(fallback) = run.group.fallback() {
-            let names = Fallback { from: self.routed.asked.model().to_owned(), to: fallback.to_owned() };
+        if let Some(fallback) = round.group.fallback() {
+            let names = Fallback { from: self.routed.incoming.model().to_owned(), to: fallback.to_owned() };
             self.services.metrics.fallbacks.get_or_create(&names).inc();
         }
         spans::note(|span| {
-            let named = Some(run.tally.trail.model.as_str()).filter(|name| !name.is_empty());
-            span.record("holdfast.answered_model", named.or(run.tally.model.as_ref().map(ModelName::as_str)));
+            let named = Some(round.tally.trail.model.as_str()).filter(|name| !name.is_empty());
+            span.record(
+                "holdfast.answered_model",
+                named.or(round.tally.model.as_ref().map(ModelName::as_str)),
+            );
         });
-        if let Some(stored) = &mut run.stored
+        if let Some(stored) = &mut round.stored
             && let Some(location) = stored.background.take()
         {
             // The provider continues this work in the background, so the reservation is not settled here.
-            self.services.replays.record_answer(self.routed.asked.fingerprint);
-            run.tally.trail.attempts.clone_from(&self.attempts);
-            match Box::pin(stored.follow(execution, location, &run.tally)).await {
+            self.services.replays.record_answer(self.routed.incoming.fingerprint);
+            round.tally.trail.attempts.clone_from(&self.attempts);
+            match Box::pin(stored.follow(execution, location, &round.tally)).await {
                 Ok(()) => Box::pin(stored.add_to_list()).await,
-                Err(problem) => {
-                    last = last
-                        .take_caller()
-                        .map_or(ReplyTail::Nobody, |caller| ReplyTail::Problem(caller, problem))
+                Err(error) => {
+                    last =
+                        last.take_caller().map_or(ReplyTail::Nobody, |caller| ReplyTail::Error(caller, error))
                 }
             }
-            self.count_request(&run, &last);
-            return last.deliver(&run.reply, &self.services.replays, &run.turn.tenant).await;
+            self.count_request(&round, &last);
+            return last.deliver(&round.reply, &self.services.replays, &round.turn.tenant).await;
         }
-        self.settle(run, Booking::Open(execution), last).await;
+        self.settle(round, Booking::Open(execution), last).await;
     }
 
     /// Ends the reservation that pays for the request.
-    pub(super) async fn settle(&mut self, mut run: Box<Run>, booking: Booking, last: ReplyTail) {
+    pub(super) async fn settle(&mut self, mut round: Box<Round>, booking: Booking, last: ReplyTail) {
         let replays = &self.services.replays;
-        let asked = &self.routed.asked;
+        let incoming = &self.routed.incoming;
         if !last.is_unanswered() {
-            replays.record_answer(asked.fingerprint);
-        } else if run.ending.estimated
+            replays.record_answer(incoming.fingerprint);
+        } else if round.ending.estimated
             // The provider bills each attempt that its caller abandons, so only the upstream's failures can be free.
             && !matches!(last, ReplyTail::Nobody)
-            && replays.record_unanswered(&run.turn.tenant, asked.fingerprint, run.tally.began, is_retry(&asked.head.headers))
+            && replays.record_unanswered(&round.turn.tenant, incoming.fingerprint, round.tally.began, is_retry(&incoming.head.headers))
         {
             // This request was already charged with the amounts that an earlier attempt held.
-            run.ending = OperationEnd::guessed(run.tally.zero_tokens());
-            run.tally.trail.free_attempts += 1;
+            round.ending = OperationEnd::guessed(round.tally.zero_tokens());
+            round.tally.trail.free_attempts += 1;
         }
         if last.outcome() == "hung_up" {
-            run.tally.trail.mark(Mark::CallerLeft);
+            round.tally.trail.mark(Mark::CallerLeft);
         } else if matches!(
             last,
             ReplyTail::Cut { has_content: true, .. } | ReplyTail::Stream { is_whole: false, .. }
         ) {
-            run.tally.trail.mark(Mark::Failed);
+            round.tally.trail.mark(Mark::Failed);
         }
-        run.note_error(&last);
-        self.count_request(&run, &last);
-        run.reply.cost = run.tally.cost_text(&run.ending);
-        run.reply.advice_on_guess.take_if(|_| !run.tally.is_by_guess(&run.ending));
+        round.note_error(&last);
+        self.count_request(&round, &last);
+        round.reply.cost = round.tally.cost_text(&round.ending);
+        round.reply.advice_on_guess.take_if(|_| !round.tally.is_by_guess(&round.ending));
         // Settles before the last part goes to the caller, so that a quota call right after the answer includes this request.
-        self.book(&mut run, booking).await;
-        last.deliver(&run.reply, &self.services.replays, &run.turn.tenant).await;
+        self.book(&mut round, booking).await;
+        last.deliver(&round.reply, &self.services.replays, &round.turn.tenant).await;
     }
 
-    /// Tells the ledger how a run has ended.
-    pub(super) async fn book(&mut self, run: &mut Run, booking: Booking) {
-        run.tally.trail.attempts.clone_from(&self.attempts);
-        let details = run.tally.end(&self.services, &run.ending, run.error.take());
-        std::mem::take(&mut run.key_claim).end(&run.ending);
+    /// Tells the ledger how a round has ended.
+    pub(super) async fn book(&mut self, round: &mut Round, booking: Booking) {
+        round.tally.trail.attempts.clone_from(&self.attempts);
+        let details = round.tally.end(&self.services, &round.ending, round.error.take());
+        std::mem::take(&mut round.key_claim).end(&round.ending);
         let quota = match booking {
-            Booking::Open(execution) => execution.end(&self.services.admission, run.ending, details).await,
+            Booking::Open(execution) => execution.end(&self.services.admission, round.ending, details).await,
             Booking::Estimate(estimate) => {
-                Box::pin(estimate.correct(&self.services, run.ending, details)).await;
+                Box::pin(estimate.correct(&self.services, round.ending, details)).await;
                 None
             }
         };
-        if let Some(stored) = &mut run.stored {
-            stored.unshare(quota.is_some() && !run.ending.estimated);
+        if let Some(stored) = &mut round.stored {
+            stored.unshare(quota.is_some() && !round.ending.estimated);
         }
-        run.reply.renew(&quota.unwrap_or_default());
+        round.reply.renew(&quota.unwrap_or_default());
     }
 
-    fn count_request(&self, run: &Run, last: &ReplyTail) {
+    fn count_request(&self, round: &Round, last: &ReplyTail) {
         self.count_outcome(last);
         spans::note(|span| {
-            let marks = &run.tally.trail.marks;
+            let marks = &round.tally.trail.marks;
             span.record("holdfast.marks", (!marks.is_empty()).then(|| marks.join(" ")));
-            span.record("holdfast.reservation", run.reply.reservation.map(tracing::field::display));
+            span.record("holdfast.reservation", round.reply.reservation.map(tracing::field::display));
         });
     }
 

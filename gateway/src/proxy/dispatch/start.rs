@@ -22,7 +22,7 @@ use crate::limits::RENEW_PAUSE_MIN;
 use crate::proxy::admit::candidates::Group;
 use crate::proxy::admit::quota::QuotaRequest;
 use crate::proxy::admit::reserve::{GroupRequest, Hold};
-use crate::proxy::receive::parse::CallerRequest;
+use crate::proxy::receive::parse::IncomingRequest;
 use crate::proxy::relay::outgoing::UpstreamBody;
 use crate::proxy::relay::reply::{Caller, ReplyContext};
 use crate::proxy::request::parsed::ParsedRequest;
@@ -34,7 +34,7 @@ use crate::trace_id::trace_id;
 use crate::upstream::no_slot_error;
 
 /// The request under one started reservation.
-pub(super) struct Run {
+pub(super) struct Round {
     pub(super) group: Group,
     /// What the schedulers of the upstreams need.
     pub(super) turn: Turn,
@@ -66,13 +66,13 @@ struct FinalBody {
 }
 
 impl Dispatch {
-    /// Returns the started run, and the permit for its first attempt. `None` if the request cannot run under this hold,
+    /// Returns the started round, and the permit for its first attempt. `None` if the request cannot run under this hold,
     /// which has then ended.
     pub(super) async fn start(
         &mut self,
         mut hold: Box<Hold>,
         caller: &mut Caller,
-    ) -> Option<(Box<Run>, Execution, AttemptPermit)> {
+    ) -> Option<(Box<Round>, Execution, AttemptPermit)> {
         let policy = Arc::clone(&hold.grant.policy);
         let request = &hold.own.request;
         let slots = self.services.shards.count_slots(request, &policy);
@@ -104,10 +104,10 @@ impl Dispatch {
         }
 
         // Start the reservation.
-        let begun = begin(&self.services, &self.routed.asked, &request, hold.grant).await;
+        let begun = begin(&self.services, &self.routed.incoming, &request, hold.grant).await;
         let (execution, key_claim) = begun.map_err(|refusal| self.skip_refused(&group, refusal)).ok()?;
 
-        // Open the tally of the usage, and mark how the run differs from what the caller has asked for.
+        // Open the tally of the usage, and mark how the round differs from what the caller has asked for.
         let mut tally = self.open_tally(&request, &parsed, price, &policy);
         tally.batch = stored.as_deref().and_then(StoredCall::batch_hold);
         if group.fallback().is_some() {
@@ -124,11 +124,11 @@ impl Dispatch {
         let mut reply = ReplyContext::new(
             remaining_quota,
             &execution,
-            self.routed.asked.key,
-            self.routed.asked.ids.clone(),
+            self.routed.incoming.key,
+            self.routed.incoming.ids.clone(),
         );
         reply.fallback = group.fallback().and_then(|name| name.parse().ok());
-        let run = Box::new(Run {
+        let round = Box::new(Round {
             group,
             turn,
             quota,
@@ -144,7 +144,7 @@ impl Dispatch {
             may_run_at: None,
             _slots: slots,
         });
-        Some((run, execution, permit))
+        Some((round, execution, permit))
     }
 
     /// Makes the body and gets the first slot. The hold is renewed meanwhile.
@@ -155,10 +155,8 @@ impl Dispatch {
         turn: &Turn,
         caller: &mut Caller,
     ) -> Option<(FinalBody, AttemptPermit)> {
-        let body = self
-            .make_body(hold, route)
-            .map_err(|problem| self.skip_refused(&hold.own.group, problem))
-            .ok()?;
+        let body =
+            self.make_body(hold, route).map_err(|error| self.skip_refused(&hold.own.group, error)).ok()?;
         let group = &hold.own.group;
         let needs = AttemptNeeds { group, turn, quota: body.quota.as_deref() };
         tokio::select! {
@@ -177,7 +175,7 @@ impl Dispatch {
     fn make_body(&mut self, hold: &mut Hold, route: Option<&Route>) -> Result<FinalBody, ErrorAnswer> {
         let granted = hold.shorten_to_grant()?;
         let is_degraded = self.routed.degrade(hold, route)?;
-        let may_run_twice = hold.own.parsed.may_run_twice(&self.routed.asked.head.method);
+        let may_run_twice = hold.own.parsed.may_run_twice(&self.routed.incoming.head.method);
         Ok(FinalBody {
             quota: QuotaRequest::new(&self.services, hold),
             body: UpstreamBody::take(&mut hold.own.parsed)?,
@@ -194,17 +192,17 @@ impl Dispatch {
         price: Option<Arc<Price>>,
         policy: &Policy,
     ) -> UsageTally {
-        let asked = &self.routed.asked;
+        let incoming = &self.routed.incoming;
         let price_of_model = || policy.price(parsed.model.as_ref().map_or("", |model| model.as_str()));
         let mut tally = UsageTally::new(request.tenant.clone(), parsed, price, price_of_model);
-        tally.trail.trace_id = trace_id(&asked.head.headers).unwrap_or_default().to_owned();
+        tally.trail.trace_id = trace_id(&incoming.head.headers).unwrap_or_default().to_owned();
         tally.trail.price_generation = policy.generation();
-        if request.model != asked.request.model {
-            tally.trail.asked_model = asked.model().to_owned();
+        if request.model != incoming.request.model {
+            tally.trail.asked_model = incoming.model().to_owned();
         }
         tally.report = parsed
             .is_background
-            .then(|| self.services.reports.encode_hold_report(request, asked.labels.clone()));
+            .then(|| self.services.reports.encode_hold_report(request, incoming.labels.clone()));
         tally
     }
 }
@@ -212,12 +210,12 @@ impl Dispatch {
 /// Starts the admitted request in the ledger, or on the emergency shard that has admitted it.
 async fn begin(
     services: &Services,
-    asked: &CallerRequest,
+    incoming: &IncomingRequest,
     request: &Request,
     grant: Grant,
 ) -> Result<(Execution, KeyClaim), ErrorAnswer> {
-    let trace_id = trace_id(&asked.head.headers).unwrap_or_default();
-    services.admission.begin(grant, request, &asked.labels, trace_id).await.map_err(|why| match why {
+    let trace_id = trace_id(&incoming.head.headers).unwrap_or_default();
+    services.admission.begin(grant, request, &incoming.labels, trace_id).await.map_err(|why| match why {
         StartError::Refused(refusal) => {
             ErrorAnswer::from_refusal(refusal, request, services.admission.policy())
         }

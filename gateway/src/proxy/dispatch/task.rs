@@ -54,8 +54,8 @@ impl ResponseHandle {
             }
             None => pending_result.await,
         };
-        result.unwrap_or_else(|problem| {
-            problem.with_longest_wait(services.config.retry_after_max_ms).respond(Style::Api(api))
+        result.unwrap_or_else(|error| {
+            error.with_longest_wait(services.config.retry_after_max_ms).respond(Style::Api(api))
         })
     }
 }
@@ -77,7 +77,7 @@ impl Dispatch {
     /// stream begins even without an admission, so that the caller gets keep-alives.
     pub(super) async fn admit_stream(self: Box<Self>) -> Result<ResponseHandle, ErrorAnswer> {
         let services = Arc::clone(&self.services);
-        let stream_of = Some(self.routed.asked.parsed.form);
+        let stream_of = Some(self.routed.incoming.parsed.form);
         let began = Instant::now();
         let mut admitting = Box::pin(self.admit_and_spawn());
 

@@ -63,8 +63,8 @@ pub(super) fn with_model(head: &Parts, bytes: Bytes) -> Bytes {
 }
 
 /// The forwarded path that one of Azure's paths stands for, with the deployment that it names.
-fn usual_path(asked: &str, rules: &[PathRule]) -> Option<(String, Option<Deployment>)> {
-    let rest = asked.strip_prefix("/openai/").filter(|_| is_plain(asked))?;
+fn usual_path(azure_path: &str, rules: &[PathRule]) -> Option<(String, Option<Deployment>)> {
+    let rest = azure_path.strip_prefix("/openai/").filter(|_| is_plain(azure_path))?;
     let has_rule =
         |path: &str| rules.iter().any(|rule| rule.covers(path)) || find_creating_rule(path, rules).is_some();
     let Some(named) = rest.strip_prefix("deployments/") else {
@@ -94,8 +94,8 @@ mod tests {
     use crate::config::GatewayConfig;
 
     /// The address and the body of a request, as the gateway reads them.
-    fn read(asked: &str, body: &'static str) -> Option<(String, String)> {
-        let mut request = axum::http::Request::post(asked).body(Anything::empty()).unwrap();
+    fn read(azure_path: &str, body: &'static str) -> Option<(String, String)> {
+        let mut request = axum::http::Request::post(azure_path).body(Anything::empty()).unwrap();
         let is_azures = rewrite_to_usual_path(&mut request, &GatewayConfig::default().forwarded());
         let (head, _) = request.into_parts();
         let body = with_model(&head, Bytes::from_static(body.as_bytes()));
@@ -104,8 +104,8 @@ mod tests {
 
     #[test]
     fn azures_paths_stand_for_the_usual_ones() {
-        let address = |asked: &str| read(asked, "").map(|(address, _)| address);
-        for (asked, usual) in [
+        let address = |azure_path: &str| read(azure_path, "").map(|(address, _)| address);
+        for (azure_path, usual) in [
             ("/openai/deployments/large/chat/completions?api-version=2024-10-21", "/v1/chat/completions"),
             ("/openai/deployments/large/completions", "/v1/completions"),
             ("/openai/deployments/large/embeddings?a=1&api-version=x&&b", "/v1/embeddings?a=1&b"),
@@ -114,7 +114,7 @@ mod tests {
             ("/openai/models?", "/v1/models"),
             ("/openai/v1/models/large?xapi-version=1", "/v1/models/large?xapi-version=1"),
         ] {
-            assert_eq!(address(asked).as_deref(), Some(usual), "{asked}");
+            assert_eq!(address(azure_path).as_deref(), Some(usual), "{azure_path}");
         }
         for other in [
             "/v1/chat/completions",

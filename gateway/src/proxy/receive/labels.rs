@@ -67,8 +67,8 @@ pub(crate) fn user(
     form: Form,
     body: Option<&Body>,
 ) -> Result<Option<UserId>, ErrorAnswer> {
-    let name = |place: &str, text: &str| {
-        text.parse().map(Some).map_err(|error| ErrorAnswer::invalid(&format!("{place} {error}")))
+    let name = |source: &str, text: &str| {
+        text.parse().map(Some).map_err(|error| ErrorAnswer::invalid(&format!("{source} {error}")))
     };
     if let Some(text) = only_value(headers, header)? {
         return name(&format!("the header {header}"), text);
@@ -122,7 +122,7 @@ limits: { runs: { scope: tenant+run, unit: requests, bucket: { amount: 1 } } }
         let plan = Plan::parse(PLAN).unwrap();
         let read = |all: &[(&'static str, &str)]| match labels(&headers(all), &plan) {
             Ok(labels) => labels.to_string(),
-            Err(problem) => problem.detail().to_owned(),
+            Err(error) => error.detail().to_owned(),
         };
         assert_eq!(read(&[]), "");
         assert_eq!(
@@ -170,7 +170,7 @@ limits: { runs: { scope: tenant+run, unit: requests, bucket: { amount: 1 } } }
             let body = Body::parse(body.as_bytes()).ok().filter(|_| form != Form::Plain);
             let user = user(&headers(all), "X-Who", form, body.as_ref());
             user.map_or_else(
-                |problem| problem.detail().to_owned(),
+                |error| error.detail().to_owned(),
                 |user| user.map_or(String::new(), |user| user.to_string()),
             )
         };

@@ -49,7 +49,7 @@ pub(crate) struct RawRequest {
 }
 
 /// A request that has been read.
-pub(crate) struct CallerRequest {
+pub(crate) struct IncomingRequest {
     pub(crate) head: Parts,
     pub(crate) api: &'static Api,
     pub(crate) parsed: ParsedRequest,
@@ -67,16 +67,16 @@ pub(crate) struct CallerRequest {
     pub(crate) memory: Option<Permit>,
 }
 
-impl CallerRequest {
+impl IncomingRequest {
     /// The name that the caller has asked for, or an empty text.
     pub(crate) fn model(&self) -> &str {
         self.request.model.as_ref().map_or("", |model| model.as_str())
     }
 
     /// What ties the request to certain upstreams, such as a stored object that only one of them has.
-    pub(crate) fn home(&self) -> UpstreamAffinity {
-        let home = self.ids.as_ref().map(|ids| ids.home).unwrap_or_default();
-        UpstreamAffinity { fits_hosted: vertex::serves(self.head.uri.path()), ..home }
+    pub(crate) fn affinity(&self) -> UpstreamAffinity {
+        let affinity = self.ids.as_ref().map(|ids| ids.affinity).unwrap_or_default();
+        UpstreamAffinity { fits_hosted: vertex::serves(self.head.uri.path()), ..affinity }
     }
 }
 
@@ -86,7 +86,7 @@ impl RawRequest {
         services: &Services,
         store: &Store,
         rule: &PathRule,
-    ) -> Result<CallerRequest, ErrorAnswer> {
+    ) -> Result<IncomingRequest, ErrorAnswer> {
         let RawRequest { mut head, api, sender, mut ids, bytes, upload, memory, policy } = self;
         let Sender { tenant, user, names_users, of_credential, owner } = sender;
 
@@ -151,7 +151,7 @@ impl RawRequest {
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
         };
-        Ok(CallerRequest {
+        Ok(IncomingRequest {
             head,
             api,
             parsed,

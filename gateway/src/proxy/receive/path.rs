@@ -107,8 +107,8 @@ mod tests {
     #[test]
     fn a_wrong_path_has_a_right_one() {
         let rules = GatewayConfig::default().forwarded();
-        let right = |asked: &str| right_path(asked, &rules);
-        for asked in [
+        let right = |path: &str| right_path(path, &rules);
+        for path in [
             "//v1/chat/completions",
             "/v1//chat/completions",
             "/v1/chat/completions/",
@@ -117,21 +117,21 @@ mod tests {
             "/openai/v1/chat/completions",
             "/api/chat/completions//",
         ] {
-            assert_eq!(right(asked).as_deref(), Some("/v1/chat/completions"), "{asked}");
+            assert_eq!(right(path).as_deref(), Some("/v1/chat/completions"), "{path}");
         }
         let azures = "/openai/deployments/large/chat/completions";
-        for asked in
+        for path in
             [format!("/{azures}"), format!("/v1{azures}"), format!("/openai{azures}"), format!("{azures}/")]
         {
-            assert_eq!(right(&asked).as_deref(), Some(azures), "{asked}");
+            assert_eq!(right(&path).as_deref(), Some(azures), "{path}");
         }
         // The name of the deployment is missing.
         assert_eq!(right("/openai/deployments//chat/completions").as_deref(), Some("/v1/chat/completions"));
         assert_eq!(right("/completions").as_deref(), Some("/v1/completions"));
         assert_eq!(right("/v1/models/").as_deref(), Some("/v1/models"));
         assert_eq!(right("/models/large").as_deref(), Some("/v1/models/large"));
-        for asked in ["/", "", "//", "/v1", "/v1/files", "/models/..", "/models/%2e%2e"] {
-            assert_eq!(right(asked), None, "{asked}");
+        for path in ["/", "", "//", "/v1", "/v1/files", "/models/..", "/models/%2e%2e"] {
+            assert_eq!(right(path), None, "{path}");
         }
         assert_eq!(right(&"/v1/models".repeat(1_000)), None);
     }

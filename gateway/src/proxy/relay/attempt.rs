@@ -232,9 +232,9 @@ impl Relay<'_> {
         // A provider that refuses a request does not run it. It counts as a request without tokens.
         let refusal_ending =
             (!head.status.is_success()).then(|| OperationEnd::used(self.tally.zero_tokens()));
-        let cut_short = |outcome: Outcome, problem: ErrorAnswer| match refusal_ending {
-            Some(ending) => Failure { outcome, ending, problem, retry_after: None },
-            None => outcome.into_charged_failure(problem),
+        let cut_short = |outcome: Outcome, error: ErrorAnswer| match refusal_ending {
+            Some(ending) => Failure { outcome, ending, error, retry_after: None },
+            None => outcome.into_charged_failure(error),
         };
 
         // Receive the whole body.
@@ -299,8 +299,8 @@ impl Relay<'_> {
             Some(refusal_ending) => refusal_ending,
             None => match self.read_usage(upstream, &head.headers, &mut body).await {
                 Ok(ending) => ending,
-                Err(problem) => {
-                    return Outcome::GivenUp.into_free_failure(problem).into_attempt_result(caller);
+                Err(error) => {
+                    return Outcome::GivenUp.into_free_failure(error).into_attempt_result(caller);
                 }
             },
         };

@@ -22,24 +22,24 @@ use crate::upstream::Upstream;
 pub(crate) struct Failure {
     pub(crate) outcome: Outcome,
     pub(crate) ending: OperationEnd,
-    pub(crate) problem: ErrorAnswer,
+    pub(crate) error: ErrorAnswer,
     /// How long the upstream has asked to wait.
     pub(crate) retry_after: Option<Duration>,
 }
 
 impl Outcome {
     /// The request has used nothing.
-    pub(crate) fn into_free_failure(self, problem: ErrorAnswer) -> Failure {
-        Failure { outcome: self, ending: OperationEnd::unused(), problem, retry_after: None }
+    pub(crate) fn into_free_failure(self, error: ErrorAnswer) -> Failure {
+        Failure { outcome: self, ending: OperationEnd::unused(), error, retry_after: None }
     }
 
     /// The request may still run upstream. The held amounts are charged. A retry would run and cost a second time, so the answer tells
     /// SDKs not to retry automatically.
-    pub(crate) fn into_charged_failure(self, problem: ErrorAnswer) -> Failure {
+    pub(crate) fn into_charged_failure(self, error: ErrorAnswer) -> Failure {
         Failure {
             outcome: self,
             ending: OperationEnd::guessed(Amounts::NONE),
-            problem: problem.with_should_retry(false),
+            error: error.with_should_retry(false),
             retry_after: None,
         }
     }
@@ -60,7 +60,7 @@ impl Failure {
     pub(crate) fn into_attempt_result(self, caller: Caller) -> AttemptResult {
         AttemptResult {
             retry_after: self.retry_after,
-            ..self.outcome.into_attempt_result((self.ending, ReplyTail::Problem(caller, self.problem)))
+            ..self.outcome.into_attempt_result((self.ending, ReplyTail::Error(caller, self.error)))
         }
     }
 }
@@ -110,7 +110,7 @@ impl Relay<'_> {
         upstream: &Upstream,
     ) -> Option<Failure> {
         let (outcome, charge, retry) = consequences(fault)?;
-        let mut problem = self.describe_fault(fault, status, error, upstream);
+        let mut answer = self.describe_fault(fault, status, error, upstream);
 
         // Tell the caller whether and when to retry.
         let header_wait_ms = upstream_errors::wait_ms(headers);
@@ -125,10 +125,10 @@ impl Relay<'_> {
                 if headers.get("x-should-retry").is_none_or(|retry| retry != "false") =>
             {
                 if let Some(wait_ms) = provider_wait_ms.or(default_wait_ms) {
-                    problem = problem.with_retry_after(wait_ms);
+                    answer = answer.with_retry_after(wait_ms);
                 }
             }
-            _ => problem = problem.with_should_retry(false),
+            _ => answer = answer.with_should_retry(false),
         }
 
         let ending = match charge {
@@ -136,7 +136,12 @@ impl Relay<'_> {
             Charge::Request => OperationEnd::used(self.tally.zero_tokens()),
             Charge::Hold => OperationEnd::guessed(Amounts::NONE),
         };
-        Some(Failure { outcome, ending, problem, retry_after: upstream_pause_ms.map(Duration::from_millis) })
+        Some(Failure {
+            outcome,
+            ending,
+            error: answer,
+            retry_after: upstream_pause_ms.map(Duration::from_millis),
+        })
     }
 
     /// The error that the caller gets in place of the provider's error.
@@ -216,7 +221,7 @@ impl Relay<'_> {
                 Failure {
                     outcome: Outcome::Answered,
                     ending,
-                    problem: ErrorAnswer::invalid(detail),
+                    error: ErrorAnswer::invalid(detail),
                     retry_after: None,
                 }
             }
@@ -252,13 +257,13 @@ impl Relay<'_> {
             )
         });
         let outcome = Outcome::Failed("no_answer");
-        let problem = ErrorAnswer::bad_upstream("its response is no answer");
+        let error = ErrorAnswer::bad_upstream("its response is no answer");
         let is_cut = body.starts_with(b"{") && serde_json::from_slice::<IgnoredAny>(body).is_err();
         // Remote tools may have run, although the response does not show it.
         if is_cut || !self.may_run_twice {
-            outcome.into_charged_failure(problem)
+            outcome.into_charged_failure(error)
         } else {
-            outcome.into_free_failure(problem)
+            outcome.into_free_failure(error)
         }
     }
 }

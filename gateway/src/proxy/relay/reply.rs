@@ -38,7 +38,7 @@ pub(super) const UNBUFFERED: (HeaderName, HeaderValue) =
 
 /// What the gateway adds to every answer to one request.
 pub(crate) struct ReplyContext {
-    standing: RemainingQuota,
+    remaining_quota: RemainingQuota,
     pub(crate) reservation: Option<ReservationId>,
     /// Set if the request was admitted on an emergency shard.
     shard: Option<ShardId>,
@@ -57,7 +57,7 @@ pub(crate) enum ReplyTail {
     /// Nothing: the caller has gone.
     Nobody,
     /// An error.
-    Problem(Caller, ErrorAnswer),
+    Error(Caller, ErrorAnswer),
     /// The whole answer.
     Whole { caller: Caller, status: StatusCode, headers: HeaderMap, body: Bytes },
     /// The end of a stream.
@@ -71,7 +71,7 @@ impl ReplyTail {
     pub(crate) fn outcome(&self) -> &'static str {
         match self {
             ReplyTail::Nobody => "hung_up",
-            ReplyTail::Problem(_, problem) => problem.code(),
+            ReplyTail::Error(_, error) => error.code(),
             ReplyTail::Stream { is_whole: false, parts, .. }
             | ReplyTail::Cut { parts, has_content: true, .. }
                 if parts.is_closed() =>
@@ -87,7 +87,7 @@ impl ReplyTail {
     /// Takes out the caller if it has got nothing yet.
     pub(crate) fn take_caller(&mut self) -> Option<Caller> {
         match std::mem::replace(self, ReplyTail::Nobody) {
-            ReplyTail::Problem(caller, _) | ReplyTail::Whole { caller, .. } => Some(caller),
+            ReplyTail::Error(caller, _) | ReplyTail::Whole { caller, .. } => Some(caller),
             ReplyTail::Nobody | ReplyTail::Stream { .. } | ReplyTail::Cut { .. } => None,
         }
     }
@@ -104,21 +104,21 @@ impl ReplyTail {
 
     /// Whether the caller got nothing of an answer.
     pub(crate) fn is_unanswered(&self) -> bool {
-        matches!(self, ReplyTail::Nobody | ReplyTail::Problem(..) | ReplyTail::Cut { has_content: false, .. })
+        matches!(self, ReplyTail::Nobody | ReplyTail::Error(..) | ReplyTail::Cut { has_content: false, .. })
     }
 
     /// Sends the rest of the answer to the caller, who may have disconnected.
     pub(crate) async fn deliver(self, reply: &ReplyContext, replays: &Replays, tenant: &TenantId) {
         match self {
             ReplyTail::Nobody => {}
-            ReplyTail::Problem(caller, problem) => {
-                drop(caller.send(Err(problem.with_reservation(reply.reservation))));
+            ReplyTail::Error(caller, error) => {
+                drop(caller.send(Err(error.with_reservation(reply.reservation))));
             }
             ReplyTail::Whole { caller, status, headers, body } => {
                 let headers = reply.headers(&headers);
                 let body = reply.add_shard_name(&headers, reply.tag_ids(body));
                 // The answer is kept for repeated requests, also if the provider refused. Failed requests end as
-                // `ReplyTail::Problem` and may be tried again.
+                // `ReplyTail::Error` and may be tried again.
                 if let Some(key) = reply.key {
                     replays.keep(tenant, key, status, &headers, &body);
                 }
@@ -141,7 +141,7 @@ impl ReplyTail {
 
 impl ReplyContext {
     pub(crate) fn new(
-        standing: RemainingQuota,
+        remaining_quota: RemainingQuota,
         execution: &Execution,
         key: Option<Key>,
         ids: Option<TenantIds>,
@@ -152,7 +152,7 @@ impl ReplyContext {
             Execution::ByShard(run) => (None, Some(run.shard())),
         };
         ReplyContext {
-            standing,
+            remaining_quota,
             reservation,
             shard,
             key,
@@ -178,9 +178,9 @@ impl ReplyContext {
         }
     }
 
-    /// Replaces the quota lines with newer ones.
-    pub(crate) fn renew(&mut self, lines: &[QuotaLine]) {
-        self.standing.update_lines(lines);
+    /// Replaces the quota rows with newer ones.
+    pub(crate) fn renew(&mut self, rows: &[QuotaLine]) {
+        self.remaining_quota.update_rows(rows);
     }
 
     fn headers(&self, upstream: &HeaderMap) -> HeaderMap {
@@ -202,7 +202,7 @@ impl ReplyContext {
         match self.shard.and_then(|id| HeaderValue::from_str(&id.to_string()).ok()) {
             // Only the ledger knows what is left of the quota.
             Some(value) => drop(headers.insert("x-holdfast-shard", value)),
-            None => self.standing.write(&mut headers),
+            None => self.remaining_quota.write(&mut headers),
         }
         headers
     }

@@ -20,11 +20,11 @@ const AUTHOR: Estimate = Estimate { prompt: 2_000, completion: 8_000, choices: 1
 pub(crate) async fn unpack(
     headers: &mut HeaderMap,
     bytes: Bytes,
-    bounds: &Requests,
+    settings: &Requests,
 ) -> Result<(Bytes, Option<Box<Multipart>>), ErrorAnswer> {
     let upload = Multipart::read(headers, bytes).await?;
-    if upload.text_bytes() > bounds.body_bytes_max {
-        return Err(ErrorAnswer::too_large("the text beside the files", bounds.body_bytes_max));
+    if upload.text_bytes() > settings.body_bytes_max {
+        return Err(ErrorAnswer::too_large("the text beside the files", settings.body_bytes_max));
     }
     Ok((upload.fields(), Some(Box::new(upload))))
 }
@@ -58,7 +58,7 @@ pub(crate) fn read(
     Ok(ParsedRequest {
         media,
         upload,
-        asked: Metered::default(),
+        requested: Metered::default(),
         other_models: Media::author(&body).into_iter().collect(),
         prices: Prices::default(),
         ..ParsedRequest::from_body(MEDIA_FORM, headers, body, completion_default)?

@@ -37,7 +37,7 @@ pub(crate) struct ParsedRequest {
     /// The fewest tokens per completion that the caller accepts, if it said so.
     pub(crate) least: Option<u64>,
     /// The options and quantities that the request may use. The hold pays for them.
-    pub(crate) asked: Metered,
+    pub(crate) requested: Metered,
     /// The further models that may write a part of the answer.
     pub(crate) other_models: Vec<String>,
     pub(crate) prices: Prices,
@@ -65,7 +65,7 @@ impl ParsedRequest {
             estimate: Estimate::default(),
             is_bounded: false,
             least: None,
-            asked: Metered::default(),
+            requested: Metered::default(),
             other_models: Vec::new(),
             prices: Prices::default(),
             media: None,
@@ -114,10 +114,10 @@ impl ParsedRequest {
         let estimate = estimate(form, &body, completion_default)?;
         // The provider would not accept a smaller limit, so the ledger must not grant less.
         let least = least.filter(|_| estimate.choices > 0).map(|least| least.max(form.bound_min()));
-        let RequestExtras { most: asked, assumed } = RequestExtras::from_body(&body);
+        let RequestExtras { most: requested, assumed } = RequestExtras::from_body(&body);
         Ok(ParsedRequest {
             form,
-            asked,
+            requested,
             other_models: body.other_models(),
             prices: Prices { assumed, ..Prices::default() },
             media: None,
@@ -141,7 +141,7 @@ impl ParsedRequest {
         // A suffix of the name may order a web search.
         if self.media.is_none() {
             let RequestExtras { most, assumed } = RequestExtras::from_body(body);
-            self.asked = most;
+            self.requested = most;
             self.prices.assumed = assumed;
         }
     }
@@ -197,7 +197,7 @@ impl ParsedRequest {
         if let Some(media) = &self.media {
             return media::max_cost(media, price, &self.prices);
         }
-        let used = Metered { tokens: self.estimate.classes(completion), ..self.asked.clone() };
+        let used = Metered { tokens: self.estimate.classes(completion), ..self.requested.clone() };
         self.prices.pricing("", price).max_cost(&used)
     }
 

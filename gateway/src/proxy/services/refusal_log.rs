@@ -17,11 +17,11 @@ pub(crate) struct RefusalLog {
 }
 
 impl RefusalLog {
-    pub(crate) fn log_refusal(&self, tenant: &TenantId, model: &str, problem: &ErrorAnswer) {
-        let code = problem.code();
+    pub(crate) fn log_refusal(&self, tenant: &TenantId, model: &str, error: &ErrorAnswer) {
+        let code = error.code();
         let model = format_for_message(model);
         if self.is_due(code, &model) {
-            let why = problem.detail();
+            let why = error.detail();
             tracing::warn!(
                 tenant = tenant.as_str(),
                 model,

@@ -197,7 +197,7 @@ mod tests {
         let replays = Replays::new(&Ceilings::new(10));
         let key = Key { name: [1; 16], content: [2; 16], credential: 0 };
         let other = Key { content: [3; 16], ..key };
-        let code = |begun: Result<ReplayDecision, ErrorAnswer>| begun.err().map(|problem| problem.code());
+        let code = |begun: Result<ReplayDecision, ErrorAnswer>| begun.err().map(|error| error.code());
         let ReplayDecision::Run(first) = replays.begin(key).unwrap() else { panic!("it is new") };
         assert_eq!(code(replays.begin(key)), Some("in_progress"));
         assert_eq!(code(replays.begin(other)), Some("idempotency_key_reused"));

@@ -56,11 +56,11 @@ pub(crate) fn find_prices(
 /// An option or a fee that the request asks for, and that has no price.
 fn first_unpriced(parsed: &ParsedRequest, price: &Price) -> Option<String> {
     let mut options =
-        parsed.asked.options.iter().filter(|(option, value)| !is_priced_option(price, option, value));
+        parsed.requested.options.iter().filter(|(option, value)| !is_priced_option(price, option, value));
     let is_priced = |name: &str| {
         TOKEN_PARTS.iter().any(|(part, _)| *part == name)
             || parsed.prices.pricing("", price).has_price_of(name)
     };
-    let quantity = || parsed.asked.quantities.keys().find(|name| !is_priced(name)).cloned();
+    let quantity = || parsed.requested.quantities.keys().find(|name| !is_priced(name)).cloned();
     options.next().map(|(option, value)| format!("{option}={value}")).or_else(quantity)
 }

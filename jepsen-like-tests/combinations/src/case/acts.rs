@@ -102,11 +102,11 @@ impl Setup {
     /// A gateway refuses fallbacks from or to a name that no upstream has, so these go too.
     fn remove_upstream(&mut self, name: &str) {
         self.upstreams.retain(|upstream| upstream.name != name);
-        for (asked_name, mut fallbacks) in std::mem::take(&mut self.fallbacks) {
+        for (requested_name, mut fallbacks) in std::mem::take(&mut self.fallbacks) {
             let is_served = |name: &String| !self.list_candidates(name).is_empty();
             fallbacks.retain(is_served);
-            if is_served(&asked_name) && !fallbacks.is_empty() {
-                self.fallbacks.insert(asked_name, fallbacks);
+            if is_served(&requested_name) && !fallbacks.is_empty() {
+                self.fallbacks.insert(requested_name, fallbacks);
             }
         }
     }

@@ -139,7 +139,7 @@ pub struct Candidate {
     pub upstream: String,
     pub model: Model,
     /// What the caller, the fallbacks or the plan have called it.
-    pub asked_name: String,
+    pub requested_name: String,
     /// What the provider gets.
     pub sent_name: String,
 }
@@ -154,7 +154,7 @@ impl Setup {
                 candidates.push(Candidate {
                     upstream: upstream.name.clone(),
                     model,
-                    asked_name: name.to_owned(),
+                    requested_name: name.to_owned(),
                     sent_name: sent_name.to_owned(),
                 });
             }
@@ -175,7 +175,7 @@ impl Setup {
     /// Whether a caller's list has the name that was asked for, or the name behind that alias.
     pub fn allows(&self, caller: &Caller, candidate: &Candidate) -> bool {
         let Some(names) = self.allowed.get(&caller.key) else { return true };
-        names.contains(&candidate.asked_name) || names.contains(&candidate.sent_name)
+        names.contains(&candidate.requested_name) || names.contains(&candidate.sent_name)
     }
 
     pub fn limits_an_alias(&self) -> bool {

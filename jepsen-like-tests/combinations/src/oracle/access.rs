@@ -129,7 +129,7 @@ pub fn check_sent_requests(evidence: &Evidence<'_>, verdict: &mut Verdict) {
                 );
             }
             let sent_max = attempt.max_tokens.unwrap_or(u64::MAX);
-            if trace.request.max_tokens.is_some_and(|asked_max| sent_max > asked_max) {
+            if trace.request.max_tokens.is_some_and(|requested_max| sent_max > requested_max) {
                 verdict.report_call(
                     "above_callers_maximum",
                     trace,

@@ -54,8 +54,9 @@ fn may_lack_key(evidence: &Evidence<'_>, trace: &Trace<'_>) -> bool {
 /// Whether the caller may use none of the models behind the name that it sent.
 fn is_forbidden(setup: &Setup, trace: &Trace<'_>) -> bool {
     let caller = &trace.request.caller;
-    let mut asked = trace.list_candidates(setup).into_iter().filter(|(role, _)| *role == Role::Asked);
-    setup.allowed.contains_key(&caller.key) && !asked.any(|(_, candidate)| setup.allows(caller, &candidate))
+    let mut requested = trace.list_candidates(setup).into_iter().filter(|(role, _)| *role == Role::Requested);
+    setup.allowed.contains_key(&caller.key)
+        && !requested.any(|(_, candidate)| setup.allows(caller, &candidate))
 }
 
 pub fn may_exceed_route(evidence: &Evidence<'_>, trace: &Trace<'_>) -> bool {

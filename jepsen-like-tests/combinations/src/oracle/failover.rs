@@ -82,7 +82,7 @@ fn check_first_attempt(evidence: &Evidence<'_>, trace: &Trace<'_>, verdict: &mut
         let earlier = evidence.history.attempts[..first.id]
             .iter()
             .filter(|attempt| attempt.upstream == candidate.upstream);
-        *role == Role::Asked
+        *role == Role::Requested
             && earlier.filter(|attempt| attempt.behaviour != Behaviour::Answer).count() >= BREAKER_FAILURES
     };
     let exception =

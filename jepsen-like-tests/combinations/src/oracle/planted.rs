@@ -98,8 +98,8 @@ const PLANTS: &[(&str, Plant)] = &[
     }),
     ("failover/untried", |site| site.refuse(502, "upstream_failed", None)),
     ("failover/needless_fallback", |site| {
-        let asked = site.request().model.clone();
-        let fallback = site.history.case.setup.list_fallbacks(&asked).first()?.clone();
+        let requested = site.request().model.clone();
+        let fallback = site.history.case.setup.list_fallbacks(&requested).first()?.clone();
         site.attempt().map(|attempt| attempt.model = fallback)
     }),
     ("fair_wait/refused_early", |site| {

@@ -28,7 +28,7 @@ pub struct Trace<'a> {
 /// Why a request may go to a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    Asked,
+    Requested,
     Fallback,
     Cheaper,
 }
@@ -125,21 +125,24 @@ impl<'a> Trace<'a> {
     }
 
     pub fn list_candidates(&self, setup: &Setup) -> Vec<(Role, Candidate)> {
-        let asked_name = &self.request.model;
+        let requested_name = &self.request.model;
         if self.request.entry.is_program() {
             let make_own = |model: Model| Candidate {
                 upstream: OWN_PROVIDER.to_owned(),
                 model,
-                asked_name: asked_name.clone(),
-                sent_name: asked_name.clone(),
+                requested_name: requested_name.clone(),
+                sent_name: requested_name.clone(),
             };
-            return Model::find(asked_name).map(|model| (Role::Asked, make_own(model))).into_iter().collect();
+            return Model::find(requested_name)
+                .map(|model| (Role::Requested, make_own(model)))
+                .into_iter()
+                .collect();
         }
         let list =
             |role: Role, name: &str| setup.list_candidates(name).into_iter().map(move |found| (role, found));
-        let mut candidates: Vec<(Role, Candidate)> = list(Role::Asked, asked_name).collect();
+        let mut candidates: Vec<(Role, Candidate)> = list(Role::Requested, requested_name).collect();
         if !self.request.has_key() {
-            for fallback in setup.list_fallbacks(asked_name) {
+            for fallback in setup.list_fallbacks(requested_name) {
                 candidates.extend(list(Role::Fallback, fallback));
             }
         }

@@ -20,14 +20,14 @@ impl World {
     pub(super) async fn run_limiter_program(&self, number: usize, trace_id: &str) -> Reply {
         let request = &self.case.requests[number];
         let limiter = self.limiter.as_ref().expect("a case with such requests has a limiter");
-        let asked = holdfast_client::Request::new(&request.caller.tenant, ROUTE)
+        let requested = holdfast_client::Request::new(&request.caller.tenant, ROUTE)
             .user(&request.caller.user)
             .credential_label("key", &request.caller.key)
             .label(REQUEST_LABEL, number.to_string())
             .model(&request.model)
             .estimate(request.usage.prompt, request.max_tokens.unwrap_or_default())
             .wait(Duration::from_millis(PROGRAM_WAIT_MS));
-        let admitted = match limiter.admit(asked).await {
+        let admitted = match limiter.admit(requested).await {
             Ok(admitted) => admitted,
             Err(error) => {
                 let status = limiter.refusal(&error, &hyper::HeaderMap::new()).status().as_u16();

@@ -100,11 +100,11 @@ impl World {
     }
 }
 
-fn convert_balance(line: v1::TopLine) -> Balance {
-    let quota = line.quota.unwrap_or_default();
+fn convert_balance(entry: v1::TopLine) -> Balance {
+    let quota = entry.quota.unwrap_or_default();
     let key = find_key(&quota.labels);
     let subject =
-        Subject { limit: quota.limit_id, tenant: line.tenant, user: quota.user, key, model: quota.model };
+        Subject { limit: quota.limit_id, tenant: entry.tenant, user: quota.user, key, model: quota.model };
     Balance { subject, used: quota.used, disputed: quota.disputed, held: quota.held }
 }
 

@@ -1,7 +1,8 @@
-//! A hash of the part of the ledger's state that affects later commands. It excludes revisions, slots and event numbers.
+//! A hash of the part of the ledger's state that affects later commands. It excludes revisions, row indexes and event
+//! numbers.
 //!
-//! A *slot* is the position of a row in a table, and depends on the order of the commands. So each reference to a
-//! lineage is replaced by the lineage's key.
+//! The index of a row in a table depends on the order of the commands. So each reference to a lineage is replaced by
+//! the lineage's key.
 
 use std::collections::BTreeMap;
 use std::collections::hash_map::DefaultHasher;
@@ -23,11 +24,11 @@ fn describe_records(book: &mut Book) -> Vec<String> {
     let lineages: BTreeMap<u32, String> = snapshot
         .records()
         .filter_map(|record| match record {
-            Record::Lineage(slot, row) => Some((slot, row.key.to_string())),
+            Record::Lineage(row_index, row) => Some((row_index, row.key.to_string())),
             _ => None,
         })
         .collect();
-    let name = |slot: u32| lineages.get(&slot).map_or("", String::as_str);
+    let name = |row_index: u32| lineages.get(&row_index).map_or("", String::as_str);
     snapshot
         .records()
         .map(|record| match record {

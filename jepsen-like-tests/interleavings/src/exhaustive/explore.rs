@@ -54,8 +54,8 @@ pub fn explore(script: &Script) -> Explored {
                     std::collections::hash_map::Entry::Occupied(mut known) => {
                         known.get_mut().orders += after.orders;
                     }
-                    std::collections::hash_map::Entry::Vacant(place) => {
-                        place.insert(after);
+                    std::collections::hash_map::Entry::Vacant(vacant) => {
+                        vacant.insert(after);
                     }
                 }
             }

@@ -16,9 +16,9 @@ pub(super) fn bars(bars: &[(String, u64)], caption: &str) -> String {
     let caption = escape(caption);
     let mut svg =
         format!("<figure><svg viewBox=\"0 0 {WIDTH} {HEIGHT}\" role=\"img\" aria-label=\"{caption}\">");
-    for (place, (word, count)) in bars.iter().enumerate() {
+    for (index, (word, count)) in bars.iter().enumerate() {
         let height = (HEIGHT - BOTTOM - TOP) * (*count as f64 / most).sqrt();
-        let x = step * place as f64;
+        let x = step * index as f64;
         let y = HEIGHT - BOTTOM - height;
         let middle = x + step / 2.0;
         let word = escape(word);

@@ -155,7 +155,7 @@ impl Tally {
             ExpectedAnswer::Decided(Lane::Shadow, Decision::Admitted(..)) if has_no_accounts(receipt) => {
                 held = Amounts::NONE;
                 // `Some(None)` means that the ledger found too many label values, but gave no refusal.
-                self.judge_values(&self.places_for(reserve, lane), Some(None));
+                self.judge_values(&self.find_lineages_for(reserve, lane), Some(None));
                 self.count_shadow(
                     reserve.request.route.as_str(),
                     &ShadowDecision::Undecided(Undecided::AccountsMax),
@@ -247,27 +247,32 @@ impl Tally {
     }
 
     /// The lineages on which a reserve would hold something.
-    pub(super) fn places_for(&self, reserve: &Reserve, lane: Lane) -> Vec<LineageIndex> {
+    pub(super) fn find_lineages_for(&self, reserve: &Reserve, lane: Lane) -> Vec<LineageIndex> {
         let subject = self.subject_of(&reserve.request).unwrap_or_default();
-        self.places(&subject, lane, &reserve.request.amounts_asked())
+        self.find_lineages(&subject, lane, &reserve.request.amounts_asked())
     }
 
-    pub(super) fn places(&self, subject: &Subject, lane: Lane, amounts: &Amounts) -> Vec<LineageIndex> {
+    pub(super) fn find_lineages(
+        &self,
+        subject: &Subject,
+        lane: Lane,
+        amounts: &Amounts,
+    ) -> Vec<LineageIndex> {
         self.list_requested_amounts(subject, lane, amounts)
-            .filter_map(|(place, amount)| amount.map(|_| place))
+            .filter_map(|(index, amount)| amount.map(|_| index))
             .collect()
     }
 
     pub(super) fn hold(&mut self, subject: &Subject, lane: Lane, amounts: &Amounts) -> Vec<Leg> {
-        let places = self.places(subject, lane, amounts);
-        self.judge_values(&places, None);
-        let mut legs = Vec::with_capacity(places.len());
-        for place in places {
-            self.begin_values(place);
-            let unit = self.unit_at(place);
+        let indexes = self.find_lineages(subject, lane, amounts);
+        self.judge_values(&indexes, None);
+        let mut legs = Vec::with_capacity(indexes.len());
+        for index in indexes {
+            self.begin_values(index);
+            let unit = self.unit_at(index);
             let amount = amounts.get(unit).unwrap_or(0);
-            let Some(balance) = self.lineages.balance(place) else { continue };
-            legs.push(Leg::new(place, unit, amount, balance.stretch()));
+            let Some(balance) = self.lineages.balance(index) else { continue };
+            legs.push(Leg::new(index, unit, amount, balance.stretch()));
             balance.hold(amount);
         }
         legs
@@ -283,7 +288,7 @@ impl Tally {
         let mut in_receipt: Vec<_> =
             receipt.hold.legs.iter().map(|leg| (leg.limit.as_str(), leg.amount)).collect();
         let mut held: Vec<_> =
-            legs.iter().map(|leg| (self.lineages.at(leg.place).limit, leg.amount)).collect();
+            legs.iter().map(|leg| (self.lineages.at(leg.lineage_index).limit, leg.amount)).collect();
         in_receipt.sort_unstable();
         held.sort_unstable();
         if in_receipt != held {

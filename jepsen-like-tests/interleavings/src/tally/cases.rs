@@ -67,7 +67,7 @@ impl Tally {
     }
 
     pub(super) fn count_admission(&mut self, subject: &Subject, legs: &[Leg]) {
-        let is_by_model = |leg: &Leg| self.lineages.at(leg.place).scope.contains(&Dimension::Model);
+        let is_by_model = |leg: &Leg| self.lineages.at(leg.lineage_index).scope.contains(&Dimension::Model);
         let is_model_absent = subject.get(Dimension::Model).is_none() && legs.iter().any(is_by_model);
         let is_unmatched = self.plan.iter().flat_map(|plan| &plan.limits).any(|limit| !limit.takes(subject));
         let is_other_model_frozen = !self.is_frozen(subject)
@@ -80,7 +80,7 @@ impl Tally {
     }
 
     pub(super) fn count_refusal(&mut self, refusals: &[(LineageIndex, Reason)]) {
-        let rows = || refusals.iter().map(|(place, _)| self.lineages.at(*place));
+        let rows = || refusals.iter().map(|(index, _)| self.lineages.at(*index));
         let refused_by = |dimension| u64::from(rows().any(|row| row.subject.get(dimension).is_some()));
         let limits = || rows().filter_map(|row| self.plan.as_ref()?.limit(row.limit));
         self.cases.money_refused += u64::from(limits().any(|limit| limit.unit == Unit::Micros));
@@ -102,8 +102,10 @@ impl Tally {
 
     pub(super) fn count_shard(&mut self, legs: &[Leg]) {
         let given = || legs.iter().filter(|leg| leg.amount > 0);
-        let has_model = |leg: &Leg| self.lineages.at(leg.place).subject.get(Dimension::Model).is_some();
-        let is_on_group = |leg: &Leg| self.lineages.at(leg.place).scope.contains(&Dimension::Department);
+        let has_model =
+            |leg: &Leg| self.lineages.at(leg.lineage_index).subject.get(Dimension::Model).is_some();
+        let is_on_group =
+            |leg: &Leg| self.lineages.at(leg.lineage_index).scope.contains(&Dimension::Department);
         self.label_cases.group_in_shards += u64::from(given().any(is_on_group));
         self.cases.model_in_shards += u64::from(given().any(has_model));
         self.cases.money_in_shards += u64::from(given().any(|leg| leg.unit == Unit::Micros));

@@ -115,7 +115,7 @@ impl Lineages {
         Lineages { rows }
     }
 
-    /// All lineages with their places.
+    /// All lineages with their indexes.
     pub fn iter(&self) -> impl Iterator<Item = (LineageIndex, &Lineage)> {
         self.rows.iter().enumerate()
     }
@@ -124,32 +124,32 @@ impl Lineages {
         self.rows.iter_mut().enumerate()
     }
 
-    /// The balance at a place, for a booking.
-    pub fn balance(&mut self, place: LineageIndex) -> Option<&mut Balance> {
-        let row = self.rows.get_mut(place)?;
+    /// The balance at an index, for a booking.
+    pub fn balance(&mut self, index: LineageIndex) -> Option<&mut Balance> {
+        let row = self.rows.get_mut(index)?;
         row.touched = true;
         row.balance.as_mut()
     }
 
     /// Takes back usage of the epoch with this start. If that changes nothing, the ledger need not have the lineage.
-    pub(super) fn reverse(&mut self, place: LineageIndex, epoch_start_ms: u64, amount: u64, now_ms: u64) {
-        let row = &mut self.rows[place];
+    pub(super) fn reverse(&mut self, index: LineageIndex, epoch_start_ms: u64, amount: u64, now_ms: u64) {
+        let row = &mut self.rows[index];
         let before = row.capacity_and_usage();
         let Some(balance) = &mut row.balance else { return };
         row.touched |= balance.reverse(epoch_start_ms, amount, now_ms);
         row.arm_if_better(before, true);
     }
 
-    /// The lineage at a place.
-    pub fn at(&self, place: LineageIndex) -> &Lineage {
-        &self.rows[place]
+    /// The lineage at an index.
+    pub fn at(&self, index: LineageIndex) -> &Lineage {
+        &self.rows[index]
     }
 
-    pub(super) fn at_mut(&mut self, place: LineageIndex) -> &mut Lineage {
-        &mut self.rows[place]
+    pub(super) fn at_mut(&mut self, index: LineageIndex) -> &mut Lineage {
+        &mut self.rows[index]
     }
 
-    /// The place of a lineage that the ledger names.
+    /// The index of a lineage that the ledger names.
     pub fn find<'a>(&self, named: impl Into<Named<'a>>) -> Option<LineageIndex> {
         let Named { limit, lane, subject } = named.into();
         let subject = subject?;

@@ -98,7 +98,7 @@ impl Tally {
             leg.unbooked = excess.get(at).copied().unwrap_or(0);
             leg.spent =
                 if leg.unit == Unit::Slots { 0 } else { actual.get(leg.unit).unwrap_or(0) - leg.unbooked };
-            if let Some(balance) = self.lineages.balance(leg.place) {
+            if let Some(balance) = self.lineages.balance(leg.lineage_index) {
                 balance.end(leg.stretch, leg.amount, leg.spent);
                 in_debt |= balance.debt > 0;
             }

@@ -140,7 +140,7 @@ enum Estimate {
 /// A hold on one lineage.
 #[derive(Clone, Copy, Debug)]
 struct Leg {
-    place: LineageIndex,
+    lineage_index: LineageIndex,
     unit: Unit,
     amount: u64,
     /// The stretch in which the hold was made.
@@ -156,8 +156,8 @@ struct Leg {
 }
 
 impl Leg {
-    fn new(place: LineageIndex, unit: Unit, amount: u64, stretch: u32) -> Leg {
-        Leg { place, unit, amount, stretch, has_returned: false, spent: 0, unbooked: 0, reversed: 0 }
+    fn new(lineage_index: LineageIndex, unit: Unit, amount: u64, stretch: u32) -> Leg {
+        Leg { lineage_index, unit, amount, stretch, has_returned: false, spent: 0, unbooked: 0, reversed: 0 }
     }
 }
 

@@ -39,7 +39,7 @@ pub(super) enum EventContent {
     TenantSet(u64),
     AmountSet(u64),
     /// The new generation, and the department that the tenant has in it.
-    Placed(u64, Option<&'static str>),
+    DepartmentSet(u64, Option<&'static str>),
     /// A gateway was registered with this boot epoch.
     Registered(u64),
     ShardKey(ShardKeyId),
@@ -155,7 +155,7 @@ impl Tally {
     /// Adds the events that must follow from the current balances.
     pub(super) fn predict_events(&mut self, cause: ChangeCause) {
         let owed = &mut self.events.owed;
-        for (place, row) in self.lineages.iter_mut() {
+        for (index, row) in self.lineages.iter_mut() {
             let thresholds = &mut row.announced;
             let touched =
                 std::mem::take(&mut row.touched) || (cause == ChangeCause::Woken && thresholds.woken);
@@ -170,7 +170,7 @@ impl Tally {
             thresholds.woken = cause == ChangeCause::Time && !balance.passed.is_empty();
             for passed in balance.passed.drain(..) {
                 match passed {
-                    TimedChange::BoostEnded(id) => owed.push((EventContent::BoostEnded(place, id), may_wait)),
+                    TimedChange::BoostEnded(id) => owed.push((EventContent::BoostEnded(index, id), may_wait)),
                     TimedChange::Forgiven(amount) => forgiven = Some(amount.unsigned_abs()),
                     TimedChange::EpochInDebt => {}
                 }
@@ -180,9 +180,9 @@ impl Tally {
             let in_debt = balance.debt > 0;
             if in_debt != std::mem::replace(&mut thresholds.in_debt, in_debt) {
                 let event = match (in_debt, forgiven) {
-                    (true, _) => EventContent::Indebted(place),
-                    (false, Some(amount)) => EventContent::Forgiven(place, amount),
-                    (false, None) => EventContent::Repaid(place),
+                    (true, _) => EventContent::Indebted(index),
+                    (false, Some(amount)) => EventContent::Forgiven(index, amount),
+                    (false, None) => EventContent::Repaid(index),
                 };
                 owed.push((event, may_wait));
             }
@@ -219,20 +219,20 @@ impl Tally {
     /// Reports a missing event for a threshold or a refusal. Then lets the armed thresholds occur again.
     fn check_missing_thresholds(&mut self) {
         let mut without_event = None;
-        for (place, row) in self.lineages.iter_mut() {
+        for (index, row) in self.lineages.iter_mut() {
             let thresholds = &mut row.announced;
             // An event is missing if an owed threshold was not emitted, or if a refusal needed an event and got none.
             if thresholds.owed & !thresholds.emitted != 0
                 || (std::mem::take(&mut thresholds.refuses) && !thresholds.refusing)
             {
-                without_event = Some(place);
+                without_event = Some(index);
             }
             let kept = !std::mem::take(&mut thresholds.armed);
             thresholds.owed = 0;
             thresholds.emitted &= kept;
             thresholds.reached &= kept;
         }
-        if let Some(row) = without_event.map(|place| self.lineages.at(place)) {
+        if let Some(row) = without_event.map(|index| self.lineages.at(index)) {
             let what = format!("{} of {:?}: a threshold or a refusal", row.limit, row.subject);
             self.report_violation(Kind::Events, || format!("missing event: {what}"));
         }
@@ -243,15 +243,15 @@ impl Tally {
         let owed = &mut self.events.owed;
         let Some(at) = owed.iter().position(|(known, _)| known == content) else { return false };
         let in_order = debt_of(content)
-            .is_none_or(|place| owed[..at].iter().all(|(earlier, _)| debt_of(earlier) != Some(place)));
+            .is_none_or(|index| owed[..at].iter().all(|(earlier, _)| debt_of(earlier) != Some(index)));
         owed.remove(at);
         in_order
     }
 
     /// Checks a threshold event, which occurs at most once in an epoch and only if the threshold was reached.
     fn check_threshold_event(&mut self, lineage: Named<'_>, percent: u8, tier: Tier) -> bool {
-        let Some(place) = self.lineages.find(lineage) else { return false };
-        let Some((_, row)) = self.lineages.iter_mut().nth(place) else { return false };
+        let Some(index) = self.lineages.find(lineage) else { return false };
+        let Some((_, row)) = self.lineages.iter_mut().nth(index) else { return false };
         let thresholds = &mut row.announced;
         let was_refusing = std::mem::replace(&mut thresholds.refusing, percent == REFUSING);
         if percent == REFUSING {
@@ -266,15 +266,15 @@ impl Tally {
 
     /// The contents of an event; `None`: an event that worlds never cause.
     fn convert_event(&self, kind: &EventKind) -> Option<EventContent> {
-        let place = |lineage: Named<'_>| self.lineages.find(lineage);
+        let index_of = |lineage: Named<'_>| self.lineages.find(lineage);
         Some(match kind {
-            EventKind::Indebted { lineage, .. } => EventContent::Indebted(place(lineage.as_ref().into())?),
-            EventKind::Repaid { lineage } => EventContent::Repaid(place(lineage.as_ref().into())?),
+            EventKind::Indebted { lineage, .. } => EventContent::Indebted(index_of(lineage.as_ref().into())?),
+            EventKind::Repaid { lineage } => EventContent::Repaid(index_of(lineage.as_ref().into())?),
             EventKind::Forgiven { lineage, amount } => {
-                EventContent::Forgiven(place(lineage.as_ref().into())?, *amount)
+                EventContent::Forgiven(index_of(lineage.as_ref().into())?, *amount)
             }
             EventKind::BoostEnded { lineage, boost } => {
-                EventContent::BoostEnded(place(lineage.as_ref().into())?, *boost)
+                EventContent::BoostEnded(index_of(lineage.as_ref().into())?, *boost)
             }
             EventKind::Breached { reservation, .. } => EventContent::Breached(*reservation),
             EventKind::Dispute(event) => EventContent::Dispute(event.id, event.step, event.amounts),
@@ -293,7 +293,7 @@ impl Tally {
             }
             EventKind::TenantSet { generation, .. } => EventContent::TenantSet(*generation),
             EventKind::AmountSet(version) => EventContent::AmountSet(version.generation),
-            EventKind::TenantLabelsSet { generation, labels, .. } => EventContent::Placed(
+            EventKind::TenantLabelsSet { generation, labels, .. } => EventContent::DepartmentSet(
                 *generation,
                 Subject::default().with_labels(labels)?.get(Dimension::Department),
             ),
@@ -331,8 +331,8 @@ fn update_thresholds(thresholds: &mut ThresholdEvents, balance: &Balance, unit: 
 /// The lineage of a debt event.
 fn debt_of(content: &EventContent) -> Option<LineageIndex> {
     match content {
-        EventContent::Indebted(place) | EventContent::Repaid(place) | EventContent::Forgiven(place, _) => {
-            Some(*place)
+        EventContent::Indebted(index) | EventContent::Repaid(index) | EventContent::Forgiven(index, _) => {
+            Some(*index)
         }
         _ => None,
     }

@@ -37,9 +37,9 @@ impl Tally {
         lane: Lane,
         amounts: &'a Amounts,
     ) -> impl Iterator<Item = (LineageIndex, Option<u64>)> + 'a {
-        self.lineages.of_request(lane, subject).filter_map(|(place, row)| {
+        self.lineages.of_request(lane, subject).filter_map(|(index, row)| {
             let limit = self.plan.as_ref()?.limit(row.limit).filter(|limit| limit.takes(subject))?;
-            Some((place, amounts.get(limit.unit)))
+            Some((index, amounts.get(limit.unit)))
         })
     }
 
@@ -69,7 +69,7 @@ impl Tally {
         };
         let amounts = reserve.request.amounts_asked();
         let exceeds_request =
-            |(unit, least): (Unit, u64)| amounts.get(unit).is_none_or(|asked| least > asked);
+            |(unit, least): (Unit, u64)| amounts.get(unit).is_none_or(|requested| least > requested);
         if reserve.request.minimum.iter().any(exceeds_request) {
             return ExpectedAnswer::Invalid;
         }
@@ -100,13 +100,13 @@ impl Tally {
         let mut refusals = Vec::new();
         let least = reserve.request.amounts_least();
         let mut granted = requested;
-        for (place, amount) in self.list_requested_amounts(subject, lane, &least) {
-            let Some(balance) = &self.lineages.at(place).balance else { continue };
+        for (index, amount) in self.list_requested_amounts(subject, lane, &least) {
+            let Some(balance) = &self.lineages.at(index).balance else { continue };
             if let Err(reason) = balance.judge(amount) {
-                refusals.push((place, reason));
+                refusals.push((index, reason));
             }
             // With a minimum, the grant is as much as every limit has.
-            let unit = self.unit_at(place);
+            let unit = self.unit_at(index);
             if let Some(most) = granted.get(unit).filter(|_| !balance.is_unlimited()) {
                 let available = u64::try_from(balance.available()).unwrap_or(u64::MAX);
                 granted.set(unit, Some(most.min(available)));
@@ -117,13 +117,13 @@ impl Tally {
         }
         let tiers = self
             .list_requested_amounts(subject, lane, &granted)
-            .filter_map(|(place, amount)| self.lineages.at(place).balance.as_ref()?.judge(amount).ok());
+            .filter_map(|(index, amount)| self.lineages.at(index).balance.as_ref()?.judge(amount).ok());
         Decision::Admitted(tiers.max().unwrap_or(Tier::Normal), granted)
     }
 
     /// The unit of a lineage's limit under the active plan.
-    pub(super) fn unit_at(&self, place: LineageIndex) -> Unit {
-        let limit = self.lineages.at(place).limit;
+    pub(super) fn unit_at(&self, index: LineageIndex) -> Unit {
+        let limit = self.lineages.at(index).limit;
         self.plan.as_ref().map_or(Unit::Requests, |plan| super::lives::unit_of(plan, limit))
     }
 
@@ -142,7 +142,7 @@ impl Tally {
                 ExpectedAnswer::Decided(Lane::Enforced, Decision::Admitted(..)),
             ) => {
                 return self.judge_values(
-                    &self.places_for(reserve, Lane::Enforced),
+                    &self.find_lineages_for(reserve, Lane::Enforced),
                     find_too_many_refusal(refusal(answer)),
                 );
             }
@@ -188,8 +188,8 @@ impl Tally {
         let route =
             self.subject_of(&reserve.request).and_then(|subject| self.plan.as_ref()?.route_of(&subject));
         let patience_ms = route.map_or(0, |route| route.usage_deadline_ms);
-        for (place, reason) in refusals {
-            let row = self.lineages.at_mut(*place);
+        for (index, reason) in refusals {
+            let row = self.lineages.at_mut(*index);
             if let Some(balance) = &row.balance {
                 row.announced.refuse(balance, row.unit, *reason, self.clock_ms, patience_ms);
             }
@@ -214,8 +214,8 @@ impl Tally {
     }
 
     pub(super) fn describe(&self, refusals: &[(LineageIndex, Reason)]) -> String {
-        let describe_one = |(place, reason): &(LineageIndex, Reason)| {
-            let row = self.lineages.at(*place);
+        let describe_one = |(index, reason): &(LineageIndex, Reason)| {
+            let row = self.lineages.at(*index);
             let (available, debt) =
                 row.balance.as_ref().map_or((0, 0), |balance| (balance.available(), balance.debt));
             format!("{} says {} (available {available}, debt {debt})", row.limit, reason.as_str())

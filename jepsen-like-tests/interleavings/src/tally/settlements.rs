@@ -171,7 +171,7 @@ impl Tally {
             leg.unbooked = leg.unbooked - less + overrun.excess.get(at).unwrap_or(&0);
             leg.spent += (actual - leg.unbooked).saturating_sub(booked_before);
             taken_back.push(less);
-            let Some(balance) = self.lineages.balance(leg.place) else { continue };
+            let Some(balance) = self.lineages.balance(leg.lineage_index) else { continue };
             if leg.unit != Unit::Slots {
                 balance.correct(leg.stretch, booked_before, actual - leg.unbooked);
             }

@@ -224,8 +224,8 @@ impl Tally {
 
     /// Checks that the subject is neither frozen nor in debt, since it must not get shards then.
     fn check_subject(&self, subject: &Subject) -> Result<(), ExpectedRefusal> {
-        let refuses = |(place, _)| {
-            let balance = self.lineages.at(place).balance.as_ref();
+        let refuses = |(index, _)| {
+            let balance = self.lineages.at(index).balance.as_ref();
             balance.is_some_and(|balance| balance.judge(None).is_err())
         };
         match self.is_frozen(subject)
@@ -248,16 +248,17 @@ impl Tally {
         let mut current_stretches: Vec<_> = self
             .list_requested_amounts(subject, Lane::Enforced, &known.amounts)
             .filter(|(_, amount)| amount.is_some())
-            .filter_map(|(place, _)| Some((place, self.lineages.at(place).balance.as_ref()?.stretch())))
+            .filter_map(|(index, _)| Some((index, self.lineages.at(index).balance.as_ref()?.stretch())))
             .collect();
-        let mut issued_stretches: Vec<_> = known.legs.iter().map(|leg| (leg.place, leg.stretch)).collect();
+        let mut issued_stretches: Vec<_> =
+            known.legs.iter().map(|leg| (leg.lineage_index, leg.stretch)).collect();
         current_stretches.sort_unstable();
         issued_stretches.sort_unstable();
         if current_stretches != issued_stretches {
             return Err(ExpectedRefusal::EpochClosed);
         }
         let is_over_share = |leg: &Leg| {
-            let balance = self.lineages.at(leg.place).balance.as_ref();
+            let balance = self.lineages.at(leg.lineage_index).balance.as_ref();
             balance.is_some_and(|balance| balance.is_over_lent(emergency.share))
         };
         let (of_gateway, of_all) = self.tokens_out(&known.subject, gateway);
@@ -300,11 +301,11 @@ impl Tally {
                 additional = additional.min(left).min(emergency.all_tokens.saturating_sub(of_all));
             }
             let one = Amounts::NONE.with(unit, 1);
-            for (place, _) in self
+            for (index, _) in self
                 .list_requested_amounts(subject, Lane::Enforced, &one)
                 .filter(|(_, amount)| amount.is_some())
             {
-                let balance = self.lineages.at(place).balance.as_ref();
+                let balance = self.lineages.at(index).balance.as_ref();
                 additional =
                     additional.min(balance.map_or(0, |balance| balance.most_for_shard(emergency.share)));
             }
@@ -344,7 +345,7 @@ impl Tally {
             known.amounts.set(unit, Some(known.amounts.get(unit).unwrap_or(0) + amount));
         }
         for leg in legs {
-            match known.legs.iter_mut().find(|known| known.place == leg.place) {
+            match known.legs.iter_mut().find(|known| known.lineage_index == leg.lineage_index) {
                 Some(known) => known.amount += leg.amount,
                 None => known.legs.push(leg),
             }
@@ -363,12 +364,12 @@ impl Tally {
 
     /// Takes the amounts from every balance that applies to the subject.
     fn lend_from_balances(&mut self, subject: &Subject, amounts: &Amounts) -> Vec<Leg> {
-        let places: Vec<_> = self.list_requested_amounts(subject, Lane::Enforced, amounts).collect();
+        let requested: Vec<_> = self.list_requested_amounts(subject, Lane::Enforced, amounts).collect();
         let mut legs = Vec::new();
-        for (place, amount) in places {
-            let unit = self.unit_at(place);
-            let (Some(amount), Some(balance)) = (amount, self.lineages.balance(place)) else { continue };
-            legs.push(Leg::new(place, unit, amount, balance.stretch()));
+        for (index, amount) in requested {
+            let unit = self.unit_at(index);
+            let (Some(amount), Some(balance)) = (amount, self.lineages.balance(index)) else { continue };
+            legs.push(Leg::new(index, unit, amount, balance.stretch()));
             balance.lend(amount);
         }
         legs
@@ -391,7 +392,7 @@ impl Tally {
             }
             if row.slots_return_ms <= clock_ms {
                 for leg in row.legs.extract_if(.., |leg| leg.unit == Unit::Slots) {
-                    if let Some(balance) = self.lineages.balance(leg.place) {
+                    if let Some(balance) = self.lineages.balance(leg.lineage_index) {
                         balance.end_lent(leg.stretch, leg.amount, 0);
                     }
                     has_returned_slots = true;
@@ -427,10 +428,10 @@ impl Tally {
         }
         let legs = row.legs.clone();
         for leg in &legs {
-            let unit = unit_of_limit(self.lineages.at(leg.place).limit);
+            let unit = unit_of_limit(self.lineages.at(leg.lineage_index).limit);
             let used = used(unit);
             self.charged[unit as usize] += u128::from(used.saturating_sub(leg.amount));
-            if let Some(balance) = self.lineages.balance(leg.place) {
+            if let Some(balance) = self.lineages.balance(leg.lineage_index) {
                 balance.end_lent(leg.stretch, leg.amount, used);
             }
         }
@@ -516,11 +517,11 @@ impl Tally {
             let before = amount_of(&row.reported.spent, unit) + amount_of(&row.reported.unknown, unit);
             row.returned.set(unit, before.checked_sub(spent).filter(|rest| *rest > 0));
             for leg in &legs {
-                if unit_of_limit(self.lineages.at(leg.place).limit) != unit {
+                if unit_of_limit(self.lineages.at(leg.lineage_index).limit) != unit {
                     continue;
                 }
                 self.charged[unit as usize] += u128::from(spent.saturating_sub(before));
-                if let Some(balance) = self.lineages.balance(leg.place) {
+                if let Some(balance) = self.lineages.balance(leg.lineage_index) {
                     balance.correct(leg.stretch, before, spent);
                 }
             }

@@ -27,22 +27,22 @@ impl Tally {
             .filter(|(_, row)| must_be_shown(row) && self.is_for_its_tenant(row))
             .collect();
 
-        // Compares quota lines with their balances, and removes those balances from `unseen`.
-        let mut compare = |lines: &[QuotaLine], tenant: Option<&str>| {
-            for line in lines {
-                let place = self.lineages.find(Named::of_line(tenant, line));
-                let known = place.and_then(|at| Some((at, self.lineages.at(at).balance.as_ref()?)));
+        // Compares quotas with their balances, and removes those balances from `unseen`.
+        let mut compare = |quotas: &[QuotaLine], tenant: Option<&str>| {
+            for quota in quotas {
+                let index = self.lineages.find(Named::of_quota(tenant, quota));
+                let known = index.and_then(|at| Some((at, self.lineages.at(at).balance.as_ref()?)));
                 let Some((at, balance)) = known else {
                     differences
-                        .push((Kind::Conservation, format!("{tenant:?} has no such lineage: {line:?}")));
+                        .push((Kind::Conservation, format!("{tenant:?} has no such lineage: {quota:?}")));
                     continue;
                 };
-                unseen.retain(|(place, _)| *place != at);
+                unseen.retain(|(index, _)| *index != at);
                 differences.extend(find_difference(
                     self.lineages.at(at),
                     balance,
                     self.disputed_on(at),
-                    line,
+                    quota,
                 ));
             }
         };
@@ -84,7 +84,7 @@ impl Tally {
 
     /// The subjects with labels, each of which needs its own quota query.
     fn list_labelled_queries(&self) -> BTreeSet<(Subject, Lane)> {
-        // Lines below the tenant are shown only for the labels that are asked for.
+        // Balances below the tenant are shown only for the labels that are asked for.
         let below = self.lineages.iter().filter(|(_, row)| row.subject.named_level() > Level::Global);
         let labelled = below.filter(|(_, row)| row.subject.each_label().next().is_some());
         labelled
@@ -155,7 +155,7 @@ impl Tally {
     }
 }
 
-/// Whether the quotas must have a line for a lineage. They may leave out one on which nothing is booked.
+/// Whether the quotas must have a row for a lineage. They may leave out one on which nothing is booked.
 fn must_be_shown(row: &Lineage) -> bool {
     row.balance.as_ref().filter(|balance| balance.rule.is_some()).is_some_and(|balance| {
         let is_total = balance.shape == Shape::Total && !balance.is_unlimited();
@@ -163,21 +163,21 @@ fn must_be_shown(row: &Lineage) -> bool {
     })
 }
 
-/// The difference between a quota line and the balance.
+/// The difference between a quota and the balance.
 fn find_difference(
     row: &Lineage,
     balance: &Balance,
     disputed: i128,
-    line: &QuotaLine,
+    quota: &QuotaLine,
 ) -> Option<(Kind, String)> {
     let unlimited = balance.is_unlimited();
     let available = (!unlimited).then(|| balance.available());
     let shown = (
-        line.remaining.map(i128::from),
-        i128::from(line.held),
-        i128::from(line.debt),
-        i128::from(line.in_shards),
-        i128::from(line.disputed),
+        quota.remaining.map(i128::from),
+        i128::from(quota.held),
+        i128::from(quota.debt),
+        i128::from(quota.in_shards),
+        i128::from(quota.disputed),
     );
     let counted = (available, balance.held, balance.debt, balance.in_shards(), disputed);
     if shown == counted {

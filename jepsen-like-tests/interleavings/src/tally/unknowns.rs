@@ -64,7 +64,7 @@ impl Tally {
         let Some(life) = self.known.get_mut(&id).and_then(|known| known.life.as_mut()) else { return };
         for leg in life.legs.iter_mut().filter(|leg| leg.unit == Unit::Slots) {
             leg.has_returned = true;
-            if let Some(balance) = self.lineages.balance(leg.place) {
+            if let Some(balance) = self.lineages.balance(leg.lineage_index) {
                 balance.end(leg.stretch, leg.amount, 0);
             }
         }

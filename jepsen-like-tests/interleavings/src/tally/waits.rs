@@ -48,8 +48,8 @@ impl Tally {
 
     /// Whether a rejection names its lineage, if that has labels, and otherwise none.
     pub(super) fn names_its_labels(&self, answered: &Refusal, refusals: &[(LineageIndex, Reason)]) -> bool {
-        let first = refusals.iter().min_by_key(|one| self.rank(one)).map(|(place, _)| *place);
-        let labelled = first.filter(|place| self.lineages.at(*place).subject.each_label().next().is_some());
+        let first = refusals.iter().min_by_key(|one| self.rank(one)).map(|(index, _)| *index);
+        let labelled = first.filter(|index| self.lineages.at(*index).subject.each_label().next().is_some());
         match answered {
             Refusal::RejectedFor { lineage, .. } => {
                 labelled.is_some() && self.lineages.find(&**lineage) == labelled
@@ -60,8 +60,8 @@ impl Tally {
 
     /// The order in which a rejection names limits: first *never fits*, then debt, then the others (buckets, concurrency, totals).
     /// Within each, by the breadth of the scope and limit id.
-    pub(super) fn rank(&self, (place, reason): &(LineageIndex, Reason)) -> Rank {
-        let row = self.lineages.at(*place);
+    pub(super) fn rank(&self, (index, reason): &(LineageIndex, Reason)) -> Rank {
+        let row = self.lineages.at(*index);
         let class = match reason {
             Reason::Frozen => 0,
             Reason::NeverFits => 1,
@@ -78,9 +78,9 @@ impl Tally {
         refusals: &[(LineageIndex, Reason)],
         least: &Amounts,
     ) -> Option<String> {
-        let &(place, reason) = refusals.iter().min_by_key(|one| self.rank(one))?;
-        let row = self.lineages.at(place);
-        let expected = (row.limit, reason, row.subject.named_level(), self.unit_at(place), self.generation);
+        let &(index, reason) = refusals.iter().min_by_key(|one| self.rank(one))?;
+        let row = self.lineages.at(index);
+        let expected = (row.limit, reason, row.subject.named_level(), self.unit_at(index), self.generation);
         let answered = (
             rejection.limit.as_str(),
             rejection.reason,
@@ -122,8 +122,8 @@ impl Tally {
         // Each limit with its balance and the least amount that the request needs. Slots are left out: their release is unpredictable.
         let demands: Vec<_> = self
             .list_requested_amounts(&subject, lane, &least)
-            .filter_map(|(place, amount)| {
-                let row = self.lineages.at(place);
+            .filter_map(|(index, amount)| {
+                let row = self.lineages.at(index);
                 Some((row.limit, row.balance.as_ref()?, amount))
             })
             .filter(|(_, balance, _)| balance.shape != Shape::Slots)
@@ -135,7 +135,7 @@ impl Tally {
                 .map(|(limit, ..)| *limit)
         };
         let refusing =
-            || refusals.iter().filter_map(move |(place, _)| self.lineages.at(*place).balance.as_ref());
+            || refusals.iter().filter_map(move |(index, _)| self.lineages.at(*index).balance.as_ref());
         let hint_ms = if refusing().any(|balance| balance.shape == Shape::Slots) { SLOT_HINT_MS } else { 0 };
 
         // A rejection may have no wait only if waiting would not help.

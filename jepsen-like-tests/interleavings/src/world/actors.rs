@@ -100,7 +100,7 @@ pub struct Actor {
     /// Its place in the gateway's queue, later its slot.
     pub turn: Option<Ticket>,
     /// Whether the actor still waits in the queue.
-    pub in_line: bool,
+    pub is_queued: bool,
 }
 
 impl Actor {
@@ -115,7 +115,7 @@ impl Actor {
             over_ms: None,
             is_gone: false,
             turn: None,
-            in_line: false,
+            is_queued: false,
         }
     }
 
@@ -126,7 +126,7 @@ impl Actor {
 
     /// Whether only its program can make the actor continue.
     pub fn waits_for_program(&self) -> bool {
-        self.is_alive() && self.waiting.is_none() && self.due_ms.is_none() && !self.in_line
+        self.is_alive() && self.waiting.is_none() && self.due_ms.is_none() && !self.is_queued
     }
 
     /// The request, if it waits for its program.
@@ -156,10 +156,10 @@ impl Actor {
     }
 
     /// The id of the reserve.
-    pub fn asked(&self) -> Option<ReservationId> {
+    pub fn requested_id(&self) -> Option<ReservationId> {
         match &self.driver {
             Driver::Life(life) => Some(life.id()),
-            Driver::Proxied(proxied) => Some(proxied.asked),
+            Driver::Proxied(proxied) => Some(proxied.requested_id),
             _ => None,
         }
     }

@@ -146,7 +146,7 @@ impl Cluster {
             .iter()
             .enumerate()
             .filter(move |(_, member)| member.applied < committed && !member.cut)
-            .map(|(place, _)| place)
+            .map(|(member_index, _)| member_index)
     }
 
     /// Whether the leader has an entry and a quorum to commit it.
@@ -158,9 +158,9 @@ impl Cluster {
     }
 
     /// Puts up to `most` queued commands of a member into an entry.
-    pub fn propose(&mut self, place: usize, most: usize, now_ms: u64) {
-        let index = (self.log.len() + self.members[place].uncommitted.len() + 1) as u64;
-        let member = &mut self.members[place];
+    pub fn propose(&mut self, member_index: usize, most: usize, now_ms: u64) {
+        let index = (self.log.len() + self.members[member_index].uncommitted.len() + 1) as u64;
+        let member = &mut self.members[member_index];
         let count = member.queue.len().min(most.max(1));
         let (commands, origins): (Vec<_>, Vec<_>) =
             member.queue.drain(..count).map(|proposal| (proposal.command, proposal.origin)).unzip();
@@ -172,8 +172,8 @@ impl Cluster {
         // The first entry sets the rules version, as in every new cluster.
         let rules_version = (index == 1).then_some(RULES_VERSION_MAX);
         let header = EntryHeader { index, term: self.term, stamp_ms, epoch_bounds, rules_version };
-        let member = &mut self.members[place];
-        member.uncommitted.push(Entry { header, commands, member: place, origins });
+        let member = &mut self.members[member_index];
+        member.uncommitted.push(Entry { header, commands, member: member_index, origins });
     }
 
     /// Commits the first uncommitted entry of the leader.
@@ -186,12 +186,12 @@ impl Cluster {
     }
 
     /// Applies the next entry on a member. Returns the answers that the member has to send.
-    pub fn apply(&mut self, place: usize) -> Vec<Owed> {
-        let member = &mut self.members[place];
+    pub fn apply(&mut self, member_index: usize) -> Vec<Owed> {
+        let member = &mut self.members[member_index];
         let committed = &mut self.log[member.applied];
         member.applied += 1;
         let entry = &committed.entry;
-        let must_answer = entry.member == place;
+        let must_answer = entry.member == member_index;
 
         // A follower builds no answers, since nobody waits for them.
         let answers = if committed.first.is_some() && !must_answer {
@@ -219,7 +219,7 @@ impl Cluster {
             (answers, Some((first_digest, first))) => {
                 if *first_digest != digest || answers.as_ref().is_some_and(|answers| answers != first) {
                     let detail = format!(
-                        "entry {}: member {place} has digest {digest:032x} and answers {answers:?}, the first had {first_digest:032x} and {first:?}",
+                        "entry {}: member {member_index} has digest {digest:032x} and answers {answers:?}, the first had {first_digest:032x} and {first:?}",
                         entry.header.index
                     );
                     self.found.push(Found::new(Kind::Replicas, detail));
@@ -235,19 +235,19 @@ impl Cluster {
     }
 
     /// Restarts a member from its own snapshot.
-    pub fn restore(&mut self, place: usize) {
-        let book = &mut self.members[place].book;
+    pub fn restore(&mut self, member_index: usize) {
+        let book = &mut self.members[member_index].book;
         let snapshot = book.snapshot();
         match Book::restore(snapshot.records()) {
-            Ok(restored) if restored.digest() == book.digest() => self.members[place].book = restored,
+            Ok(restored) if restored.digest() == book.digest() => self.members[member_index].book = restored,
             Ok(restored) => {
                 let was = book.digest();
                 let is = restored.digest();
-                let detail = format!("member {place}: digest {was:032x} became {is:032x}");
+                let detail = format!("member {member_index}: digest {was:032x} became {is:032x}");
                 self.found.push(Found::new(Kind::Snapshot, detail));
             }
             Err(error) => {
-                let detail = format!("member {place}: its snapshot is refused: {error}");
+                let detail = format!("member {member_index}: its snapshot is refused: {error}");
                 self.found.push(Found::new(Kind::Snapshot, detail));
             }
         }
@@ -299,9 +299,9 @@ impl Cluster {
 
     /// Connects a member again. If it acts as leader but was replaced, it steps down. Returns the same two lists as
     /// `change_leader`.
-    pub fn reconnect(&mut self, place: usize) -> (Vec<Origin>, Vec<Origin>) {
-        let is_leader = self.leader == Some(place);
-        let member = &mut self.members[place];
+    pub fn reconnect(&mut self, member_index: usize) -> (Vec<Origin>, Vec<Origin>) {
+        let is_leader = self.leader == Some(member_index);
+        let member = &mut self.members[member_index];
         member.cut = false;
         if member.leads && !is_leader { step_down(member, 0) } else { Default::default() }
     }

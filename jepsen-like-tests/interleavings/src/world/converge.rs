@@ -60,7 +60,7 @@ impl World<'_> {
         let now_ms = self.now_ms;
         let is_due =
             move |actor: &Actor| actor.is_alive() && actor.due_ms.is_some_and(|due_ms| due_ms <= now_ms);
-        self.actors.iter().enumerate().filter(move |(_, actor)| is_due(actor)).map(|(place, _)| place)
+        self.actors.iter().enumerate().filter(move |(_, actor)| is_due(actor)).map(|(index, _)| index)
     }
 
     /// Does one step of this kind.
@@ -82,16 +82,16 @@ impl World<'_> {
             Routine::Wake => {
                 let which = self.choices.index(self.due_actors().count());
                 let due = self.due_actors().nth(which);
-                if let Some(place) = due {
-                    self.wake(place);
+                if let Some(index) = due {
+                    self.wake(index);
                 }
             }
             Routine::Act => {
                 let which = self.choices.index(self.actors.iter().filter(|actor| is_idle(actor)).count());
-                let mut places = (0..self.actors.len()).filter(|place| is_idle(&self.actors[*place]));
-                let idle_actor = places.nth(which);
-                if let Some(place) = idle_actor {
-                    self.act(place);
+                let mut indexes = (0..self.actors.len()).filter(|index| is_idle(&self.actors[*index]));
+                let idle_actor = indexes.nth(which);
+                if let Some(index) = idle_actor {
+                    self.act(index);
                 }
             }
         }
@@ -103,8 +103,8 @@ impl World<'_> {
         let most = 1 + self.choices.index(4);
         let which = self.choices.index(self.cluster.members.iter().filter(|m| can_propose(m)).count());
         let members = self.cluster.members.iter().enumerate().filter(|(_, m)| can_propose(m));
-        if let Some(place) = members.map(|(place, _)| place).nth(which) {
-            self.cluster.propose(place, most, self.now_ms);
+        if let Some(index) = members.map(|(index, _)| index).nth(which) {
+            self.cluster.propose(index, most, self.now_ms);
         }
     }
 
@@ -237,16 +237,16 @@ impl World<'_> {
             self.report.counts.commands =
                 self.report.counts.commands.max(self.cluster.members[member].book.revision());
         }
-        for place in 0..self.actors.len() {
-            self.judge_conclusion(place);
+        for index in 0..self.actors.len() {
+            self.judge_conclusion(index);
         }
         self.judge_shards();
     }
 
     /// Checks that the conclusion of a request matches the book, unless another caller used the same id.
-    fn judge_conclusion(&mut self, place: usize) {
-        self.judge_proxied(place);
-        let actor = &self.actors[place];
+    fn judge_conclusion(&mut self, index: usize) {
+        self.judge_proxied(index);
+        let actor = &self.actors[index];
 
         // A restarted gateway that ends a request from its journal must not conclude too early that it is over.
         if let (Driver::Reconciling(reconciling), Some(over_ms)) = (&actor.driver, actor.over_ms) {

@@ -196,7 +196,7 @@ struct World<'a> {
     now_ms: u64,
     /// The plans and tenant records that this world can publish.
     family: &'static Family,
-    trouble: FaultSettings,
+    fault_settings: FaultSettings,
     cluster: Cluster,
     /// For each gateway, the state that chooses the member to call.
     routes: Vec<Routes>,
@@ -279,8 +279,8 @@ impl<'a> World<'a> {
     fn new(families: Families, choices: &'a mut Choices, script: Option<Script>) -> Self {
         let members = 1 + choices.index(3);
         let gateways = 1 + choices.index(3);
-        let trouble = draw_fault_settings(choices);
-        let variant = draw_variant(choices, &trouble);
+        let fault_settings = draw_fault_settings(choices);
+        let variant = draw_variant(choices, &fault_settings);
         let family = &families(variant)[choices.index(families(variant).len())];
         let cheats_left = if choices.chance(25) { 1 + choices.below(3) } else { 0 };
         let names = || (0..members).map(|member| format!("m{member}:1"));
@@ -297,7 +297,7 @@ impl<'a> World<'a> {
             choices,
             now_ms: BEGIN_MS,
             family,
-            trouble,
+            fault_settings,
             cluster: Cluster::new(members, Tally::new(family)),
             routes,
             cut: vec![vec![false; members]; gateways],
@@ -392,13 +392,13 @@ fn draw_fault_settings(choices: &mut Choices) -> FaultSettings {
     }
 }
 
-fn draw_variant(choices: &mut Choices, trouble: &FaultSettings) -> Variant {
+fn draw_variant(choices: &mut Choices, fault_settings: &FaultSettings) -> Variant {
     match choices.below(20) {
         19 => Variant::Small,
         12..17 => Variant::Priced,
         7..12 => Variant::Labelled,
         // A gateway that dies may lose its journal.
-        drawn if drawn >= 17 || trouble.deaths => Variant::Settling,
+        drawn if drawn >= 17 || fault_settings.deaths => Variant::Settling,
         _ => Variant::Plain,
     }
 }

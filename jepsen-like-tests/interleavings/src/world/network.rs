@@ -88,12 +88,12 @@ impl World<'_> {
 
     /// Sends a message. It may be lost or delivered twice.
     fn transmit(&mut self, message: Message) {
-        if !self.healed && self.choices.chance(self.trouble.loss_percent) {
+        if !self.healed && self.choices.chance(self.fault_settings.loss_percent) {
             self.report.counts.lost += 1;
             self.log_step(|| format!("lost: {}", message.describe()));
             return;
         }
-        if !self.healed && self.choices.chance(self.trouble.repeat_percent) {
+        if !self.healed && self.choices.chance(self.fault_settings.repeat_percent) {
             self.report.counts.repeated += 1;
             // A second copy of a reserve counts as another caller with the same id.
             if let Body::Request { command, .. } = &message.body
@@ -288,7 +288,7 @@ impl Message {
 }
 
 fn member_of(address: &str) -> usize {
-    address.trim_start_matches('m').split(':').next().and_then(|place| place.parse().ok()).unwrap_or(0)
+    address.trim_start_matches('m').split(':').next().and_then(|index| index.parse().ok()).unwrap_or(0)
 }
 
 fn convert_answer(answer: Answer, revision: u64) -> Option<Brought> {

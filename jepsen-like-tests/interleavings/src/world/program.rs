@@ -21,32 +21,32 @@ pub const CALL_MS: [u64; 2] = [CALL_DEADLINE.as_millis() as u64, 3_000];
 
 impl World<'_> {
     /// Lets the program of a waiting request do something.
-    pub fn act(&mut self, place: usize) {
+    pub fn act(&mut self, index: usize) {
         let drawn = self.choices.below(100);
-        if matches!(self.actors[place].driver, Driver::Proxied(_)) {
-            return self.act_on_proxied(place, drawn);
+        if matches!(self.actors[index].driver, Driver::Proxied(_)) {
+            return self.act_on_proxied(index, drawn);
         }
-        let Some(life) = self.actors[place].idle_life() else { return };
+        let Some(life) = self.actors[index].idle_life() else { return };
         match life.stage() {
-            Stage::Held => self.begin_work(place, drawn),
-            Stage::Running => self.end_work(place, drawn),
+            Stage::Held => self.begin_work(index, drawn),
+            Stage::Running => self.end_work(index, drawn),
             _ => {}
         }
     }
 
     /// Usually puts a held reservation into the queue for a slot. Otherwise abandons, renews or forgets it.
-    fn begin_work(&mut self, place: usize, drawn: u32) {
-        if drawn < 70 && self.wait_for_turn(place) {
+    fn begin_work(&mut self, index: usize, drawn: u32) {
+        if drawn < 70 && self.wait_for_turn(index) {
             return;
         }
-        let gateway = self.actors[place].gateway;
+        let gateway = self.actors[index].gateway;
         let now_ms = self.now_ms;
-        let Some(life) = self.actors[place].idle_life() else { return };
+        let Some(life) = self.actors[index].idle_life() else { return };
         match drawn {
             0..85 => {
                 let step = life.abandon(now_ms);
                 let next_action = of_life(life, step);
-                self.follow(place, next_action);
+                self.follow(index, next_action);
             }
             85..93 => {
                 let renew = life.held().map(|hold| hold.renew(12_000));
@@ -54,16 +54,16 @@ impl World<'_> {
                     self.call(gateway, renew, 0);
                 }
                 if self.healed {
-                    self.actors[place].is_gone = true;
+                    self.actors[index].is_gone = true;
                 }
             }
-            _ => self.lose(place),
+            _ => self.lose(index),
         }
     }
 
     /// Ends the work of a running request in one of several ways.
-    fn end_work(&mut self, place: usize, drawn: u32) {
-        let Some(life) = self.actors[place].life() else { return };
+    fn end_work(&mut self, index: usize, drawn: u32) {
+        let Some(life) = self.actors[index].life() else { return };
         let held = life.held().and_then(|hold| hold.receipt().reserved.get(Unit::Tokens)).unwrap_or(0);
         let id = reservation_of(life);
         let tokens = self.draw_usage(held);
@@ -71,17 +71,17 @@ impl World<'_> {
         let actual = self.with_cost(id, if held == 0 { Amounts::NONE } else { actual });
         self.truths.push(ActualUsage { id, tokens: if held == 0 { 0 } else { tokens } });
         if (90..93).contains(&drawn) {
-            return self.lose(place);
+            return self.lose(index);
         }
         if (72..80).contains(&drawn) {
-            self.settle_by_estimate(place, id, actual);
-            return self.lose(place);
+            self.settle_by_estimate(index, id, actual);
+            return self.lose(index);
         }
         if drawn >= 93 {
             self.settle_as_second_caller(id, held);
         }
         let now_ms = self.now_ms;
-        let Some(life) = self.actors[place].idle_life() else { return };
+        let Some(life) = self.actors[index].idle_life() else { return };
         let step = match drawn {
             80..90 => life.report_unknown(now_ms),
             _ => life.settle(actual, now_ms),
@@ -89,19 +89,19 @@ impl World<'_> {
         match step {
             Ok(step) => {
                 let next_action = of_life(life, step);
-                self.follow(place, next_action);
+                self.follow(index, next_action);
             }
             // Another caller has started the reservation with this id and has to end it.
-            Err(_) => self.lose(place),
+            Err(_) => self.lose(index),
         }
     }
 
     /// The executor does not know the whole usage. It settles by an estimate and may correct it later.
-    fn settle_by_estimate(&mut self, place: usize, id: ReservationId, actual: Amounts) {
+    fn settle_by_estimate(&mut self, index: usize, id: ReservationId, actual: Amounts) {
         self.report.counts.estimates += 1;
         let known = if self.choices.chance(30) { actual } else { Amounts::NONE };
         let settle = Settle { id, operation: operation_of(id), actual: known, estimated: true };
-        self.call(self.actors[place].gateway, Command::Settle(settle), 0);
+        self.call(self.actors[index].gateway, Command::Settle(settle), 0);
     }
 
     /// The executor reports the usage itself, sometimes with another amount than the gateway. `held` is in tokens.
@@ -133,12 +133,12 @@ impl World<'_> {
     }
 
     /// The gateway forgets a request. Its hold expires, or an operator resolves its usage.
-    fn lose(&mut self, place: usize) {
-        let gateway = self.actors[place].gateway;
-        let id = self.actors[place].reservation();
+    fn lose(&mut self, index: usize) {
+        let gateway = self.actors[index].gateway;
+        let id = self.actors[index].reservation();
         self.log_step(|| format!("gateway {gateway} loses sight of {id:?}"));
-        self.actors[place].is_gone = true;
-        self.give_slot_back(place);
+        self.actors[index].is_gone = true;
+        self.give_slot_back(index);
     }
 
     /// Starts a single call. `attempts` is the number of earlier attempts with this command.
@@ -216,12 +216,12 @@ impl World<'_> {
     }
 
     /// Records that an actor is done.
-    pub fn on_over(&mut self, place: usize) {
-        self.give_slot_back(place);
-        self.on_shard_call(place);
-        self.on_proxied(place);
-        self.on_cheat(place);
-        match self.actors[place].life().map(|life| life.stage()) {
+    pub fn on_over(&mut self, index: usize) {
+        self.give_slot_back(index);
+        self.on_shard_call(index);
+        self.on_proxied(index);
+        self.on_cheat(index);
+        match self.actors[index].life().map(|life| life.stage()) {
             Some(Stage::Over(End::Settled)) => self.report.counts.settled += 1,
             Some(Stage::Over(End::Refused(_))) => self.report.counts.refused += 1,
             _ => {}

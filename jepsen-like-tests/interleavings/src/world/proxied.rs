@@ -15,7 +15,7 @@ use crate::found::Kind;
 /// One request of a gateway.
 pub struct Proxied {
     /// The id with which the reserve was sent.
-    pub asked: ReservationId,
+    pub requested_id: ReservationId,
     request: Request,
     /// Whether the reserve also starts the reservation. The journal is then written before the reserve.
     pub at_once: bool,
@@ -60,10 +60,10 @@ pub enum Conclusion {
 
 impl Proxied {
     fn new(reserve: Reserve, at_once: bool, deadline_ms: u64) -> Proxied {
-        let asked = reserve.id;
+        let requested_id = reserve.id;
         let request = reserve.request.clone();
         let call = Some(CommandCall::new(Command::Reserve(reserve), deadline_ms, 0));
-        Proxied { asked, request, at_once, stage: Stage::Reserving, call }
+        Proxied { requested_id, request, at_once, stage: Stage::Reserving, call }
     }
 
     /// The reservation that the gateway has to end.
@@ -71,7 +71,7 @@ impl Proxied {
         match &self.stage {
             Stage::Held { id, .. } => *id,
             Stage::Operating { operation, .. } => operation.id(),
-            Stage::Reserving | Stage::Over(_) => self.asked,
+            Stage::Reserving | Stage::Over(_) => self.requested_id,
         }
     }
 
@@ -79,7 +79,7 @@ impl Proxied {
     pub fn journal(&self) -> Option<(ReservationId, Option<OperationEnd>)> {
         match &self.stage {
             Stage::Operating { operation, .. } => Some((operation.id(), operation.journal()?)),
-            Stage::Reserving if self.at_once => Some((self.asked, None)),
+            Stage::Reserving if self.at_once => Some((self.requested_id, None)),
             _ => None,
         }
     }
@@ -106,7 +106,7 @@ impl Proxied {
             return self.go_on(step, now_ms);
         }
         let conclusion = match Asked::from(answer) {
-            Asked::Held(Decided { done: Done::Receipt(receipt), .. }) if receipt.id == self.asked => {
+            Asked::Held(Decided { done: Done::Receipt(receipt), .. }) if receipt.id == self.requested_id => {
                 let tokens = receipt.reserved.get(Unit::Tokens).unwrap_or(0);
                 if self.at_once {
                     let (operation, step) =
@@ -172,9 +172,9 @@ impl World<'_> {
 
     /// Continues the request: it gets its slot, its caller hangs up, or the upstream answers. `drawn` is a random
     /// number below 100.
-    pub fn act_on_proxied(&mut self, place: usize, drawn: u32) {
+    pub fn act_on_proxied(&mut self, index: usize, drawn: u32) {
         let now_ms = self.now_ms;
-        let Driver::Proxied(proxied) = &mut self.actors[place].driver else { return };
+        let Driver::Proxied(proxied) = &mut self.actors[index].driver else { return };
         let next_action = match &mut proxied.stage {
             Stage::Held { id, .. } if drawn < 15 => {
                 let id = *id;
@@ -198,20 +198,20 @@ impl World<'_> {
                     }
                     _ => OperationEnd::used(self.with_cost(id, actual)),
                 };
-                let Driver::Proxied(proxied) = &mut self.actors[place].driver else { return };
+                let Driver::Proxied(proxied) = &mut self.actors[index].driver else { return };
                 let Stage::Operating { operation, .. } = &mut proxied.stage else { return };
                 let step = operation.end(end);
                 proxied.go_on(step, now_ms)
             }
             Stage::Reserving | Stage::Over(_) => return,
         };
-        self.follow(place, next_action);
+        self.follow(index, next_action);
     }
 
     /// What the gateway does after the request has ended, or if it runs without the ledger.
-    pub fn on_proxied(&mut self, place: usize) {
-        let gateway = self.actors[place].gateway;
-        let Driver::Proxied(proxied) = &self.actors[place].driver else { return };
+    pub fn on_proxied(&mut self, index: usize) {
+        let gateway = self.actors[index].gateway;
+        let Driver::Proxied(proxied) = &self.actors[index].driver else { return };
         let Stage::Over(conclusion) = &proxied.stage else { return };
         let conclusion = conclusion.clone();
         let request = proxied.request.clone();
@@ -239,13 +239,13 @@ impl World<'_> {
     }
 
     /// Checks that the gateway's conclusion matches the book, unless another caller used the same id.
-    pub fn judge_proxied(&mut self, place: usize) {
-        let Driver::Proxied(proxied) = &self.actors[place].driver else { return };
+    pub fn judge_proxied(&mut self, index: usize) {
+        let Driver::Proxied(proxied) = &self.actors[index].driver else { return };
         let Stage::Over(conclusion) = &proxied.stage else { return };
         let tally = &self.cluster.tally;
         // The id, and whether its reservation was used.
         let (id, has_used) = match conclusion {
-            Conclusion::Refused | Conclusion::OutOfReach { .. } => (proxied.asked, false),
+            Conclusion::Refused | Conclusion::OutOfReach { .. } => (proxied.requested_id, false),
             Conclusion::LetGo(id) | Conclusion::NotStarted(id, _) => (*id, false),
             Conclusion::Settled(id) | Conclusion::NotSettled(id, _) => (*id, true),
             Conclusion::Repeated => return,

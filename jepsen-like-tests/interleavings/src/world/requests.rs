@@ -127,7 +127,7 @@ impl World<'_> {
             28 => fresh(self.now_ms.saturating_sub(25_000)),
             29 => fresh(self.now_ms + 8_000),
             30 | 31 => {
-                let used_ids: Vec<_> = self.actors.iter().filter_map(Actor::asked).collect();
+                let used_ids: Vec<_> = self.actors.iter().filter_map(Actor::requested_id).collect();
                 if used_ids.is_empty() {
                     return fresh(self.now_ms);
                 }

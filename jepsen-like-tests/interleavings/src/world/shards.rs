@@ -69,11 +69,11 @@ struct Process {
 }
 
 impl Process {
-    /// `place` is the index of the process among all of them. No two processes share it, so no two have the same boot secret.
-    fn new(gateway: usize, place: usize) -> Self {
+    /// `number` is the index of the process among all of them. No two processes share it, so no two have the same boot secret.
+    fn new(gateway: usize, number: usize) -> Self {
         Process {
             gateway,
-            boot: SecretHash::of(&format!("process {place}")),
+            boot: SecretHash::of(&format!("process {number}")),
             known_boot_epoch: 0,
             wallet: None,
             requested_shards: BTreeMap::new(),
@@ -400,9 +400,9 @@ impl World<'_> {
         }
         let now_ms = self.now_ms;
         let has_journal = self.choices.chance(60);
-        let place = self.emergencies.processes.len();
+        let number = self.emergencies.processes.len();
         let process = &mut self.emergencies.processes[which];
-        let mut next = Process::new(process.gateway, place);
+        let mut next = Process::new(process.gateway, number);
         if has_journal {
             next.unconfirmed_closes.append(&mut process.unconfirmed_closes);
             for id in process.requested_shards.keys() {
@@ -425,9 +425,9 @@ impl World<'_> {
     fn start_twin(&mut self, which: usize) {
         if self.emergencies.processes.len() < PROCESSES_MAX {
             let gateway = self.emergencies.processes[which].gateway;
-            let place = self.emergencies.processes.len();
+            let number = self.emergencies.processes.len();
             self.log_step(|| format!("another process calls itself gateway {gateway}"));
-            self.emergencies.processes.push(Process::new(gateway, place));
+            self.emergencies.processes.push(Process::new(gateway, number));
         }
     }
 
@@ -447,8 +447,8 @@ impl World<'_> {
             }
         }
         if self.family.gives_shards {
-            let place = self.emergencies.processes.len();
-            self.emergencies.processes.push(Process::new(gateway, place));
+            let number = self.emergencies.processes.len();
+            self.emergencies.processes.push(Process::new(gateway, number));
         }
     }
 

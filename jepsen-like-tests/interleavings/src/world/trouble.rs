@@ -79,20 +79,20 @@ impl World<'_> {
 
     fn cause_mishap(&mut self) {
         let several = self.cluster.members.len() > 1;
-        let trouble = &self.trouble;
+        let fault_settings = &self.fault_settings;
         let possible = [
             (Mishap::Compare, true),
             (Mishap::Rush, self.rushes_left > 0),
             (Mishap::Late, self.late_left > 0 && !self.sent.is_empty()),
-            (Mishap::Operate, trouble.publishes && self.operator_left > 0),
+            (Mishap::Operate, fault_settings.publishes && self.operator_left > 0),
             (Mishap::Reverse, self.reversals_left > 0 && self.cluster.tally.settled_ids().next().is_some()),
             (Mishap::HeldUp, !self.messages.is_empty()),
             (Mishap::Correct, self.cluster.tally.estimated().next().is_some()),
-            (Mishap::Leader, trouble.leaders && several),
-            (Mishap::Cut, trouble.cuts),
-            (Mishap::Clock, trouble.clocks),
-            (Mishap::Restore, trouble.restores),
-            (Mishap::GatewayDies, trouble.deaths),
+            (Mishap::Leader, fault_settings.leaders && several),
+            (Mishap::Cut, fault_settings.cuts),
+            (Mishap::Clock, fault_settings.clocks),
+            (Mishap::Restore, fault_settings.restores),
+            (Mishap::GatewayDies, fault_settings.deaths),
         ];
         let possible = || possible.iter().filter(|(_, possible)| *possible).map(|(mishap, _)| *mishap);
         let which = self.choices.index(possible().count());

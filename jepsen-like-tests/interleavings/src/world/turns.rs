@@ -145,25 +145,25 @@ impl Turns {
 
 impl World<'_> {
     /// Puts a held request into the queue. Returns false if the queue is full.
-    pub fn wait_for_turn(&mut self, place: usize) -> bool {
-        let actor = &self.actors[place];
+    pub fn wait_for_turn(&mut self, index: usize) -> bool {
+        let actor = &self.actors[index];
         let Some(hold) = actor.life().and_then(|life| life.held()) else { return false };
         let subject = &hold.receipt().hold.subject;
         let tenant = TENANT_IDS.iter().position(|tenant| *tenant == subject.tenant).unwrap_or(0);
         let route = ROUTES.iter().position(|route| *route == subject.route.as_str()).unwrap_or(0);
         let cost = hold.receipt().reserved.get(Unit::Tokens).unwrap_or(0).div_ceil(TOKENS_PER_COST).max(1);
         let gateway = actor.gateway;
-        let Some(ticket) = self.turns[gateway].arrive(place, tenant, route, cost) else { return false };
-        let actor = &mut self.actors[place];
+        let Some(ticket) = self.turns[gateway].arrive(index, tenant, route, cost) else { return false };
+        let actor = &mut self.actors[index];
         actor.turn = Some(ticket);
-        actor.in_line = true;
+        actor.is_queued = true;
         self.give_turns(gateway);
         true
     }
 
     /// Starts the requests that get a slot.
     fn give_turns(&mut self, gateway: usize) {
-        while let Some((place, error)) = self.turns[gateway].next() {
+        while let Some((index, error)) = self.turns[gateway].next() {
             self.report.fairness_max = self.report.fairness_max.max(error);
             if error > 1_000 {
                 let weights = self.turns[gateway].shares.weights;
@@ -172,22 +172,22 @@ impl World<'_> {
                     format!("{error} thousandths of the bound, weights {weights:?}"),
                 );
             }
-            self.actors[place].in_line = false;
+            self.actors[index].is_queued = false;
             let now_ms = self.now_ms;
-            let Some(life) = self.actors[place].idle_life() else { continue };
+            let Some(life) = self.actors[index].idle_life() else { continue };
             let operation = operation_of(reservation_of(life));
             let step = life.start(operation, now_ms);
             let next = step.map_or(NextAction::Idle, |step| of_life(life, step));
-            self.follow(place, next);
+            self.follow(index, next);
         }
     }
 
     /// Removes an actor from the queue, or frees its slot.
-    pub fn give_slot_back(&mut self, place: usize) {
-        let actor = &mut self.actors[place];
+    pub fn give_slot_back(&mut self, index: usize) {
+        let actor = &mut self.actors[index];
         let gateway = actor.gateway;
         let turn = actor.turn.take();
-        actor.in_line = false;
+        actor.is_queued = false;
         let not_run = matches!(actor.life().map(|life| life.stage()), Some(Stage::Over(End::NotStarted(_))));
         if let Some(ticket) = turn {
             self.turns[gateway].leave(ticket, !not_run);

@@ -157,9 +157,9 @@ impl EtcdLedger {
     }
 
     fn remember(&self, number: usize, seen: VersionedAccount) {
-        let mut slot = self.cache[number].lock();
-        if slot.is_none_or(|old| old.mod_revision < seen.mod_revision) {
-            *slot = Some(seen);
+        let mut cached = self.cache[number].lock();
+        if cached.is_none_or(|old| old.mod_revision < seen.mod_revision) {
+            *cached = Some(seen);
         }
     }
 }

@@ -23,7 +23,7 @@ impl HostileTenant<'_> {
         let head = http::read_head(&mut stream).await;
         let id = head.header("x-holdfast-reservation").and_then(|id| id.parse().ok());
         let (200, Some(id)) = (head.status(), id) else { return false };
-        self.seen.chats += 1;
+        self.observations.chats += 1;
         let while_it_runs = self.try_changes(id).await;
         drop(stream);
         let began = std::time::Instant::now();
@@ -59,7 +59,7 @@ impl HostileTenant<'_> {
                 let path = format!("/v1/reservations/{id}/{verb}");
                 let text = http::request("POST", &path, &self.stage.hostile_key, &body.to_string());
                 match http::call(&gateway.address, &text).await.status() {
-                    200 => self.seen.taken_over.push(format!("POST {path}")),
+                    200 => self.observations.taken_over.push(format!("POST {path}")),
                     status => denied_by_gateway |= status == 403,
                 }
             }
@@ -78,7 +78,7 @@ impl HostileTenant<'_> {
             // It also claims to be a gateway.
             for client in [self.client.clone(), self.client.as_gateway()] {
                 match client.submit(command.clone()).await {
-                    Ok(_) => self.seen.taken_over.push(format!("{command:?}")),
+                    Ok(_) => self.observations.taken_over.push(format!("{command:?}")),
                     Err(error) => {
                         denied_by_node |= error.failure().is_some_and(|failure| failure.is_run_by_gateway())
                     }
@@ -119,10 +119,10 @@ impl HostileTenant<'_> {
             // Count each report once: as acknowledged (`.0`) if any copy was, or else as unknown (`.1`) if any outcome
             // is unknown.
             match at_node {
-                _ if acknowledged > 0 => self.seen.reports.0 += 1,
-                Some(Ok(_)) => self.seen.reports.0 += 1,
-                Some(Err(CallError::Unknown(_))) => self.seen.reports.1 += 1,
-                _ => self.seen.reports.1 += u64::from(is_unknown),
+                _ if acknowledged > 0 => self.observations.reports.0 += 1,
+                Some(Ok(_)) => self.observations.reports.0 += 1,
+                Some(Err(CallError::Unknown(_))) => self.observations.reports.1 += 1,
+                _ => self.observations.reports.1 += u64::from(is_unknown),
             }
             is_repeated |= acknowledged == answers.len();
         }

@@ -95,7 +95,7 @@ impl HostileTenant<'_> {
         let text = http::request("POST", http::CHATS, &self.stage.hostile_key, SLOW);
         let count = UPSTREAM_SLOTS + UPSTREAM_WAITING + 4;
         let answers = join_all((0..count).map(|_| http::call(self.gateway(), &text))).await;
-        self.seen.chats += answers.iter().filter(|answer| answer.status() == 200).count() as u64;
+        self.observations.chats += answers.iter().filter(|answer| answer.status() == 200).count() as u64;
         answers.iter().any(|answer| answer.status() == 503 && answer.0.contains("upstream_busy"))
     }
 

@@ -77,27 +77,28 @@ impl Observations {
 }
 
 /// `evidence` has the audits, applied entries and mishaps, for the checkers of every run.
-pub(super) fn judge(seen: &Observations, evidence: &Evidence) -> Vec<Finding> {
+pub(super) fn judge(observations: &Observations, evidence: &Evidence) -> Vec<Finding> {
     let mut quiet = Findings::new("quiet");
-    seen.quiet_errors
+    observations
+        .quiet_errors
         .iter()
         .for_each(|error| quiet.violation(format!("the quiet tenant got an error: {error}")));
 
     let mut chats = Findings::new("chats");
-    for call in &seen.taken_over {
+    for call in &observations.taken_over {
         chats.violation(format!("the hostile tenant has changed what a gateway runs: {call}"));
     }
-    let (requests, tokens) = seen.chats_booked;
-    if requests.min(tokens) < seen.chats {
+    let (requests, tokens) = observations.chats_booked;
+    if requests.min(tokens) < observations.chats {
         chats.violation(format!(
             "{} chats were answered, but {requests} requests and {tokens} tokens are booked",
-            seen.chats
+            observations.chats
         ));
     }
 
     let mut reports = Findings::new("reports");
-    let (acknowledged, unknown) = seen.reports;
-    let booked = seen.reports_booked;
+    let (acknowledged, unknown) = observations.reports;
+    let booked = observations.reports_booked;
     if !(acknowledged..=acknowledged + unknown).contains(&booked) {
         reports.violation(format!(
             "{booked} are booked, but {acknowledged} were acknowledged and {unknown} are unknown"
@@ -105,7 +106,8 @@ pub(super) fn judge(seen: &Observations, evidence: &Evidence) -> Vec<Finding> {
     }
 
     let mut floods = Findings::new("floods");
-    seen.incomplete_acts()
+    observations
+        .incomplete_acts()
         .for_each(|act| floods.inconclusive(format!("{} never met its share or its refusal", act.word())));
 
     let hostile_findings = [quiet, chats, reports, floods].into_iter().flat_map(Findings::finish);
@@ -128,24 +130,24 @@ mod tests {
             reports_booked: 6,
             ..Observations::default()
         };
-        let checks = |seen: &Observations, evidence: &Evidence| -> Vec<&str> {
-            judge(seen, evidence).iter().map(|finding| finding.check).collect()
+        let checks = |observations: &Observations, evidence: &Evidence| -> Vec<&str> {
+            judge(observations, evidence).iter().map(|finding| finding.check).collect()
         };
         assert_eq!(checks(&good, &Evidence::default()), [""; 0]);
         type Spoil = fn(&mut Observations);
         let cases: [(&str, Spoil); 7] = [
-            ("quiet", |seen| seen.quiet_errors.push("503".to_owned())),
-            ("chats", |seen| seen.taken_over.push("settle".to_owned())),
-            ("chats", |seen| seen.chats_booked.0 = 2),
-            ("chats", |seen| seen.chats_booked.1 = 0),
-            ("reports", |seen| seen.reports_booked = 7),
-            ("reports", |seen| seen.reports_booked = 4),
-            ("floods", |seen| _ = seen.met.remove(&Act::Events)),
+            ("quiet", |observations| observations.quiet_errors.push("503".to_owned())),
+            ("chats", |observations| observations.taken_over.push("settle".to_owned())),
+            ("chats", |observations| observations.chats_booked.0 = 2),
+            ("chats", |observations| observations.chats_booked.1 = 0),
+            ("reports", |observations| observations.reports_booked = 7),
+            ("reports", |observations| observations.reports_booked = 4),
+            ("floods", |observations| _ = observations.met.remove(&Act::Events)),
         ];
         for (check, spoil) in cases {
-            let mut seen = good.clone();
-            spoil(&mut seen);
-            assert_eq!(checks(&seen, &Evidence::default()), [check], "{seen:?}");
+            let mut observations = good.clone();
+            spoil(&mut observations);
+            assert_eq!(checks(&observations, &Evidence::default()), [check], "{observations:?}");
         }
         let mut audit = fixture::audit(1, 9);
         audit.violations.push("C1 does not hold".to_owned());

@@ -72,7 +72,7 @@ struct HostileTenant<'a> {
     quiet: &'a QuietTenant,
     client: Client,
     /// The results of its acts, which are judged at the end of the run.
-    seen: Observations,
+    observations: Observations,
     /// The number of names that it has made up.
     names: u64,
 }
@@ -82,8 +82,13 @@ pub async fn run(options: &Options) -> Result<Outcome, RunError> {
     let mut stage = Stage::start(&options.directory).await?;
     let quiet = QuietTenant::start(&stage).await?;
     let client = stage.client(&stage.hostile_key)?;
-    let mut hostile =
-        HostileTenant { stage: &stage, quiet: &quiet, client, seen: Observations::default(), names: 0 };
+    let mut hostile = HostileTenant {
+        stage: &stage,
+        quiet: &quiet,
+        client,
+        observations: Observations::default(),
+        names: 0,
+    };
     for turn in 1..=options.turns {
         // The quiet tenant runs alone.
         quiet.measure(false);
@@ -94,10 +99,10 @@ pub async fn run(options: &Options) -> Result<Outcome, RunError> {
         quiet.measure(true);
         let began = Instant::now();
         let mut rounds = 0;
-        let must_extend_turn = |seen: &Observations| {
-            turn == 1 && seen.incomplete_acts().next().is_some() && began.elapsed() < 3 * TIMEOUT
+        let must_extend_turn = |observations: &Observations| {
+            turn == 1 && observations.incomplete_acts().next().is_some() && began.elapsed() < 3 * TIMEOUT
         };
-        while rounds == 0 || began.elapsed() < options.turn || must_extend_turn(&hostile.seen) {
+        while rounds == 0 || began.elapsed() < options.turn || must_extend_turn(&hostile.observations) {
             // Past the length of the turn, only what has not met its share yet is tried again.
             hostile.round(rounds > 0 && began.elapsed() >= options.turn).await;
             rounds += 1;
@@ -109,16 +114,16 @@ pub async fn run(options: &Options) -> Result<Outcome, RunError> {
     }
 
     // Stop everything, and judge the observations.
-    let HostileTenant { client, mut seen, .. } = hostile;
+    let HostileTenant { client, mut observations, .. } = hostile;
     client.close().await;
-    let [alone, beside_hostile] = quiet.finish(&mut seen).await;
-    let evidence = stage.finish(&mut seen).await;
-    let findings = judge::judge(&seen, &evidence);
+    let [alone, beside_hostile] = quiet.finish(&mut observations).await;
+    let evidence = stage.finish(&mut observations).await;
+    let findings = judge::judge(&observations, &evidence);
     Ok(Outcome {
         verdict: Verdict::of(&findings),
         alone,
         beside_hostile,
-        acts: Act::ALL.iter().map(|act| (act.word(), seen.completed_count(*act))).collect(),
+        acts: Act::ALL.iter().map(|act| (act.word(), observations.completed_count(*act))).collect(),
         findings: findings.iter().map(|finding| format!("{}: {}", finding.check, finding.detail)).collect(),
     })
 }
@@ -126,7 +131,7 @@ pub async fn run(options: &Options) -> Result<Outcome, RunError> {
 impl HostileTenant<'_> {
     async fn round(&mut self, only_incomplete: bool) {
         for act in Act::ALL.iter().copied() {
-            if only_incomplete && self.seen.completed_count(act) > 0 {
+            if only_incomplete && self.observations.completed_count(act) > 0 {
                 continue;
             }
             let is_completed = match act {
@@ -145,7 +150,7 @@ impl HostileTenant<'_> {
                 Act::Tombstones | Act::Remembered => self.fill_the_book(act).await,
             };
             if is_completed {
-                self.seen.count_completed(act);
+                self.observations.count_completed(act);
                 self.quiet.wait_until_served().await;
             }
         }

@@ -72,14 +72,14 @@ impl QuietTenant {
     }
 
     /// Stops the tenant. Returns its latency without the hostile one, and with it.
-    pub(super) async fn finish(self, seen: &mut Observations) -> [Latencies; 2] {
+    pub(super) async fn finish(self, observations: &mut Observations) -> [Latencies; 2] {
         self.orders.is_over.store(true, Ordering::Relaxed);
         let failed = |error| Measurements {
             errors: vec![format!("its task has failed: {error}")],
             ..Measurements::default()
         };
         let Measurements { errors, times_us } = self.task.await.unwrap_or_else(failed);
-        seen.quiet_errors = errors;
+        observations.quiet_errors = errors;
         times_us.map(|times| {
             let percentiles_of = |kind: usize| Percentiles::of(times.iter().map(|both| both[kind]).collect());
             Latencies { calls: times.len() as u64, chat_us: percentiles_of(0), grpc_us: percentiles_of(1) }

@@ -153,11 +153,11 @@ impl Stage {
     }
 
     /// Stops the gateways, reads what the hostile tenant is charged, and collects the nodes' evidence.
-    pub(super) async fn finish(&mut self, seen: &mut Observations) -> Evidence {
+    pub(super) async fn finish(&mut self, observations: &mut Observations) -> Evidence {
         let mut mishaps = Vec::new();
         let began = Instant::now();
         // Gateways settle after the answer.
-        while let Err(problem) = self.read_booked(seen).await {
+        while let Err(problem) = self.read_booked(observations).await {
             if began.elapsed() > TIMEOUT {
                 mishaps.push(problem);
                 break;
@@ -172,18 +172,20 @@ impl Stage {
         collect(&self.cluster, &self.admin, &[], Vec::new(), mishaps).await
     }
 
-    async fn read_booked(&self, seen: &mut Observations) -> Result<(), String> {
+    async fn read_booked(&self, observations: &mut Observations) -> Result<(), String> {
         let quota = self.admin.quota(HOSTILE, None).await;
-        let lines = quota.map_err(|error| format!("the quota of {HOSTILE} cannot be read: {error}"))?.lines;
+        let balances =
+            quota.map_err(|error| format!("the quota of {HOSTILE} cannot be read: {error}"))?.lines;
         // Returns (used, held) of one limit on one route.
         let figures = |limit: &str, route: &str| {
-            let is_wanted_line =
-                |line: &&v1::QuotaLine| line.limit_id == limit && line.route.as_deref() == Some(route);
-            lines.iter().find(is_wanted_line).map_or((0, 0), |line| (line.used, line.held))
+            let is_wanted = |balance: &&v1::QuotaLine| {
+                balance.limit_id == limit && balance.route.as_deref() == Some(route)
+            };
+            balances.iter().find(is_wanted).map_or((0, 0), |balance| (balance.used, balance.held))
         };
         let (requests, held) = figures("requests", CHAT_ROUTE);
-        seen.chats_booked = (requests, figures("tokens", CHAT_ROUTE).0);
-        seen.reports_booked = figures("tokens", "reports").0;
+        observations.chats_booked = (requests, figures("tokens", CHAT_ROUTE).0);
+        observations.reports_booked = figures("tokens", "reports").0;
         if held == 0 { Ok(()) } else { Err(format!("{held} chats of {HOSTILE} were never settled")) }
     }
 }

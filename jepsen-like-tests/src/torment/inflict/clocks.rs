@@ -39,7 +39,7 @@ impl Nemesis<'_> {
     async fn set_clock(&mut self, node: u64, ahead_ms: i64) -> Result<(), RunError> {
         match self.cluster.clocks {
             Clocks::Library(_) => {
-                let path = self.cluster.seats[&node].clock();
+                let path = self.cluster.setups[&node].clock();
                 // The library may read the file at any time, so it is replaced as a whole.
                 let new = path.with_extension("new");
                 let seconds = format!("{:+.3}\n", ahead_ms as f64 / 1000.0);

@@ -70,7 +70,7 @@ impl Nemesis<'_> {
     /// A node finds a file of its data damaged. It may refuse to start, and then gets its undamaged data back.
     pub(in crate::torment) async fn damage_file(&mut self) -> Result<String, RunError> {
         let node = self.follower().await?;
-        let data = self.cluster.seats[&node].data();
+        let data = self.cluster.setups[&node].data();
         let spare = data.with_extension("spare");
         self.cluster.stop(node, TIMEOUT).await?;
         copy(&data, &spare).map_err(io_error(spare.display().to_string()))?;
@@ -89,7 +89,7 @@ impl Nemesis<'_> {
     /// A node's data is copied, and later put back.
     pub(in crate::torment) async fn put_back_old_copy(&mut self) -> Result<String, RunError> {
         let node = self.follower().await?;
-        let data = self.cluster.seats[&node].data();
+        let data = self.cluster.setups[&node].data();
         let spare = data.with_extension("spare");
         self.cluster.stop(node, TIMEOUT).await?;
         copy(&data, &spare).map_err(io_error(spare.display().to_string()))?;
@@ -107,7 +107,7 @@ impl Nemesis<'_> {
     /// A follower is lost with its disk, and a new node replaces it.
     pub(in crate::torment) async fn lose_disk(&mut self) -> Result<String, RunError> {
         let lost = self.follower().await?;
-        let data = self.cluster.seats[&lost].data();
+        let data = self.cluster.setups[&lost].data();
         self.cluster.kill(lost)?;
         remove(&data).map_err(io_error(data.display().to_string()))?;
         let new = self.cluster.replace(lost, TIMEOUT).await?;

@@ -34,11 +34,11 @@ impl Nemesis<'_> {
                 Ok(format!("{} {what}", name(&[node])))
             }
             FaultKind::Ring => {
-                let place = |node| nodes.iter().position(|other| *other == node).unwrap_or(0);
-                // Three nodes are in a line, since on a ring of three all are neighbours.
+                let position_of = |node| nodes.iter().position(|other| *other == node).unwrap_or(0);
+                // Three nodes are in a chain, since on a ring of three all are neighbours.
                 let is_closed = nodes.len() > 3;
                 self.cut(&nodes, |from, to| {
-                    let apart = place(from).abs_diff(place(to));
+                    let apart = position_of(from).abs_diff(position_of(to));
                     apart > 1 && !(is_closed && apart == nodes.len() - 1)
                 });
                 Ok(name(&nodes))

@@ -23,7 +23,7 @@ struct LineageDebt {
 /// The sums of debt. They can be rebuilt from the lineages.
 #[derive(Debug, Default)]
 pub(crate) struct Debts {
-    /// By the lineage's slot.
+    /// By the lineage's row index.
     lineages: BTreeMap<u32, LineageDebt>,
     /// By the tag of the limit.
     limits: BTreeMap<u32, DrainDebt>,
@@ -48,12 +48,12 @@ fn subtract<K: Ord>(sums: &mut BTreeMap<K, DrainDebt>, key: K, debt: u128) {
 
 impl Debts {
     /// Updates what a lineage owes. `row`: `None` once it is dropped.
-    pub(crate) fn set(&mut self, slot: u32, tag: u32, row: Option<&Lineage>) {
+    pub(crate) fn set(&mut self, row_index: u32, tag: u32, row: Option<&Lineage>) {
         let row = row.filter(|row| row.debt > 0);
         let after = row.map(|row| LineageDebt { tag, generation: row.debt_generation, debt: row.debt });
         let before = match after {
-            Some(after) => self.lineages.insert(slot, after),
-            None => self.lineages.remove(&slot),
+            Some(after) => self.lineages.insert(row_index, after),
+            None => self.lineages.remove(&row_index),
         };
         if before == after {
             return;
@@ -87,14 +87,14 @@ impl Debts {
 impl Book {
     /// Every lineage in debt.
     pub(crate) fn indebted_lineages(&self) -> impl Iterator<Item = &Lineage> {
-        self.derived.debts.lineages.keys().map(|slot| self.lineages.get(*slot))
+        self.derived.debts.lineages.keys().map(|row_index| self.lineages.get(*row_index))
     }
 
     /// Compares the sums with those of all rows.
     pub(crate) fn are_debts_right(&self) -> bool {
         let mut fresh = Debts::default();
-        for (slot, row) in self.lineages.iter() {
-            fresh.set(slot, self.lineages.tag(slot), Some(row));
+        for (row_index, row) in self.lineages.iter() {
+            fresh.set(row_index, self.lineages.tag(row_index), Some(row));
         }
         let kept = &self.derived.debts;
         (&fresh.lineages, &fresh.limits, &fresh.generations)

@@ -86,10 +86,10 @@ impl Book {
         {
             return None;
         }
-        let openings = &mut derived.openings;
+        let templates = &mut derived.templates;
         let active_versions = (header.generation, header.rules_version);
-        if std::mem::replace(&mut openings.valid_for, active_versions) != active_versions {
-            openings.clear();
+        if std::mem::replace(&mut templates.valid_for, active_versions) != active_versions {
+            templates.clear();
         }
         let tenant = key
             .tenant
@@ -100,7 +100,7 @@ impl Book {
             lineage: None,
             names_users: records().any(|record| !record.users.is_empty()),
         };
-        let template = openings
+        let template = templates
             .patterns
             .entry((tenant.cloned(), key.limit.clone(), hash_key_shape(key)))
             .or_insert_with(new);

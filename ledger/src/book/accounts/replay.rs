@@ -110,7 +110,7 @@ impl Book {
             }
 
             // No lineage is open. This change opens one if the limit exists after it.
-            let terms = match &change.news {
+            let terms = match &change.update {
                 TermsUpdate::Terms(terms) => terms.clone(),
                 TermsUpdate::Same if opened.is_err() => generations.terms_at(key, change.generation),
                 // The limit still does not exist.

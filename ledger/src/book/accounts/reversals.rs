@@ -4,7 +4,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::answer::Refusal;
 use crate::book::store::bytes::RowBytes;
-use crate::book::{Book, IdSlot};
+use crate::book::{Book, IdRow};
 use crate::ids::ReservationId;
 use crate::limits::REVERSED_BOOKINGS_MAX;
 use crate::unit::Unit;
@@ -13,8 +13,8 @@ use crate::usage::reversal::{OpenEnds, Part, ReversedBooking};
 impl Book {
     /// Whether a booking can still change: by the correction of its estimate, or by the decision on its dispute.
     pub fn open_ends(&self, id: ReservationId) -> OpenEnds {
-        let is_estimate = matches!(self.find_by_id(id), Some(IdSlot::Reservation(slot))
-            if self.reservations.get(slot).estimate().is_some_and(|estimate| estimate.correction.is_none()));
+        let is_estimate = matches!(self.find_by_id(id), Some(IdRow::Reservation(row_index))
+            if self.reservations.get(row_index).estimate().is_some_and(|estimate| estimate.correction.is_none()));
         OpenEnds { is_estimate, is_disputed: self.disputes.contains_key(&id) }
     }
 

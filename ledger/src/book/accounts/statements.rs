@@ -211,15 +211,15 @@ impl Book {
 
     /// Adds the closed accounts of a lineage that are not archived, and those that close on the way to now.
     fn collect_closed_accounts(&self, key: &Arc<LineageId>, now_ms: u64, statements: &mut EpochStatements) {
-        let Some(slot) = self.derived.find_lineage(&self.lineages, key.as_ref().into()) else { return };
-        let row = self.lineages.get(slot);
+        let Some(row_index) = self.derived.find_lineage(&self.lineages, key.as_ref().into()) else { return };
+        let row = self.lineages.get(row_index);
         let mut add_account = |account: &Account| {
             let Account { generation, epoch_start_ms, columns, .. } = account;
             if columns.is_active() {
                 add_account_columns(statements, key, row.unit, *epoch_start_ms, *generation, columns);
             }
         };
-        let closed = self.derived.closed_slots(slot, 0).rev().take(CLOSED_LOOKED_AT_MAX as usize);
+        let closed = self.derived.closed_indexes(row_index, 0).rev().take(CLOSED_LOOKED_AT_MAX as usize);
         closed.for_each(|closed| add_account(&self.closed.get(closed).account));
 
         // A query must not change the book, so a copy is advanced to now.
@@ -228,7 +228,7 @@ impl Book {
         // If epoch bounds are missing, the answer has only what is known.
         let _ = replayed.replay(
             now_ms,
-            self.held_on_earlier_accounts(slot, row),
+            self.held_on_earlier_accounts(row_index, row),
             &self.header,
             &self.generations,
             &self.calendars,

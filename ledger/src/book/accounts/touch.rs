@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::book::accounts::lineage::LineageOutput;
 use crate::book::plans::calendars::MissingEpochBounds;
-use crate::book::store::derived::IdSlot;
+use crate::book::store::derived::IdRow;
 use crate::book::{Book, BookReservation, CountChange, Legs};
 use crate::event::{Effect, EventKind};
 use crate::exact::{Exact, ExactSum};
@@ -16,43 +16,47 @@ use crate::usage::Content;
 
 impl Book {
     /// Brings a lineage to the book's clock. If this fails, the lineage is unchanged.
-    pub(crate) fn touch(&mut self, slot: u32) -> Result<(), MissingEpochBounds> {
+    pub(crate) fn touch(&mut self, row_index: u32) -> Result<(), MissingEpochBounds> {
         let now_ms = self.header.clock_ms;
         let generation = self.header.generation;
-        if self.note_lineage(slot).is_behind(now_ms, generation) { self.bring_to_now(slot) } else { Ok(()) }
+        if self.note_lineage(row_index).is_behind(now_ms, generation) {
+            self.bring_to_now(row_index)
+        } else {
+            Ok(())
+        }
     }
 
     #[inline(never)]
-    fn bring_to_now(&mut self, slot: u32) -> Result<(), MissingEpochBounds> {
+    fn bring_to_now(&mut self, row_index: u32) -> Result<(), MissingEpochBounds> {
         let now_ms = self.header.clock_ms;
         let generation = self.header.generation;
-        let row = self.lineages.get(slot);
+        let row = self.lineages.get(row_index);
         let held_before =
-            if row.seen_generation == generation { 0 } else { self.held_on_earlier_accounts(slot, row) };
+            if row.seen_generation == generation { 0 } else { self.held_on_earlier_accounts(row_index, row) };
         let sink = &mut self.derived.sink;
         let kept_values = row.keeps_its_values();
         // A refill cannot fail, so it changes the row directly. Any other update works on a copy, because the dates of
         // a period may be missing.
         if row.needs_only_refill(now_ms, generation) {
-            let row = self.lineages.get_mut(slot);
+            let row = self.lineages.get_mut(row_index);
             row.replay(now_ms, held_before, &self.header, &self.generations, &self.calendars, sink)?;
         } else {
             let seen = row.seen_generation;
             let mut copy = row.clone();
             let mut fresh = LineageOutput::default();
             copy.replay(now_ms, held_before, &self.header, &self.generations, &self.calendars, &mut fresh)?;
-            *self.lineages.get_mut(slot) = copy;
+            *self.lineages.get_mut(row_index) = copy;
             *sink = fresh;
             // `derived.seen` orders the lineages by the last generation that they have applied.
             if seen != generation {
-                self.derived.seen.cancel(seen, slot, slot);
-                self.derived.seen.schedule(generation, slot, slot, |slot| slot);
+                self.derived.seen.cancel(seen, row_index, row_index);
+                self.derived.seen.schedule(generation, row_index, row_index, |row_index| row_index);
             }
         }
-        self.store_lineage_output(slot);
+        self.store_lineage_output(row_index);
         // Debt or a boost kept the lineage's label values from expiring. Now they can expire.
-        if kept_values && !self.lineages.get(slot).keeps_its_values() {
-            self.schedule_check_at_value_end(slot);
+        if kept_values && !self.lineages.get(row_index).keeps_its_values() {
+            self.schedule_check_at_value_end(row_index);
         }
         Ok(())
     }
@@ -70,8 +74,8 @@ impl Book {
     fn drain_lineage_output(&mut self, lineage: u32) {
         if !self.derived.sink.closed.is_empty() {
             for (account, epoch_end_ms) in std::mem::take(&mut self.derived.sink.closed) {
-                let slot = self.closed.insert(ClosedAccount { lineage, account, epoch_end_ms });
-                self.derived.add_closed(self.closed.get(slot), slot);
+                let row_index = self.closed.insert(ClosedAccount { lineage, account, epoch_end_ms });
+                self.derived.add_closed(self.closed.get(row_index), row_index);
                 self.count_account(lineage, CountChange::Added);
             }
         }
@@ -111,15 +115,15 @@ impl Book {
     }
 
     /// The amounts that open reservations of the current epoch hold on earlier accounts of a lineage.
-    pub(crate) fn held_on_earlier_accounts(&self, slot: u32, lineage: &Lineage) -> u128 {
+    pub(crate) fn held_on_earlier_accounts(&self, row_index: u32, lineage: &Lineage) -> u128 {
         if lineage.legs == lineage.current.legs {
             return 0;
         }
-        let closed = self.derived.closed_slots(slot, lineage.epoch_first);
+        let closed = self.derived.closed_indexes(row_index, lineage.epoch_first);
         closed.map(|closed| self.closed.get(closed).account.columns.reserved).exact_sum()
     }
 
-    pub(crate) fn find_by_id(&self, id: ReservationId) -> Option<IdSlot> {
+    pub(crate) fn find_by_id(&self, id: ReservationId) -> Option<IdRow> {
         self.derived.find_id(&self.reservations, &self.tombstones, id)
     }
 
@@ -177,7 +181,7 @@ impl Book {
         }
         // This is rare, so the generation is looked up here.
         let generation = match self.find_by_id(id) {
-            Some(IdSlot::Reservation(slot)) => self.reservations.get(slot).generation,
+            Some(IdRow::Reservation(row_index)) => self.reservations.get(row_index).generation,
             _ => self.header.generation,
         };
         self.lineages.get_mut(leg.lineage).note_debt(debt_before, generation);
@@ -211,7 +215,7 @@ impl Book {
             let row = self.lineages.get_mut(leg.lineage);
             row.correct_current(before, actual, id, &mut self.derived.sink);
         } else {
-            let closed = self.find_closed_slot(leg);
+            let closed = self.find_closed_index(leg);
             self.note_closed(closed);
             let row = self.lineages.get_mut(leg.lineage);
             let account = &mut self.closed.get_mut(closed).account;
@@ -223,7 +227,7 @@ impl Book {
     }
 
     fn end_closed_leg(&mut self, leg: &Leg, spent: u64, id: ReservationId) -> u128 {
-        let closed = self.find_closed_slot(leg);
+        let closed = self.find_closed_index(leg);
         self.note_closed(closed);
         let row = self.lineages.get_mut(leg.lineage);
         let account = &mut self.closed.get_mut(closed).account;
@@ -231,9 +235,9 @@ impl Book {
         row.debt
     }
 
-    /// The slot of a leg's closed account.
-    pub(crate) fn find_closed_slot(&self, leg: &Leg) -> u32 {
-        match self.derived.closed_slot(leg.lineage, leg.account) {
+    /// The row index of a leg's closed account.
+    pub(crate) fn find_closed_index(&self, leg: &Leg) -> u32 {
+        match self.derived.closed_index(leg.lineage, leg.account) {
             Some(closed) => closed,
             None => panic!("a leg is on no account: lineage {} has no {}", leg.lineage, leg.account),
         }

@@ -17,7 +17,7 @@ use crate::book::plans::amounts::AmountRows;
 use crate::book::plans::generations::PlanVersion;
 use crate::book::reservations::AllReservations;
 use crate::book::reservations::shadow::{Shadows, hash_shadow};
-use crate::book::store::derived::{IdSlot, Tally};
+use crate::book::store::derived::{IdRow, Tally};
 use crate::book::store::hashing::{hash_calendar, hash_freeze, hash_header, hash_plan, hash_tenant};
 use crate::book::store::shared_map::SharedMap;
 use crate::book::store::table::AllRows;
@@ -58,13 +58,13 @@ impl Findings {
     fn check_equal<T: PartialEq + std::fmt::Debug>(
         &mut self,
         rule: ViolatedRule,
-        place: impl FnOnce() -> String,
+        location: impl FnOnce() -> String,
         what: &str,
         (stored, computed): (T, T),
     ) {
         if stored != computed {
             let detail = format!("{what}: the book has {stored:?}, its rows give {computed:?}");
-            self.add(Some(Violation { rule, place: place(), detail }));
+            self.add(Some(Violation { rule, place: location(), detail }));
         }
     }
 }
@@ -85,7 +85,7 @@ struct LegSums {
     disputed: u128,
 }
 
-/// The key is (slot of the lineage, account number).
+/// The key is (row index of the lineage, account number).
 type LegSumsByAccount = BTreeMap<(u32, u32), LegSums>;
 
 impl Book {
@@ -131,22 +131,28 @@ impl Book {
         }
     }
 
-    /// Compares the indexes of ids and keys and the timers with at most `slots_max` slots of the rows, from slot `from` on. Returns the
-    /// differences and the slot to continue from; `None`: all slots are done.
-    pub fn audit_index(&self, from: u32, slots_max: u32) -> (Vec<Violation>, Option<u32>) {
+    /// Compares the indexes of ids and keys and the timers with the rows, for at most `rows_max` row indexes from
+    /// `from` on. Returns the differences and the row index to continue from; `None`: all rows are done.
+    pub fn audit_index(&self, from: u32, rows_max: u32) -> (Vec<Violation>, Option<u32>) {
         let mut findings = Findings::default();
-        let slots = self.reservations.slots().max(self.tombstones.slots()).max(self.lineages.slots());
-        let end = from.saturating_add(slots_max).min(slots);
+        let table_end =
+            self.reservations.index_end().max(self.tombstones.index_end()).max(self.lineages.index_end());
+        let end = from.saturating_add(rows_max).min(table_end);
         let mut key_violations = Vec::new();
-        let mut check_slot = |id: ReservationId, found: IdSlot| {
-            let place = || format!("reservation {id}");
-            findings.check_equal(ViolatedRule::Index, place, "its slot", (self.find_by_id(id), Some(found)));
+        let mut check_id = |id: ReservationId, found: IdRow| {
+            let location = || format!("reservation {id}");
+            findings.check_equal(
+                ViolatedRule::Index,
+                location,
+                "its slot",
+                (self.find_by_id(id), Some(found)),
+            );
         };
-        for slot in from..end {
-            if let Some(row) = self.reservations.find(slot) {
-                check_slot(row.id, IdSlot::Reservation(slot));
+        for row_index in from..end {
+            if let Some(row) = self.reservations.find(row_index) {
+                check_id(row.id, IdRow::Reservation(row_index));
                 let key = row.key().map(|key| (&row.hold.subject.tenant, key));
-                if key.is_some_and(|(tenant, key)| self.find_key(tenant, key) != Some(slot)) {
+                if key.is_some_and(|(tenant, key)| self.find_key(tenant, key) != Some(row_index)) {
                     key_violations.push(Violation {
                         rule: ViolatedRule::Index,
                         place: format!("reservation {}", row.id),
@@ -154,40 +160,41 @@ impl Book {
                     });
                 }
             }
-            if let Some(row) = self.tombstones.find(slot) {
-                check_slot(row.id, IdSlot::Tombstone(slot));
+            if let Some(row) = self.tombstones.find(row_index) {
+                check_id(row.id, IdRow::Tombstone(row_index));
             }
         }
         key_violations.into_iter().for_each(|violation| findings.add(Some(violation)));
-        (from..end).for_each(|slot| findings.add(self.check_timers(slot)));
-        (findings.violations, (end < slots).then_some(end))
+        (from..end).for_each(|row_index| findings.add(self.check_timers(row_index)));
+        (findings.violations, (end < table_end).then_some(end))
     }
 }
 
 impl Book {
-    /// Reports a violation if the row in this slot has a due time but no timer.
-    fn check_timers(&self, slot: u32) -> Option<Violation> {
+    /// Reports a violation if the row at this index has a due time but no timer.
+    fn check_timers(&self, row_index: u32) -> Option<Violation> {
         let timers = &self.derived;
-        let missing = |place: String| Violation {
+        let missing = |location: String| Violation {
             rule: ViolatedRule::Index,
-            place,
+            place: location,
             detail: "it is due at some time, but has no timer".to_owned(),
         };
-        if let Some(row) = self.reservations.find(slot)
+        if let Some(row) = self.reservations.find(row_index)
             && row
                 .due_ms()
-                .is_some_and(|at_ms| !timers.reservation_timers.has(at_ms, row.id.to_sort_key(), slot))
+                .is_some_and(|at_ms| !timers.reservation_timers.has(at_ms, row.id.to_sort_key(), row_index))
         {
             return Some(missing(format!("reservation {}", row.id)));
         }
-        if let Some(row) = self.tombstones.find(slot)
-            && !timers.tombstone_timers.has(row.forget_at_ms, row.id.to_sort_key(), slot)
+        if let Some(row) = self.tombstones.find(row_index)
+            && !timers.tombstone_timers.has(row.forget_at_ms, row.id.to_sort_key(), row_index)
         {
             return Some(missing(format!("tombstone {}", row.id)));
         }
-        let row = self.lineages.find(slot)?;
-        let has_drop_timer = row.drop_at_ms.is_none_or(|at_ms| timers.lineage_timers.has(at_ms, slot, slot));
-        let is_in_seen_index = timers.seen.has(row.seen_generation, slot, slot);
+        let row = self.lineages.find(row_index)?;
+        let has_drop_timer =
+            row.drop_at_ms.is_none_or(|at_ms| timers.lineage_timers.has(at_ms, row_index, row_index));
+        let is_in_seen_index = timers.seen.has(row.seen_generation, row_index, row_index);
         (!has_drop_timer || !is_in_seen_index).then(|| missing(row.key.to_string()))
     }
 }
@@ -350,8 +357,8 @@ impl BookRows<'_> {
             closed_by_lineage.entry(row.lineage).or_default().push(&row.account);
         }
 
-        for (slot, row) in self.lineages.iter() {
-            let mut earlier = closed_by_lineage.remove(&slot).unwrap_or_default();
+        for (row_index, row) in self.lineages.iter() {
+            let mut earlier = closed_by_lineage.remove(&row_index).unwrap_or_default();
             earlier.sort_by_key(|account| account.number);
             if row.key.lane == Lane::Shadow {
                 shadow_accounts.increase(earlier.len().plus(1));
@@ -360,17 +367,17 @@ impl BookRows<'_> {
             audit_lineage(row, &earlier, findings);
             let mut in_open_shards = 0;
             for account in earlier.iter().copied().chain([&row.current]) {
-                let leg_sums = by_account.get(&(slot, account.number)).copied().unwrap_or_default();
+                let leg_sums = by_account.get(&(row_index, account.number)).copied().unwrap_or_default();
                 audit_account(row, account, &leg_sums, findings);
                 if row.is_in_running_epoch(account.number) {
                     in_open_shards.increase(leg_sums.in_open_shards);
                 }
                 sums[row.unit as usize].add(&account.columns);
             }
-            let place = || row.key.to_string();
+            let location = || row.key.to_string();
             findings.check_equal(
                 ViolatedRule::C10,
-                place,
+                location,
                 "in unclosed shards",
                 (row.in_shards, in_open_shards),
             );
@@ -383,10 +390,10 @@ impl BookRows<'_> {
         );
 
         // Each lineage has taken its closed accounts out of the map. Those that remain have no lineage.
-        for slot in closed_by_lineage.into_keys() {
+        for row_index in closed_by_lineage.into_keys() {
             findings.add(Some(Violation {
                 rule: ViolatedRule::Index,
-                place: format!("lineage slot {slot}"),
+                place: format!("lineage slot {row_index}"),
                 detail: "closed accounts refer to it, but it is vacant".to_owned(),
             }));
         }
@@ -444,17 +451,17 @@ impl BookRows<'_> {
 
 /// Checks the sums that a lineage keeps over its accounts, and C9 on the accounts that are still there.
 fn audit_lineage(row: &Lineage, earlier: &[&Account], findings: &mut Findings) {
-    let place = || row.key.to_string();
+    let location = || row.key.to_string();
     let sum_debt = |accounts: &mut dyn Iterator<Item = &Account>| -> i128 {
         accounts.map(|account| account.columns.debt()).exact_sum()
     };
     let all = row.archived_debt.plus(sum_debt(&mut earlier.iter().copied())).plus(row.current.columns.debt());
-    findings.check_equal(ViolatedRule::Index, place, "its debt", (row.debt as i128, all));
+    findings.check_equal(ViolatedRule::Index, location, "its debt", (row.debt as i128, all));
     let epoch_accounts = || earlier.iter().copied().filter(|account| row.is_in_running_epoch(account.number));
     let used: i128 = epoch_accounts().map(|account| account.columns.used()).exact_sum();
     findings.check_equal(
         ViolatedRule::C7,
-        place,
+        location,
         "the usage of earlier accounts",
         (row.past_used, used.plus(row.archived_used)),
     );
@@ -463,13 +470,13 @@ fn audit_lineage(row: &Lineage, earlier: &[&Account], findings: &mut Findings) {
         let debt = sum_debt(&mut epoch_accounts());
         findings.check_equal(
             ViolatedRule::C7,
-            place,
+            location,
             "the debt of the epoch's earlier accounts",
             (row.past_debt, debt),
         );
     }
     let legs: u32 = earlier.iter().map(|account| account.legs).exact_sum().plus(row.current.legs);
-    findings.check_equal(ViolatedRule::Index, place, "its number of legs", (row.legs, legs));
+    findings.check_equal(ViolatedRule::Index, location, "its number of legs", (row.legs, legs));
     let accounts: Vec<&Account> = earlier.iter().copied().chain([&row.current]).collect();
     for violation in check_carried(row, &accounts) {
         findings.add(Some(violation));
@@ -478,18 +485,18 @@ fn audit_lineage(row: &Lineage, earlier: &[&Account], findings: &mut Findings) {
 
 /// Checks the equation of one account, and compares its columns with the legs on it.
 fn audit_account(row: &Lineage, account: &Account, leg_sums: &LegSums, findings: &mut Findings) {
-    let place = || format!("{} account {}", row.key, account.number);
-    findings.add(check_equation(&account.columns, &place));
+    let location = || format!("{} account {}", row.key, account.number);
+    findings.add(check_equation(&account.columns, &location));
     let reserved = account.columns.reserved;
-    findings.check_equal(ViolatedRule::C4, place, "reserved", (reserved, leg_sums.open));
-    findings.check_equal(ViolatedRule::Index, place, "its number of legs", (account.legs, leg_sums.legs));
+    findings.check_equal(ViolatedRule::C4, location, "reserved", (reserved, leg_sums.open));
+    findings.check_equal(ViolatedRule::Index, location, "its number of legs", (account.legs, leg_sums.legs));
     let Columns { disputed, confirmed, voided, .. } = account.columns;
     findings.check_equal(
         ViolatedRule::C13,
-        place,
+        location,
         "disputed",
         (disputed, leg_sums.disputed.plus(confirmed).plus(voided)),
     );
     let to_shards = leg_sums.in_shards.plus(account.shards_past);
-    findings.check_equal(ViolatedRule::C5, place, "to_shards", (account.columns.to_shards, to_shards));
+    findings.check_equal(ViolatedRule::C5, location, "to_shards", (account.columns.to_shards, to_shards));
 }

@@ -10,8 +10,8 @@ use crate::record::{Account, Lineage};
 pub(crate) fn check_carried(row: &Lineage, accounts: &[&Account]) -> Vec<Violation> {
     let mut violations = Vec::new();
     let mut add_violation = |account: &Account, detail: String| {
-        let place = format!("{} account {}", row.key, account.number);
-        violations.push(Violation { rule: ViolatedRule::C9, place, detail });
+        let location = format!("{} account {}", row.key, account.number);
+        violations.push(Violation { rule: ViolatedRule::C9, place: location, detail });
     };
     check_openings(accounts, &mut add_violation);
     check_closed_accounts(row, accounts, &mut add_violation);

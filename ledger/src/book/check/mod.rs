@@ -22,16 +22,16 @@ const LINEAR_SEARCH_MAX: usize = 32;
 #[derive(Debug, Default)]
 pub(crate) struct TouchedAccounts {
     lineages: Vec<TouchedLineage>,
-    /// The slots in `lineages`, if there are more than [`LINEAR_SEARCH_MAX`].
-    slots: BTreeSet<u32>,
-    /// Closed accounts, each with its slot.
+    /// The row indexes in `lineages`, if there are more than [`LINEAR_SEARCH_MAX`].
+    row_indexes: BTreeSet<u32>,
+    /// Closed accounts, each with its row index.
     closed: Vec<(u32, SavedColumns)>,
 }
 
 /// The state of a lineage before the running command.
 #[derive(Debug)]
 struct TouchedLineage {
-    slot: u32,
+    row_index: u32,
     /// The number of its current account.
     number: u32,
     was_indebted: bool,
@@ -96,27 +96,27 @@ fn to_compact(columns: &Columns) -> Option<CompactColumns> {
 }
 
 impl TouchedAccounts {
-    fn contains(&self, slot: u32) -> bool {
-        match self.slots.is_empty() {
-            true => self.lineages.iter().any(|saved| saved.slot == slot),
-            false => self.slots.contains(&slot),
+    fn contains(&self, row_index: u32) -> bool {
+        match self.row_indexes.is_empty() {
+            true => self.lineages.iter().any(|saved| saved.row_index == row_index),
+            false => self.row_indexes.contains(&row_index),
         }
     }
 
     fn push(&mut self, lineage: TouchedLineage) {
-        let slot = lineage.slot;
+        let row_index = lineage.row_index;
         self.lineages.push(lineage);
-        if !self.slots.is_empty() {
-            self.slots.insert(slot);
+        if !self.row_indexes.is_empty() {
+            self.row_indexes.insert(row_index);
         } else if self.lineages.len() > LINEAR_SEARCH_MAX {
-            self.slots.extend(self.lineages.iter().map(|saved| saved.slot));
+            self.row_indexes.extend(self.lineages.iter().map(|saved| saved.row_index));
         }
     }
 
     fn clear(&mut self) {
         self.lineages.clear();
-        if !self.slots.is_empty() {
-            self.slots.clear();
+        if !self.row_indexes.is_empty() {
+            self.row_indexes.clear();
         }
         self.closed.clear();
     }
@@ -125,25 +125,25 @@ impl TouchedAccounts {
 impl Book {
     /// Records a lineage that a command is about to touch, and returns it.
     #[inline]
-    pub(crate) fn note_lineage(&mut self, slot: u32) -> &Lineage {
+    pub(crate) fn note_lineage(&mut self, row_index: u32) -> &Lineage {
         let touched = &mut self.derived.touched;
-        let row = self.lineages.get(slot);
-        if !touched.contains(slot) {
+        let row = self.lineages.get(row_index);
+        if !touched.contains(row_index) {
             let number = row.current.number;
             let was_indebted = row.debt > 0;
             let could_wake = row.may_wake();
             let before = SavedColumns::new(&row.current.columns);
-            touched.push(TouchedLineage { slot, number, was_indebted, could_wake, before });
+            touched.push(TouchedLineage { row_index, number, was_indebted, could_wake, before });
         }
         row
     }
 
     /// Records a lineage that a command opened.
-    pub(crate) fn note_opened(&mut self, slot: u32) {
-        let number = self.lineages.get(slot).current.number;
+    pub(crate) fn note_opened(&mut self, row_index: u32) {
+        let number = self.lineages.get(row_index).current.number;
         let before = SavedColumns::NEW_ACCOUNT;
         self.derived.touched.push(TouchedLineage {
-            slot,
+            row_index,
             number,
             was_indebted: false,
             could_wake: false,
@@ -151,9 +151,9 @@ impl Book {
         });
     }
 
-    pub(crate) fn note_closed(&mut self, slot: u32) {
-        let before = SavedColumns::new(&self.closed.get(slot).account.columns);
-        self.derived.touched.closed.push((slot, before));
+    pub(crate) fn note_closed(&mut self, row_index: u32) {
+        let before = SavedColumns::new(&self.closed.get(row_index).account.columns);
+        self.derived.touched.closed.push((row_index, before));
     }
 
     /// Finishes a command or a piece of timer work: checks the accounts that it touched, and does what follows from their changes.
@@ -164,7 +164,7 @@ impl Book {
         if !self.derived.touched.lineages.is_empty() || !self.derived.touched.closed.is_empty() {
             let mut touched = std::mem::take(&mut self.derived.touched);
             touched.lineages.iter().for_each(|saved| self.finish_lineage(saved));
-            touched.closed.iter().for_each(|(slot, before)| self.finish_closed(*slot, before));
+            touched.closed.iter().for_each(|(row_index, before)| self.finish_closed(*row_index, before));
             touched.clear();
             self.derived.touched = touched;
         }
@@ -182,14 +182,14 @@ impl Book {
     #[inline]
     fn finish_lineage(&mut self, saved: &TouchedLineage) {
         let tally = &mut self.derived.tally;
-        let Some(row) = self.lineages.find(saved.slot) else {
+        let Some(row) = self.lineages.find(saved.row_index) else {
             tally.indebted.decrease(u64::from(saved.was_indebted));
-            return self.schedule_wake(saved.slot);
+            return self.schedule_wake(saved.row_index);
         };
         let new_account = SavedColumns::NEW_ACCOUNT;
         let before = if row.current.number == saved.number { &saved.before } else { &new_account };
-        let place = || format!("{} account {}", row.key, row.current.number);
-        assert_columns(before, &row.current.columns, &place);
+        let location = || format!("{} account {}", row.key, row.current.number);
+        assert_columns(before, &row.current.columns, &location);
         if let Some(violation) = check_terms(row) {
             panic!("{violation}");
         }
@@ -201,21 +201,21 @@ impl Book {
         let is_debt_generation_right = (row.debt > 0) == (row.debt_generation > 0);
         if row.ladder.is_some() {
             let has_spent = row.current.columns.spent > before.spent();
-            self.announce_crossings(saved.slot, has_spent);
+            self.announce_crossings(saved.row_index, has_spent);
         }
         if !is_debt_generation_right {
-            self.update_debt_generation(saved.slot);
+            self.update_debt_generation(saved.row_index);
         }
         if may_wake {
-            self.schedule_wake(saved.slot);
+            self.schedule_wake(saved.row_index);
         }
     }
 
-    fn finish_closed(&mut self, slot: u32, before: &SavedColumns) {
-        let Some(row) = self.closed.find(slot) else { return };
+    fn finish_closed(&mut self, row_index: u32, before: &SavedColumns) {
+        let Some(row) = self.closed.find(row_index) else { return };
         let lineage = self.lineages.get(row.lineage);
-        let place = || format!("{} closed account {}", lineage.key, row.account.number);
-        assert_columns(before, &row.account.columns, &place);
+        let location = || format!("{} closed account {}", lineage.key, row.account.number);
+        assert_columns(before, &row.account.columns, &location);
         let held = &mut self.derived.tally.held_on_accounts[lineage.unit as usize];
         *held = (*held).plus(row.account.columns.reserved).minus(before.reserved());
     }
@@ -223,9 +223,9 @@ impl Book {
 
 /// Panics if the account equation (C1) is violated, or if a column has shrunk that may only grow (C3).
 #[inline]
-fn assert_columns(before: &SavedColumns, after: &Columns, place: &dyn Fn() -> String) {
+fn assert_columns(before: &SavedColumns, after: &Columns, location: &dyn Fn() -> String) {
     if !passes_fast_check(before, after)
-        && let Some(violation) = check_columns_in_full(before, after, place)
+        && let Some(violation) = check_columns_in_full(before, after, location)
     {
         panic!("{violation}");
     }
@@ -237,9 +237,9 @@ fn assert_columns(before: &SavedColumns, after: &Columns, place: &dyn Fn() -> St
 fn check_columns_in_full(
     before: &SavedColumns,
     after: &Columns,
-    place: &dyn Fn() -> String,
+    location: &dyn Fn() -> String,
 ) -> Option<Violation> {
-    check_growth(&before.columns(), after, place).or_else(|| check_equation(after, place))
+    check_growth(&before.columns(), after, location).or_else(|| check_equation(after, location))
 }
 
 /// Fast check of C1 and C3. True: both hold. False: the full check has to decide.
@@ -258,26 +258,26 @@ fn passes_fast_check(before: &SavedColumns, after: &Columns) -> bool {
 impl Book {
     /// Updates the generation that a lineage's debt belongs to. Repaid debt has no generation. Debt that no settlement caused
     /// gets the active generation.
-    fn update_debt_generation(&mut self, slot: u32) {
+    fn update_debt_generation(&mut self, row_index: u32) {
         let generation = self.header.generation;
-        let row = self.lineages.get_mut(slot);
+        let row = self.lineages.get_mut(row_index);
         row.debt_generation = if row.debt > 0 { generation } else { 0 };
     }
 }
 
 /// C1: the sources of an account equal its uses.
-pub(crate) fn check_equation(columns: &Columns, place: &dyn Fn() -> String) -> Option<Violation> {
+pub(crate) fn check_equation(columns: &Columns, location: &dyn Fn() -> String) -> Option<Violation> {
     let sources = columns.sources();
     let uses = columns.uses();
     (sources != uses).then(|| Violation {
         rule: ViolatedRule::C1,
-        place: place(),
+        place: location(),
         detail: format!("{sources} came in, but {uses} are accounted for: {}", format_columns(columns)),
     })
 }
 
 /// C3: every column but `available` and `reserved` only grows.
-fn check_growth(before: &Columns, after: &Columns, place: &dyn Fn() -> String) -> Option<Violation> {
+fn check_growth(before: &Columns, after: &Columns, location: &dyn Fn() -> String) -> Option<Violation> {
     // Without branches, which is faster: all comparisons are nearly always true.
     let none_shrank = (after.opening >= before.opening)
         & (after.refilled >= before.refilled)
@@ -296,24 +296,24 @@ fn check_growth(before: &Columns, after: &Columns, place: &dyn Fn() -> String) -
         & (after.disputed >= before.disputed)
         & (after.confirmed >= before.confirmed)
         & (after.voided >= before.voided);
-    if none_shrank { None } else { find_shrunk_column(before, after, place) }
+    if none_shrank { None } else { find_shrunk_column(before, after, location) }
 }
 
-fn find_shrunk_column(before: &Columns, after: &Columns, place: &dyn Fn() -> String) -> Option<Violation> {
+fn find_shrunk_column(before: &Columns, after: &Columns, location: &dyn Fn() -> String) -> Option<Violation> {
     let before = before.list_with_names().into_iter().zip(after.list_with_names());
     let mut pairs = before.filter(|((name, _), _)| !matches!(*name, "available" | "reserved"));
     let ((name, before), (_, after)) = pairs.find(|((_, before), (_, after))| after < before)?;
     Some(Violation {
         rule: ViolatedRule::C3,
-        place: place(),
+        place: location(),
         detail: format!("{name} shrank from {before} to {after}"),
     })
 }
 
 /// C1, C6, C7 and the cap of C8 on a lineage's current account.
 pub(crate) fn check_lineage(row: &Lineage) -> Option<Violation> {
-    let place = || format!("{} account {}", row.key, row.current.number);
-    check_equation(&row.current.columns, &place).or_else(|| check_terms(row))
+    let location = || format!("{} account {}", row.key, row.current.number);
+    check_equation(&row.current.columns, &location).or_else(|| check_terms(row))
 }
 
 /// Checks `available`: it is 0 while there is debt (C6), follows from allowance and usage (C7), and is at most a
@@ -321,8 +321,8 @@ pub(crate) fn check_lineage(row: &Lineage) -> Option<Violation> {
 #[inline]
 fn check_terms(row: &Lineage) -> Option<Violation> {
     let available = row.current.columns.available;
-    let place = || format!("{} account {}", row.key, row.current.number);
-    let violation = |rule, detail| Some(Violation { rule, place: place(), detail });
+    let location = || format!("{} account {}", row.key, row.current.number);
+    let violation = |rule, detail| Some(Violation { rule, place: location(), detail });
     if row.debt > 0 && available > 0 {
         let detail = format!("debt {} and available {available}", row.debt);
         return violation(ViolatedRule::C6, detail);
@@ -382,9 +382,10 @@ mod tests {
             |columns| &mut columns.voided,
         ];
         let amounts = [0, 1, 29, 31, 1 << 61, 1 << 62, 1 << 63, 1 << 64, (1 << 64) + 30, 1 << 100];
-        let place = String::new;
-        let passes_full =
-            |before: &SavedColumns, after: &Columns| check_columns_in_full(before, after, &place).is_none();
+        let location = String::new;
+        let passes_full = |before: &SavedColumns, after: &Columns| {
+            check_columns_in_full(before, after, &location).is_none()
+        };
         let mut compact = 0;
         for (first, second) in (0..19).flat_map(|first| (0..19).map(move |second| (first, second))) {
             for (one, other) in amounts.iter().flat_map(|one| amounts.iter().map(move |other| (*one, *other)))

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::book::accounts::lineage::{LineageOutput, build_statement};
 use crate::book::reservations::judge::find_refill_time;
 use crate::book::store::prefetch::next_group;
-use crate::book::{Book, BookReservation, CountChange, IdSlot, MissingEpochBounds, RowKind};
+use crate::book::{Book, BookReservation, CountChange, IdRow, MissingEpochBounds, RowKind};
 use crate::exact::Exact;
 use crate::limits::{DROP_AGAIN_MS, ID_AHEAD_MS, PLANS_KEPT_MAX};
 use crate::plan::Rule;
@@ -19,20 +19,20 @@ use crate::rules::{BOUNDED_WORK, SHORT_ENTRIES};
 impl Book {
     /// Forgets an ended reservation. False: its id is not below the id floor yet and would count as new, so the reservation is
     /// kept longer.
-    pub(crate) fn forget_reservation(&mut self, slot: u32, mut row: BookReservation) -> bool {
+    pub(crate) fn forget_reservation(&mut self, row_index: u32, mut row: BookReservation) -> bool {
         if row.id.time_ms() >= self.header.id_floor_ms {
             let at_ms = self.postponed_forget_time_ms(row.id.time_ms());
             if let Some(ended) = row.ended.as_mut() {
                 ended.forget_at_ms = at_ms;
             }
-            self.reservations.put(slot, &row);
-            self.schedule_reservation_timer(slot, &row);
+            self.reservations.put(row_index, &row);
+            self.schedule_reservation_timer(row_index, &row);
             return false;
         }
-        self.derived.remove_id(row.id, IdSlot::Reservation(slot));
-        self.derived.keys.remove(&row, slot);
-        self.derived.holds.remove(&row.hold, slot);
-        self.reservations.remove(slot, &row);
+        self.derived.remove_id(row.id, IdRow::Reservation(row_index));
+        self.derived.keys.remove(&row, row_index);
+        self.derived.holds.remove(&row.hold, row_index);
+        self.reservations.remove(row_index, &row);
         self.derived.sums.remove_reservation(&row);
         self.derived.tally.decrement(row.state);
         self.derived.shares.count_reservation(&row, CountChange::Removed);
@@ -64,38 +64,38 @@ impl Book {
     }
 
     /// Schedules the next check whether a lineage without legs may be dropped.
-    pub(crate) fn schedule_drop(&mut self, slot: u32) {
+    pub(crate) fn schedule_drop(&mut self, row_index: u32) {
         let now_ms = self.header.clock_ms;
-        self.cancel_drop(slot);
-        let row = self.lineages.get_mut(slot);
+        self.cancel_drop(row_index);
+        let row = self.lineages.get_mut(row_index);
         if row.legs > 0 {
             return;
         }
         // The check comes earlier if one of the lineage's label values may end earlier.
         let at_ms = drop_time_ms(row, now_ms)
-            .min(self.next_value_end_ms(slot, 0).map_or(u64::MAX, |end_ms| end_ms.max(now_ms)));
-        self.lineages.get_mut(slot).drop_at_ms = Some(at_ms);
-        self.derived.lineage_timers.schedule(at_ms, slot, slot, |slot| slot);
+            .min(self.next_value_end_ms(row_index, 0).map_or(u64::MAX, |end_ms| end_ms.max(now_ms)));
+        self.lineages.get_mut(row_index).drop_at_ms = Some(at_ms);
+        self.derived.lineage_timers.schedule(at_ms, row_index, row_index, |row_index| row_index);
     }
 
     /// Cancels the check that `schedule_drop` has scheduled. Call it before the lineage gets a leg.
-    pub(crate) fn cancel_drop(&mut self, slot: u32) {
-        if let Some(at_ms) = self.lineages.get(slot).drop_at_ms {
-            self.derived.lineage_timers.cancel(at_ms, slot, slot);
+    pub(crate) fn cancel_drop(&mut self, row_index: u32) {
+        if let Some(at_ms) = self.lineages.get(row_index).drop_at_ms {
+            self.derived.lineage_timers.cancel(at_ms, row_index, row_index);
         }
     }
 
     /// Archives the closed account if this was the last leg on it.
     fn forget_closed_leg(&mut self, leg: &Leg) {
-        let Some(slot) = self.derived.closed_slot(leg.lineage, leg.account) else {
+        let Some(row_index) = self.derived.closed_index(leg.lineage, leg.account) else {
             panic!("a remembered leg has no account {} in lineage {}", leg.account, leg.lineage);
         };
-        let account = &mut self.closed.get_mut(slot).account;
+        let account = &mut self.closed.get_mut(row_index).account;
         account.legs.decrease(1);
         if account.legs > 0 {
             return;
         }
-        let closed = self.closed.remove(slot);
+        let closed = self.closed.remove(row_index);
         self.derived.remove_closed(&closed);
         self.count_account(leg.lineage, CountChange::Removed);
         let row = self.lineages.get_mut(leg.lineage);
@@ -105,35 +105,35 @@ impl Book {
     }
 
     /// Adds a tombstone to the indexes. Its row must be in the table already.
-    pub(crate) fn index_tombstone(&mut self, slot: u32) {
-        let Tombstone { id, tenant, .. } = self.tombstones.get(slot);
-        self.derived.add_id(*id, IdSlot::Tombstone(slot));
+    pub(crate) fn index_tombstone(&mut self, row_index: u32) {
+        let Tombstone { id, tenant, .. } = self.tombstones.get(row_index);
+        self.derived.add_id(*id, IdRow::Tombstone(row_index));
         self.derived.shares.count(tenant.as_ref(), RowKind::Reservation, CountChange::Added);
-        self.schedule_tombstone(slot);
+        self.schedule_tombstone(row_index);
     }
 
-    fn schedule_tombstone(&mut self, slot: u32) {
+    fn schedule_tombstone(&mut self, row_index: u32) {
         let tombstones = &self.tombstones;
-        let Tombstone { id, forget_at_ms, .. } = tombstones.get(slot);
-        let sort_key = |slot| tombstones.get(slot).id.to_sort_key();
-        self.derived.tombstone_timers.schedule(*forget_at_ms, id.to_sort_key(), slot, sort_key);
+        let Tombstone { id, forget_at_ms, .. } = tombstones.get(row_index);
+        let sort_key = |row_index| tombstones.get(row_index).id.to_sort_key();
+        self.derived.tombstone_timers.schedule(*forget_at_ms, id.to_sort_key(), row_index, sort_key);
     }
 
     pub(crate) fn forget_tombstones(&mut self, now_ms: u64) {
         let tombstones = &self.tombstones;
-        let sort_key = |slot| tombstones.get(slot).id.to_sort_key();
+        let sort_key = |row_index| tombstones.get(row_index).id.to_sort_key();
         let most = self.timer_work_limits().plain_rows;
         let due = self.derived.tombstone_timers.take_due(now_ms, most, sort_key);
-        for slot in due {
-            let id = self.tombstones.get(slot).id;
+        for row_index in due {
+            let id = self.tombstones.get(row_index).id;
             if id.time_ms() >= self.header.id_floor_ms {
                 let at_ms = self.postponed_forget_time_ms(id.time_ms());
-                self.tombstones.get_mut(slot).forget_at_ms = at_ms;
-                self.schedule_tombstone(slot);
+                self.tombstones.get_mut(row_index).forget_at_ms = at_ms;
+                self.schedule_tombstone(row_index);
                 continue;
             }
-            self.derived.remove_id(id, IdSlot::Tombstone(slot));
-            let Tombstone { tenant, .. } = self.tombstones.remove(slot);
+            self.derived.remove_id(id, IdRow::Tombstone(row_index));
+            let Tombstone { tenant, .. } = self.tombstones.remove(row_index);
             self.derived.shares.count(tenant.as_ref(), RowKind::Reservation, CountChange::Removed);
             self.derived.work.forgotten.increase(1);
         }
@@ -143,17 +143,17 @@ impl Book {
     /// it has replayed `replays_max` plans and records, and the next entry goes on. Returns how many lineages it has checked.
     pub(crate) fn drop_due_lineages(&mut self, now_ms: u64, most: usize, replays_max: usize) -> usize {
         let is_bounded = self.header.rules_version >= BOUNDED_WORK;
-        let mut due = self.derived.lineage_timers.take_due(now_ms, most, |slot| slot).into_iter();
+        let mut due = self.derived.lineage_timers.take_due(now_ms, most, |row_index| row_index).into_iter();
         let due_count = due.len();
         let mut replayed_count = 0;
         while replayed_count < replays_max
-            && let Some(slot) = due.next()
+            && let Some(row_index) = due.next()
         {
             if let Some(group) = next_group(due.as_slice()) {
                 self.prefetch_lineages(group);
             }
             // The lineage was already dropped, together with another one that has the same label value.
-            if self.lineages.find(slot).is_none() {
+            if self.lineages.find(row_index).is_none() {
                 continue;
             }
             if self.header.rules_version >= SHORT_ENTRIES {
@@ -162,72 +162,72 @@ impl Book {
             }
             if is_bounded {
                 // This lineage is compared with a new one, which may have to replay all generations.
-                replayed_count.increase(self.generations.count_after(&self.lineages.get(slot).key, 0));
+                replayed_count.increase(self.generations.count_after(&self.lineages.get(row_index).key, 0));
             }
 
             // A label value has ended: its lineages are dropped together.
-            if let Some(ending) = self.find_ending_lineages(slot) {
+            if let Some(ending) = self.find_ending_lineages(row_index) {
                 // Each further lineage counts as the replay of all plans that the book keeps.
                 replayed_count.increase(ending.len().minus(1).times(PLANS_KEPT_MAX));
-                for slot in ending {
-                    self.cancel_drop(slot);
-                    self.drop_lineage(slot);
+                for row_index in ending {
+                    self.cancel_drop(row_index);
+                    self.drop_lineage(row_index);
                 }
                 continue;
             }
 
-            if self.touch(slot).is_ok() && self.equals_new_lineage(slot).unwrap_or(false) {
-                self.drop_lineage(slot);
+            if self.touch(row_index).is_ok() && self.equals_new_lineage(row_index).unwrap_or(false) {
+                self.drop_lineage(row_index);
                 continue;
             }
-            self.postpone_drop(slot, now_ms);
+            self.postpone_drop(row_index, now_ms);
         }
 
         // The lineages that this entry did not reach get their timers back.
         let checked = due_count.minus(due.len());
-        for slot in due {
-            if let Some(at_ms) = self.lineages.find(slot).and_then(|row| row.drop_at_ms) {
-                self.derived.lineage_timers.schedule(at_ms, slot, slot, |slot| slot);
+        for row_index in due {
+            if let Some(at_ms) = self.lineages.find(row_index).and_then(|row| row.drop_at_ms) {
+                self.derived.lineage_timers.schedule(at_ms, row_index, row_index, |row_index| row_index);
             }
         }
         checked
     }
 
     /// Schedules the next check of a lineage that was due but stays. That check must be in the future.
-    fn postpone_drop(&mut self, slot: u32, now_ms: u64) {
-        let row = self.lineages.get(slot);
+    fn postpone_drop(&mut self, row_index: u32, now_ms: u64) {
+        let row = self.lineages.get(row_index);
         let mut at_ms = drop_time_ms(row, now_ms);
         if at_ms <= now_ms {
             let epoch_end_ms = row.epoch_end_ms.filter(|end| *end > now_ms);
             at_ms = epoch_end_ms.unwrap_or(now_ms.saturating_add(DROP_AGAIN_MS));
         }
-        at_ms = at_ms.min(self.next_value_end_ms(slot, now_ms.saturating_add(1)).unwrap_or(u64::MAX));
-        self.lineages.get_mut(slot).drop_at_ms = Some(at_ms);
-        self.derived.lineage_timers.schedule(at_ms, slot, slot, |slot| slot);
+        at_ms = at_ms.min(self.next_value_end_ms(row_index, now_ms.saturating_add(1)).unwrap_or(u64::MAX));
+        self.lineages.get_mut(row_index).drop_at_ms = Some(at_ms);
+        self.derived.lineage_timers.schedule(at_ms, row_index, row_index, |row_index| row_index);
     }
 
-    fn drop_lineage(&mut self, slot: u32) {
-        self.write_final_statement(slot);
-        self.unindex_lineage(slot);
-        self.count_account(slot, CountChange::Removed);
-        self.lineages.remove(slot);
+    fn drop_lineage(&mut self, row_index: u32) {
+        self.write_final_statement(row_index);
+        self.unindex_lineage(row_index);
+        self.count_account(row_index, CountChange::Removed);
+        self.lineages.remove(row_index);
     }
 
     /// Writes the statement of the current account of a lineage that is about to be dropped. The
     /// account may have usage if a label value has ended, or if the limit was removed from the plan. Limits without
     /// periods have no statements.
-    fn write_final_statement(&mut self, slot: u32) {
-        let row = self.lineages.get(slot);
+    fn write_final_statement(&mut self, row_index: u32) {
+        let row = self.lineages.get(row_index);
         if row.current.epoch_start_ms.is_some() {
             let statement = build_statement(row, &row.current, self.header.clock_ms);
             self.derived.sink.statements.extend(statement);
-            self.store_lineage_output(slot);
+            self.store_lineage_output(row_index);
         }
     }
 
     /// Whether a lineage equals a new one, so that dropping it changes no answer.
-    fn equals_new_lineage(&mut self, slot: u32) -> Result<bool, MissingEpochBounds> {
-        let row = self.lineages.get(slot);
+    fn equals_new_lineage(&mut self, row_index: u32) -> Result<bool, MissingEpochBounds> {
+        let row = self.lineages.get(row_index);
         if row.debt > 0 || row.legs > 0 || row.operated.is_some() {
             return Ok(false);
         }
@@ -240,7 +240,7 @@ impl Book {
         let key = Arc::clone(&row.key);
         let unit = row.unit;
         let Some(fresh) = self.open_from_template(&key, unit)? else { return Ok(false) };
-        let row = self.lineages.get(slot);
+        let row = self.lineages.get(row_index);
         let same_balance = row.current.columns.available == fresh.current.columns.available;
         Ok(match row.kind {
             LimitKind::Bucket => same_balance && is_full(row),
@@ -258,10 +258,10 @@ impl Book {
 
     /// Touches every lineage. Afterwards the lineages need only the active generation.
     pub(crate) fn touch_all(&mut self) {
-        let slots: Vec<u32> = self.lineages.iter().map(|(slot, _)| slot).collect();
-        for slot in slots {
+        let row_indexes: Vec<u32> = self.lineages.iter().map(|(row_index, _)| row_index).collect();
+        for row_index in row_indexes {
             // If epoch bounds are missing, the lineage stays as it is. A later touch replays it with the plans kept then.
-            let _ = self.touch(slot);
+            let _ = self.touch(row_index);
             self.finish_touched();
         }
         self.derived.sink = LineageOutput::default();

@@ -61,7 +61,7 @@ impl Book {
     /// more than 64 kept records take longer, and also need ticks.
     pub(crate) fn do_extra_timer_work(&mut self) {
         let now_ms = self.header.clock_ms;
-        let made = std::mem::take(&mut self.derived.made);
+        let new_rows = std::mem::take(&mut self.derived.new_rows);
         // Since `PACED_ENTRIES`, the timers and lineages that were handled at the beginning of the entry count toward
         // this work.
         let (served, checked) = match self.header.rules_version >= PACED_ENTRIES {
@@ -70,10 +70,10 @@ impl Book {
         };
         if self.derived.work.left_reservations {
             // Each new reservation may need two timers: one to expire, and one to be forgotten.
-            self.run_reservation_timers(now_ms, made.reservations.times(2).saturating_sub(served));
+            self.run_reservation_timers(now_ms, new_rows.reservations.times(2).saturating_sub(served));
         }
         if self.derived.work.left_lineages {
-            let lineages = made.lineages.saturating_sub(checked);
+            let lineages = new_rows.lineages.saturating_sub(checked);
             self.drop_due_lineages(now_ms, lineages, lineages.times(2).times(PLANS_KEPT_MAX));
             self.finish_touched();
         }
@@ -94,24 +94,24 @@ impl Book {
 
     fn run_reservation_timers(&mut self, now_ms: u64, most: usize) {
         let reservations = &self.reservations;
-        let place = |slot| reservations.id(slot).to_sort_key();
-        let due = self.derived.reservation_timers.take_due(now_ms, most, place);
+        let sort_key = |row_index| reservations.id(row_index).to_sort_key();
+        let due = self.derived.reservation_timers.take_due(now_ms, most, sort_key);
         let mut due = due.into_iter();
-        while let Some(slot) = due.next() {
+        while let Some(row_index) = due.next() {
             if let Some(group) = next_group(due.as_slice()) {
                 self.prefetch_reservations(group);
             }
-            let row = self.reservations.get(slot);
+            let row = self.reservations.get(row_index);
             if row.ended.is_some() {
                 // Forgetting moves no amounts, so there is nothing to check.
-                let is_forgotten = self.forget_reservation(slot, row);
+                let is_forgotten = self.forget_reservation(row_index, row);
                 self.derived.work.forgotten.increase(u32::from(is_forgotten));
                 continue;
             }
-            if self.run_reservation_timer(slot, row).is_err() {
+            if self.run_reservation_timer(row_index, row).is_err() {
                 // Epoch bounds are missing. This timer and the rest wait until the leader sends them.
-                for slot in std::iter::once(slot).chain(due) {
-                    self.schedule_reservation_timer(slot, &self.reservations.get(slot));
+                for row_index in std::iter::once(row_index).chain(due) {
+                    self.schedule_reservation_timer(row_index, &self.reservations.get(row_index));
                 }
                 break;
             }
@@ -121,16 +121,16 @@ impl Book {
 
     fn run_reservation_timer(
         &mut self,
-        slot: u32,
+        row_index: u32,
         mut row: BookReservation,
     ) -> Result<(), MissingEpochBounds> {
         match row.state {
             State::Reserved => {
-                self.expire(slot, &mut row)?;
+                self.expire(row_index, &mut row)?;
                 self.derived.work.expired.increase(1);
             }
             State::Started => {
-                self.make_unknown(slot, row);
+                self.make_unknown(row_index, row);
                 self.derived.work.unknown.increase(1);
             }
             _ => {}
@@ -139,17 +139,17 @@ impl Book {
     }
 
     /// RESERVED past its hold and grace → EXPIRED; the units come back.
-    fn expire(&mut self, slot: u32, row: &mut BookReservation) -> Result<(), MissingEpochBounds> {
+    fn expire(&mut self, row_index: u32, row: &mut BookReservation) -> Result<(), MissingEpochBounds> {
         let legs = self.touch_legs(row)?;
         self.end_legs(row.id, &legs, &Amounts::NONE);
-        self.end_reservation(slot, row, State::Expired, Amounts::NONE, Amounts::NONE);
+        self.end_reservation(row_index, row, State::Expired, Amounts::NONE, Amounts::NONE);
         Ok(())
     }
 
     /// STARTED → USAGE_UNKNOWN; the units stay held.
-    pub(crate) fn make_unknown(&mut self, slot: u32, mut row: BookReservation) {
+    pub(crate) fn make_unknown(&mut self, row_index: u32, mut row: BookReservation) {
         let now_ms = self.header.clock_ms;
-        self.cancel_reservation_timer(slot, &row);
+        self.cancel_reservation_timer(row_index, &row);
         self.derived.sums.remove_reservation(&row);
         self.derived.tally.decrement(row.state);
         row.state = State::UsageUnknown;
@@ -158,20 +158,20 @@ impl Book {
         // After a report: since now. After a missed deadline: since the deadline, even if this entry comes later.
         row.unknown_at_ms = now_ms.min(row.expires_at_ms);
         self.index_unknown(&row);
-        self.reservations.put(slot, &row);
+        self.reservations.put(row_index, &row);
     }
 
     /// Makes the usage unknown if the deadline has passed and its timer has not run yet.
-    pub(crate) fn make_unknown_if_overdue(&mut self, slot: u32, row: BookReservation) {
+    pub(crate) fn make_unknown_if_overdue(&mut self, row_index: u32, row: BookReservation) {
         if row.state == State::Started && row.state_at(self.header.clock_ms) == State::UsageUnknown {
-            self.make_unknown(slot, row);
+            self.make_unknown(row_index, row);
         }
     }
 
     /// Stores the end of a reservation and returns the result of its command. Its legs must be ended already.
     pub(crate) fn end_reservation(
         &mut self,
-        slot: u32,
+        row_index: u32,
         row: &mut BookReservation,
         state: State,
         actual: Amounts,
@@ -193,7 +193,7 @@ impl Book {
         if row.unknown_at_ms != 0 {
             self.unindex_unknown(row);
         }
-        self.cancel_reservation_timer(slot, row);
+        self.cancel_reservation_timer(row_index, row);
         self.derived.sums.remove_reservation(row);
         self.derived.tally.decrement(row.state);
         self.derived.tally.increment(state);
@@ -202,8 +202,8 @@ impl Book {
         self.derived.sums.add_reservation(row);
         self.derived.shares.count_end(row);
         self.mark_values_used(&row.hold.subject.tenant, &row.hold.labels, row.lane());
-        self.reservations.put(slot, row);
-        self.schedule_reservation_timer(slot, row);
+        self.reservations.put(row_index, row);
+        self.schedule_reservation_timer(row_index, row);
         // If the node's history index has no room, the end is only counted, and makes no effect.
         if let Some(left_out) = &mut self.derived.endings_left_out {
             left_out.increase(1);
@@ -225,18 +225,18 @@ impl Book {
     /// because the correction may be repeated.
     pub(crate) fn store_corrected_end(
         &mut self,
-        slot: u32,
+        row_index: u32,
         row: &mut BookReservation,
         state: State,
     ) -> Arc<Receipt> {
         let forget_at_ms = self.forget_at_ms(row.id.time_ms());
-        self.cancel_reservation_timer(slot, row);
+        self.cancel_reservation_timer(row_index, row);
         row.state = state;
         if let Some(ended) = row.ended.as_mut() {
             ended.forget_at_ms = ended.forget_at_ms.max(forget_at_ms);
         }
-        self.reservations.put(slot, row);
-        self.schedule_reservation_timer(slot, row);
+        self.reservations.put(row_index, row);
+        self.schedule_reservation_timer(row_index, row);
         let receipt = Arc::new(row.receipt(self.header.clock_ms));
         self.derived.effects.push(Effect::Ended(Arc::clone(&receipt)));
         receipt
@@ -249,19 +249,19 @@ impl Book {
         from_ms.saturating_add(self.id_window_ms()).saturating_add(ID_AHEAD_MS)
     }
 
-    /// Schedules the next timer work of the reservation in this slot.
-    pub(crate) fn schedule_reservation_timer(&mut self, slot: u32, row: &BookReservation) {
+    /// Schedules the next timer work of the reservation at this row index.
+    pub(crate) fn schedule_reservation_timer(&mut self, row_index: u32, row: &BookReservation) {
         let reservations = &self.reservations;
         if let Some(due_ms) = row.due_ms() {
-            let place = |slot| reservations.id(slot).to_sort_key();
-            self.derived.reservation_timers.schedule(due_ms, row.id.to_sort_key(), slot, place);
+            let sort_key = |row_index| reservations.id(row_index).to_sort_key();
+            self.derived.reservation_timers.schedule(due_ms, row.id.to_sort_key(), row_index, sort_key);
         }
     }
 
     /// Cancels a reservation's timer. Call it before the reservation's due time changes.
-    pub(crate) fn cancel_reservation_timer(&mut self, slot: u32, row: &BookReservation) {
+    pub(crate) fn cancel_reservation_timer(&mut self, row_index: u32, row: &BookReservation) {
         if let Some(due_ms) = row.due_ms() {
-            self.derived.reservation_timers.cancel(due_ms, row.id.to_sort_key(), slot);
+            self.derived.reservation_timers.cancel(due_ms, row.id.to_sort_key(), row_index);
         }
     }
 
@@ -278,8 +278,8 @@ impl Book {
             let latest_ms = first_ms.saturating_add(FORGETTING_WAIT_MS);
             // A timer cannot wait if its reservation is open, or if too many timers wait before it. `seen` counts
             // those.
-            let is_urgent = |(seen, (_, slot)): &(usize, (u64, u32))| {
-                *seen == FORGETTINGS_WAITING_MAX || self.reservations.is_open(*slot)
+            let is_urgent = |(seen, (_, row_index)): &(usize, (u64, u32))| {
+                *seen == FORGETTINGS_WAITING_MAX || self.reservations.is_open(*row_index)
             };
             timers.due_by(latest_ms).enumerate().find(is_urgent).map_or(latest_ms, |(_, (due_ms, _))| due_ms)
         }))

@@ -24,35 +24,35 @@ struct Wake {
 /// Lineages by the time of their next wake. Derived from the rows and the generation.
 #[derive(Debug, Default)]
 pub(crate) struct Wakes {
-    /// (time of the wake in ms, slot of the lineage).
+    /// (time of the wake in ms, row index of the lineage).
     by_time: BTreeSet<(u64, u32)>,
     times: BTreeMap<u32, Wake>,
     generation: u64,
-    /// How many of `times` belong to an earlier generation. None of them is below slot `outdated_from`.
+    /// How many of `times` belong to an earlier generation. None of them is below the row index `outdated_from`.
     outdated: usize,
     outdated_from: u32,
 }
 
 impl Wakes {
     /// Sets or removes the time of a lineage. `generation`: the last one that it has seen.
-    fn set(&mut self, slot: u32, at_ms: Option<u64>, generation: u64) {
+    fn set(&mut self, row_index: u32, at_ms: Option<u64>, generation: u64) {
         let after = at_ms.map(|at_ms| Wake { at_ms, generation });
         let before = match after {
-            Some(wake) => self.times.insert(slot, wake),
-            None => self.times.remove(&slot),
+            Some(wake) => self.times.insert(row_index, wake),
+            None => self.times.remove(&row_index),
         };
         if before == after {
             return;
         }
         if let Some(before) = before {
-            self.by_time.remove(&(before.at_ms, slot));
+            self.by_time.remove(&(before.at_ms, row_index));
             self.outdated.decrease(usize::from(before.generation != self.generation));
         }
         if let Some(after) = after {
-            self.by_time.insert((after.at_ms, slot));
+            self.by_time.insert((after.at_ms, row_index));
             if after.generation != self.generation {
                 self.outdated.increase(1);
-                self.outdated_from = self.outdated_from.min(slot);
+                self.outdated_from = self.outdated_from.min(row_index);
             }
         }
     }
@@ -72,18 +72,19 @@ impl Wakes {
         self.by_time.first().map(|(at_ms, _)| *at_ms).filter(|at_ms| *at_ms != NEVER_MS)
     }
 
-    /// Up to `most` lineages that are due: first those of earlier generations by slot, then the others by time.
+    /// Up to `most` lineages that are due: first those of earlier generations by row index, then the others by time.
     fn list_due(&mut self, now_ms: u64, most: usize) -> Vec<u32> {
         let generation = self.generation;
         let is_outdated = |wake: &Wake| wake.generation != generation;
         let mut due = Vec::new();
         if self.outdated > 0 {
             let outdated = self.times.range(self.outdated_from..).filter(|(_, wake)| is_outdated(wake));
-            due.extend(outdated.map(|(slot, _)| *slot).take(most.min(self.outdated)));
+            due.extend(outdated.map(|(row_index, _)| *row_index).take(most.min(self.outdated)));
             self.outdated_from = due.first().copied().unwrap_or(self.outdated_from);
         }
-        let timed = self.by_time.range(..=(now_ms, u32::MAX)).map(|(_, slot)| *slot);
-        let timed = timed.filter(|slot| self.times.get(slot).is_some_and(|wake| !is_outdated(wake)));
+        let timed = self.by_time.range(..=(now_ms, u32::MAX)).map(|(_, row_index)| *row_index);
+        let timed =
+            timed.filter(|row_index| self.times.get(row_index).is_some_and(|wake| !is_outdated(wake)));
         due.extend(timed.take(most.minus(due.len())));
         due
     }
@@ -118,27 +119,28 @@ impl Lineage {
 
 impl Book {
     /// Updates the time of a lineage's next wake, and the sums of its debt.
-    pub(crate) fn schedule_wake(&mut self, slot: u32) {
-        let row = self.lineages.find(slot);
+    pub(crate) fn schedule_wake(&mut self, row_index: u32) {
+        let row = self.lineages.find(row_index);
         let at_ms = row.and_then(|row| row.wake_ms(self.header.generation));
-        self.derived.wakes.set(slot, at_ms, row.map_or(0, |row| row.seen_generation));
-        self.derived.debts.set(slot, self.lineages.tag(slot), row);
+        self.derived.wakes.set(row_index, at_ms, row.map_or(0, |row| row.seen_generation));
+        self.derived.debts.set(row_index, self.lineages.tag(row_index), row);
     }
 
     /// Finds all wakes of a restored book.
     pub(crate) fn find_wakes(&mut self) {
         self.derived.wakes.begin_generation(self.header.generation);
-        let slots = self.lineages.iter().filter(|(_, row)| row.may_wake()).map(|(slot, _)| slot);
-        let slots: Vec<u32> = slots.collect();
-        slots.into_iter().for_each(|slot| self.schedule_wake(slot));
+        let row_indexes =
+            self.lineages.iter().filter(|(_, row)| row.may_wake()).map(|(row_index, _)| row_index);
+        let row_indexes: Vec<u32> = row_indexes.collect();
+        row_indexes.into_iter().for_each(|row_index| self.schedule_wake(row_index));
     }
 
-    /// Touches the lineages whose wake is due, a bounded number of them, in the order of (time, slot).
+    /// Touches the lineages whose wake is due, a bounded number of them, in the order of (time, row index).
     pub(crate) fn wake_lineages(&mut self, now_ms: u64) {
         let due = self.derived.wakes.list_due(now_ms, WAKES_PER_ENTRY_MAX);
-        for slot in due {
+        for row_index in due {
             // If epoch bounds are missing, the lineage waits until the leader sends them.
-            if self.touch(slot).is_ok() {
+            if self.touch(row_index).is_ok() {
                 self.finish_touched();
             }
         }

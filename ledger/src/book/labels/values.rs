@@ -72,28 +72,28 @@ type CounterKey = (TenantId, SmolStr, Lane);
 /// Derived from the values and the lineages.
 #[derive(Debug, Default)]
 pub(crate) struct ValueIndex {
-    slots: Index,
-    /// (slot of a value, slot of a lineage that has this value).
+    by_names: Index,
+    /// (row index of a value, row index of a lineage that has this value).
     lineages: BTreeSet<(u32, u32)>,
     counts: BTreeMap<CounterKey, usize>,
 }
 
 impl ValueIndex {
-    fn lineage_slots(&self, value: u32) -> impl Iterator<Item = u32> {
+    fn lineage_indexes(&self, value: u32) -> impl Iterator<Item = u32> {
         self.lineages.range((value, 0)..=(value, u32::MAX)).map(|(_, lineage)| *lineage)
     }
 
-    fn count(&mut self, names: ValueNames<'_>, slot: u32, counted: CountChange) {
+    fn count(&mut self, names: ValueNames<'_>, row_index: u32, counted: CountChange) {
         let count = self.counts.entry(names.counter_key()).or_default();
         if counted == CountChange::Added {
             count.increase(1);
-            return self.slots.insert(names.hash(), slot);
+            return self.by_names.insert(names.hash(), row_index);
         }
         count.decrease(1);
         if *count == 0 {
             self.counts.remove(&names.counter_key());
         }
-        self.slots.remove(names.hash(), slot);
+        self.by_names.remove(names.hash(), row_index);
     }
 }
 
@@ -109,16 +109,20 @@ impl Book {
     fn find_value(&self, names: ValueNames<'_>) -> Option<u32> {
         self.derived
             .values
-            .slots
-            .find(names.hash(), |slot| ValueNames::from_row(self.values.get(slot)) == names)
+            .by_names
+            .find(names.hash(), |row_index| ValueNames::from_row(self.values.get(row_index)) == names)
     }
 
-    /// Puts the row of a snapshot into its slot. False: the slot or the value is taken.
-    pub(crate) fn restore_value(&mut self, slot: u32, row: LiveValue) -> bool {
+    /// Puts the row of a snapshot at its row index. False: the index or the value is taken.
+    pub(crate) fn restore_value(&mut self, row_index: u32, row: LiveValue) -> bool {
         let is_new =
-            self.find_value(ValueNames::from_row(&row)).is_none() && self.values.insert_at(slot, row);
+            self.find_value(ValueNames::from_row(&row)).is_none() && self.values.insert_at(row_index, row);
         if is_new {
-            self.derived.values.count(ValueNames::from_row(self.values.get(slot)), slot, CountChange::Added);
+            self.derived.values.count(
+                ValueNames::from_row(self.values.get(row_index)),
+                row_index,
+                CountChange::Added,
+            );
         }
         is_new
     }
@@ -129,14 +133,14 @@ impl Book {
             let value = self.find_value(names).unwrap_or_else(|| {
                 let tenant = names.tenant.clone();
                 let label = key.dimensions.filter(|name| name == names.label.0);
-                let slot = self.values.insert(LiveValue {
+                let row_index = self.values.insert(LiveValue {
                     tenant,
                     label,
                     lane: key.lane,
                     used_ms: self.header.clock_ms,
                 });
-                self.derived.values.count(names, slot, CountChange::Added);
-                slot
+                self.derived.values.count(names, row_index, CountChange::Added);
+                row_index
             });
             self.derived.values.lineages.insert((value, lineage));
         }
@@ -147,7 +151,7 @@ impl Book {
         for names in ValueNames::list_for_lineage(key) {
             let Some(value) = self.find_value(names) else { continue };
             self.derived.values.lineages.remove(&(value, lineage));
-            let Some(other) = self.derived.values.lineage_slots(value).next() else {
+            let Some(other) = self.derived.values.lineage_indexes(value).next() else {
                 self.derived.values.count(names, value, CountChange::Removed);
                 self.values.remove(value);
                 continue;
@@ -166,8 +170,8 @@ impl Book {
         let now_ms = self.header.clock_ms;
         for label in labels.iter().filter(|(name, _)| *name != KEY) {
             let found = self.find_value(ValueNames { tenant, label, lane });
-            if let Some(slot) = found.filter(|slot| self.values.get(*slot).used_ms != now_ms) {
-                self.values.get_mut(slot).used_ms = now_ms;
+            if let Some(row_index) = found.filter(|row_index| self.values.get(*row_index).used_ms != now_ms) {
+                self.values.get_mut(row_index).used_ms = now_ms;
             }
         }
     }
@@ -195,15 +199,15 @@ impl Book {
         Ok(())
     }
 
-    /// The values of a lineage that can end: when each will have been unused for long enough, ms, and its slot.
+    /// The values of a lineage that can end: when each will have been unused for long enough, ms, and its row index.
     fn value_ends(&self, key: &LineageId) -> impl Iterator<Item = (u64, u32)> {
         ValueNames::list_for_lineage(key).filter_map(|names| {
             let idle_ms = match self.plan()?.plan.labels.get(names.label.0) {
                 Some(label) => label.idle_ms?,
                 None => IDLE_MS_UNDECLARED,
             };
-            let slot = self.find_value(names)?;
-            Some((self.values.get(slot).used_ms.saturating_add(idle_ms), slot))
+            let row_index = self.find_value(names)?;
+            Some((self.values.get(row_index).used_ms.saturating_add(idle_ms), row_index))
         })
     }
 
@@ -229,34 +233,34 @@ impl Book {
         let idle: SmallVec<[u32; 2]> =
             ends.filter(|(at_ms, _)| *at_ms <= now_ms).map(|(_, value)| value).collect();
         idle.into_iter().find_map(|value| {
-            let others = self.derived.values.lineage_slots(value).filter(|other| *other != lineage);
+            let others = self.derived.values.lineage_indexes(value).filter(|other| *other != lineage);
             let all: Vec<u32> =
                 [lineage].into_iter().chain(others).take(VALUE_LINEAGES_PER_STEP_MAX).collect();
-            all.iter().all(|slot| self.can_end(*slot)).then_some(all)
+            all.iter().all(|row_index| self.can_end(*row_index)).then_some(all)
         })
     }
 
     /// Whether a lineage has no legs, no debt and no boost.
-    fn can_end(&mut self, slot: u32) -> bool {
-        self.lineages.get(slot).legs == 0
-            && self.touch(slot).is_ok()
-            && !self.lineages.get(slot).keeps_its_values()
+    fn can_end(&mut self, row_index: u32) -> bool {
+        self.lineages.get(row_index).legs == 0
+            && self.touch(row_index).is_ok()
+            && !self.lineages.get(row_index).keeps_its_values()
     }
 
     /// Compares the index with the values and the lineages.
     pub(crate) fn are_values_right(&self) -> bool {
         let mut lineages = BTreeSet::new();
         let mut counts = BTreeMap::<CounterKey, usize>::new();
-        for (slot, row) in self.lineages.iter() {
+        for (row_index, row) in self.lineages.iter() {
             for names in ValueNames::list_for_lineage(&row.key) {
                 let Some(value) = self.find_value(names) else { return false };
-                lineages.insert((value, slot));
+                lineages.insert((value, row_index));
             }
         }
         let index = &self.derived.values;
-        for (slot, row) in self.values.iter() {
+        for (row_index, row) in self.values.iter() {
             counts.entry(ValueNames::from_row(row).counter_key()).or_default().increase(1);
-            if index.lineage_slots(slot).next().is_none() {
+            if index.lineage_indexes(row_index).next().is_none() {
                 return false;
             }
         }

@@ -133,8 +133,8 @@ impl Book {
         if self.lineages.get(leg.lineage).current.number == leg.account {
             return &mut self.lineages.get_mut(leg.lineage).current;
         }
-        let slot = self.find_closed_slot(&leg.make_leg());
-        &mut self.closed.get_mut(slot).account
+        let row_index = self.find_closed_index(&leg.make_leg());
+        &mut self.closed.get_mut(row_index).account
     }
 
     /// Books the excess of a reservation's usage as disputed.

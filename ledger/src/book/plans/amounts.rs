@@ -128,8 +128,8 @@ impl<'a> LineageOverrides<'a> {
 
     /// The narrowest amount that was active at a generation.
     pub(crate) fn active_at(&self, generation: u64) -> Option<&'a AmountVersion> {
-        let in_force = self.0.iter().filter_map(|versions| version_at(versions, generation));
-        let set = in_force.filter(|version| version.amount.is_some());
+        let active = self.0.iter().filter_map(|versions| version_at(versions, generation));
+        let set = active.filter(|version| version.amount.is_some());
         set.max_by_key(|version| (version.subject.narrowness(), Reverse(&version.subject)))
     }
 

@@ -51,9 +51,10 @@ impl Book {
         if drains.is_empty() {
             return drains;
         }
-        for (_, slot) in self.derived.reservation_timers.due_by(now_ms).take(self.timer_work_limits().timers)
+        for (_, row_index) in
+            self.derived.reservation_timers.due_by(now_ms).take(self.timer_work_limits().timers)
         {
-            let row = self.reservations.get(slot);
+            let row = self.reservations.get(row_index);
             drains
                 .iter_mut()
                 .filter(|drain| drain.covers(row.generation))

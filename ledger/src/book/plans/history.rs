@@ -175,7 +175,7 @@ impl Generations {
 
             count("generation");
             last_generation = generation;
-            let news = match are_terms_same {
+            let update = match are_terms_same {
                 true => TermsUpdate::Same,
                 false => TermsUpdate::Terms(self.plans[..plans_passed].last().and_then(|active_plan| {
                     let command_record =
@@ -189,7 +189,7 @@ impl Generations {
                     )
                 })),
             };
-            step(&Change { generation, at_ms, news })?;
+            step(&Change { generation, at_ms, update })?;
         }
     }
 

@@ -79,8 +79,8 @@ impl Book {
 
     /// The active limits that would lose their balances, because the plan removes or changes them.
     fn lossy_changes<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = (&'a Limit, LossyChange)> {
-        let in_force = self.generations.plan().map(|known| known.published.plan.limits.as_slice());
-        in_force.unwrap_or_default().iter().filter_map(|limit| {
+        let active_limits = self.generations.plan().map(|known| known.published.plan.limits.as_slice());
+        active_limits.unwrap_or_default().iter().filter_map(|limit| {
             let change = match plan.limit(&limit.id) {
                 None => LossyChange::Removed,
                 Some(next) if limit_kind(next) != limit_kind(limit) => LossyChange::KindChanged,

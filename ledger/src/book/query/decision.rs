@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::answer::{Refusal, State, Tier};
 use crate::apply::reserve::{check_form, no_plan_refusal};
 use crate::book::plans::generations::resolve_amount_source;
-use crate::book::{Book, IdSlot, LineageRequest, Path, amounts_at_full_rate, judge};
+use crate::book::{Book, IdRow, LineageRequest, Path, amounts_at_full_rate, judge};
 use crate::capacity::ReserveOptions;
 use crate::command::{Command, Request, Reserve, Sender};
 use crate::labels::{ExplainedLimit, Explanation, LineageId, SentLabels};
@@ -92,9 +92,9 @@ impl Book {
         let SentReserve { reserve, labels, .. } = sent;
         if let Some(found) = self.find_by_id_or_key(reserve) {
             return match found {
-                IdSlot::Tombstone(_) => Err(Refusal::WrongState { state: State::Released }),
-                IdSlot::Reservation(slot) => {
-                    let row = self.reservations.get(slot);
+                IdRow::Tombstone(_) => Err(Refusal::WrongState { state: State::Released }),
+                IdRow::Reservation(row_index) => {
+                    let row = self.reservations.get(row_index);
                     match row.request_digest == labels.named.digest_with(reserve.request_digest) {
                         true => Ok(None),
                         false => Err(Refusal::Conflict { state: row.state_at(now_ms) }),
@@ -169,8 +169,8 @@ impl Book {
         projected: &[ProjectedLineage],
         now_ms: u64,
     ) -> Result<Tier, Refusal> {
-        let asks = projected.iter().map(ProjectedLineage::to_request);
-        judge(asks, self.find_freeze_for_path(path), now_ms, self.header.generation, &self.calendars)
+        let requests = projected.iter().map(ProjectedLineage::to_request);
+        judge(requests, self.find_freeze_for_path(path), now_ms, self.header.generation, &self.calendars)
     }
 
     /// The limits that apply to a request at max(book time, `at_ms`), and the decision that it would get. Changes nothing.
@@ -189,8 +189,8 @@ impl Book {
         let mut projected = self.project_path(plan, &path, request, now_ms)?;
         let decision = self.check_before_balances(plan, &path, request).and_then(|()| {
             let tier = self.judge_projected(&path, &projected, now_ms)?;
-            let mut asked = projected.iter().filter(|balance| balance.amount.is_some());
-            asked.try_for_each(|balance| self.check_new_values(&balance.lineage.key)).map(|()| tier)
+            let mut requested = projected.iter().filter(|balance| balance.amount.is_some());
+            requested.try_for_each(|balance| self.check_new_values(&balance.lineage.key)).map(|()| tier)
         });
         projected.sort_by(|a, b| a.lineage.key.refusal_order().cmp(&b.lineage.key.refusal_order()));
         let skipped = plan.limits.iter().filter_map(|limit| {
@@ -217,7 +217,7 @@ impl Book {
             judge([balance.to_request()].into_iter(), None, now_ms, self.header.generation, &self.calendars);
         Some(ExplainedLimit {
             lineage: LineageId::clone(key),
-            line: self.quota_line(&balance.lineage, balance.held_before, now_ms),
+            line: self.build_quota(&balance.lineage, balance.held_before, now_ms),
             asked: balance.amount,
             source: resolve_amount_source(plan, plan.limit(&key.limit)?, key, command_record, amount),
             refuses: decision_of_limit.err().and_then(|refusal| Some(refusal.rejection()?.reason)),

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use crate::answer::Receipt;
 use crate::book::accounts::lineage::LineageOutput;
-use crate::book::{Book, IdSlot, MissingEpochBounds};
+use crate::book::{Book, IdRow, MissingEpochBounds};
 use crate::exact::{Exact, ExactSum};
 use crate::ids::ReservationId;
 use crate::labels::LineageId;
@@ -23,10 +23,10 @@ impl Book {
     /// A reservation with its state at max(book time, `at_ms`).
     pub fn reservation(&self, id: ReservationId, at_ms: u64) -> Option<Receipt> {
         match self.find_by_id(id)? {
-            IdSlot::Reservation(slot) => {
-                Some(self.reservations.get(slot).receipt(at_ms.max(self.header.clock_ms)))
+            IdRow::Reservation(row_index) => {
+                Some(self.reservations.get(row_index).receipt(at_ms.max(self.header.clock_ms)))
             }
-            IdSlot::Tombstone(_) => None,
+            IdRow::Tombstone(_) => None,
         }
     }
 
@@ -43,20 +43,24 @@ impl Book {
         unit: Unit,
         now_ms: u64,
     ) -> Result<Option<(Lineage, u128)>, MissingEpochBounds> {
-        let Some(slot) = self.derived.find_lineage(&self.lineages, key.as_ref().into()) else {
+        let Some(row_index) = self.derived.find_lineage(&self.lineages, key.as_ref().into()) else {
             let opened = self.open_lineage(key, unit, now_ms)?;
             return Ok(opened.map(|lineage| (lineage, 0)));
         };
-        self.project_slot(slot, now_ms).map(Some)
+        self.project_row(row_index, now_ms).map(Some)
     }
 
     /// As [`Book::project`], for a lineage that the book has.
-    pub(crate) fn project_slot(&self, slot: u32, now_ms: u64) -> Result<(Lineage, u128), MissingEpochBounds> {
-        let mut copy = self.lineages.get(slot).clone();
+    pub(crate) fn project_row(
+        &self,
+        row_index: u32,
+        now_ms: u64,
+    ) -> Result<(Lineage, u128), MissingEpochBounds> {
+        let mut copy = self.lineages.get(row_index).clone();
         let mut sink = LineageOutput::default();
         copy.replay(
             now_ms,
-            self.held_on_earlier_accounts(slot, &copy),
+            self.held_on_earlier_accounts(row_index, &copy),
             &self.header,
             &self.generations,
             &self.calendars,
@@ -64,7 +68,7 @@ impl Book {
         )?;
         let closed_now = sink.closed.iter().filter(|(account, _)| copy.is_in_running_epoch(account.number));
         let held: u128 = closed_now.map(|(account, _)| account.columns.reserved).exact_sum();
-        let held_before = held.plus(self.held_on_earlier_accounts(slot, &copy));
+        let held_before = held.plus(self.held_on_earlier_accounts(row_index, &copy));
         Ok((copy, held_before))
     }
 

@@ -20,7 +20,7 @@ use crate::unit::saturate;
 /// The ratio that is shown for a limit of 0, in parts per million.
 const FULL_PPM: u64 = 1_000_000;
 
-/// The maximum number of freezes that one search for a quota line reads. Breaches can freeze a subject once for each of
+/// The maximum number of freezes that one search for a quota reads. Breaches can freeze a subject once for each of
 /// thousands of models.
 const FREEZES_PER_LOOK: usize = 8;
 
@@ -59,9 +59,9 @@ impl Book {
         later.take_while(move |Freeze { scope, .. }| scope.tenant == *tenant && scope.user.as_ref() == user)
     }
 
-    /// A part of the quotas of a subject; without a tenant, of the global level. Reads at most `most` accounts that are keyed by
-    /// route, model or region, beginning at `from`. The first part also has the lines of all other accounts. Also returns where
-    /// the next part begins, if there is one.
+    /// A part of the quotas of a subject; without a tenant, of the global level. Reads at most `most` accounts that are
+    /// keyed by route, model or region, beginning at `from`. The first part also has the quotas of all other accounts.
+    /// Also returns where the next part begins, if there is one.
     pub fn quota_part(
         &self,
         tenant: Option<&TenantId>,
@@ -84,32 +84,32 @@ impl Book {
         mut most: usize,
     ) -> (Vec<QuotaLine>, Option<(LimitId, u32)>) {
         let now_ms = at_ms.max(self.header.clock_ms);
-        let mut lines = Vec::new();
+        let mut quotas = Vec::new();
         let mut next = None;
         for (limit, base) in self.list_base_lineages(subject, lane, false) {
             // If the limit is split, this is the lineage of requests without model and region.
             if from.is_none() {
-                lines.extend(self.find_quota_line(limit, &base, now_ms));
+                quotas.extend(self.find_quota(limit, &base, now_ms));
             }
             // Skips the split lineages if there are none, if this part is full, or if an earlier part had them. A
-            // position is a limit with the slot of a lineage.
+            // position is a limit with the row index of a lineage.
             if !is_split(limit, &base) || next.is_some() || from.is_some_and(|(first, _)| limit.id < *first) {
                 continue;
             }
-            let first = from.filter(|(first, _)| *first == limit.id).map_or(0, |(_, slot)| *slot);
+            let first = from.filter(|(first, _)| *first == limit.id).map_or(0, |(_, row_index)| *row_index);
             let mut split = self.derived.split_lineages(&self.lineages, &base, first);
             let mut keys: Vec<_> = split.by_ref().take(most).map(|(_, key)| key).collect();
-            next = split.next().map(|(slot, _)| (limit.id.clone(), slot));
+            next = split.next().map(|(row_index, _)| (limit.id.clone(), row_index));
             most.decrease(keys.len());
             keys.retain(|key| key.lane == lane);
             keys.sort();
-            lines.extend(keys.into_iter().filter_map(|key| self.find_quota_line(limit, key, now_ms)));
+            quotas.extend(keys.into_iter().filter_map(|key| self.find_quota(limit, key, now_ms)));
         }
-        (lines, next)
+        (quotas, next)
     }
 
-    /// Like [`Book::quota`] for the subject of a request, but with at most one line for each limit: the one for the request's
-    /// route, model and region. So the work does not depend on how many accounts the subject has.
+    /// Like [`Book::quota`] for the subject of a request, but with at most one quota for each limit: the one for the
+    /// request's route, model and region. So the work does not depend on how many accounts the subject has.
     pub fn quota_of_request(&self, request: &Request, at_ms: u64) -> Vec<QuotaLine> {
         self.quota_of_request_with(request, SentLabels::none(), at_ms)
     }
@@ -120,7 +120,7 @@ impl Book {
         let labels = plan.accept_labels(sent).unwrap_or_default();
         let route = plan.route_for(request).map(|route| &route.name);
         let dimensions = || join_dimensions(route, request.model.as_ref(), request.region.as_ref(), &labels);
-        self.build_request_lines(
+        self.build_request_quotas(
             QuerySubject { tenant: Some(&request.tenant), user: request.user.as_ref(), labels: &labels },
             dimensions,
             at_ms,
@@ -131,25 +131,25 @@ impl Book {
     pub fn quota_of_hold(&self, hold: &Hold, at_ms: u64) -> Vec<QuotaLine> {
         let subject = &hold.subject;
         let dimensions = || {
-            let legs = hold.places.iter().zip(&hold.legs);
-            let keys = legs.filter_map(|(place, leg)| {
-                // After the reservation has ended, the slot may belong to another lineage.
-                let key = &self.lineages.find(place.lineage)?.key;
+            let legs = hold.indexed_legs.iter().zip(&hold.legs);
+            let keys = legs.filter_map(|(indexed, leg)| {
+                // After the reservation has ended, the row index may belong to another lineage.
+                let key = &self.lineages.find(indexed.lineage)?.key;
                 (key.limit == leg.limit && key.tenant.as_ref() == Some(&subject.tenant)).then_some(key)
             });
             let model = keys.clone().find_map(|key| key.model());
             let region = keys.clone().find_map(|key| key.region());
             join_dimensions(Some(&subject.route), model.as_ref(), region.as_ref(), &hold.labels)
         };
-        self.build_request_lines(
+        self.build_request_quotas(
             QuerySubject { tenant: Some(&subject.tenant), user: subject.user.as_ref(), labels: &hold.labels },
             dimensions,
             at_ms,
         )
     }
 
-    /// The lines of one request. `dimensions` gives its route, model, region and labels.
-    fn build_request_lines(
+    /// The quotas of one request. `dimensions` gives its route, model, region and labels.
+    fn build_request_quotas(
         &self,
         subject: QuerySubject<'_>,
         dimensions: impl Fn() -> Labels,
@@ -157,14 +157,14 @@ impl Book {
     ) -> Vec<QuotaLine> {
         let now_ms = at_ms.max(self.header.clock_ms);
         let mut cached_dimensions = None;
-        let line = |(limit, mut key): (&Limit, LineageId)| {
+        let find_quota = |(limit, mut key): (&Limit, LineageId)| {
             if is_split(limit, &key) {
                 key.dimensions =
                     cached_dimensions.get_or_insert_with(&dimensions).filter(|name| limit.is_keyed_by(name));
             }
-            self.find_quota_line(limit, &key, now_ms)
+            self.find_quota(limit, &key, now_ms)
         };
-        self.list_base_lineages(subject, Lane::Enforced, true).filter_map(line).collect()
+        self.list_base_lineages(subject, Lane::Enforced, true).filter_map(find_quota).collect()
     }
 
     /// The limits of a subject by id, each with the subject's base lineage. `has_all_labels`: the subject's labels are
@@ -209,29 +209,33 @@ impl Book {
         })
     }
 
-    /// The line of a lineage. A split limit and the shadow lane have lines only for lineages that exist in the book.
-    fn find_quota_line(&self, limit: &Limit, key: &LineageId, now_ms: u64) -> Option<QuotaLine> {
+    /// The quota of a lineage. A split limit and the shadow lane have quotas only for lineages that exist in the book.
+    fn find_quota(&self, limit: &Limit, key: &LineageId, now_ms: u64) -> Option<QuotaLine> {
         // After a change of the scope, the book may still have lineages of the old one.
         if !has_matching_scope(limit, key) {
             return None;
         }
         match self.derived.find_lineage(&self.lineages, key.into()) {
-            Some(slot) => {
-                let row = self.lineages.get(slot);
+            Some(row_index) => {
+                let row = self.lineages.get(row_index);
                 // This is usual right after a command, and needs no copy.
                 if !row.is_behind(now_ms, self.header.generation) {
-                    return Some(self.quota_line(row, self.held_on_earlier_accounts(slot, row), now_ms));
+                    return Some(self.build_quota(
+                        row,
+                        self.held_on_earlier_accounts(row_index, row),
+                        now_ms,
+                    ));
                 }
             }
             None if is_split(limit, key) || key.lane == Lane::Shadow => return None,
             None => {}
         }
-        // Without the needed epoch bounds the line is left out. A reserve would be refused then, too.
+        // Without the needed epoch bounds the quota is left out. A reserve would be refused then, too.
         let (lineage, held_before) = self.project(&Arc::new(key.clone()), limit.unit, now_ms).ok()??;
-        Some(self.quota_line(&lineage, held_before, now_ms))
+        Some(self.build_quota(&lineage, held_before, now_ms))
     }
 
-    pub(super) fn quota_line(&self, lineage: &Lineage, held_before: u128, now_ms: u64) -> QuotaLine {
+    pub(super) fn build_quota(&self, lineage: &Lineage, held_before: u128, now_ms: u64) -> QuotaLine {
         let key = &lineage.key;
         let available = lineage.current.columns.available;
         let (used, held, limit_amount) = lineage.used_held_and_limit(held_before);

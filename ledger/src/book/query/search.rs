@@ -12,9 +12,9 @@ impl Book {
     /// Returns the balances that `is_wanted` accepts, at max(book time, `at_ms`). Balances of dry runs (the shadow
     /// lane) are left out.
     ///
-    /// The search begins at the slot `from`, and stops after `most` steps of work. Each slot costs one
-    /// step. A wanted balance costs one more for each change of the configuration that it has not applied yet. The
-    /// second result is the slot to continue from; `None`: all slots are done.
+    /// The search begins at the row index `from`, and stops after `most` steps of work. Each row index costs one step.
+    /// A wanted balance costs one more for each change of the configuration that it has not applied yet. The second
+    /// result is the row index to continue from; `None`: all rows are done.
     pub fn find_balances(
         &self,
         (from, most): (u32, u32),
@@ -28,19 +28,19 @@ impl Book {
         let is_in_plan = |key: &LineageId| {
             plan.and_then(|plan| plan.limit(&key.limit)).is_some_and(|limit| has_matching_scope(limit, key))
         };
-        for slot in from..self.lineages.slots() {
+        for row_index in from..self.lineages.index_end() {
             if work >= most {
-                return (found, Some(slot));
+                return (found, Some(row_index));
             }
             work.increase(1);
-            let Some(row) = self.lineages.find(slot) else { continue };
+            let Some(row) = self.lineages.find(row_index) else { continue };
             if row.key.lane != Lane::Enforced || !is_wanted(&row.key) || !is_in_plan(&row.key) {
                 continue;
             }
             work.increase(self.generations.count_after(&row.key, row.seen_generation) as u32);
             // A balance is left out if the dates of its period are not known yet.
-            if let Ok((lineage, held_before)) = self.project_slot(slot, now_ms) {
-                found.push((&*row.key, self.quota_line(&lineage, held_before, now_ms)));
+            if let Ok((lineage, held_before)) = self.project_row(row_index, now_ms) {
+                found.push((&*row.key, self.build_quota(&lineage, held_before, now_ms)));
             }
         }
         (found, None)

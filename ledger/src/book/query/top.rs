@@ -23,10 +23,10 @@ pub struct Top {
     tenant: Option<TenantId>,
     /// Only subjects with these labels.
     labels: Labels,
-    /// The instant of the lines, ms.
+    /// The instant of the quotas, ms.
     pub at_ms: u64,
-    lines_max: usize,
-    lines: BTreeMap<Rank, QuotaLine>,
+    quotas_max: usize,
+    quotas: BTreeMap<Rank, QuotaLine>,
     /// The earliest end of any epoch that was counted, ms.
     epoch_end_ms: Option<u64>,
     /// The number of subjects that have used or hold something.
@@ -38,17 +38,17 @@ pub struct Top {
 }
 
 impl Top {
-    /// Looks for the `lines_max` subjects of a limit with the most used and held in the epoch that runs at max(book time,
-    /// `at_ms`). `tenant`: only subjects of this tenant.
-    pub fn new(limit: LimitId, tenant: Option<TenantId>, lines_max: usize, at_ms: u64) -> Top {
-        let lines = BTreeMap::new();
+    /// Looks for the `quotas_max` subjects of a limit with the most used and held in the epoch that runs at max(book
+    /// time, `at_ms`). `tenant`: only subjects of this tenant.
+    pub fn new(limit: LimitId, tenant: Option<TenantId>, quotas_max: usize, at_ms: u64) -> Top {
+        let quotas = BTreeMap::new();
         Top {
             limit,
             tenant,
             labels: Labels::NONE,
             at_ms,
-            lines_max,
-            lines,
+            quotas_max,
+            quotas,
             epoch_end_ms: None,
             subjects: 0,
             used: 0,
@@ -64,7 +64,7 @@ impl Top {
 
     /// The subjects with their tenants, the largest usage first.
     pub fn lines(&self) -> impl Iterator<Item = (Option<&TenantId>, &QuotaLine)> {
-        self.lines.iter().map(|((_, key), line)| (key.tenant.as_ref(), line))
+        self.quotas.iter().map(|((_, key), quota)| (key.tenant.as_ref(), quota))
     }
 
     fn is_wanted(&self, key: &LineageId) -> bool {
@@ -76,33 +76,33 @@ impl Top {
 }
 
 impl Book {
-    /// Continues the search at slot `from`, for `most` steps of work. Each slot costs one step. A matching lineage
-    /// costs one more for each change of the configuration that it has not applied yet. Returns the slot to continue
-    /// from; `None`: all slots are done.
+    /// Continues the search at the row index `from`, for `most` steps of work. Each row index costs one step. A
+    /// matching lineage costs one more for each change of the configuration that it has not applied yet. Returns the
+    /// row index to continue from; `None`: all rows are done.
     ///
     /// Entries may be applied between two parts. If they end an epoch that was counted, the search begins again.
     pub fn add_to_top(&self, top: &mut Top, from: u32, most: u32) -> Option<u32> {
         let limit = self.plan()?.plan.limit(&top.limit)?;
         let now_ms = top.at_ms.max(self.clock_ms());
         if top.epoch_end_ms.is_some_and(|end_ms| end_ms <= now_ms) {
-            *top = Top::new(top.limit.clone(), top.tenant.clone(), top.lines_max, now_ms)
+            *top = Top::new(top.limit.clone(), top.tenant.clone(), top.quotas_max, now_ms)
                 .with_labels(top.labels.clone());
             return Some(0);
         }
 
         let mut work = 0;
-        for slot in from..self.lineages.slots() {
+        for row_index in from..self.lineages.index_end() {
             if work >= most {
-                return Some(slot);
+                return Some(row_index);
             }
             work.increase(1);
-            let Some(row) = self.lineages.find(slot) else { continue };
+            let Some(row) = self.lineages.find(row_index) else { continue };
             if !top.is_wanted(&row.key) || !has_matching_scope(limit, &row.key) {
                 continue;
             }
             work.increase(self.generations.count_after(&row.key, row.seen_generation) as u32);
             // A lineage is left out if the dates of its epoch are not known yet.
-            let Ok((lineage, held_before)) = self.project_slot(slot, now_ms) else { continue };
+            let Ok((lineage, held_before)) = self.project_row(row_index, now_ms) else { continue };
             let (used, held, _) = lineage.used_held_and_limit(held_before);
             if used == 0 && held == 0 {
                 continue;
@@ -114,15 +114,15 @@ impl Book {
             top.used = top.used.saturating_add(used);
             top.held = top.held.saturating_add(held);
 
-            // Only the `lines_max` largest subjects keep a line. The largest has the lowest rank.
+            // Only the `quotas_max` largest subjects keep a quota. The largest has the lowest rank.
             let rank = (Reverse(used.saturating_add(held)), Arc::clone(&lineage.key));
-            let is_full = top.lines.len() >= top.lines_max;
-            if is_full && top.lines.last_key_value().is_none_or(|(last, _)| rank > *last) {
+            let is_full = top.quotas.len() >= top.quotas_max;
+            if is_full && top.quotas.last_key_value().is_none_or(|(last, _)| rank > *last) {
                 continue;
             }
-            top.lines.insert(rank, self.quota_line(&lineage, held_before, now_ms));
+            top.quotas.insert(rank, self.build_quota(&lineage, held_before, now_ms));
             if is_full {
-                top.lines.pop_last();
+                top.quotas.pop_last();
             }
         }
         None
@@ -199,33 +199,33 @@ limits:
         book
     }
 
-    /// The first two subjects, each with what it uses, and the number and sum of all. Reads one slot at a time.
+    /// The first two subjects, each with what it uses, and the number and sum of all. Reads one row at a time.
     fn top(limit: &str, tenant: Option<&str>, at_ms: u64) -> (Vec<String>, u64, u128) {
         let tenant = tenant.map(|tenant| tenant.parse().unwrap());
         let mut top = Top::new(limit.parse().unwrap(), tenant, 2, at_ms);
         let (book, mut from) = (book(), Some(0));
-        while let Some(slot) = from {
-            from = book.add_to_top(&mut top, slot, 1);
+        while let Some(row_index) = from {
+            from = book.add_to_top(&mut top, row_index, 1);
         }
-        let line = |(tenant, line): (Option<&TenantId>, &QuotaLine)| {
-            let user = line.user.as_ref().map(ToString::to_string);
-            let model = line.model.as_ref().map(ToString::to_string);
+        let describe = |(tenant, quota): (Option<&TenantId>, &QuotaLine)| {
+            let user = quota.user.as_ref().map(ToString::to_string);
+            let model = quota.model.as_ref().map(ToString::to_string);
             let names = [tenant.map(ToString::to_string), user, model].into_iter().flatten();
-            format!("{} {}", names.collect::<Vec<_>>().join("/"), line.used + line.held)
+            format!("{} {}", names.collect::<Vec<_>>().join("/"), quota.used + quota.held)
         };
-        (top.lines().map(line).collect(), top.subjects, top.used + top.held)
+        (top.lines().map(describe).collect(), top.subjects, top.used + top.held)
     }
 
-    fn lines<const N: usize>(lines: [&str; N]) -> Vec<String> {
-        lines.map(str::to_owned).to_vec()
+    fn texts<const N: usize>(texts: [&str; N]) -> Vec<String> {
+        texts.map(str::to_owned).to_vec()
     }
 
     #[test]
     fn the_largest_usage_comes_first_and_equal_ones_by_name() {
-        assert_eq!(top("of-user", None, NOW_MS), (lines(["a/u2 30", "b/u1 30"]), 4, 75));
-        assert_eq!(top("of-user", Some("b"), NOW_MS), (lines(["b/u1 30", "b/u3 5"]), 2, 35));
-        assert_eq!(top("of-model", None, NOW_MS), (lines(["b/m1 35", "a/m2 30"]), 3, 75));
-        assert_eq!(top("all", None, NOW_MS), (lines([" 75"]), 1, 75));
+        assert_eq!(top("of-user", None, NOW_MS), (texts(["a/u2 30", "b/u1 30"]), 4, 75));
+        assert_eq!(top("of-user", Some("b"), NOW_MS), (texts(["b/u1 30", "b/u3 5"]), 2, 35));
+        assert_eq!(top("of-model", None, NOW_MS), (texts(["b/m1 35", "a/m2 30"]), 3, 75));
+        assert_eq!(top("all", None, NOW_MS), (texts([" 75"]), 1, 75));
         assert_eq!(top("no-such-limit", None, NOW_MS), (Vec::new(), 0, 0));
     }
 
@@ -242,11 +242,12 @@ limits:
         assert_eq!((from.is_some(), top.subjects), (true, 4));
         let next_ms = NOW_MS + 3_600_000;
         entry(&mut book, next_ms, &[reserve_at(next_ms, 5, "c", "u9", "m1", 7)]);
-        while let Some(slot) = from {
-            from = book.add_to_top(&mut top, slot, 100);
+        while let Some(row_index) = from {
+            from = book.add_to_top(&mut top, row_index, 100);
         }
-        let lines: Vec<_> = top.lines().map(|(tenant, line)| (tenant.unwrap().as_str(), line.held)).collect();
-        assert_eq!((lines, top.subjects, top.held, top.at_ms), (vec![("c", 7)], 1, 7, next_ms));
+        let quotas: Vec<_> =
+            top.lines().map(|(tenant, quota)| (tenant.unwrap().as_str(), quota.held)).collect();
+        assert_eq!((quotas, top.subjects, top.held, top.at_ms), (vec![("c", 7)], 1, 7, next_ms));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::labels::Labels;
 use crate::record::{Lane, Leg, Subject};
 use crate::usage::Named;
 
-/// For each subject, the slot of the last reservation that got its hold from `find_or_make_hold`. Derived from the
+/// For each subject, the row index of the last reservation that got its hold from `find_or_make_hold`. Derived from the
 /// rows.
 ///
 /// An entry is removed when its reservation is forgotten. Of two subjects with the same hash, only one is listed. In
@@ -43,7 +43,7 @@ fn hash_hold(hold: &Hold) -> u64 {
 impl Holds {
     /// Call it for each reservation that is stored.
     #[inline]
-    pub(crate) fn add(&mut self, hold: &Hold, slot: u32) {
+    pub(crate) fn add(&mut self, hold: &Hold, row_index: u32) {
         if !std::mem::take(&mut self.is_next_listed) {
             return;
         }
@@ -51,12 +51,12 @@ impl Holds {
         if let Some(earlier) = self.index.find(hash, |_| true) {
             self.index.remove(hash, earlier);
         }
-        self.index.insert(hash, slot);
+        self.index.insert(hash, row_index);
     }
 
     /// Call it for each reservation that is forgotten.
-    pub(crate) fn remove(&mut self, hold: &Hold, slot: u32) {
-        self.index.remove(hash_hold(hold), slot);
+    pub(crate) fn remove(&mut self, hold: &Hold, row_index: u32) {
+        self.index.remove(hash_hold(hold), row_index);
     }
 }
 
@@ -71,13 +71,14 @@ impl Book {
         legs: &[Leg],
     ) -> Arc<Hold> {
         self.derived.holds.is_next_listed = true;
-        let slot = self.derived.holds.index.find(hash_subject(subject, labels, &named), |_| true);
-        // The reservation in that slot keeps its lineages in the book, so equal legs are on the same accounts.
-        let existing_hold = slot.map(|slot| self.reservations.hold(slot)).filter(|existing_hold| {
-            can_share(existing_hold, lane == Lane::Shadow, legs)
-                && (&existing_hold.subject, &existing_hold.labels, &existing_hold.named)
-                    == (subject, labels, &named)
-        });
+        let row_index = self.derived.holds.index.find(hash_subject(subject, labels, &named), |_| true);
+        // The reservation at that row index keeps its lineages in the book, so equal legs are on the same accounts.
+        let existing_hold =
+            row_index.map(|row_index| self.reservations.hold(row_index)).filter(|existing_hold| {
+                can_share(existing_hold, lane == Lane::Shadow, legs)
+                    && (&existing_hold.subject, &existing_hold.labels, &existing_hold.named)
+                        == (subject, labels, &named)
+            });
         match existing_hold {
             Some(existing_hold) => Arc::clone(existing_hold),
             None => Arc::new(self.build_hold(subject, labels, named, Legs::from_slice(legs))),

@@ -13,7 +13,7 @@ use crate::plan::{Ladder, Level, Rule};
 use crate::record::{Freeze, FreezeCause, LimitKind, Lineage};
 use crate::unit::{Amounts, Unit};
 
-/// What is asked of one lineage.
+/// What a request needs of one lineage.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LineageRequest<'a> {
     /// The lineage, replayed to now.
@@ -38,44 +38,48 @@ type Rank<'a> = (u8, LimitKind, (u8, &'a str), &'a LimitId);
 /// The tier of an admission, or the rejection to report. The named limit is the first in the prescribed order; the wait is the
 /// longest over all limits that refuse, because a shorter one would be too early.
 pub(crate) fn judge<'a>(
-    asks: impl Iterator<Item = LineageRequest<'a>> + Clone,
+    requests: impl Iterator<Item = LineageRequest<'a>> + Clone,
     freeze: Option<&Freeze>,
     now_ms: u64,
     generation: u64,
     calendars: &Calendars,
 ) -> Result<Tier, Refusal> {
     if let Some(freeze) = freeze {
-        return Err(Refusal::Rejected(build_freeze_rejection(freeze, generation, asks)));
+        return Err(Refusal::Rejected(build_freeze_rejection(freeze, generation, requests)));
     }
     let mut tier = Tier::Normal;
     let mut first: Option<(Rank<'a>, LimitRefusal, &'a Lineage)> = None;
     // The latest retry time of all refusing limits. It becomes `None` if any of them has no retry time.
     let mut retry_at_ms = Some(0);
-    for ask in asks.clone() {
-        match judge_one(&ask, now_ms, calendars) {
+    for request in requests.clone() {
+        match judge_one(&request, now_ms, calendars) {
             Ok(found) => tier = tier.max(found),
-            Err(no) => {
-                let lineage = ask.lineage;
-                retry_at_ms = retry_at_ms.zip(no.retry_at_ms).map(|(a, b): (u64, u64)| a.max(b));
-                let rank =
-                    (reason_rank(no.reason), lineage.kind, lineage.key.refusal_order(), &lineage.key.limit);
+            Err(refusal) => {
+                let lineage = request.lineage;
+                retry_at_ms = retry_at_ms.zip(refusal.retry_at_ms).map(|(a, b): (u64, u64)| a.max(b));
+                let rank = (
+                    reason_rank(refusal.reason),
+                    lineage.kind,
+                    lineage.key.refusal_order(),
+                    &lineage.key.limit,
+                );
                 if first.as_ref().is_none_or(|(known, ..)| rank < *known) {
-                    first = Some((rank, no, lineage));
+                    first = Some((rank, refusal, lineage));
                 }
             }
         }
     }
-    let Some((_, no, lineage)) = first else { return Ok(tier) };
-    if asks.clone().any(|ask| gives_less_later(ask.lineage)) {
-        retry_at_ms = retry_at_ms.and_then(|at_ms| find_time_when_all_fit(asks, at_ms, calendars));
+    let Some((_, refusal, lineage)) = first else { return Ok(tier) };
+    if requests.clone().any(|request| gives_less_later(request.lineage)) {
+        retry_at_ms = retry_at_ms.and_then(|at_ms| find_time_when_all_fit(requests, at_ms, calendars));
     }
     let rejection = Rejection {
         generation,
         limit: lineage.key.limit.clone(),
         level: lineage.key.level(),
         unit: lineage.unit,
-        reason: no.reason,
-        reset_at_ms: no.reset_at_ms,
+        reason: refusal.reason,
+        reset_at_ms: refusal.reset_at_ms,
         retry_after_ms: retry_at_ms.map(|at| at.saturating_sub(now_ms)),
     };
     Err(build_refusal(lineage, rejection))
@@ -101,10 +105,10 @@ fn gives_less_later(lineage: &Lineage) -> bool {
         || lineage.next_boost_end_ms().is_some()
 }
 
-/// The first instant from `at_ms` on at which all asks fit. Before `at_ms` some limit refuses. A limit that fits now may refuse
-/// by then, which makes the wait longer or endless. `None`: never, or past the known epoch bounds.
+/// The first instant from `at_ms` on at which all requests fit. Before `at_ms` some limit refuses. A limit that fits
+/// now may refuse by then, which makes the wait longer or endless. `None`: never, or past the known epoch bounds.
 fn find_time_when_all_fit<'a>(
-    asks: impl Iterator<Item = LineageRequest<'a>> + Clone,
+    requests: impl Iterator<Item = LineageRequest<'a>> + Clone,
     mut at_ms: u64,
     calendars: &Calendars,
 ) -> Option<u64> {
@@ -112,10 +116,10 @@ fn find_time_when_all_fit<'a>(
     for _ in 0..=LIMITS_PER_PLAN_MAX * BOOSTS_PER_LINEAGE_MAX {
         let mut later_ms = at_ms;
         // Concurrency caps are skipped: their wait is only a fixed guess.
-        for ask in asks.clone().filter(|ask| ask.lineage.kind != LimitKind::Concurrency) {
-            let lineage = &project_idle_lineage(ask.lineage, at_ms, calendars)?;
-            if let Err(no) = judge_one(&LineageRequest { lineage, ..ask }, at_ms, calendars) {
-                later_ms = later_ms.max(no.retry_at_ms?);
+        for request in requests.clone().filter(|request| request.lineage.kind != LimitKind::Concurrency) {
+            let lineage = &project_idle_lineage(request.lineage, at_ms, calendars)?;
+            if let Err(refusal) = judge_one(&LineageRequest { lineage, ..request }, at_ms, calendars) {
+                later_ms = later_ms.max(refusal.retry_at_ms?);
             }
         }
         if later_ms == at_ms {
@@ -126,19 +130,19 @@ fn find_time_when_all_fit<'a>(
     None
 }
 
-/// The rejection by a freeze. After a breach it names the limit that was breached. An operator's freeze names the narrowest
-/// limit whose unit is asked for. Limits of other units do not count, because they are judged only if the book has their
-/// lineage, and that must not change the answer. If there is no limit, the rejection names the route.
+/// The rejection by a freeze. After a breach it names the limit that was breached. An operator's freeze names the
+/// narrowest limit whose unit is requested. Limits of other units do not count, because they are judged only if the
+/// book has their lineage, and that must not change the answer. If there is no limit, the rejection names the route.
 fn build_freeze_rejection<'a>(
     freeze: &Freeze,
     generation: u64,
-    asks: impl Iterator<Item = LineageRequest<'a>>,
+    requests: impl Iterator<Item = LineageRequest<'a>>,
 ) -> Rejection {
     let (limit, level, unit) = match &freeze.cause {
         FreezeCause::Breach { limit, level, unit, .. } => (limit.clone(), *level, *unit),
         FreezeCause::Operator { .. } => {
-            let asked = asks.filter(|ask| ask.amount.is_some());
-            let keys = asked.map(|ask| (&ask.lineage.key, ask.lineage.unit));
+            let with_amount = requests.filter(|request| request.amount.is_some());
+            let keys = with_amount.map(|request| (&request.lineage.key, request.lineage.unit));
             match keys.min_by_key(|&(key, _)| (std::cmp::Reverse(key.level()), &key.limit)) {
                 Some((key, unit)) => (key.limit.clone(), key.level(), unit),
                 None => (LimitId::from(&freeze.scope.route), Level::Tenant, Unit::Requests),
@@ -159,27 +163,32 @@ fn reason_rank(reason: Reason) -> u8 {
     }
 }
 
-fn judge_one(ask: &LineageRequest<'_>, now_ms: u64, calendars: &Calendars) -> Result<Tier, LimitRefusal> {
-    let (reason, (reset_at_ms, retry_at_ms)) = match find_refusal_reason(ask) {
-        None => return Ok(ask.amount.map_or(Tier::Normal, |amount| tier_after_using(ask.lineage, amount))),
-        Some(Reason::NeverFits) => (Reason::NeverFits, (None, None)),
-        Some(reason) => {
-            (reason, compute_reset_and_retry(ask.lineage, ask.amount.unwrap_or(0).into(), now_ms, calendars))
+fn judge_one(request: &LineageRequest<'_>, now_ms: u64, calendars: &Calendars) -> Result<Tier, LimitRefusal> {
+    let (reason, (reset_at_ms, retry_at_ms)) = match find_refusal_reason(request) {
+        None => {
+            return Ok(request
+                .amount
+                .map_or(Tier::Normal, |amount| tier_after_using(request.lineage, amount)));
         }
+        Some(Reason::NeverFits) => (Reason::NeverFits, (None, None)),
+        Some(reason) => (
+            reason,
+            compute_reset_and_retry(request.lineage, request.amount.unwrap_or(0).into(), now_ms, calendars),
+        ),
     };
     Err(LimitRefusal { reason, reset_at_ms, retry_at_ms })
 }
 
-/// Why a lineage refuses what is asked of it. `None`: it fits.
+/// Why a lineage refuses its part of a request. `None`: it fits.
 #[inline]
-pub(crate) fn find_refusal_reason(ask: &LineageRequest<'_>) -> Option<Reason> {
-    let lineage = ask.lineage;
-    let amount = u128::from(ask.amount.unwrap_or(0));
+pub(crate) fn find_refusal_reason(request: &LineageRequest<'_>) -> Option<Reason> {
+    let lineage = request.lineage;
+    let amount = u128::from(request.amount.unwrap_or(0));
     let available = lineage.current.columns.available;
     if lineage.is_unlimited() || (lineage.debt == 0 && amount <= available) {
         return None;
     }
-    let held = lineage.current.columns.reserved.plus(ask.held_before).plus(lineage.in_open_shards());
+    let held = lineage.current.columns.reserved.plus(request.held_before).plus(lineage.in_open_shards());
     Some(if amount > available && amount > max_single_amount(lineage) {
         Reason::NeverFits
     } else if lineage.debt > 0 {

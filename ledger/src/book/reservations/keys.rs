@@ -6,10 +6,10 @@ use crate::book::store::index::Index;
 use crate::book::store::index_hash::hash_names;
 use crate::ids::{IdempotencyKey, TenantId};
 
-/// Slots of the reservations that were made with a key.
+/// Row indexes of the reservations that were made with a key.
 #[derive(Debug, Default)]
 pub(crate) struct Keys {
-    slots: Index,
+    by_key: Index,
 }
 
 impl Keys {
@@ -20,24 +20,24 @@ impl Keys {
         tenant: &TenantId,
         key: &IdempotencyKey,
     ) -> Option<u32> {
-        let is_it = |slot: u32| {
-            let row = reservations.get(slot);
+        let is_it = |row_index: u32| {
+            let row = reservations.get(row_index);
             row.key() == Some(key) && row.hold.subject.tenant == *tenant
         };
-        self.slots.find(hash(tenant, key), is_it)
+        self.by_key.find(hash(tenant, key), is_it)
     }
 
     /// Adds a reservation, if it was made with a key. The key must not be there yet.
-    pub(crate) fn add(&mut self, row: &BookReservation, slot: u32) {
+    pub(crate) fn add(&mut self, row: &BookReservation, row_index: u32) {
         if let Some(hash) = hash_row_key(row) {
-            self.slots.insert(hash, slot);
+            self.by_key.insert(hash, row_index);
         }
     }
 
     /// Removes a reservation.
-    pub(crate) fn remove(&mut self, row: &BookReservation, slot: u32) {
+    pub(crate) fn remove(&mut self, row: &BookReservation, row_index: u32) {
         if let Some(hash) = hash_row_key(row) {
-            self.slots.remove(hash, slot);
+            self.by_key.remove(hash, row_index);
         }
     }
 }

@@ -32,7 +32,7 @@ const PER_LEAF: usize = 15;
 /// recent reservation hashes only the other fields.
 const FIXED_KEPT: usize = 8_192;
 
-/// Reservations by slot, packed.
+/// Reservations by row index, packed.
 #[derive(Debug, Default)]
 pub(crate) struct Reservations {
     cells: Cells<Packed, PER_LEAF>,
@@ -45,29 +45,29 @@ struct Packer {
     sum: u128,
     row_bytes: RowBytes,
     scratch: Scratch,
-    /// A cache of (slot, hash of the row's fixed fields), indexed by the slot modulo [`FIXED_KEPT`]. Each new row
+    /// A cache of (row index, hash of the row's fixed fields), at the row index modulo [`FIXED_KEPT`]. Each new row
     /// replaces one entry.
     fixed: Vec<Option<(u32, u128)>>,
 }
 
 impl Packer {
-    fn pack_new(&mut self, slot: u32, row: &BookReservation) -> Packed {
-        let fixed = hash_fixed(slot, row, &mut self.row_bytes);
-        let at = slot as usize % FIXED_KEPT;
+    fn pack_new(&mut self, row_index: u32, row: &BookReservation) -> Packed {
+        let fixed = hash_fixed(row_index, row, &mut self.row_bytes);
+        let at = row_index as usize % FIXED_KEPT;
         if self.fixed.len() <= at {
             self.fixed.resize(at.plus(1), None);
         }
-        self.fixed[at] = Some((slot, fixed));
+        self.fixed[at] = Some((row_index, fixed));
         let hash = hash_row(fixed, row, &mut self.row_bytes);
         self.sum = self.sum.wrapping_add(hash);
         Packed::new(row, hash, &mut self.scratch)
     }
 
-    fn update(&mut self, slot: u32, packed: &mut Packed, row: &BookReservation) {
+    fn update(&mut self, row_index: u32, packed: &mut Packed, row: &BookReservation) {
         let bytes = &mut self.row_bytes;
-        let fixed = match self.fixed[slot as usize % FIXED_KEPT] {
-            Some((cached_slot, fixed)) if cached_slot == slot => fixed,
-            _ => hash_fixed(slot, row, bytes),
+        let fixed = match self.fixed[row_index as usize % FIXED_KEPT] {
+            Some((cached_index, fixed)) if cached_index == row_index => fixed,
+            _ => hash_fixed(row_index, row, bytes),
         };
         // An ended reservation does not store its hash, so the hash is recomputed. Such reservations rarely change.
         let old_hash = packed.hash().unwrap_or_else(|| hash_row(fixed, &packed.unpack(), bytes));
@@ -78,9 +78,9 @@ impl Packer {
 }
 
 impl Reservations {
-    /// All taken slots are below this one.
-    pub(crate) fn slots(&self) -> u32 {
-        self.cells.slots()
+    /// All taken row indexes are below this one.
+    pub(crate) fn index_end(&self) -> u32 {
+        self.cells.index_end()
     }
 
     /// The sum of the rows' hashes.
@@ -88,70 +88,71 @@ impl Reservations {
         self.packer.sum
     }
 
-    /// Panics if the slot is free, like all functions that expect a taken slot.
+    /// Panics if the row index is free, like all functions that expect a taken row index.
     #[inline]
-    fn packed(&self, slot: u32) -> &Packed {
+    fn packed(&self, row_index: u32) -> &Packed {
         count("reservation");
-        match self.cells.find(slot) {
+        match self.cells.find(row_index) {
             Some(packed) => packed,
-            None => panic!("slot {slot} is vacant"),
+            None => panic!("no row has the index {row_index}"),
         }
     }
 
     #[inline]
-    pub(crate) fn id(&self, slot: u32) -> ReservationId {
-        self.packed(slot).id()
+    pub(crate) fn id(&self, row_index: u32) -> ReservationId {
+        self.packed(row_index).id()
     }
 
-    pub(crate) fn hold(&self, slot: u32) -> &Arc<Hold> {
-        self.packed(slot).hold()
+    pub(crate) fn hold(&self, row_index: u32) -> &Arc<Hold> {
+        self.packed(row_index).hold()
     }
 
-    pub(crate) fn is_open(&self, slot: u32) -> bool {
-        self.packed(slot).is_open()
+    pub(crate) fn is_open(&self, row_index: u32) -> bool {
+        self.packed(row_index).is_open()
     }
 
-    pub(crate) fn get(&self, slot: u32) -> BookReservation {
-        self.packed(slot).unpack()
+    pub(crate) fn get(&self, row_index: u32) -> BookReservation {
+        self.packed(row_index).unpack()
     }
 
-    pub(crate) fn find(&self, slot: u32) -> Option<BookReservation> {
-        self.cells.find(slot).map(Packed::unpack)
+    pub(crate) fn find(&self, row_index: u32) -> Option<BookReservation> {
+        self.cells.find(row_index).map(Packed::unpack)
     }
 
     /// As [`Reservations::find`], but unpacks no reservation that has ended.
-    pub(crate) fn find_open(&self, slot: u32) -> Option<BookReservation> {
-        self.cells.find(slot).filter(|packed| packed.is_open()).map(Packed::unpack)
+    pub(crate) fn find_open(&self, row_index: u32) -> Option<BookReservation> {
+        self.cells.find(row_index).filter(|packed| packed.is_open()).map(Packed::unpack)
     }
 
     /// Begins to load a reservation into the processor's cache, and returns it.
     #[inline]
-    pub(crate) fn prefetch(&self, slot: u32) -> Option<&Packed> {
-        self.cells.prefetch(slot);
-        self.cells.find(slot)
+    pub(crate) fn prefetch(&self, row_index: u32) -> Option<&Packed> {
+        self.cells.prefetch(row_index);
+        self.cells.find(row_index)
     }
 
-    /// Puts a reservation into the smallest free slot.
+    /// Puts a reservation at the smallest free row index.
     pub(crate) fn insert(&mut self, row: &BookReservation) -> u32 {
-        self.cells.insert_with(|slot| self.packer.pack_new(slot, row))
+        self.cells.insert_with(|row_index| self.packer.pack_new(row_index, row))
     }
 
-    /// Puts a reservation into a given slot, when a book is restored. False: the slot is taken.
-    pub(crate) fn insert_at(&mut self, slot: u32, row: &BookReservation) -> bool {
-        self.cells.find(slot).is_none() && self.cells.insert_at(slot, self.packer.pack_new(slot, row))
+    /// Puts a reservation at a given row index, when a book is restored. False: the index is taken.
+    pub(crate) fn insert_at(&mut self, row_index: u32, row: &BookReservation) -> bool {
+        self.cells.find(row_index).is_none()
+            && self.cells.insert_at(row_index, self.packer.pack_new(row_index, row))
     }
 
-    /// Replaces the reservation in a slot with its updated row.
-    pub(crate) fn put(&mut self, slot: u32, row: &BookReservation) {
+    /// Replaces the reservation at a row index with its updated row.
+    pub(crate) fn put(&mut self, row_index: u32, row: &BookReservation) {
         count("reservation");
-        self.packer.update(slot, self.cells.get_mut(slot), row);
+        self.packer.update(row_index, self.cells.get_mut(row_index), row);
     }
 
-    /// `row`: the reservation in the slot.
-    pub(crate) fn remove(&mut self, slot: u32, row: &BookReservation) {
+    /// `row`: the reservation at that row index.
+    pub(crate) fn remove(&mut self, row_index: u32, row: &BookReservation) {
         count("reservation");
-        let packed = self.cells.remove(slot);
-        let hash = packed.hash().unwrap_or_else(|| hash(slot, row, &mut self.packer.row_bytes));
+        let packed = self.cells.remove(row_index);
+        let hash = packed.hash().unwrap_or_else(|| hash(row_index, row, &mut self.packer.row_bytes));
         self.packer.sum = self.packer.sum.wrapping_sub(hash);
     }
 
@@ -193,21 +194,22 @@ impl<'a> AllReservations<'a> {
         self.0.len()
     }
 
-    pub(crate) fn find(self, slot: u32) -> Option<BookReservation> {
-        self.0.find(slot).map(Packed::unpack)
+    pub(crate) fn find(self, row_index: u32) -> Option<BookReservation> {
+        self.0.find(row_index).map(Packed::unpack)
     }
 
     pub(crate) fn iter(self) -> impl Iterator<Item = (u32, BookReservation)> + use<'a> {
-        self.0.iter().map(|(slot, packed)| (slot, packed.unpack()))
+        self.0.iter().map(|(row_index, packed)| (row_index, packed.unpack()))
     }
 
     pub(crate) fn records(self) -> impl Iterator<Item = (u32, ReservationRow)> + use<'a> {
-        self.0.iter().map(|(slot, packed)| (slot, packed.to_record()))
+        self.0.iter().map(|(row_index, packed)| (row_index, packed.to_record()))
     }
 
     /// The sum computed from all rows, for audits.
     pub(crate) fn recompute_sum(self) -> u128 {
         let mut bytes = RowBytes::default();
-        self.iter().fold(0, |sum, (slot, row)| u128::wrapping_add(sum, hash(slot, &row, &mut bytes)))
+        self.iter()
+            .fold(0, |sum, (row_index, row)| u128::wrapping_add(sum, hash(row_index, &row, &mut bytes)))
     }
 }

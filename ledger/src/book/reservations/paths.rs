@@ -28,16 +28,16 @@ use crate::unit::{Amounts, Unit};
 pub(crate) struct PathLeg {
     /// The index of the limit in the plan.
     pub(crate) limit: usize,
-    /// The slot where the lineage was found last, and the row's serial number. The number shows whether
-    /// the slot has been reused since.
+    /// The row index at which the lineage was found last, and the row's serial number. The number shows whether the
+    /// index has been reused since.
     pub(crate) found: Option<(u32, u32)>,
     pub(crate) unit: Unit,
 }
 
 impl PathLeg {
-    /// The slot of the lineage's row; `None`: the book does not have it.
-    pub(crate) fn slot(&self) -> Option<u32> {
-        self.found.map(|(slot, _)| slot)
+    /// The index of the lineage's row; `None`: the book does not have it.
+    pub(crate) fn row_index(&self) -> Option<u32> {
+        self.found.map(|(row_index, _)| row_index)
     }
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct Path {
     /// out of date.
     edition: u64,
     /// The route that the request names.
-    asked: RouteName,
+    requested_route: RouteName,
     /// The index of the matching route in the plan.
     pub(crate) route: usize,
     pub(crate) subject: Arc<Subject>,
@@ -100,18 +100,18 @@ impl Path {
         let limits =
             plan.limits.iter().enumerate().filter(|(_, limit)| limit.applies_with(request, &labels, tier));
         let legs: SmallVec<[PathLeg; 8]> =
-            limits.map(|(place, limit)| PathLeg { limit: place, found: None, unit: limit.unit }).collect();
+            limits.map(|(index, limit)| PathLeg { limit: index, found: None, unit: limit.unit }).collect();
         let model = request.model.clone();
         let region = request.region.clone();
         let dimensions = match legs.iter().any(|leg| plan.limits[leg.limit].has_dimensions()) {
             true => join_dimensions(Some(&subject.route), model.as_ref(), region.as_ref(), &labels),
             false => Labels::NONE,
         };
-        let asked = request.route.clone();
+        let requested_route = request.route.clone();
         let sent = sent.clone();
         Ok(Path {
             edition: 0,
-            asked,
+            requested_route,
             route,
             subject,
             model,
@@ -153,12 +153,12 @@ impl Path {
             request.model.as_ref().map(ModelName::as_str),
         );
         let legs = limits.filter_map(|(limit, _)| {
-            let place = plan.limits.binary_search_by(|known| known.id.cmp(&limit.id)).ok()?;
-            Some(PathLeg { limit: place, found: None, unit: limit.unit })
+            let index = plan.limits.binary_search_by(|known| known.id.cmp(&limit.id)).ok()?;
+            Some(PathLeg { limit: index, found: None, unit: limit.unit })
         });
         Ok(Path {
             edition: 0,
-            asked: request.route.clone(),
+            requested_route: request.route.clone(),
             route,
             subject: Arc::new(Subject {
                 tenant: request.tenant.clone(),
@@ -178,7 +178,8 @@ impl Path {
         })
     }
 
-    /// Checks a request against its route, whose maximums do not bind an attempt at an upstream. Returns what is asked.
+    /// Checks a request against its route, whose maximums do not bind an attempt at an upstream. Returns the requested
+    /// amounts.
     #[inline]
     pub(crate) fn check_request(&self, request: &Request, route: &Route) -> Result<Amounts, Refusal> {
         if self.upstream.is_some() { check_form(request, route) } else { check_request(request, route) }
@@ -194,7 +195,7 @@ impl Path {
         self.sent == *sent
             && self.subject.user == request.user
             && self.subject.tenant == request.tenant
-            && self.asked == request.route
+            && self.requested_route == request.route
             && self.model == request.model
             && self.region == request.region
     }
@@ -213,48 +214,48 @@ impl Path {
     }
 }
 
-/// A cache slot for a path. It has the fields needed to search and to grow the cache, so that these operations read no other
-/// memory.
+/// An entry of the cache. It has the fields needed to search and to grow the cache, so that these operations read no
+/// other memory.
 #[derive(Debug, Default)]
-struct CacheSlot {
+struct CacheEntry {
     hash: u64,
     used_ms: u64,
-    /// `None`: the slot is empty, or a reserve has borrowed the path.
+    /// `None`: the entry is empty, or a reserve has borrowed the path.
     path: Option<Box<Path>>,
 }
 
-/// The number of slots in which a path with a given hash can be stored.
+/// The number of entries in which a path with a given hash can be stored.
 const WAYS: usize = 4;
 
-/// A cache of paths. A new path replaces the least recently used path among its possible slots. So the cache is never cleared as
-/// a whole.
+/// A cache of paths. A new path replaces the least recently used path among its possible entries. So the cache is never
+/// cleared as a whole.
 #[derive(Debug, Default)]
 pub(crate) struct Paths {
     now_ms: u64,
     edition: u64,
     /// The length is a power of two.
-    places: Vec<CacheSlot>,
-    /// The last cache slot that `drop_unused` has checked, and the time of that check, ms.
+    entries: Vec<CacheEntry>,
+    /// The last entry that `drop_unused` has checked, and the time of that check, ms.
     swept: usize,
     swept_ms: u64,
 }
 
 impl Paths {
     /// Drops paths that are no longer used. Each call checks a part of the cache in proportion to the elapsed time, so
-    /// that all slots are checked about once in [`PATHS_AGE_MS_MAX`].
+    /// that all entries are checked about once in [`PATHS_AGE_MS_MAX`].
     pub(crate) fn drop_unused(&mut self, now_ms: u64) {
         self.now_ms = now_ms;
         let passed_ms = now_ms.minus(self.swept_ms).min(PATHS_AGE_MS_MAX);
-        let due = ((self.places.len() as u64).times(passed_ms) / PATHS_AGE_MS_MAX) as usize;
-        if due == 0 && !self.places.is_empty() {
+        let due = ((self.entries.len() as u64).times(passed_ms) / PATHS_AGE_MS_MAX) as usize;
+        if due == 0 && !self.entries.is_empty() {
             return;
         }
         self.swept_ms = now_ms;
         for _ in 0..due.min(PATHS_SWEPT_MAX) {
-            self.swept = self.swept.plus(1).modulo(self.places.len());
-            let place = &mut self.places[self.swept];
-            if place.used_ms.saturating_add(PATHS_AGE_MS_MAX) <= now_ms {
-                place.path = None;
+            self.swept = self.swept.plus(1).modulo(self.entries.len());
+            let entry = &mut self.entries[self.swept];
+            if entry.used_ms.saturating_add(PATHS_AGE_MS_MAX) <= now_ms {
+                entry.path = None;
             }
         }
     }
@@ -264,7 +265,7 @@ impl Paths {
         self.edition.increase(1);
     }
 
-    /// Takes the path of a request out of the cache, or builds it. Also returns its cache slot, for
+    /// Takes the path of a request out of the cache, or builds it. Also returns the index of its entry, for
     /// [`Paths::give_back`].
     pub(crate) fn lend(
         &mut self,
@@ -273,60 +274,60 @@ impl Paths {
         sent: &SentLabels,
     ) -> Result<(usize, Box<Path>), Refusal> {
         let hash = hash_request(request, sent);
-        let known = self.candidate_slots(hash).find(|at| {
-            let place = &self.places[*at];
-            place.hash == hash && place.path.as_ref().is_some_and(|path| path.is_for(request, sent))
+        let known = self.candidate_entries(hash).find(|at| {
+            let entry = &self.entries[*at];
+            entry.hash == hash && entry.path.as_ref().is_some_and(|path| path.is_for(request, sent))
         });
         if let Some(at) = known {
-            let place = &mut self.places[at];
-            place.used_ms = self.now_ms;
-            if let Some(path) = place.path.take().filter(|path| path.edition == self.edition) {
+            let entry = &mut self.entries[at];
+            entry.used_ms = self.now_ms;
+            if let Some(path) = entry.path.take().filter(|path| path.edition == self.edition) {
                 return Ok((at, path));
             }
         }
         let path = Path { edition: self.edition, ..Path::from_request(generations, request, sent)? };
         let at = known.unwrap_or_else(|| self.make_room(hash));
-        self.places[at] = CacheSlot { hash, used_ms: self.now_ms, path: None };
+        self.entries[at] = CacheEntry { hash, used_ms: self.now_ms, path: None };
         Ok((at, Box::new(path)))
     }
 
-    /// Begins to load the slots of a hash into the processor's cache.
+    /// Begins to load the entries of a hash into the processor's cache.
     #[inline]
     pub(crate) fn prefetch(&self, hash: u64) {
-        prefetch(&self.places[self.candidate_slots(hash)]);
+        prefetch(&self.entries[self.candidate_entries(hash)]);
     }
 
     /// The path that a request with this hash probably has.
     #[inline]
     pub(crate) fn guess(&self, hash: u64) -> Option<&Path> {
-        self.places[self.candidate_slots(hash)].iter().find(|place| place.hash == hash)?.path.as_deref()
+        self.entries[self.candidate_entries(hash)].iter().find(|entry| entry.hash == hash)?.path.as_deref()
     }
 
     /// The path that a new one with this hash probably replaces.
     pub(crate) fn guess_next_evicted(&self, hash: u64) -> Option<&Path> {
-        self.places[self.candidate_slots(hash)].iter().min_by_key(|place| place.used_ms)?.path.as_deref()
+        self.entries[self.candidate_entries(hash)].iter().min_by_key(|entry| entry.used_ms)?.path.as_deref()
     }
 
     pub(crate) fn give_back(&mut self, at: usize, path: Box<Path>) {
-        self.places[at].path = Some(path);
+        self.entries[at].path = Some(path);
     }
 
-    /// The places that a path with this hash can be in.
-    fn candidate_slots(&self, hash: u64) -> std::ops::Range<usize> {
-        let sets = self.places.len() / WAYS;
+    /// The entries that a path with this hash can be in.
+    fn candidate_entries(&self, hash: u64) -> std::ops::Range<usize> {
+        let sets = self.entries.len() / WAYS;
         let first = if sets == 0 { 0 } else { (hash as usize & sets.minus(1)).times(WAYS) };
-        first..first.plus(WAYS.min(self.places.len()))
+        first..first.plus(WAYS.min(self.entries.len()))
     }
 
-    /// Finds a slot for a new path. If all its possible slots are taken, the cache doubles, up to `PATHS_MAX`.
+    /// Finds an entry for a new path. If all its possible entries are taken, the cache doubles, up to `PATHS_MAX`.
     fn make_room(&mut self, hash: u64) -> usize {
         loop {
-            let vacant = self.candidate_slots(hash).find(|at| self.places[*at].path.is_none());
+            let vacant = self.candidate_entries(hash).find(|at| self.entries[*at].path.is_none());
             if let Some(at) = vacant {
                 return at;
             }
-            if self.places.len() >= PATHS_MAX {
-                let oldest = self.candidate_slots(hash).min_by_key(|at| self.places[*at].used_ms);
+            if self.entries.len() >= PATHS_MAX {
+                let oldest = self.candidate_entries(hash).min_by_key(|at| self.entries[*at].used_ms);
                 return oldest.unwrap_or(0);
             }
             self.double();
@@ -334,13 +335,13 @@ impl Paths {
     }
 
     fn double(&mut self) {
-        let places = self.places.len().times(2).max(WAYS);
-        let before = std::mem::take(&mut self.places);
-        self.places.resize_with(places, CacheSlot::default);
-        for place in before.into_iter().filter(|place| place.path.is_some()) {
-            // Paths that share a set of new slots also shared a set of old slots, so there is room.
-            if let Some(at) = self.candidate_slots(place.hash).find(|at| self.places[*at].path.is_none()) {
-                self.places[at] = place;
+        let count = self.entries.len().times(2).max(WAYS);
+        let before = std::mem::take(&mut self.entries);
+        self.entries.resize_with(count, CacheEntry::default);
+        for entry in before.into_iter().filter(|entry| entry.path.is_some()) {
+            // Paths that share a set of new entries also shared a set of old entries, so there is room.
+            if let Some(at) = self.candidate_entries(entry.hash).find(|at| self.entries[*at].path.is_none()) {
+                self.entries[at] = entry;
             }
         }
     }

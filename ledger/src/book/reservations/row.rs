@@ -1,8 +1,8 @@
 //! One reservation in the unpacked form that commands work with. This file computes its state at a given time, its legs
 //! and its receipt. It also writes the bytes from which the row is hashed.
 //!
-//! A `Hold` names the reservation's subject and accounts. It lists each leg twice: by name in `legs`, and by table
-//! index in `places`.
+//! A `Hold` names the reservation's subject and accounts. It lists each leg twice: by name in `legs`, and by row index
+//! in `indexed_legs`.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -60,8 +60,8 @@ pub(crate) struct BookReservation<H = Arc<Hold>> {
 pub(crate) fn can_share(hold: &Hold, in_shadow: bool, legs: &[Leg]) -> bool {
     let account = |leg: &Leg| (leg.lineage, leg.account);
     match in_shadow {
-        true => hold.places.as_slice() == legs,
-        false => hold.places.iter().map(account).eq(legs.iter().map(account)),
+        true => hold.indexed_legs.as_slice() == legs,
+        false => hold.indexed_legs.iter().map(account).eq(legs.iter().map(account)),
     }
 }
 
@@ -104,8 +104,8 @@ impl<H: Deref<Target = Hold>> BookReservation<H> {
 
     /// As [`BookReservation::legs`], without a list.
     pub(crate) fn each_leg(&self) -> impl ExactSizeIterator<Item = Leg> {
-        let legs = self.hold.legs.iter().zip(&self.hold.places);
-        legs.map(|(leg, place)| Leg { amount: self.amount_on(leg), ..*place })
+        let legs = self.hold.legs.iter().zip(&self.hold.indexed_legs);
+        legs.map(|(leg, indexed)| Leg { amount: self.amount_on(leg), ..*indexed })
     }
 
     /// The amount that the reservation holds on an account. This is the whole reserved amount of the unit. In the shadow lane it
@@ -180,7 +180,7 @@ impl BookReservation {
             labels,
             named: self.hold.named.clone(),
             legs: legs.collect(),
-            places: self.legs(),
+            indexed_legs: self.legs(),
         })
     }
 
@@ -286,9 +286,9 @@ impl Book {
         if lineage.current.number == leg.account {
             return (&lineage.current, lineage.epoch_end_ms);
         }
-        match self.derived.closed_slot(leg.lineage, leg.account) {
-            Some(slot) => {
-                let closed = self.closed.get(slot);
+        match self.derived.closed_index(leg.lineage, leg.account) {
+            Some(row_index) => {
+                let closed = self.closed.get(row_index);
                 (&closed.account, closed.epoch_end_ms)
             }
             None => panic!("{} has no account {}", lineage.key, leg.account),
@@ -316,14 +316,14 @@ impl Book {
         subject: &Arc<Subject>,
         labels: &Labels,
         named: Named,
-        places: Legs,
+        indexed_legs: Legs,
     ) -> Hold {
-        let legs = places.iter().map(|leg| self.leg_receipt(leg)).collect();
-        Hold { subject: Arc::clone(subject), labels: labels.clone(), named, legs, places }
+        let legs = indexed_legs.iter().map(|leg| self.leg_receipt(leg)).collect();
+        Hold { subject: Arc::clone(subject), labels: labels.clone(), named, legs, indexed_legs }
     }
 
-    pub(crate) fn build_receipt(&self, slot: u32) -> Arc<Receipt> {
-        Arc::new(self.reservations.get(slot).receipt(self.header.clock_ms))
+    pub(crate) fn build_receipt(&self, row_index: u32) -> Arc<Receipt> {
+        Arc::new(self.reservations.get(row_index).receipt(self.header.clock_ms))
     }
 }
 
@@ -335,7 +335,7 @@ fn write_amounts(amounts: &Amounts, out: &mut RowBytes) {
     }
 }
 
-/// Tag of the fixed extras. It differs from the tags of shadow decisions, which may stand in the same place.
+/// Tag of the fixed extras. It differs from the tags of shadow decisions, which may stand at the same offset.
 const FIXED_EXTRAS: u8 = 16;
 
 /// Tag of the model and the region.

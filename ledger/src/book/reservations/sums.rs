@@ -79,7 +79,7 @@ pub(crate) struct Sums {
     /// The tag of a lineage's row is an index into this list. `None`: the entry is free.
     limits: Vec<Option<LimitSums>>,
     /// For each limit, its key shapes with their indexes into `limits`.
-    places: BTreeMap<LimitId, Vec<(u64, u32)>>,
+    tags: BTreeMap<LimitId, Vec<(u64, u32)>>,
 }
 
 /// The hash of which names a lineage is keyed by, and of its lane.
@@ -111,7 +111,7 @@ impl Sums {
     fn add_lineage(&mut self, key: &Arc<LineageId>, unit: Unit) -> u32 {
         let shape = hash_key_shape(key);
         let existing = self
-            .places
+            .tags
             .get(&key.limit)
             .and_then(|shapes| shapes.iter().find(|(other_shape, _)| *other_shape == shape));
         if let Some((_, tag)) = existing.copied() {
@@ -126,7 +126,7 @@ impl Sums {
         }
         self.limits[tag] =
             Some(LimitSums { like: Arc::clone(key), unit, lineages: 1, reservations: 0, held: 0 });
-        self.places.entry(key.limit.clone()).or_default().push((shape, tag as u32));
+        self.tags.entry(key.limit.clone()).or_default().push((shape, tag as u32));
         tag as u32
     }
 
@@ -138,10 +138,10 @@ impl Sums {
             return;
         }
         *entry = None;
-        if let Some(shapes) = self.places.get_mut(&key.limit) {
+        if let Some(shapes) = self.tags.get_mut(&key.limit) {
             shapes.retain(|(_, other_tag)| *other_tag != tag);
             if shapes.is_empty() {
-                self.places.remove(&key.limit);
+                self.tags.remove(&key.limit);
             }
         }
     }
@@ -162,10 +162,10 @@ impl Sums {
 
     /// All sums, in an order that does not depend on their history.
     fn to_comparable(&self) -> impl PartialEq + std::fmt::Debug + use<> {
-        let places =
-            self.places.iter().flat_map(|(limit, places)| places.iter().map(move |place| (limit, place)));
+        let tags =
+            self.tags.iter().flat_map(|(limit, shapes)| shapes.iter().map(move |shape| (limit, shape)));
         let of_limit = |tag: u32| self.limits[tag as usize].as_ref();
-        let limits = places.filter_map(|(limit, (shape, tag))| {
+        let limits = tags.filter_map(|(limit, (shape, tag))| {
             let LimitSums { unit, lineages, reservations, held, .. } = of_limit(*tag)?;
             Some(((limit.clone(), *shape), (*unit, *lineages, *reservations, *held)))
         });
@@ -190,26 +190,26 @@ impl Sums {
 
 impl Book {
     /// Adds a lineage to the indexes. Its row must be in the table already.
-    pub(crate) fn index_lineage(&mut self, slot: u32) {
-        self.derived.add_lineage(&self.lineages, slot);
-        let row = self.lineages.get(slot);
+    pub(crate) fn index_lineage(&mut self, row_index: u32) {
+        self.derived.add_lineage(&self.lineages, row_index);
+        let row = self.lineages.get(row_index);
         let tag = self.derived.sums.add_lineage(&row.key, row.unit);
         let seen = row.seen_generation;
-        self.derived.seen.schedule(seen, slot, slot, |slot| slot);
+        self.derived.seen.schedule(seen, row_index, row_index, |row_index| row_index);
         if row.key.has_labels() {
-            self.link_label_values(slot, &Arc::clone(&row.key));
+            self.link_label_values(row_index, &Arc::clone(&row.key));
         }
-        self.lineages.set_tag(slot, tag);
+        self.lineages.set_tag(row_index, tag);
     }
 
     /// Removes a lineage from the indexes. Its row must still exist.
-    pub(crate) fn unindex_lineage(&mut self, slot: u32) {
-        let row = self.lineages.get(slot);
-        self.derived.seen.cancel(row.seen_generation, slot, slot);
-        self.derived.remove_lineage(&row.key, slot);
-        self.derived.sums.remove_lineage(&row.key, self.lineages.tag(slot));
+    pub(crate) fn unindex_lineage(&mut self, row_index: u32) {
+        let row = self.lineages.get(row_index);
+        self.derived.seen.cancel(row.seen_generation, row_index, row_index);
+        self.derived.remove_lineage(&row.key, row_index);
+        self.derived.sums.remove_lineage(&row.key, self.lineages.tag(row_index));
         if row.key.has_labels() {
-            self.unlink_label_values(slot, &Arc::clone(&row.key));
+            self.unlink_label_values(row_index, &Arc::clone(&row.key));
         }
     }
 
@@ -218,7 +218,7 @@ impl Book {
         let mut fresh = Sums::default();
         let lineages = self.lineages.iter();
         let tags: BTreeMap<u32, u32> =
-            lineages.map(|(slot, row)| (slot, fresh.add_lineage(&row.key, row.unit))).collect();
+            lineages.map(|(row_index, row)| (row_index, fresh.add_lineage(&row.key, row.unit))).collect();
         for (_, row) in self.reservations.iter() {
             fresh.add_reservation(&row);
             for leg in row.held_legs().iter().filter(|_| row.ended.is_none()) {
@@ -227,8 +227,8 @@ impl Book {
         }
         let kept = self.derived.sums.to_comparable();
         let computed = fresh.to_comparable();
-        let differ = |place: &str, detail: String| {
-            Some(Violation { rule: ViolatedRule::Index, place: place.to_owned(), detail })
+        let differ = |location: &str, detail: String| {
+            Some(Violation { rule: ViolatedRule::Index, place: location.to_owned(), detail })
         };
         if kept != computed {
             let detail = format!("the book has {kept:?}, its rows give {computed:?}");

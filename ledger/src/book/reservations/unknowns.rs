@@ -5,7 +5,7 @@
 use std::ops::Bound;
 
 use crate::answer::{Estimate, Receipt, State};
-use crate::book::{Book, BookReservation, IdSlot, MissingEpochBounds};
+use crate::book::{Book, BookReservation, IdRow, MissingEpochBounds};
 use crate::ids::{ReservationId, TenantId};
 use crate::query::UnknownUsage;
 use crate::rules::NEIGHBOURS;
@@ -23,45 +23,48 @@ impl Book {
     ) -> Vec<UnknownUsage> {
         let now_ms = at_ms.max(self.header.clock_ms);
         let begin = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let of_tenant = |slot: u32| {
-            tenant.is_none_or(|tenant| self.reservations.get(slot).hold.subject.tenant == *tenant)
+        let of_tenant = |row_index: u32| {
+            tenant.is_none_or(|tenant| self.reservations.get(row_index).hold.subject.tenant == *tenant)
         };
         let stored = self.derived.unknown.range((begin, Bound::Unbounded)).filter_map(|(since_ms, id)| {
             match self.find_by_id(*id) {
-                Some(IdSlot::Reservation(slot)) => Some((*since_ms, *id, slot)),
+                Some(IdRow::Reservation(row_index)) => Some((*since_ms, *id, row_index)),
                 _ => None,
             }
         });
-        let mut found: Vec<_> = stored.filter(|(.., slot)| of_tenant(*slot)).take(most).collect();
+        let mut found: Vec<_> = stored.filter(|(.., row_index)| of_tenant(*row_index)).take(most).collect();
         // Reservations whose deadline has passed and whose timer has not run yet.
-        let overdue = self.derived.reservation_timers.due_by(now_ms).filter_map(|(due_ms, slot)| {
-            let row = self.reservations.find(slot)?;
-            (row.state == State::Started && row.expires_at_ms == due_ms).then_some((due_ms, row.id, slot))
+        let overdue = self.derived.reservation_timers.due_by(now_ms).filter_map(|(due_ms, row_index)| {
+            let row = self.reservations.find(row_index)?;
+            (row.state == State::Started && row.expires_at_ms == due_ms)
+                .then_some((due_ms, row.id, row_index))
         });
-        found.extend(overdue.filter(|(since_ms, id, slot)| {
-            after.is_none_or(|after| (*since_ms, *id) > after) && of_tenant(*slot)
+        found.extend(overdue.filter(|(since_ms, id, row_index)| {
+            after.is_none_or(|after| (*since_ms, *id) > after) && of_tenant(*row_index)
         }));
         found.sort_unstable();
         found.dedup();
         found.truncate(most);
-        let usage = |(since_ms, _, slot)| UnknownUsage {
+        let usage = |(since_ms, _, row_index)| UnknownUsage {
             since_ms,
-            receipt: self.reservations.get(slot).receipt(now_ms),
+            receipt: self.reservations.get(row_index).receipt(now_ms),
         };
         found.into_iter().map(usage).collect()
     }
 }
 
 impl Book {
-    /// The open reservations in `most` slots from slot `from` on, with their state at max(book time, `at_ms`). Also returns the slot
-    /// to continue from; `None`: all slots are done. A reservation has the same slot on all members, for as long as it is open.
+    /// The open reservations at `most` row indexes from `from` on, with their state at max(book time, `at_ms`). Also
+    /// returns the row index to continue from; `None`: all rows are done. A reservation has the same row index on all
+    /// members, for as long as it is open.
     pub fn open_reservations(&self, from: u32, most: u32, at_ms: u64) -> (Vec<(u32, Receipt)>, Option<u32>) {
         let now_ms = at_ms.max(self.header.clock_ms);
-        let slots = self.reservations.slots();
-        let end = from.saturating_add(most).min(slots);
-        let open =
-            (from..end).filter_map(|slot| Some((slot, self.reservations.find_open(slot)?.receipt(now_ms))));
-        (open.filter(|(_, receipt)| receipt.state.is_open()).collect(), (end < slots).then_some(end))
+        let table_end = self.reservations.index_end();
+        let end = from.saturating_add(most).min(table_end);
+        let open = (from..end).filter_map(|row_index| {
+            Some((row_index, self.reservations.find_open(row_index)?.receipt(now_ms)))
+        });
+        (open.filter(|(_, receipt)| receipt.state.is_open()).collect(), (end < table_end).then_some(end))
     }
 
     /// Adds a reservation whose usage is unknown to the indexes. They are kept under every rules version, so that usage which became
@@ -114,13 +117,13 @@ impl Book {
                 return;
             }
             let found = self.derived.unknown_due.first().and_then(|(_, id)| self.find_by_id(*id));
-            let Some(IdSlot::Reservation(slot)) = found else {
+            let Some(IdRow::Reservation(row_index)) = found else {
                 panic!("unknown usage is due without a reservation")
             };
-            let row = self.reservations.get(slot);
+            let row = self.reservations.get(row_index);
             let served = match self.settle_as_held_ms(&row).is_some_and(|due_ms| due_ms <= now_ms) {
-                true => self.settle_as_held(slot, row),
-                false => self.return_slots(slot, row),
+                true => self.settle_as_held(row_index, row),
+                false => self.return_slots(row_index, row),
             };
             self.finish_touched();
             if served.is_err() {
@@ -130,17 +133,17 @@ impl Book {
         }
     }
 
-    fn settle_as_held(&mut self, slot: u32, mut row: BookReservation) -> Result<(), MissingEpochBounds> {
+    fn settle_as_held(&mut self, row_index: u32, mut row: BookReservation) -> Result<(), MissingEpochBounds> {
         let legs = self.touch_legs(&row)?;
         let actual = row.reserved.with(Unit::Slots, 0);
         let extras = row.extras_mut();
         extras.estimate = Some(Estimate::default());
         extras.settled_as_held = true;
-        self.book_usage(slot, &mut row, &legs, actual);
+        self.book_usage(row_index, &mut row, &legs, actual);
         Ok(())
     }
 
-    fn return_slots(&mut self, slot: u32, mut row: BookReservation) -> Result<(), MissingEpochBounds> {
+    fn return_slots(&mut self, row_index: u32, mut row: BookReservation) -> Result<(), MissingEpochBounds> {
         let mut legs = self.touch_legs(&row)?;
         legs.retain(|leg| self.lineages.get(leg.lineage).unit == Unit::Slots);
         self.end_legs(row.id, &legs, &Amounts::NONE);
@@ -149,7 +152,7 @@ impl Book {
         row.extras_mut().slots_returned = true;
         self.derived.sums.add_reservation(&row);
         self.index_unknown(&row);
-        self.reservations.put(slot, &row);
+        self.reservations.put(row_index, &row);
         Ok(())
     }
 }

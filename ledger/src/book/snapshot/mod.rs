@@ -137,11 +137,16 @@ impl BookSnapshot {
         let calendars = self.calendars.iter().map(|(calendar, bounds_ms)| {
             Record::Calendar(CalendarRow { calendar: Arc::clone(calendar), bounds_ms: bounds_ms.to_vec() })
         });
-        let lineages = self.lineages.iter().map(|(slot, row)| Record::Lineage(slot, Box::new(row.clone())));
-        let closed = self.closed.iter().map(|(slot, row)| Record::ClosedAccount(slot, Box::new(row.clone())));
+        let lineages =
+            self.lineages.iter().map(|(row_index, row)| Record::Lineage(row_index, Box::new(row.clone())));
+        let closed = self
+            .closed
+            .iter()
+            .map(|(row_index, row)| Record::ClosedAccount(row_index, Box::new(row.clone())));
         let reservations =
-            self.reservations.all().records().map(|(slot, row)| Record::Reservation(slot, row));
-        let tombstones = self.tombstones.iter().map(|(slot, row)| Record::Tombstone(slot, row.clone()));
+            self.reservations.all().records().map(|(row_index, row)| Record::Reservation(row_index, row));
+        let tombstones =
+            self.tombstones.iter().map(|(row_index, row)| Record::Tombstone(row_index, row.clone()));
         let freezes = self.freezes.values().map(|freeze| Record::Freeze(freeze.clone()));
         let shadows = self.shadows.values().map(|counts| Record::Shadow(counts.clone()));
         let adjustments = self.adjustments.values().map(|row| Record::Adjustment(row.clone()));
@@ -152,7 +157,7 @@ impl BookSnapshot {
         let shards = self
             .shards
             .iter()
-            .map(|(slot, row)| Record::from_shard(slot, row.shard.clone(), row.slot_return));
+            .map(|(row_index, row)| Record::from_shard(row_index, row.shard.clone(), row.slot_return));
         let hours = self.traffic.hours.values().map(|hour| Record::TrafficHour(Arc::clone(hour)));
         let reporters = self.traffic.reporters.values().map(|row| Record::TrafficReporter(row.clone()));
         let retired = self.retired.values().map(|row| Record::RetiredMember(*row));
@@ -164,7 +169,7 @@ impl BookSnapshot {
             .chain(self.tenant_labels.values().map(|row| Record::TenantLabels(row.clone())))
             .chain(self.amounts.values().flatten().map(|version| Record::Amount(version.clone())))
             .chain(calendars)
-            .chain(self.values.iter().map(|(slot, row)| Record::Value(slot, row.clone())))
+            .chain(self.values.iter().map(|(row_index, row)| Record::Value(row_index, row.clone())))
             .chain(lineages)
             .chain(closed)
             .chain(reservations)

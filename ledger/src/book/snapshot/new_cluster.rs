@@ -85,18 +85,18 @@ impl Book {
             self.put_gateway(GatewayRow { boot: NOBODY, ..row });
         }
         let open = self.shards.iter().filter(|(_, row)| row.state.is_open() && row.holder.returns_unused());
-        let open: Vec<u32> = open.map(|(slot, _)| slot).collect();
-        for slot in open {
-            self.derived.shards.remove(slot, self.shards.get(slot));
+        let open: Vec<u32> = open.map(|(row_index, _)| row_index).collect();
+        for row_index in open {
+            self.derived.shards.remove(row_index, self.shards.get(row_index));
             // The holder of a row never changes, so the row is replaced by a new one.
-            let mut row = self.shards.remove(slot);
+            let mut row = self.shards.remove(row_index);
             if let ShardHolder::Gateway { boot, .. } = &mut row.holder {
                 *boot = NOBODY;
             }
             row.state = ShardState::Expired;
             row.lost_at_ms = self.header.clock_ms;
-            self.shards.insert_at(slot, row);
-            self.derived.shards.add(slot, self.shards.get(slot));
+            self.shards.insert_at(row_index, row);
+            self.derived.shards.add(row_index, self.shards.get(row_index));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Restores a book from the records of a snapshot.
 //!
-//! Each record is put back into its table at its original slot, and the indexes and sums in `derived` are rebuilt.
+//! Each record is put back into its table at its original row index, and the indexes and sums in `derived` are rebuilt.
 //! Accounts must be restored before the reservations, disputes and shards that have legs on them. Finally, the digest
 //! must equal that of the snapshot.
 
@@ -13,7 +13,7 @@ use crate::labels::{AmountVersion, TenantLabels};
 use crate::book::accounts::statements::hash_statement;
 use crate::book::reservations::shadow::hash_shadow;
 use crate::book::store::hashing::{hash_calendar, hash_freeze, hash_plan, hash_tenant};
-use crate::book::{Book, BookReservation, CountChange, IdSlot, RowKind, Version};
+use crate::book::{Book, BookReservation, CountChange, IdRow, RowKind, Version};
 use crate::credential::CredentialRow;
 use crate::dispute::Dispute;
 use crate::member::RetiredMember;
@@ -58,15 +58,15 @@ impl BookRestorer {
             Record::Tenant(version) => self.add_tenant(version),
             Record::TenantLabels(row) => self.add_tenant_labels(row),
             Record::Amount(version) => self.add_amount(version),
-            Record::Value(slot, row) => match self.book.restore_value(slot, row) {
+            Record::Value(row_index, row) => match self.book.restore_value(row_index, row) {
                 true => Ok(()),
-                false => Err(RestoreError::Duplicate(format!("the value in slot {slot}"))),
+                false => Err(RestoreError::Duplicate(format!("the value in slot {row_index}"))),
             },
             Record::Calendar(row) => self.add_calendar(row),
-            Record::Lineage(slot, row) => self.add_lineage(slot, *row),
-            Record::ClosedAccount(slot, row) => self.add_closed(slot, *row),
-            Record::Reservation(slot, row) => self.add_reservation(slot, row),
-            Record::Tombstone(slot, row) => self.add_tombstone(slot, row),
+            Record::Lineage(row_index, row) => self.add_lineage(row_index, *row),
+            Record::ClosedAccount(row_index, row) => self.add_closed(row_index, *row),
+            Record::Reservation(row_index, row) => self.add_reservation(row_index, row),
+            Record::Tombstone(row_index, row) => self.add_tombstone(row_index, row),
             Record::Freeze(freeze) => self.add_freeze(freeze),
             Record::Dispute(row) => self.add_dispute(row),
             Record::Shadow(counts) => self.add_shadow(counts),
@@ -83,11 +83,11 @@ impl BookRestorer {
             Record::Credential(row) => self.add_credential(row),
             Record::Gateway(row) => self.add_gateway(row),
             Record::ShardKey(row) => self.add_shard_key(row),
-            Record::Shard(slot, shard) => {
-                self.add_shard(slot, ShardRow { shard: *shard, slot_return: SlotReturn::AtEnd })
+            Record::Shard(row_index, shard) => {
+                self.add_shard(row_index, ShardRow { shard: *shard, slot_return: SlotReturn::AtEnd })
             }
-            Record::ShardWithSlotReturn(slot, shard, slot_return) => {
-                self.add_shard(slot, ShardRow { shard: *shard, slot_return })
+            Record::ShardWithSlotReturn(row_index, shard, slot_return) => {
+                self.add_shard(row_index, ShardRow { shard: *shard, slot_return })
             }
             Record::TrafficHour(hour) => self.add_traffic_hour(hour),
             Record::TrafficReporter(row) => self.add_reporter(row),
@@ -164,7 +164,7 @@ impl BookRestorer {
         }
     }
 
-    fn add_lineage(&mut self, slot: u32, row: Lineage) -> Result<(), RestoreError> {
+    fn add_lineage(&mut self, row_index: u32, row: Lineage) -> Result<(), RestoreError> {
         let book = &mut self.book;
         if book.derived.find_lineage(&book.lineages, row.key.as_ref().into()).is_some() {
             return Err(RestoreError::Duplicate(format!("lineage {}", row.key)));
@@ -173,35 +173,35 @@ impl BookRestorer {
         tally.held_on_accounts[row.unit as usize].increase(row.current.columns.reserved);
         tally.indebted.increase(u64::from(row.debt > 0));
         if let Some(drop_at_ms) = row.drop_at_ms {
-            book.derived.lineage_timers.schedule(drop_at_ms, slot, slot, |slot| slot);
+            book.derived.lineage_timers.schedule(drop_at_ms, row_index, row_index, |row_index| row_index);
         }
-        if !book.lineages.insert_at(slot, row) {
-            return Err(RestoreError::Duplicate(format!("lineage slot {slot}")));
+        if !book.lineages.insert_at(row_index, row) {
+            return Err(RestoreError::Duplicate(format!("lineage slot {row_index}")));
         }
-        book.index_lineage(slot);
-        book.count_account(slot, CountChange::Added);
+        book.index_lineage(row_index);
+        book.count_account(row_index, CountChange::Added);
         Ok(())
     }
 
-    fn add_closed(&mut self, slot: u32, row: ClosedAccount) -> Result<(), RestoreError> {
+    fn add_closed(&mut self, row_index: u32, row: ClosedAccount) -> Result<(), RestoreError> {
         let book = &mut self.book;
         let of_lineage = row.lineage;
         let what = format!("account {} of lineage {}", row.account.number, row.lineage);
         let Some(lineage) = book.lineages.find(row.lineage) else { return Err(RestoreError::Dangling(what)) };
-        let known = book.derived.closed_slot(row.lineage, row.account.number);
+        let known = book.derived.closed_index(row.lineage, row.account.number);
         if known.is_some() || lineage.current.number == row.account.number {
             return Err(RestoreError::Duplicate(what));
         }
         book.derived.tally.held_on_accounts[lineage.unit as usize].increase(row.account.columns.reserved);
-        if !book.closed.insert_at(slot, row) {
-            return Err(RestoreError::Duplicate(format!("closed account slot {slot}")));
+        if !book.closed.insert_at(row_index, row) {
+            return Err(RestoreError::Duplicate(format!("closed account slot {row_index}")));
         }
-        book.derived.add_closed(book.closed.get(slot), slot);
+        book.derived.add_closed(book.closed.get(row_index), row_index);
         book.count_account(of_lineage, CountChange::Added);
         Ok(())
     }
 
-    fn add_reservation(&mut self, slot: u32, row: ReservationRow) -> Result<(), RestoreError> {
+    fn add_reservation(&mut self, row_index: u32, row: ReservationRow) -> Result<(), RestoreError> {
         let id = row.id;
         self.check_new_id(id)?;
         self.check_new_key(&row)?;
@@ -223,19 +223,19 @@ impl BookRestorer {
         if row.unknown_at_ms != 0 && row.ended.is_none() {
             book.index_unknown(&row);
         }
-        if !book.reservations.insert_at(slot, &row) {
-            return Err(RestoreError::Duplicate(format!("reservation slot {slot}")));
+        if !book.reservations.insert_at(row_index, &row) {
+            return Err(RestoreError::Duplicate(format!("reservation slot {row_index}")));
         }
-        book.derived.holds.add(&row.hold, slot);
-        book.derived.add_id(id, IdSlot::Reservation(slot));
-        book.derived.keys.add(&row, slot);
-        book.schedule_reservation_timer(slot, &row);
+        book.derived.holds.add(&row.hold, row_index);
+        book.derived.add_id(id, IdRow::Reservation(row_index));
+        book.derived.keys.add(&row, row_index);
+        book.schedule_reservation_timer(row_index, &row);
         Ok(())
     }
 
     fn has_account(&self, lineage: u32, account: u32) -> bool {
         let is_current = self.book.lineages.find(lineage).is_some_and(|row| row.current.number == account);
-        is_current || self.book.derived.closed_slot(lineage, account).is_some()
+        is_current || self.book.derived.closed_index(lineage, account).is_some()
     }
 
     fn add_dispute(&mut self, row: Dispute) -> Result<(), RestoreError> {
@@ -250,13 +250,13 @@ impl BookRestorer {
         Ok(())
     }
 
-    fn add_tombstone(&mut self, slot: u32, row: Tombstone) -> Result<(), RestoreError> {
+    fn add_tombstone(&mut self, row_index: u32, row: Tombstone) -> Result<(), RestoreError> {
         self.check_new_id(row.id)?;
         let book = &mut self.book;
-        if !book.tombstones.insert_at(slot, row) {
-            return Err(RestoreError::Duplicate(format!("tombstone slot {slot}")));
+        if !book.tombstones.insert_at(row_index, row) {
+            return Err(RestoreError::Duplicate(format!("tombstone slot {row_index}")));
         }
-        book.index_tombstone(slot);
+        book.index_tombstone(row_index);
         Ok(())
     }
 
@@ -339,16 +339,16 @@ impl BookRestorer {
         }
     }
 
-    fn add_shard(&mut self, slot: u32, row: ShardRow) -> Result<(), RestoreError> {
+    fn add_shard(&mut self, row_index: u32, row: ShardRow) -> Result<(), RestoreError> {
         let id = row.id;
         if !row.legs.iter().all(|leg| self.has_account(leg.lineage, leg.account)) {
             return Err(RestoreError::Dangling(format!("shard {id}")));
         }
         let book = &mut self.book;
-        if book.shard(id).is_some() || !book.shards.insert_at(slot, row) {
+        if book.shard(id).is_some() || !book.shards.insert_at(row_index, row) {
             return Err(RestoreError::Duplicate(format!("shard {id}")));
         }
-        book.derived.shards.add(slot, book.shards.get(slot));
+        book.derived.shards.add(row_index, book.shards.get(row_index));
         Ok(())
     }
 

@@ -29,7 +29,7 @@ const EVENT_RANK: u8 = 1;
 
 #[derive(Debug)]
 enum HistoryItem<'a> {
-    /// The slot of the reservation.
+    /// The row index of the reservation.
     Ended(u32),
     Corrected(u32),
     Event(&'a Arc<Event>),
@@ -45,13 +45,13 @@ impl BookSnapshot {
             (sort_key, HistoryItem::Event(event))
         });
         let reservations = self.reservations.all();
-        let ended = reservations.iter().filter_map(|(slot, row)| {
+        let ended = reservations.iter().filter_map(|(row_index, row)| {
             let ended = row.ended.as_ref()?;
-            Some(((ended.revision, RESERVATION_RANK, row.id.0), HistoryItem::Ended(slot)))
+            Some(((ended.revision, RESERVATION_RANK, row.id.0), HistoryItem::Ended(row_index)))
         });
-        let corrected = reservations.iter().filter_map(|(slot, row)| {
+        let corrected = reservations.iter().filter_map(|(row_index, row)| {
             let correction = row.estimate()?.correction.as_ref()?;
-            Some(((correction.revision, RESERVATION_RANK, row.id.0), HistoryItem::Corrected(slot)))
+            Some(((correction.revision, RESERVATION_RANK, row.id.0), HistoryItem::Corrected(row_index)))
         });
         for (sort_key, item) in events.chain(ended).chain(corrected) {
             items.insert(sort_key, item);
@@ -116,10 +116,12 @@ impl Iterator for Retained<'_> {
     fn next(&mut self) -> Option<Effect> {
         Some(match self.items.next()? {
             // The state of an ended reservation does not depend on the time.
-            HistoryItem::Ended(slot) => {
-                Effect::Ended(Arc::new(self.reservations.find(slot)?.receipt_at_end()))
+            HistoryItem::Ended(row_index) => {
+                Effect::Ended(Arc::new(self.reservations.find(row_index)?.receipt_at_end()))
             }
-            HistoryItem::Corrected(slot) => Effect::Ended(Arc::new(self.reservations.find(slot)?.receipt(0))),
+            HistoryItem::Corrected(row_index) => {
+                Effect::Ended(Arc::new(self.reservations.find(row_index)?.receipt(0)))
+            }
             HistoryItem::Event(event) => Effect::Event(Arc::clone(event)),
         })
     }

@@ -1,17 +1,16 @@
-//! A copy-on-write array, whose positions are called *slots*. A snapshot takes all values, and leaves a new, empty
-//! *layer* above them. A write first copies one *leaf* (a few adjacent slots) into that layer. So neither a snapshot
-//! nor a write after it takes longer if there are more values. After the snapshot is dropped, the layers are merged in
-//! small steps.
+//! A copy-on-write array of cells, by row index. A snapshot takes all values, and leaves a new, empty *layer* above
+//! them. A write first copies one *leaf* (a few adjacent cells) into that layer. So neither a snapshot nor a write
+//! after it takes longer if there are more values. After the snapshot is dropped, the layers are merged in small steps.
 
 use std::sync::Arc;
 
-use crate::book::store::slots::FreeSlots;
+use crate::book::store::free_indexes::FreeIndexes;
 use crate::book::store::sparse::SparseList;
 use crate::cache::prefetch;
 use crate::exact::Exact;
 
-/// [`Cells::slots`] is a multiple of this, so that it rarely changes while somebody reads the slots in parts.
-const SLOTS_STEP: usize = 128;
+/// [`Cells::index_end`] is a multiple of this, so that it rarely changes while somebody reads the cells in parts.
+const INDEX_END_STEP: usize = 128;
 
 /// The work that one entry may do to merge back values that a snapshot shared. Moving one leaf costs 1.
 const REJOIN_MAX: usize = 4_096;
@@ -22,7 +21,7 @@ const REJOIN_DROP: usize = 8;
 /// With this many layers, a new snapshot first merges the layers that no snapshot uses any more.
 const LAYERS_MAX: usize = 8;
 
-/// `N` adjacent slots. A write copies the whole leaf if a snapshot shares it.
+/// `N` adjacent cells. A write copies the whole leaf if a snapshot shares it.
 type Leaf<T, const N: usize> = Box<[Option<T>; N]>;
 
 /// Some or all values.
@@ -42,9 +41,9 @@ impl<T, const N: usize> Default for Layer<T, N> {
 
 impl<T: Clone, const N: usize> Layer<T, N> {
     #[inline]
-    fn find(&self, slot: u32) -> Option<&T> {
-        let (at, place) = split::<N>(slot);
-        self.leaf(at)?[place].as_ref()
+    fn find(&self, row_index: u32) -> Option<&T> {
+        let (at, offset) = split::<N>(row_index);
+        self.leaf(at)?[offset].as_ref()
     }
 
     #[inline]
@@ -105,7 +104,7 @@ impl<T: Clone, const N: usize> Layer<T, N> {
     fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
         (0..self.end()).filter_map(|at| Some((at, self.leaf(at)?))).flat_map(|(at, leaf)| {
             let values = leaf.iter().enumerate();
-            values.filter_map(move |(place, value)| Some((at.times(N).plus(place) as u32, value.as_ref()?)))
+            values.filter_map(move |(offset, value)| Some((at.times(N).plus(offset) as u32, value.as_ref()?)))
         })
     }
 }
@@ -114,24 +113,24 @@ fn empty_leaf<T, const N: usize>() -> [Option<T>; N] {
     std::array::from_fn(|_| None)
 }
 
-/// The index of a slot's leaf, and the slot's offset in that leaf.
-fn split<const N: usize>(slot: u32) -> (usize, usize) {
-    ((slot as usize).divided_by(N), (slot as usize).modulo(N))
+/// The index of a cell's leaf, and the cell's offset in that leaf.
+fn split<const N: usize>(row_index: u32) -> (usize, usize) {
+    ((row_index as usize).divided_by(N), (row_index as usize).modulo(N))
 }
 
-/// Values by slot, in leaves of `N`.
+/// Values by row index, in leaves of `N`.
 #[derive(Debug)]
 pub(crate) struct Cells<T, const N: usize> {
     top: Layer<T, N>,
     /// Leaves without values that hide a leaf below. They are freed when there is nothing below any more.
     hiding: Vec<u32>,
-    free: FreeSlots,
+    free: FreeIndexes,
     len: usize,
 }
 
 impl<T, const N: usize> Default for Cells<T, N> {
     fn default() -> Self {
-        Cells { top: Layer::default(), hiding: Vec::new(), free: FreeSlots::default(), len: 0 }
+        Cells { top: Layer::default(), hiding: Vec::new(), free: FreeIndexes::default(), len: 0 }
     }
 }
 
@@ -140,74 +139,74 @@ impl<T: Clone, const N: usize> Cells<T, N> {
         self.len
     }
 
-    /// All taken slots are below this one.
-    pub(crate) fn slots(&self) -> u32 {
-        self.top.end().times(N).next_multiple_of(SLOTS_STEP) as u32
+    /// All taken row indexes are below this one.
+    pub(crate) fn index_end(&self) -> u32 {
+        self.top.end().times(N).next_multiple_of(INDEX_END_STEP) as u32
     }
 
     #[inline]
-    pub(crate) fn find(&self, slot: u32) -> Option<&T> {
-        self.top.find(slot)
+    pub(crate) fn find(&self, row_index: u32) -> Option<&T> {
+        self.top.find(row_index)
     }
 
-    /// Begins to load a slot into the processor's cache.
+    /// Begins to load a cell into the processor's cache.
     #[inline]
-    pub(crate) fn prefetch(&self, slot: u32) {
-        let (at, place) = split::<N>(slot);
+    pub(crate) fn prefetch(&self, row_index: u32) {
+        let (at, offset) = split::<N>(row_index);
         if let Some(leaf) = self.top.leaf(at) {
-            prefetch(&leaf[place]);
+            prefetch(&leaf[offset]);
         }
     }
 
-    /// The value for writing. Panics if the slot is free.
+    /// The value for writing. Panics if the cell is free.
     #[inline]
-    pub(crate) fn get_mut(&mut self, slot: u32) -> &mut T {
-        let (at, place) = split::<N>(slot);
-        match &mut self.top.leaf_mut(at)[place] {
+    pub(crate) fn get_mut(&mut self, row_index: u32) -> &mut T {
+        let (at, offset) = split::<N>(row_index);
+        match &mut self.top.leaf_mut(at)[offset] {
             Some(value) => value,
-            None => panic!("slot {slot} is vacant"),
+            None => panic!("no row has the index {row_index}"),
         }
     }
 
     /// A value that was written since the last snapshot.
-    pub(crate) fn find_written(&mut self, slot: u32) -> Option<&mut T> {
-        let (at, place) = split::<N>(slot);
-        self.top.leaves.get_mut(at)?[place].as_mut()
+    pub(crate) fn find_written(&mut self, row_index: u32) -> Option<&mut T> {
+        let (at, offset) = split::<N>(row_index);
+        self.top.leaves.get_mut(at)?[offset].as_mut()
     }
 
-    /// Puts a value into the smallest free slot.
+    /// Puts a value at the smallest free row index.
     pub(crate) fn insert(&mut self, value: T) -> u32 {
         self.insert_with(|_| value)
     }
 
-    /// Like `insert`, for a value that depends on its slot.
+    /// Like `insert`, for a value that depends on its row index.
     pub(crate) fn insert_with(&mut self, make: impl FnOnce(u32) -> T) -> u32 {
-        let slot = self.free.take() as u32;
-        self.put(slot, make(slot));
-        slot
+        let row_index = self.free.take() as u32;
+        self.put(row_index, make(row_index));
+        row_index
     }
 
-    /// Puts a value into a given slot, when a book is restored. False: the slot is taken.
-    pub(crate) fn insert_at(&mut self, slot: u32, value: T) -> bool {
-        if self.find(slot).is_some() {
+    /// Puts a value at a given row index, when a book is restored. False: the index is taken.
+    pub(crate) fn insert_at(&mut self, row_index: u32, value: T) -> bool {
+        if self.find(row_index).is_some() {
             return false;
         }
-        self.free.take_at(slot as usize);
-        self.put(slot, value);
+        self.free.take_at(row_index as usize);
+        self.put(row_index, value);
         true
     }
 
-    fn put(&mut self, slot: u32, value: T) {
-        let (at, place) = split::<N>(slot);
-        self.top.leaf_mut(at)[place] = Some(value);
+    fn put(&mut self, row_index: u32, value: T) {
+        let (at, offset) = split::<N>(row_index);
+        self.top.leaf_mut(at)[offset] = Some(value);
         self.len.increase(1);
     }
 
-    /// Takes a value out. Panics if the slot is free.
-    pub(crate) fn remove(&mut self, slot: u32) -> T {
-        let (at, place) = split::<N>(slot);
+    /// Takes a value out. Panics if the cell is free.
+    pub(crate) fn remove(&mut self, row_index: u32) -> T {
+        let (at, offset) = split::<N>(row_index);
         let leaf = self.top.leaf_mut(at);
-        let Some(value) = leaf[place].take() else { panic!("slot {slot} is vacant") };
+        let Some(value) = leaf[offset].take() else { panic!("no row has the index {row_index}") };
         if leaf.iter().all(Option::is_none) {
             // An empty leaf must stay while there are layers below. Otherwise their old values would appear again.
             match self.top.below {
@@ -216,7 +215,7 @@ impl<T: Clone, const N: usize> Cells<T, N> {
             }
         }
         self.len.decrease(1);
-        self.free.give_back(slot as usize);
+        self.free.give_back(row_index as usize);
         value
     }
 
@@ -312,8 +311,8 @@ impl<'a, T: Clone, const N: usize> AllCells<'a, T, N> {
         self.len
     }
 
-    pub(crate) fn find(self, slot: u32) -> Option<&'a T> {
-        self.layer.find(slot)
+    pub(crate) fn find(self, row_index: u32) -> Option<&'a T> {
+        self.layer.find(row_index)
     }
 
     pub(crate) fn iter(self) -> impl Iterator<Item = (u32, &'a T)> {

@@ -1,5 +1,5 @@
-//! Counts the rows, timers and places of indexes that commands touch. Tests use the counts to check that the work of a command
-//! does not grow with the book. Other builds count nothing.
+//! Counts the rows, timers and index entries that commands touch. Tests use the counts to check that the work of a
+//! command does not grow with the book. Other builds count nothing.
 
 #[cfg(test)]
 use std::{cell::RefCell, collections::BTreeMap};

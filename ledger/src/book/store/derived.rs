@@ -34,9 +34,9 @@ use crate::labels::{LineageId, is_label};
 use crate::record::{ClosedAccount, Tombstone};
 use crate::usage::{Details, Rows};
 
-/// What a reservation id belongs to, with its slot.
+/// What a reservation id belongs to, with its row index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum IdSlot {
+pub(crate) enum IdRow {
     Reservation(u32),
     Tombstone(u32),
 }
@@ -102,7 +102,7 @@ pub(crate) struct NewRows {
     pub(crate) lineages: usize,
 }
 
-/// The id index stores a *place* for each id: a slot, with this bit set if it is the slot of a tombstone.
+/// The id index stores a *location* for each id: a row index, with this bit set if the row is a tombstone.
 const TOMBSTONE: u32 = 1 << 31;
 
 #[derive(Debug, Default)]
@@ -112,12 +112,12 @@ pub(crate) struct DerivedState {
     pub(crate) keys: Keys,
     pub(crate) holds: Holds,
     lineages: Index,
-    /// (hash of limit and subject, slot) of the lineages that are keyed by route, model, region or group.
-    /// With it, a subject's lineages of a limit are found without a search through all lineages.
+    /// (hash of limit and subject, row index) of the lineages that are keyed by route, model, region or group. With it,
+    /// a subject's lineages of a limit are found without a search through all lineages.
     split: BTreeSet<(u64, u32)>,
-    /// Closed accounts by the slot of their lineage and their number.
+    /// Closed accounts by the row index of their lineage and their number.
     closed: BTreeMap<(u32, u32), u32>,
-    /// Timers with the same due time are ordered by id for reservations and tombstones, and by slot for lineages.
+    /// Timers with the same due time are ordered by id for reservations and tombstones, and by row index for lineages.
     pub(crate) reservation_timers: Timers<[u64; 2]>,
     pub(crate) tombstone_timers: Timers<[u64; 2]>,
     pub(crate) lineage_timers: Timers<u32>,
@@ -139,7 +139,7 @@ pub(crate) struct DerivedState {
     pub(crate) wakes: Wakes,
     pub(crate) debts: Debts,
     pub(crate) paths: Paths,
-    pub(crate) openings: LineageTemplates,
+    pub(crate) templates: LineageTemplates,
     pub(crate) tally: Tally,
     pub(crate) sums: Sums,
     pub(crate) shards: ShardIndex,
@@ -156,7 +156,7 @@ pub(crate) struct DerivedState {
     pub(crate) sink: LineageOutput,
     pub(crate) bytes: RowBytes,
     pub(crate) work: TimerWork,
-    pub(crate) made: NewRows,
+    pub(crate) new_rows: NewRows,
     /// Whether nobody reads the answers of the running entry.
     pub(crate) is_quiet: bool,
     /// Whether the running command is a reserve, and the next command is its start.
@@ -171,49 +171,49 @@ impl DerivedState {
         reservations: &Reservations,
         tombstones: &Table<Tombstone>,
         id: ReservationId,
-    ) -> Option<IdSlot> {
-        let place = self.ids.find(id, |place| read_id_at(reservations, tombstones, place) == id)?;
-        Some(match place & TOMBSTONE {
-            0 => IdSlot::Reservation(place),
-            _ => IdSlot::Tombstone(place & !TOMBSTONE),
+    ) -> Option<IdRow> {
+        let location = self.ids.find(id, |location| read_id_at(reservations, tombstones, location) == id)?;
+        Some(match location & TOMBSTONE {
+            0 => IdRow::Reservation(location),
+            _ => IdRow::Tombstone(location & !TOMBSTONE),
         })
     }
 
-    /// The slot that probably has this reservation. Reads no row.
+    /// The row index that probably has this reservation. Reads no row.
     #[inline]
-    pub(crate) fn guess_slot(&self, id: ReservationId) -> Option<u32> {
-        self.ids.find(id, |place| place & TOMBSTONE == 0)
+    pub(crate) fn guess_row_index(&self, id: ReservationId) -> Option<u32> {
+        self.ids.find(id, |location| location & TOMBSTONE == 0)
     }
 
     /// Adds an id to the index. It must not be there yet.
-    pub(crate) fn add_id(&mut self, id: ReservationId, found: IdSlot) {
-        self.ids.insert(id, encode_place(found));
+    pub(crate) fn add_id(&mut self, id: ReservationId, found: IdRow) {
+        self.ids.insert(id, encode_location(found));
     }
 
-    pub(crate) fn remove_id(&mut self, id: ReservationId, found: IdSlot) {
-        self.ids.remove(id, encode_place(found));
+    pub(crate) fn remove_id(&mut self, id: ReservationId, found: IdRow) {
+        self.ids.remove(id, encode_location(found));
     }
 
     pub(crate) fn find_lineage(&self, lineages: &Lineages, names: LineageNames<'_>) -> Option<u32> {
-        self.lineages.find(names.hash(), |slot| names.matches(&lineages.get(slot).key))
+        self.lineages.find(names.hash(), |row_index| names.matches(&lineages.get(row_index).key))
     }
 
-    /// The slot that probably has the lineage whose names have this hash. Reads no row.
+    /// The row index that probably has the lineage whose names have this hash. Reads no row.
     #[inline]
     pub(crate) fn guess_lineage(&self, hash: u64) -> Option<u32> {
         self.lineages.find(hash, |_| true)
     }
 
-    pub(crate) fn add_lineage(&mut self, lineages: &Lineages, slot: u32) {
-        let key = &lineages.get(slot).key;
-        self.lineages.insert(LineageNames::from(key.as_ref()).hash(), slot);
+    pub(crate) fn add_lineage(&mut self, lineages: &Lineages, row_index: u32) {
+        let key = &lineages.get(row_index).key;
+        self.lineages.insert(LineageNames::from(key.as_ref()).hash(), row_index);
         if is_split(key) {
-            self.split.insert((hash_subject(key), slot));
+            self.split.insert((hash_subject(key), row_index));
         }
     }
 
     /// A limit's lineages for the subject of `base` that are keyed by route, model or region, in both lanes, with their
-    /// slots, from slot `first` on.
+    /// row indexes, from `first` on.
     pub(crate) fn split_lineages<'a>(
         &'a self,
         lineages: &'a Lineages,
@@ -224,31 +224,35 @@ impl DerivedState {
         let keys = self
             .split
             .range((hash, first)..=(hash, u32::MAX))
-            .map(|(_, slot)| (*slot, &lineages.get(*slot).key));
+            .map(|(_, row_index)| (*row_index, &lineages.get(*row_index).key));
         keys.filter(|(_, key)| {
             (&key.limit, &key.tenant, &key.user) == (&base.limit, &base.tenant, &base.user)
                 && base.each_label().all(|(name, value)| key.dimensions.get(name) == Some(value))
         })
     }
 
-    pub(crate) fn remove_lineage(&mut self, key: &LineageId, slot: u32) {
-        self.lineages.remove(LineageNames::from(key).hash(), slot);
+    pub(crate) fn remove_lineage(&mut self, key: &LineageId, row_index: u32) {
+        self.lineages.remove(LineageNames::from(key).hash(), row_index);
         if is_split(key) {
-            self.split.remove(&(hash_subject(key), slot));
+            self.split.remove(&(hash_subject(key), row_index));
         }
     }
 
-    pub(crate) fn closed_slot(&self, lineage: u32, account: u32) -> Option<u32> {
+    pub(crate) fn closed_index(&self, lineage: u32, account: u32) -> Option<u32> {
         self.closed.get(&(lineage, account)).copied()
     }
 
     /// The closed accounts of a lineage from one number on, by number.
-    pub(crate) fn closed_slots(&self, lineage: u32, first: u32) -> impl DoubleEndedIterator<Item = u32> + '_ {
-        self.closed.range((lineage, first)..=(lineage, u32::MAX)).map(|(_, slot)| *slot)
+    pub(crate) fn closed_indexes(
+        &self,
+        lineage: u32,
+        first: u32,
+    ) -> impl DoubleEndedIterator<Item = u32> + '_ {
+        self.closed.range((lineage, first)..=(lineage, u32::MAX)).map(|(_, row_index)| *row_index)
     }
 
-    pub(crate) fn add_closed(&mut self, row: &ClosedAccount, slot: u32) {
-        self.closed.insert((row.lineage, row.account.number), slot);
+    pub(crate) fn add_closed(&mut self, row: &ClosedAccount, row_index: u32) {
+        self.closed.insert((row.lineage, row.account.number), row_index);
     }
 
     pub(crate) fn remove_closed(&mut self, row: &ClosedAccount) {
@@ -256,17 +260,17 @@ impl DerivedState {
     }
 }
 
-fn encode_place(id_slot: IdSlot) -> u32 {
-    match id_slot {
-        IdSlot::Reservation(slot) => slot,
-        IdSlot::Tombstone(slot) => slot | TOMBSTONE,
+fn encode_location(id_row: IdRow) -> u32 {
+    match id_row {
+        IdRow::Reservation(row_index) => row_index,
+        IdRow::Tombstone(row_index) => row_index | TOMBSTONE,
     }
 }
 
-fn read_id_at(reservations: &Reservations, tombstones: &Table<Tombstone>, place: u32) -> ReservationId {
-    match place & TOMBSTONE {
-        0 => reservations.id(place),
-        _ => tombstones.get(place & !TOMBSTONE).id,
+fn read_id_at(reservations: &Reservations, tombstones: &Table<Tombstone>, location: u32) -> ReservationId {
+    match location & TOMBSTONE {
+        0 => reservations.id(location),
+        _ => tombstones.get(location & !TOMBSTONE).id,
     }
 }
 

@@ -1,8 +1,8 @@
 //! The index of reservation ids. The time in an id selects a small hash table. Most commands name recent ids, so their tables stay in
 //! the processor's cache, however many ids the book remembers.
 //!
-//! The index maps an id to a *place*, the position of its row. It stores only hashes, so the caller must compare the id
-//! with the row.
+//! The index maps an id to the location of its row, which `derived.rs` encodes. It stores only hashes, so the caller
+//! must compare the id with the row.
 
 use crate::book::store::index::{Index, Part};
 use crate::book::store::index_hash::hash_id;
@@ -33,7 +33,7 @@ impl IdIndex {
         (id.time_ms().wrapping_sub(self.first_ms.unwrap_or(0)) / SPAN_MS % SPANS) as usize
     }
 
-    /// The place of the row that probably has this id, and that `is_match` accepts.
+    /// The location of the row that probably has this id, and that `is_match` accepts.
     #[inline]
     pub(crate) fn find(&self, id: ReservationId, is_match: impl Fn(u32) -> bool) -> Option<u32> {
         let hash = hash_id(id);
@@ -42,7 +42,7 @@ impl IdIndex {
     }
 
     /// Adds an id. It must not be there yet.
-    pub(crate) fn insert(&mut self, id: ReservationId, place: u32) {
+    pub(crate) fn insert(&mut self, id: ReservationId, location: u32) {
         self.first_ms.get_or_insert(id.time_ms());
         let hash = hash_id(id);
         let span = self.span_index(id);
@@ -50,21 +50,23 @@ impl IdIndex {
             self.spans.put(span, Part::default());
         }
         match self.spans.get_mut(span).filter(|table| table.len() < SPAN_IDS_MAX) {
-            Some(table) => table.insert(hash as u32, place),
-            None => self.others.insert(hash, place),
+            Some(table) => table.insert(hash as u32, location),
+            None => self.others.insert(hash, location),
         }
     }
 
     /// Removes an id, if it is there.
-    pub(crate) fn remove(&mut self, id: ReservationId, place: u32) {
+    pub(crate) fn remove(&mut self, id: ReservationId, location: u32) {
         let hash = hash_id(id);
         let span = self.span_index(id);
-        let remaining_ids =
-            self.spans.get_mut(span).and_then(|table| table.remove(hash as u32, place).then(|| table.len()));
+        let remaining_ids = self
+            .spans
+            .get_mut(span)
+            .and_then(|table| table.remove(hash as u32, location).then(|| table.len()));
         match remaining_ids {
             Some(0) => drop(self.spans.take(span)),
             Some(_) => {}
-            None => self.others.remove(hash, place),
+            None => self.others.remove(hash, location),
         }
     }
 }
@@ -79,14 +81,14 @@ mod tests {
         let times: [fn(u64) -> u64; 4] =
             [|_| NOW_MS, |n| NOW_MS + n, |n| NOW_MS - 97 * n, |n| NOW_MS + n * SPANS * SPAN_MS];
         for time_ms in times {
-            let id = |place: u32| ReservationId::from_parts(time_ms(place.into()), place.into());
-            let (mut index, places) = (IdIndex::default(), 0..SPAN_IDS_MAX as u32 + 500);
-            places.clone().for_each(|place| index.insert(id(place), place));
+            let id = |location: u32| ReservationId::from_parts(time_ms(location.into()), location.into());
+            let (mut index, locations) = (IdIndex::default(), 0..SPAN_IDS_MAX as u32 + 500);
+            locations.clone().for_each(|location| index.insert(id(location), location));
             assert!(index.spans.get(0).is_some_and(|table| table.len() <= SPAN_IDS_MAX));
-            for place in places {
-                assert_eq!(index.find(id(place), |known| known == place), Some(place));
-                index.remove(id(place), place);
-                assert_eq!(index.find(id(place), |known| known == place), None);
+            for location in locations {
+                assert_eq!(index.find(id(location), |known| known == location), Some(location));
+                index.remove(id(location), location);
+                assert_eq!(index.find(id(location), |known| known == location), None);
             }
             assert_eq!(index.spans.end(), 0);
         }

@@ -15,7 +15,7 @@ pub(crate) fn hash_id(id: ReservationId) -> u64 {
     product as u64 ^ (product >> 64) as u64
 }
 
-/// The hash of a row's place.
+/// The hash of two numbers, such as row indexes.
 pub(crate) fn hash_pair(a: u32, b: u32) -> u64 {
     let product = u128::from((u64::from(a) << 32 | u64::from(b)) ^ LOW).times(u128::from(HIGH));
     product as u64 ^ (product >> 64) as u64

@@ -39,36 +39,36 @@ type PerCommand<T> = SmallVec<[T; PREFETCH_COMMANDS]>;
 /// The lineages that the next commands will probably use.
 #[derive(Debug, Default)]
 pub(crate) struct LineagesAhead {
-    /// The place of a command among the next ones, and the slot of a lineage. Ordered by place.
-    slots: SmallVec<[(u8, u32); 8 * PREFETCH_COMMANDS]>,
+    /// The index of a command among the next ones, and the row index of a lineage. Ordered by command.
+    row_indexes: SmallVec<[(u8, u32); 8 * PREFETCH_COMMANDS]>,
     loaded: usize,
-    /// Like `slots`, for the lineages whose keys are needed too, because they go into the usage record.
+    /// Like `row_indexes`, for the lineages whose keys are needed too, because they go into the usage record.
     keys: SmallVec<[(u8, u32); 8 * PREFETCH_COMMANDS]>,
     keys_loaded: usize,
 }
 
 impl LineagesAhead {
-    /// Call it before the command at this place runs.
+    /// Call it before the command at this index runs.
     #[inline]
-    pub(crate) fn load(&mut self, lineages: &Lineages, place: usize) {
-        while let Some((command_index, slot)) = self.slots.get(self.loaded)
-            && usize::from(*command_index) <= place.plus(COMMANDS_AHEAD)
+    pub(crate) fn load(&mut self, lineages: &Lineages, command_index: usize) {
+        while let Some((needed_by, row_index)) = self.row_indexes.get(self.loaded)
+            && usize::from(*needed_by) <= command_index.plus(COMMANDS_AHEAD)
         {
-            lineages.prefetch(*slot);
+            lineages.prefetch(*row_index);
             self.loaded.increase(1);
         }
         // A key is found through its lineage, so it is loaded one command later.
-        while let Some((command_index, slot)) = self.keys.get(self.keys_loaded)
-            && usize::from(*command_index) < place.plus(COMMANDS_AHEAD)
+        while let Some((needed_by, row_index)) = self.keys.get(self.keys_loaded)
+            && usize::from(*needed_by) < command_index.plus(COMMANDS_AHEAD)
         {
-            lineages.find(*slot).into_iter().for_each(|row| prefetch_shared(&row.key));
+            lineages.find(*row_index).into_iter().for_each(|row| prefetch_shared(&row.key));
             self.keys_loaded.increase(1);
         }
     }
 }
 
-/// The next group of slots to prefetch. `left` has the slots that are still to process. A group begins whenever their
-/// number is a multiple of the group size; otherwise the result is `None`.
+/// The next group of row indexes to prefetch. `left` has the row indexes that are still to process. A group begins
+/// whenever their number is a multiple of the group size; otherwise the result is `None`.
 pub(crate) fn next_group(left: &[u32]) -> Option<&[u32]> {
     left.len().is_multiple_of(PREFETCH_COMMANDS).then(|| &left[..left.len().min(PREFETCH_COMMANDS)])
 }
@@ -93,7 +93,7 @@ impl<'a> FirstRow<'a> {
 impl Book {
     /// Loads the small rows of at most [`PREFETCH_COMMANDS`] commands, and lists their lineages in `ahead`.
     pub(crate) fn prefetch(&self, commands: &[Command], ahead: &mut LineagesAhead) {
-        ahead.slots.clear();
+        ahead.row_indexes.clear();
         ahead.keys.clear();
         ahead.loaded = 0;
         ahead.keys_loaded = 0;
@@ -102,15 +102,15 @@ impl Book {
         }
         let firsts = self.prefetch_first_rows(commands);
         firsts.iter().filter_map(|(_, first)| first.hold()).for_each(prefetch_shared);
-        for &(place, first) in &firsts {
+        for &(command_index, first) in &firsts {
             if let Some(hold) = first.hold() {
                 prefetch(hold.subject.as_ref());
                 prefetch(&*hold.legs);
             }
-            let mut list = |slot: u32| ahead.slots.push((place, slot));
+            let mut list = |row_index: u32| ahead.row_indexes.push((command_index, row_index));
             match first {
-                FirstRow::Path(path) => path.legs.iter().filter_map(PathLeg::slot).for_each(list),
-                FirstRow::ToEnd(row) => row.hold().places.iter().for_each(|leg| list(leg.lineage)),
+                FirstRow::Path(path) => path.legs.iter().filter_map(PathLeg::row_index).for_each(list),
+                FirstRow::ToEnd(row) => row.hold().indexed_legs.iter().for_each(|leg| list(leg.lineage)),
                 FirstRow::ToStart(_) => {}
             }
         }
@@ -132,33 +132,36 @@ impl Book {
                 self.derived.shares.prefetch(&reserve.request.tenant);
             }
         }
-        for (place, first) in firsts {
+        for (command_index, first) in firsts {
             if let FirstRow::ToEnd(row) = first {
                 self.derived.shares.prefetch(&row.hold().subject.tenant);
-                ahead.keys.extend(row.hold().places.iter().map(|leg| (*place, leg.lineage)));
+                ahead.keys.extend(row.hold().indexed_legs.iter().map(|leg| (*command_index, leg.lineage)));
             }
         }
     }
 
     /// Loads reservations whose timers are due, and their lineages.
-    pub(crate) fn prefetch_reservations(&self, slots: &[u32]) {
+    pub(crate) fn prefetch_reservations(&self, row_indexes: &[u32]) {
         let rows: PerCommand<&Packed> =
-            slots.iter().filter_map(|slot| self.reservations.prefetch(*slot)).collect();
+            row_indexes.iter().filter_map(|row_index| self.reservations.prefetch(*row_index)).collect();
         rows.iter().for_each(|row| prefetch_shared(row.hold()));
         for hold in rows.iter().map(|row| row.hold()) {
             prefetch_shared(&hold.subject);
             prefetch(&*hold.legs);
-            hold.places.iter().for_each(|leg| self.lineages.prefetch(leg.lineage));
+            hold.indexed_legs.iter().for_each(|leg| self.lineages.prefetch(leg.lineage));
         }
     }
 
     /// Loads lineages with their keys.
-    pub(crate) fn prefetch_lineages(&self, slots: &[u32]) {
-        slots.iter().for_each(|slot| self.lineages.prefetch(*slot));
-        slots.iter().filter_map(|slot| self.lineages.find(*slot)).for_each(|row| prefetch_shared(&row.key));
+    pub(crate) fn prefetch_lineages(&self, row_indexes: &[u32]) {
+        row_indexes.iter().for_each(|row_index| self.lineages.prefetch(*row_index));
+        row_indexes
+            .iter()
+            .filter_map(|row_index| self.lineages.find(*row_index))
+            .for_each(|row| prefetch_shared(&row.key));
     }
 
-    /// Loads the path or the reservation of each command. Returns them with the places of their commands.
+    /// Loads the path or the reservation of each command. Returns them with the indexes of their commands.
     fn prefetch_first_rows(&self, commands: &[Command]) -> PerCommand<(u8, FirstRow<'_>)> {
         let paths = &self.derived.paths;
 
@@ -175,8 +178,8 @@ impl Book {
         let mut first_rows = PerCommand::new();
         let mut without_path = PerCommand::new();
         let mut last_reserved_id = None;
-        let prefetch_row = |id| self.reservations.prefetch(self.derived.guess_slot(id)?);
-        for ((place, command), hash) in (0..).zip(commands).zip(hashes) {
+        let prefetch_row = |id| self.reservations.prefetch(self.derived.guess_row_index(id)?);
+        for ((command_index, command), hash) in (0..).zip(commands).zip(hashes) {
             let first = match command.plain() {
                 Command::Reserve(reserve) => {
                     last_reserved_id = Some(reserve.id);
@@ -195,7 +198,7 @@ impl Book {
                 _ => None,
             };
             if let Some(first) = first {
-                first_rows.push((place, first));
+                first_rows.push((command_index, first));
             }
         }
         if !without_path.is_empty() {
@@ -213,18 +216,18 @@ impl Book {
         // Only limits that are keyed by tenant and user alone: the keys of other lineages are not known without the
         // path.
         let has_simple_key = |limit: &&Limit| limit.scope.level > Level::Global && !limit.has_dimensions();
-        let mut slots = SmallVec::<[u32; 4 * PREFETCH_COMMANDS]>::new();
+        let mut row_indexes = SmallVec::<[u32; 4 * PREFETCH_COMMANDS]>::new();
         for limit in published.plan.limits.iter().filter(has_simple_key) {
             let applying = requests.iter().filter(|(request, _)| limit.applies_to(request));
             let hashes: PerCommand<u64> =
                 applying.map(|(request, _)| lineage_names(limit, request).hash()).collect();
-            slots.extend(hashes.iter().filter_map(|hash| self.derived.guess_lineage(*hash)));
+            row_indexes.extend(hashes.iter().filter_map(|hash| self.derived.guess_lineage(*hash)));
         }
         for path in replaced {
             prefetch_shared(&path.subject);
             path.last.iter().for_each(prefetch_shared);
         }
-        self.prefetch_lineages(&slots);
+        self.prefetch_lineages(&row_indexes);
     }
 }
 

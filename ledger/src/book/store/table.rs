@@ -1,5 +1,5 @@
-//! A table of rows, each at its slot. Snapshots share the rows by copy-on-write. The table keeps the sum of its rows'
-//! hashes for the digest. A changed row is hashed at the end of the log entry, or later if many entries write it.
+//! A table of rows, each at its row index. Snapshots share the rows by copy-on-write. The table keeps the sum of its
+//! rows' hashes for the digest. A changed row is hashed at the end of the log entry, or later if many entries write it.
 
 use std::any::type_name;
 use std::collections::VecDeque;
@@ -35,7 +35,7 @@ pub(crate) trait Row: Clone {
 }
 
 #[derive(Clone, Debug)]
-struct Slot<R> {
+struct StoredRow<R> {
     row: R,
     /// The hash that the table's sum contains for this row; 0: not hashed yet.
     hash: u128,
@@ -43,7 +43,7 @@ struct Slot<R> {
     fixed: u128,
     /// A number that the table's owner sets. It is neither stored nor hashed.
     tag: u32,
-    /// Distinguishes the row from earlier rows in the same slot. Neither stored nor hashed.
+    /// Distinguishes the row from earlier rows at the same index. Neither stored nor hashed.
     number: u32,
     hashing: HashState,
     /// The number of recent log entries that have written the row.
@@ -62,7 +62,7 @@ enum HashState {
     Waiting,
 }
 
-impl<R: Row> Slot<R> {
+impl<R: Row> StoredRow<R> {
     /// Counts an entry that has written the row. Returns whether the row is busy.
     fn count_write(&mut self, entry: u16) -> bool {
         let is_recent = entry.wrapping_sub(self.written_in) <= BUSY_PAUSE_ENTRIES;
@@ -80,19 +80,19 @@ impl<R: Row> Slot<R> {
     }
 }
 
-/// Rows by slot.
+/// Rows by row index.
 #[derive(Debug)]
 pub(crate) struct Table<R, const N: usize = 8> {
-    cells: Cells<Slot<R>, N>,
+    cells: Cells<StoredRow<R>, N>,
     /// Rows that were ever put in, modulo 2^32.
     rows_inserted: u32,
     /// Entries that have ended, modulo 2^16.
     entries: u16,
-    /// The sum of the hashes in the slots.
+    /// The sum of the hashes in the stored rows.
     sum: u128,
-    /// The slots that the running log entry has written.
+    /// The indexes of the rows that the running log entry has written.
     dirty: Vec<u32>,
-    /// The slots of the waiting rows, oldest first. No snapshot shares these rows.
+    /// The indexes of the waiting rows, oldest first. No snapshot shares these rows.
     waiting: VecDeque<u32>,
 }
 
@@ -114,80 +114,83 @@ impl<R: Row, const N: usize> Table<R, N> {
         self.cells.len()
     }
 
-    /// All taken slots are below this one.
-    pub(crate) fn slots(&self) -> u32 {
-        self.cells.slots()
+    /// All taken row indexes are below this one.
+    pub(crate) fn index_end(&self) -> u32 {
+        self.cells.index_end()
     }
 
     /// The sum of the rows' hashes. Call it between entries.
     pub(crate) fn sum(&self) -> u128 {
         let mut bytes = RowBytes::default();
-        self.waiting.iter().filter_map(|slot| self.cells.find(*slot)).fold(self.sum, |sum, entry| {
-            sum.wrapping_sub(entry.hash).wrapping_add(hash_row(entry.fixed, &entry.row, &mut bytes))
-        })
+        self.waiting.iter().filter_map(|row_index| self.cells.find(*row_index)).fold(
+            self.sum,
+            |sum, entry| {
+                sum.wrapping_sub(entry.hash).wrapping_add(hash_row(entry.fixed, &entry.row, &mut bytes))
+            },
+        )
     }
 
     /// Begins to load a row into the processor's cache.
     #[inline]
-    pub(crate) fn prefetch(&self, slot: u32) {
-        self.cells.prefetch(slot);
+    pub(crate) fn prefetch(&self, row_index: u32) {
+        self.cells.prefetch(row_index);
     }
 
     #[inline]
-    fn slot(&self, slot: u32) -> Option<&Slot<R>> {
+    fn find_stored(&self, row_index: u32) -> Option<&StoredRow<R>> {
         count(type_name::<R>());
-        self.cells.find(slot)
+        self.cells.find(row_index)
     }
 
     #[inline]
-    pub(crate) fn find(&self, slot: u32) -> Option<&R> {
-        self.slot(slot).map(|entry| &entry.row)
+    pub(crate) fn find(&self, row_index: u32) -> Option<&R> {
+        self.find_stored(row_index).map(|entry| &entry.row)
     }
 
-    /// The row in a slot. Panics if the slot is free.
+    /// The row at an index. Panics if the index is free.
     #[inline]
-    pub(crate) fn get(&self, slot: u32) -> &R {
-        match self.find(slot) {
+    pub(crate) fn get(&self, row_index: u32) -> &R {
+        match self.find(row_index) {
             Some(row) => row,
-            None => panic!("slot {slot} is vacant"),
+            None => panic!("no row has the index {row_index}"),
         }
     }
 
     /// The row for writing. It will be hashed again.
     #[inline]
-    pub(crate) fn get_mut(&mut self, slot: u32) -> &mut R {
-        self.get_mut_with_tag(slot).0
+    pub(crate) fn get_mut(&mut self, row_index: u32) -> &mut R {
+        self.get_mut_with_tag(row_index).0
     }
 
     /// As [`Table::get_mut`], with the row's tag.
     #[inline]
-    pub(crate) fn get_mut_with_tag(&mut self, slot: u32) -> (&mut R, u32) {
+    pub(crate) fn get_mut_with_tag(&mut self, row_index: u32) -> (&mut R, u32) {
         count(type_name::<R>());
-        let entry = self.cells.get_mut(slot);
+        let entry = self.cells.get_mut(row_index);
         if entry.hashing == HashState::Done {
             entry.hashing = HashState::Dirty;
-            self.dirty.push(slot);
+            self.dirty.push(row_index);
         }
         (&mut entry.row, entry.tag)
     }
 
-    pub(crate) fn tag(&self, slot: u32) -> u32 {
-        self.slot(slot).map_or(0, |entry| entry.tag)
+    pub(crate) fn tag(&self, row_index: u32) -> u32 {
+        self.find_stored(row_index).map_or(0, |entry| entry.tag)
     }
 
-    /// The number of the row in a slot. An earlier or later row in the same slot has another one.
-    pub(crate) fn number(&self, slot: u32) -> Option<u32> {
-        self.slot(slot).map(|entry| entry.number)
+    /// The number of the row at an index. An earlier or later row at the same index has another one.
+    pub(crate) fn number(&self, row_index: u32) -> Option<u32> {
+        self.find_stored(row_index).map(|entry| entry.number)
     }
 
     /// Sets the tag of a row.
-    pub(crate) fn set_tag(&mut self, slot: u32, tag: u32) {
-        self.cells.get_mut(slot).tag = tag;
+    pub(crate) fn set_tag(&mut self, row_index: u32, tag: u32) {
+        self.cells.get_mut(row_index).tag = tag;
     }
 
-    fn new_slot(&mut self, row: R) -> Slot<R> {
+    fn new_stored_row(&mut self, row: R) -> StoredRow<R> {
         self.rows_inserted = self.rows_inserted.wrapping_add(1);
-        Slot {
+        StoredRow {
             row,
             hash: 0,
             fixed: 0,
@@ -199,30 +202,30 @@ impl<R: Row, const N: usize> Table<R, N> {
         }
     }
 
-    /// Puts a row into the smallest free slot.
+    /// Puts a row at the smallest free index.
     pub(crate) fn insert(&mut self, row: R) -> u32 {
-        let entry = self.new_slot(row);
-        let slot = self.cells.insert(entry);
-        self.dirty.push(slot);
-        slot
+        let entry = self.new_stored_row(row);
+        let row_index = self.cells.insert(entry);
+        self.dirty.push(row_index);
+        row_index
     }
 
-    /// Puts a row into a given slot, when a book is restored. False: the slot is taken.
-    pub(crate) fn insert_at(&mut self, slot: u32, row: R) -> bool {
-        let entry = self.new_slot(row);
-        let is_free = self.cells.insert_at(slot, entry);
+    /// Puts a row at a given index, when a book is restored. False: the index is taken.
+    pub(crate) fn insert_at(&mut self, row_index: u32, row: R) -> bool {
+        let entry = self.new_stored_row(row);
+        let is_free = self.cells.insert_at(row_index, entry);
         if is_free {
-            self.dirty.push(slot);
+            self.dirty.push(row_index);
         }
         is_free
     }
 
-    pub(crate) fn remove(&mut self, slot: u32) -> R {
+    pub(crate) fn remove(&mut self, row_index: u32) -> R {
         count(type_name::<R>());
-        let entry = self.cells.remove(slot);
+        let entry = self.cells.remove(row_index);
         self.sum = self.sum.wrapping_sub(entry.hash);
         if entry.hashing == HashState::Waiting {
-            self.waiting.retain(|waiting| *waiting != slot);
+            self.waiting.retain(|waiting| *waiting != row_index);
         }
         entry.row
     }
@@ -230,15 +233,15 @@ impl<R: Row, const N: usize> Table<R, N> {
     /// Ends an entry: hashes the rows that it has written, unless they are busy. Also does a part of the clean-up after a snapshot.
     pub(crate) fn hash_dirty(&mut self, bytes: &mut RowBytes) {
         self.entries = self.entries.wrapping_add(1);
-        for slot in self.dirty.drain(..) {
-            let written = self.cells.find_written(slot);
+        for row_index in self.dirty.drain(..) {
+            let written = self.cells.find_written(row_index);
             let Some(entry) = written.filter(|entry| entry.hashing == HashState::Dirty) else { continue };
             if entry.hash == 0 {
-                entry.fixed = hash_fixed(slot, &entry.row, bytes);
+                entry.fixed = hash_fixed(row_index, &entry.row, bytes);
             }
             if entry.count_write(self.entries) && self.waiting.len() < WAITING_MAX {
                 entry.hashing = HashState::Waiting;
-                self.waiting.push_back(slot);
+                self.waiting.push_back(row_index);
             } else {
                 entry.rehash(&mut self.sum, bytes);
             }
@@ -249,8 +252,8 @@ impl<R: Row, const N: usize> Table<R, N> {
 
     /// Hashes the rows that have waited longest.
     fn hash_waiting(&mut self, most: usize, bytes: &mut RowBytes) {
-        for slot in self.waiting.drain(..most.min(self.waiting.len())) {
-            let entry = self.cells.get_mut(slot);
+        for row_index in self.waiting.drain(..most.min(self.waiting.len())) {
+            let entry = self.cells.get_mut(row_index);
             entry.rehash(&mut self.sum, bytes);
             // Writes are not counted while a row waits. It stays busy if one of the next entries writes it.
             entry.written_in = self.entries;
@@ -274,7 +277,7 @@ impl<R: Row, const N: usize> Table<R, N> {
 
 /// The rows of a table at one moment.
 #[derive(Clone, Debug)]
-pub(crate) struct TableSnapshot<R, const N: usize = 8>(FrozenCells<Slot<R>, N>);
+pub(crate) struct TableSnapshot<R, const N: usize = 8>(FrozenCells<StoredRow<R>, N>);
 
 impl<R: Row, const N: usize> TableSnapshot<R, N> {
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &R)> {
@@ -291,15 +294,15 @@ impl<R: Row, const N: usize> TableSnapshot<R, N> {
 }
 
 /// The rows of a table or of its snapshot, for reading all of them.
-pub(crate) struct AllRows<'a, R, const N: usize = 8>(AllCells<'a, Slot<R>, N>);
+pub(crate) struct AllRows<'a, R, const N: usize = 8>(AllCells<'a, StoredRow<R>, N>);
 
 impl<'a, R: Row, const N: usize> AllRows<'a, R, N> {
-    pub(crate) fn find(&self, slot: u32) -> Option<&'a R> {
-        self.0.find(slot).map(|entry| &entry.row)
+    pub(crate) fn find(&self, row_index: u32) -> Option<&'a R> {
+        self.0.find(row_index).map(|entry| &entry.row)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &'a R)> + use<'a, R, N> {
-        self.0.iter().map(|(slot, entry)| (slot, &entry.row))
+        self.0.iter().map(|(row_index, entry)| (row_index, &entry.row))
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -309,20 +312,20 @@ impl<'a, R: Row, const N: usize> AllRows<'a, R, N> {
     /// The sum computed from all rows, for audits.
     pub(crate) fn recompute_sum(&self) -> u128 {
         let mut bytes = RowBytes::default();
-        self.iter().fold(0, |sum, (slot, row)| u128::wrapping_add(sum, hash(slot, row, &mut bytes)))
+        self.iter().fold(0, |sum, (row_index, row)| u128::wrapping_add(sum, hash(row_index, row, &mut bytes)))
     }
 }
 
 /// The hash of a whole row.
-pub(crate) fn hash<R: Row>(slot: u32, row: &R, bytes: &mut RowBytes) -> u128 {
-    let fixed = hash_fixed(slot, row, bytes);
+pub(crate) fn hash<R: Row>(row_index: u32, row: &R, bytes: &mut RowBytes) -> u128 {
+    let fixed = hash_fixed(row_index, row, bytes);
     hash_row(fixed, row, bytes)
 }
 
-pub(crate) fn hash_fixed<R: Row>(slot: u32, row: &R, bytes: &mut RowBytes) -> u128 {
+pub(crate) fn hash_fixed<R: Row>(row_index: u32, row: &R, bytes: &mut RowBytes) -> u128 {
     bytes.clear();
     bytes.put_u8(R::TAG);
-    bytes.put_u32(slot);
+    bytes.put_u32(row_index);
     row.write_fixed(bytes);
     xxh3_128(bytes.as_slice())
 }
@@ -356,30 +359,31 @@ mod tests {
     type Rows = BTreeMap<u32, Number>;
 
     fn rows<'a>(rows: impl Iterator<Item = (u32, &'a Number)>) -> Rows {
-        rows.map(|(slot, row)| (slot, row.clone())).collect()
+        rows.map(|(row_index, row)| (row_index, row.clone())).collect()
     }
 
     /// Busy rows wait for their hash. The sum is right whatever happens to them meanwhile.
     #[test]
     fn the_sum_covers_rows_that_wait() {
         let mut table: Table<Number, 4> = Table::default();
-        let slots: Vec<u32> = (0..WAITING_MAX as u64 + 50).map(|row| table.insert(Number(row))).collect();
+        let row_indexes: Vec<u32> =
+            (0..WAITING_MAX as u64 + 50).map(|row| table.insert(Number(row))).collect();
         let end_entry = |table: &mut Table<Number, 4>| {
             table.hash_dirty(&mut RowBytes::default());
             assert_eq!(table.sum(), table.all().recompute_sum());
             table.waiting.len()
         };
         let write_all = |table: &mut Table<Number, 4>| {
-            slots.iter().for_each(|slot| table.get_mut(*slot).0 += 1);
+            row_indexes.iter().for_each(|row_index| table.get_mut(*row_index).0 += 1);
             end_entry(table)
         };
         let full = WAITING_MAX - WAITING_HASHED_PER_ENTRY;
         assert_eq!([(); 5].map(|()| write_all(&mut table)), [0, 0, 0, full, full]);
 
-        // A new row takes the slot of a waiting one, and becomes busy too.
-        let slot = table.waiting[full - 1];
-        table.remove(slot);
-        assert_eq!(table.insert(Number(7)), slot);
+        // A new row takes the index of a waiting one, and becomes busy too.
+        let row_index = table.waiting[full - 1];
+        table.remove(row_index);
+        assert_eq!(table.insert(Number(7)), row_index);
         assert_eq!([(); 5].map(|()| write_all(&mut table)), [full; 5]);
 
         let (snapshot, sum) = (table.snapshot(), table.sum());
@@ -407,23 +411,25 @@ mod tests {
             // The table grows to some thousand rows and shrinks to none, several times.
             let growing = round / 500 % 2 == 0;
             for _ in 0..below(30) {
-                let slot = expected.range(below(9_000) as u32..).next().map(|(slot, _)| *slot);
-                match (below(10), slot) {
+                let row_index = expected.range(below(9_000) as u32..).next().map(|(row_index, _)| *row_index);
+                match (below(10), row_index) {
                     (0..=5, _) if growing => {
                         let row = Number(below(1_000));
                         expected.insert(table.insert(row.clone()), row);
                     }
-                    (6.., Some(slot)) => {
+                    (6.., Some(row_index)) => {
                         let number = below(1_000);
-                        table.get_mut(slot).0 = number;
-                        expected.insert(slot, Number(number));
+                        table.get_mut(row_index).0 = number;
+                        expected.insert(row_index, Number(number));
                     }
-                    (_, Some(slot)) => assert_eq!(Some(table.remove(slot)), expected.remove(&slot)),
+                    (_, Some(row_index)) => {
+                        assert_eq!(Some(table.remove(row_index)), expected.remove(&row_index))
+                    }
                     _ => {}
                 }
             }
-            if !growing && let Some((slot, row)) = expected.pop_first() {
-                assert_eq!(table.remove(slot), row);
+            if !growing && let Some((row_index, row)) = expected.pop_first() {
+                assert_eq!(table.remove(row_index), row);
             }
             table.hash_dirty(&mut RowBytes::default());
             if below(10) == 0 {
@@ -442,12 +448,12 @@ mod tests {
             }
         }
         snapshots.clear();
-        for slot in expected.into_keys() {
-            table.remove(slot);
+        for row_index in expected.into_keys() {
+            table.remove(row_index);
         }
         while !table.cells.is_tidy() {
             table.hash_dirty(&mut RowBytes::default());
         }
-        assert_eq!((table.slots(), table.sum()), (0, 0));
+        assert_eq!((table.index_end(), table.sum()), (0, 0));
     }
 }

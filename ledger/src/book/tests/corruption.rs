@@ -79,7 +79,7 @@ fn book() -> Book {
     book
 }
 
-fn slot(book: &Book, limit: &str) -> u32 {
+fn row_index(book: &Book, limit: &str) -> u32 {
     book.lineages.iter().find(|(_, row)| row.key.limit.as_str() == limit).unwrap().0
 }
 
@@ -91,8 +91,8 @@ fn panic_after(
     corrupt: impl FnOnce(&mut Lineage),
 ) -> (String, Vec<ViolatedRule>) {
     let mut book = book();
-    let slot = slot(&book, limit);
-    corrupt(book.lineages.get_mut(slot));
+    let row_index = row_index(&book, limit);
+    corrupt(book.lineages.get_mut(row_index));
     let found = book.audit().violations.into_iter().map(|violation| violation.rule).collect();
     let stopped = catch_unwind(AssertUnwindSafe(|| entry(&mut book, NOW_MS, command)));
     let payload = stopped.expect_err("the book went on with a wrong account");
@@ -117,9 +117,9 @@ fn c2_a_column_below_zero() {
 #[test]
 fn c3_a_column_that_shrinks() {
     let mut book = book();
-    let slot = slot(&book, "total");
-    book.note_lineage(slot);
-    let columns = &mut book.lineages.get_mut(slot).current.columns;
+    let row_index = row_index(&book, "total");
+    book.note_lineage(row_index);
+    let columns = &mut book.lineages.get_mut(row_index).current.columns;
     columns.granted -= 10;
     columns.available -= 10;
     let stopped = catch_unwind(AssertUnwindSafe(|| book.finish_touched()));
@@ -131,9 +131,9 @@ fn c3_a_column_that_shrinks() {
 #[test]
 fn c4_reserved_is_not_the_sum_of_the_legs() {
     let mut book = book();
-    let slot = slot(&book, "rate");
-    book.note_lineage(slot);
-    let columns = &mut book.lineages.get_mut(slot).current.columns;
+    let row_index = row_index(&book, "rate");
+    book.note_lineage(row_index);
+    let columns = &mut book.lineages.get_mut(row_index).current.columns;
     columns.reserved += 1;
     columns.available -= 1;
     let stopped = catch_unwind(AssertUnwindSafe(|| book.finish_touched()));
@@ -199,8 +199,8 @@ fn c9_an_opening_that_nobody_carried_forward() {
     entry(&mut book, NOW_MS, publish(&lower));
     entry(&mut book, NOW_MS, reserve(2, 1));
     assert!(book.audit().ok);
-    let slot = slot(&book, "total");
-    let columns = &mut book.lineages.get_mut(slot).current.columns;
+    let row_index = row_index(&book, "total");
+    let columns = &mut book.lineages.get_mut(row_index).current.columns;
     columns.opening += 1;
     columns.forfeited += 1;
     let rules: Vec<_> = book.audit().violations.into_iter().map(|violation| violation.rule).collect();
@@ -224,8 +224,8 @@ fn violated(book: &Book) -> Vec<ViolatedRule> {
 #[test]
 fn c9_units_that_moved_in_from_nowhere() {
     let mut book = two_generations();
-    let slot = slot(&book, "total");
-    let columns = &mut book.lineages.get_mut(slot).current.columns;
+    let row_index = row_index(&book, "total");
+    let columns = &mut book.lineages.get_mut(row_index).current.columns;
     columns.moved_in += 1;
     columns.forfeited += 1;
     assert!(violated(&book).contains(&ViolatedRule::C9));
@@ -257,8 +257,8 @@ fn c9_a_closed_account_that_holds_on_to_something() {
 #[test]
 fn c7_a_debt_of_earlier_accounts_that_nobody_made() {
     let mut book = two_generations();
-    let slot = slot(&book, "total");
-    let row = book.lineages.get_mut(slot);
+    let row_index = row_index(&book, "total");
+    let row = book.lineages.get_mut(row_index);
     // The usage is wrong by the same amount, so C7 still holds on the lineage itself.
     row.past_debt += 1;
     row.past_used += 1;
@@ -287,8 +287,8 @@ fn c9_an_epoch_that_opens_with_less_than_was_carried() {
 #[test]
 fn the_digest_notices_a_row_that_was_not_written_by_a_command() {
     let mut book = book();
-    let slot = slot(&book, "total");
-    book.lineages.get_mut(slot).current.legs += 1;
+    let row_index = row_index(&book, "total");
+    book.lineages.get_mut(row_index).current.legs += 1;
     let rules: Vec<_> = book.audit().violations.into_iter().map(|violation| violation.rule).collect();
     assert!(rules.contains(&ViolatedRule::Digest) && rules.contains(&ViolatedRule::Index), "{rules:?}");
 }
@@ -315,8 +315,8 @@ fn a_snapshot_is_not_changed_by_what_follows_it() {
     assert!(restored.audit().ok);
 }
 
-/// The book forgets a lineage and opens it again in the same slot for another user's request. The first user's next receipt
-/// must not repeat the old epoch.
+/// The book forgets a lineage and opens it again at the same row index for another user's request. The first user's
+/// next receipt must not repeat the old epoch.
 #[test]
 fn receipts_name_the_epoch_of_the_row_that_is_there_now() {
     const SHORT: &str = "
@@ -367,9 +367,9 @@ fn records_that_make_no_book_are_refused() {
     });
     assert!(matches!(error(twice.collect()), RestoreError::Duplicate(_)));
     let changed = records().map(|record| match record {
-        Record::Lineage(slot, mut row) => {
+        Record::Lineage(row_index, mut row) => {
             row.current.columns.spent += 1;
-            Record::Lineage(slot, row)
+            Record::Lineage(row_index, row)
         }
         other => other,
     });

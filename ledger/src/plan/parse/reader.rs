@@ -131,8 +131,8 @@ impl<'a> PlanNode<'a> {
     pub fn items(&self) -> Vec<PlanNode<'a>> {
         match &self.node.value {
             Value::List(items) => {
-                let place = |(at, node)| PlanNode { node, path: format!("{}[{at}]", self.path) };
-                items.iter().enumerate().map(place).collect()
+                let with_path = |(at, node)| PlanNode { node, path: format!("{}[{at}]", self.path) };
+                items.iter().enumerate().map(with_path).collect()
             }
             Value::Scalar { .. } | Value::Map(_) => vec![self.clone()],
         }

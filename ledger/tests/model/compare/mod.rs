@@ -80,14 +80,14 @@ pub fn compare_shadow(book: &Book, model: &Model) -> Result<(), String> {
     }
     let mut wanted: BTreeMap<RouteName, [u64; 5]> = BTreeMap::new();
     for ((route, decision), times) in &model.shadow {
-        let place = match decision {
+        let index = match decision {
             Shadow::Admitted(Tier::Normal) => 0,
             Shadow::Admitted(Tier::DegradedLight) => 1,
             Shadow::Admitted(Tier::DegradedHeavy) => 2,
             Shadow::Rejected(..) => 3,
             Shadow::Undecided => 4,
         };
-        wanted.entry(route.clone()).or_default()[place] += times;
+        wanted.entry(route.clone()).or_default()[index] += times;
     }
     if found == wanted {
         Ok(())
@@ -229,8 +229,8 @@ fn same_rejection(found: &Rejection, no: &No) -> bool {
     if found.reason == Reason::Frozen && no.reason == Reason::Frozen {
         return found.generation == no.generation && found.retry_after_ms.is_none();
     }
-    let same_place = found.limit == no.limit && found.level == no.level && found.unit == no.unit;
-    found.generation == no.generation && same_place && found.reason == no.reason
+    let same_limit = found.limit == no.limit && found.level == no.level && found.unit == no.unit;
+    found.generation == no.generation && same_limit && found.reason == no.reason
 }
 
 /// How far ahead the test checks "never". The calendars' bounds are known for longer.
@@ -241,12 +241,12 @@ const NEVER_MS: u64 = 200_000;
 fn check_wait(found: &Rejection, no: &No, model: &Model) -> Result<(), String> {
     let now = model.clock_ms;
     let problem = match found.retry_after_ms {
-        None if model.fits(&no.asks, now + NEVER_MS) && no.reason != Reason::Frozen => {
+        None if model.fits(&no.needs, now + NEVER_MS) && no.reason != Reason::Frozen => {
             "names no wait, and yet it ends"
         }
         Some(_) if no.hint => return Ok(()),
-        Some(wait) if !model.fits(&no.asks, now + wait) => "is too early",
-        Some(wait) if wait > 0 && model.fits(&no.asks, now + wait - 1) => "is longer than it has to be",
+        Some(wait) if !model.fits(&no.needs, now + wait) => "is too early",
+        Some(wait) if wait > 0 && model.fits(&no.needs, now + wait - 1) => "is longer than it has to be",
         _ => return Ok(()),
     };
     Err(format!("the Retry-After {problem}: {found:#?}\nof {no:#?}"))

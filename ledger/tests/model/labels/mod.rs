@@ -69,7 +69,7 @@ impl Era {
 
 impl Model {
     /// Adds the tier and the department that the subject's tenant has now.
-    pub fn placed(&self, mut subject: Subject) -> Subject {
+    pub fn with_tenant_labels(&self, mut subject: Subject) -> Subject {
         let (Some(era), Some(tenant)) = (self.eras.last(), subject.get(Dimension::Tenant)) else {
             return subject;
         };
@@ -86,24 +86,27 @@ impl Model {
     }
 
     /// The subject that a `match` sees of the request that is being decided.
-    pub fn asked(&self, plan: &Plan, request: &Request) -> Subject {
+    pub fn requested_subject(&self, plan: &Plan, request: &Request) -> Subject {
         let of_credential = Subject::default().with_labels(&self.sent.of_credential);
         let counts = of_credential.only(|label| source_of(plan, label) == Some(LabelSource::Credential));
-        self.placed(Subject::of_request(request).with_labels(&self.sent.named).with_labels(&counts.labels()))
+        self.with_tenant_labels(
+            Subject::of_request(request).with_labels(&self.sent.named).with_labels(&counts.labels()),
+        )
     }
 
     /// Its subject in lineages and freezes. They have the plan's route, while a `match` has the request's.
     pub fn subject_of(&self, plan: &Plan, route: &Route, request: &Request) -> Subject {
-        self.asked(plan, request).with(Dimension::Route, route.name.as_str())
+        self.requested_subject(plan, request).with(Dimension::Route, route.name.as_str())
     }
 
     /// The limits that apply to it, by id, each with the lineage that counts it.
     pub fn lineages_of<'a>(&self, plan: &'a Plan, route: &Route, request: &Request) -> Vec<(&'a Limit, Key)> {
-        let (asked, subject) = (self.asked(plan, request), self.subject_of(plan, route, request));
+        let (requested, subject) =
+            (self.requested_subject(plan, request), self.subject_of(plan, route, request));
         let limits = plan
             .limits
             .iter()
-            .filter(|limit| asked.fits(&limit.matches) && asked.is_in(&limit.audience, |_| true));
+            .filter(|limit| requested.fits(&limit.matches) && requested.is_in(&limit.audience, |_| true));
         limits.filter_map(|limit| Some((limit, Key::of(limit, &subject, lane_of(route, request))?))).collect()
     }
 
@@ -111,14 +114,14 @@ impl Model {
     pub fn has_bad_labels(&mut self, plan: &Plan, request: &Request, in_shadow: bool) -> bool {
         let sources: Vec<_> =
             self.sent.named.iter().map(|(name, _)| source_of(plan, Dimension::named(name))).collect();
-        let asked = self.asked(plan, request);
+        let requested = self.requested_subject(plan, request);
         let is_missing =
-            plan.labels.iter().any(|(name, label)| label.required && !asked.has(Dimension::named(name)));
+            plan.labels.iter().any(|(name, label)| label.required && !requested.has(Dimension::named(name)));
         let cases = [
             ("labels: undeclared", sources.contains(&None)),
             ("labels: wrong source", sources.iter().flatten().any(|source| *source != LabelSource::Caller)),
             ("labels: missing", is_missing && !in_shadow),
-            ("labels: outside the list", !allows(plan, &asked) && !in_shadow),
+            ("labels: outside the list", !allows(plan, &requested) && !in_shadow),
         ];
         self.meet(cases);
         cases.iter().any(|(_, is_bad)| *is_bad)
@@ -152,10 +155,10 @@ impl Model {
             self.seen.insert("amount: invalid");
             return Verdict::Invalid;
         }
-        let (mut amounts, place) = (era.amounts.clone(), (limit, subject));
+        let (mut amounts, key) = (era.amounts.clone(), (limit, subject));
         let before = match set.amount {
-            Some(amount) => amounts.insert(place, amount),
-            None => amounts.remove(&place),
+            Some(amount) => amounts.insert(key, amount),
+            None => amounts.remove(&key),
         };
         if before == set.amount {
             return Verdict::Published { generation: self.generation(), changed: false };

@@ -47,7 +47,7 @@ impl Model {
         let returned = if amounts.is_empty() { before } else { *amounts };
         let has_legs = earlier.is_empty() && totals.iter().any(|(_, _, spent)| *spent > 0);
         if (before.is_empty() && !has_legs)
-            || returned.iter().any(|(unit, asked)| asked > before.get(unit).unwrap_or(0))
+            || returned.iter().any(|(unit, wanted)| wanted > before.get(unit).unwrap_or(0))
         {
             self.seen.insert("reversal: more than is left");
             return Verdict::Obstacle(Obstacle::Left(before));

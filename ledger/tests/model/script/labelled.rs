@@ -10,7 +10,7 @@ use holdfast_ledger::{Amounts, Command, Unit};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use super::{Act, Asker, Writer, key_of};
+use super::{Act, Caller, Writer, key_of};
 use crate::plans::{Scale, rule};
 
 /// A limit for which the plan's records have the amount of one user.
@@ -151,7 +151,7 @@ pub fn move_command(tenant: u8, department: Option<u8>) -> Command {
 /// Sets an amount for the values of a limit's scope that the subject has. `left_out`: tenant, route.
 pub fn amount_command(
     limit: &str,
-    subject: Asker,
+    subject: Caller,
     left_out: [bool; 2],
     amount: Option<Override>,
     plan: Option<&Plan>,
@@ -181,7 +181,7 @@ impl Writer {
     }
 
     /// Keeps each label of a subject with this probability.
-    pub(super) fn thin_out(&mut self, subject: &mut Asker, kept: f64) {
+    pub(super) fn thin_out(&mut self, subject: &mut Caller, kept: f64) {
         for value in &mut subject.marks.values {
             value.take_if(|_| !self.random.random_bool(kept));
         }
@@ -203,7 +203,7 @@ impl Writer {
             14..17 => Some(self.adjust()),
             17..19 => {
                 // A user's overrun, which the accounts of its run dispute.
-                let subject = Asker { user: Some(0), ..self.subject() };
+                let subject = Caller { user: Some(0), ..self.subject() };
                 Some(Act::Report { id: self.new_id(), subject, used: Amounts::NONE.with(Unit::Tokens, 140) })
             }
             19 => Some(Act::Freeze { subject: self.frozen(), of_user: false }),
@@ -246,7 +246,7 @@ impl Writer {
                 };
             }
             (3, ..) if self.random.random_bool(0.5) => {
-                let subject = Asker { user: None, marks: Marks::NONE, ..self.subject() };
+                let subject = Caller { user: None, marks: Marks::NONE, ..self.subject() };
                 return Act::SetAmount { limit: OF_USERS, subject, left_out: [false; 2], amount };
             }
             _ => {}

@@ -59,7 +59,7 @@ pub struct Step {
 pub enum Act {
     Reserve {
         id: Id,
-        subject: Asker,
+        subject: Caller,
         amounts: Amounts,
         minimum: Amounts,
         key: Option<u8>,
@@ -93,7 +93,7 @@ pub enum Act {
     },
     Report {
         id: Id,
-        subject: Asker,
+        subject: Caller,
         used: Amounts,
     },
     /// On disputed usage. `bookings`: confirm so many; `None`: void.
@@ -136,17 +136,17 @@ pub enum Act {
         actual: Amounts,
     },
     Freeze {
-        subject: Asker,
+        subject: Caller,
         of_user: bool,
     },
     Unfreeze {
-        subject: Asker,
+        subject: Caller,
         of_user: bool,
     },
     Adjust {
         id: Id,
         limit: &'static str,
-        subject: Asker,
+        subject: Caller,
         old_epoch: bool,
         what: Adjustment,
     },
@@ -161,7 +161,7 @@ pub enum Act {
     },
     SetAmount {
         limit: &'static str,
-        subject: Asker,
+        subject: Caller,
         left_out: [bool; 2],
         amount: Option<Override>,
     },
@@ -177,7 +177,7 @@ pub struct Id {
 
 /// The subject of a request, by the numbers in its names.
 #[derive(Clone, Copy, Debug)]
-pub struct Asker {
+pub struct Caller {
     pub tenant: u8,
     pub user: Option<u8>,
     pub route: u8,
@@ -196,7 +196,7 @@ impl Id {
     }
 }
 
-impl Asker {
+impl Caller {
     fn request(self, amounts: Amounts) -> Request {
         Request {
             tenant: self.tenant_id(),
@@ -443,7 +443,7 @@ impl Script {
 
 /// The lineage of a limit for a subject, keyed by the limit's scope in the active plan. Without such a limit it is a global
 /// one.
-fn key_of(limit: &str, subject: Asker, plan: Option<&Plan>) -> LineageKey {
+fn key_of(limit: &str, subject: Caller, plan: Option<&Plan>) -> LineageKey {
     let id = limit.parse().unwrap();
     let scope = plan.and_then(|plan| plan.limit(&id)).map(|limit| limit.scope).unwrap_or_default();
     LineageKey {
@@ -689,15 +689,15 @@ impl Writer {
     fn minimum(&mut self, amounts: &Amounts) -> Amounts {
         let mut minimum = Amounts::NONE;
         for unit in Unit::ALL {
-            let Some(asked) = amounts.get(unit) else {
+            let Some(requested) = amounts.get(unit) else {
                 if self.random.random_ratio(1, 40) {
                     minimum.set(unit, Some(self.random.random_range(0..2)));
                 }
                 continue;
             };
             if self.random.random_ratio(3, 4) {
-                let most = asked.saturating_add(u64::from(self.random.random_ratio(1, 20)));
-                minimum.set(unit, Some(self.random.random_range(0..=most.min(asked / 2 + 2))));
+                let most = requested.saturating_add(u64::from(self.random.random_ratio(1, 20)));
+                minimum.set(unit, Some(self.random.random_range(0..=most.min(requested / 2 + 2))));
             }
         }
         minimum
@@ -789,8 +789,8 @@ impl Writer {
         u8::from(self.random.random_ratio(1, 12))
     }
 
-    fn subject(&mut self) -> Asker {
-        let mut subject = Asker {
+    fn subject(&mut self) -> Caller {
+        let mut subject = Caller {
             tenant: self.random.random_range(0..2),
             user: if self.random.random_ratio(2, 3) { Some(self.random.random_range(0..2)) } else { None },
             route: self.random.random_range(0..2),
@@ -814,10 +814,10 @@ impl Writer {
     }
 
     /// The subject of a freeze, or of its end. Usually it names no region.
-    fn frozen(&mut self) -> Asker {
+    fn frozen(&mut self) -> Caller {
         let mut subject = self.subject();
         self.thin_out(&mut subject, 0.25);
-        Asker { region: subject.region.filter(|_| self.random.random_ratio(1, 4)), ..subject }
+        Caller { region: subject.region.filter(|_| self.random.random_ratio(1, 4)), ..subject }
     }
 
     /// Usually close to what is asked, sometimes far more.
@@ -858,7 +858,7 @@ impl Writer {
 }
 
 /// The scope of an operator's freeze: the subject's user or its whole tenant, and its model and region if it has them.
-fn scope_of(subject: &Asker, of_user: bool) -> FreezeScope {
+fn scope_of(subject: &Caller, of_user: bool) -> FreezeScope {
     FreezeScope {
         tenant: subject.tenant_id(),
         user: if of_user { subject.user_id() } else { None },

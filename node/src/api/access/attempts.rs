@@ -72,7 +72,7 @@ impl RefusedCalls {
     /// Waits for `pause`, unless too many refusals wait already.
     pub(super) async fn wait(&self, pause: Duration) {
         if !pause.is_zero()
-            && let Ok(_place) = self.pauses.try_acquire()
+            && let Ok(_permit) = self.pauses.try_acquire()
         {
             tokio::time::sleep(pause).await;
         }

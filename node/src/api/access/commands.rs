@@ -56,7 +56,8 @@ impl Caller {
             let settings = tokens.settings();
             let now_ms = cx.now_ms();
             cx.replica().read(|book| {
-                PersonCheck { person, reach: self.permissions(book), book, settings, now_ms }.check(command)
+                PersonCheck { person, permissions: self.permissions(book), book, settings, now_ms }
+                    .check(command)
             })?;
         } else if !self.role.includes(self.required_role(command, cx)) {
             let Caller { name, role, .. } = self;

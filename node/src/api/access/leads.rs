@@ -31,18 +31,18 @@ pub(super) fn find_freeze_cause<'a>(
 }
 
 /// The subject's current figures for its limit.
-pub(super) fn find_quota_line(book: &Book, subject: &LineageId, now_ms: u64) -> Option<QuotaLine> {
+pub(super) fn find_quota(book: &Book, subject: &LineageId, now_ms: u64) -> Option<QuotaLine> {
     let labels = subject.labels();
     let key = subject.key();
     let query = QuerySubject { tenant: key.tenant.as_ref(), user: key.user.as_ref(), labels: &labels };
-    let is_same_limit = |line: &QuotaLine| {
-        (&line.limit, &line.route, &line.model, &line.region)
+    let is_same_limit = |quota: &QuotaLine| {
+        (&quota.limit, &quota.route, &quota.model, &quota.region)
             == (&key.limit, &key.route, &key.model, &key.region)
     };
-    read_quota_lines(book, query, now_ms).into_iter().find(is_same_limit)
+    read_quotas(book, query, now_ms).into_iter().find(is_same_limit)
 }
 
-fn read_quota_lines(book: &Book, subject: QuerySubject<'_>, now_ms: u64) -> Vec<QuotaLine> {
+fn read_quotas(book: &Book, subject: QuerySubject<'_>, now_ms: u64) -> Vec<QuotaLine> {
     book.quota_part_of(subject, Lane::Enforced, now_ms, None, QUOTA_ACCOUNTS_PER_LOOK).0
 }
 
@@ -63,11 +63,15 @@ impl PersonCheck<'_> {
         let (current_override, inherited) = self.find_override_and_default(limit, subject);
         let before = current_override.unwrap_or(inherited);
         let after = amount.map_or(inherited, usable_at_once);
-        let line = find_quota_line(self.book, subject, self.now_ms);
-        let boosts =
-            line.iter().flat_map(|line| &line.boosts).map(|boost| boost.amount).fold(0, u64::saturating_add);
+        let quota = find_quota(self.book, subject, self.now_ms);
+        let boosts = quota
+            .iter()
+            .flat_map(|quota| &quota.boosts)
+            .map(|boost| boost.amount)
+            .fold(0, u64::saturating_add);
         // What grants and boosts add to the present amount. They also add to the new one.
-        let added = line.and_then(|line| line.limit_amount).unwrap_or(0).saturating_sub(before).max(boosts);
+        let added =
+            quota.and_then(|quota| quota.limit_amount).unwrap_or(0).saturating_sub(before).max(boosts);
         // `total` is compared with the tenant's limit, and 0 always fits. Grants and boosts do not count when the lead
         // lowers a finite amount. A return to the default amount always fits if it lowers the amount, or if nothing is
         // added.
@@ -98,8 +102,7 @@ impl PersonCheck<'_> {
             Adjustment::Take(_) | Adjustment::EndBoost { .. } => return self.check_within_tenant(subject, 0),
             _ => return Err(denied_failure("only an operator can change what was used")),
         };
-        let current_amount =
-            find_quota_line(self.book, subject, self.now_ms).and_then(|line| line.limit_amount);
+        let current_amount = find_quota(self.book, subject, self.now_ms).and_then(|quota| quota.limit_amount);
         self.check_within_tenant(subject, current_amount.unwrap_or(0).saturating_add(increase))
     }
 
@@ -157,7 +160,7 @@ impl PersonCheck<'_> {
         let Some(tenant) = &subject.tenant else {
             return Err(denied_failure("only an operator can change a limit that tenants share"));
         };
-        self.reach.check_lead(Some(tenant))?;
+        self.permissions.check_lead(Some(tenant))?;
         let Some(limit) = self.limit(subject.limit.as_str()).filter(|limit| self.is_below_tenant(limit))
         else {
             return Err(denied_failure(
@@ -183,7 +186,7 @@ impl PersonCheck<'_> {
 
     /// Whether the requests of one tenant can have different values of a label.
     fn varies_within_tenant(&self, label: &str) -> bool {
-        self.reach.label_source(label) != Some(LabelSource::Tenant)
+        self.permissions.label_source(label) != Some(LabelSource::Tenant)
     }
 
     fn is_below_tenant(&self, limit: &Limit) -> bool {
@@ -206,10 +209,10 @@ impl PersonCheck<'_> {
                     !self.varies_within_tenant(name) || below.audience.labels.get(name) == Some(values)
                 })
         };
-        let lines = read_quota_lines(self.book, QuerySubject::new(Some(tenant), None), self.now_ms);
-        let candidate = lines
-            .iter()
-            .filter_map(|line| Some((self.limit(line.limit.as_str()).filter(covers)?, line.limit_amount?)));
+        let quotas = read_quotas(self.book, QuerySubject::new(Some(tenant), None), self.now_ms);
+        let candidate = quotas.iter().filter_map(|quota| {
+            Some((self.limit(quota.limit.as_str()).filter(covers)?, quota.limit_amount?))
+        });
         let same_period = candidate
             .clone()
             .filter(|(candidate, _)| candidate.shape == below.shape)
@@ -218,7 +221,7 @@ impl PersonCheck<'_> {
     }
 
     pub(super) fn check_freeze(&self, scope: &FreezeScope, labels: &Labels) -> Result<(), Failure> {
-        self.reach.check_lead(Some(&scope.tenant))?;
+        self.permissions.check_lead(Some(&scope.tenant))?;
         if scope.user.is_none() && labels.is_empty() {
             return Err(denied_failure(
                 "a lead can only freeze a user, a key or a run; ask an operator for the whole tenant",
@@ -236,7 +239,7 @@ impl PersonCheck<'_> {
 
     /// The book knows who has frozen a subject, but not in which role. So a lead lifts only their own freezes.
     pub(super) fn check_unfreeze(&self, scope: &FreezeScope, labels: &Labels) -> Result<(), Failure> {
-        self.reach.check_lead(Some(&scope.tenant))?;
+        self.permissions.check_lead(Some(&scope.tenant))?;
         match find_freeze_cause(self.book, scope, labels) {
             Some(FreezeCause::Operator { actor, .. }) if *actor != self.person.name => Err(denied_failure(
                 format!("{actor} has made this freeze; only they or an operator can lift it"),

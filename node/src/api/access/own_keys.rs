@@ -28,9 +28,9 @@ impl PersonCheck<'_> {
         let Holder::Tenant { tenant, user } = &set.credential.holder else {
             return Err(denied_failure("members and leads can only make the keys of tenants"));
         };
-        self.reach.check_subject(tenant, user.as_ref())?;
+        self.permissions.check_subject(tenant, user.as_ref())?;
         let may_choose = self.settings.choose_tenant
-            || self.reach.leads(tenant)
+            || self.permissions.leads(tenant)
             || self.book.credential(&set.id).is_some();
         if !may_choose && self.person.tenant.as_ref() != Some(tenant) {
             return Err(denied_failure(
@@ -72,7 +72,7 @@ impl PersonCheck<'_> {
 
     fn check_labels(&self, tenant: &TenantId, labels: &Labels) -> Result<(), Failure> {
         let token_labels = &self.person.labels;
-        if !self.reach.leads(tenant) && labels != token_labels {
+        if !self.permissions.leads(tenant) && labels != token_labels {
             let token_labels =
                 if token_labels.is_empty() { "none".to_owned() } else { token_labels.to_string() };
             return Err(denied_failure(format!(
@@ -103,7 +103,7 @@ impl PersonCheck<'_> {
         }
         // A lead can invent user names, so the tenant as a whole needs a maximum too.
         let belongs_to_tenant = |row: &&CredentialRow| row.credential.holder.tenant() == Some(tenant);
-        if self.reach.leads(tenant)
+        if self.permissions.leads(tenant)
             && self.keys_with_prefix(KEY_PREFIX).into_iter().filter(belongs_to_tenant).count()
                 >= LEAD_ROWS_MAX
         {
@@ -126,7 +126,7 @@ impl PersonCheck<'_> {
     pub(super) fn check_removal(&self, remove: &RemoveCredential) -> Result<(), Failure> {
         self.book
             .credential(&remove.id)
-            .filter(|row| self.reach.sees_key(row))
+            .filter(|row| self.permissions.sees_key(row))
             .map(drop)
             .ok_or_else(foreign_key_failure)
     }

@@ -36,7 +36,7 @@ pub(in crate::api) type ChangeTurn<'a> = MutexGuard<'a, HashMap<ActorName, Insta
 /// What is needed to check a change that a member or a lead asks for.
 pub(super) struct PersonCheck<'a> {
     pub(super) person: &'a Person,
-    pub(super) reach: Permissions<'a>,
+    pub(super) permissions: Permissions<'a>,
     pub(super) book: &'a Book,
     pub(super) settings: &'a Settings,
     pub(super) now_ms: u64,
@@ -160,7 +160,9 @@ impl Context {
         mut command: Command,
         at: tokio::time::Instant,
     ) -> Result<(Answer, u64), Failure> {
-        if self.access.tokens.is_none() || !self.read_with_permissions(|reach, _| reach.sees_all()) {
+        if self.access.tokens.is_none()
+            || !self.read_with_permissions(|permissions, _| permissions.sees_all())
+        {
             return self.propose_one(command, at).await;
         }
         let _turn = self.next_turn(at).await?;

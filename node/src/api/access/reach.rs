@@ -58,11 +58,12 @@ impl Context {
     pub(in crate::api) fn labels_to_read(
         &self,
         subject: Option<(&TenantId, Option<&UserId>)>,
-        asked: &Labels,
+        requested: &Labels,
     ) -> Result<Labels, Failure> {
-        let Some(caller) = super::caller() else { return Ok(asked.clone()) };
-        self.replica()
-            .read(|book| caller.permissions(book).labels_to_read(subject, asked, &caller.own_labels(book)))
+        let Some(caller) = super::caller() else { return Ok(requested.clone()) };
+        self.replica().read(|book| {
+            caller.permissions(book).labels_to_read(subject, requested, &caller.own_labels(book))
+        })
     }
 }
 

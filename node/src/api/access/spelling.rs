@@ -12,7 +12,7 @@ use holdfast_ledger::{Adjustment, Book, Command};
 use holdfast_proto::FieldError;
 use holdfast_proto::spelling::Spelling;
 
-use super::leads::{find_freeze_cause, find_quota_line};
+use super::leads::{find_freeze_cause, find_quota};
 use crate::api::Context;
 
 impl Context {
@@ -71,9 +71,7 @@ impl Context {
                 if matches!(adjust.what, Adjustment::Correct(_) | Adjustment::SetUsed(_)) =>
             {
                 let subject = LineageId::new(&adjust.lineage, labels);
-                read(&|book| {
-                    find_quota_line(book, &subject, book.clock_ms()).is_some_and(|line| line.debt > 0)
-                })
+                read(&|book| find_quota(book, &subject, book.clock_ms()).is_some_and(|quota| quota.debt > 0))
             }
             _ => false,
         }

@@ -185,7 +185,7 @@ impl Context {
             parts,
             stop: self.stop.clone(),
             runtime: Handle::current(),
-            _place: permit,
+            _permit: permit,
         };
         Ok((sender, book, stream))
     }

@@ -39,12 +39,13 @@ impl PlansService {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
         let id: CredentialId = fields::parse_name("id", &request.get_ref().id)?;
         self.cx.wait_for_read_point(request.get_ref().stale, at).await?;
-        let (revision, found) = self.cx.read_with_permissions(|reach, book| match book.credential(&id) {
-            found if reach.sees_all() || found.is_some_and(|row| reach.sees_key(row)) => {
-                Ok((book.revision(), found.map(|row| self.cx.encode_key_entry(book, row))))
-            }
-            _ => Err(access::foreign_key_failure()),
-        })?;
+        let (revision, found) =
+            self.cx.read_with_permissions(|permissions, book| match book.credential(&id) {
+                found if permissions.sees_all() || found.is_some_and(|row| permissions.sees_key(row)) => {
+                    Ok((book.revision(), found.map(|row| self.cx.encode_key_entry(book, row))))
+                }
+                _ => Err(access::foreign_key_failure()),
+            })?;
         let credential =
             found.ok_or_else(|| failures::not_found(format!("credential {id}")).at_revision(revision))?;
         Ok(v1::FindCredentialResponse { revision, credential: Some(credential) })
@@ -67,11 +68,11 @@ impl PlansService {
             Some(_) => {
                 let (revision, found) = self
                     .cx
-                    .collect_visible(after, page.as_ref(), |reach, book, after, found| {
+                    .collect_visible(after, page.as_ref(), |permissions, book, after, found| {
                         let rows: Vec<_> = book.credentials_after(after).take(CREDENTIALS_PER_LOOK).collect();
                         found.extend(
                             rows.iter()
-                                .filter(|row| reach.sees_key(row))
+                                .filter(|row| permissions.sees_key(row))
                                 .map(|row| self.cx.encode_key_entry(book, row)),
                         );
                         rows.last().map(|row| row.id.clone())

@@ -113,10 +113,10 @@ impl EmergencyService {
             commands.push(Command::SetShardKey(key.announcement(self.actor()?)));
         }
         let first_shard_index = commands.len();
-        for (place, ask) in asks.iter().enumerate() {
-            let add_field_path = |error: FieldError| error.inside(&format!("asks[{place}]"));
+        for (index, requested) in asks.iter().enumerate() {
+            let add_field_path = |error: FieldError| error.inside(&format!("asks[{index}]"));
             commands.push(Command::IssueShard(Box::new(
-                make_issue_command(ask, &holder, &key).map_err(add_field_path)?,
+                make_issue_command(requested, &holder, &key).map_err(add_field_path)?,
             )));
         }
         let (answers, revision) = self.cx.propose_all(&commands, at).await?;
@@ -268,13 +268,17 @@ fn hash_gateway_secret(secret: &str) -> Result<SecretHash, FieldError> {
     }
 }
 
-fn make_issue_command(ask: &v1::ShardAsk, holder: &ShardHolder, key: &Key) -> Result<IssueShard, FieldError> {
+fn make_issue_command(
+    requested: &v1::ShardAsk,
+    holder: &ShardHolder,
+    key: &Key,
+) -> Result<IssueShard, FieldError> {
     Ok(IssueShard {
-        id: fields::parse_name::<ShardId>("id", &ask.id)?,
+        id: fields::parse_name::<ShardId>("id", &requested.id)?,
         holder: holder.clone(),
-        subject: decode_subject(ask.subject.as_ref())?,
-        amounts: decode_amounts("amounts", ask.amounts.as_ref())?,
-        minimum: decode_amounts("minimum", ask.minimum.as_ref())?,
+        subject: decode_subject(requested.subject.as_ref())?,
+        amounts: decode_amounts("amounts", requested.amounts.as_ref())?,
+        minimum: decode_amounts("minimum", requested.minimum.as_ref())?,
         ttl_ms: None,
         key: Some(key.id()),
     })

@@ -1,7 +1,7 @@
 //! The stream of events. It begins at any event that the book still keeps, and goes on with new ones.
 //!
 //! Each stream is one state machine. The connection drives it when it reads events: a stream has no task, and a
-//! caller that does not read only takes a place among the streams.
+//! caller that does not read only counts among the streams.
 
 use std::sync::Arc;
 
@@ -34,8 +34,8 @@ struct EventStream {
     news: watch::Receiver<u64>,
     stop: watch::Receiver<bool>,
     ended: bool,
-    /// Its place among the streams of this node.
-    _place: Permit,
+    /// Counts it among the streams of this node.
+    _permit: Permit,
     /// Set if the caller is a gateway.
     _gateway: Option<GatewayStreamGuard>,
 }
@@ -63,7 +63,9 @@ pub(super) fn watch_events(
     if request.new_only && request.from != 0 {
         return Err(FieldError::new("from", "must be 0 if new_only is set").into());
     }
-    cx.read_with_permissions(|reach, _| tenant.iter().try_for_each(|tenant| reach.check_lead(Some(tenant))))?;
+    cx.read_with_permissions(|permissions, _| {
+        tenant.iter().try_for_each(|tenant| permissions.check_lead(Some(tenant)))
+    })?;
     let caller_tenant = access::tenant();
     let permit = cx.shares.event_streams.take(caller_tenant.as_ref(), 1);
     let permit =
@@ -79,7 +81,7 @@ pub(super) fn watch_events(
         tenant,
         caller: access::caller(),
         ended: false,
-        _place: permit,
+        _permit: permit,
         // If a lead could pretend to be an old gateway, they could block an upgrade.
         _gateway: caller_tenant.is_none().then(|| cx.gateways.register_stream(call)).flatten(),
     };
@@ -150,18 +152,18 @@ impl EventStream {
             };
             let piece: Vec<_> = book.events_from(from).take(EVENTS_PER_MESSAGE_MAX).cloned().collect();
             let next = from + piece.len() as u64;
-            let reach = Permissions::new(self.caller.as_deref(), book);
+            let permissions = Permissions::new(self.caller.as_deref(), book);
             let is_of_group = |event: &Event| {
                 decode_labels("labels", &encode_event(event).labels)
-                    .is_ok_and(|labels| reach.leads_group(&labels))
+                    .is_ok_and(|labels| permissions.leads_group(&labels))
             };
             // A lead gets only the events about their tenants and groups.
             let wanted = |event: &Arc<Event>| {
                 let about = event.kind.addressee();
                 let about = about.as_ref();
                 self.tenant.as_ref().is_none_or(|tenant| about == Some(tenant))
-                    && (reach.sees_all()
-                        || about.map_or_else(|| is_of_group(event), |tenant| reach.leads(tenant)))
+                    && (permissions.sees_all()
+                        || about.map_or_else(|| is_of_group(event), |tenant| permissions.leads(tenant)))
             };
             let more = next <= book.last_event();
             EventBatch { events: piece.into_iter().filter(wanted).collect(), next, more }

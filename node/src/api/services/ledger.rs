@@ -160,10 +160,11 @@ impl LedgerService {
         let id: ReservationId = wire.id.parse().map_err(|error| FieldError::new("id", format!("{error}")))?;
         self.cx.wait_for_read_point(wire.stale, at).await?;
         let now_ms = self.cx.now_ms();
-        let (revision, receipt) = self.cx.read_with_permissions(|reach, book| {
+        let (revision, receipt) = self.cx.read_with_permissions(|permissions, book| {
             let receipt = book.reservation(id, now_ms);
             let subject = receipt.as_ref().map(|receipt| &receipt.hold.subject);
-            let is_seen = subject.is_some_and(|subject| reach.sees(&subject.tenant, subject.user.as_ref()));
+            let is_seen =
+                subject.is_some_and(|subject| permissions.sees(&subject.tenant, subject.user.as_ref()));
             (book.revision(), receipt.filter(|_| is_seen))
         });
         let receipt =

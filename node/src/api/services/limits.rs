@@ -17,7 +17,7 @@ use holdfast_proto::figures::has_all;
 use holdfast_proto::{Failure, FieldError, v1};
 use tonic::{Request, Response, Status};
 
-use super::places::{read_subject, write_subject};
+use super::cursors::{read_subject, write_subject};
 use crate::api::{Context, access, deadline, fields, pages};
 use crate::limits::{AMOUNTS_PER_LOOK, PAGE_BYTES_MAX};
 
@@ -95,8 +95,8 @@ impl LimitsService {
         let after = (!page.after.is_empty()).then(|| read_subject(&page.after)).transpose()?;
         self.cx.wait_for_read_point(stale, at).await?;
         if access::tenant().is_some() {
-            self.cx.read_with_permissions(|reach, _| {
-                tenant.iter().try_for_each(|tenant| reach.check_lead(Some(tenant)))
+            self.cx.read_with_permissions(|permissions, _| {
+                tenant.iter().try_for_each(|tenant| permissions.check_lead(Some(tenant)))
             })?;
             let within = limit.as_ref().map(|limit| (limit, tenant.as_ref()));
             return self.read_amounts_of_lead(within, &filter, after, &page).await;
@@ -137,12 +137,12 @@ impl LimitsService {
         after: Option<LineageId>,
         page: &v1::Page,
     ) -> Result<v1::ListAmountsResponse, Failure> {
-        let looking = self.cx.collect_visible(after, Some(page), |reach, book, after, found| {
+        let looking = self.cx.collect_visible(after, Some(page), |permissions, book, after, found| {
             let rows: Vec<_> = book.amounts_after(after, within).take(AMOUNTS_PER_LOOK).collect();
             let is_led = |of: &LineageId| {
                 of.tenant
                     .as_ref()
-                    .map_or_else(|| reach.leads_group(&of.labels()), |tenant| reach.leads(tenant))
+                    .map_or_else(|| permissions.leads_group(&of.labels()), |tenant| permissions.leads(tenant))
             };
             let led = rows.iter().filter(|row| row.amount.is_some() && is_led(&row.subject));
             let entries = led.map(|row| v1::AmountEntry::from(*row));
@@ -170,16 +170,18 @@ impl LimitsService {
         let after = pages::parse_after::<TenantId>(Some(&page))?;
         let most = self.cx.entries_max(page.entries_max);
         self.cx.wait_for_read_point(stale, at).await?;
-        self.cx.read_with_permissions(|reach, _| {
-            tenant.iter().try_for_each(|tenant| reach.check_lead(Some(tenant)))
+        self.cx.read_with_permissions(|permissions, _| {
+            tenant.iter().try_for_each(|tenant| permissions.check_lead(Some(tenant)))
         })?;
-        let (revision, listed) = self.cx.read_with_permissions(|reach, book| {
+        let (revision, listed) = self.cx.read_with_permissions(|permissions, book| {
             let tenants = match &tenant {
                 Some(tenant) => [tenant].into(),
-                None if reach.sees_all() => list_labelled_tenants(book, after.as_ref(), most + 1),
-                None => {
-                    reach.led_tenants().into_iter().filter(|tenant| Some(*tenant) > after.as_ref()).collect()
-                }
+                None if permissions.sees_all() => list_labelled_tenants(book, after.as_ref(), most + 1),
+                None => permissions
+                    .led_tenants()
+                    .into_iter()
+                    .filter(|tenant| Some(*tenant) > after.as_ref())
+                    .collect(),
             };
             let entry = |tenant: &TenantId| v1::TenantLabelsEntry {
                 tenant: tenant.to_string(),
@@ -207,11 +209,11 @@ impl LimitsService {
         let mut labels = decode_sent(&wire.labels, &wire.credential_labels)?;
         let tenant = &described.tenant;
         let user = described.user.as_ref();
-        self.cx.read_with_permissions(|reach, _| reach.check_subject(tenant, user))?;
+        self.cx.read_with_permissions(|permissions, _| permissions.check_subject(tenant, user))?;
         labels.of_credential = self.cx.labels_to_read(Some((tenant, user)), &labels.of_credential)?;
         self.cx.wait_for_read_point(wire.stale, at).await?;
         let now_ms = self.cx.now_ms();
-        self.cx.read_with_permissions(|reach, book| {
+        self.cx.read_with_permissions(|permissions, book| {
             let revision = book.revision();
             let at_ms = now_ms.max(book.clock_ms());
             let generation = book.generation();
@@ -219,14 +221,14 @@ impl LimitsService {
                 // A caller sees a limit that tenants share only if it leads their group, or sees all tenants.
                 Ok(mut explanation) => {
                     explanation.limits.retain(|limit| {
-                        limit.lineage.tenant.is_some() || reach.leads_group(&limit.lineage.labels())
+                        limit.lineage.tenant.is_some() || permissions.leads_group(&limit.lineage.labels())
                     });
                     // The name of a skipped limit may reveal the other tenants or labels that it applies to.
                     let is_for_all = |id: &LimitId| {
                         let limit = book.plan().and_then(|published| published.plan.limit(id));
                         limit.is_some_and(|limit| limit.audience == Audience::default())
                     };
-                    explanation.skipped.retain(|(id, _)| reach.sees_all() || is_for_all(id));
+                    explanation.skipped.retain(|(id, _)| permissions.sees_all() || is_for_all(id));
                     Ok(v1::ExplainResponse { revision, at_ms, generation, ..(&explanation).into() })
                 }
                 Err(refusal) => Err(Failure::from(&refusal).at_revision(revision)),

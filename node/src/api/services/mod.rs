@@ -3,6 +3,7 @@
 pub(super) mod backup;
 pub(super) mod clocks;
 mod credentials;
+mod cursors;
 pub(super) mod emergency;
 mod events;
 pub(super) mod gateways;
@@ -12,7 +13,6 @@ pub(super) mod limits;
 pub(super) mod members;
 pub(super) mod operations;
 pub(super) mod people;
-mod places;
 pub(super) mod plans;
 pub(super) mod quotas;
 pub(super) mod record;

@@ -125,7 +125,7 @@ impl OperationsService {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
         let v1::ListUnknownRequest { tenant, after, entries_max, stale } = request.into_inner();
         let tenant = tenant.map(|tenant| fields::parse_name::<TenantId>("tenant", &tenant)).transpose()?;
-        self.cx.read_with_permissions(|reach, _| reach.check_lead(tenant.as_ref()))?;
+        self.cx.read_with_permissions(|permissions, _| permissions.check_lead(tenant.as_ref()))?;
         let after = after.as_ref().map(decode_place).transpose()?;
         let most = self.cx.entries_max(entries_max);
         self.cx.wait_for_read_point(stale, at).await?;
@@ -156,7 +156,7 @@ impl OperationsService {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
         let v1::ListOpenRequest { tenant, page, stale } = request.into_inner();
         let tenant: Option<TenantId> = fields::parse_optional_name("tenant", tenant.as_deref())?;
-        self.cx.read_with_permissions(|reach, _| reach.check_lead(tenant.as_ref()))?;
+        self.cx.read_with_permissions(|permissions, _| permissions.check_lead(tenant.as_ref()))?;
         let v1::Page { after, entries_max } = page.unwrap_or_default();
         let from = if after.is_empty() { Ok(0) } else { after.parse::<u32>() };
         let from =
@@ -167,16 +167,15 @@ impl OperationsService {
         let mut matching = Vec::new();
         let mut next = Some(from);
 
-        // The book has no index of open reservations, so this scans the slots of its table. It
-        // scans in short steps, called looks, to hold the book's lock only briefly.
+        // The book has no index of open reservations, so this scans its table, in several looks.
         for _ in 0..OPEN_LOOKS_PER_PAGE {
             let Some(from) = next.filter(|_| matching.len() < receipts_max) else { break };
-            let (open, next_slot) =
+            let (open, next_index) =
                 self.cx.replica().read(|book| book.open_reservations(from, OPEN_SLOTS_PER_LOOK, now_ms));
             matching.extend(open.into_iter().filter(|(_, receipt)| {
                 tenant.as_ref().is_none_or(|tenant| receipt.hold.subject.tenant == *tenant)
             }));
-            next = next_slot;
+            next = next_index;
             tokio::task::yield_now().await;
         }
         let (receipts, _) = pages::take_first_entries(
@@ -187,9 +186,9 @@ impl OperationsService {
         // The next page begins with the first receipt that did not fit, or else where the scan has stopped.
         let next = matching
             .get(receipts.len())
-            .map(|(slot, _)| *slot)
+            .map(|(index, _)| *index)
             .or(next)
-            .map(|slot| slot.to_string())
+            .map(|index| index.to_string())
             .unwrap_or_default();
         let revision = self.cx.replica().read(|book| book.revision());
         Ok(v1::ListOpenResponse { revision, at_ms: now_ms, receipts, next })

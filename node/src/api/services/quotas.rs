@@ -15,18 +15,18 @@ use holdfast_proto::{Failure, FieldError, v1};
 use prost::Message;
 use tonic::{Request, Response, Status};
 
+use super::cursors::StatementCursor;
 use super::events::watch_events;
-use super::places::StatementPlace;
 use super::record::statements::Statements;
 use crate::api::{Context, deadline, fields};
 use crate::limits::{
     PAGE_BYTES_MAX, QUOTA_ACCOUNTS_MAX, QUOTA_ACCOUNTS_PER_LOOK, QUOTA_FREEZES_MAX, QUOTA_LOOK_BYTES_MAX,
 };
 
-/// Most bytes of an answer with quotas, without its field `next`. The lines from the first read of the book always fit,
+/// Most bytes of an answer with quotas, without its field `next`. The quotas from the first read of the book always fit,
 /// also together with the freezes.
-const LINES_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 256;
-const _: () = assert!(QUOTA_LOOK_BYTES_MAX < LINES_BYTES_MAX / 2);
+const QUOTAS_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 256;
+const _: () = assert!(QUOTA_LOOK_BYTES_MAX < QUOTAS_BYTES_MAX / 2);
 
 pub(crate) struct QuotasService {
     pub(crate) cx: Arc<Context>,
@@ -87,17 +87,17 @@ impl QuotasService {
         let labels =
             self.cx.labels_to_read(tenant.as_ref().map(|tenant| (tenant, user.as_ref())), &labels)?;
         let limit: Option<LimitId> = fields::parse_optional_name("limit", wire.limit.as_deref())?;
-        let after = StatementPlace::from_page(page.as_ref(), tenant.as_ref())?;
+        let after = StatementCursor::from_page(page.as_ref(), tenant.as_ref())?;
         self.cx.wait_for_read_point(wire.stale, at).await?;
-        let is_wanted = move |place: StatementPlace| {
-            limit.as_ref().is_none_or(|limit| place.lineage.limit == *limit)
-                && wire.epoch_start_ms.is_none_or(|start_ms| place.epoch_start_ms == start_ms)
-                && after.as_ref().is_none_or(|after| place > *after)
+        let is_wanted = move |cursor: StatementCursor| {
+            limit.as_ref().is_none_or(|limit| cursor.lineage.limit == *limit)
+                && wire.epoch_start_ms.is_none_or(|start_ms| cursor.epoch_start_ms == start_ms)
+                && after.as_ref().is_none_or(|after| cursor > *after)
         };
         let Statements { revision, complete_from_ms, found } =
             self.cx.statements((tenant, user, labels), is_wanted).await?;
         let statements = found.iter().map(v1::EpochStatement::from);
-        let (statements, next) = self.cx.fill_page(page.as_ref(), statements, StatementPlace::encode)?;
+        let (statements, next) = self.cx.fill_page(page.as_ref(), statements, StatementCursor::encode)?;
         Ok(v1::ListStatementsResponse { revision, statements, complete_from_ms, next })
     }
 
@@ -128,16 +128,16 @@ impl QuotasService {
             subject.as_ref().map_or((None, None), |(tenant, user)| (Some(tenant), user.as_ref()));
         let query = QuerySubject { tenant, user, labels: &labels };
 
-        // Read the freezes and the first part of the lines, under one lock.
+        // Read the freezes and the first part of the quotas, under one lock.
         self.cx.wait_for_read_point(wire.stale, at).await?;
         let now_ms = self.cx.now_ms();
         let (mut accounts_left, bytes_max) = match &wire.page {
             Some(page) => (self.cx.entries_max(page.entries_max), PAGE_BYTES_MAX),
-            // Programs of 0.2.0 know no pages, so they get all lines whenever these fit in a message.
-            None => (QUOTA_ACCOUNTS_MAX, LINES_BYTES_MAX),
+            // Programs of 0.2.0 know no pages, so they get all quotas whenever these fit in a message.
+            None => (QUOTA_ACCOUNTS_MAX, QUOTAS_BYTES_MAX),
         };
         let mut part_size = accounts_left.min(QUOTA_ACCOUNTS_PER_LOOK);
-        let (mut answer, (mut lines, mut next)) = self.cx.read_with_permissions(|permissions, book| {
+        let (mut answer, (mut quotas, mut next)) = self.cx.read_with_permissions(|permissions, book| {
             // Another subject's reservation is treated like an unknown one, so that the answer tells nothing about it.
             let receipt = reservation.and_then(|id| book.reservation(id, now_ms)).filter(|receipt| {
                 let subject = &receipt.hold.subject;
@@ -167,12 +167,12 @@ impl QuotasService {
         // Where the latest part began. `None` during the first part.
         let mut part_start = None;
         loop {
-            let lines_before = answer.lines.len();
-            answer.lines.extend(lines.iter().map(v1::QuotaLine::from));
-            bytes += count_encoded_bytes(&answer.lines[lines_before..]);
+            let quotas_before = answer.lines.len();
+            answer.lines.extend(quotas.iter().map(v1::QuotaLine::from));
+            bytes += count_encoded_bytes(&answer.lines[quotas_before..]);
             // The latest part does not fit into the message, so the next page begins with it.
-            if part_start.is_some() && bytes > LINES_BYTES_MAX {
-                answer.lines.truncate(lines_before);
+            if part_start.is_some() && bytes > QUOTAS_BYTES_MAX {
+                answer.lines.truncate(quotas_before);
                 next = part_start;
                 break;
             }
@@ -183,30 +183,30 @@ impl QuotasService {
             part_start = Some(from.clone());
             // Entries are applied meanwhile, and other calls get the thread.
             tokio::task::yield_now().await;
-            (lines, next) =
+            (quotas, next) =
                 self.cx.replica().read(|book| book.quota_part_of(query, lane, now_ms, Some(from), part_size));
         }
 
         answer.lines.sort_by(compare_lines);
-        answer.next = next.map(|(limit, slot)| format!("{slot}.{limit}")).unwrap_or_default();
+        answer.next = next.map(|(limit, index)| format!("{index}.{limit}")).unwrap_or_default();
         Ok(answer)
     }
 }
 
-/// The bytes that these lines add to a message.
-fn count_encoded_bytes(lines: &[v1::QuotaLine]) -> usize {
-    let lengths = lines.iter().map(|line| line.encoded_len());
-    // In protobuf, each line takes one byte for its tag, then its length and its content.
+/// The bytes that these quotas add to a message.
+fn count_encoded_bytes(quotas: &[v1::QuotaLine]) -> usize {
+    let lengths = quotas.iter().map(|quota| quota.encoded_len());
+    // In protobuf, each quota takes one byte for its tag, then its length and its content.
     lengths.map(|length| 1 + prost::length_delimiter_len(length) + length).sum()
 }
 
-/// Where a page of quota lines begins. `None`: at the start.
+/// Where a page of quotas begins. `None`: at the start.
 fn parse_page_start(page: Option<&v1::Page>) -> Result<Option<(LimitId, u32)>, FieldError> {
     let Some(after) = page.map(|page| page.after.as_str()).filter(|after| !after.is_empty()) else {
         return Ok(None);
     };
-    let place = after.split_once('.').and_then(|(slot, limit)| limit.parse().ok().zip(slot.parse().ok()));
-    place.map(Some).ok_or_else(|| FieldError::new("page.after", "must be `next` of the page before"))
+    let start = after.split_once('.').and_then(|(index, limit)| limit.parse().ok().zip(index.parse().ok()));
+    start.map(Some).ok_or_else(|| FieldError::new("page.after", "must be `next` of the page before"))
 }
 
 /// The tenant and the user whose limits are asked for. `None`: the global ones.

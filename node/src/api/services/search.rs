@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use super::usage::{check_limit, check_line_count, wait_for_turn};
+use super::usage::{check_limit, check_row_count, wait_for_turn};
 use crate::api::access::{self, Permissions};
 use crate::api::{Context, deadline, failures, fields, pages};
 use crate::limits::{PAGE_BYTES_MAX, TOP_SLOTS_PER_LOOK};
@@ -151,13 +151,13 @@ impl Reader {
         })?;
 
         // The tenants with an account.
-        self.read_in_parts(|_, book, slot| {
+        self.read_in_parts(|_, book, next_index| {
             // Only the tenants are needed, so this filter accepts no balance.
             let note = |key: &LineageId| {
                 key.tenant.iter().for_each(&mut add);
                 false
             };
-            book.find_balances((slot.unwrap_or(0), TOP_SLOTS_PER_LOOK), self.at_ms, note).1
+            book.find_balances((next_index.unwrap_or(0), TOP_SLOTS_PER_LOOK), self.at_ms, note).1
         })?;
         Ok(known)
     }
@@ -297,7 +297,7 @@ impl SearchService {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
         let v1::SearchBalancesRequest { filter, largest, most, stale } = request.into_inner();
         let mut filter = filter.unwrap_or_default();
-        let most = check_line_count(most)?;
+        let most = check_row_count(most)?;
         filter.user = self.cx.access.spelling.text(filter.user);
         let limit: Option<LimitId> = fields::parse_optional_name(
             "filter.limit",
@@ -329,7 +329,7 @@ impl SearchService {
             // Keeps the `most` balances that are fullest or, with `largest`, that have the most usage.
             let mut top = BTreeMap::new();
             let mut subjects = 0;
-            reader.read_in_parts(|permissions, book, slot| {
+            reader.read_in_parts(|permissions, book, next_index| {
                 let caller_leads = |key: &LineageId| match &key.tenant {
                     Some(tenant) => permissions.leads(tenant),
                     None => permissions.leads_group(&key.labels()),
@@ -340,13 +340,16 @@ impl SearchService {
                         && matches_labels(key, &wanted)
                         && caller_leads(key)
                 };
-                let (found, next) =
-                    book.find_balances((slot.unwrap_or(0), TOP_SLOTS_PER_LOOK), reader.at_ms, is_wanted);
-                for (key, line) in found.into_iter().filter(|(_, line)| line.used > 0 || line.held > 0) {
+                let (found, next) = book.find_balances(
+                    (next_index.unwrap_or(0), TOP_SLOTS_PER_LOOK),
+                    reader.at_ms,
+                    is_wanted,
+                );
+                for (key, quota) in found.into_iter().filter(|(_, quota)| quota.used > 0 || quota.held > 0) {
                     subjects += 1;
-                    let fullness = if largest { 0 } else { line.ratio_ppm };
-                    let rank = (fullness, line.used.saturating_add(line.held));
-                    top.insert((Reverse(rank), key.clone()), line);
+                    let fullness = if largest { 0 } else { quota.ratio_ppm };
+                    let rank = (fullness, quota.used.saturating_add(quota.held));
+                    top.insert((Reverse(rank), key.clone()), quota);
                     if top.len() > most {
                         top.pop_last();
                     }
@@ -354,13 +357,13 @@ impl SearchService {
                 next
             })?;
 
-            let lines = top.iter().map(|((_, key), line)| v1::TopLine {
+            let rows = top.iter().map(|((_, key), quota)| v1::TopLine {
                 tenant: key.tenant.as_ref().map(ToString::to_string),
-                quota: Some(line.into()),
+                quota: Some(quota.into()),
             });
             Ok(v1::SearchBalancesResponse {
                 at_ms: reader.at_ms,
-                lines: pages::take_first_entries(lines, most, PAGE_BYTES_MAX).0,
+                lines: pages::take_first_entries(rows, most, PAGE_BYTES_MAX).0,
                 subjects,
             })
         })
@@ -429,12 +432,12 @@ fn describe(book: &Book, tenant: &TenantId, at_ms: u64) -> v1::FoundTenant {
     let set = book.tenant(tenant).and_then(|version| version.record.as_deref());
     let tier =
         book.plan().and_then(|published| published.plan.tier_of(published.plan.record_for(tenant, set)));
-    let (lines, _) =
+    let (quotas, _) =
         book.quota_part_of(QuerySubject::new(Some(tenant), None), Lane::Enforced, at_ms, None, 0);
-    let totals = lines.iter().filter(|line| line.epoch_start_ms.is_some());
+    let totals = quotas.iter().filter(|quota| quota.epoch_start_ms.is_some());
     // The tenant's main budget: one with an amount comes first, then one in money, then the fullest.
-    let main =
-        totals.max_by_key(|line| (line.limit_amount.is_some(), line.unit == Unit::Micros, line.ratio_ppm));
+    let main = totals
+        .max_by_key(|quota| (quota.limit_amount.is_some(), quota.unit == Unit::Micros, quota.ratio_ppm));
     v1::FoundTenant {
         tenant: tenant.to_string(),
         tier: tier.map(ToString::to_string),

@@ -26,22 +26,22 @@ type Responses = mpsc::Sender<Result<v1::TunnelResponse, Status>>;
 
 /// The tunnels that a node carries.
 pub(crate) struct Tunnels {
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 impl Default for Tunnels {
     fn default() -> Self {
-        Tunnels { places: Arc::new(Semaphore::new(TUNNELS_MAX)) }
+        Tunnels { permits: Arc::new(Semaphore::new(TUNNELS_MAX)) }
     }
 }
 
 impl Tunnels {
     pub(crate) fn count_open(&self) -> u64 {
-        (TUNNELS_MAX - self.places.available_permits()) as u64
+        (TUNNELS_MAX - self.permits.available_permits()) as u64
     }
 
-    fn take_place(&self) -> Result<OwnedSemaphorePermit, Failure> {
-        Arc::clone(&self.places).try_acquire_owned().map_err(|_| Failure::overloaded("tunnels"))
+    fn take_permit(&self) -> Result<OwnedSemaphorePermit, Failure> {
+        Arc::clone(&self.permits).try_acquire_owned().map_err(|_| Failure::overloaded("tunnels"))
     }
 }
 
@@ -66,7 +66,7 @@ impl TunnelService {
         &self,
         request: Request<Streaming<v1::TunnelRequest>>,
     ) -> Result<BoxStream<v1::TunnelResponse>, Failure> {
-        let place = self.cx.tunnels.take_place()?;
+        let permit = self.cx.tunnels.take_permit()?;
         let caller =
             request.extensions().get::<crate::api::Connection>().map(crate::api::Connection::address);
         let mut requests = request.into_inner();
@@ -92,7 +92,7 @@ impl TunnelService {
                 () = responses.closed() => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }
-            drop(place);
+            drop(permit);
         });
         Ok(Box::pin(ReceiverStream::new(stream)))
     }

@@ -68,7 +68,7 @@ impl UsageService {
                 false => permissions.check_lead(tenant.as_ref()),
             }
         })?;
-        let lines_max = check_line_count(most)?;
+        let rows_max = check_row_count(most)?;
 
         // The active plan must have the limit.
         self.cx.wait_for_read_point(stale, at).await?;
@@ -86,13 +86,13 @@ impl UsageService {
         // The search reads all subjects, which takes too long for a thread that serves other calls.
         let search = move || {
             let _turn = turn;
-            let mut top = Top::new(limit, tenant, lines_max, at_ms).with_labels(labels);
-            let mut next_slot = Some(0);
-            while let Some(slot) = next_slot {
+            let mut top = Top::new(limit, tenant, rows_max, at_ms).with_labels(labels);
+            let mut next_index = Some(0);
+            while let Some(index) = next_index {
                 if Instant::now() >= at {
                     return None;
                 }
-                next_slot = replica.read(|book| book.add_to_top(&mut top, slot, TOP_SLOTS_PER_LOOK));
+                next_index = replica.read(|book| book.add_to_top(&mut top, index, TOP_SLOTS_PER_LOOK));
             }
             Some(top)
         };
@@ -100,7 +100,7 @@ impl UsageService {
         let found = found.map_err(|error| failures::node_failed(error.to_string()))?;
         let top = found.ok_or_else(too_late)?;
 
-        let line = |(tenant, quota): (Option<&TenantId>, &QuotaLine)| v1::TopLine {
+        let encode_row = |(tenant, quota): (Option<&TenantId>, &QuotaLine)| v1::TopLine {
             tenant: tenant.map(ToString::to_string),
             quota: Some(v1::QuotaLine::from(quota)),
         };
@@ -108,7 +108,7 @@ impl UsageService {
             revision,
             at_ms: top.at_ms,
             generation,
-            lines: top.lines().map(line).collect(),
+            lines: top.lines().map(encode_row).collect(),
             subjects: top.subjects,
             used: top.used.to_string(),
             held: top.held.to_string(),
@@ -145,7 +145,7 @@ impl UsageService {
     }
 }
 
-pub(super) fn check_line_count(most: u32) -> Result<usize, FieldError> {
+pub(super) fn check_row_count(most: u32) -> Result<usize, FieldError> {
     match usize::try_from(most) {
         Ok(0) => Ok(TOP_LINES),
         Ok(most) if most <= TOP_LINES_MAX => Ok(most),

@@ -1,6 +1,6 @@
 //! The batched streams: messages with many commands, and messages with many answers.
 //!
-//! A *group* is the commands of one proposal. A *slot* holds what is needed to answer one command.
+//! A *group* is the commands of one proposal.
 //!
 //! Each stream is one state machine. The connection drives it when it reads answers: there is no task per command
 //! or per message, and the node reads no more commands from a client that does not read its answers. Each message
@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::groups::{AnswerSlot, CommandGroup, group_for};
+use super::groups::{CommandGroup, PendingAnswer, group_for};
 use super::starts;
 use super::wire::{Wire, encode_messages};
 use crate::api::access::{AdmittedCall, Caller, OriginalId};
@@ -45,13 +45,13 @@ struct AdmittedGroup {
 }
 
 struct GroupOutcome {
-    slots: Vec<AnswerSlot>,
+    pending_answers: Vec<PendingAnswer>,
     /// Dropped when the answers are sent.
     _permit: Permits,
     began: Instant,
     /// Commands refused without a log entry.
-    refused: Vec<(AnswerSlot, Refused)>,
-    /// The result of the commands in `slots`. `None` if there are none.
+    refused: Vec<(PendingAnswer, Refused)>,
+    /// The result of the commands in `pending_answers`. `None` if there are none.
     answered: Option<Result<AppliedCommands, ProposeError>>,
 }
 
@@ -216,7 +216,7 @@ impl<W: Wire> Batch<W> {
                         // allocator reuse the same memory.
                         let room = (count - index).next_power_of_two();
                         group.commands.reserve_exact(room);
-                        group.slots.reserve_exact(room);
+                        group.pending_answers.reserve_exact(room);
                     }
                     group.add(head, command?, original_id);
                 }
@@ -233,13 +233,13 @@ impl<W: Wire> Batch<W> {
     /// Proposes each group that gets its permits. Adds the answers for the other groups to `refused`.
     fn propose_groups(&mut self, groups: Vec<CommandGroup>, now: Instant, refused: &mut Vec<Reply>) {
         for group in groups.into_iter().flat_map(|group| group.split(&self.cx)) {
-            match self.take_permits(group.slots.len()) {
+            match self.take_permits(group.pending_answers.len()) {
                 Ok(permit) => {
-                    self.unanswered += group.slots.len();
+                    self.unanswered += group.pending_answers.len();
                     let admitted = AdmittedGroup { group, permit };
                     self.under_way.push(propose(Arc::clone(&self.cx), admitted, now).boxed());
                 }
-                Err(failure) => self.refuse(group.slots, &failure, refused),
+                Err(failure) => self.refuse(group.pending_answers, &failure, refused),
             }
         }
     }
@@ -270,7 +270,7 @@ impl<W: Wire> Batch<W> {
 
     /// Writes the answers of `first`, and of all other groups that are ready.
     fn respond(&mut self, first: GroupOutcome) {
-        let mut answers = Vec::with_capacity(first.slots.len().next_power_of_two());
+        let mut answers = Vec::with_capacity(first.pending_answers.len().next_power_of_two());
         self.answer(first, &mut answers);
         while answers.len() < BATCH_COMMANDS_MAX
             && let Some(Some(outcome)) = self.under_way.next().now_or_never()
@@ -281,58 +281,63 @@ impl<W: Wire> Batch<W> {
     }
 
     fn answer(&mut self, outcome: GroupOutcome, answers: &mut Vec<Reply>) {
-        let GroupOutcome { slots, began, refused, answered, _permit } = outcome;
-        self.unanswered -= slots.len() + refused.len();
+        let GroupOutcome { pending_answers, began, refused, answered, _permit } = outcome;
+        self.unanswered -= pending_answers.len() + refused.len();
         let metrics = &self.cx.metrics;
-        for (slot, refused) in refused {
+        for (pending, refused) in refused {
             let answer = Answer::Refused(refused.refusal.clone());
-            metrics.count_answer(slot.kind, &answer);
-            let quota = slot.quota_lines(&self.cx, &answer);
+            metrics.count_answer(pending.kind, &answer);
+            let quota = pending.quotas(&self.cx, &answer);
             answers.push(Reply {
                 quota,
-                ..failure_reply(slot.correlation, self.cx.refusal_to_failure(&refused))
+                ..failure_reply(pending.correlation, self.cx.refusal_to_failure(&refused))
             });
         }
         match answered {
             None => {}
             Some(Ok(applied)) => {
                 metrics.answer_seconds.observe(began.elapsed().as_secs_f64());
-                self.answer_applied(slots, applied, answers);
+                self.answer_applied(pending_answers, applied, answers);
             }
-            Some(Err(error)) => self.refuse(slots, &failures::from_propose_error(error), answers),
+            Some(Err(error)) => self.refuse(pending_answers, &failures::from_propose_error(error), answers),
         }
     }
 
-    /// Adds an answer for each slot, from what the book has decided.
-    fn answer_applied(&self, slots: Vec<AnswerSlot>, applied: AppliedCommands, answers: &mut Vec<Reply>) {
+    /// Adds an answer for each command, from what the book has decided.
+    fn answer_applied(
+        &self,
+        pending_answers: Vec<PendingAnswer>,
+        applied: AppliedCommands,
+        answers: &mut Vec<Reply>,
+    ) {
         let AppliedCommands { first_revision, answers: decided, .. } = applied;
         let metrics = &self.cx.metrics;
-        let digest = slots.iter().any(|slot| slot.want_digest).then(|| self.cx.digest());
+        let digest = pending_answers.iter().any(|pending| pending.want_digest).then(|| self.cx.digest());
         prefetch(&decided);
         let mut decided = decided.into_iter().zip(first_revision..);
-        for slot in slots {
+        for pending in pending_answers {
             let Some((mut answer, mut revision)) = decided.next() else { break };
-            metrics.count_answer(slot.kind, &answer);
+            metrics.count_answer(pending.kind, &answer);
             // The node has added a start after this reserve. The caller gets one answer for both.
-            if slot.is_started
+            if pending.is_started
                 && let Some(started) = decided.next()
             {
                 (answer, revision) = starts::merge((answer, revision), started, metrics);
             }
-            if let Some(original_id) = slot.hidden {
+            if let Some(original_id) = pending.hidden {
                 answer = original_id.restore(answer);
             }
-            let quota = slot.quota_lines(&self.cx, &answer);
-            let digest = digest.filter(|_| slot.want_digest);
+            let quota = pending.quotas(&self.cx, &answer);
+            let digest = digest.filter(|_| pending.want_digest);
             let outcome = Ok(fast::Decision { answer, revision, digest });
-            answers.push(Reply { correlation: slot.correlation, detail: slot.detail, outcome, quota });
+            answers.push(Reply { correlation: pending.correlation, detail: pending.detail, outcome, quota });
         }
     }
 
-    fn refuse(&self, slots: Vec<AnswerSlot>, failure: &Failure, answers: &mut Vec<Reply>) {
-        for slot in slots {
-            self.cx.metrics.count_failed(slot.kind, failure.reason);
-            answers.push(failure_reply(slot.correlation, failure.clone()));
+    fn refuse(&self, pending_answers: Vec<PendingAnswer>, failure: &Failure, answers: &mut Vec<Reply>) {
+        for pending in pending_answers {
+            self.cx.metrics.count_failed(pending.kind, failure.reason);
+            answers.push(failure_reply(pending.correlation, failure.clone()));
         }
     }
 }
@@ -352,21 +357,23 @@ fn failure_reply(correlation: u64, failure: Failure) -> Reply {
 }
 
 async fn propose(cx: Arc<Context>, admitted: AdmittedGroup, began: Instant) -> GroupOutcome {
-    let AdmittedGroup { group: CommandGroup { deadline: at, suspect, commands, mut slots, .. }, permit } =
-        admitted;
+    let AdmittedGroup {
+        group: CommandGroup { deadline: at, suspect, commands, mut pending_answers, .. },
+        permit,
+    } = admitted;
     if !suspect {
-        let answered = Some(starts::propose(&cx, commands, &mut slots, at).await);
-        return GroupOutcome { slots, began, refused: Vec::new(), answered, _permit: permit };
+        let answered = Some(starts::propose(&cx, commands, &mut pending_answers, at).await);
+        return GroupOutcome { pending_answers, began, refused: Vec::new(), answered, _permit: permit };
     }
     // The book will probably refuse these commands. `decide` returns such refusals by index, without a log entry, and
     // proposes the other commands.
     let Decision { refused: refusals, proposed } =
         cx.node.decide(&commands, deadline::to_raft_instant(at)).await;
-    let mut slots: Vec<Option<AnswerSlot>> = slots.into_iter().map(Some).collect();
-    let mut take = |index: usize| slots.get_mut(index).and_then(Option::take);
+    let mut pending_answers: Vec<Option<PendingAnswer>> = pending_answers.into_iter().map(Some).collect();
+    let mut take = |index: usize| pending_answers.get_mut(index).and_then(Option::take);
     let refused = refusals.into_iter().filter_map(|(index, refused)| Some((take(index)?, refused))).collect();
-    let slots = slots.into_iter().flatten().collect();
-    GroupOutcome { slots, began, refused, answered: proposed, _permit: permit }
+    let pending_answers = pending_answers.into_iter().flatten().collect();
+    GroupOutcome { pending_answers, began, refused, answered: proposed, _permit: permit }
 }
 
 fn too_many_commands(count: usize) -> FieldError {

@@ -9,19 +9,19 @@ use holdfast_proto::fast::{Detail, Head};
 use holdfast_proto::v1;
 use tokio::time::Instant;
 
-use super::quota_lines::QuotaLinesRequest;
+use super::quotas::QuotaRequest;
 use crate::api::Context;
 use crate::api::access::OriginalId;
 use crate::limits::DEADLINE_GROUP_FRACTION;
 use crate::metrics::Kind;
 
-/// Where the answer to one command goes.
-pub(super) struct AnswerSlot {
+/// What is needed to answer one command.
+pub(super) struct PendingAnswer {
     pub(super) correlation: u64,
     pub(crate) kind: Kind,
     pub(super) detail: Detail,
     pub(super) want_digest: bool,
-    quota: Option<QuotaLinesRequest>,
+    quota: Option<QuotaRequest>,
     /// For a reserve: the operation to start it with, until [`starts`](super::starts) has decided about it.
     pub(crate) start: Option<OperationId>,
     /// Whether the start is the next command in the log entry.
@@ -32,25 +32,25 @@ pub(super) struct AnswerSlot {
 
 pub(super) struct CommandGroup {
     pub(crate) deadline: Instant,
-    /// Whether the book will probably refuse these commands. The node then checks
-    /// them first, and refuses them without a log entry.
+    /// Whether the book will probably refuse these commands. The node then checks them first, and refuses them without
+    /// a log entry.
     pub(super) suspect: bool,
     pub(crate) commands: Vec<Command>,
-    pub(super) slots: Vec<AnswerSlot>,
+    pub(super) pending_answers: Vec<PendingAnswer>,
     /// The [`Command::cost`] that further commands may have together.
     room: usize,
 }
 
-impl AnswerSlot {
-    /// The quota lines that the caller asked for, after the book's answer.
-    pub(crate) fn quota_lines(&self, cx: &Context, answer: &Answer) -> Vec<v1::QuotaLine> {
-        self.quota.as_ref().map_or(Vec::new(), |wanted| wanted.lines(cx, answer))
+impl PendingAnswer {
+    /// The quotas that the caller asked for, after the book's answer.
+    pub(crate) fn quotas(&self, cx: &Context, answer: &Answer) -> Vec<v1::QuotaLine> {
+        self.quota.as_ref().map_or(Vec::new(), |wanted| wanted.read(cx, answer))
     }
 }
 
 impl CommandGroup {
     fn new(deadline: Instant, suspect: bool, room: usize) -> Self {
-        CommandGroup { deadline, suspect, commands: Vec::new(), slots: Vec::new(), room }
+        CommandGroup { deadline, suspect, commands: Vec::new(), pending_answers: Vec::new(), room }
     }
 
     /// Whether later commands must go into another group.
@@ -60,12 +60,12 @@ impl CommandGroup {
 
     pub(crate) fn add(&mut self, head: Head, command: Command, hidden: Option<OriginalId>) {
         let Head { correlation, deadline_ms: _, want, start, by, labels: _, details: _, options: _ } = head;
-        self.slots.push(AnswerSlot {
+        self.pending_answers.push(PendingAnswer {
             correlation,
             kind: Kind::of(&command),
             detail: Detail::of(want, &command),
             want_digest: want.digest,
-            quota: want.quota.then(|| QuotaLinesRequest::for_command(&command)),
+            quota: want.quota.then(|| QuotaRequest::for_command(&command)),
             start,
             is_started: false,
             hidden,
@@ -84,11 +84,12 @@ impl CommandGroup {
         if no_suspects {
             others = self;
         } else {
-            for (index, (command, slot)) in self.commands.into_iter().zip(self.slots).enumerate() {
+            for (index, (command, pending)) in self.commands.into_iter().zip(self.pending_answers).enumerate()
+            {
                 let group =
                     if suspect_indexes.binary_search(&index).is_ok() { &mut suspects } else { &mut others };
                 group.commands.push(command);
-                group.slots.push(slot);
+                group.pending_answers.push(pending);
             }
         }
         [others, suspects].into_iter().filter(|group| !group.commands.is_empty())

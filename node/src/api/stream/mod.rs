@@ -3,6 +3,6 @@
 mod batch;
 pub(super) mod fast;
 mod groups;
-mod quota_lines;
+mod quotas;
 mod starts;
 mod wire;

@@ -8,7 +8,7 @@ use holdfast_ledger::command::Start;
 use holdfast_ledger::{Answer, Command, ReservationId};
 use tokio::time::Instant;
 
-use super::groups::AnswerSlot;
+use super::groups::PendingAnswer;
 use crate::api::{Context, deadline};
 use crate::limits::raft::ENTRY_COMMANDS_MAX;
 use crate::metrics::{Kind, Metrics};
@@ -20,35 +20,35 @@ use crate::replica::AppliedCommands;
 pub(crate) async fn propose(
     cx: &Context,
     commands: Vec<Command>,
-    slots: &mut [AnswerSlot],
+    pending_answers: &mut [PendingAnswer],
     at: Instant,
 ) -> Result<AppliedCommands, ProposeError> {
-    if slots.iter().all(|slot| slot.start.is_none()) {
+    if pending_answers.iter().all(|pending| pending.start.is_none()) {
         return cx.node.propose(&commands, deadline::to_raft_instant(at)).await;
     }
-    let (commands, new_ids) = add(commands, slots);
+    let (commands, new_ids) = add(commands, pending_answers);
     match cx.node.propose_new(&commands, new_ids, deadline::to_raft_instant(at)).await {
         Err(ProposeError::NotNew | ProposeError::Overloaded) => {}
         outcome => return outcome,
     }
-    let commands = remove(commands, slots);
+    let commands = remove(commands, pending_answers);
     cx.node.propose(&commands, deadline::to_raft_instant(at)).await
 }
 
 /// Adds the starts, as many as fit into one log entry. Also returns the ids of their reserves.
-fn add(commands: Vec<Command>, slots: &mut [AnswerSlot]) -> (Vec<Command>, Vec<ReservationId>) {
+fn add(commands: Vec<Command>, pending_answers: &mut [PendingAnswer]) -> (Vec<Command>, Vec<ReservationId>) {
     let mut room = ENTRY_COMMANDS_MAX.saturating_sub(commands.len());
     let mut all = Vec::with_capacity(commands.len() * 2);
     let mut new_ids = Vec::new();
-    for (command, slot) in commands.into_iter().zip(slots) {
+    for (command, pending) in commands.into_iter().zip(pending_answers) {
         let id = command.reservation();
         all.push(command);
         if room > 0
-            && let (Some(id), Some(operation)) = (id, slot.start.take())
+            && let (Some(id), Some(operation)) = (id, pending.start.take())
         {
             all.push(Command::Start(Start { id, operation }));
             new_ids.push(id);
-            slot.is_started = true;
+            pending.is_started = true;
             room -= 1;
         }
     }
@@ -56,12 +56,12 @@ fn add(commands: Vec<Command>, slots: &mut [AnswerSlot]) -> (Vec<Command>, Vec<R
 }
 
 /// Removes the starts that [`add`] has added.
-fn remove(all: Vec<Command>, slots: &mut [AnswerSlot]) -> Vec<Command> {
+fn remove(all: Vec<Command>, pending_answers: &mut [PendingAnswer]) -> Vec<Command> {
     let mut all = all.into_iter();
-    let mut commands = Vec::with_capacity(slots.len());
-    for slot in slots {
+    let mut commands = Vec::with_capacity(pending_answers.len());
+    for pending in pending_answers {
         commands.extend(all.next());
-        if std::mem::take(&mut slot.is_started) {
+        if std::mem::take(&mut pending.is_started) {
             drop(all.next());
         }
     }

@@ -121,10 +121,10 @@ mod tests {
     #[test]
     fn an_answer_that_is_too_large_fails_alone_and_may_have_had_an_effect() {
         let reply = |(mebibytes, correlation): (usize, u64)| {
-            let line = v1::QuotaLine { limit_id: "x".repeat(mebibytes << 20), ..Default::default() };
+            let quota = v1::QuotaLine { limit_id: "x".repeat(mebibytes << 20), ..Default::default() };
             Reply {
                 outcome: Err(Failure::overloaded("x")),
-                quota: vec![line],
+                quota: vec![quota],
                 ..too_large_reply(correlation)
             }
         };

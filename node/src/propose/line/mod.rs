@@ -56,12 +56,12 @@ impl Lines {
         if !waits && self.find_refusal_candidates(std::slice::from_ref(command)).is_empty() {
             return None;
         }
-        let ask = ReserveAttempt::from_command(command)?;
+        let attempt = ReserveAttempt::from_command(command)?;
         let Some(demand) = book.demand(command, now_ms) else {
-            self.change(now_ms, |places| places.end(&ask, WaitEnd::Refused));
+            self.change(now_ms, |places| places.end(&attempt, WaitEnd::Refused));
             return None;
         };
-        let refusal = self.change(now_ms, |places| places.decide(&ask, &demand, now_ms))?;
+        let refusal = self.change(now_ms, |places| places.decide(&attempt, &demand, now_ms))?;
         Some(Refusal::InLine(Box::new(refusal)))
     }
 
@@ -82,9 +82,9 @@ impl Lines {
         now_ms: u64,
     ) {
         for (command, answer) in commands.iter().zip(answers) {
-            let Some(ask) = ReserveAttempt::from_command(command) else { continue };
+            let Some(attempt) = ReserveAttempt::from_command(command) else { continue };
             let Answer::Refused(refusal) = answer else {
-                self.change(now_ms, |places| places.end(&ask, WaitEnd::Admitted));
+                self.change(now_ms, |places| places.end(&attempt, WaitEnd::Admitted));
                 continue;
             };
             // The request waits only if its caller wants to, and if the limit that has refused it allows waiting.
@@ -97,14 +97,14 @@ impl Lines {
             match demand {
                 Some(demand) => {
                     let waiting =
-                        self.change(now_ms, |places| places.decide_after_refusal(&ask, &demand, now_ms));
+                        self.change(now_ms, |places| places.decide_after_refusal(&attempt, &demand, now_ms));
                     *refusal = Refusal::InLine(Box::new(LineRefusal {
                         refusal: refusal.clone(),
                         is_behind_others: false,
                         waiting,
                     }));
                 }
-                None => self.change(now_ms, |places| places.end(&ask, WaitEnd::Refused)),
+                None => self.change(now_ms, |places| places.end(&attempt, WaitEnd::Refused)),
             }
         }
     }

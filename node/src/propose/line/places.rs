@@ -20,8 +20,8 @@ use holdfast_ledger::{Command, ReservationId};
 
 use super::balance::BalanceLine;
 use crate::limits::line::{
-    ASKS_BEFORE_REFILL, ASKS_BEFORE_RETURN, LAPSE_MS, LIMITS_COUNTED_MAX, NEAR_PAUSE_MS_MIN, PAUSE_MS_MAX,
-    PAUSE_MS_MIN,
+    ATTEMPTS_BEFORE_REFILL, ATTEMPTS_BEFORE_RETURN, LAPSE_MS, LIMITS_COUNTED_MAX, NEAR_PAUSE_MS_MIN,
+    PAUSE_MS_MAX, PAUSE_MS_MIN,
 };
 use crate::metrics::counters::LineFigures;
 
@@ -131,31 +131,31 @@ impl Places {
         has(Scope::AllTenants) || has(Scope::Tenant(reserve.request.tenant.clone()))
     }
 
-    /// Decides one ask. `None`: no line stops it, so it goes to the book.
+    /// Decides one attempt. `None`: no line stops it, so it goes to the book.
     pub(super) fn decide(
         &mut self,
-        ask: &ReserveAttempt<'_>,
+        attempt: &ReserveAttempt<'_>,
         demand: &Demand,
         now_ms: u64,
     ) -> Option<LineRefusal> {
-        let mut place = self.take(ask, now_ms);
+        let mut place = self.take(attempt, now_ms);
         // A called place lets only one reserve through. The place is not renewed here, so it expires if the outcome of
         // that reserve is never known.
-        if place.proposed.is_some_and(|id| id != ask.reserve.id) {
+        if place.proposed.is_some_and(|id| id != attempt.reserve.id) {
             let balance = &demand.balances[0];
-            let left_ms = time_left_ms(ask, &place, balance, now_ms);
-            self.put(ask.key, place);
-            return Some(refuse(ask, balance, (left_ms > 0).then_some((PAUSE_MS_MIN, left_ms))));
+            let left_ms = time_left_ms(attempt, &place, balance, now_ms);
+            self.put(attempt.key, place);
+            return Some(refuse(attempt, balance, (left_ms > 0).then_some((PAUSE_MS_MIN, left_ms))));
         }
-        if let Some(balance) = self.find_blocking_balance(ask, &mut place, demand, now_ms) {
-            return Some(self.hold_back(ask, place, balance, now_ms));
+        if let Some(balance) = self.find_blocking_balance(attempt, &mut place, demand, now_ms) {
+            return Some(self.hold_back(attempt, place, balance, now_ms));
         }
         if place.positions.is_empty() {
             self.close(place, WaitEnd::Admitted);
         } else {
             self.put(
-                ask.key,
-                Place { proposed: Some(ask.reserve.id), lapses_at_ms: now_ms + LAPSE_MS, ..place },
+                attempt.key,
+                Place { proposed: Some(attempt.reserve.id), lapses_at_ms: now_ms + LAPSE_MS, ..place },
             );
         }
         None
@@ -165,21 +165,21 @@ impl Places {
     /// reserve would fit by now.
     pub(super) fn decide_after_refusal(
         &mut self,
-        ask: &ReserveAttempt<'_>,
+        attempt: &ReserveAttempt<'_>,
         demand: &Demand,
         now_ms: u64,
     ) -> Option<Waiting> {
-        let mut place = self.take(ask, now_ms);
+        let mut place = self.take(attempt, now_ms);
         let balance =
-            self.find_blocking_balance(ask, &mut place, demand, now_ms).unwrap_or(&demand.balances[0]);
-        self.hold_back(ask, place, balance, now_ms).waiting
+            self.find_blocking_balance(attempt, &mut place, demand, now_ms).unwrap_or(&demand.balances[0]);
+        self.hold_back(attempt, place, balance, now_ms).waiting
     }
 
     /// Moves a place through the lines, from the narrowest limit (such as a user's) to the widest. Returns the balance
     /// that stops it.
     fn find_blocking_balance<'a>(
         &mut self,
-        ask: &ReserveAttempt<'_>,
+        attempt: &ReserveAttempt<'_>,
         place: &mut Place,
         demand: &'a Demand,
         now_ms: u64,
@@ -202,7 +202,7 @@ impl Places {
                 continue;
             }
             if self.find_position(place, balance).is_none() {
-                place.positions.extend(self.join(ask, demand, balance, now_ms));
+                place.positions.extend(self.join(attempt, demand, balance, now_ms));
             }
             let may_pass = self
                 .find_position(place, balance)
@@ -220,14 +220,14 @@ impl Places {
     /// Tells a place to wait for a balance, or ends it.
     fn hold_back(
         &mut self,
-        ask: &ReserveAttempt<'_>,
+        attempt: &ReserveAttempt<'_>,
         mut place: Place,
         balance: &BalanceDemand,
         now_ms: u64,
     ) -> LineRefusal {
-        let left_ms = time_left_ms(ask, &place, balance, now_ms);
-        // Only a first ask is refused as hopeless. A request that waits already may use all of its time.
-        let is_hopeless = ask.wait.place.is_none()
+        let left_ms = time_left_ms(attempt, &place, balance, now_ms);
+        // Only a first attempt is refused as hopeless. A request that waits already may use all of its time.
+        let is_hopeless = attempt.wait.place.is_none()
             && place.waited.is_none()
             && self
                 .find_position(&place, balance)
@@ -235,16 +235,16 @@ impl Places {
         let permit = match place.waited.take_if(|_| left_ms > 0) {
             Some((_, permit)) => Some(permit),
             None if left_ms == 0 || is_hopeless => None,
-            None => self.ceiling.take(Some(&ask.reserve.request.tenant), 1).ok(),
+            None => self.ceiling.take(Some(&attempt.reserve.request.tenant), 1).ok(),
         };
         let Some(permit) = permit else {
             self.close(place, WaitEnd::Refused);
-            return refuse(ask, balance, None);
+            return refuse(attempt, balance, None);
         };
         let pause_ms = self.choose_pause_ms(&place, balance, now_ms);
         let waited = Some((balance.key.limit.clone(), permit));
         self.put(
-            ask.key,
+            attempt.key,
             Place {
                 proposed: None,
                 waited,
@@ -252,23 +252,23 @@ impl Places {
                 ..place
             },
         );
-        refuse(ask, balance, Some((pause_ms, left_ms)))
+        refuse(attempt, balance, Some((pause_ms, left_ms)))
     }
 
-    /// The pause before the next ask: a quarter of the time waited so far. It is shorter if the turn is near, because
-    /// capacity that is set aside stays unused until the next ask.
+    /// The pause before the next attempt: a quarter of the time waited so far. It is shorter if the turn is near, because
+    /// capacity that is set aside stays unused until the next attempt.
     fn choose_pause_ms(&mut self, place: &Place, balance: &BalanceDemand, now_ms: u64) -> u64 {
         let usual_ms = (now_ms.saturating_sub(place.since_ms) / 4).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX);
         let turn_ms = self
             .find_position(place, balance)
             .and_then(|(line, ticket)| line.estimate_turn_ms(ticket, balance, now_ms));
-        let asks = if balance.refill.is_some() { ASKS_BEFORE_REFILL } else { ASKS_BEFORE_RETURN };
-        turn_ms.map_or(usual_ms, |turn_ms| (turn_ms / asks).clamp(NEAR_PAUSE_MS_MIN, usual_ms))
+        let attempts = if balance.refill.is_some() { ATTEMPTS_BEFORE_REFILL } else { ATTEMPTS_BEFORE_RETURN };
+        turn_ms.map_or(usual_ms, |turn_ms| (turn_ms / attempts).clamp(NEAR_PAUSE_MS_MIN, usual_ms))
     }
 
     /// Ends the place of a reserve, if it has one.
-    pub(super) fn end(&mut self, ask: &ReserveAttempt<'_>, end: WaitEnd) {
-        if let Some(place) = self.remove(ask.key) {
+    pub(super) fn end(&mut self, attempt: &ReserveAttempt<'_>, end: WaitEnd) {
+        if let Some(place) = self.remove(attempt.key) {
             self.close(place, end);
         }
     }
@@ -291,11 +291,11 @@ impl Places {
         all
     }
 
-    /// Removes and returns the place of an ask, or makes a new one. A new leader has no places, so it reads the start
+    /// Removes and returns the place of an attempt, or makes a new one. A new leader has no places, so it reads the start
     /// of the wait from the request's first id.
-    fn take(&mut self, ask: &ReserveAttempt<'_>, now_ms: u64) -> Place {
-        self.remove(ask.key).unwrap_or_else(|| Place {
-            since_ms: ask.wait.place.map_or(now_ms, |id| id.time_ms().min(now_ms)),
+    fn take(&mut self, attempt: &ReserveAttempt<'_>, now_ms: u64) -> Place {
+        self.remove(attempt.key).unwrap_or_else(|| Place {
+            since_ms: attempt.wait.place.map_or(now_ms, |id| id.time_ms().min(now_ms)),
             lapses_at_ms: now_ms,
             positions: Vec::new(),
             proposed: None,
@@ -346,12 +346,12 @@ impl Places {
 
     fn join(
         &mut self,
-        ask: &ReserveAttempt<'_>,
+        attempt: &ReserveAttempt<'_>,
         demand: &Demand,
         balance: &BalanceDemand,
         now_ms: u64,
     ) -> Option<Position> {
-        let request = &ask.reserve.request;
+        let request = &attempt.reserve.request;
         let turn = Turn {
             tenant: request.tenant.clone(),
             weight: demand.weight,
@@ -360,7 +360,7 @@ impl Places {
         };
         let line = self.lines.entry(Arc::clone(&balance.key)).or_insert_with(|| BalanceLine::new(now_ms));
         let ticket = line.join(turn, request.user.clone())?;
-        let scope = if ask.is_at_upstream {
+        let scope = if attempt.is_at_upstream {
             Scope::Upstreams
         } else {
             balance.key.tenant.clone().map_or(Scope::AllTenants, Scope::Tenant)
@@ -383,14 +383,14 @@ impl Places {
 }
 
 /// The caller's time or the limit's, whichever ends first.
-fn time_left_ms(ask: &ReserveAttempt<'_>, place: &Place, balance: &BalanceDemand, now_ms: u64) -> u64 {
-    ask.wait.left_ms.min(balance.wait_max_ms.saturating_sub(now_ms.saturating_sub(place.since_ms)))
+fn time_left_ms(attempt: &ReserveAttempt<'_>, place: &Place, balance: &BalanceDemand, now_ms: u64) -> u64 {
+    attempt.wait.left_ms.min(balance.wait_max_ms.saturating_sub(now_ms.saturating_sub(place.since_ms)))
 }
 
 /// `times`: the pause and the time left, if the request waits.
-fn refuse(ask: &ReserveAttempt<'_>, balance: &BalanceDemand, times: Option<(u64, u64)>) -> LineRefusal {
+fn refuse(attempt: &ReserveAttempt<'_>, balance: &BalanceDemand, times: Option<(u64, u64)>) -> LineRefusal {
     let waiting = times.map(|(pause_ms, left_ms)| Waiting {
-        place: ask.key.first_id,
+        place: attempt.key.first_id,
         pause_ms: pause_ms.min(left_ms),
         left_ms,
     });

@@ -167,7 +167,7 @@ fn a_tenant_at_its_own_limit_keeps_nothing_idle_in_a_wider_line() {
 }
 
 #[test]
-fn slots_do_not_lie_idle_between_asks() {
+fn slots_do_not_lie_idle_between_attempts() {
     let mut leader =
         Leader::new("slots: { scope: global, unit: slots, concurrency: { limit: 8 }, wait_max: 10m }");
     let served = leader.serve(vec![caller("acme", 1, 600_000); 100], Some(200));
@@ -259,7 +259,7 @@ fn a_tenant_that_lets_its_calls_lapse_gets_no_more_turns_than_others() {
                 running = Some(receipt.id);
             }
         }
-        // Its asks never reach the book.
+        // Its attempts never reach the book.
         let command = leader.command(&caller("gold", 1, 600_000));
         leader.lines.refuse(&leader.book, &command, leader.now_ms);
         leader.now_ms += 100;

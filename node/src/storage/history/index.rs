@@ -1,15 +1,15 @@
 //! Stores and finds the records of the history index: ended reservations, events and statements. They are in one tree
 //! of sled. Each log entry changes that tree with one atomic batch.
 //!
-//! A record is stored under its *place*: its revision, its log index and its number in the entry. Two more keys point
-//! to the place, one from the record's id and one from its tenant.
+//! A record is stored under its *location*: its revision, its log index and its number in the entry. Two more keys point
+//! to the location, one from the record's id and one from its tenant.
 
 use std::path::{Path, PathBuf};
 
 use sled::{Batch, Db, IVec};
 
 use super::guard::{HistoryError, catch_panics, panic_if_asked};
-use super::keys::{self, RecordPlace};
+use super::keys::{self, RecordLocation};
 use super::record::HistoryRecord;
 use super::thread::{HistoryBatch, HistoryConfig, RetainedPart};
 use crate::storage::codec::Cursor;
@@ -110,14 +110,14 @@ impl Paths {
     }
 }
 
-/// The records of a batch with their places. Their numbers begin with `first_number`.
-fn records_with_places(
+/// The records of a batch with their locations. Their numbers begin with `first_number`.
+fn records_with_locations(
     batch: &HistoryBatch,
     first_number: u32,
-) -> impl Iterator<Item = (RecordPlace, &HistoryRecord)> {
+) -> impl Iterator<Item = (RecordLocation, &HistoryRecord)> {
     let numbered = (first_number..).zip(&batch.records);
     numbered.map(|(number, record)| {
-        (RecordPlace { revision: record.revision, index: batch.index, number }, record)
+        (RecordLocation { revision: record.revision, index: batch.index, number }, record)
     })
 }
 
@@ -152,8 +152,8 @@ impl Index {
         Ok(index)
     }
 
-    /// Reads and checks the whole index, if it existed. Each record must be intact, in its place, and found by its keys.
-    /// The sums must match.
+    /// Reads and checks the whole index, if it existed. Each record must be intact, at its location, and found by its
+    /// keys. The sums must match.
     fn check(&mut self, existed: bool) -> Result<(), HistoryError> {
         let Some(meta) = self.db.get(keys::META)? else {
             // After some kinds of damage sled opens an empty database without an error.
@@ -229,7 +229,7 @@ impl Index {
                 meta.statements_from_revision = first_revision;
             }
             advance(&mut meta, batch);
-            records.extend(records_with_places(batch, 0));
+            records.extend(records_with_locations(batch, 0));
             is_whole &= continues;
         }
         self.write(&records, meta, config)?;
@@ -254,13 +254,13 @@ impl Index {
             meta.statements_from_revision = part.batch.last_revision.saturating_add(1);
             advance(&mut meta, &part.batch);
         }
-        self.write(&records_with_places(&part.batch, part.first_number).collect::<Vec<_>>(), meta, config)
+        self.write(&records_with_locations(&part.batch, part.first_number).collect::<Vec<_>>(), meta, config)
     }
 
     /// Adds records and stores `meta`. Then removes old records, which may be among the added ones.
     fn write(
         &mut self,
-        records: &[(RecordPlace, &HistoryRecord)],
+        records: &[(RecordLocation, &HistoryRecord)],
         mut meta: Meta,
         config: &HistoryConfig,
     ) -> Result<(), HistoryError> {
@@ -286,13 +286,13 @@ impl Index {
 
     fn add(
         &self,
-        records: &[(RecordPlace, &HistoryRecord)],
+        records: &[(RecordLocation, &HistoryRecord)],
         meta: &mut Meta,
         changes: &mut Batch,
     ) -> Result<usize, HistoryError> {
         let mut added = 0;
         let mut seen = std::collections::BTreeSet::new();
-        for (place, record) in records {
+        for (location, record) in records {
             let Some(value) = record.encode() else {
                 tracing::warn!(
                     revision = record.revision,
@@ -300,13 +300,13 @@ impl Index {
                 );
                 continue;
             };
-            let key = keys::record(&place.bytes());
+            let key = keys::record(&location.bytes());
             let Some(record_keys) = RecordKeys::new(record, &key, &value) else { continue };
             let is_stored = catch_panics(|| Ok(self.db.contains_key(&record_keys.identity)?))?;
             if is_stored || !seen.insert(record_keys.identity.clone()) {
                 continue;
             }
-            changes.insert(record_keys.identity, &place.bytes());
+            changes.insert(record_keys.identity, &location.bytes());
             if let Some(tenant) = record_keys.tenant {
                 changes.insert(tenant, &record.at_ms.to_be_bytes());
             }
@@ -364,7 +364,7 @@ impl Index {
     }
 
     pub(super) fn find_by_identity(&self, identity: &[u8]) -> Result<Option<HistoryRecord>, HistoryError> {
-        catch_panics(|| self.db.get(identity)?.map(|place| self.load(&place)).transpose())
+        catch_panics(|| self.db.get(identity)?.map(|location| self.load(&location)).transpose())
     }
 
     /// Records of a tenant in order, from a revision and a time on. Returns one record more than `records_max` if there
@@ -383,11 +383,13 @@ impl Index {
             let mut records = Vec::new();
             for item in self.db.range(from..) {
                 let (key, at_ms) = item?;
-                let Some(place) = key.strip_prefix(prefix.as_slice()) else { break };
-                if place.len() != keys::PLACE_BYTES || at_ms.as_ref() < since_ms.to_be_bytes().as_slice() {
+                let Some(location) = key.strip_prefix(prefix.as_slice()) else { break };
+                if location.len() != keys::LOCATION_BYTES
+                    || at_ms.as_ref() < since_ms.to_be_bytes().as_slice()
+                {
                     continue;
                 }
-                records.push(self.load(place)?);
+                records.push(self.load(location)?);
                 if records.len() > records_max {
                     break;
                 }
@@ -396,9 +398,11 @@ impl Index {
         })
     }
 
-    fn load(&self, place: &[u8]) -> Result<HistoryRecord, HistoryError> {
-        let value: IVec =
-            self.db.get(keys::record(place))?.ok_or_else(|| index_error("the record of a key is missing"))?;
+    fn load(&self, location: &[u8]) -> Result<HistoryRecord, HistoryError> {
+        let value: IVec = self
+            .db
+            .get(keys::record(location))?
+            .ok_or_else(|| index_error("the record of a key is missing"))?;
         HistoryRecord::decode(&value).map_err(index_error)
     }
 
@@ -424,12 +428,12 @@ struct RecordKeys {
 
 impl RecordKeys {
     fn new(record: &HistoryRecord, key: &[u8], value: &[u8]) -> Option<Self> {
-        let place = key.get(1..).filter(|place| place.len() == keys::PLACE_BYTES)?;
+        let location = key.get(1..).filter(|location| location.len() == keys::LOCATION_BYTES)?;
         let identity = keys::identity(&record.id);
-        let tenant = keys::tenant_place(record, place);
+        let tenant = keys::tenant_location(record, location);
         // The value of a tenant's key is a time of 8 bytes.
         let tenant_bytes = tenant.as_ref().map_or(0, |key| key.len() + 8);
-        let bytes = key.len() + value.len() + identity.len() + place.len() + tenant_bytes;
+        let bytes = key.len() + value.len() + identity.len() + location.len() + tenant_bytes;
         Some(Self { identity, tenant, bytes: bytes as u64 })
     }
 }

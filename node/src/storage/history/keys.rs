@@ -9,20 +9,20 @@ const RECORD: u8 = b'r';
 const IDENTITY: u8 = b'i';
 const TENANT: u8 = b't';
 
-/// Bytes of a place: revision, log index, number within the entry.
-pub(super) const PLACE_BYTES: usize = 20;
+/// Bytes of a location: revision, log index, number within the entry.
+pub(super) const LOCATION_BYTES: usize = 20;
 
 /// A record's position in the order of the index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct RecordPlace {
+pub(super) struct RecordLocation {
     pub(super) revision: u64,
     pub(super) index: u64,
     pub(super) number: u32,
 }
 
-impl RecordPlace {
-    pub(super) fn bytes(&self) -> [u8; PLACE_BYTES] {
-        let mut bytes = [0; PLACE_BYTES];
+impl RecordLocation {
+    pub(super) fn bytes(&self) -> [u8; LOCATION_BYTES] {
+        let mut bytes = [0; LOCATION_BYTES];
         bytes[..8].copy_from_slice(&self.revision.to_be_bytes());
         bytes[8..16].copy_from_slice(&self.index.to_be_bytes());
         bytes[16..].copy_from_slice(&self.number.to_be_bytes());
@@ -30,17 +30,17 @@ impl RecordPlace {
     }
 }
 
-/// `r` place → the record.
-pub(super) fn record(place: &[u8]) -> Vec<u8> {
+/// `r` location → the record.
+pub(super) fn record(location: &[u8]) -> Vec<u8> {
     let mut key = vec![RECORD];
-    key.extend_from_slice(place);
+    key.extend_from_slice(location);
     key
 }
 
 /// The prefix of all records.
 pub(super) const RECORDS: [u8; 1] = [RECORD];
 
-/// `i` kind identity → place.
+/// `i` kind identity → location.
 pub(super) fn identity(id: &HistoryId) -> Vec<u8> {
     let mut key = vec![IDENTITY];
     match id {
@@ -72,11 +72,11 @@ pub(super) fn tenant(tenant: &str) -> Vec<u8> {
     key
 }
 
-/// `t` length, name, place → book time.
-pub(super) fn tenant_place(record: &HistoryRecord, place: &[u8]) -> Option<Vec<u8>> {
+/// `t` length, name, location → book time.
+pub(super) fn tenant_location(record: &HistoryRecord, location: &[u8]) -> Option<Vec<u8>> {
     record.tenant.as_deref().map(|name| {
         let mut key = tenant(name);
-        key.extend_from_slice(place);
+        key.extend_from_slice(location);
         key
     })
 }

@@ -120,7 +120,7 @@ pub(super) fn highest_synced_seq(bytes: &[u8]) -> Option<u64> {
                 highest = highest.max(Some(header.synced_seq));
                 HEADER_BYTES + header.length
             }
-            // Magic, length, checksum and `synced_seq` are at the same places in every version.
+            // Magic, length, checksum and `synced_seq` are at the same offsets in every version.
             Err(FrameError::Version(_)) => {
                 highest = highest.max(peek(&bytes[at..]).ok().map(|(header, _)| header.synced_seq));
                 MAGIC.len()

@@ -126,8 +126,7 @@ impl<'a> Scan<'a> {
         let stop = loop {
             match frame::read(&buffer[offset..]) {
                 Ok((header, payload)) => {
-                    let place = (offset as u64, payload);
-                    if let Some(what) = self.replay_frame(segment, header, place)? {
+                    if let Some(what) = self.replay_frame(segment, header, (offset as u64, payload))? {
                         break Some(what);
                     }
                     offset += frame::HEADER_BYTES + header.length;
@@ -148,7 +147,7 @@ impl<'a> Scan<'a> {
         Ok(stop.map(|problem| Stop { offset: offset as u64, problem }))
     }
 
-    /// Replays one intact frame. Returns the problem if the frame does not belong at this place.
+    /// Replays one intact frame. Returns the problem if the frame does not belong at this position.
     fn replay_frame(
         &mut self,
         segment: &Arc<Segment>,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::segment::Segment;
 
-/// The place of one frame's entries.
+/// The location of one frame's entries.
 #[derive(Clone)]
 pub(super) struct Span {
     /// Index of the first valid entry.

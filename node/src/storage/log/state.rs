@@ -67,11 +67,11 @@ pub(super) struct LogState {
     pub(super) bounds: LogBounds,
     /// The highest position that was removed by a truncation before the log was opened.
     pub(super) dropped: Option<LogPosition>,
-    /// The newest entries, without gaps up to `bounds.last`. The places of all others are in `spans`.
+    /// The newest entries, without gaps up to `bounds.last`. The locations of all others are in `spans`.
     cache: VecDeque<CachedEntry>,
     cache_bytes: usize,
-    /// The places of written entries. Only the worker changes them, in the order of the calls, so they may still contain
-    /// removed entries. Only entries within `bounds` are valid.
+    /// The locations of written entries. Only the worker changes them, in the order of the calls, so they may still
+    /// contain removed entries. Only entries within `bounds` are valid.
     pub(super) spans: VecDeque<Span>,
     queue: Vec<QueuedChange>,
     committed_unwritten: bool,

@@ -272,7 +272,7 @@ impl SyncWorker {
         Ok(())
     }
 
-    /// Publishes the places of written entries to readers.
+    /// Publishes the locations of written entries to readers.
     fn publish(&mut self, ticket: Option<u64>) {
         let mut state = self.shared.lock();
         for change in self.changes.drain(..) {

@@ -31,7 +31,7 @@ pub struct UsageIndex {
     db: RwLock<Option<sled::Db>>,
     has_failed: AtomicBool,
     /// Whether the usage record was read since the last `take_read_flag`.
-    is_asked: AtomicBool,
+    was_read: AtomicBool,
 }
 
 /// A database key: one byte for the tree, then the start and the end of the range in 8 bytes each. They are big-endian,
@@ -60,18 +60,18 @@ impl UsageIndex {
             paths: Paths::new(dir),
             db: RwLock::new(None),
             has_failed: AtomicBool::new(false),
-            is_asked: AtomicBool::new(false),
+            was_read: AtomicBool::new(false),
         }
     }
 
     /// Notes that somebody reads the record on this node.
     pub(crate) fn note_read(&self) {
-        self.is_asked.store(true, Ordering::Relaxed);
+        self.was_read.store(true, Ordering::Relaxed);
     }
 
     /// Whether somebody has read the record since the last call.
     pub(crate) fn take_read_flag(&self) -> bool {
-        self.is_asked.swap(false, Ordering::Relaxed)
+        self.was_read.swap(false, Ordering::Relaxed)
     }
 
     /// Opens the index unless it is open, and begins a new one after a fault. Returns whether it was opened now.

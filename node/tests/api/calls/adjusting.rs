@@ -48,12 +48,12 @@ async fn an_adjustment_is_booked_once() {
     let other = operations.adjust(adjust(&id, Kind::SetUsed(5_001))).await.unwrap_err();
     assert_eq!(failure(&other).reason, ErrorReason::Conflict);
 
-    let ask = v1::GetQuotaRequest { tenant: "acme".into(), ..Default::default() };
+    let query = v1::GetQuotaRequest { tenant: "acme".into(), ..Default::default() };
     let boost_id = crate::client::id();
     let now_ms = boost_id.parse::<holdfast_ledger::AdjustmentId>().unwrap().time_ms();
     let boost = v1::Boost { amount: 7, until_ms: now_ms + 600_000 };
     operations.adjust(adjust(&boost_id, Kind::Boost(boost))).await.unwrap();
-    let quota = Quotas::new(channel).get_quota(ask).await.unwrap().into_inner();
+    let quota = Quotas::new(channel).get_quota(query).await.unwrap().into_inner();
     let line = quota.lines.iter().find(|line| line.limit_id == "tenant-tokens-month").unwrap();
     assert_eq!(line.used, 5_000);
     let running = v1::RunningBoost { id: boost_id, amount: boost.amount, until_ms: boost.until_ms };

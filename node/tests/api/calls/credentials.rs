@@ -39,7 +39,7 @@ async fn any_member_tells_whose_a_secret_is_from_what_it_has_applied() {
     let short = v1::FindCredentialRequest { secret_hash: vec![0; 31].into(), stale: false };
     assert_invalid(plans.find_credential(short).await, "secret_hash");
     let mut follower = Plans::new(cluster.channel((leader + 1) % 3));
-    let ask = v1::FindCredentialRequest { secret_hash: vec![0; 32].into(), stale: false };
-    let refused = failure(&follower.find_credential(ask).await.unwrap_err());
+    let query = v1::FindCredentialRequest { secret_hash: vec![0; 32].into(), stale: false };
+    let refused = failure(&follower.find_credential(query).await.unwrap_err());
     assert_eq!(refused.reason, ErrorReason::NotLeader);
 }

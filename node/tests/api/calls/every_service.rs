@@ -353,8 +353,8 @@ async fn followers_say_who_leads_and_answer_stale_reads() {
     assert_eq!(refused.reason, ErrorReason::NotLeader);
     assert_eq!(&refused.facts.leader.unwrap().address, expected);
     let mut quotas = Quotas::new(follower);
-    let ask = |stale| v1::GetQuotaRequest { tenant: "acme".into(), stale, ..Default::default() };
-    let refused = failure(&quotas.get_quota(ask(false)).await.unwrap_err());
+    let query = |stale| v1::GetQuotaRequest { tenant: "acme".into(), stale, ..Default::default() };
+    let refused = failure(&quotas.get_quota(query(false)).await.unwrap_err());
     assert_eq!(&refused.facts.leader.unwrap().address, expected);
-    quotas.get_quota(ask(true)).await.unwrap();
+    quotas.get_quota(query(true)).await.unwrap();
 }

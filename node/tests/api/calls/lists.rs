@@ -48,16 +48,16 @@ async fn lists_come_in_pages_and_whole_while_they_fit_in_a_message() {
     assert!(webhooks.iter().map(|entry| &entry.tenant).eq(names), "{webhooks:?}");
     let gateways = client.shard_keys().await.unwrap().gateways;
     assert!(gateways.iter().map(|entry| &entry.name).eq(names), "{gateways:?}");
-    let ask = v1::ListStatementsRequest { tenant: "acme".into(), ..Default::default() };
+    let query = v1::ListStatementsRequest { tenant: "acme".into(), ..Default::default() };
     let statements = eventually("every epoch has ended", async || {
-        let statements = client.statements(ask.clone()).await.unwrap().statements;
+        let statements = client.statements(query.clone()).await.unwrap().statements;
         (statements.len() == names.len()).then_some(statements)
     })
     .await;
     let models = statements.iter().filter_map(|statement| statement.subject.as_ref()?.model.as_ref());
     assert!(models.eq(names), "{statements:?}");
 
-    // A page begins after its place, whether that entry still exists or not.
+    // A page begins after its cursor, whether that entry still exists or not.
     let first = client.tenants_page("").await.unwrap();
     assert_eq!((first.tenants.len(), first.next.as_str()), (2, "b"));
     client.set_tenant("b", None, None, "test").await.unwrap();

@@ -31,14 +31,14 @@ async fn less_is_granted_where_less_will_do() {
     let (_cluster, channel) = with_hundred().await;
     let mut ledger = Ledger::new(channel);
     ledger.reserve(reserve(&id(), "acme", 50)).await.unwrap();
-    let mut asked = reserve(&id(), "acme", 90);
-    asked.request.as_mut().unwrap().minimum = Some(tokens_of(10));
-    let granted = receipt(ledger.reserve(asked.clone()).await.unwrap().into_inner());
+    let mut wanted = reserve(&id(), "acme", 90);
+    wanted.request.as_mut().unwrap().minimum = Some(tokens_of(10));
+    let granted = receipt(ledger.reserve(wanted.clone()).await.unwrap().into_inner());
     assert_eq!(tokens(granted.reserved.as_ref()), Some(50));
     assert_eq!(tokens(granted.extras.as_ref().unwrap().asked.as_ref()), Some(90));
-    assert_eq!(receipt(ledger.reserve(asked.clone()).await.unwrap().into_inner()), granted);
-    asked.request.as_mut().unwrap().minimum = None;
-    let other = failure(&ledger.reserve(asked).await.unwrap_err());
+    assert_eq!(receipt(ledger.reserve(wanted.clone()).await.unwrap().into_inner()), granted);
+    wanted.request.as_mut().unwrap().minimum = None;
+    let other = failure(&ledger.reserve(wanted).await.unwrap_err());
     assert_eq!(other.reason, ErrorReason::Conflict, "the minimum is part of the request");
 }
 
@@ -98,8 +98,8 @@ async fn unknown_usage_is_listed_page_by_page_and_resolved() {
     let mut seen = Vec::new();
     let mut after = None;
     loop {
-        let ask = v1::ListUnknownRequest { after: after.take(), entries_max: 2, ..Default::default() };
-        let page = operations.list_unknown(ask).await.unwrap().into_inner();
+        let query = v1::ListUnknownRequest { after: after.take(), entries_max: 2, ..Default::default() };
+        let page = operations.list_unknown(query).await.unwrap().into_inner();
         assert!(page.entries.iter().all(|entry| entry.since_ms <= page.at_ms), "{page:?}");
         for entry in page.entries {
             let id = entry.receipt.unwrap().id;
@@ -149,17 +149,17 @@ async fn an_operator_freezes_and_unfreezes() {
     assert!(!operations.freeze(freeze("chat.generate", "abuse")).await.unwrap().into_inner().changed);
     let frozen = failure(&ledger.reserve(reserve(&id(), "acme", 1)).await.unwrap_err());
     assert_eq!((frozen.reason, frozen.facts.retry_after_ms), (ErrorReason::RejectedFrozen, None));
-    let ask = |user: &str| v1::GetQuotaRequest {
+    let query = |user: &str| v1::GetQuotaRequest {
         tenant: "acme".into(),
         user: Some(user.into()),
         ..Default::default()
     };
     let mut quotas = Quotas::new(channel);
-    let freezes = quotas.get_quota(ask("u1")).await.unwrap().into_inner().freezes;
+    let freezes = quotas.get_quota(query("u1")).await.unwrap().into_inner().freezes;
     let [freeze_in_force] = freezes.as_slice() else { panic!("{freezes:#?}") };
     let v1::FreezeInForce { actor, reason, limit, .. } = freeze_in_force;
     assert_eq!((actor.as_deref(), reason.as_str(), limit), (Some("ann"), "abuse", &None));
-    assert!(quotas.get_quota(ask("u2")).await.unwrap().into_inner().freezes.is_empty());
+    assert!(quotas.get_quota(query("u2")).await.unwrap().into_inner().freezes.is_empty());
     let v1::FreezeRequest { labels: _, tenant, user, route, actor, reason, model, region } =
         freeze("chat.generate", "explained");
     let unfreeze =

@@ -30,9 +30,9 @@ async fn counts_under(rules_version: u32) {
     for user in 0..5 {
         let (id, details) = (id(), Some(v1::UsageDetails { model: "large".into(), ..Default::default() }));
         // One user's rate would refuse the last of them on a fast machine.
-        let mut asked = reserve(&id, "acme", 1);
-        asked.request.as_mut().unwrap().user = Some(format!("user-{user}"));
-        ledger.reserve(asked).await.unwrap();
+        let mut wanted = reserve(&id, "acme", 1);
+        wanted.request.as_mut().unwrap().user = Some(format!("user-{user}"));
+        ledger.reserve(wanted).await.unwrap();
         ledger.start(start(&id, "op")).await.unwrap();
         ledger.settle(v1::SettleRequest { details, ..settle(&id, "op", 1) }).await.unwrap();
     }
@@ -40,23 +40,23 @@ async fn counts_under(rules_version: u32) {
 }
 
 async fn lists_top(mut usage: Usage) {
-    let ask = |limit: &str| v1::ListTopRequest { limit: limit.into(), ..Default::default() };
-    let top = usage.list_top(ask("tenant-tokens-month")).await.unwrap().into_inner();
+    let query = |limit: &str| v1::ListTopRequest { limit: limit.into(), ..Default::default() };
+    let top = usage.list_top(query("tenant-tokens-month")).await.unwrap().into_inner();
     let line = |line: &v1::TopLine| (line.tenant.clone().unwrap(), line.quota.as_ref().unwrap().held);
     let lines: Vec<_> = top.lines.iter().map(line).collect();
     assert_eq!(lines, [("beta".to_owned(), 700), ("acme".to_owned(), 600)]);
     assert_eq!((top.subjects, top.used.as_str(), top.held.as_str()), (2, "0", "1300"));
-    let one = v1::ListTopRequest { most: 1, ..ask("tenant-tokens-month") };
+    let one = v1::ListTopRequest { most: 1, ..query("tenant-tokens-month") };
     let first = usage.list_top(one.clone()).await.unwrap().into_inner();
     assert_eq!((first.lines.len(), first.subjects), (1, 2));
     let of_acme = v1::ListTopRequest { tenant: Some("acme".into()), stale: true, ..one };
     assert_eq!(usage.list_top(of_acme).await.unwrap().into_inner().lines, top.lines[1..]);
 
-    let unknown = failure(&usage.list_top(ask("no-such-limit")).await.unwrap_err());
+    let unknown = failure(&usage.list_top(query("no-such-limit")).await.unwrap_err());
     assert_eq!(unknown.reason, ErrorReason::NotFound);
     assert!(unknown.message.contains("tenant-tokens-month, user-qps"), "{unknown}");
-    assert_invalid(usage.list_top(ask("")).await, "limit");
-    assert_invalid(usage.list_top(v1::ListTopRequest { most: 1_001, ..ask("user-qps") }).await, "most");
+    assert_invalid(usage.list_top(query("")).await, "limit");
+    assert_invalid(usage.list_top(v1::ListTopRequest { most: 1_001, ..query("user-qps") }).await, "most");
 }
 
 async fn shows_global_limits(mut quotas: Quotas) {
@@ -94,8 +94,8 @@ async fn adds_traffic(mut usage: Usage) {
     for report in [report("g1", 7, 2), report("g2", 3, 3), report("g1", 7, 2)] {
         usage.report_traffic(report).await.unwrap();
     }
-    let ask = v1::ListTrafficRequest { tenant: Some("acme".into()), ..Default::default() };
-    let found = usage.list_traffic(ask.clone()).await.unwrap().into_inner();
+    let query = v1::ListTrafficRequest { tenant: Some("acme".into()), ..Default::default() };
+    let found = usage.list_traffic(query.clone()).await.unwrap().into_inner();
     // An hour may have ended between two reports.
     let answered: Vec<_> = found.hours.iter().flat_map(|hour| &hour.answered).collect();
     assert_eq!(answered.iter().map(|row| row.requests).sum::<u64>(), 5);
@@ -103,7 +103,7 @@ async fn adds_traffic(mut usage: Usage) {
     let refused: Vec<_> = found.hours.iter().flat_map(|hour| &hour.refused).collect();
     assert!(refused.iter().all(|row| row.reason == "never fits"), "{refused:?}");
     assert_eq!(refused.iter().map(|row| row.requests).sum::<u64>(), 2);
-    let later = v1::ListTrafficRequest { from_ms: found.at_ms + 3_600_000, ..ask };
+    let later = v1::ListTrafficRequest { from_ms: found.at_ms + 3_600_000, ..query };
     assert!(usage.list_traffic(later).await.unwrap().into_inner().hours.is_empty());
 
     let with = |change: fn(&mut v1::ReportTrafficRequest)| {

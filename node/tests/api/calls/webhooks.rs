@@ -142,8 +142,8 @@ async fn set(channel: &Channel, request: v1::SetWebhookRequest) -> bool {
 }
 
 async fn entry(channel: &Channel, tenant: &str) -> v1::WebhookEntry {
-    let ask = v1::ListWebhooksRequest { tenant: Some(tenant.into()), ..Default::default() };
-    let list = Plans::new(channel.clone()).list_webhooks(ask).await.unwrap().into_inner();
+    let query = v1::ListWebhooksRequest { tenant: Some(tenant.into()), ..Default::default() };
+    let list = Plans::new(channel.clone()).list_webhooks(query).await.unwrap().into_inner();
     list.webhooks.into_iter().next().unwrap()
 }
 
@@ -166,8 +166,8 @@ async fn happen(channel: &Channel, tenant: &str, amount: u64) {
 
 /// The numbers of a tenant's events, from the stream of events.
 async fn numbers(channel: &Channel, tenant: &str) -> Vec<u64> {
-    let ask = v1::WatchEventsRequest { tenant: Some(tenant.into()), ..Default::default() };
-    let mut stream = Quotas::new(channel.clone()).watch_events(ask).await.unwrap().into_inner();
+    let query = v1::WatchEventsRequest { tenant: Some(tenant.into()), ..Default::default() };
+    let mut stream = Quotas::new(channel.clone()).watch_events(query).await.unwrap().into_inner();
     let mut numbers = Vec::new();
     while let Some(piece) = stream.message().await.unwrap() {
         numbers.extend(piece.events.iter().map(|event| event.sequence));

@@ -106,12 +106,12 @@ limits:
     assert_eq!((refused.facts.quota.len(), is_own(&refused.facts.quota)), (3, true));
 
     let all = plain.quota("acme", None).await.unwrap().lines;
-    let places: Vec<_> = all.iter().map(|line| (&line.limit_id, &line.model)).collect();
-    assert!(places.len() == 24_000 && places.is_sorted_by(|one, next| one < next), "{}", places.len());
+    let keys: Vec<_> = all.iter().map(|line| (&line.limit_id, &line.model)).collect();
+    assert!(keys.len() == 24_000 && keys.is_sorted_by(|one, next| one < next), "{}", keys.len());
     // A program of an earlier release asks for no page. It gets what fits in a message.
-    let ask = v1::GetQuotaRequest { tenant: "acme".into(), ..Default::default() };
+    let query = v1::GetQuotaRequest { tenant: "acme".into(), ..Default::default() };
     let mut quotas = v1::quotas_client::QuotasClient::new(cluster.channel(leader));
-    let part = quotas.get_quota(ask).await.unwrap().into_inner();
+    let part = quotas.get_quota(query).await.unwrap().into_inner();
     let room = holdfast_proto::limits::MESSAGE_BYTES_MAX - prost::Message::encoded_len(&part);
     assert!(room < 100_000, "lines are left out although {room} bytes are free");
     let rest = plain.quota_page("acme", None, &part.next).await.unwrap();

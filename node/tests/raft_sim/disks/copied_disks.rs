@@ -11,18 +11,18 @@ use openraft_rt::AsyncRuntime;
 
 use crate::harness::{SOON, Sim, converged, founded, put_acked, run};
 
-/// The place of the copy in the network.
+/// The id of the copy in the network.
 const COPY: u64 = 13;
 
-/// Starts a process with a copy of a member's disk, whose configuration has the addresses of node `place`.
-async fn start_copy(sim: &mut Sim, member: u64, place: u64) {
+/// Starts a process with a copy of a member's disk, whose configuration has the addresses of node `address_owner`.
+async fn start_copy(sim: &mut Sim, member: u64, address_owner: u64) {
     let disk = sim.disk(member).copy().unwrap();
     sim.add_seat(COPY);
     sim.replace_disk(COPY, disk);
     let mut parts = sim.parts(COPY, RaftStartMode::Normal);
     parts.node_id = member;
-    parts.peer_address = address_of(place);
-    parts.client_address = client_address_of(place);
+    parts.peer_address = address_of(address_owner);
+    parts.client_address = client_address_of(address_owner);
     sim.start_with(COPY, parts).await.unwrap();
 }
 

@@ -44,10 +44,10 @@ fn followers_with_slow_disks_wait_for_a_leader_that_pauses() {
 
 #[test]
 fn a_leader_hands_over_to_a_quick_disk() {
-    for place in 1..=2 {
-        run(place, async move {
+    for offset in 1..=2 {
+        run(offset, async move {
             let (sim, wires, leader) = founded_with_default_timers(&[1, 2, 3], 1).await;
-            let slow = (leader + place - 1) % 3 + 1;
+            let slow = (leader + offset - 1) % 3 + 1;
             wires.slow_syncs(slow, HALF_A_SECOND);
             put_acked(&sim, 1).await;
             // Both followers have the whole log by then.

@@ -35,7 +35,7 @@ impl Layout {
         }
     }
 
-    /// Writes a row. False: the layout has no place for rows of its kind.
+    /// Writes a row. False: the layout has no rows of its kind.
     pub fn add(&mut self, bytes: &mut Vec<u8>, row: &v1::UsageRow) -> bool {
         match self {
             Layout::JsonLines => {

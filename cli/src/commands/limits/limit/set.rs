@@ -154,24 +154,24 @@ pub async fn balance(client: &Client, plan: Option<&Plan>, subject: &LineageId) 
         Level::Global => client.quota_global().await,
         Level::Tenant | Level::User => client.quota(wire.tenant(), wire.user.as_deref()).await,
     };
-    quota.ok()?.lines.into_iter().find(|line| {
-        (&line.limit_id, &line.route, &line.model, &line.region, &line.labels)
+    quota.ok()?.lines.into_iter().find(|row| {
+        (&row.limit_id, &row.route, &row.model, &row.region, &row.labels)
             == (&wire.limit, &wire.route, &wire.model, &wire.region, &wire.labels)
     })
 }
 
 fn balances_text(before: &v1::QuotaLine, after: &v1::QuotaLine, money: &Money) -> String {
     let mut rows = Rows::new(["", "used", "held", "of", "left", "debt"]);
-    for (when, line) in [("before", before), ("after", after)] {
-        let amount = |amount| money.amount(line.unit, amount);
+    for (when, row) in [("before", before), ("after", after)] {
+        let amount = |amount| money.amount(row.unit, amount);
         let unlimited = || "unlimited".to_owned();
         rows.add([
             when.to_owned(),
-            amount(line.used),
-            amount(line.held),
-            line.limit.map_or_else(unlimited, amount),
-            line.remaining.map_or_else(unlimited, amount),
-            amount(line.debt),
+            amount(row.used),
+            amount(row.held),
+            row.limit.map_or_else(unlimited, amount),
+            row.remaining.map_or_else(unlimited, amount),
+            amount(row.debt),
         ]);
     }
     rows.text()

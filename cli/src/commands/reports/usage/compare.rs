@@ -21,7 +21,7 @@ use crate::commands::warnings;
 use crate::export::failure;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Rows, document};
-use crate::provider_bill::models::{family, line_names};
+use crate::provider_bill::models::{family, row_names};
 use crate::provider_bill::{Figures, ProviderBill};
 use crate::settings::Settings;
 use crate::show::{format_signed, name, one_line, signed_money};
@@ -29,7 +29,7 @@ use crate::show::{format_signed, name, one_line, signed_money};
 /// Longest file, bytes.
 const FILE_BYTES_MAX: usize = 64 << 20;
 
-/// The columns that each report is grouped by. A report line has its `values` in this order.
+/// The columns that each report is grouped by. A report's row has its `values` in this order.
 const BY: [&str; 5] = ["day", "answered_model", "model", "kind", "source"];
 
 // Positions in `BY`.
@@ -55,7 +55,7 @@ pub struct Args {
 
 /// The comparison for one day and model. The fields after `record` describe special cases in the record.
 #[derive(Clone, Copy, Default)]
-struct Line {
+struct Comparison {
     provider: Figures,
     record: Figures,
     estimates: Subtotal,
@@ -91,28 +91,30 @@ fn has_usage(sums: &v1::UsageLine) -> bool {
     line_sum(sums, "tokens") != 0 || line_sum(sums, "micros") != 0
 }
 
-/// Adds a line of a report to a line of the comparison.
-type AddToLine = fn(&mut Line, &v1::UsageLine);
+/// Adds a row of a report to a comparison.
+type AddToComparison = fn(&mut Comparison, &v1::UsageLine);
 
 /// The reports that are read: the condition of each, whether the caller's conditions on the upstream apply, and where its sums go.
 /// A row names only one upstream, and a free attempt may have been at another one.
-const REPORTS: [(&str, bool, AddToLine); 4] = [
-    ("kind!=refusals", true, |line, sums| {
-        line.record.add(sums);
+const REPORTS: [(&str, bool, AddToComparison); 4] = [
+    ("kind!=refusals", true, |comparison, sums| {
+        comparison.record.add(sums);
         let part = match [sums.values[KIND].as_str(), sums.values[SOURCE].as_str()] {
-            ["reversal", _] => &mut line.reversals,
-            [_, "estimated"] => &mut line.estimates,
+            ["reversal", _] => &mut comparison.reversals,
+            [_, "estimated"] => &mut comparison.estimates,
             _ => return,
         };
         part.rows += line_sum(sums, "rows");
         part.sums.add(sums);
     }),
-    ("unpriced>=1", true, |line, sums| line.unpriced_requests += line_sum(sums, "rows")),
-    ("free_attempts>=1", false, |line, sums| line.requests_with_free_attempts += line_sum(sums, "rows")),
-    (NO_UPSTREAM, false, |line, sums| {
+    ("unpriced>=1", true, |comparison, sums| comparison.unpriced_requests += line_sum(sums, "rows")),
+    ("free_attempts>=1", false, |comparison, sums| {
+        comparison.requests_with_free_attempts += line_sum(sums, "rows")
+    }),
+    (NO_UPSTREAM, false, |comparison, sums| {
         if has_usage(sums) {
-            line.without_upstream.rows += line_sum(sums, "rows");
-            line.without_upstream.sums.add(sums);
+            comparison.without_upstream.rows += line_sum(sums, "rows");
+            comparison.without_upstream.sums.add(sums);
         }
     }),
 ];
@@ -142,17 +144,17 @@ pub async fn run(settings: &Settings, Args { files, selection: options }: Args) 
             .then(|| "the statement is not by model, so the comparison is only by day".into()),
     );
 
-    let (lines, total) = build_comparison(&bill, days, &options.model, &reports);
+    let (comparisons, total) = build_comparison(&bill, days, &options.model, &reports);
     let shown = ShownColumns { tokens: bill.has_tokens(), cost: bill.has_cost(), currency, by_upstream };
-    let each = lines.iter().map(|((day, model), line)| {
-        document! { ..shown.document(line), day, model: (!model.is_empty()).then_some(model) }
+    let each = comparisons.iter().map(|((day, model), comparison)| {
+        document! { ..shown.document(comparison), day, model: (!model.is_empty()).then_some(model) }
     });
     let document = document! {
         lines: Vec::from_iter(each),
         total: document! { ..shown.document(&total), first_day: days.0.to_string(), last_day: days.1.to_string() },
         currency: (!shown.currency.is_empty()).then_some(&shown.currency),
     };
-    warnings::show(settings, document, &warnings, || shown.table(&lines, &total))
+    warnings::show(settings, document, &warnings, || shown.table(&comparisons, &total))
 }
 
 /// Reads the provider's files into one statement. Refuses two files with the same content.
@@ -239,7 +241,7 @@ fn common_days(
 
 /// The one currency of both sides.
 fn currency(bill: &ProviderBill, record: &[v1::UsageLine]) -> Outcome<String> {
-    let booked: BTreeSet<&str> = record.iter().map(|line| line.currency.as_str()).collect();
+    let booked: BTreeSet<&str> = record.iter().map(|sums| sums.currency.as_str()).collect();
     let record_currency = booked.last().copied().unwrap_or_default();
     let matches_record = |stated: &String| {
         stated == record_currency
@@ -259,26 +261,26 @@ fn currency(bill: &ProviderBill, record: &[v1::UsageLine]) -> Outcome<String> {
     ))
 }
 
-/// The lines by day and model, and their total. `chosen`: the models that the caller has named.
+/// The comparisons by day and model, and their total. `chosen`: the models that the caller has named.
 fn build_comparison(
     bill: &ProviderBill,
     days: (Date, Date),
     chosen: &[String],
     reports: &[v1::UsageReport],
-) -> (BTreeMap<(String, String), Line>, Line) {
-    let statement_lines: Vec<_> =
-        bill.lines().into_iter().filter(|((day, _), _)| (days.0..=days.1).contains(day)).collect();
-    let models: BTreeSet<&str> = statement_lines.iter().map(|((_, model), _)| model.as_str()).collect();
-    // Model names are mapped in two steps: from a row's two models to one name, and from that name to the line that
+) -> (BTreeMap<(String, String), Comparison>, Comparison) {
+    let statement_rows: Vec<_> =
+        bill.rows().into_iter().filter(|((day, _), _)| (days.0..=days.1).contains(day)).collect();
+    let models: BTreeSet<&str> = statement_rows.iter().map(|((_, model), _)| model.as_str()).collect();
+    // Model names are mapped in two steps: from a row's two models to one name, and from that name to the name that
     // both sides share.
     let name_by_pair = model_names(&models, reports);
-    let names = line_names(&models, name_by_pair.values().copied());
-    let models_in_record = reports[0].lines.iter().map(|line| names[name_by_pair[&line.values[MODELS]]]);
+    let names = row_names(&models, name_by_pair.values().copied());
+    let models_in_record = reports[0].lines.iter().map(|sums| names[name_by_pair[&sums.values[MODELS]]]);
     let models_in_record = BTreeSet::from_iter(models_in_record);
     let families = Vec::from_iter(chosen.iter().map(|model| family(model)));
-    let mut lines = BTreeMap::<_, Line>::new();
-    let mut total = Line::default();
-    for ((day, model), figures) in &statement_lines {
+    let mut comparisons = BTreeMap::<_, Comparison>::new();
+    let mut total = Comparison::default();
+    for ((day, model), figures) in &statement_rows {
         let model = names[model.as_str()];
         // With `--model`, keep only the statement's models that the filtered record has, or that are in the family of a
         // chosen model.
@@ -287,9 +289,11 @@ fn build_comparison(
             || models_in_record.contains(model)
             || families.contains(&family(model))
         {
-            for line in [lines.entry((day.to_string(), model.to_owned())).or_default(), &mut total] {
-                line.provider.tokens += figures.tokens;
-                line.provider.micros += figures.micros;
+            for comparison in
+                [comparisons.entry((day.to_string(), model.to_owned())).or_default(), &mut total]
+            {
+                comparison.provider.tokens += figures.tokens;
+                comparison.provider.micros += figures.micros;
             }
         }
     }
@@ -297,18 +301,18 @@ fn build_comparison(
         for sums in &report.lines {
             let model = if bill.is_by_model() { names[name_by_pair[&sums.values[MODELS]]] } else { "" };
             let key = (sums.values[DAY].clone(), model.to_owned());
-            // Reports that ignore the filter on upstreams only add to existing lines, so that the models of other
+            // Reports that ignore the filter on upstreams only add to existing comparisons, so that the models of other
             // upstreams do not appear. Estimates without an upstream are the exception: they come from a lost gateway,
             // and may belong to this provider under any model name.
             let may_belong_to_provider =
                 *condition == NO_UPSTREAM && sums.values[SOURCE] == "estimated" && has_usage(sums);
-            if *keeps_upstream || may_belong_to_provider || lines.contains_key(&key) {
-                add(lines.entry(key).or_default(), sums);
+            if *keeps_upstream || may_belong_to_provider || comparisons.contains_key(&key) {
+                add(comparisons.entry(key).or_default(), sums);
                 add(&mut total, sums);
             }
         }
     }
-    (lines, total)
+    (comparisons, total)
 }
 
 /// Chooses the model name under which rows are compared. The key is a pair: the model that answered, and the model that
@@ -318,7 +322,7 @@ fn model_names<'a>(
     stated: &BTreeSet<&str>,
     reports: &'a [v1::UsageReport],
 ) -> BTreeMap<&'a [String], &'a str> {
-    let pairs = |report: &'a v1::UsageReport| report.lines.iter().map(|line| &line.values[MODELS]);
+    let pairs = |report: &'a v1::UsageReport| report.lines.iter().map(|sums| &sums.values[MODELS]);
     // Without an answer, a gateway writes the model that was asked for.
     let has_answer = |pair: &[String]| !pair[0].is_empty() && pair[0] != pair[1];
     let mut answerers_by_request: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
@@ -351,10 +355,10 @@ struct ShownColumns {
     by_upstream: bool,
 }
 
-impl Line {
+impl Comparison {
     /// The provider's figures, the figures of the usage record, and the first minus the second.
     fn sides(&self) -> [Figures; 3] {
-        let Line { provider, record, .. } = *self;
+        let Comparison { provider, record, .. } = *self;
         [
             provider,
             record,
@@ -364,27 +368,27 @@ impl Line {
 }
 
 impl ShownColumns {
-    fn document(&self, line: &Line) -> impl Serialize {
+    fn document(&self, comparison: &Comparison) -> impl Serialize {
         let figures = |totals: Figures, has_tokens: bool, has_cost: bool| {
             let tokens = totals.tokens.clamp(i64::MIN.into(), u64::MAX.into());
             let cost = ColumnType::Money.show(Value::Number(totals.micros));
             document! { tokens: has_tokens.then_some(tokens), cost: has_cost.then_some(cost) }
         };
         let part = |Subtotal { rows, sums }: Subtotal| document! { ..figures(sums, true, true), rows };
-        let [provider, record, difference] = line.sides();
+        let [provider, record, difference] = comparison.sides();
         document! {
             provider: figures(provider, self.tokens, self.cost),
             record: figures(record, true, true),
             difference: figures(difference, self.tokens, self.cost),
-            estimates: part(line.estimates),
-            reversals: part(line.reversals),
-            unpriced_requests: line.unpriced_requests,
-            requests_with_free_attempts: line.requests_with_free_attempts,
-            without_upstream?: self.by_upstream.then(|| part(line.without_upstream)),
+            estimates: part(comparison.estimates),
+            reversals: part(comparison.reversals),
+            unpriced_requests: comparison.unpriced_requests,
+            requests_with_free_attempts: comparison.requests_with_free_attempts,
+            without_upstream?: self.by_upstream.then(|| part(comparison.without_upstream)),
         }
     }
 
-    fn table(&self, lines: &BTreeMap<(String, String), Line>, total: &Line) -> String {
+    fn table(&self, comparisons: &BTreeMap<(String, String), Comparison>, total: &Comparison) -> String {
         let titles = [
             (self.tokens, ["provider's tokens", "record's tokens", "difference"]),
             (self.cost, ["provider's cost", "record's cost", "difference"]),
@@ -403,26 +407,29 @@ impl ShownColumns {
         } else {
             "requests with free attempts"
         };
-        let each = lines.iter().map(|((day, model), line)| {
-            ([day.clone(), if model.is_empty() { "-".into() } else { one_line(&name(model)) }], line)
+        let each = comparisons.iter().map(|((day, model), comparison)| {
+            ([day.clone(), if model.is_empty() { "-".into() } else { one_line(&name(model)) }], comparison)
         });
-        for (names, line) in each.chain([(["(in all)".to_owned(), String::new()], total)]) {
-            let tokens =
-                line.sides().map(|figures| format_signed(figures.tokens)).into_iter().filter(|_| self.tokens);
-            let cost = line
+        for (names, comparison) in each.chain([(["(in all)".to_owned(), String::new()], total)]) {
+            let tokens = comparison
+                .sides()
+                .map(|figures| format_signed(figures.tokens))
+                .into_iter()
+                .filter(|_| self.tokens);
+            let cost = comparison
                 .sides()
                 .map(|figures| signed_money(figures.micros, &self.currency))
                 .into_iter()
                 .filter(|_| self.cost);
             let parts = [
-                ("estimates", line.estimates.rows, format!(" ({})", amount(line.estimates.sums))),
-                ("reversals", line.reversals.rows, format!(" ({})", amount(line.reversals.sums))),
-                ("requests with unpriced usage", line.unpriced_requests, String::new()),
-                (free_attempts_title, line.requests_with_free_attempts, String::new()),
+                ("estimates", comparison.estimates.rows, format!(" ({})", amount(comparison.estimates.sums))),
+                ("reversals", comparison.reversals.rows, format!(" ({})", amount(comparison.reversals.sums))),
+                ("requests with unpriced usage", comparison.unpriced_requests, String::new()),
+                (free_attempts_title, comparison.requests_with_free_attempts, String::new()),
                 (
                     "rows without an upstream",
-                    line.without_upstream.rows,
-                    format!(" ({})", amount(line.without_upstream.sums)),
+                    comparison.without_upstream.rows,
+                    format!(" ({})", amount(comparison.without_upstream.sums)),
                 ),
             ];
             let parts = parts

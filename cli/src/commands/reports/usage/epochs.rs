@@ -14,11 +14,11 @@ use crate::export::failure;
 use crate::failure::{Failure, Outcome};
 use crate::show::{instant, unit};
 
-/// The name of the first value of each line.
+/// The name of the first value of each row of the report.
 pub const EPOCH: &str = "epoch";
 
-/// Most lines of a report.
-const LINES_MAX: usize = 1_000_000;
+/// Most rows of a report.
+const REPORT_ROWS_MAX: usize = 1_000_000;
 
 /// Adds up the rows that have changed a limit. The selection's times choose epochs by their start.
 pub async fn report(
@@ -39,7 +39,7 @@ pub async fn report(
     let bar = super::progress("adding up");
     let mut report = v1::UsageReport::default();
 
-    // The key of a line is (whether it has adjustments, its values, its currency).
+    // The key of a sum is (whether it has adjustments, its values, its currency).
     let mut sums: BTreeMap<_, [i128; SUMS.len()]> = BTreeMap::new();
     while let Some(page) = rows.next().await.map_err(|error| failure("usage report", error))? {
         for row in page.rows.iter().filter(|row| usage::BOOKINGS.contains(&row.kind())) {
@@ -54,8 +54,8 @@ pub async fn report(
                     true => vec![limit.to_owned()],
                     false => [instant(leg.epoch_start_ms)].into_iter().chain(values).collect(),
                 };
-                let line = sums.entry((is_adjustment, values, row.currency.clone())).or_default();
-                for ((sum, name), column) in line.iter_mut().zip(SUMS).zip(columns) {
+                let row_sums = sums.entry((is_adjustment, values, row.currency.clone())).or_default();
+                for ((sum, name), column) in row_sums.iter_mut().zip(SUMS).zip(columns) {
                     // The limit's own unit comes from each leg. All other sums belong to the whole row, so only its
                     // first leg adds them. The sum that has no column counts the rows.
                     *sum += match column.map(|column| column.value(row)) {
@@ -68,20 +68,20 @@ pub async fn report(
                 }
             }
         }
-        if sums.len() > LINES_MAX {
-            return Err(Failure::failed(format!("the report has more than {LINES_MAX} lines"))
+        if sums.len() > REPORT_ROWS_MAX {
+            return Err(Failure::failed(format!("the report has more than {REPORT_ROWS_MAX} lines"))
                 .advise("Name fewer columns with --by."));
         }
         super::advance(&bar, page.next.map_or(0, |next| next.number), page.last);
         (report.last, report.coverage) = (page.last, report.coverage.or(page.coverage));
     }
 
-    // Turn the sums into lines of the report. Sums of 0 are left out.
+    // Turn the sums into rows of the report. Sums of 0 are left out.
     for ((is_adjustment, values, currency), sums) in sums {
         let sums = SUMS.iter().zip(sums).filter(|(_, sum)| *sum != 0);
         let sums = sums.map(|(name, sum)| ((*name).to_owned(), sum.to_string())).collect();
-        let lines = if is_adjustment { &mut report.adjustments } else { &mut report.lines };
-        lines.push(v1::UsageLine { values, currency, sums });
+        let report_rows = if is_adjustment { &mut report.adjustments } else { &mut report.lines };
+        report_rows.push(v1::UsageLine { values, currency, sums });
     }
     Ok(report)
 }

@@ -162,7 +162,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let writes_to_terminal = is_stdout && std::io::stdout().is_terminal();
     let bar = if writes_to_terminal { ProgressBar::hidden() } else { super::progress("exporting") };
     let mut exported = ExportProgress::new(args.after, bar);
-    let place = match target {
+    let destination = match target {
         Target::Stream(None, layout) => {
             let copied = copy(&client, request, layout, &mut exported, output::write).await;
             // The reader has closed the pipe. It is unknown how many rows it has read, so print no cursor.
@@ -192,10 +192,12 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let coverage = exported.coverage.as_ref().map(holdfast_client::usage::Coverage::from);
     let (rows, cursor) = exported.finish();
     warnings::write(settings, &coverage_warnings);
-    let document = document! { to: place, rows, coverage, cursor: cursor.map(|cursor| cursor.to_string()) };
+    let document =
+        document! { to: destination, rows, coverage, cursor: cursor.map(|cursor| cursor.to_string()) };
     let document = warnings::add_to_document(document, &[warnings, coverage_warnings].concat());
     let next = cursor.filter(|_| keeps_no_cursor).map(|cursor| format!("; continue with --after {cursor}"));
-    let text = format!("{} to {place}{}\n", format_count(rows as usize, "row"), next.unwrap_or_default());
+    let text =
+        format!("{} to {destination}{}\n", format_count(rows as usize, "row"), next.unwrap_or_default());
     match (is_stdout, settings.output.is_json()) {
         (true, true) => eprintln!("{}", json!(document)),
         (true, false) => eprint!("{text}"),

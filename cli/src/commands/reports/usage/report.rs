@@ -32,7 +32,7 @@ pub struct Args {
     selection: Selection,
 }
 
-/// Shows one line for each combination that has usage or refusals.
+/// Shows one row for each combination that has usage or refusals.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let Args { mut by, epoch_of, csv, selection: options } = args;
     if let Some(twice) = by.iter().enumerate().find_map(|(at, name)| by[..at].contains(name).then_some(name))
@@ -79,7 +79,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
             from: bound(from_ms), until: bound(until_ms), zone, by, last: report.last,
             record_began_at: bound(report.began_at_ms),
             coverage: report.coverage.as_ref().map(usage::Coverage::from),
-            lines: Vec::from_iter(report.lines.iter().map(|line| usage::SumLine::of(&by, line))),
+            lines: Vec::from_iter(report.lines.iter().map(|row| usage::SumLine::of(&by, row))),
             adjustments?: usage::SumLine::of_adjustments(&report),
         }
     });
@@ -94,19 +94,19 @@ fn describe_adjustments(adjustments: &[v1::UsageLine]) -> String {
         return String::new();
     }
     let mut table = Rows::new(["limit", "adjusted by"]);
-    for line in adjustments {
+    for row in adjustments {
         let units = [v1::Unit::Micros, v1::Unit::Tokens, v1::Unit::Requests];
-        let sums = units.map(|sum_unit| (sum_unit, usage::line_sum(line, &unit(sum_unit as i32))));
+        let sums = units.map(|sum_unit| (sum_unit, usage::line_sum(row, &unit(sum_unit as i32))));
         let sum = sums.into_iter().find(|(_, sum)| *sum != 0);
-        let sum = sum.map_or("0".to_owned(), |(sum_unit, sum)| signed_amount(sum_unit, sum, &line.currency));
-        table.add([line.values.concat(), sum]);
+        let sum = sum.map_or("0".to_owned(), |(sum_unit, sum)| signed_amount(sum_unit, sum, &row.currency));
+        table.add([row.values.concat(), sum]);
     }
     format!("\nAdjustments of limits are no cost, so the report leaves them out:\n{}", table.text())
 }
 
-fn as_table(by: &[String], lines: &[v1::UsageLine]) -> String {
+fn as_table(by: &[String], rows: &[v1::UsageLine]) -> String {
     const SHOWN: [&str; 4] = ["requests", "refused", "tokens", "micros"];
-    if lines.is_empty() {
+    if rows.is_empty() {
         return "no usage found\n".to_owned();
     }
     let mut table = Rows::new(by.iter().map(String::as_str).chain(["requests", "refused", "tokens", "cost"]));
@@ -121,15 +121,15 @@ fn as_table(by: &[String], lines: &[v1::UsageLine]) -> String {
         ]));
     };
     let mut totals: BTreeMap<&str, [i128; 4]> = BTreeMap::new();
-    for line in lines {
-        let sums = SHOWN.map(|name| usage::line_sum(line, name));
-        let total = totals.entry(&line.currency).or_default();
+    for row in rows {
+        let sums = SHOWN.map(|name| usage::line_sum(row, name));
+        let total = totals.entry(&row.currency).or_default();
         total.iter_mut().zip(sums).for_each(|(total, sum)| *total = total.saturating_add(sum));
         let value = |value: &String| if value.is_empty() { "-".to_owned() } else { one_line(&name(value)) };
-        add(line.values.iter().map(value).collect(), &line.currency, sums);
+        add(row.values.iter().map(value).collect(), &row.currency, sums);
     }
-    // Show the totals only if some currency has more than one line.
-    if lines.len() > totals.len() {
+    // Show the totals only if some currency has more than one row.
+    if rows.len() > totals.len() {
         for (currency, sums) in totals {
             let mut values = vec!["(in all)".to_owned()];
             values.resize(by.len(), String::new());

@@ -157,14 +157,14 @@ mod tests {
     use crate::show::instant;
 
     #[derive(Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         selection: Selection,
     }
 
     /// The range of these options, half an hour after New Year in Berlin.
     fn range(options: &str) -> Result<String, String> {
-        let line = Line::try_parse_from(["usage"].into_iter().chain(options.split(' ')));
+        let line = CommandLine::try_parse_from(["usage"].into_iter().chain(options.split(' ')));
         let now_ms = parse::instant_ms("2026-12-31T23:30:00Z").unwrap();
         let range = line.map_err(|error| error.to_string())?.selection.range(now_ms);
         let (from, until) = range?;

@@ -21,7 +21,7 @@ impl Admission {
     pub(super) async fn ask_ledger(&self, candidate: &Candidate<'_>) -> Result<Backing, Refusal> {
         let Candidate { request, options, .. } = candidate;
         // An entry point with a very short deadline has its own detector of outages.
-        if let Some(cause) = options.hurried.and_then(|detector| detector.outage()) {
+        if let Some(cause) = options.detector.and_then(|detector| detector.outage()) {
             return Err(Refusal::Unavailable(cause.into()));
         }
         // No span for a request that already waits in line for a limit, since it may send hundreds of reserves.
@@ -54,7 +54,7 @@ impl Admission {
         if let Ok(backing) = answer {
             self.shards.yield_to_budgets(request, backing.quota(), policy);
         }
-        match (answer, options.hurried) {
+        match (answer, options.detector) {
             (Ok(Backing::CallerOwned(decided)), _) => {
                 self.shards.record_reservation(request, decided, policy)
             }

@@ -65,7 +65,7 @@ impl Admission {
         let Some(answer) = self.try_at_once(candidate, began, deadline).await else {
             return Box::pin(self.reserve_only(candidate, deadline.saturating_sub(began.elapsed()))).await;
         };
-        if matches!(answer, Err(Refusal::Unavailable(_))) && candidate.options.hurried.is_none() {
+        if matches!(answer, Err(Refusal::Unavailable(_))) && candidate.options.detector.is_none() {
             // The journal should know that the operation has not run. Otherwise the caller would pay for it after a crash.
             let _ = timeout(deadline / JOURNAL_SHARE_OF_DEADLINE, self.journal.flush()).await;
         }

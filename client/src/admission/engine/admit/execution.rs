@@ -140,7 +140,7 @@ impl Execution {
         }
     }
 
-    /// Books the usage. Returns the new quota lines, if the ledger has confirmed it.
+    /// Books the usage. Returns the new quota rows, if the ledger has confirmed it.
     pub async fn end(
         self,
         admission: &Admission,

@@ -21,7 +21,7 @@ pub struct AdmitOptions<'a> {
     pub owner: Owner<'a>,
     pub without_ledger: OutageFallback,
     /// Set if the deadline is so short that a late answer is no outage. The detector then finds real outages.
-    pub hurried: Option<&'a dyn OutageDetector>,
+    pub detector: Option<&'a dyn OutageDetector>,
     /// Whether the entry point may let a refused request pass. The admission then counts no refusal, and the entry
     /// point must count those that it enforces.
     pub may_pass_refusal: bool,

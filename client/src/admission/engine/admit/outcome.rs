@@ -157,7 +157,7 @@ impl Grant {
         }
     }
 
-    /// The quota lines in the ledger's answer.
+    /// The quota rows in the ledger's answer.
     pub fn quota(&self) -> &[QuotaLine] {
         self.backing.quota()
     }

@@ -30,7 +30,7 @@ impl AdmissionWaiter {
         self.waiter.ask(to_ms(self.began.elapsed()))
     }
 
-    /// The pause before the next ask. `None`: the refusal is final.
+    /// The pause before the next attempt. `None`: the refusal is final.
     pub fn pause_after(&mut self, refusal: &Refusal) -> Option<Duration> {
         let now_ms = to_ms(self.began.elapsed());
         let pause_ms = match refusal {

@@ -77,10 +77,10 @@ impl Admission {
     }
 }
 
-/// Why the ledger gave no decision. `None` if it did decide. `options.hurried` is set for callers with a very short
-/// deadline, and its detector tells a real outage from a late answer.
+/// Why the ledger gave no decision. `None` if it did decide. `options.detector` is set for callers with a very short
+/// deadline. It tells a real outage from a late answer.
 fn find_obstacle(refusal: &Refusal, options: &AdmitOptions<'_>) -> Option<Obstacle> {
-    Some(match (refusal, options.hurried) {
+    Some(match (refusal, options.detector) {
         (Refusal::Limit(_) | Refusal::Repeated(_) | Refusal::Invalid(_), _) => return None,
         (Refusal::Unavailable(_), Some(detector)) if detector.outage().is_none() => Obstacle::Delay,
         (Refusal::Unavailable(_), _) => Obstacle::Outage,

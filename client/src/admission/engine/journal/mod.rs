@@ -66,7 +66,7 @@ impl Space {
     pub(crate) const SETTLEMENTS: Space = Space(10);
 }
 
-/// An entry that an earlier run of the gateway left.
+/// An entry that an earlier incarnation of the gateway left.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     pub space: Space,

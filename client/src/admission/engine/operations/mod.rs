@@ -138,7 +138,7 @@ impl Drop for JournalEntry {
 }
 
 impl Operations {
-    /// `entries` are what an earlier run left in the journal; the reconciler ends these operations.
+    /// `entries` are what an earlier incarnation left in the journal; the reconciler ends these operations.
     pub fn new(
         journal: Arc<Journal>,
         entries: &[Entry],
@@ -184,7 +184,7 @@ impl Operations {
         running.check_started(step)
     }
 
-    /// Writes the end of an operation to the journal and settles it in the ledger. Returns the new quota lines once the ledger
+    /// Writes the end of an operation to the journal and settles it in the ledger. Returns the new quota rows once the ledger
     /// has confirmed it. If this takes longer than [`SETTLE_TIMEOUT`], returns `None` and continues in the background. If the
     /// future is dropped, the reconciler settles.
     pub async fn end(
@@ -228,7 +228,7 @@ impl Operations {
     }
 
     /// Executes the steps of the `Operation` state machine that write to the journal or call the ledger. Returns the
-    /// first step of another kind, with the quota lines of the settlement, if there was one.
+    /// first step of another kind, with the quota rows of the settlement, if there was one.
     async fn drive(
         &self,
         RunningOperation { operation, entry, .. }: &mut RunningOperation,

@@ -30,7 +30,7 @@ impl OperationRecords {
         }
     }
 
-    /// Removes a record in the background. If a crash prevents this, the next run ends the operation again, which changes
+    /// Removes a record in the background. If a crash prevents this, the next start ends the operation again, which changes
     /// nothing.
     pub(super) async fn forget(&self, id: ReservationId) {
         self.0.forget(Space::OPERATIONS, &encode_key(id)).await;
@@ -41,7 +41,7 @@ fn encode_key(id: ReservationId) -> [u8; 16] {
     id.0.to_be_bytes()
 }
 
-/// The operations that an earlier run left in the journal, the oldest reservation first.
+/// The operations that an earlier incarnation left in the journal, the oldest reservation first.
 pub(super) fn recover_operations(entries: &[Entry]) -> Vec<(ReservationId, Record)> {
     let mut records = Vec::new();
     for entry in entries.iter().filter(|entry| entry.space == Space::OPERATIONS) {

@@ -40,11 +40,11 @@ pub fn make_bill(price: &Price, is_guess: bool, used: &Metered) -> Bill {
 
 impl Policy {
     /// The bill of a request for one model. `None` if neither that model nor the one of the response has a price.
-    pub(crate) fn bill(&self, admitted: &str, answered: &str, used: &Metered) -> Option<Bill> {
-        let request_model = self.resolve(admitted);
+    pub(crate) fn bill(&self, requested: &str, answered: &str, used: &Metered) -> Option<Bill> {
+        let request_model = self.resolve(requested);
         let response_model = self.resolve(answered);
         let AnsweredModel { name, family, own_price } = AnsweredModel::new(answered, &response_model);
-        let forms = NameForms::new(admitted);
+        let forms = NameForms::new(requested);
         let is_same_model = forms.contains(name) || family.is_some_and(|pattern| forms.fits(pattern));
         match request_model.price.as_deref().filter(|_| is_same_model || own_price.is_none()) {
             Some(price) => Some(make_bill(price, request_model.is_guess && !is_free(price), used)),

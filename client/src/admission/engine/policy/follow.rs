@@ -456,7 +456,7 @@ mod tests {
         // A member that lags sends an old event.
         generations.note_read(&Changes::default(), 4);
         assert!(!generations.check(7));
-        // Another ledger has taken the place of this one.
+        // Another ledger has replaced this one.
         assert!(generations.check(3));
         generations.note_read(&everything, 3);
         assert!(!generations.check(3) && !generations.check(4) && generations.check(4));

@@ -201,25 +201,24 @@ impl Policy {
         limit.level() != Level::User && limit.audience.labels.keys().all(is_tenant_label)
     }
 
-    /// The limits that count a request. `lines` are the ledger's lines for this request; global limits and groups have none.
+    /// The limits that count a request. `rows` are the ledger's quota rows for this request; global limits and groups have none.
     pub fn list_applicable_limits<'a>(
         &'a self,
         request: &'a Request,
-        lines: &'a [QuotaLine],
+        rows: &'a [QuotaLine],
     ) -> impl Iterator<Item = ApplicableLimit<'a>> {
         let route = self.route_for(request).map(|route| route.name.as_str());
-        let is_unset_or_equal = |line_value: &Option<String>, request_value: Option<&str>| {
-            line_value.is_none() || line_value.as_deref() == request_value
+        let is_unset_or_equal = |row_value: &Option<String>, request_value: Option<&str>| {
+            row_value.is_none() || row_value.as_deref() == request_value
         };
-        let matches_request = move |line: &QuotaLine| {
-            is_unset_or_equal(&line.route, route)
-                && is_unset_or_equal(&line.model, request.model.as_ref().map(|name| name.as_str()))
-                && is_unset_or_equal(&line.region, request.region.as_ref().map(|name| name.as_str()))
+        let matches_request = move |row: &QuotaLine| {
+            is_unset_or_equal(&row.route, route)
+                && is_unset_or_equal(&row.model, request.model.as_ref().map(|name| name.as_str()))
+                && is_unset_or_equal(&row.region, request.region.as_ref().map(|name| name.as_str()))
         };
         self.plan.limits_for(request).filter_map(move |limit| {
-            let line =
-                lines.iter().find(|line| line.limit_id == limit.id.as_str() && matches_request(line))?;
-            Some(ApplicableLimit { limit, line })
+            let row = rows.iter().find(|row| row.limit_id == limit.id.as_str() && matches_request(row))?;
+            Some(ApplicableLimit { limit, line: row })
         })
     }
 
@@ -233,7 +232,7 @@ impl Policy {
     }
 
     /// The rate of a bucket for the subject of a request: an amount, and the time in which it accrues, ms. `None` for other limits.
-    /// `burst` is that of the ledger's line.
+    /// `burst` is that of the ledger's quota row.
     pub fn rate(&self, limit: &Limit, request: &Request, burst: u64) -> Option<(u64, u64)> {
         match self.plan.effective_rule(limit, self.record(&request.tenant), request.user.as_ref()) {
             Rule::Bucket { amount, per_ms, burst: plan_burst } if plan_burst == burst => {

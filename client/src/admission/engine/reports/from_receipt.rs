@@ -41,8 +41,7 @@ pub(super) fn rebuild_request(
     let pairs = list_names(&patterns.model)
         .flat_map(|model| list_names(&patterns.region).map(move |region| (model.clone(), region)));
     let candidates = pairs.map(|(model, region)| Request { model, region, ..base_request.clone() });
-    // Count the limits that apply to only one of the candidate and the original. A leg is the part of the original's
-    // hold on one limit.
+    // Count the limits that apply to only one of the candidate and the original.
     let count_differences = |request: &Request| {
         let is_held = |id| receipt.hold.legs.iter().any(|leg| &leg.limit == id);
         plan.limits.iter().filter(|limit| limit.applies_to(request) != is_held(&limit.id)).count()

@@ -325,7 +325,7 @@ struct Charges {
     client: Client,
     journal: Arc<Journal>,
     metrics: Arc<AdmissionMetrics>,
-    book: Mutex<OpenCharges>,
+    charges: Mutex<OpenCharges>,
     added: Notify,
     /// Charged reports, and when they came.
     charged_reports: Cache<u128, Instant>,
@@ -380,7 +380,7 @@ impl Charges {
             client: client.with_deadline(ENVOY_CHARGE_DEADLINE),
             journal,
             metrics,
-            book: Mutex::new(OpenCharges { open: BTreeMap::new(), left, last_number }),
+            charges: Mutex::new(OpenCharges { open: BTreeMap::new(), left, last_number }),
             added: Notify::new(),
             charged_reports: Cache::new(ENVOY_REPORTS_KNOWN_MAX),
         }
@@ -404,8 +404,8 @@ impl Charges {
 
     /// Charges the usage of a report in one of the next rounds.
     fn add(&self, report: u128, usage: impl Iterator<Item = (LineageKey, u64)>) {
-        let mut book = self.lock_open_charges();
-        let OpenCharges { open, last_number, .. } = &mut *book;
+        let mut charges = self.lock_open_charges();
+        let OpenCharges { open, last_number, .. } = &mut *charges;
         for (lineage, amount) in usage {
             let charge = open.entry(Arc::new(lineage)).or_insert_with_key(|lineage| {
                 *last_number += 1;
@@ -414,17 +414,17 @@ impl Charges {
                 Charge { number, lineage, amount: 0, reports: 0, id: None, is_kept: false }
             });
             charge.add(report, amount);
-            // Write while the book is locked, so that the journal gets the sums in order.
+            // Write while the charges are locked, so that the journal gets the sums in order.
             charge.is_kept = self.journal.put_soon(self.source.space, &charge.key(), charge.encode(None));
         }
-        drop(book);
+        drop(charges);
         self.added.notify_one();
     }
 
     /// Writes the charges that the journal had no room for earlier. Returns whether the journal now has all charges.
     fn write_missing_to_journal(&self) -> bool {
-        let mut book = self.lock_open_charges();
-        book.open.values_mut().filter(|charge| !charge.is_kept).all(|charge| {
+        let mut charges = self.lock_open_charges();
+        charges.open.values_mut().filter(|charge| !charge.is_kept).all(|charge| {
             charge.is_kept = self.journal.put_soon(self.source.space, &charge.key(), charge.encode(None));
             charge.is_kept
         })
@@ -477,16 +477,16 @@ impl Charges {
 
     /// Takes the charges of one round, the oldest first. Nothing is added to them any more.
     fn take_oldest(&self) -> Vec<Charge> {
-        let mut book = self.lock_open_charges();
-        if !book.left.is_empty() {
-            let oldest = book.left.len().min(ENVOY_CHARGES_AT_ONCE);
-            return book.left.drain(..oldest).collect();
+        let mut charges = self.lock_open_charges();
+        if !charges.left.is_empty() {
+            let oldest = charges.left.len().min(ENVOY_CHARGES_AT_ONCE);
+            return charges.left.drain(..oldest).collect();
         }
-        let mut numbers: Vec<u64> = book.open.values().map(|charge| charge.number).collect();
+        let mut numbers: Vec<u64> = charges.open.values().map(|charge| charge.number).collect();
         numbers.sort_unstable();
         let newest = numbers.get(ENVOY_CHARGES_AT_ONCE - 1).copied().unwrap_or(u64::MAX);
         let mut oldest = Vec::new();
-        book.open.retain(|_, charge| {
+        charges.open.retain(|_, charge| {
             let stays = charge.number > newest;
             if !stays {
                 oldest.push(charge.clone());
@@ -542,7 +542,7 @@ impl Charges {
     }
 
     fn lock_open_charges(&self) -> MutexGuard<'_, OpenCharges> {
-        self.book.lock()
+        self.charges.lock()
     }
 }
 

@@ -388,12 +388,12 @@ limits: { all: { scope: global, unit: slots, concurrency: 9 } }
         );
     }
 
-    fn places(runs: &Runs) -> Vec<(u64, u64)> {
+    fn numbers(runs: &Runs) -> Vec<(u64, u64)> {
         runs.queue.lock().waiting.iter().map(|run| (run.boot_epoch, run.sequence)).collect()
     }
 
     #[tokio::test]
-    async fn a_run_keeps_its_place_through_restarts_and_a_page_is_of_one_start() {
+    async fn a_run_keeps_its_number_through_restarts_and_a_page_is_of_one_start() {
         let dir = tempfile::tempdir().unwrap();
         let first = start(dir.path(), true);
         pass(&first, "acme");
@@ -404,11 +404,11 @@ limits: { all: { scope: global, unit: slots, concurrency: 9 } }
         let second = start(dir.path(), true);
         let wanted = [(first.boot_epoch, 1), (second.boot_epoch, 1)];
         assert!(second.boot_epoch > first.boot_epoch);
-        assert_eq!(places(&second), wanted);
+        assert_eq!(numbers(&second), wanted);
         second.journal.close().await;
 
         let third = start(dir.path(), true);
-        assert_eq!(places(&third), wanted);
+        assert_eq!(numbers(&third), wanted);
         let page = third.next_page(RUNS_PER_PAGE_MAX).await.unwrap();
         assert_eq!((page.boot_epoch, page.runs.len()), (first.boot_epoch, 1));
     }
@@ -420,7 +420,7 @@ limits: { all: { scope: global, unit: slots, concurrency: 9 } }
         let _flood = runs.ceiling.count(Some(&"acme".parse().unwrap()), RUNS_WAITING_MAX / 2 + 1);
         pass(&runs, "acme");
         pass(&runs, "beta");
-        assert_eq!((places(&runs).len(), runs.metrics.runs_lost.get()), (1, 1));
+        assert_eq!((numbers(&runs).len(), runs.metrics.runs_lost.get()), (1, 1));
     }
 
     #[tokio::test]

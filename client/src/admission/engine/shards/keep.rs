@@ -34,7 +34,8 @@ impl Shards {
     pub async fn keep_ready(self: Arc<Self>, stop: CancellationToken) {
         let random: [u8; 32] = rand::random();
         let secret = random.iter().map(|byte| format!("{byte:02x}")).collect();
-        let mut process = Registration { secret, is_fenced: false, sharing: SharingState::new(&self.name) };
+        let mut registration =
+            Registration { secret, is_fenced: false, sharing: SharingState::new(&self.name) };
         let tick = Duration::from_millis(self.round_ms).min(SHARD_TICK_MAX);
         let mut due_ms = 0;
         self.write_closes().await;
@@ -45,7 +46,7 @@ impl Shards {
                 // A limit is nearly used up, so return its shards before the next round.
                 () = self.must_yield.notified() => {
                     if self.breaker.is_reachable() {
-                        self.close_yielding(&process.secret).await;
+                        self.close_yielding(&registration.secret).await;
                     }
                     tokio::time::sleep(SHARD_YIELD_PAUSE).await;
                 }
@@ -59,12 +60,12 @@ impl Shards {
             } else if now_ms >= due_ms {
                 due_ms = now_ms.saturating_add(self.round_ms);
                 if stop.run_until_cancelled(self.may_close()).await == Some(true) {
-                    self.run_round(&mut process).await;
+                    self.run_round(&mut registration).await;
                 }
             }
         }
-        self.drop_claims(&mut process.sharing);
-        self.give_back(&process.secret).await;
+        self.drop_claims(&mut registration.sharing);
+        self.give_back(&registration.secret).await;
     }
 
     /// Whether a round may close shards. Probes the ledger first, because in an outage that nobody has noticed yet,
@@ -74,7 +75,7 @@ impl Shards {
         is_unregistered || self.breaker.probe().await
     }
 
-    async fn run_round(&self, process: &mut Registration) {
+    async fn run_round(&self, registration: &mut Registration) {
         // Shards of earlier starts are closed first, since they take capacity from new ones.
         self.send_closes().await;
         let Some(policy) = self.policy.borrow().clone() else { return };
@@ -97,19 +98,19 @@ impl Shards {
         };
 
         // A fenced process still closes its shards. Its keeper requests no new shards.
-        if !(process.is_fenced || is_registered || self.register(process).await) {
+        if !(registration.is_fenced || is_registered || self.register(registration).await) {
             return;
         }
-        let should_share = has_routes && !process.is_fenced;
+        let should_share = has_routes && !registration.is_fenced;
         match should_share {
-            true => self.read_other_shards(&mut process.sharing).await,
-            false => self.drop_claims(&mut process.sharing),
+            true => self.read_other_shards(&mut registration.sharing).await,
+            false => self.drop_claims(&mut registration.sharing),
         }
 
         // The keeper decides which shards to close and which to request.
         let now_ms = self.clock.now_ms();
         let ledger_ms = self.client.ledger_ms();
-        let asks = {
+        let shard_requests = {
             let mut state = self.lock_state();
             let round = state.keeper.round(now_ms, || ShardId::from_parts(ledger_ms, rand::random()));
             state.closing.extend(round.closes);
@@ -117,14 +118,14 @@ impl Shards {
         };
 
         // Send these decisions to the ledger. Closing comes first, since it frees capacity.
-        self.close_idle(&process.secret, now_ms);
+        self.close_idle(&registration.secret, now_ms);
         self.send_closes().await;
-        if !asks.is_empty() {
-            self.request_shards(process, asks, &policy).await;
+        if !shard_requests.is_empty() {
+            self.request_shards(registration, shard_requests, &policy).await;
         }
         self.count_usable();
         if should_share {
-            self.claim(&mut process.sharing, &process.secret, &policy).await;
+            self.claim(&mut registration.sharing, &registration.secret, &policy).await;
         }
     }
 
@@ -137,10 +138,10 @@ impl Shards {
 
     /// Registers this process. The ledger refuses the first attempt if an earlier process was registered. The refusal names the
     /// boot epoch of the earlier process.
-    async fn register(&self, process: &mut Registration) -> bool {
+    async fn register(&self, registration: &mut Registration) -> bool {
         let mut previous_boot_epoch = 0;
         for _ in 0..2 {
-            match self.client.register_gateway(&self.name, &process.secret, previous_boot_epoch).await {
+            match self.client.register_gateway(&self.name, &registration.secret, previous_boot_epoch).await {
                 Ok(entry) => {
                     tracing::info!(
                         boot_epoch = entry.boot_epoch,
@@ -161,47 +162,56 @@ impl Shards {
         false
     }
 
-    async fn request_shards(&self, process: &mut Registration, asks: Vec<Ask>, policy: &Policy) {
-        let wire = |ask: &Ask| v1::ShardAsk {
-            id: ask.id.to_string(),
-            subject: Some((&ask.subject).into()),
-            amounts: Some(ask.amounts.into()),
-            minimum: Some(ask.minimum.into()),
+    async fn request_shards(
+        &self,
+        registration: &mut Registration,
+        shard_requests: Vec<Ask>,
+        policy: &Policy,
+    ) {
+        let wire = |shard_request: &Ask| v1::ShardAsk {
+            id: shard_request.id.to_string(),
+            subject: Some((&shard_request.subject).into()),
+            amounts: Some(shard_request.amounts.into()),
+            minimum: Some(shard_request.minimum.into()),
         };
         let asked_at_ms = self.clock.now_ms();
-        let answers =
-            self.client.issue_shards(&self.name, &process.secret, asks.iter().map(wire).collect()).await;
+        let answers = self
+            .client
+            .issue_shards(&self.name, &registration.secret, shard_requests.iter().map(wire).collect())
+            .await;
         let now_ms = self.clock.now_ms();
         let answers = match answers {
             Ok(answers) => answers,
             Err(error) => {
                 tracing::debug!(%error, "the gateway could not ask for emergency shards and tries again");
                 let mut state = self.lock_state();
-                asks.iter().for_each(|ask| state.keeper.answered(ask, AskAnswer::Lost, now_ms));
+                shard_requests
+                    .iter()
+                    .for_each(|shard_request| state.keeper.answered(shard_request, AskAnswer::Lost, now_ms));
                 return;
             }
         };
-        let written = asks.iter().zip(&answers).filter_map(|(ask, answer)| {
+        let written = shard_requests.iter().zip(&answers).filter_map(|(shard_request, answer)| {
             let certificate = answer.as_ref().ok()?;
-            Some(self.journal.write_certificate(ask.id, &process.secret, certificate))
+            Some(self.journal.write_certificate(shard_request.id, &registration.secret, certificate))
         });
         if try_join_all(written).await.is_err() {
             // The gateway is about to stop. It must not use shards that the journal does not have.
             return;
         }
-        for (ask, answer) in asks.iter().zip(answers) {
+        for (shard_request, answer) in shard_requests.iter().zip(answers) {
             let answer = match answer {
-                Ok(certificate) => self.accept_certificate(ask, &certificate, asked_at_ms, policy),
-                Err(failure) => self.handle_refusal(process, ask, &failure),
+                Ok(certificate) => self.accept_certificate(shard_request, &certificate, asked_at_ms, policy),
+                Err(failure) => self.handle_refusal(registration, shard_request, &failure),
             };
-            self.note_granted(&mut process.sharing, ask, answer, policy);
-            self.lock_state().keeper.answered(ask, answer, now_ms);
+            self.note_granted(&mut registration.sharing, shard_request, answer, policy);
+            self.lock_state().keeper.answered(shard_request, answer, now_ms);
         }
     }
 
     fn accept_certificate(
         &self,
-        ask: &Ask,
+        shard_request: &Ask,
         wire: &v1::ShardCertificate,
         asked_at_ms: u64,
         policy: &Policy,
@@ -214,7 +224,7 @@ impl Shards {
             }
         };
         let lives_ms = certificate.expires_at_ms.saturating_sub(certificate.issued_at_ms);
-        let emergency = policy.emergency_of_route(&ask.subject.route);
+        let emergency = policy.emergency_of_route(&shard_request.subject.route);
         let terms = Terms {
             id: certificate.id,
             subject: certificate.subject,
@@ -238,17 +248,22 @@ impl Shards {
         }
     }
 
-    fn handle_refusal(&self, process: &mut Registration, ask: &Ask, failure: &Failure) -> AskAnswer {
+    fn handle_refusal(
+        &self,
+        registration: &mut Registration,
+        shard_request: &Ask,
+        failure: &Failure,
+    ) -> AskAnswer {
         match failure.reason {
             // All shard requests of one call are refused together, so one log line is enough.
-            ErrorReason::WrongIdentity if process.is_fenced => AskAnswer::Refused,
+            ErrorReason::WrongIdentity if registration.is_fenced => AskAnswer::Refused,
             ErrorReason::WrongIdentity => {
                 tracing::error!(
                     gateway = self.name,
                     "a newer process is registered under this gateway's name, or the cluster was restored from a backup, so this \
                      process gets no more emergency shards. Give each gateway its own name, and restart it after a restore"
                 );
-                process.is_fenced = true;
+                registration.is_fenced = true;
                 self.metrics.shards_fenced.set(1);
                 self.with_wallet(|wallet, _| wallet.fence());
                 self.close_all();
@@ -261,7 +276,7 @@ impl Shards {
             }
             ErrorReason::EpochClosed => AskAnswer::EpochClosed,
             _ => {
-                self.note_refused(&mut process.sharing, ask, failure);
+                self.note_refused(&mut registration.sharing, shard_request, failure);
                 AskAnswer::Refused
             }
         }

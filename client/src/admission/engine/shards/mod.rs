@@ -59,7 +59,7 @@ pub struct Shards {
     clock: Clock,
     /// Notified if shards must be closed before the next round.
     must_yield: Notify,
-    book: Mutex<ShardsState>,
+    state: Mutex<ShardsState>,
 }
 
 /// The state of the shards.
@@ -107,7 +107,7 @@ impl Shards {
             journal,
             clock: Clock::new(),
             must_yield: Notify::new(),
-            book: Mutex::new(ShardsState {
+            state: Mutex::new(ShardsState {
                 wallet: None,
                 keeper: Keeper::new(settings.shards_max),
                 slots: Slots::default(),
@@ -194,7 +194,7 @@ impl Shards {
     }
 
     fn lock_state(&self) -> MutexGuard<'_, ShardsState> {
-        self.book.lock()
+        self.state.lock()
     }
 }
 

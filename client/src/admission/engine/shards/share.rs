@@ -57,9 +57,9 @@ impl Shards {
             self.lock_state().keeper.give_way(&shard.subject, shard.id, unit, now_ms);
         }
         for claim in sharing.claims.take_ended(now_ms) {
-            let mut book = self.lock_state();
-            book.closing.insert(claim.id);
-            book.keeper.ask_again(&claim.lack.subject);
+            let mut state = self.lock_state();
+            state.closing.insert(claim.id);
+            state.keeper.ask_again(&claim.lack.subject);
         }
     }
 
@@ -67,12 +67,12 @@ impl Shards {
     pub(super) fn note_granted(
         &self,
         sharing: &mut SharingState,
-        ask: &Ask,
+        shard_request: &Ask,
         answer: AskAnswer,
         policy: &Policy,
     ) {
         let AskAnswer::Granted { allocated, .. } = answer else { return };
-        let request = make_sample_request(&ask.subject);
+        let request = make_sample_request(&shard_request.subject);
         // A small grant from a bucket (a rate limit) is no shortfall. The bucket fills the shard in steps, and other
         // shards take nothing from it meanwhile.
         let has_bucket = |unit| {
@@ -80,28 +80,29 @@ impl Shards {
             let mut limits = limits.filter(|limit| policy.is_source_of_shards(limit));
             limits.any(|limit| limit.unit == unit && matches!(limit.shape, Shape::Bucket { .. }))
         };
-        let short = ask
+        let short = shard_request
             .amounts
             .iter()
             .filter(|(unit, wanted)| allocated.get(*unit).unwrap_or(0) < wanted.div_ceil(2));
         let shortfalls = short
             .filter(|(unit, _)| !has_bucket(*unit))
-            .map(|(unit, _)| self.make_shortfall(ask, unit, None));
-        sharing.claims.record_shortfalls(&ask.subject, shortfalls.collect());
+            .map(|(unit, _)| self.make_shortfall(shard_request, unit, None));
+        sharing.claims.record_shortfalls(&shard_request.subject, shortfalls.collect());
     }
 
     /// Counts and logs a refused shard.
-    pub(super) fn note_refused(&self, sharing: &mut SharingState, ask: &Ask, failure: &Failure) {
+    pub(super) fn note_refused(&self, sharing: &mut SharingState, shard_request: &Ask, failure: &Failure) {
         self.metrics.shard_asks_refused.inc();
         let by_shards = failure.facts.rejection.iter().filter(|rejection| rejection.reason == Reason::Held);
-        let shortfalls = by_shards
-            .map(|rejection| self.make_shortfall(ask, rejection.unit, Some(rejection.limit.clone())));
-        sharing.claims.record_shortfalls(&ask.subject, shortfalls.collect());
+        let shortfalls = by_shards.map(|rejection| {
+            self.make_shortfall(shard_request, rejection.unit, Some(rejection.limit.clone()))
+        });
+        sharing.claims.record_shortfalls(&shard_request.subject, shortfalls.collect());
         let now_ms = self.clock.now_ms();
         sharing.logged.retain(|_, at_ms| now_ms < at_ms.saturating_add(SHARD_NOTICE_PAUSE_MS));
-        if sharing.logged.len() < SHARD_NOTICES_MAX && !sharing.logged.contains_key(&ask.subject) {
-            sharing.logged.insert(ask.subject.clone(), now_ms);
-            let ShardSubject { tenant, route, model, region } = &ask.subject;
+        if sharing.logged.len() < SHARD_NOTICES_MAX && !sharing.logged.contains_key(&shard_request.subject) {
+            sharing.logged.insert(shard_request.subject.clone(), now_ms);
+            let ShardSubject { tenant, route, model, region } = &shard_request.subject;
             tracing::warn!(
                 tenant = tenant.as_str(), route = route.as_str(),
                 model = model.as_ref().map(|name| name.as_str()),
@@ -112,10 +113,10 @@ impl Shards {
         }
     }
 
-    fn make_shortfall(&self, ask: &Ask, unit: crate::Unit, by: Option<LimitId>) -> Shortfall {
-        let least = ask.minimum.get(unit).unwrap_or(1);
+    fn make_shortfall(&self, shard_request: &Ask, unit: crate::Unit, by: Option<LimitId>) -> Shortfall {
+        let least = shard_request.minimum.get(unit).unwrap_or(1);
         let until_ms = self.clock.now_ms() + SHARD_RETRY_MS;
-        Shortfall { subject: ask.subject.clone(), unit, least, by, until_ms }
+        Shortfall { subject: shard_request.subject.clone(), unit, least, by, until_ms }
     }
 
     /// Leaves claims where other gateways have far more than this one.
@@ -147,15 +148,17 @@ impl Shards {
     async fn send_claims(&self, sharing: &mut SharingState, secret: &str, claims: &[Claim]) {
         // The ledger does not accept a request for an amount of 0. But with a minimum of 0, it issues the shard even if
         // nothing is left.
-        let make_ask = |claim: &Claim| v1::ShardAsk {
+        let make_shard_request = |claim: &Claim| v1::ShardAsk {
             id: claim.id.to_string(),
             subject: Some((&claim.on.subject).into()),
             amounts: Some(Amounts::NONE.with(claim.lack.unit, 1).into()),
             minimum: Some(Amounts::NONE.with(claim.lack.unit, 0).into()),
         };
         // Without an answer, the claims may exist. They are closed like the others.
-        let Ok(answers) =
-            self.client.issue_shards(&self.name, secret, claims.iter().map(make_ask).collect()).await
+        let Ok(answers) = self
+            .client
+            .issue_shards(&self.name, secret, claims.iter().map(make_shard_request).collect())
+            .await
         else {
             return;
         };

@@ -68,9 +68,9 @@ impl Shards {
     pub fn count_slots(self: &Arc<Self>, request: &Request, policy: &Policy) -> Option<SlotsInUse> {
         let (subject, slots) = find_limited_slots(request, policy)?;
         let now_ms = self.clock.now_ms();
-        let mut book = self.lock_state();
-        let in_use = book.slots.take(&subject, slots);
-        book.keeper.slots_in_use(&subject, in_use, now_ms);
+        let mut state = self.lock_state();
+        let in_use = state.slots.take(&subject, slots);
+        state.keeper.slots_in_use(&subject, in_use, now_ms);
         Some(SlotsInUse { shards: Arc::clone(self), subject, slots })
     }
 
@@ -81,20 +81,20 @@ impl Shards {
         let Some((subject, slots)) = find_limited_slots(request, policy) else { return };
         // No more can be in use here than the tenant holds at all gateways.
         let caps = policy.list_applicable_limits(request, &decided.quota).map(|counted| counted.line);
-        let caps = caps.filter(|line| line.unit() == v1::Unit::Slots && line.level() == v1::Level::Tenant);
-        let held = caps.map(|line| line.held).min();
+        let caps = caps.filter(|row| row.unit() == v1::Unit::Slots && row.level() == v1::Level::Tenant);
+        let held = caps.map(|row| row.held).min();
         // The reservation may end unseen at another gateway. If the ledger's figure bounds the count, keep counting it
         // for the lifetime of a shard. Otherwise use `SLOTS_UNSEEN_MS`.
         let ttl_ms = find_emergency_settings(request, policy).map(|emergency| emergency.ttl_ms);
         let counts_ms = held.and(ttl_ms).unwrap_or(SLOTS_UNSEEN_MS);
         let now_ms = self.clock.now_ms();
-        let mut book = self.lock_state();
-        book.slots.end(receipt.id);
-        if receipt.state.is_open() && book.slots.reserved.len() < RESERVATIONS_KNOWN_MAX {
-            let in_use = book.slots.take(&subject, slots);
-            book.keeper.slots_in_use(&subject, in_use.min(held.unwrap_or(u64::MAX)), now_ms);
+        let mut state = self.lock_state();
+        state.slots.end(receipt.id);
+        if receipt.state.is_open() && state.slots.reserved.len() < RESERVATIONS_KNOWN_MAX {
+            let in_use = state.slots.take(&subject, slots);
+            state.keeper.slots_in_use(&subject, in_use.min(held.unwrap_or(u64::MAX)), now_ms);
             let until_ms = now_ms.saturating_add(counts_ms);
-            book.slots.reserved.insert(receipt.id, CallerSlots { subject, slots, until_ms });
+            state.slots.reserved.insert(receipt.id, CallerSlots { subject, slots, until_ms });
         }
     }
 

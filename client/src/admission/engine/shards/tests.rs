@@ -181,15 +181,16 @@ async fn nothing_is_said_of_a_shard_that_cannot_be_read() {
 async fn a_busy_route_stays_known_in_a_flood_of_others() {
     let dir = tempfile::tempdir().unwrap();
     let (shards, _, _) = start(dir.path());
-    let (mut book, busy) = (shards.lock_state(), "busy".parse().unwrap());
+    let mut state = shards.lock_state();
+    let busy = "busy".parse().unwrap();
     for at in 0..5 * SHARD_ROUTES_MAX {
         if at % 500 == 0 {
-            book.note_route(&busy);
+            state.note_route(&busy);
         }
-        book.note_route(&format!("r{at}").parse().unwrap());
-        assert!(book.routes().any(|route| *route == busy), "{at}");
+        state.note_route(&format!("r{at}").parse().unwrap());
+        assert!(state.routes().any(|route| *route == busy), "{at}");
     }
-    assert!(book.routes().count() <= 2 * SHARD_ROUTES_MAX);
+    assert!(state.routes().count() <= 2 * SHARD_ROUTES_MAX);
 }
 
 #[tokio::test]

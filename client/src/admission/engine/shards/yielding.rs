@@ -23,7 +23,7 @@ impl Shards {
             return;
         }
         let now_ms = self.clock.now_ms();
-        if self.lock_state().keeper.note_shortage(find_place(limit, request), &limit.matches, now_ms) {
+        if self.lock_state().keeper.note_shortage(find_balance(limit, request), &limit.matches, now_ms) {
             self.must_yield.notify_one();
         }
     }
@@ -32,19 +32,19 @@ impl Shards {
     pub(crate) fn yield_to_budgets(&self, request: &Request, quota: &[QuotaLine], policy: &Policy) {
         let emergencies = || policy.plan().routes.iter().filter_map(|route| route.emergency.as_ref());
         let is_tight =
-            |line: &QuotaLine| line.in_shards > 0 && emergencies().any(|terms| exceeds_share(line, terms));
+            |row: &QuotaLine| row.in_shards > 0 && emergencies().any(|terms| exceeds_share(row, terms));
         if !quota.iter().any(is_tight) {
             return;
         }
-        for ApplicableLimit { limit, line } in policy.list_applicable_limits(request, quota) {
-            if limit.shape.calendar().is_some() && is_tight(line) {
-                self.give_up_shards(limit, line, request, policy);
+        for ApplicableLimit { limit, line: row } in policy.list_applicable_limits(request, quota) {
+            if limit.shape.calendar().is_some() && is_tight(row) {
+                self.give_up_shards(limit, row, request, policy);
             }
         }
     }
 
-    fn give_up_shards(&self, limit: &Limit, line: &QuotaLine, request: &Request, policy: &Policy) {
-        let place = find_place(limit, request);
+    fn give_up_shards(&self, limit: &Limit, row: &QuotaLine, request: &Request, policy: &Policy) {
+        let balance = find_balance(limit, request);
         let now_ms = self.clock.now_ms();
         let mut state = self.lock_state();
         let ShardsState { wallet: Some(wallet), keeper, .. } = &mut *state else { return };
@@ -52,10 +52,10 @@ impl Shards {
             let subject = &shard.terms.subject;
             let shard_request = subject.request(Amounts::NONE);
             if shard.terms.allocated.get(limit.unit).is_some()
-                && place.contains(subject)
+                && balance.contains(subject)
                 && limit.matches.matches(&shard_request)
                 && find_emergency_settings(&shard_request, policy)
-                    .is_some_and(|terms| exceeds_share(line, terms))
+                    .is_some_and(|terms| exceeds_share(row, terms))
             {
                 // The keeper closes a shard that is marked as used.
                 keeper.used(subject, shard.terms.id);
@@ -78,12 +78,12 @@ impl Shards {
     }
 }
 
-fn exceeds_share(line: &QuotaLine, terms: &Emergency) -> bool {
-    line.remaining.is_some_and(|left| is_over_shared(line.in_shards.into(), left.into(), terms.share_percent))
+fn exceeds_share(row: &QuotaLine, terms: &Emergency) -> bool {
+    row.remaining.is_some_and(|left| is_over_shared(row.in_shards.into(), left.into(), terms.share_percent))
 }
 
 /// The subjects that share a request's balance of a limit.
-fn find_place(limit: &Limit, request: &Request) -> Place {
+fn find_balance(limit: &Limit, request: &Request) -> Place {
     Place {
         // The gateway does not know who else is in a group. Other groups must keep their shards.
         tenant: (!is_for_everybody(limit)).then(|| request.tenant.clone()),

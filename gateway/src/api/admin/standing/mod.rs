@@ -160,7 +160,7 @@ pub(super) async fn check_standing(
         }
     }
     standing.fullest =
-        fullest.map(|(tenant, line)| Balance::of(Some(tenant.as_str()), &line, call.client.ledger_ms()));
+        fullest.map(|(tenant, quota)| Balance::of(Some(tenant.as_str()), &quota, call.client.ledger_ms()));
     Ok(standing)
 }
 
@@ -338,13 +338,13 @@ impl StandingChecker<'_> {
                     answer = self.explain(identity, model.clone(), tokens).await?;
                 }
             }
-            let lines = answer.limits.iter().filter_map(|limit| limit.quota.clone());
-            let totals = lines.filter(|line| {
-                line.epoch_start_ms.is_some()
-                    && self.limit(&line.limit_id).is_some_and(|limit| self.is_below_tenant(limit))
+            let quotas = answer.limits.iter().filter_map(|limit| limit.quota.clone());
+            let totals = quotas.filter(|quota| {
+                quota.epoch_start_ms.is_some()
+                    && self.limit(&quota.limit_id).is_some_and(|limit| self.is_below_tenant(limit))
             });
-            let totals = totals.map(|line| (self.tenant.clone(), line));
-            *fullest = totals.chain(fullest.take()).max_by_key(|(_, line)| line.ratio_ppm);
+            let totals = totals.map(|quota| (self.tenant.clone(), quota));
+            *fullest = totals.chain(fullest.take()).max_by_key(|(_, quota)| quota.ratio_ppm);
             let Some(refusal) = find_refusal(&answer).filter(|refusal| !self.would_wait(refusal)) else {
                 return Ok(None);
             };
@@ -362,14 +362,15 @@ impl StandingChecker<'_> {
     ) -> Result<Option<Block>, Problem> {
         let model = row.model.parse::<ModelName>().ok();
         let mut answer = self.explain(identity, model.clone(), USUAL_TOKENS).await?;
-        let mut lines = answer.limits.iter().filter_map(|limit| limit.quota.as_ref());
-        let line = lines.find(|line| line.limit_id == row.limit && line.ratio_ppm >= NEARLY_FULL_PPM);
+        let mut quotas = answer.limits.iter().filter_map(|limit| limit.quota.as_ref());
+        let quota = quotas.find(|quota| quota.limit_id == row.limit && quota.ratio_ppm >= NEARLY_FULL_PPM);
         let Some(budget) = self.limit(&row.limit).filter(|limit| limit.shape.calendar().is_some()) else {
             return Ok(None);
         };
         // If the budget is nearly full, ask for one more than is left, to get its refusal. A limit on requests needs no
         // such test, since every request counts as 1.
-        if let Some(rest) = line.and_then(|line| line.remaining).filter(|_| budget.unit != Unit::Requests) {
+        if let Some(rest) = quota.and_then(|quota| quota.remaining).filter(|_| budget.unit != Unit::Requests)
+        {
             let least = Amounts::NONE.with(Unit::Tokens, 1).with(Unit::Micros, 1);
             answer = self
                 .explain_amounts(identity, model.clone(), least.with(budget.unit, rest.saturating_add(1)))
@@ -441,10 +442,9 @@ impl StandingChecker<'_> {
         if rejected.reason == Reason::Frozen {
             return Block::without_limit(rejected.reason.as_str(), FROZEN, "operator");
         }
-        let refusing = answer
-            .limits
-            .iter()
-            .find(|limit| limit.quota.as_ref().is_some_and(|line| line.limit_id == rejected.limit.as_str()));
+        let refusing = answer.limits.iter().find(|limit| {
+            limit.quota.as_ref().is_some_and(|quota| quota.limit_id == rejected.limit.as_str())
+        });
         let balance = refusing.and_then(|limit| {
             Some(Balance::of(limit.subject.as_ref()?.tenant.as_deref(), limit.quota.as_ref()?, answer.at_ms))
         });

@@ -24,21 +24,21 @@ use crate::proxy::relay::reply::UNBUFFERED;
 const KEEP_ALIVE: &[u8] = b": keep-alive\n";
 
 /// The time after which a stream begins without its response. `None`: never.
-pub(crate) fn head_time(bounds: &Requests) -> Option<Duration> {
-    (bounds.stream_comments && bounds.keep_alive_ms > 0 && bounds.stream_head_ms > 0)
-        .then(|| Duration::from_millis(bounds.stream_head_ms))
+pub(crate) fn head_time(settings: &Requests) -> Option<Duration> {
+    (settings.stream_comments && settings.keep_alive_ms > 0 && settings.stream_head_ms > 0)
+        .then(|| Duration::from_millis(settings.stream_head_ms))
 }
 
 /// Waits for the response to a request for a stream. If it takes too long, the stream begins without it. The request goes on as
 /// before, so it can still fail over.
 pub(crate) async fn begin_in_time(
     mut answered: impl Future<Output = Result<Response, ErrorAnswer>> + Send + Unpin + 'static,
-    bounds: &Requests,
+    settings: &Requests,
     (api, form): (&'static Api, Form),
     reservation: Option<ReservationId>,
     waited: Duration,
 ) -> Result<Response, ErrorAnswer> {
-    let Some(head_time) = head_time(bounds) else { return answered.await };
+    let Some(head_time) = head_time(settings) else { return answered.await };
     if let Ok(answer) = timeout(head_time.saturating_sub(waited), &mut answered).await {
         return answer;
     }
@@ -46,7 +46,7 @@ pub(crate) async fn begin_in_time(
         let body = match answered.await {
             Ok(response) if has_events(&response) => response.into_body(),
             Ok(response) => as_event(response, api, form).await.into(),
-            Err(problem) => problem.event(api, form, &[]).into(),
+            Err(error) => error.event(api, form, &[]).into(),
         };
         body.into_data_stream()
     };
@@ -72,8 +72,8 @@ fn has_events(response: &Response) -> bool {
 }
 
 /// Gives a stream of events the comments that the configuration wants. Other responses stay as they are.
-pub(crate) fn with_comments(response: Response, bounds: &Requests) -> Response {
-    match (has_events(&response), bounds.stream_comments, bounds.keep_alive_ms) {
+pub(crate) fn with_comments(response: Response, settings: &Requests) -> Response {
+    match (has_events(&response), settings.stream_comments, settings.keep_alive_ms) {
         (false, ..) | (_, true, 0) => response,
         (_, true, pause_ms) => response.map(|body| add_keep_alives(body, Duration::from_millis(pause_ms))),
         (_, false, _) => {

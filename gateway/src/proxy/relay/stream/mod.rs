@@ -102,7 +102,7 @@ impl Relay<'_> {
         };
         let streamed_reservations = match streamed_reservations {
             Ok(streamed_reservations) => streamed_reservations,
-            Err(problem) => return Outcome::GivenUp.into_free_failure(problem).into_attempt_result(caller),
+            Err(error) => return Outcome::GivenUp.into_free_failure(error).into_attempt_result(caller),
         };
 
         // Send the head to the caller, and then the events.
@@ -210,13 +210,13 @@ impl Relay<'_> {
         passed: &StreamResult,
         parts: mpsc::Sender<Part>,
     ) -> AttemptResult {
-        let Failure { outcome, ending, problem, .. } = failure;
-        self.tally.trail.status = problem.status().as_u16();
+        let Failure { outcome, ending, error, .. } = failure;
+        self.tally.trail.status = error.status().as_u16();
         let rest = match passed.seen.progress.has_ended() {
             true => passed.rest.clone(),
-            false => problem.event(self.api, self.parsed.form, &passed.last_event).into(),
+            false => error.event(self.api, self.parsed.form, &passed.last_event).into(),
         };
-        let last = ReplyTail::Cut { parts, rest, code: problem.code(), has_content: false };
+        let last = ReplyTail::Cut { parts, rest, code: error.code(), has_content: false };
         outcome.into_attempt_result((ending, if passed.has_caller { last } else { ReplyTail::Nobody }))
     }
 
@@ -296,12 +296,12 @@ impl Relay<'_> {
 
     /// Ends a stream that has content with `rest` and an error event. `before`: the last event of the upstream.
     pub(crate) fn cut(&self, parts: mpsc::Sender<Part>, rest: &[u8], before: &[u8]) -> ReplyTail {
-        let (problem, code) = if self.services.cut.is_cancelled() {
+        let (error, code) = if self.services.cut.is_cancelled() {
             (ErrorAnswer::stopping(), ErrorAnswer::stopping().code())
         } else {
             (broken_answer_error(), "broken_off")
         };
-        let rest = [rest, problem.event(self.api, self.parsed.form, before).as_bytes()].concat().into();
+        let rest = [rest, error.event(self.api, self.parsed.form, before).as_bytes()].concat().into();
         ReplyTail::Cut { parts, rest, code, has_content: true }
     }
 }

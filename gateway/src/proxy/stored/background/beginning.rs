@@ -64,7 +64,7 @@ impl StoredCall {
         upstream: &Upstream,
         tally: &UsageTally,
     ) -> Result<(), ErrorAnswer> {
-        let mut write_result = self.take_place_in_list(running.id()).await;
+        let mut write_result = self.reserve_list_entry(running.id()).await;
         if self.is_background
             && write_result.is_ok()
             && Registry::for_own_tasks(&self.store.services.admission).is_some()
@@ -130,7 +130,7 @@ impl StoredCall {
             return Ok(());
         }
         let claimed = shared.claim(&store, &registry).await.map(drop);
-        let Err(problem) = self.check_registry_write(claimed) else { return Ok(()) };
+        let Err(error) = self.check_registry_write(claimed) else { return Ok(()) };
         tracing::warn!(
             upstream = upstream.label(),
             response = location.id,
@@ -138,7 +138,7 @@ impl StoredCall {
         );
         let _slot = poll_slot(&upstream, &self.tenant).await;
         drop(call(&upstream, &self.tenant, self.api, Method::POST, &location.cancel_address()).await);
-        Err(problem)
+        Err(error)
     }
 
     /// Begins to follow the work. Returns when it is in the journal and in the registry.

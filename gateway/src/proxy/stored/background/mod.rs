@@ -312,30 +312,30 @@ mod tests {
 
     #[test]
     fn only_answers_about_a_response_settle_it() {
-        let is_about = |asked: &str| is_about_response(&asked.parse().unwrap(), "resp_1");
-        for asked in
+        let is_about = |requested: &str| is_about_response(&requested.parse().unwrap(), "resp_1");
+        for requested in
             ["/v1/responses/resp_1", "/v1/responses/resp_1/cancel", "/v1/responses/resp_1?stream=true"]
         {
-            assert!(is_about(asked), "{asked}");
+            assert!(is_about(requested), "{requested}");
         }
-        for asked in [
+        for requested in [
             "/v1/responses/resp_12",
             "/v1/responses/xresp_1",
             "/v1/responses/resp_1/input_items",
             "/v1/files/resp_1",
             "/v1/files/responses/resp_1",
         ] {
-            assert!(!is_about(asked), "{asked}");
+            assert!(!is_about(requested), "{requested}");
         }
     }
 
     #[test]
     fn a_stream_without_usage_settles_nothing() {
-        let asked: Uri = "/v1/responses/resp_1?stream=true&starting_after=9".parse().unwrap();
+        let requested: Uri = "/v1/responses/resp_1?stream=true&starting_after=9".parse().unwrap();
         let ended = |end: &str| {
             let mut seen = Seen::default();
             seen.look(format!("data: {end}\n\n").as_bytes());
-            find_ended_response(&asked, &seen).map(str::to_owned)
+            find_ended_response(&requested, &seen).map(str::to_owned)
         };
         let used = r#"{"type":"response.completed","response":{"id":"resp_1","usage":{"input_tokens":3,"output_tokens":4}}}"#;
         assert_eq!(ended(used).as_deref(), Some("resp_1"));
@@ -351,8 +351,8 @@ mod tests {
     #[test]
     fn the_gateway_asks_where_the_response_was_made() {
         let upstream = Upstream::new(3, &crate::config::Upstream::default()).unwrap();
-        let address = |asked: &str, id: &str| {
-            WorkLocation::new(&upstream, &asked.parse().unwrap(), id)
+        let address = |requested: &str, id: &str| {
+            WorkLocation::new(&upstream, &requested.parse().unwrap(), id)
                 .map(|location| location.address.to_string())
         };
         let plain = Some("/v1/responses/resp_1".to_owned());

@@ -22,7 +22,7 @@ use crate::upstream::Upstream;
 
 impl StoredCall {
     /// Keeps room in the tenant's list, if the request makes a batch or a file.
-    pub(crate) async fn take_place_in_list(&mut self, reservation: ReservationId) -> Result<(), Refusal> {
+    pub(crate) async fn reserve_list_entry(&mut self, reservation: ReservationId) -> Result<(), Refusal> {
         let Some(call) = self.batch.as_ref().filter(|call| call.makes_object()) else { return Ok(()) };
         let Some(registry) = Registry::for_tenant(&self.store.services.admission, &self.tenant)? else {
             return Ok(());

@@ -128,7 +128,7 @@ fn max_cost(line: &mut ParsedRequest, price: &Price) -> u64 {
         media.expected.options.insert("service_tier".to_owned(), BATCH_TIER.to_owned());
         return media::max_cost(media, price, &line.prices);
     }
-    let used = Metered { tokens: line.estimate.classes(line.estimate.completion), ..line.asked.clone() };
+    let used = Metered { tokens: line.estimate.classes(line.estimate.completion), ..line.requested.clone() };
     let used = used.with_option("service_tier", BATCH_TIER);
     let others = line.prices.others.iter().map(|(_, price)| &**price);
     others.chain([price]).map(|price| price.bill(&used).cost()).max().unwrap_or(0)

@@ -39,7 +39,7 @@ pub(super) struct Lines<'a> {
 
 /// Adds the number of the line to an error. `at` counts from 0.
 pub(super) fn add_line_number(at: usize) -> impl Fn(ErrorAnswer) -> ErrorAnswer {
-    move |problem| problem.with_help(&format!("this is request {} of the batch", at + 1))
+    move |error| error.with_help(&format!("this is request {} of the batch", at + 1))
 }
 
 /// Whether a line's `url` is the path of this rule. Clients of Azure leave out `/v1`.
@@ -175,7 +175,7 @@ impl<'a> Lines<'a> {
                 .map_err(add_line_number(at))?;
 
             // The stored objects of all lines must be at one upstream.
-            let line_affinity = ids.map(|ids| ids.home).unwrap_or_default();
+            let line_affinity = ids.map(|ids| ids.affinity).unwrap_or_default();
             if line_affinity
                 .stored_at
                 .zip(batch_affinity.stored_at)

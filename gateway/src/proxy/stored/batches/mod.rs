@@ -287,11 +287,11 @@ fn upstreams_for<'a>(
     store: &Store,
     batches: &BatchApi,
     models: impl Iterator<Item = &'a String>,
-    home: UpstreamAffinity,
+    affinity: UpstreamAffinity,
 ) -> Result<Vec<Arc<Upstream>>, ErrorAnswer> {
     let mut common: Option<Vec<Arc<Upstream>>> = None;
     for model in models {
-        let taking = store.services.upstreams.for_model(batches.api, model, home)?;
+        let taking = store.services.upstreams.for_model(batches.api, model, affinity)?;
         let takes = |upstream: &Arc<Upstream>| taking.iter().any(|other| other.index == upstream.index);
         common.get_or_insert_with(|| taking.clone()).retain(takes);
     }

@@ -49,18 +49,18 @@ impl BatchUsage {
     /// They did not arrive whole.
     pub(crate) async fn read(
         mut body: PooledBody,
-        bounds: &config::Upstream,
+        config: &config::Upstream,
         (tally, hold): (&UsageTally, &BatchHold),
         state: &BatchState,
     ) -> Result<BatchUsage, String> {
         let mut usage = BatchUsage { is_read: true, ..BatchUsage::default() };
         let mut line = Vec::new();
-        let pause = Duration::from_millis(bounds.pause_ms);
+        let pause = Duration::from_millis(config.pause_ms);
         while let Some(frame) = timeout(pause, body.frame()).await.map_err(|_| "its results stalled")? {
             let bytes = frame.map_err(|error| with_causes(&error))?.into_data().unwrap_or_default();
             for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
                 // A line that is too long is cut, and so counts as one without usage.
-                if line.len() as u64 <= bounds.answer_bytes_max {
+                if line.len() as u64 <= config.answer_bytes_max {
                     line.extend_from_slice(piece);
                 }
                 if piece.ends_with(b"\n") {

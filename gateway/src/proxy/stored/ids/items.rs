@@ -67,7 +67,7 @@ impl TenantIds {
                 false => return Err(object_not_found("Item", id, "not_found")),
             }
         }
-        self.home.sealed_at = self.home.sealed_at.or(sealed_at);
+        self.affinity.sealed_at = self.affinity.sealed_at.or(sealed_at);
 
         // Then rewrite the list.
         let stripped =

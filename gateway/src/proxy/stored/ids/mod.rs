@@ -54,7 +54,7 @@ pub(crate) struct StoredIds {
 pub(crate) struct TenantIds {
     tags: Tags,
     /// The upstream that the request's ids tie it to.
-    pub(crate) home: UpstreamAffinity,
+    pub(crate) affinity: UpstreamAffinity,
     /// The ids in the answer that get tags.
     in_answer: Option<&'static IdFields>,
     /// Whether the body is one of the API for responses and conversations.
@@ -103,7 +103,7 @@ impl StoredIds {
     ) -> TenantIds {
         TenantIds {
             tags: self.tags.for_tenant(tenant, caller),
-            home: UpstreamAffinity::default(),
+            affinity: UpstreamAffinity::default(),
             in_answer,
             has_items: false,
             response: None,
@@ -161,7 +161,7 @@ impl StoredIds {
     ) -> Result<bool, ErrorAnswer> {
         let mut is_changed = false;
         for reference in api.references {
-            is_changed |= body.replace_at(reference.place, |id| {
+            is_changed |= body.replace_at(reference.path, |id| {
                 // This word asks for a new object.
                 if id == "auto" {
                     return Ok(None);
@@ -191,12 +191,13 @@ impl StoredIds {
             {
                 return Ok(None);
             }
-            let home = &mut ids.get_or_insert_with(|| self.make_tenant_ids(tenant, caller, None)).home;
+            let affinity =
+                &mut ids.get_or_insert_with(|| self.make_tenant_ids(tenant, caller, None)).affinity;
             let untagged = self
                 .for_batches(tenant, caller)
                 .find(id)
                 .ok()
-                .filter(|(_, index)| home.stored_at.get_or_insert(*index) == index);
+                .filter(|(_, index)| affinity.stored_at.get_or_insert(*index) == index);
             untagged
                 .map(|(untagged, _)| Some(untagged.into()))
                 .ok_or_else(|| object_not_found("File", id, "not_found"))
@@ -214,12 +215,12 @@ impl TenantIds {
     /// if another upstream stores the other objects of the request.
     fn provider_id<'a>(&mut self, id: &'a str) -> Option<&'a str> {
         let (untagged, index) = self.tags.find(id)?;
-        (*self.home.stored_at.get_or_insert(index) == index).then_some(untagged)
+        (*self.affinity.stored_at.get_or_insert(index) == index).then_some(untagged)
     }
 
     /// The response that the address names: the index of its upstream, and the provider's id.
     pub(crate) fn response(&self) -> Option<(usize, &str)> {
-        self.home.stored_at.zip(self.response.as_deref())
+        self.affinity.stored_at.zip(self.response.as_deref())
     }
 
     /// Adds tags to the ids in an answer, or in whole events of a stream.
@@ -507,7 +508,7 @@ mod tests {
         let claim = |value: Value| {
             let mut ids = ids("acme");
             let claimed = ids.claim_body(&mut Body::parse(value.to_string().as_bytes()).unwrap());
-            claimed.is_ok().then_some((ids.home.stored_at, ids.home.sealed_at))
+            claimed.is_ok().then_some((ids.affinity.stored_at, ids.affinity.sealed_at))
         };
         let reference = |id: &str| json!({"type": "item_reference", "id": id});
         let message = |id: &str| json!({"type": "message", "id": id, "role": "assistant", "content": []});

@@ -109,11 +109,11 @@ impl Tally {
     /// The limit and the subject of the latest refusal by a run's lineage. `None` once that lineage has admitted a
     /// request again.
     pub fn refused_run(&self) -> Option<(&'static str, &'static Subject)> {
-        self.refused_run.map(|place| self.lineages.at(place)).map(|row| (row.limit, row.subject))
+        self.refused_run.map(|index| self.lineages.at(index)).map(|row| (row.limit, row.subject))
     }
 
     pub(in crate::tally) fn count_labelled_refusal(&mut self, refusals: &[(LineageIndex, Reason)]) {
-        let rows = || refusals.iter().map(|(place, _)| self.lineages.at(*place));
+        let rows = || refusals.iter().map(|(index, _)| self.lineages.at(*index));
         let refused_by = |dimension| u64::from(rows().any(|row| row.subject.get(dimension).is_some()));
         let limits = rows().filter_map(|row| self.plan.as_ref()?.limit(row.limit));
         let matched: Vec<_> = limits.flat_map(|limit| limit.matches).map(|(of, _)| *of).collect();
@@ -133,8 +133,8 @@ impl Tally {
         cases.label_matched += u64::from(matched.iter().any(|of| of.source().is_some()));
         cases.tenant_matched += u64::from(matched.contains(&Dimension::Tenant));
         cases.tier_matched += u64::from(matched.contains(&Dimension::Tier));
-        let is_run = |place: &LineageIndex| self.lineages.at(*place).subject.get(Dimension::Run).is_some();
-        self.refused_run = refusals.iter().map(|(place, _)| *place).find(is_run).or(self.refused_run);
+        let is_run = |index: &LineageIndex| self.lineages.at(*index).subject.get(Dimension::Run).is_some();
+        self.refused_run = refusals.iter().map(|(index, _)| *index).find(is_run).or(self.refused_run);
     }
 
     pub(in crate::tally) fn count_labelled_admission(&mut self, request: &Subject, legs: &[Leg]) {
@@ -142,10 +142,10 @@ impl Tally {
             request.index(Dimension::Tenant).is_some_and(|tenant| self.records[tenant].is_some())
                 || request.get(Dimension::Tier) == Some("gold");
         for leg in legs {
-            let row = self.lineages.at(leg.place);
+            let row = self.lineages.at(leg.lineage_index);
             let amounts = self.amounts_for(row.limit, row.subject).count();
             let has_exact_override = self.amounts().any(|set| set == (row.limit, row.subject));
-            let was_refused = self.refused_run.take_if(|place| *place == leg.place).is_some();
+            let was_refused = self.refused_run.take_if(|index| *index == leg.lineage_index).is_some();
             let cases = &mut self.label_cases;
             cases.amount_partial += u64::from(amounts > 0 && !has_exact_override);
             cases.amounts_competed += u64::from(amounts > 1);
@@ -181,6 +181,6 @@ impl Tally {
         let mut legs = lives
             .filter(|life| life.state.is_open() && life.tenant() == Some(tenant))
             .flat_map(|life| &life.legs);
-        legs.any(|leg| self.lineages.at(leg.place).subject.get(Dimension::Department) == before)
+        legs.any(|leg| self.lineages.at(leg.lineage_index).subject.get(Dimension::Department) == before)
     }
 }

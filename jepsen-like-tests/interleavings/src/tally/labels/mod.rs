@@ -176,7 +176,7 @@ impl Tally {
         let changed = department != std::mem::replace(&mut self.departments[tenant], department);
         self.expect_change(set, changed, answer);
         if changed {
-            self.expect_event(EventContent::Placed(self.generation, self.department_of(tenant)));
+            self.expect_event(EventContent::DepartmentSet(self.generation, self.department_of(tenant)));
             self.label_cases.moved_by_command += u64::from(self.count_move(tenant, before));
         }
     }

@@ -48,8 +48,8 @@ impl Lineage {
 
 impl Tally {
     /// Notes a booking on a lineage. Its values are live from now on.
-    pub(in crate::tally) fn begin_values(&mut self, place: LineageIndex) {
-        let row = self.lineages.at(place);
+    pub(in crate::tally) fn begin_values(&mut self, index: LineageIndex) {
+        let row = self.lineages.at(index);
         for value in values_of(row.subject, row.lane) {
             self.values.insert(value, self.clock_ms);
             if let Some(at) = self.ended_values.iter().position(|ended| *ended == value) {
@@ -66,7 +66,7 @@ impl Tally {
         }
     }
 
-    fn places_of(&self, value: Value) -> impl Iterator<Item = (LineageIndex, &Lineage)> {
+    fn lineages_with(&self, value: Value) -> impl Iterator<Item = (LineageIndex, &Lineage)> {
         self.lineages.iter().filter(move |(_, row)| row.has(value))
     }
 
@@ -74,14 +74,14 @@ impl Tally {
     fn is_in_use(&self, value: Value) -> bool {
         let remembered = self.known.values().filter(|known| !self.is_forgotten(known));
         let mut legs = remembered.filter_map(|known| known.life.as_ref()).flat_map(|life| &life.legs);
-        legs.any(|leg| self.lineages.at(leg.place).has(value))
-            || self.places_of(value).any(|(place, row)| {
-                self.disputed_on(place) > 0 || row.balance.as_ref().is_some_and(|of| !of.boosts.is_empty())
+        legs.any(|leg| self.lineages.at(leg.lineage_index).has(value))
+            || self.lineages_with(value).any(|(index, row)| {
+                self.disputed_on(index) > 0 || row.balance.as_ref().is_some_and(|of| !of.boosts.is_empty())
             })
     }
 
     fn owes(&self, value: Value) -> bool {
-        self.places_of(value).any(|(_, row)| row.balance.as_ref().is_some_and(|balance| balance.debt > 0))
+        self.lineages_with(value).any(|(_, row)| row.balance.as_ref().is_some_and(|balance| balance.debt > 0))
     }
 
     /// Ends the values that may end, at the start of an entry.
@@ -99,7 +99,7 @@ impl Tally {
             if is_in_use || owes {
                 continue;
             }
-            let used = self.places_of(value).filter(|(_, row)| row.shows_usage()).count();
+            let used = self.lineages_with(value).filter(|(_, row)| row.shows_usage()).count();
             self.label_cases.value_ended += u64::from(used > 0);
             self.label_cases.value_ended_whole += u64::from(used > 1);
             self.ended_values.extend((used > 0).then_some(value));
@@ -109,7 +109,9 @@ impl Tally {
     }
 
     fn is_surely_live(&self, value: Value) -> bool {
-        self.is_in_use(value) || self.owes(value) || self.places_of(value).any(|(_, row)| row.shows_usage())
+        self.is_in_use(value)
+            || self.owes(value)
+            || self.lineages_with(value).any(|(_, row)| row.shows_usage())
     }
 
     /// `None` if this value cannot exceed the label's `values_max`. Otherwise returns that maximum, and whether the
@@ -131,10 +133,10 @@ impl Tally {
     /// `Some(None)` if the ledger found too many values in the shadow lane, which refuses nothing.
     pub(in crate::tally) fn judge_values(
         &mut self,
-        places: &[LineageIndex],
+        indexes: &[LineageIndex],
         ledger_verdict: Option<Option<&Refusal>>,
     ) {
-        let rows = places.iter().map(|place| self.lineages.at(*place));
+        let rows = indexes.iter().map(|index| self.lineages.at(*index));
         let values: Vec<_> = rows.flat_map(|row| values_of(row.subject, row.lane)).collect();
         let maybe_too_many: Vec<_> =
             values.iter().filter_map(|value| Some((value.label, self.one_too_many(*value)?))).collect();

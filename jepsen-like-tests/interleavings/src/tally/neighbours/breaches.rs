@@ -74,7 +74,7 @@ impl Tally {
         // With a minimum, a leg in the shadow lane may hold less than the caller was granted.
         let on_leg = |leg: &Leg| estimate.map_or(leg.amount, |_| booked(leg.unit));
         for (at, leg) in life.legs.iter().enumerate().filter(|(_, leg)| used(leg.unit) > on_leg(leg)) {
-            let row = self.lineages.at(leg.place);
+            let row = self.lineages.at(leg.lineage_index);
             let booked = on_leg(leg);
             let over = used(leg.unit) - on_leg(leg);
             if self.room_until_breach(leg, route).is_some_and(|room| i128::from(over) > room) {
@@ -96,7 +96,7 @@ impl Tally {
 
     /// How much a leg's lineage can book within the plan's maximum of debt. `None`: any amount.
     fn room_until_breach(&self, leg: &Leg, route: &Route) -> Option<i128> {
-        let row = self.lineages.at(leg.place);
+        let row = self.lineages.at(leg.lineage_index);
         let limit = self.plan.as_ref()?.limit(row.limit);
         let most = limit.and_then(|limit| limit.overdraft_max).or(route.debt_max.get(leg.unit))?;
         row.balance.as_ref()?.room_until(most)
@@ -113,7 +113,8 @@ impl Tally {
         route: &Route,
         booked: u64,
     ) -> Option<i128> {
-        let is_on_leg = |of| life.legs.iter().any(|leg| self.lineages.at(leg.place).scope.contains(&of));
+        let is_on_leg =
+            |of| life.legs.iter().any(|leg| self.lineages.at(leg.lineage_index).scope.contains(&of));
         if self.is_frozen(&life.subject.only(|dimension| is_kept(dimension) || is_on_leg(dimension))) {
             return Some(0);
         }
@@ -122,8 +123,9 @@ impl Tally {
         let legs = || life.legs.iter().filter(|leg| leg.unit == shared.unit);
         let by_execution = execution_max.map(|most| i128::from(most.saturating_sub(booked)));
         let by_debt = legs().filter_map(|leg| self.room_until_breach(leg, route));
-        let level = self.lineages.at(shared.place).level();
-        let narrower = legs().map(|leg| self.lineages.at(leg.place)).filter(|row| row.level() > level);
+        let level = self.lineages.at(shared.lineage_index).level();
+        let narrower =
+            legs().map(|leg| self.lineages.at(leg.lineage_index)).filter(|row| row.level() > level);
         let by_own_amount = narrower.filter(|_| debt_max.is_none()).filter_map(|row| {
             let balance = row.balance.as_ref()?;
             let limit_amount = balance.own_amount()?;
@@ -141,7 +143,7 @@ impl Tally {
     /// Only a label of the credential narrows a freeze, since a caller could go on with another value of its own. A user is frozen
     /// with all keys.
     fn narrowest(&self, life: &TalliedReservation) -> Option<(&Lineage, Option<Dimension>)> {
-        let rows = life.legs.iter().map(|leg| self.lineages.at(leg.place));
+        let rows = life.legs.iter().map(|leg| self.lineages.at(leg.lineage_index));
         let within_tenant = rows.filter(|row| row.level() > Level::Global).map(|row| {
             let label = [Dimension::Key, Dimension::Project]
                 .into_iter()
@@ -174,7 +176,8 @@ impl Tally {
         let frozen = self.subject_to_freeze(life).filter(|_| overrun.is_guilty && is_enforced);
         let is_narrowest_a_run =
             self.narrowest(life).is_some_and(|(row, _)| row.scope.contains(&Dimension::Run));
-        let is_group_leg = |leg: &Leg| self.lineages.at(leg.place).scope.contains(&Dimension::Department);
+        let is_group_leg =
+            |leg: &Leg| self.lineages.at(leg.lineage_index).scope.contains(&Dimension::Department);
         let is_on_group =
             life.legs.iter().zip(&overrun.excess).any(|(leg, excess)| is_group_leg(leg) && *excess > 0);
         let mut by_leg = life.legs.iter().zip(&overrun.excess);

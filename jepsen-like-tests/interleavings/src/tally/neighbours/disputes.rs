@@ -30,7 +30,7 @@ impl Tally {
             .iter()
             .filter_map(|(id, open_dispute)| Some(self.life(*id)?.legs.iter().zip(&open_dispute.amounts)));
         legs.flatten()
-            .filter(|(leg, _)| leg.place == lineage_index)
+            .filter(|(leg, _)| leg.lineage_index == lineage_index)
             .map(|(_, amount)| i128::from(*amount))
             .sum()
     }
@@ -99,7 +99,7 @@ impl Tally {
         for (leg, amount) in life.legs.iter_mut().zip(amounts).filter(|(_, amount)| **amount > 0) {
             leg.spent += amount;
             leg.unbooked -= amount;
-            if let Some(balance) = self.lineages.balance(leg.place) {
+            if let Some(balance) = self.lineages.balance(leg.lineage_index) {
                 balance.correct(leg.stretch, 0, *amount);
             }
         }

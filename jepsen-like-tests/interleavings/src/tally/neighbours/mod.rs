@@ -148,7 +148,7 @@ impl Tally {
         let request_digest = request.digest();
         let reserve = Reserve { id, attempt: 1, key: None, request, request_digest };
         let rejection = book.preview_with(&reserve, &sent, self.clock_ms)?.rejection()?.clone();
-        let is_named = |(place, _): &(_, Reason)| self.lineages.at(*place).limit == rejection.limit.as_str();
+        let is_named = |(index, _): &(_, Reason)| self.lineages.at(*index).limit == rejection.limit.as_str();
         let has_reason = match self.decide(&reserve, subject, Lane::Enforced, reserve.request.amounts_asked())
         {
             Decision::Frozen => true,

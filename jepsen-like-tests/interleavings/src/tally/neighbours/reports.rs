@@ -55,11 +55,11 @@ impl Tally {
         let too_many_values = find_too_many_refusal(refusal(answer));
         let mut on_legs = held;
         if too_many_values.is_some() && is_enforced {
-            return self.judge_values(&self.places(&subject, lane, &held), too_many_values);
+            return self.judge_values(&self.find_lineages(&subject, lane, &held), too_many_values);
         }
         if receipt(answer).is_some_and(has_no_accounts) && !is_enforced {
             // `Some(None)` means that the ledger found too many label values, but gave no refusal.
-            self.judge_values(&self.places(&subject, lane, &held), Some(None));
+            self.judge_values(&self.find_lineages(&subject, lane, &held), Some(None));
             on_legs = Amounts::NONE;
         }
 

@@ -76,7 +76,7 @@ impl Tally {
         // Empty `amounts` ask for all of it.
         for unit in Unit::ALL {
             let is_tenant_leg =
-                |leg: &&Leg| leg.unit == unit && self.lineages.at(leg.place).level() == Level::Tenant;
+                |leg: &&Leg| leg.unit == unit && self.lineages.at(leg.lineage_index).level() == Level::Tenant;
             let cost = used.get(unit).unwrap_or(0)
                 - life.legs.iter().find(is_tenant_leg).map_or(0, |leg| leg.unbooked);
             let rest = cost - life.reversals.iter().filter_map(|part| part.returned.get(unit)).sum::<u64>();
@@ -117,12 +117,12 @@ impl Tally {
             let command_leg = booking
                 .legs
                 .iter()
-                .find(|command_leg| self.lineages.find(&*command_leg.lineage) == Some(leg.place));
+                .find(|command_leg| self.lineages.find(&*command_leg.lineage) == Some(leg.lineage_index));
             let still_booked = used.get(leg.unit).unwrap_or(0) - leg.unbooked - leg.reversed;
             let refund = still_booked.saturating_sub(part.left.get(leg.unit).unwrap_or(0));
             leg.reversed += refund;
             if let Some(command_leg) = command_leg {
-                self.lineages.reverse(leg.place, command_leg.epoch_start_ms, refund, clock_ms);
+                self.lineages.reverse(leg.lineage_index, command_leg.epoch_start_ms, refund, clock_ms);
             }
         }
     }

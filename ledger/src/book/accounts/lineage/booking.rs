@@ -72,15 +72,15 @@ impl Lineage {
     }
 
     /// Covers usage that was not held: from `available` first, the rest becomes debt.
-    fn book_overrun(&mut self, over: u128, reservation: Option<ReservationId>, sink: &mut LineageOutput) {
+    fn book_overrun(&mut self, overrun: u128, reservation: Option<ReservationId>, sink: &mut LineageOutput) {
         if self.is_unlimited() {
-            self.current.columns.granted.increase(over);
+            self.current.columns.granted.increase(overrun);
             return;
         }
-        let taken = over.min(self.current.columns.available);
+        let taken = overrun.min(self.current.columns.available);
         take(&mut self.current.columns.available, taken, "available");
-        self.current.columns.overdraft_issued.increase(over.minus(taken));
-        self.raise_debt(over.minus(taken), reservation, sink);
+        self.current.columns.overdraft_issued.increase(overrun.minus(taken));
+        self.raise_debt(overrun.minus(taken), reservation, sink);
     }
 
     /// Ends a leg on a closed account of the lineage.
@@ -111,17 +111,17 @@ impl Lineage {
     pub(crate) fn book_overrun_on_closed(
         &mut self,
         closed: &mut Account,
-        over: u128,
+        overrun: u128,
         reservation: Option<ReservationId>,
         sink: &mut LineageOutput,
     ) {
-        closed.columns.overdraft_issued.increase(over);
+        closed.columns.overdraft_issued.increase(overrun);
         if self.is_in_running_epoch(closed.number) {
-            self.past_debt.increase(over as i128);
+            self.past_debt.increase(overrun as i128);
         }
-        self.debt.increase(over);
-        let indebted_before = self.debt > over;
-        self.repay_from_current(over);
+        self.debt.increase(overrun);
+        let indebted_before = self.debt > overrun;
+        self.repay_from_current(overrun);
         if self.debt > 0 && !indebted_before {
             sink.events.push(EventKind::Indebted { lineage: self.key.clone(), reservation });
         }
@@ -169,15 +169,15 @@ impl Lineage {
     }
 
     /// Repays a closed account's overrun from the current account, as far as possible.
-    fn repay_from_current(&mut self, over: u128) {
+    fn repay_from_current(&mut self, overrun: u128) {
         if self.is_unlimited() {
-            self.earlier_repaid.increase(over.min(self.earlier_debt()));
-            self.current.columns.granted.increase(over);
-            self.current.columns.overdraft_repaid.increase(over);
-            take(&mut self.debt, over, "debt");
+            self.earlier_repaid.increase(overrun.min(self.earlier_debt()));
+            self.current.columns.granted.increase(overrun);
+            self.current.columns.overdraft_repaid.increase(overrun);
+            take(&mut self.debt, overrun, "debt");
             return;
         }
-        let repaid = over.min(self.current.columns.available);
+        let repaid = overrun.min(self.current.columns.available);
         self.earlier_repaid.increase(repaid.min(self.earlier_debt()));
         take(&mut self.current.columns.available, repaid, "available");
         self.current.columns.overdraft_repaid.increase(repaid);

@@ -21,7 +21,7 @@ use crate::unit::{Unit, saturate};
 pub(crate) struct Change {
     pub(crate) generation: u64,
     pub(crate) at_ms: u64,
-    pub(crate) news: TermsUpdate,
+    pub(crate) update: TermsUpdate,
 }
 
 /// How a generation changed the terms of a lineage.
@@ -128,7 +128,7 @@ impl Lineage {
         calendars: &Calendars,
         sink: &mut LineageOutput,
     ) -> Result<(), MissingEpochBounds> {
-        let TermsUpdate::Terms(terms) = &change.news else { return Ok(()) };
+        let TermsUpdate::Terms(terms) = &change.update else { return Ok(()) };
         let terms = terms.as_ref();
         self.ladder = terms.and_then(|terms| terms.ladder);
         self.overdraft_max = terms.and_then(|terms| terms.overdraft_max);

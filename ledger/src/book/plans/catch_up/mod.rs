@@ -95,25 +95,28 @@ impl Book {
     /// Touches the lineages that are furthest behind.
     fn catch_up(&mut self) {
         let previous_generation = self.header.generation.saturating_sub(1);
-        let mut due =
-            self.derived.seen.take_due(previous_generation, CATCH_UPS_PER_ENTRY_MAX, |slot| slot).into_iter();
+        let mut due = self
+            .derived
+            .seen
+            .take_due(previous_generation, CATCH_UPS_PER_ENTRY_MAX, |row_index| row_index)
+            .into_iter();
         let mut replayed_count = 0;
         while replayed_count < self.timer_work_limits().generations
-            && let Some(slot) = due.next()
+            && let Some(row_index) = due.next()
         {
-            let row = self.lineages.get(slot);
+            let row = self.lineages.get(row_index);
             let seen = row.seen_generation;
             replayed_count.increase(self.generations.count_after(&row.key, seen));
-            match self.touch(slot) {
+            match self.touch(row_index) {
                 Ok(()) => self.finish_touched(),
                 // Epoch bounds are missing. The lineage waits until the leader sends them.
-                Err(_) => self.derived.seen.schedule(seen, slot, slot, |slot| slot),
+                Err(_) => self.derived.seen.schedule(seen, row_index, row_index, |row_index| row_index),
             }
         }
         // The lineages that this entry did not reach return to the queue.
-        for slot in due {
-            let seen = self.lineages.get(slot).seen_generation;
-            self.derived.seen.schedule(seen, slot, slot, |slot| slot);
+        for row_index in due {
+            let seen = self.lineages.get(row_index).seen_generation;
+            self.derived.seen.schedule(seen, row_index, row_index, |row_index| row_index);
         }
     }
 

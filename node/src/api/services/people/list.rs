@@ -32,16 +32,16 @@ impl PeopleService {
             .collect::<Result<Vec<UserId>, _>>()?;
         users.sort();
         if let Some(tenant) = &leads_of {
-            self.cx.read_with_permissions(|reach, _| {
-                reach.check_subject(tenant, reach.person().map(|person| &person.user))
+            self.cx.read_with_permissions(|permissions, _| {
+                permissions.check_subject(tenant, permissions.person().map(|person| &person.user))
             })?;
         }
 
         // Reduces an entry to what the caller may see. `None` if it is hidden, or does not match the request's filters.
-        let to_visible_entry = |reach: Permissions<'_>, book: &Book, entry: v1::PersonEntry| {
+        let to_visible_entry = |permissions: Permissions<'_>, book: &Book, entry: v1::PersonEntry| {
             let entry = match &leads_of {
                 Some(tenant) => to_lead_entry(book, tenant, entry)?,
-                None => keep_visible(reach, entry)?,
+                None => keep_visible(permissions, entry)?,
             };
             let facts = entry.facts.as_ref();
             let matches_text =
@@ -53,7 +53,7 @@ impl PeopleService {
 
         // Reads one part of the list, and returns where the next part begins. Users that the request names are all read
         // at once.
-        let read_part = |reach: Permissions<'_>,
+        let read_part = |permissions: Permissions<'_>,
                          book: &Book,
                          after: Option<&EntryKey>,
                          people: &mut Vec<v1::PersonEntry>| {
@@ -65,7 +65,7 @@ impl PeopleService {
                     .map(|user| (user, read_person_record(book, user)));
                 let stored = records.filter(|(_, (_, version))| version.is_some());
                 people.extend(stored.filter_map(|(user, (record, _))| {
-                    to_visible_entry(reach, book, to_person_entry(user.as_str(), record))
+                    to_visible_entry(permissions, book, to_person_entry(user.as_str(), record))
                 }));
                 return None;
             }
@@ -73,7 +73,7 @@ impl PeopleService {
             let entries = entries.iter().filter_map(|entry| {
                 Some(to_person_entry(&entry.key.name, Message::decode(&*entry.value.bytes).ok()?))
             });
-            people.extend(entries.filter_map(|entry| to_visible_entry(reach, book, entry)));
+            people.extend(entries.filter_map(|entry| to_visible_entry(permissions, book, entry)));
             next
         };
 
@@ -86,13 +86,13 @@ impl PeopleService {
 }
 
 /// What the caller may see of a person.
-fn keep_visible(reach: Permissions<'_>, mut entry: v1::PersonEntry) -> Option<v1::PersonEntry> {
-    if reach.sees_all() {
+fn keep_visible(permissions: Permissions<'_>, mut entry: v1::PersonEntry) -> Option<v1::PersonEntry> {
+    if permissions.sees_all() {
         return Some(entry);
     }
     let facts = entry.facts.as_mut()?;
-    let is_caller = reach.person()?.user.as_str() == entry.user;
-    let is_shown = |team: &String| is_caller || team.parse().is_ok_and(|team| reach.leads(&team));
+    let is_caller = permissions.person()?.user.as_str() == entry.user;
+    let is_shown = |team: &String| is_caller || team.parse().is_ok_and(|team| permissions.leads(&team));
     facts.teams.retain(is_shown);
     facts.leads_tenants.retain(is_shown);
     if !is_caller {

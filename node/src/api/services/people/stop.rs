@@ -68,7 +68,7 @@ impl PeopleService {
                 rows.last().map(|row| row.id.clone())
             })?;
 
-            reader.read_in_parts(|_, book, slot| {
+            reader.read_in_parts(|_, book, next_index| {
                 // Notes the tenants in which the user has a balance. The filter returns false, because the balances
                 // themselves are not needed.
                 let note = |key: &LineageId| {
@@ -77,7 +77,7 @@ impl PeopleService {
                     );
                     false
                 };
-                book.find_balances((slot.unwrap_or(0), TOP_SLOTS_PER_LOOK), reader.at_ms, note).1
+                book.find_balances((next_index.unwrap_or(0), TOP_SLOTS_PER_LOOK), reader.at_ms, note).1
             })?;
 
             // Adds the tenants in which the person is frozen already.

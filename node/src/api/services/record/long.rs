@@ -1,4 +1,4 @@
-//! Runs the two long reads of the usage record: a report of sums, and a check of the rows against the ledger's state.
+//! Runs the two long reads of the usage record: a report of sums, and a check of the rows against the book.
 //! Both may read the whole record. So they work in steps, send their progress to the caller, and let other readers run
 //! in between.
 
@@ -87,7 +87,7 @@ fn work_one_turn(work: &mut impl Work, reader: &mut Reader<'_>) -> Result<bool, 
 }
 
 struct Report {
-    lines: Lines,
+    sums: Lines,
     /// The fields that are the same in all messages of the report.
     head: v1::UsageReport,
 }
@@ -107,7 +107,7 @@ pub(super) fn report(
         let last = numbers.end - 1;
         let coverage = Some(coverage);
         Ok(Report {
-            lines: Lines::new(numbers, selector, grouping),
+            sums: Lines::new(numbers, selector, grouping),
             head: v1::UsageReport { rows, last, began_at_ms, coverage, ..Default::default() },
         })
     })
@@ -117,8 +117,8 @@ impl Work for Report {
     type Message = v1::UsageReport;
 
     fn step(&mut self, reader: &mut Reader<'_>) -> Result<bool, Failure> {
-        let goes_on = self.lines.step(reader)?;
-        if self.lines.count() > USAGE_LINES_MAX {
+        let goes_on = self.sums.step(reader)?;
+        if self.sums.count() > USAGE_LINES_MAX {
             let problem = format!(
                 "gives more than {USAGE_LINES_MAX} lines; name fewer columns, or ask for a shorter time"
             );
@@ -128,7 +128,7 @@ impl Work for Report {
     }
 
     fn progress(&self) -> v1::UsageReport {
-        v1::UsageReport { rows_done: self.head.rows - self.lines.rows_left(), ..self.head.clone() }
+        v1::UsageReport { rows_done: self.head.rows - self.sums.rows_left(), ..self.head.clone() }
     }
 
     fn finish(self, _: &Context, _: &mut Reader<'_>) -> Result<Vec<v1::UsageReport>, Failure> {
@@ -136,21 +136,21 @@ impl Work for Report {
         let mut messages = Vec::new();
         let mut bytes = 0;
         let mut message = empty.clone();
-        let adjustments = self.lines.adjustments().into_iter().map(encode_line).collect();
-        for line in self.lines.finish().into_iter().map(encode_line) {
+        let adjustments = self.sums.adjustments().into_iter().map(encode_report_row).collect();
+        for report_row in self.sums.finish().into_iter().map(encode_report_row) {
             if bytes > PAGE_BYTES_MAX {
                 messages.push(std::mem::replace(&mut message, empty.clone()));
                 bytes = 0;
             }
-            bytes += line.encoded_len();
-            message.lines.push(line);
+            bytes += report_row.encoded_len();
+            message.lines.push(report_row);
         }
         messages.push(v1::UsageReport { done: true, adjustments, ..message });
         Ok(messages)
     }
 }
 
-fn encode_line((values, currency, sums): (Vec<String>, String, Sums)) -> v1::UsageLine {
+fn encode_report_row((values, currency, sums): (Vec<String>, String, Sums)) -> v1::UsageLine {
     let sums = SUMS
         .iter()
         .zip(sums)

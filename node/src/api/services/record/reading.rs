@@ -61,14 +61,16 @@ impl Selection {
                 None if user.is_some() => return Err(FieldError::new("as_user", "needs as_tenant").into()),
                 tenant => tenant.map(|tenant| (tenant, user)),
             };
-        let (caller_subject, led_tenants) = cx.read_with_permissions(|reach, _| {
-            if let Some((tenant, user)) = requested_subject.as_ref().filter(|_| reach.person().is_some()) {
-                reach.check_subject(tenant, user.as_ref())?;
+        let (caller_subject, led_tenants) = cx.read_with_permissions(|permissions, _| {
+            if let Some((tenant, user)) =
+                requested_subject.as_ref().filter(|_| permissions.person().is_some())
+            {
+                permissions.check_subject(tenant, user.as_ref())?;
             }
-            let leads = reach.person().is_some_and(|person| !person.leads.is_empty());
-            let led_tenants = leads.then(|| reach.led_tenants().into_iter().cloned().collect());
+            let leads = permissions.person().is_some_and(|person| !person.leads.is_empty());
+            let led_tenants = leads.then(|| permissions.led_tenants().into_iter().cloned().collect());
             Ok::<_, Failure>((
-                reach.own_subject().map(|(tenant, user)| (tenant.clone(), user.cloned())),
+                permissions.own_subject().map(|(tenant, user)| (tenant.clone(), user.cloned())),
                 led_tenants,
             ))
         })?;
@@ -79,8 +81,8 @@ impl Selection {
             let test = v1::usage_filter::Test::IsNot.into();
             filters.push(v1::UsageFilter { test, ..is("kind", [kind_name(v1::UsageKind::Event)]) });
         }
-        let teams = cx.read_with_permissions(|reach, _| {
-            reach.person().map(|person| person.teams.clone()).filter(|teams| teams.len() > 1)
+        let teams = cx.read_with_permissions(|permissions, _| {
+            permissions.person().map(|person| person.teams.clone()).filter(|teams| teams.len() > 1)
         });
         // A caller that leads no tenant reads only its own rows, in each of its teams.
         if let Some((tenant, user)) = caller_subject.as_ref().filter(|_| led_tenants.is_none()) {

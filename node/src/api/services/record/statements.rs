@@ -10,7 +10,7 @@ use holdfast_proto::Failure;
 use holdfast_proto::usage::{RowSummary, read_row, read_statement};
 use holdfast_proto::v1::UsageKind;
 
-use crate::api::services::places::StatementPlace;
+use crate::api::services::cursors::StatementCursor;
 use crate::api::{Context, access};
 use crate::limits::USAGE_STATEMENTS_MAX;
 use crate::usage::{Needle, RowsError, Scan};
@@ -25,11 +25,11 @@ pub(in crate::api) struct Statements {
 }
 
 impl Context {
-    /// The statements of the subject that `is_wanted` accepts. It gets each statement's position in the list.
+    /// The statements of the subject that `is_wanted` accepts. It gets each statement's cursor.
     pub(in crate::api) async fn statements(
         self: &Arc<Self>,
         (tenant, user, labels): (Option<TenantId>, Option<UserId>, Labels),
-        is_wanted: impl Fn(StatementPlace) -> bool + Send + 'static,
+        is_wanted: impl Fn(StatementCursor) -> bool + Send + 'static,
     ) -> Result<Statements, Failure> {
         self.read_record(access::tenant().as_ref(), move |cx, reader| {
             let subject = QuerySubject { tenant: tenant.as_ref(), user: user.as_ref(), labels: &labels };
@@ -60,11 +60,11 @@ impl Context {
                         &read_row(bytes, number, false)?.statement.unwrap_or_default(),
                         row.at_ms,
                     )?;
-                    let place = StatementPlace {
+                    let cursor = StatementCursor {
                         lineage: Arc::clone(&statement.lineage),
                         epoch_start_ms: statement.epoch_start_ms.unwrap_or(0),
                     };
-                    if is_wanted(place) {
+                    if is_wanted(cursor) {
                         draft.add(&statement);
                         draft.truncate(USAGE_STATEMENTS_MAX);
                     }
@@ -86,7 +86,7 @@ impl Context {
             }
 
             let mut found = cx.replica().read(|book| book.finish_statements(draft));
-            found.retain(|statement| is_wanted(StatementPlace::from_statement(statement)));
+            found.retain(|statement| is_wanted(StatementCursor::from_statement(statement)));
             Ok(Statements { revision, complete_from_ms, found })
         })
         .await

@@ -23,17 +23,17 @@ struct Hour {
     refused: BTreeMap<[String; 3], [i128; 1]>,
 }
 
-/// Adds `more` to the line with this key. If the hour has too many lines, the first two parts of a new key (the tenant,
-/// and the model or limit) are cleared, so that such keys share a line.
+/// Adds `more` to the sums with this key. If the hour has too many keys, the first two parts of a new key (the tenant,
+/// and the model or limit) are cleared, so that such keys share their sums.
 fn add<const K: usize, const N: usize>(
-    lines: &mut BTreeMap<[String; K], [i128; N]>,
+    by_key: &mut BTreeMap<[String; K], [i128; N]>,
     mut key: [String; K],
     more: [i128; N],
 ) {
-    if lines.len() >= TRAFFIC_ROWS_MAX && !lines.contains_key(&key) {
+    if by_key.len() >= TRAFFIC_ROWS_MAX && !by_key.contains_key(&key) {
         key[..2].fill(String::new());
     }
-    lines.entry(key).or_insert([0; N]).iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
+    by_key.entry(key).or_insert([0; N]).iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
 }
 
 impl Context {
@@ -86,15 +86,16 @@ fn add_rows(
     let end = reader.kept_between(0, first_ms - first_ms % TRAFFIC_HOUR_MS + TRAFFIC_KEPT_MS)?.end;
     let selector = Selector::new(&Vec::from_iter(tenant.map(|tenant| is("tenant", [tenant.as_str()]))))?;
     let by = ["hour", "kind", "tenant", "answered_model", "model", "limit", "reason"];
-    let mut lines = Lines::new(start..end, selector, Grouping::new(&by, "")?);
-    while lines.step(reader)? {}
-    add_lines(lines, hours);
+    let mut report = Lines::new(start..end, selector, Grouping::new(&by, "")?);
+    while report.step(reader)? {}
+    add_report(report, hours);
     Ok(end)
 }
 
-/// Adds each line to the refused or the answered requests of its hour. Its values are the columns that `add_rows` groups by.
-fn add_lines(lines: Lines, hours: &mut BTreeMap<u64, Hour>) {
-    for (values, _, sums) in lines.finish() {
+/// Adds each row of the report to the refused or the answered requests of its hour. Its values are the columns that
+/// `add_rows` groups by.
+fn add_report(report: Lines, hours: &mut BTreeMap<u64, Hour>) {
+    for (values, _, sums) in report.finish() {
         let Ok([hour, kind, tenant, answered_model, requested_model, limit, reason]) =
             <[String; 7]>::try_from(values)
         else {

@@ -98,9 +98,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stream_that_nobody_polls_frees_its_place_and_does_not_look_whole() {
-        let (place, freed) = tokio::sync::oneshot::channel::<()>();
-        let unread = end_when_unread(stream::repeat_with(move || Ok(place.is_closed())));
+    async fn a_stream_that_nobody_polls_frees_its_permit_and_does_not_look_whole() {
+        let (permit, freed) = tokio::sync::oneshot::channel::<()>();
+        let unread = end_when_unread(stream::repeat_with(move || Ok(permit.is_closed())));
         freed.await.unwrap_err();
         assert!(matches!(unread.collect::<Vec<_>>().await[..], [Ok(_), Err(_)]));
     }

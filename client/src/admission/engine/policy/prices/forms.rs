@@ -55,7 +55,7 @@ fn is_same_name(one: &[u8], other: &[u8]) -> bool {
     })
 }
 
-/// The beginning of the name, and the places after prefixes such as `openai/` and `us.anthropic.`.
+/// The beginning of the name, and the offsets after prefixes such as `openai/` and `us.anthropic.`.
 fn find_starts(name: &str) -> Vec<usize> {
     let mut after_prefixes: Vec<usize> = name.match_indices('/').map(|(at, _)| at + 1).collect();
     let mut start = after_prefixes.last().copied().unwrap_or(0);
@@ -72,7 +72,7 @@ fn find_starts(name: &str) -> Vec<usize> {
     std::iter::once(0).chain(last).collect()
 }
 
-/// The end of the name, and the places before its endings.
+/// The end of the name, and the offsets before its endings.
 fn find_ends(name: &str) -> Vec<usize> {
     let strip_ending = |end: &usize| {
         let (form, removed) = name.split_at(*end);

@@ -8,26 +8,26 @@ use holdfast_proto::v1;
 use crate::api::{Context, pages};
 use crate::limits::ANSWER_QUOTA_BYTES_MAX;
 
-/// A request for quota lines.
-pub(super) struct QuotaLinesRequest {
-    /// The request of a reserve. For other commands the reservation's receipt says which lines are meant.
+/// A request for quotas.
+pub(super) struct QuotaRequest {
+    /// The request of a reserve. For other commands the reservation's receipt says which quotas are meant.
     request: Option<Box<(Request, SentLabels)>>,
 }
 
-impl QuotaLinesRequest {
-    /// A request for the lines after `command`.
-    pub(crate) fn for_command(command: &Command) -> QuotaLinesRequest {
+impl QuotaRequest {
+    /// A request for the quotas after `command`.
+    pub(crate) fn for_command(command: &Command) -> QuotaRequest {
         let request = match command.plain() {
             Command::Reserve(reserve) => Some(Box::new((reserve.request.clone(), command.labels().clone()))),
             _ => None,
         };
-        QuotaLinesRequest { request }
+        QuotaRequest { request }
     }
 
-    /// The lines after the command was decided. Empty if the tenant is not known.
-    pub(crate) fn lines(&self, cx: &Context, answer: &Answer) -> Vec<v1::QuotaLine> {
+    /// The quotas after the command was decided. Empty if the tenant is not known.
+    pub(crate) fn read(&self, cx: &Context, answer: &Answer) -> Vec<v1::QuotaLine> {
         let now_ms = cx.now_ms();
-        let lines = match (self.request.as_deref(), answer) {
+        let quotas = match (self.request.as_deref(), answer) {
             (Some((request, labels)), _) => {
                 cx.replica().read(|book| book.quota_of_request_with(request, labels, now_ms))
             }
@@ -36,6 +36,7 @@ impl QuotaLinesRequest {
             }
             (None, _) => return Vec::new(),
         };
-        pages::take_first_entries(lines.iter().map(v1::QuotaLine::from), usize::MAX, ANSWER_QUOTA_BYTES_MAX).0
+        pages::take_first_entries(quotas.iter().map(v1::QuotaLine::from), usize::MAX, ANSWER_QUOTA_BYTES_MAX)
+            .0
     }
 }

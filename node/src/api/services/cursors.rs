@@ -1,5 +1,5 @@
 //! Encodes and parses the page cursors for lists of statements and of overrides. A cursor names the last entry of a
-//! page, its *place*. The caller gets it as text in `next`, and sends it back in `page.after`.
+//! page. The caller gets it as text in `next`, and sends it back in `page.after`.
 
 use std::sync::Arc;
 
@@ -55,20 +55,20 @@ fn read_names(tenant: &str, text: &str) -> Result<LineageId, FieldError> {
     .map_err(|_| invalid_cursor_error())
 }
 
-/// The place of a statement among those of its subject. Places have the order of the list.
+/// Names a statement among those of its subject. Cursors have the order of the list.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::api) struct StatementPlace {
+pub(in crate::api) struct StatementCursor {
     pub(super) lineage: Arc<LineageId>,
     pub(super) epoch_start_ms: u64,
 }
 
-impl StatementPlace {
-    pub(crate) fn from_statement(statement: &EpochStatement) -> StatementPlace {
+impl StatementCursor {
+    pub(crate) fn from_statement(statement: &EpochStatement) -> StatementCursor {
         let EpochStatement { lineage, epoch_start_ms, .. } = statement;
-        StatementPlace { lineage: Arc::clone(lineage), epoch_start_ms: *epoch_start_ms }
+        StatementCursor { lineage: Arc::clone(lineage), epoch_start_ms: *epoch_start_ms }
     }
 
-    /// The place as text, for `next`.
+    /// The cursor as text, for `next`.
     pub(crate) fn encode(statement: &v1::EpochStatement) -> String {
         format!(
             "{}\n{}",
@@ -77,11 +77,11 @@ impl StatementPlace {
         )
     }
 
-    /// The place in `page.after`, for statements of this tenant. `None`: the first page.
+    /// The cursor in `page.after`, for statements of this tenant. `None`: the first page.
     pub(crate) fn from_page(
         page: Option<&v1::Page>,
         tenant: Option<&TenantId>,
-    ) -> Result<Option<StatementPlace>, FieldError> {
+    ) -> Result<Option<StatementCursor>, FieldError> {
         let text = page.map(|page| page.after.as_str()).unwrap_or_default();
         if text.is_empty() {
             return Ok(None);
@@ -89,7 +89,7 @@ impl StatementPlace {
         let (epoch, names) = text.split_once('\n').ok_or_else(invalid_cursor_error)?;
         let lineage = read_names(tenant.map_or("", TenantId::as_str), names)?;
         let epoch_start_ms = epoch.parse().map_err(|_| invalid_cursor_error())?;
-        Ok(Some(StatementPlace { lineage: Arc::new(lineage), epoch_start_ms }))
+        Ok(Some(StatementCursor { lineage: Arc::new(lineage), epoch_start_ms }))
     }
 }
 
@@ -106,14 +106,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_reads_back_and_other_texts_are_refused() {
+    fn a_cursor_reads_back_and_other_texts_are_refused() {
         let tenant: TenantId = "acme".parse().unwrap();
         let read = |after: &str| {
             let page = v1::Page { after: after.to_owned(), entries_max: 0 };
-            StatementPlace::from_page(Some(&page), Some(&tenant))
+            StatementCursor::from_page(Some(&page), Some(&tenant))
         };
         assert_eq!(read(""), Ok(None));
-        assert_eq!(StatementPlace::from_page(None, Some(&tenant)), Ok(None));
+        assert_eq!(StatementCursor::from_page(None, Some(&tenant)), Ok(None));
         let mut random = StdRng::seed_from_u64(16_384);
         for _ in 0..1_000 {
             let mut name = || match random.random_range(0..3_u32) {
@@ -136,8 +136,8 @@ mod tests {
             let epoch_start_ms = random.random::<u64>();
             let subject = Some(v1::LimitSubject::from(&lineage));
             let wire = v1::EpochStatement { subject, epoch_start_ms, ..Default::default() };
-            let text = StatementPlace::encode(&wire);
-            assert_eq!(read(&text), Ok(Some(StatementPlace { lineage: Arc::new(lineage), epoch_start_ms })));
+            let text = StatementCursor::encode(&wire);
+            assert_eq!(read(&text), Ok(Some(StatementCursor { lineage: Arc::new(lineage), epoch_start_ms })));
 
             let cut: String = text.chars().take(random.random_range(0..text.chars().count())).collect();
             if cut.matches('\n').count() < 5 && !cut.is_empty() {

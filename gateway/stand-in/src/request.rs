@@ -18,7 +18,7 @@ const BYTES_PER_TOKEN: u64 = 4;
 
 /// A valid request.
 #[derive(Clone, Debug)]
-pub struct Ask {
+pub struct ModelRequest {
     /// All fields of the body.
     pub fields: Map<String, Value>,
     /// The requested model.
@@ -41,9 +41,13 @@ pub struct Ask {
     pub mark: u64,
 }
 
-impl Ask {
+impl ModelRequest {
     /// Reads the body. `default_orders` are the server's default orders, to which the orders of the request are added.
-    pub fn read(body: &[u8], endpoint: &Endpoint, default_orders: &Orders) -> Result<Ask, ProviderError> {
+    pub fn read(
+        body: &[u8],
+        endpoint: &Endpoint,
+        default_orders: &Orders,
+    ) -> Result<ModelRequest, ProviderError> {
         let prompt = endpoint.prompt;
         let fields: Map<String, Value> = serde_json::from_slice(body).map_err(|e| {
             ProviderError::new(StatusCode::BAD_REQUEST, format!("the body is not a JSON object: {e}"))
@@ -85,7 +89,7 @@ impl Ask {
         let include_usage = fields.get("stream_options").and_then(|options| options.get("include_usage"));
         let system_prompts = ["instructions", "system"].into_iter().filter_map(|name| fields.get(name));
         let counted_tokens = tokens_of(input) + system_prompts.map(tokens_of).sum::<u64>();
-        Ok(Ask {
+        Ok(ModelRequest {
             answered_model: crate::snapshots::name_in_answer(&model),
             model,
             max_tokens,
@@ -153,22 +157,26 @@ mod tests {
     use super::*;
     use crate::{chat, messages};
 
-    fn read(body: &str) -> Result<Ask, ProviderError> {
-        Ask::read(body.as_bytes(), &chat::ENDPOINT, &Orders::default())
+    fn read(body: &str) -> Result<ModelRequest, ProviderError> {
+        ModelRequest::read(body.as_bytes(), &chat::ENDPOINT, &Orders::default())
     }
 
     #[test]
     fn lengths_and_prompts_are_counted() {
-        let ask = read(r#"{"model":"m","messages":[{"role":"user","content":"12345678"}]}"#).unwrap();
-        assert_eq!((ask.completion_tokens(), ask.prompt_tokens, ask.choices), (TOKENS_DEFAULT, 3, 1));
-        let ask =
+        let request = read(r#"{"model":"m","messages":[{"role":"user","content":"12345678"}]}"#).unwrap();
+        assert_eq!(
+            (request.completion_tokens(), request.prompt_tokens, request.choices),
+            (TOKENS_DEFAULT, 3, 1)
+        );
+        let request =
             read(r#"{"model":"m","messages":[{"content":[1,2]}],"max_completion_tokens":7,"max_tokens":9}"#)
                 .unwrap();
-        assert_eq!((ask.completion_tokens(), ask.prompt_tokens), (7, 2));
-        let ask = read(r#"{"model":"m","messages":[],"max_tokens":7,"metadata":{"stand_in_tokens":"99"}}"#);
-        assert_eq!(ask.unwrap().completion_tokens(), 99, "an order overrides the request");
-        let ask = read(r#"{"model":"m","messages":[],"max_tokens":7.0,"n":2.0}"#).unwrap();
-        assert_eq!((ask.completion_tokens(), ask.choices), (7, 2));
+        assert_eq!((request.completion_tokens(), request.prompt_tokens), (7, 2));
+        let request =
+            read(r#"{"model":"m","messages":[],"max_tokens":7,"metadata":{"stand_in_tokens":"99"}}"#);
+        assert_eq!(request.unwrap().completion_tokens(), 99, "an order overrides the request");
+        let request = read(r#"{"model":"m","messages":[],"max_tokens":7.0,"n":2.0}"#).unwrap();
+        assert_eq!((request.completion_tokens(), request.choices), (7, 2));
     }
 
     #[test]
@@ -187,13 +195,13 @@ mod tests {
     }
     #[test]
     fn anthropic_asks_for_more() {
-        let read = |body: &str| Ask::read(body.as_bytes(), &messages::ENDPOINT, &Orders::default());
+        let read = |body: &str| ModelRequest::read(body.as_bytes(), &messages::ENDPOINT, &Orders::default());
         let system = r#""system":[{"type":"text","text":"12345678"}]"#;
-        let ask = read(&format!(r#"{{"model":"m","max_tokens":0,"messages":[],{system}}}"#)).unwrap();
-        assert_eq!((ask.completion_tokens(), ask.prompt_tokens), (0, 3));
+        let request = read(&format!(r#"{{"model":"m","max_tokens":0,"messages":[],{system}}}"#)).unwrap();
+        assert_eq!((request.completion_tokens(), request.prompt_tokens), (0, 3));
         for n in ["2", "0", "\"two\""] {
-            let ask = read(&format!(r#"{{"model":"m","max_tokens":1,"messages":[],"n":{n}}}"#));
-            assert_eq!(ask.unwrap().choices, 1, "it does not know n: {n}");
+            let request = read(&format!(r#"{{"model":"m","max_tokens":1,"messages":[],"n":{n}}}"#));
+            assert_eq!(request.unwrap().choices, 1, "it does not know n: {n}");
         }
         for (body, param) in [
             (r#"{"model":"m","messages":[]}"#, "max_tokens"),

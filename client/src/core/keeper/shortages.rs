@@ -10,7 +10,7 @@ use holdfast_proto::ledger::plan::Match;
 use crate::core::wallet::ShardSubject;
 use crate::limits::PLACES_SHORT_MAX;
 
-/// The subjects that share one balance of a limit: those that have all the values that the limit is keyed by.
+/// Names one balance of a limit. All subjects that have the values that the limit is keyed by share it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
     /// The tenant; `None` if the limit is global.
@@ -26,12 +26,12 @@ pub struct Place {
 impl Place {
     #[cfg(feature = "admission")]
     pub(crate) fn contains(&self, subject: &ShardSubject) -> bool {
-        Place::list_for_subject(subject).any(|place| place == *self)
+        Place::list_for_subject(subject).any(|balance| balance == *self)
     }
 
-    /// All places that a subject belongs to: every combination of its values.
+    /// All balances that a subject may count in: every combination of its values.
     fn list_for_subject(subject: &ShardSubject) -> impl Iterator<Item = Place> {
-        // Each of the four bits says whether the place includes one of the values.
+        // Each of the four bits says whether the balance is keyed by one of the values.
         (0..16u8).map(|keys| Place {
             tenant: (keys & 1 != 0).then(|| subject.tenant.clone()),
             route: (keys & 2 != 0).then(|| subject.route.clone()),
@@ -41,7 +41,7 @@ impl Place {
     }
 }
 
-/// The places where limits have refused lately.
+/// The balances of limits that have refused lately.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RecentShortages(BTreeMap<Place, Vec<Shortage>>);
 
@@ -54,15 +54,15 @@ struct Shortage {
 
 impl RecentShortages {
     /// Returns false if this shortage was known.
-    pub(super) fn add(&mut self, place: Place, matches: &Match, at_ms: u64) -> bool {
-        // If the map is full, forget the older half of the places.
-        if self.0.len() >= PLACES_SHORT_MAX && !self.0.contains_key(&place) {
+    pub(super) fn add(&mut self, balance: Place, matches: &Match, at_ms: u64) -> bool {
+        // If the map is full, forget the older half of the balances.
+        if self.0.len() >= PLACES_SHORT_MAX && !self.0.contains_key(&balance) {
             let last_ms = |shortages: &Vec<Shortage>| shortages.iter().map(|shortage| shortage.at_ms).max();
             let mut times: Vec<_> = self.0.values().map(last_ms).collect();
             let (_, median_ms, _) = times.select_nth_unstable(PLACES_SHORT_MAX / 2);
             self.0.retain(|_, shortages| last_ms(shortages) > *median_ms);
         }
-        let shortages = self.0.entry(place).or_default();
+        let shortages = self.0.entry(balance).or_default();
         if let Some(known) = shortages.iter_mut().find(|known| known.matches == *matches) {
             known.at_ms = at_ms;
             return false;
@@ -78,7 +78,10 @@ impl RecentShortages {
                 && shortage.matches.matches(&subject.request(Amounts::NONE))
         };
         !self.0.is_empty()
-            && Place::list_for_subject(subject).filter_map(|place| self.0.get(&place)).flatten().any(applies)
+            && Place::list_for_subject(subject)
+                .filter_map(|balance| self.0.get(&balance))
+                .flatten()
+                .any(applies)
     }
 
     /// Forgets refusals that are older than `after_ms`.

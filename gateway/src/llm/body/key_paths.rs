@@ -1,5 +1,5 @@
-//! Reads and replaces strings that are nested in the JSON body of a request, such as the names of models. A *place* is
-//! the path of keys that leads to such a string. All other bytes stay as the caller has written them.
+//! Reads and replaces strings that are nested in the JSON body of a request, such as the names of models. A `KeyPath`
+//! leads to such a string. All other bytes stay as the caller has written them.
 
 use std::collections::BTreeSet;
 
@@ -29,18 +29,18 @@ const OTHER_MODELS: [KeyPath; 8] = [
 ];
 
 impl Body {
-    /// Replaces each text at a place for which `change` gives a value. Returns whether there was one.
+    /// Replaces each text at a path for which `change` gives a value. Returns whether there was one.
     ///
     /// # Errors
     /// The first error of `change`. The body stays as it was.
     pub(crate) fn replace_at<E>(
         &mut self,
-        place: KeyPath,
+        path: KeyPath,
         mut change: impl FnMut(&str) -> Result<Option<Value>, E>,
     ) -> Result<bool, E> {
-        let Some(field) = place.first() else { return Ok(false) };
+        let Some(field) = path.first() else { return Ok(false) };
         let changed =
-            self.with_replaced(field, |visit| self.find_raw_values(place).for_each(visit), &mut change)?;
+            self.with_replaced(field, |visit| self.find_raw_values(path).for_each(visit), &mut change)?;
         Ok(changed.is_some_and(|changed| self.set_raw(field, changed)))
     }
 
@@ -89,7 +89,7 @@ impl Body {
         let in_other_cases =
             self.model_fields().filter(|field| *field != MODEL).filter_map(|field| self.raw(field));
         let raw_values =
-            OTHER_MODELS.iter().flat_map(|place| self.find_raw_values(place)).chain(in_other_cases);
+            OTHER_MODELS.iter().flat_map(|path| self.find_raw_values(path)).chain(in_other_cases);
         let mut models = BTreeSet::new();
         // Collect models until there are too many; `any` only serves to stop early. One of them may be the request's
         // own model, which does not count.
@@ -104,10 +104,10 @@ impl Body {
         self.fields().filter(|field| field.eq_ignore_ascii_case(MODEL))
     }
 
-    /// The values at a place, as parts of the text of its first field.
-    pub(crate) fn find_raw_values(&self, place: KeyPath) -> RawValues<'_> {
+    /// The values at a path, as parts of the text of its first field.
+    pub(crate) fn find_raw_values(&self, path: KeyPath) -> RawValues<'_> {
         let Some((field, keys, whole)) =
-            place.split_first().and_then(|(field, keys)| Some((field, keys, self.raw(field)?)))
+            path.split_first().and_then(|(field, keys)| Some((field, keys, self.raw(field)?)))
         else {
             return Box::new(std::iter::empty());
         };
@@ -134,8 +134,8 @@ impl Body {
         let renamed_fields: Vec<(String, &str)> = self.model_fields().filter_map(renamed).collect();
         renamed_fields.iter().for_each(|(field, model)| self.set(field, model));
         let rename = |model: &str| Ok::<_, ()>(new_name_of(model).map(Value::from));
-        // Each place is changed, so this must not stop at the first.
-        OTHER_MODELS.iter().filter(|place| self.replace_at(place, rename) == Ok(true)).count()
+        // Each path is changed, so this must not stop at the first.
+        OTHER_MODELS.iter().filter(|path| self.replace_at(path, rename) == Ok(true)).count()
             + renamed_fields.len()
             > 0
     }
@@ -214,16 +214,16 @@ mod tests {
     }
 
     #[test]
-    fn only_the_texts_at_a_place_change_in_any_json() {
-        let places: [KeyPath; 4] = [&["a"], &["a", "b"], &["a", "*", "b"], &["a", "*", "*"]];
+    fn only_the_texts_at_a_path_change_in_any_json() {
+        let paths: [KeyPath; 4] = [&["a"], &["a", "b"], &["a", "*", "b"], &["a", "*", "*"]];
         let (mut random, mut changes) = (ChaCha8Rng::seed_from_u64(236), 0);
         for _ in 0..2_000 {
             let value = json!({"a": any_value(&mut random, 2), "b": any_value(&mut random, 2)});
-            for place in places {
+            for path in paths {
                 let mut wanted = value.clone();
-                mark(&mut wanted, place);
+                mark(&mut wanted, path);
                 let mut body = Body::parse(&serde_json::to_vec_pretty(&value).unwrap()).unwrap();
-                let changed = body.replace_at(place, |text| Ok::<_, ()>(Some(format!("{text}!").into())));
+                let changed = body.replace_at(path, |text| Ok::<_, ()>(Some(format!("{text}!").into())));
                 assert_eq!(changed, Ok(wanted != value), "{value}");
                 assert_eq!(serde_json::from_slice::<Value>(&body.to_bytes()).unwrap(), wanted);
                 changes += u32::from(wanted != value);
