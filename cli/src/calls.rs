@@ -64,9 +64,10 @@ where
 /// Turns a call's error into a failure with its exit code. `what` names the command and its subject.
 pub fn failure(what: &str, error: CallError) -> Failure {
     let failure = convert_error(what, error);
-    match failure.problem.contains(NO_TLS) {
-        true => failure.advise("The members need TLS. Pass --cacert FILE or set HOLDFAST_CACERT."),
-        false => failure,
+    if failure.problem.contains(NO_TLS) {
+        failure.advise("The members need TLS. Pass --cacert FILE or set HOLDFAST_CACERT.")
+    } else {
+        failure
     }
 }
 

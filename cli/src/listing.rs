@@ -35,19 +35,24 @@ impl Listing {
         rows: impl IntoIterator<Item = [String; N]>,
     ) {
         let comma = if std::mem::take(&mut self.is_empty) { "" } else { "," };
-        match self.output.is_json() {
-            true => self.json += &escape_json_controls(&format!("{comma}{}", json::value(document()))),
-            false => rows.into_iter().for_each(|row| self.rows.add(row)),
+        if self.output.is_json() {
+            self.json += &escape_json_controls(&format!("{comma}{}", json::value(document())));
+        } else {
+            for row in rows {
+                self.rows.add(row);
+            }
         }
     }
 
     /// Ends a page. False: the reader closed its end, so stop.
     pub fn end_page(&mut self) -> Outcome<bool> {
-        match self.output.is_json() {
-            true if self.json.len() > WAITING_BYTES_MAX => write(&std::mem::take(&mut self.json)),
-            true => Ok(true),
-            false => self.output.show_one(&Value::Null, || self.rows.take_text()),
+        if !self.output.is_json() {
+            return self.output.show_one(&Value::Null, || self.rows.take_text());
         }
+        if self.json.len() > WAITING_BYTES_MAX {
+            return write(&std::mem::take(&mut self.json));
+        }
+        Ok(true)
     }
 
     /// Ends the list. `about` has the other fields of the JSON document. If the table is empty, prints only `nothing`. Otherwise

@@ -136,7 +136,9 @@ impl Rows {
         let widths: Vec<u16> =
             widths.map(|(width, column)| width.saturating_add(column.padding_width())).collect();
         self.widths.resize(widths.len(), 0);
-        self.widths.iter_mut().zip(widths).for_each(|(widest, width)| *widest = width.max(*widest));
+        for (widest, width) in self.widths.iter_mut().zip(widths) {
+            *widest = width.max(*widest);
+        }
         self.table = with_titles(self.table.header().cloned().unwrap_or_default());
         let at_least = |width: &u16| ColumnConstraint::LowerBoundary(Width::Fixed(*width));
         self.table.set_constraints(self.widths.iter().map(at_least));

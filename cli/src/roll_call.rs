@@ -72,10 +72,12 @@ impl RollCall {
         });
         let members = calls::run_concurrently(questions).await?;
         let refusal = members.iter().find_map(|reply| reply.answer.as_ref().err());
-        match refusal.filter(|_| members.iter().all(MemberReply::refuses)).cloned() {
-            Some(refusal) => Err(refusal),
-            None => Ok(RollCall { cluster_id: list.cluster_id, members }),
+        if let Some(refusal) = refusal
+            && members.iter().all(MemberReply::refuses)
+        {
+            return Err(refusal.clone());
         }
+        Ok(RollCall { cluster_id: list.cluster_id, members })
     }
 
     /// The answers of the members that gave one.

@@ -255,7 +255,9 @@ fn slack_hears_of_spending_raises_and_refusals_once_although_the_leader_is_kille
 
     let held = [(); 3].map(|()| reserve("web", "micros=3.2 USD").document());
     assert_eq!(held[2]["tier"], "DEGRADED_HEAVY");
-    held.iter().for_each(|held| drop(ask(&["release", held["id"].as_str().unwrap()]).document()));
+    for held in &held {
+        drop(ask(&["release", held["id"].as_str().unwrap()]).document());
+    }
     spend("micros=1 USD");
     assert_ne!(reserve("web", "micros=9.5 USD").code, 0, "too large for a budget with room");
     spend("micros=8.1 USD");
@@ -266,7 +268,9 @@ fn slack_hears_of_spending_raises_and_refusals_once_although_the_leader_is_kille
     let revision = || ask(&["quota", "web"]).document()["revision"].as_u64().unwrap();
     eventually("refusals make no entries", || {
         let before = revision();
-        (0..4).for_each(|_| assert_ne!(reserve("web", "micros=1 USD").code, 0));
+        for _ in 0..4 {
+            assert_ne!(reserve("web", "micros=1 USD").code, 0);
+        }
         (revision() == before).then_some(()).ok_or_else(String::new)
     });
 

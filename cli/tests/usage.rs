@@ -120,7 +120,9 @@ fn many_disputes_of_a_tenant_are_confirmed_by_their_number_or_voided_at_once() {
     let caller = caller(&node);
     let report = &format!("report beta --route chat --amount tokens=2000 {caller}");
     let sum = (0..20).find_map(|_| {
-        (0..8).for_each(|_| drop(ask(&node, report)));
+        for _ in 0..8 {
+            drop(ask(&node, report));
+        }
         let disputes = ask(&node, "disputed list")["disputes"].clone();
         disputes.as_array().unwrap().iter().find(|dispute| dispute["bookings"] != 1).cloned()
     });

@@ -40,7 +40,9 @@ fn wallet() -> Wallet {
     let mut wallet = Wallet::new(1);
     for tenant in 0..SHARDS_MAX {
         let mut allocated = Amounts::NONE;
-        Unit::ALL.into_iter().for_each(|unit| allocated.set(unit, Some(u64::MAX)));
+        for unit in Unit::ALL {
+            allocated.set(unit, Some(u64::MAX));
+        }
         let terms = Terms {
             id: ShardId(tenant as u128),
             subject: subject(tenant),
@@ -74,7 +76,9 @@ fn bench(criterion: &mut Criterion) {
                 let began = Instant::now();
                 runs.extend((0..count).map(|at| admit(&mut open, at)));
                 took += began.elapsed();
-                runs.into_iter().for_each(|run| open.release(run).expect("a release"));
+                for run in runs {
+                    open.release(run).expect("a release");
+                }
             }
             // Only `expire` forgets the holds.
             open.expire(u64::MAX);

@@ -568,7 +568,10 @@ impl Core {
         let members = pinned.map_or_else(|| self.router.members(), |peer| vec![peer.address().to_owned()]);
         let Some(mut refusal) = self.router.connecting().tls_refusals.list_for_members(&members).pop() else {
             let has_leader = pinned.is_none() && !matches!(last.reason, NoLeader | NoQuorum);
-            let refusal = self.router.connecting().recent_tunnel_refusal().filter(|_| has_leader);
+            if !has_leader {
+                return error;
+            }
+            let refusal = self.router.connecting().recent_tunnel_refusal();
             return refusal.map_or(error, CallError::Unavailable);
         };
         refusal.message = format!("{}; the last attempt: {}", refusal.message, last.message);

@@ -184,10 +184,12 @@ async fn a_settlement_without_an_answer_is_repeated() {
     let mut is_lost = false;
     loop {
         let received = member.next().await;
-        match received.is_release() {
-            true if is_lost => return,
-            true => received.refuse(is_started()).await,
-            false => is_lost = true,
+        if !received.is_release() {
+            is_lost = true;
+        } else if is_lost {
+            return;
+        } else {
+            received.refuse(is_started()).await;
         }
     }
 }

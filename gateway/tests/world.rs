@@ -153,9 +153,8 @@ impl World {
         receipts: Option<Arc<dyn OperationReceipts>>,
     ) -> Option<RunningGateway> {
         let entry = RunningGateway::start(runtime, config, receipts).await;
-        let is_ready = eventually("the gateway is ready", async || match entry.has_ended() {
-            true => Some(false),
-            false => entry.is_ready().await.then_some(true),
+        let is_ready = eventually("the gateway is ready", async || {
+            if entry.has_ended() { Some(false) } else { entry.is_ready().await.then_some(true) }
         });
         is_ready.await.then_some(entry)
     }

@@ -51,9 +51,10 @@ struct Load {
 impl Load {
     /// With `by_label`, the narrowest limits are keyed by a label and not by the user.
     fn new(accounts: usize, by_label: bool) -> Load {
-        let document = match by_label {
-            true => PLAN.replace("tenant+user", "tenant+run") + "labels: { run: { from: caller, idle: 1h } }",
-            false => PLAN.to_owned(),
+        let document = if by_label {
+            PLAN.replace("tenant+user", "tenant+run") + "labels: { run: { from: caller, idle: 1h } }"
+        } else {
+            PLAN.to_owned()
         };
         let mut load = Load {
             book: Book::new(),

@@ -96,7 +96,9 @@ fn renew(criterion: &mut Criterion) {
         load.apply(&[Command::RegisterGateway(register)]);
     }
     let renewals: Vec<_> = (0..GATEWAYS).map(|gateway| renewal(gateway, since_ms)).collect();
-    renewals.iter().for_each(|renewal| load.apply(renewal));
+    for renewal in &renewals {
+        load.apply(renewal);
+    }
 
     let mut turns = renewals.iter().cycle();
     let mut group = criterion.benchmark_group("emergency shards");

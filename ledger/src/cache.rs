@@ -13,7 +13,9 @@ pub fn prefetch<T: ?Sized>(value: &T) {
     let first = std::ptr::from_ref(value).cast::<u8>();
     let bytes = size_of_val(value);
     let prefetch_at = |offset: usize| branches::prefetch_read_data::<u8, 0>(first.wrapping_add(offset));
-    (0..bytes.div_ceil(CACHE_LINE_BYTES)).for_each(|number| prefetch_at(number.times(CACHE_LINE_BYTES)));
+    for number in 0..bytes.div_ceil(CACHE_LINE_BYTES) {
+        prefetch_at(number.times(CACHE_LINE_BYTES));
+    }
     // A value need not begin where a cache line begins.
     prefetch_at(bytes.saturating_sub(1));
 }

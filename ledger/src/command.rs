@@ -260,14 +260,18 @@ impl Request {
                 bytes.extend_from_slice(&amount.to_le_bytes());
             }
         };
-        Unit::ALL.iter().for_each(|unit| put_number(amounts.get(*unit)));
+        for unit in &Unit::ALL {
+            put_number(amounts.get(*unit));
+        }
         put_number(self.hold_ttl_ms);
         if self.amounts_least() != amounts {
             // Written last, and only if there is a minimum below the requested amount, so that other requests keep
             // their digest. The bytes before it have a known end.
             let lower_minimum =
                 |unit: &Unit| self.minimum.get(*unit).filter(|least| amounts.get(*unit) != Some(*least));
-            Unit::ALL.iter().for_each(|unit| put_number(lower_minimum(unit)));
+            for unit in &Unit::ALL {
+                put_number(lower_minimum(unit));
+            }
         }
 
         // On processors without instructions for SHA-256, ring is faster than sha2.

@@ -484,7 +484,9 @@ mod tests {
             let EntryWork { timers, plain_rows, drops, generations } = EntryWork::under(rules_version);
             [timers, plain_rows, drops, generations]
         };
-        (1..=6).for_each(|rules_version| assert_eq!(work(rules_version), [4_096, 4_096, 8_192, 131_072]));
+        for rules_version in 1..=6 {
+            assert_eq!(work(rules_version), [4_096, 4_096, 8_192, 131_072]);
+        }
         assert_eq!(work(7), [512, 2_048, 256, 16_384]);
         assert_eq!(work(8), [256, 2_048, 128, 16_384]);
         assert_eq!(work(9), [256, 2_048, 128, 8_192]);

@@ -72,8 +72,12 @@ fn remaining(rules_version: u32, rules: &[(u64, &str)], at_ms: u64, publishes: u
             "  watched: {{ scope: tenant, unit: tokens, {rule} }}\n  other: {{ scope: tenant, unit: slots, concurrency: {other} }}\n"
         )
     };
-    rules.iter().for_each(|(at_ms, rule)| ledger.publish(*at_ms, &limits(rule, 1)));
-    (0..publishes).for_each(|number| ledger.publish(at_ms, &limits(rules.last().unwrap().1, number + 2)));
+    for (at_ms, rule) in rules.iter() {
+        ledger.publish(*at_ms, &limits(rule, 1));
+    }
+    for number in 0..publishes {
+        ledger.publish(at_ms, &limits(rules.last().unwrap().1, number + 2));
+    }
     let lines = ledger.book.quota(&"idle".parse().unwrap(), None, BEGIN_MS + at_ms);
     lines.iter().find(|line| line.limit.as_str() == "watched").unwrap().remaining.unwrap()
 }

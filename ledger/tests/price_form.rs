@@ -98,7 +98,9 @@ fn the_bills_of_several_models_add_up() {
         };
         let (mut whole, others) = (part(), [part(), part()]);
         let sum = whole.cost() + others[0].cost() + others[1].cost();
-        others.into_iter().for_each(|other| whole.add(other, "other"));
+        for other in others {
+            whole.add(other, "other");
+        }
         assert!((sum.saturating_sub(2)..=sum).contains(&whole.cost()), "{whole:?} {sum}");
         assert!(whole.items.iter().filter(|item| item.name == "input").count() <= 1);
     }

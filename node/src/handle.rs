@@ -138,10 +138,8 @@ impl<R: AsyncRuntime> NodeHandle<R> {
             |index: &usize| refused.binary_search_by_key(index, |(refused_index, _)| *refused_index).is_err();
         let remaining: Vec<_> =
             (0..commands.len()).filter(is_not_refused).map(|index| commands[index].clone()).collect();
-        let proposed = match remaining.is_empty() {
-            true => None,
-            false => Some(self.propose(&remaining, deadline).await),
-        };
+        let proposed =
+            if remaining.is_empty() { None } else { Some(self.propose(&remaining, deadline).await) };
         Decision { refused, proposed }
     }
 
@@ -213,20 +211,20 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     async fn refuse(&self, commands: &[Command], deadline: R::Instant) -> Vec<(usize, Refused)> {
         let refuser = self.inner.proposer.refuser();
         let suspects = refuser.find_refusal_candidates(commands);
-        let find_refusals = |indexes: &[usize]| match self.inner.leadership.may_stamp() {
+        if suspects.is_empty() {
+            return Vec::new();
+        }
+        let find_refusals = |indexes: &[usize]| {
             // Refusals depend on the time, and this node may not know it.
-            false => Vec::new(),
-            true => {
-                let at_ms = self.now_ms();
-                self.replica().read(|book| refuser.refuse(book, commands, indexes, at_ms))
+            if !self.inner.leadership.may_stamp() {
+                return Vec::new();
             }
+            let at_ms = self.now_ms();
+            self.replica().read(|book| refuser.refuse(book, commands, indexes, at_ms))
         };
         // The first check reads the book without a read barrier, so that commands that will pass do not wait for a
         // quorum. Only the second check, after the barrier, can refuse.
-        let likely: Vec<usize> = match suspects.is_empty() {
-            true => return Vec::new(),
-            false => find_refusals(&suspects).into_iter().map(|(index, _)| index).collect(),
-        };
+        let likely: Vec<usize> = find_refusals(&suspects).into_iter().map(|(index, _)| index).collect();
         if likely.is_empty() || self.read_barrier(deadline).await.is_err() {
             return Vec::new();
         }

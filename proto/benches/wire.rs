@@ -134,7 +134,9 @@ fn wire(c: &mut Criterion) {
             });
         });
         let mut fast = Vec::new();
-        commands.iter().for_each(|command| put_command(&mut fast, &Head::default(), by_ref(command)));
+        for command in &commands {
+            put_command(&mut fast, &Head::default(), by_ref(command));
+        }
         group.bench_function(format!("{name}: fast wire to command"), |b| {
             b.iter(|| {
                 let parts = split(black_box(&fast)).expect("valid bytes");

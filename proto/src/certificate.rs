@@ -154,7 +154,9 @@ impl ByteWriter {
     }
 
     fn put_fence(&mut self, Fence { term, index, position }: Fence) {
-        [term, index, u64::from(position)].into_iter().for_each(|number| self.put_number(number));
+        for number in [term, index, u64::from(position)] {
+            self.put_number(number);
+        }
     }
 
     fn put_optional<T>(&mut self, value: Option<&T>, put: impl FnOnce(&mut Self, &T)) {

@@ -32,12 +32,12 @@ pub fn wait_ms<'a>(
     };
     let refused_by_holds =
         failure.facts.rejection.as_ref().filter(|rejection| rejection.reason == Reason::Held);
-    match refused_by_holds
-        .is_some_and(|rejection| !rows.any(|row| row.limit_id != rejection.limit.as_str() && is_spent(row)))
-    {
-        true => Some(failure.facts.retry_after_ms.unwrap_or(u64::MAX).min(HELD_WAIT_MS_MAX)),
-        false => failure.facts.retry_after_ms,
+    let waits_only_for_holds = refused_by_holds
+        .is_some_and(|rejection| !rows.any(|row| row.limit_id != rejection.limit.as_str() && is_spent(row)));
+    if waits_only_for_holds {
+        return Some(failure.facts.retry_after_ms.unwrap_or(u64::MAX).min(HELD_WAIT_MS_MAX));
     }
+    failure.facts.retry_after_ms
 }
 
 /// What the quota rows of one subject are sorted by.
@@ -158,7 +158,9 @@ pub fn add_price(plan: &Plan, request: &mut Request, prompt: u64) -> bool {
 #[doc(hidden)]
 pub fn add_cost(plan: &Plan, request: &mut Request, price: Option<&Price>, prompt: u64) -> bool {
     let counts_money = plan.limits_for(request).any(|limit| limit.unit == Unit::Micros);
-    let price = price.filter(|_| counts_money && request.amounts.get(Unit::Micros).is_none());
+    if !counts_money || request.amounts.get(Unit::Micros).is_some() {
+        return false;
+    }
     let (Some(tokens), Some(price)) = (request.amounts.get(Unit::Tokens), price) else { return false };
     let cost = |tokens: u64| {
         let input = prompt.min(tokens);

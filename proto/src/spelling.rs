@@ -27,9 +27,10 @@ impl Spelling {
 
     /// The user in this spelling.
     pub fn user(self, user: UserId) -> UserId {
-        match self.changes(user.as_str()) {
-            true => UserId::new(user.as_str().to_ascii_lowercase()).unwrap_or(user),
-            false => user,
+        if self.changes(user.as_str()) {
+            UserId::new(user.as_str().to_ascii_lowercase()).unwrap_or(user)
+        } else {
+            user
         }
     }
 

@@ -111,7 +111,9 @@ fn commands_have_the_bytes_of_the_generated_code() {
             (head(random, &command), command)
         });
         let mut message = Vec::new();
-        commands.iter().for_each(|(head, command)| put_command(&mut message, head, by_ref(command)));
+        for (head, command) in &commands {
+            put_command(&mut message, head, by_ref(command));
+        }
         let expected = v1::FastRequest {
             commands: commands.iter().map(|(head, command)| generated(head, command)).collect(),
         };
@@ -194,7 +196,9 @@ fn damage_is_never_read_as_something_else() {
     for _ in 0..300 {
         let command = random.batched();
         let bytes = generated(&head(&mut random, &command), &command).encode_to_vec();
-        (0..bytes.len()).for_each(|offset| check(&bytes[..offset], offset));
+        for offset in 0..bytes.len() {
+            check(&bytes[..offset], offset);
+        }
         for offset in 0..bytes.len() {
             let mut flipped = bytes.clone();
             flipped[offset] ^= 1 << (offset % 8);

@@ -102,12 +102,15 @@ async fn drive(load: Load, target: Target, mut gateway: Connection, tally: Arc<M
             let mut tally = tally.lock();
             if load.counts(begun) {
                 tally.record_latency(begun.elapsed());
-                answer.err().into_iter().for_each(|kind| tally.count_error(kind));
+                if let Err(kind) = answer {
+                    tally.count_error(kind);
+                }
             }
             // The rates count each chat that ends in the measured time, even if it began during the warm-up. Otherwise
             // long chats would seem to be fewer, and to take more CPU time.
-            if let Some(answer_bytes) =
-                answer.ok().filter(|_| load.counts(Instant::now()) && load.is_in_time())
+            if let Ok(answer_bytes) = answer
+                && load.counts(Instant::now())
+                && load.is_in_time()
             {
                 tally.operations += 1;
                 tally.rounds += 1;

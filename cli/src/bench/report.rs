@@ -48,8 +48,11 @@ impl Report {
 
     /// CPU milliseconds for a million bytes of requests and answers, by process. Empty unless the callers send chats.
     fn cpu_ms_per_mb(&self) -> BTreeMap<&str, f64> {
+        if self.tally.bytes == 0 {
+            return BTreeMap::new();
+        }
         let bytes_per_op = self.tally.bytes as f64 / self.tally.operations.max(1) as f64;
-        let processes = self.cpu_us_per_op.iter().filter(|_| self.tally.bytes > 0);
+        let processes = self.cpu_us_per_op.iter();
         processes.map(|(name, us)| (name.as_str(), round_for_report(us * 1_000.0 / bytes_per_op))).collect()
     }
 

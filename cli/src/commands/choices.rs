@@ -20,9 +20,10 @@ pub async fn advise_on_adjustment(client: &Client, subject: &LineageId) -> Optio
     let has_labels = subject.has_labels();
     let similar_limits =
         limits(&plan, |limit| limit.scope.level == level && limit.labels.is_empty() != has_labels);
-    Some(match has_labels {
-        true => format!("Limits of such subjects: {similar_limits}."),
-        false => format!("Limits of the {} level: {similar_limits}.", level.as_str()),
+    Some(if has_labels {
+        format!("Limits of such subjects: {similar_limits}.")
+    } else {
+        format!("Limits of the {} level: {similar_limits}.", level.as_str())
     })
 }
 
@@ -56,9 +57,10 @@ fn options(limit: &Limit) -> String {
     let keys = keys.into_iter().filter(|(_, wanted)| *wanted).map(|(option, _)| option.to_owned());
     let wanted: Vec<String> =
         keys.chain(limit.labels.iter().map(|name| format!("--label {name}=VALUE"))).collect();
-    match wanted.is_empty() {
-        true => "This limit is for everybody together: name no tenant.".to_owned(),
-        false => format!("Name the subject of this limit with {}.", wanted.join(", ")),
+    if wanted.is_empty() {
+        "This limit is for everybody together: name no tenant.".to_owned()
+    } else {
+        format!("Name the subject of this limit with {}.", wanted.join(", "))
     }
 }
 

@@ -29,10 +29,7 @@ pub async fn read_plan_if_needed<'a>(
     client: &Client,
     mut typed: impl Iterator<Item = &'a Amount>,
 ) -> Outcome<Option<Plan>> {
-    match typed.any(Amount::is_money) {
-        true => read_active_plan(client).await.map(Some),
-        false => Ok(None),
-    }
+    if typed.any(Amount::is_money) { read_active_plan(client).await.map(Some) } else { Ok(None) }
 }
 
 /// Converts an amount from the command line to a number in the limit's unit. `plan` comes from `read_plan_if_needed`.
@@ -90,7 +87,9 @@ pub async fn load_currency_format(settings: &Settings, client: &Client) -> Money
 /// Warns on standard error about amounts of a money limit where the user probably forgot the currency. `money` comes
 /// from `load_table_format`.
 pub fn warn_of_missing_currency<'a>(money: &Money, limit: &LimitId, typed: impl Iterator<Item = &'a Amount>) {
-    list_currency_warnings(money, limit, typed).iter().for_each(|warning| eprintln!("note: {warning}"));
+    for warning in list_currency_warnings(money, limit, typed) {
+        eprintln!("note: {warning}");
+    }
 }
 
 /// The warnings that `warn_of_missing_currency` prints.

@@ -28,6 +28,8 @@ pub fn add_to_document(result: impl Serialize, warnings: &[String]) -> Map<Strin
 /// Writes the warnings to standard error, unless the output is JSON.
 pub fn write(settings: &Settings, warnings: &[String]) {
     if !settings.output.is_json() {
-        warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        for warning in warnings {
+            eprintln!("warning: {warning}");
+        }
     }
 }

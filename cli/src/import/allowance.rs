@@ -166,9 +166,10 @@ fn read_model_entries<'a>(
     let mut entries = Vec::new();
     for Entry { key: model, node, .. } in models.entries().iter().filter(|entry| !entry.node.is_null()) {
         let path = format!("{path}.{key}.{model}");
-        match model.parse::<ModelName>().is_ok() && !model.contains('*') {
-            true => entries.push((model.as_str(), node, path)),
-            false => notes.add(&node.at, path, "is left out: it needs the whole name of one model"),
+        if model.parse::<ModelName>().is_ok() && !model.contains('*') {
+            entries.push((model.as_str(), node, path));
+        } else {
+            notes.add(&node.at, path, "is left out: it needs the whole name of one model");
         }
     }
     entries

@@ -19,12 +19,13 @@ pub fn parse_money(text: &str) -> Option<(u64, bool)> {
 /// Parses a whole number, which may be written as `60.0`. Returns `None` for any other text.
 pub fn parse_integer(text: &str) -> Option<u64> {
     let text = normalize_number(text);
-    match is_digits(&text) {
-        true => text.parse().ok(),
-        false => Decimal::parse(&text)?
+    if is_digits(&text) {
+        text.parse().ok()
+    } else {
+        Decimal::parse(&text)?
             .scale_and_round_up(0)
             .filter(|(_, is_changed)| !is_changed)
-            .map(|(number, _)| number),
+            .map(|(number, _)| number)
     }
 }
 

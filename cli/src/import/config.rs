@@ -178,11 +178,10 @@ fn read_settings(settings: &Node, inventory: &mut Inventory, notes: &mut Notes) 
 fn read_reset_time(settings: &Node, inventory: &mut Inventory, notes: &mut Notes) {
     if let Some(zone) = settings.get("timezone") {
         let name = zone.text().unwrap_or_default();
-        match jiff::tz::TimeZone::get(name).is_ok() {
-            true => inventory.zone = Some(name.to_owned()).filter(|name| name != "UTC"),
-            false => {
-                notes.add(&zone.at, setting_path("timezone"), "is not a time zone; budgets reset in UTC")
-            }
+        if jiff::tz::TimeZone::get(name).is_ok() {
+            inventory.zone = Some(name.to_owned()).filter(|name| name != "UTC");
+        } else {
+            notes.add(&zone.at, setting_path("timezone"), "is not a time zone; budgets reset in UTC");
         }
     }
     let is_midnight = |text: &str| text.chars().all(|c| matches!(c, '0' | ':'));
@@ -351,7 +350,9 @@ fn read_router(router: &Node, inventory: &mut Inventory, notes: &mut Notes) {
         || router.get_text("routing_strategy").is_some_and(|strategy| strategy.starts_with("usage-based"));
     let is_rate = |(kind, _): &(&LimitKind, &Quota)| matches!(kind, LimitKind::Minute(_) | LimitKind::Day(_));
     let first_rate = inventory.models.iter().flat_map(|group| group.budget.iter().find(is_rate)).next();
-    if let Some((_, quota)) = first_rate.filter(|_| !is_enforced) {
+    if let Some((_, quota)) = first_rate
+        && !is_enforced
+    {
         let text =
             "rates of models: LiteLLM only chooses deployments by them, and this plan refuses what is beyond";
         notes.add(&quota.at, "model_list", text);

@@ -55,14 +55,16 @@ pub fn load(path: &Path, read: &dyn Fn(&Path) -> Outcome<String>, notes: &mut No
         let included = parse(&text, &one_line(&name).into(), notes)?;
         pending.extend(list_includes(&included, &included_path, notes));
         if let Value::Map(more) = included.value {
-            more.into_iter().for_each(|entry| merge(&mut fields, entry, notes));
+            for entry in more {
+                merge(&mut fields, entry, notes);
+            }
         }
     }
     let root = Node::new(at, Value::Map(fields));
-    match config::is_config(&root) {
-        true => Ok(root),
-        false => Err(invalid_document(&root.at, "has no model_list and no settings of LiteLLM's proxy")),
+    if !config::is_config(&root) {
+        return Err(invalid_document(&root.at, "has no model_list and no settings of LiteLLM's proxy"));
     }
+    Ok(root)
 }
 
 /// Reads one file as LiteLLM does. Notes keys that are there twice.

@@ -51,11 +51,15 @@ pub fn choose(inventory: &mut Inventory, notes: &mut Notes) -> Vec<Limit> {
     let scopes = ("tenant+key", "tenant+key+model");
     limits.extend(build_model_limits(EACH_KEY, scopes, &inventory.models, |group| &group.key_defaults));
     let unshared_count = limits.len();
-    without_label.into_iter().for_each(|shared| add_shared_budget(shared, &mut limits, notes));
+    for shared in without_label {
+        add_shared_budget(shared, &mut limits, notes);
+    }
     // Move the shared budgets that were just added to the front. If there are too many limits, those at the end are
     // dropped.
     limits.rotate_left(unshared_count);
-    by_label.into_iter().for_each(|shared| add_shared_budget(shared, &mut limits, notes));
+    for shared in by_label {
+        add_shared_budget(shared, &mut limits, notes);
+    }
     for limit in limits.split_off(limits.len().min(LIMITS_PER_PLAN_MAX)) {
         let text = format!("is left out: a plan has at most {LIMITS_PER_PLAN_MAX} limits");
         notes.add(&limit.at, limit.id, text);
@@ -117,19 +121,22 @@ fn build_level_limits(inventory: &Inventory) -> Vec<Limit> {
         (Level::EndUser, &inventory.end_user_defaults),
     ];
     for (level, budget) in defaults {
-        budget.iter().for_each(|(kind, quota)| add(level, false, kind, quota, true));
+        for (kind, quota) in budget.iter() {
+            add(level, false, kind, quota, true);
+        }
     }
     for tenant in inventory.tenants.values() {
-        tenant.own.all_models.iter().for_each(|(kind, quota)| add(Level::Tenant, false, kind, quota, false));
+        for (kind, quota) in &tenant.own.all_models {
+            add(Level::Tenant, false, kind, quota, false);
+        }
         let users = tenant.users.values().flat_map(|user| &user.own.all_models);
-        tenant
-            .user_defaults
-            .all_models
-            .iter()
-            .chain(users)
-            .for_each(|(kind, quota)| add(Level::User, false, kind, quota, false));
+        for (kind, quota) in tenant.user_defaults.all_models.iter().chain(users) {
+            add(Level::User, false, kind, quota, false);
+        }
     }
-    inventory.rows.iter().for_each(|row| add(row.level, row.model.is_some(), &row.kind, &row.quota, false));
+    for row in &inventory.rows {
+        add(row.level, row.model.is_some(), &row.kind, &row.quota, false);
+    }
     limits.into_values().collect()
 }
 

@@ -152,7 +152,9 @@ fn read_deployment(
         prices.extend(pattern_for(name).zip(price));
     }
     if let Some(region) = address.region().or(params.get_text("vertex_location")) {
-        prices.iter_mut().for_each(|(_, model)| model.move_to(region));
+        for (_, model) in prices.iter_mut() {
+            model.move_to(region);
+        }
     }
 
     let names = names_at_provider(name, name_at_provider(model, &provider), &listed);
@@ -304,9 +306,9 @@ fn combine_deployments(
     let mut prices: BTreeMap<String, Price> = BTreeMap::new();
     let is_priced = deployments.iter().any(|deployment| !deployment.prices.is_empty());
     for deployment in deployments {
-        deployment.key_defaults.iter().for_each(|(kind, quota)| {
-            budget::insert_stricter(&mut key_defaults, kind.clone(), quota.clone())
-        });
+        for (kind, quota) in &deployment.key_defaults {
+            budget::insert_stricter(&mut key_defaults, kind.clone(), quota.clone());
+        }
         if is_priced && deployment.prices.is_empty() {
             notes.add(
                 &deployment.at,

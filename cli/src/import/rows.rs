@@ -75,11 +75,14 @@ impl Level {
 
 impl Row {
     fn user(&self) -> Option<&str> {
-        self.name.as_deref().filter(|_| self.level == Level::User)
+        if self.level == Level::User { self.name.as_deref() } else { None }
     }
 
     fn label(&self) -> Option<(&str, &str)> {
-        self.name.as_deref().filter(|_| self.level != Level::User).map(|value| (self.level.name(), value))
+        if self.level == Level::User {
+            return None;
+        }
+        Some((self.level.name(), self.name.as_deref()?))
     }
 
     /// Its subject, as options of a command.

@@ -38,7 +38,7 @@ impl Setting for Node {
     }
 
     fn text(&self) -> Option<&str> {
-        self.scalar().filter(|_| !self.is_null())
+        if self.is_null() { None } else { self.scalar() }
     }
 
     fn get(&self, key: &str) -> Option<&Node> {

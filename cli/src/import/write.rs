@@ -61,10 +61,12 @@ fn render_prices(inventory: &Inventory, limits: &[Limit], notes: &mut Notes) -> 
     if lines.is_empty() && !has_money {
         return String::new();
     }
-    let cost = match lines.is_empty() {
-        _ if inventory.is_price_needed => "it is refused",
-        true => "it costs nothing",
-        false => "it costs as much as the dearest model",
+    let cost = if inventory.is_price_needed {
+        "it is refused"
+    } else if lines.is_empty() {
+        "it costs nothing"
+    } else {
+        "it costs as much as the dearest model"
     };
     note_unpriced(&inventory.models, cost, notes);
     let left_out = lines.len().saturating_sub(PRICES_PER_PLAN_MAX);
@@ -193,7 +195,9 @@ fn render_tenants(inventory: &Inventory, limits: &[Limit]) -> String {
         }
         if !amounts.is_empty() {
             record += "    limits:\n";
-            amounts.iter().for_each(|line| record += &format!("      {line}\n"));
+            for line in &amounts {
+                record += &format!("      {line}\n");
+            }
         }
         if !users.is_empty() {
             record += &format!("    users:\n{users}");

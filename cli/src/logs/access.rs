@@ -72,7 +72,9 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for AccessLog {
         let Some(SpanStart(began)) = span.extensions_mut().remove() else { return };
         update_stage(&id, &cx, |stage| stage.took += began.elapsed());
         let stages = span.extensions_mut().remove::<Stages>();
-        stages.iter().for_each(Stages::write);
+        if let Some(stages) = stages {
+            stages.write();
+        }
     }
 }
 

@@ -56,7 +56,9 @@ impl Drop for FlushGuard {
     fn drop(&mut self) {
         // The end of the export may log.
         drop(self.export.take());
-        self.backlog.iter().for_each(Backlog::finish);
+        if let Some(backlog) = &self.backlog {
+            backlog.finish();
+        }
     }
 }
 
@@ -144,7 +146,9 @@ pub fn log_to_stderr(
             std::process::abort();
         }));
     }
-    export.iter().for_each(Export::announce);
+    if let Some(export) = &export {
+        export.announce();
+    }
     export_error.inspect(|why| tracing::warn!("the gateway exports no traces: {why}"));
     Ok((LogLevel { handle, fixed }, FlushGuard { export, backlog }))
 }

@@ -21,9 +21,10 @@ const WINDOW: Duration = Duration::from_secs(60);
 pub fn with_quiet_raft(filter: &str) -> String {
     let mut directives = filter.split(',').map(str::trim).filter(|directive| !directive.is_empty());
     let has_global_level = directives.any(|one| !one.contains('=') && !one.eq_ignore_ascii_case("off"));
-    match has_global_level && !filter.contains("openraft") {
-        true => format!("{filter},openraft=off"),
-        false => filter.to_owned(),
+    if has_global_level && !filter.contains("openraft") {
+        format!("{filter},openraft=off")
+    } else {
+        filter.to_owned()
     }
 }
 

@@ -30,10 +30,10 @@ pub fn check_pattern(text: &str) -> Result<String, String> {
     if text.is_empty() {
         return Err("is empty".into());
     }
-    match text.strip_suffix('*').unwrap_or(text).contains('*') {
-        true => Err("has a * before its end".into()),
-        false => Ok(text.to_owned()),
+    if text.strip_suffix('*').unwrap_or(text).contains('*') {
+        return Err("has a * before its end".into());
     }
+    Ok(text.to_owned())
 }
 
 impl Choice {

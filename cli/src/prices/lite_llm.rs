@@ -57,7 +57,7 @@ pub fn read(entries: &Fields<'_>, reader: &mut Reader) -> Vec<Model> {
         let provider = text_field("litellm_provider");
         let mode = text_field("mode");
         let name = without_provider(key, &provider);
-        let variant = pictures::parse_variant(name).filter(|_| PICTURES.contains(&mode.as_str()));
+        let variant = if PICTURES.contains(&mode.as_str()) { pictures::parse_variant(name) } else { None };
         let name = variant.as_ref().map_or(name, |variant| without_provider(variant.model, &provider));
         if !reader.wants(&provider, name) {
             continue;
@@ -72,8 +72,9 @@ pub fn read(entries: &Fields<'_>, reader: &mut Reader) -> Vec<Model> {
             .filter(|_| draft.is_text)
             .and_then(|tokens| parse_whole_number(tokens));
         read_fields(&mut draft, &fields, variant.as_ref(), reader);
-        if let Some(fee) =
-            usual_fees.get(&provider).filter(|_| draft.is_text && !fields.contains_key(SEARCH_FEES))
+        if let Some(fee) = usual_fees.get(&provider)
+            && draft.is_text
+            && !fields.contains_key(SEARCH_FEES)
             && let Some(fee) = reader.convert_amount(key, fee, 6)
         {
             draft.model.price.put(Conditions::new(), None, Item::Each("web_search_requests"), fee);

@@ -61,7 +61,9 @@ impl Model {
     /// Changes the price to that of the provider's address in a region. An answer does not say at which address it was made.
     pub fn move_to(&mut self, region: &str) {
         let regions = std::mem::take(&mut self.regions);
-        if let Some(factor) = regions.get(region).or(regions.get("")).filter(|_| region != "global") {
+        if let Some(factor) = regions.get(region).or(regions.get(""))
+            && region != "global"
+        {
             self.price.scale(*factor);
         }
     }
@@ -224,7 +226,9 @@ impl Reader {
         let is_priced = draft.is_priced();
         let Draft { mut model, left_out, .. } = draft;
         let reason = if is_priced { Reason::OtherPrices } else { Reason::NoTokenPrice };
-        left_out.iter().for_each(|field| self.notes.add(reason, &model.key, field));
+        for field in left_out.iter() {
+            self.notes.add(reason, &model.key, field);
+        }
         if !is_priced {
             if left_out.is_empty() {
                 self.notes.add(reason, &model.key, "");

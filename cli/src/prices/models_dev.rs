@@ -91,14 +91,16 @@ fn read_cost(draft: &mut Draft, cost: &Fields<'_>, conditions: &Conditions, read
                 let threshold = tier.remove("tier").and_then(fields).unwrap_or_default();
                 let is_length =
                     threshold.get("type").is_none_or(|kind| text(kind).as_deref() == Some("context"));
-                match threshold.get("size").and_then(|size| parse_whole_number(size)).filter(|_| is_length) {
-                    Some(size) => tables.push((Some(size), tier)),
-                    None => draft.leave_out(TIERS, whole_field),
+                match threshold.get("size").and_then(|size| parse_whole_number(size)) {
+                    Some(size) if is_length => tables.push((Some(size), tier)),
+                    _ => draft.leave_out(TIERS, whole_field),
                 }
             }
         }
         other => {
-            other.into_iter().for_each(|(whole_field, _)| draft.leave_out(TIERS, whole_field));
+            if let Some((whole_field, _)) = other {
+                draft.leave_out(TIERS, whole_field);
+            }
             tables.extend(nested_fields(cost, LONG).map(|long| (Some(200_000), long)));
         }
     }

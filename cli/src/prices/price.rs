@@ -181,7 +181,9 @@ impl Table {
         };
         fill(&mut self.rates, &base.rates);
         if !self.above.is_empty() {
-            base.above.iter().for_each(|(tokens, rates)| fill(self.above.entry(*tokens).or_default(), rates));
+            for (tokens, rates) in &base.above {
+                fill(self.above.entry(*tokens).or_default(), rates);
+            }
         }
     }
 

@@ -63,7 +63,8 @@ impl Pages {
                 false
             });
             let is_incomplete = has_hole || !all().any(|series| series.has_end);
-            let after = Timestamp::from_second(end_s).ok().filter(|_| is_incomplete && all().any(|series| series.has_more))?;
+            if !is_incomplete || !all().any(|series| series.has_more) { return None; }
+let after = Timestamp::from_second(end_s).ok()?;
             Some(format!(
                 "the statement is not whole: an answer has `has_more`, and a page is missing at {after}; name all its pages"
             ))

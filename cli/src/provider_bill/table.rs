@@ -144,7 +144,9 @@ pub(super) fn read(text: &str, bill: &mut ProviderBill) -> Result<(), String> {
         let model = model_of_item(&cell(record, titles.model).unwrap_or_default()).to_owned();
         by_day.entry(day).or_default().push((*line, Item { day, model, tokens, cost }));
     }
-    by_day.into_values().for_each(|lines| add_day(lines, bill));
+    for lines in by_day.into_values() {
+        add_day(lines, bill);
+    }
     Ok(())
 }
 

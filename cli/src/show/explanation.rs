@@ -38,7 +38,9 @@ pub fn explanation_text(answer: &v1::ExplainResponse, money: &Money) -> String {
     let mut text = if answer.limits.is_empty() { "No limit applies.\n".to_owned() } else { rows.text() };
     if !answer.skipped.is_empty() {
         let mut rows = Rows::new(["does not apply", "why"]);
-        answer.skipped.iter().for_each(|skipped| rows.add_fact(&skipped.limit, skipped.why.clone()));
+        for skipped in &answer.skipped {
+            rows.add_fact(&skipped.limit, skipped.why.clone());
+        }
         text += &format!("\n{}", rows.text());
     }
     format!("{text}\n{}", decision_text(answer))

@@ -20,9 +20,10 @@ pub fn hidden_changes_text(diff: &v1::DiffPlansResponse, money: &Money) -> Strin
                 amount.iter().map(|amount| override_text(&subject.limit, override_in(amount), money))
             })
             .map(String::from_iter);
-        let (why, what) = match hidden.by_record {
-            true => ("`tenant set` has replaced the tenant's record", "the whole record"),
-            false => ("a command has set this amount", "it"),
+        let (why, what) = if hidden.by_record {
+            ("`tenant set` has replaced the tenant's record", "the whole record")
+        } else {
+            ("a command has set this amount", "it")
         };
         text += &format!(
             "! {} for {} stays {in_force}, and does not become {after}: {why}\n  to remove {what}: {}\n",

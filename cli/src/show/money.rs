@@ -35,7 +35,10 @@ impl Money {
     }
 
     fn currency(&self, number: i32) -> Option<&str> {
-        self.plan.as_ref()?.currency.as_deref().filter(|_| number == MICROS)
+        if number != MICROS {
+            return None;
+        }
+        self.plan.as_ref()?.currency.as_deref()
     }
 
     /// An amount beside its unit's name: `50 000`, `12.50 EUR`.

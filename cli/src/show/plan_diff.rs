@@ -26,12 +26,13 @@ pub fn changes_text(changes: &[v1::PlanChange], old: &Money, new: &Money) -> Str
 pub fn losses_text(losses: &[v1::LimitLoss], money: &Money) -> String {
     let text = |loss: &v1::LimitLoss| {
         let text = money.rewrite_text(&loss.text);
-        match loss.unit == v1::Unit::Micros as i32 {
-            true => text.replace(
+        if loss.unit == v1::Unit::Micros as i32 {
+            text.replace(
                 &format!("debt is {}", loss.debt),
                 &format!("debt is {}", money.sum(loss.unit, &loss.debt)),
-            ),
-            false => text,
+            )
+        } else {
+            text
         }
     };
     losses.iter().map(|loss| format!("! limits.{}: {}\n", loss.limit, text(loss))).collect()

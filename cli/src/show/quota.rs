@@ -71,7 +71,9 @@ fn freezes_text(freezes: &[v1::FreezeInForce], money: &Money) -> String {
             (None, true) => "a settlement exceeded what the plan allows".to_owned(),
             (_, false) => one_line(&freeze.reason),
         };
-        if let Some(reservation) = freeze.reservation.as_ref().filter(|_| freeze.used > 0) {
+        if let Some(reservation) = freeze.reservation.as_ref()
+            && freeze.used > 0
+        {
             why += &format!(": {reservation} used {}", money.with_unit(freeze.unit, freeze.used));
         }
         rows.add([

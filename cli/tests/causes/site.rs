@@ -71,7 +71,9 @@ impl Site {
         let files =
             [cert.with_extension("key"), cert.clone()].map(|file| (std::fs::read(&file).unwrap(), file));
         self.authority.revoke(&[cert.display().to_string()]).unwrap();
-        files.iter().for_each(|(bytes, file)| std::fs::write(file, bytes).unwrap());
+        for (bytes, file) in files.iter() {
+            std::fs::write(file, bytes).unwrap();
+        }
     }
 
     /// The keys of a configuration with a new certificate.

@@ -24,7 +24,9 @@ fn rows_that_differ_only_in_labels_can_be_told_apart() {
     assert_eq!(company.json("reservations --label run=r1")["reservations"], json!([]));
 
     let top = company.text("top --limit run-cap");
-    ["\nRUN USED", "\nlab run=r1 1 USD", "\nlab run=r2 2 USD"].iter().for_each(|part| has(&top, part));
+    for part in ["\nRUN USED", "\nlab run=r1 1 USD", "\nlab run=r2 2 USD"] {
+        has(&top, part);
+    }
     assert_eq!(company.json("top --label run=r2")["lines"].as_array().unwrap().len(), 1);
     has(&company.text("top --limit department-total"), "\ndepartment=research 3 USD 3 USD");
     company.fails("top users --limit run-cap", 2, "of the run level");

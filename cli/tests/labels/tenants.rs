@@ -50,7 +50,9 @@ fn diff_and_apply_name_what_commands_hide_and_how_to_remove_it() {
         has(&text, "! team-total for eng-web stays 6 000 USD, and does not become 9 000 USD");
         has(&text, "! run-cap for lab run=\"a b\" stays 7 USD, and does not become 8 USD");
         has(&text, "! the label department of lab stays sales, and does not become science");
-        hidden.iter().for_each(|hidden| has(&text, hidden["remove"].as_str().unwrap()));
+        for hidden in hidden.iter() {
+            has(&text, hidden["remove"].as_str().unwrap());
+        }
     }
     has(&company.text("plan rollback"), "stays 7 USD, and does not become 5 USD");
     assert_eq!(company.json("plan apply raised.yaml")["hidden"], json!(hidden));

@@ -99,7 +99,9 @@ fn each_row_is_written_once_and_comes_back() {
             .ok_or_else(String::new)
     });
     assert!(snapshot(&["status"], &directory).stderr.contains("several clusters"));
-    old.iter().for_each(|file| std::fs::remove_file(file).unwrap());
+    for file in &old {
+        std::fs::remove_file(file).unwrap();
+    }
     assert!(snapshot(&["status"], &own).document()["usage_rows"].as_u64() > Some(rows.len() as u64));
 }
 

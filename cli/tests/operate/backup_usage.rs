@@ -32,10 +32,14 @@ impl Lost {
         let (site, backup) = (Site::new(folder.path(), ""), folder.path().join("ledger.backup"));
         let node = site.start(&["--bootstrap"]);
         node.publish(folder.path(), PLAN);
-        (0..3).for_each(|_| settle(&node));
+        for _ in 0..3 {
+            settle(&node);
+        }
         node.stop();
         let node = site.start(&[]);
-        (0..2).for_each(|_| settle(&node));
+        for _ in 0..2 {
+            settle(&node);
+        }
         let saved = node.ask(&[&["snapshot", "save", backup.to_str().unwrap()], flags].concat()).document();
         let rows = rows_at(&node, &saved);
         assert_eq!(rows.iter().filter(|row| row.kind() == v1::UsageKind::Settlement).count(), 5);

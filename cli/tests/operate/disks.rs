@@ -29,7 +29,9 @@ impl Nodes {
         let http = (1..=3).map(|id| (id, dev.node(id as usize - 1, "http"))).collect();
         assert_eq!(dev.stop(), Some(0));
         let mut nodes = Nodes { folder, http, running: BTreeMap::new() };
-        (1..=3).for_each(|id| nodes.start(id));
+        for id in 1..=3 {
+            nodes.start(id);
+        }
         nodes
     }
 

@@ -171,7 +171,9 @@ fn doctor_passes_a_closed_cluster_with_tls_and_then_finds_what_goes_wrong() {
     );
     drop(plain);
 
-    servers.into_iter().for_each(|line| make(&format!("{line} --days 10")));
+    for line in servers {
+        make(&format!("{line} --days 10"));
+    }
     // The node may make the directory again at any moment.
     eventually("a file is in the place of the backups", || {
         std::fs::remove_dir_all(folder.join("backups")).ok();

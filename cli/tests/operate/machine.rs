@@ -126,7 +126,9 @@ impl Machine {
         let mut words = line.split_whitespace();
         let mut command = program_at(Path::new(words.next().unwrap()));
         command.args(words).arg("--stop-with-stdin").current_dir(directory);
-        if let Some(version) = self.installed.filter(|_| name == "holdfast") {
+        if let Some(version) = self.installed
+            && name == "holdfast"
+        {
             command.args(["--rules-version", &version.to_string()]);
         }
         command.envs(&self.variables_of_services).env("NOTIFY_SOCKET", &notify);

@@ -102,7 +102,9 @@ fn a_new_member_tells_the_same_history() {
         let answer = run(&founders[0], plan);
         if answer.code == 0 { Ok(()) } else { Err(answer.stderr) }
     });
-    (0..4).for_each(|_| crate::record::report_for_users(&one, "acme", 100));
+    for _ in 0..4 {
+        crate::record::report_for_users(&one, "acme", 100);
+    }
     let history = ["history", "--tenant", "acme", "--most", "1000"];
     let before = eventually("the member has applied all", || {
         let entries = one.ask(&history).document()["entries"].clone();

@@ -29,9 +29,10 @@ fn block(with: &str) -> &'static str {
 fn run(machine: &mut Machine, commands: &[impl AsRef<str>]) -> String {
     let mut said = String::new();
     for command in commands.iter().map(AsRef::as_ref) {
-        said = match command.starts_with("holdfast") {
-            true => eventually(command, || machine.run(command)),
-            false => machine.run(&command.replace(" -u holdfast", "").replace(" -o holdfast", "")).unwrap(),
+        said = if command.starts_with("holdfast") {
+            eventually(command, || machine.run(command))
+        } else {
+            machine.run(&command.replace(" -u holdfast", "").replace(" -o holdfast", "")).unwrap()
         };
     }
     said

@@ -26,9 +26,10 @@ fn book(node: &Node) -> String {
                 client.reserve(Request::new("web", "chat").model("large").tokens(1).micros(1)).await.unwrap();
             held.start("op").await.unwrap();
             held.set_details(usage::check_details(&details).unwrap());
-            match details.model.is_empty() {
-                true => drop(held.settle_estimated(used).await.unwrap()),
-                false => drop(held.settle(used).await.unwrap()),
+            if details.model.is_empty() {
+                held.settle_estimated(used).await.unwrap();
+            } else {
+                held.settle(used).await.unwrap();
             }
         }
     });

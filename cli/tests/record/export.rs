@@ -64,9 +64,8 @@ fn a_cursor_that_retention_has_passed_is_refused() {
     let after = format!("usage export --after {cursor}");
     let is_refused = |node: &Node| run(node, &after).code != 0;
     let node = later(node, 10);
-    eventually("the rows are in a segment", || match names(&site.data.join("usage")).is_empty() {
-        true => Err("no file".to_owned()),
-        false => Ok(()),
+    eventually("the rows are in a segment", || {
+        if names(&site.data.join("usage")).is_empty() { Err("no file".to_owned()) } else { Ok(()) }
     });
     let node = later(node, 20);
     eventually("the old rows are removed", || is_refused(&node).then_some(()).ok_or(String::new()));

@@ -44,7 +44,9 @@ fn follow_advice(node: &Node, answer: &Value) {
     let reserve = "reserve web --user kim --route chat --amount micros=1";
     assert_eq!(node.ask(&words(reserve)).code, 3);
     let commands = answer["stays"].as_array().unwrap().iter().filter_map(|note| note["command"].as_str());
-    commands.for_each(|command| drop(ask(node, command.strip_prefix("holdfast ").unwrap())));
+    for command in commands {
+        drop(ask(node, command.strip_prefix("holdfast ").unwrap()));
+    }
     ask(node, reserve);
 }
 

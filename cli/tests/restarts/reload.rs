@@ -191,9 +191,10 @@ fn polls_use_the_newest_key() {
             let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
             let is_new = head.iter().any(|line| line.ends_with("Bearer new"));
             let usage = json!({"input_tokens": 60, "output_tokens": 40, "total_tokens": 100});
-            let body = match is_new {
-                true => json!({"id": "resp_1", "status": "completed", "usage": usage}).to_string(),
-                false => json!({"id": "resp_1", "status": "queued"}).to_string(),
+            let body = if is_new {
+                json!({"id": "resp_1", "status": "completed", "usage": usage}).to_string()
+            } else {
+                json!({"id": "resp_1", "status": "queued"}).to_string()
             };
             let length = body.len();
             write!(stream, "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}")

@@ -40,14 +40,20 @@ fn a_leader_whose_disk_hangs_gives_way_and_says_why() {
 fn without_a_better_disk_the_leader_stays() {
     let more = format!("{QUICK}{SNAPSHOTS}");
     let hang_together = |all: &mut [Member], file: &str| {
-        all.iter().for_each(|member| member.order_disk(&format!("hang {file}")));
+        for member in all.iter() {
+            member.order_disk(&format!("hang {file}"));
+        }
         all[0].book(40);
-        all.iter().for_each(|member| until_it_says_so(member, file));
+        for member in all.iter() {
+            until_it_says_so(member, file);
+        }
         all[0].book(5);
         for member in all.iter_mut() {
             assert!(!member.node.logs("the disk hangs").contains("because its disk hangs"));
         }
-        all.iter().for_each(|member| member.order_disk(""));
+        for member in all.iter() {
+            member.order_disk("");
+        }
         until("all are ready again", || all.iter().all(|member| member.get("/readyz").status == 200));
     };
     hang_together(&mut [Member::start(1, &more)], "usage");

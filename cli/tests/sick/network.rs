@@ -52,12 +52,9 @@ fn clients_of_a_member_without_peers_go_on_elsewhere() {
             tokio::task::spawn_blocking(asking).await.unwrap();
         };
         ask(&["member", "move-leader", "2"]).await;
-        open.lock()
-            .unwrap()
-            .take()
-            .unwrap()
-            .iter()
-            .for_each(|socket: &TcpStream| drop(socket.shutdown(Shutdown::Both)));
+        for socket in open.lock().unwrap().take().unwrap().iter() {
+            drop(socket.shutdown(Shutdown::Both));
+        }
         ask(&["key", "remove", "leaked"]).await;
         while seen.last().is_none_or(|event: &holdfast_client::v1::Event| event.kind != "CREDENTIAL_REMOVED")
         {

@@ -230,13 +230,12 @@ impl Client {
         let credential = Credential { secret_hash: SecretHash::of(&secret), holder, label, expires_at_ms };
         let key = SetKey { set: SetCredential { id, credential, actor }, options, amounts };
         let set = v1::SetCredentialRequest { only_new, ..(&key.set).into() };
-        let answer = match key.options == options_before && key.amounts.is_empty() {
+        let answer = if key.options == options_before && key.amounts.is_empty() {
             // This call keeps the options. It works with every release, and for keys without a tenant.
-            true => self.unary(Kind::Once, set, methods::PLANS_SET_CREDENTIAL).await,
-            false => {
-                let request = v1::SetKeyRequest { set: Some(set), ..(&key).into() };
-                self.later_unary(Kind::Once, request, methods::PLANS_SET_KEY).await
-            }
+            self.unary(Kind::Once, set, methods::PLANS_SET_CREDENTIAL).await
+        } else {
+            let request = v1::SetKeyRequest { set: Some(set), ..(&key).into() };
+            self.later_unary(Kind::Once, request, methods::PLANS_SET_KEY).await
         };
         let answer = answer.map_err(|error| match error.reason() {
             Some(ErrorReason::Conflict) if only_new => KeyError::Exists,

@@ -235,19 +235,20 @@ impl Call {
 
     /// Ends the call, because its deadline leaves no time for another attempt.
     fn give_up(&mut self, last: Failure) -> Step {
-        Step::End(match self.unanswered {
-            false => Verdict::Unavailable(mark_as_without_effect(last)),
-            true => Verdict::Unknown(last.to_string()),
-        })
+        if self.unanswered {
+            return Step::End(Verdict::Unknown(last.to_string()));
+        }
+        Step::End(Verdict::Unavailable(mark_as_without_effect(last)))
     }
 }
 
 /// For a call that certainly had no effect: replaces a reason that leaves the effect open with `NoQuorum`, which rules
 /// it out.
 fn mark_as_without_effect(failure: Failure) -> Failure {
-    match failure.reason.has_no_side_effects() {
-        true => failure,
-        false => Failure { reason: ErrorReason::NoQuorum, ..failure },
+    if failure.reason.has_no_side_effects() {
+        failure
+    } else {
+        Failure { reason: ErrorReason::NoQuorum, ..failure }
     }
 }
 

@@ -102,10 +102,12 @@ impl CommandCall {
 
     /// What to send: the command, or the release that closes its id.
     pub fn outgoing(&self) -> Cow<'_, Command> {
-        match self.command.reservation().filter(|_| self.closes) {
-            Some(id) => Cow::Owned(Command::Release(Release { id })),
-            None => Cow::Borrowed(self.command()),
+        if self.closes
+            && let Some(id) = self.command.reservation()
+        {
+            return Cow::Owned(Command::Release(Release { id }));
         }
+        Cow::Borrowed(self.command())
     }
 
     /// As [`CommandCall::outgoing`], for a driver that hands the command on.

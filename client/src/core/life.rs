@@ -181,9 +181,10 @@ impl Life {
     }
 
     fn require_stage(&mut self, stage: Stage) -> Result<&mut Held, FieldError> {
-        let problem = format!("is {:?}", self.stage);
-        let hold = self.hold.as_mut().filter(|_| self.stage == stage);
-        hold.ok_or_else(|| FieldError::new("stage", problem))
+        match &mut self.hold {
+            Some(hold) if self.stage == stage => Ok(hold),
+            _ => Err(FieldError::new("stage", format!("is {:?}", self.stage))),
+        }
     }
 
     fn enter_stage(&mut self, stage: Stage, command: Command, now_ms: u64) -> LifeStep {

@@ -47,8 +47,15 @@ struct MemberState {
     names: Option<(LeaderHint, u64)>,
     asked_ms: Option<u64>,
     has_open_question: bool,
-    /// The first and the last time of the direct connections that have failed since its last answer.
-    failing_ms: Option<(u64, u64)>,
+    /// The direct connections that have failed since its last answer.
+    failures: Option<FailureSpan>,
+}
+
+/// The times of the first and the last of several failures.
+#[derive(Clone, Copy, Debug)]
+struct FailureSpan {
+    first_ms: u64,
+    last_ms: u64,
 }
 
 /// A member's last answer to `Members.List`.
@@ -124,7 +131,7 @@ impl Lookout {
             at_ms: now_ms,
         });
         if is_direct {
-            known.failing_ms = None;
+            known.failures = None;
             self.tunnel_to.take_if(|to| to == member);
         }
     }
@@ -141,8 +148,8 @@ impl Lookout {
     pub fn note_failure(&mut self, member: &str, began_ms: u64, now_ms: u64) {
         let known = self.member_state_mut(member);
         known.names = None;
-        known.failing_ms =
-            Some((known.failing_ms.map_or(began_ms, |(first_ms, _)| first_ms.min(began_ms)), now_ms));
+        let first_ms = known.failures.map_or(began_ms, |span| span.first_ms.min(began_ms));
+        known.failures = Some(FailureSpan { first_ms, last_ms: now_ms });
     }
 
     /// What the lists since `since_ms` say about a silent member.
@@ -171,8 +178,8 @@ impl Lookout {
     /// `TUNNEL_AFTER_MS`, and the last one failed after another member had named this one as its leader. It ends with a
     /// direct answer.
     pub fn choose_tunnel(&mut self, member: &str) -> bool {
-        let failing_ms = self.members.get(member).and_then(|known| known.failing_ms);
-        let is_out_of_reach = failing_ms.is_some_and(|(first_ms, last_ms)| {
+        let failures = self.members.get(member).and_then(|known| known.failures);
+        let is_out_of_reach = failures.is_some_and(|FailureSpan { first_ms, last_ms }| {
             last_ms >= first_ms + TUNNEL_AFTER_MS
                 && self.list_followers(member).any(|(_, _, since_ms)| since_ms <= last_ms)
         });
@@ -201,7 +208,7 @@ impl Lookout {
     /// time again before a new tunnel begins.
     pub fn end_tunnel(&mut self) {
         if let Some(member) = self.tunnel_to.take() {
-            self.member_state_mut(&member).failing_ms = None;
+            self.member_state_mut(&member).failures = None;
         }
     }
 
@@ -236,7 +243,9 @@ mod tests {
         lookout.end_question("b");
         assert!(lookout.begin_questions(&members, "a", 0, 349).is_empty());
         assert_eq!(lookout.begin_questions(&members, "a", 0, 350), ["b"]);
-        members.iter().for_each(|member| lookout.end_question(member));
+        for member in members.iter() {
+            lookout.end_question(member);
+        }
         lookout.note_list("a", &list(1, "a"), true, 360);
         assert!(lookout.begin_questions(&members, "a", 0, 749).is_empty());
         assert_eq!(lookout.begin_questions(&members, "a", 0, 850), members);

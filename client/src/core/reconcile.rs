@@ -142,10 +142,10 @@ impl Reconcile {
             Ok(_) if self.stage == Stage::Start => return self.written(),
             Ok(_) => {
                 let is_guess = self.ended.is_some_and(|ended| ended.estimated);
-                return match self.stage == Stage::Settle && is_guess && self.corrects {
-                    true => self.ask_for_receipt(Stage::Correcting),
-                    false => ReconcileStep::End(Reconciled::Over),
-                };
+                if self.stage == Stage::Settle && is_guess && self.corrects {
+                    return self.ask_for_receipt(Stage::Correcting);
+                }
+                return ReconcileStep::End(Reconciled::Over);
             }
             Err(error) => error,
         };

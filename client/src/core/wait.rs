@@ -13,8 +13,14 @@ use crate::limits::WAIT_OUTAGE_PAUSE_MS;
 #[derive(Clone, Copy, Debug)]
 pub struct Waiter {
     ends_at_ms: u64,
-    /// Its place, and when the line will refuse it.
-    place: Option<(ReservationId, u64)>,
+    place: Option<PlaceInLine>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct PlaceInLine {
+    id: ReservationId,
+    /// When the line will refuse the request.
+    until_ms: u64,
 }
 
 impl Waiter {
@@ -31,20 +37,21 @@ impl Waiter {
     /// What the next reserve carries. `None`: it is one that does not wait.
     pub fn ask(&self, now_ms: u64) -> Option<Wait> {
         let wait =
-            Wait { left_ms: self.ends_at_ms.saturating_sub(now_ms), place: self.place.map(|(id, _)| id) };
+            Wait { left_ms: self.ends_at_ms.saturating_sub(now_ms), place: self.place.map(|place| place.id) };
         (wait != Wait::default()).then_some(wait)
     }
 
     /// The pause before the next attempt, ms. `None`: the refusal is final.
     pub fn on_refusal(&mut self, failure: &Failure, now_ms: u64) -> Option<u64> {
         let waiting = failure.waiting()?;
-        self.place = Some((waiting.place, now_ms.saturating_add(waiting.left_ms).min(self.ends_at_ms)));
+        let until_ms = now_ms.saturating_add(waiting.left_ms).min(self.ends_at_ms);
+        self.place = Some(PlaceInLine { id: waiting.place, until_ms });
         Some(waiting.pause_ms.min(self.ends_at_ms.saturating_sub(now_ms)))
     }
 
     /// The pause after an attempt that the ledger has not decided, ms. `None`: the request has no place, or its time is over.
     pub fn on_outage(&self, now_ms: u64) -> Option<u64> {
-        let (_, until_ms) = self.place?;
+        let until_ms = self.place?.until_ms;
         (now_ms < until_ms).then(|| WAIT_OUTAGE_PAUSE_MS.min(until_ms - now_ms))
     }
 }

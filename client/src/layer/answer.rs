@@ -38,8 +38,8 @@ pub(crate) fn make_refusal_response(error: &CallError, request: &HeaderMap, now_
     problem.insert("detail".into(), detail.into());
     problem.insert("code".into(), code.into());
     let mut headers = vec![("content-type", "application/problem+json".to_owned())];
-    match error.failure().filter(|_| status == StatusCode::TOO_MANY_REQUESTS) {
-        Some(failure) => {
+    match error.failure() {
+        Some(failure) if status == StatusCode::TOO_MANY_REQUESTS => {
             let refused_by = find_refusing_row(failure);
             let remaining = refused_by.and_then(|row| row.remaining);
             let retry_after_ms = failure.facts.retry_after_ms;
@@ -51,13 +51,13 @@ pub(crate) fn make_refusal_response(error: &CallError, request: &HeaderMap, now_
             headers.extend(make_retry_headers(retry_after_ms));
             headers.extend(make_quota_headers(&failure.facts.quota, refused_by, now_ms));
         }
-        None if status == StatusCode::SERVICE_UNAVAILABLE => {
+        _ if status == StatusCode::SERVICE_UNAVAILABLE => {
             let reason = error.reason().unwrap_or(ErrorReason::Unreachable);
             problem.insert("reason".into(), reason.as_str().into());
             problem.insert("effect".into(), "none".into());
             headers.extend(make_retry_headers(Some(UNAVAILABLE_RETRY_MS)));
         }
-        None => {
+        _ => {
             problem.insert("reason".into(), error.reason().map(ErrorReason::as_str).into());
         }
     }

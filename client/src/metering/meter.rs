@@ -209,7 +209,9 @@ impl Drop for MeterState {
         for (unit, used) in late.end.actual.iter() {
             lost.set(unit, used.checked_sub(booked.get(unit).unwrap_or(0)).filter(|more| *more > 0));
         }
-        if let Some(bookkeeper) = reading.bookkeeper.as_ref().filter(|_| !lost.is_empty()) {
+        if !lost.is_empty()
+            && let Some(bookkeeper) = &reading.bookkeeper
+        {
             bookkeeper.note_lost(&self.terms, lost);
         }
     }

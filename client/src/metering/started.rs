@@ -72,7 +72,9 @@ impl Hold for ClientHold {
             // The ledger calls the usage unknown at its deadline.
             reservation.detach();
         }
-        if let Some(reservation) = self.reservation.as_mut().filter(|_| details != Default::default()) {
+        if let Some(reservation) = &mut self.reservation
+            && details != Default::default()
+        {
             reservation.set_details(crate::usage::details(details));
         }
         Box::pin(async move { self.finish().await })
@@ -83,9 +85,10 @@ impl ClientHold {
     /// Books `end`.
     async fn finish(&mut self) {
         let Some(reservation) = &mut self.reservation else { return };
-        let settled = match self.end.estimated {
-            true => reservation.settle_estimated(self.end.actual).await.map(|_| ()),
-            false => reservation.settle(self.end.actual).await.map(|_| ()),
+        let settled = if self.end.estimated {
+            reservation.settle_estimated(self.end.actual).await.map(|_| ())
+        } else {
+            reservation.settle(self.end.actual).await.map(|_| ())
         };
         match settled.map_err(CallError::without_access) {
             // Dropping `self` tries again.

@@ -102,7 +102,9 @@ impl Usage {
         let priced = bill(model, &metered);
         let holds_money = reserved.get(Unit::Micros).is_some();
         let mut actual = Amounts::NONE.with(Unit::Tokens, metered.tokens.total());
-        actual.set(Unit::Micros, priced.as_ref().filter(|_| holds_money).map(|(bill, _)| bill.cost()));
+        if holds_money {
+            actual.set(Unit::Micros, priced.as_ref().map(|(bill, _)| bill.cost()));
+        }
         let end = OperationEnd { actual, estimated: self.is_estimated || (holds_money && priced.is_none()) };
         let (bill, price_generation) = priced.unwrap_or_else(|| (list_without_prices(&metered), 0));
         let v1::UsageDetails { tokens, fees, factors, .. } = billed(&bill);
@@ -145,6 +147,8 @@ fn split_tokens(input: u64, output: u64, classes: &BTreeMap<String, u64>) -> Met
 
 fn list_without_prices(metered: &Metered) -> Bill {
     let mut bill = Price::default().bill(metered);
-    bill.items.iter_mut().for_each(|item| item.price = None);
+    for item in &mut bill.items {
+        item.price = None;
+    }
     bill
 }

@@ -116,10 +116,10 @@ async fn try_to_end(
     let released = core
         .run(options, None, Command::Release(Release { id }).into(), 0, AnswerSelection::changes_only())
         .await;
-    let Some(operation) = dropped.operation.clone().filter(|_| released.as_ref().is_err_and(is_started))
-    else {
+    if !released.as_ref().is_err_and(is_started) {
         return released.map(drop);
-    };
+    }
+    let Some(operation) = dropped.operation.clone() else { return released.map(drop) };
     let OperationEnd { actual, estimated } = dropped.end;
     let settle = Command::Settle(Settle { id, operation, actual, estimated });
     core.run(options, None, settle.into(), 0, AnswerSelection::changes_only()).await.map(drop)

@@ -190,9 +190,12 @@ impl Client {
                 Err(status) => Err(status_to_reply(status, kind, dial).await),
             }
         };
-        let give_up = |why: String| match is_sent.load(Ordering::Relaxed) {
-            true => Reply::Lost(why),
-            false => Reply::NotSent(Failure::new(ErrorReason::Unreachable, why)),
+        let give_up = |why: String| {
+            if is_sent.load(Ordering::Relaxed) {
+                Reply::Lost(why)
+            } else {
+                Reply::NotSent(Failure::new(ErrorReason::Unreachable, why))
+            }
         };
         // Leave a replaced leader early only if the call can be repeated elsewhere. Otherwise its answer would just be
         // lost.
@@ -240,9 +243,10 @@ pub(crate) fn unsupported_call_failure() -> Failure {
 /// Translates the answer of a member that runs an earlier release and lacks the service: its gRPC library sends a bare status
 /// without a message.
 pub(crate) fn translate_earlier_release_status(status: Status) -> Status {
-    match status.code() == Code::Unimplemented && status.message().is_empty() {
-        true => unsupported_call_failure().to_status(),
-        false => status,
+    if status.code() == Code::Unimplemented && status.message().is_empty() {
+        unsupported_call_failure().to_status()
+    } else {
+        status
     }
 }
 

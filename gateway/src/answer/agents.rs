@@ -48,7 +48,10 @@ impl Agent {
             return error.as_rate(AGENT_HELD_PAUSE_MS).respond(style);
         }
         if agent != Some(Agent::Codex) || !error.is_of_total() {
-            let Some(error) = error.to_payment_required().filter(|_| retries_every_429) else {
+            if !retries_every_429 {
+                return error.respond(style);
+            }
+            let Some(error) = error.to_payment_required() else {
                 return error.respond(style);
             };
             let mut response = error.respond(style);

@@ -22,29 +22,58 @@ use super::{RemainingQuota, Style};
 use crate::limits::RETRY_WORTHWHILE;
 use crate::llm::{Api, BodyError, ErrorFacts, Form, data_of};
 
+/// The detail of the answer to an expired credential.
+pub(crate) const EXPIRED: &str = "the credential has expired; ask for a new one";
+
 /// The message for frozen requests. It names both possible reasons, since the ledger does not say which one applies.
 pub(crate) const FROZEN: &str = "such requests are frozen for you, by an operator or after a breach of the plan; an operator has to lift \
                       the freeze, and waiting does not help";
 
-/// The code for a tenant that has as many values of a label as the plan allows.
-const TOO_MANY_VALUES: &str = "too_many_values";
+/// The error code for programs. docs/guides/clients.md lists all codes. An error that the gateway itself must recognise
+/// has a variant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ErrorCode {
+    /// A total has refused.
+    TotalExceeded,
+    /// Any other limit has refused.
+    RateExceeded,
+    /// The tenant has as many values of a label as the plan allows.
+    TooManyValues,
+    CredentialExpired,
+    Other(&'static str),
+}
 
-/// The error codes for a refusal by a total (a budget for a period), and for a refusal by any other limit.
-const OF_TOTAL: &str = "insufficient_quota";
-const OF_RATE: &str = "rate_limit_exceeded";
+impl ErrorCode {
+    fn as_str(self) -> &'static str {
+        match self {
+            ErrorCode::TotalExceeded => "insufficient_quota",
+            ErrorCode::RateExceeded => "rate_limit_exceeded",
+            ErrorCode::TooManyValues => "too_many_values",
+            ErrorCode::CredentialExpired => "invalid_api_key",
+            ErrorCode::Other(code) => code,
+        }
+    }
+}
+
+/// Whether the client may try again by itself. It learns this from the header `x-should-retry`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RetryAdvice {
+    /// The client follows its own rules.
+    Unspecified,
+    Retry,
+    DoNotRetry,
+}
 
 /// Why a request was not served.
 #[derive(Clone, Debug)]
 pub struct ErrorAnswer {
     status: StatusCode,
-    /// The error code for programs. docs/guides/clients.md lists all codes.
-    code: &'static str,
+    code: ErrorCode,
     /// The message for people.
     detail: String,
     /// How long to wait, ms. `None` if waiting does not help, or the time is not known.
     retry_after_ms: Option<u64>,
-    /// Whether the client may try again by itself. `None` leaves that to the client's own rules.
-    should_retry: Option<bool>,
+    retry: RetryAdvice,
     /// The refusal of a limit. Boxed, since most errors have none.
     refusal: Option<Box<LimitRefusal>>,
     /// The reservation of the request, if it ran upstream.
@@ -73,21 +102,24 @@ impl ErrorAnswer {
 
     /// Whether the same request may succeed later, and costs nothing twice.
     pub(crate) fn allows_retry(&self) -> bool {
-        self.should_retry != Some(false)
+        self.retry != RetryAdvice::DoNotRetry
     }
 
     /// Makes an error answer.
     pub fn new(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Self {
+        ErrorAnswer::from_code(status, ErrorCode::Other(code), detail.into())
+    }
+
+    fn from_code(status: StatusCode, code: ErrorCode, detail: String) -> Self {
         ErrorAnswer {
             status,
             code,
-            detail: detail.into(),
+            detail,
             retry_after_ms: None,
-            should_retry: None,
+            retry: RetryAdvice::Unspecified,
             refusal: None,
             reservation: None,
             members: None,
-
             outage: None,
         }
     }
@@ -100,6 +132,14 @@ impl ErrorAnswer {
     /// The caller is not known.
     pub fn unauthenticated(detail: &str) -> Self {
         ErrorAnswer::new(StatusCode::UNAUTHORIZED, "invalid_api_key", detail)
+    }
+
+    pub(crate) fn credential_expired() -> Self {
+        ErrorAnswer::from_code(StatusCode::UNAUTHORIZED, ErrorCode::CredentialExpired, EXPIRED.to_owned())
+    }
+
+    pub(crate) fn is_credential_expired(&self) -> bool {
+        self.code == ErrorCode::CredentialExpired
     }
 
     /// The path or the tenant does not exist, or the caller may not see it. The answer is the same for both.
@@ -132,8 +172,7 @@ impl ErrorAnswer {
         ErrorAnswer { outage: Some(outage.cause), ..answer.with_retry_after(1_000) }
     }
 
-    /// The gateway has refused the request because it has reached a ceiling: a maximum for memory, queues or
-    /// connections.
+    /// The gateway has refused the request because it has reached a ceiling.
     pub(crate) fn gateway_busy(full: Full) -> Self {
         ErrorAnswer::overloaded("gateway_busy", "the gateway", &full.into())
     }
@@ -146,9 +185,9 @@ impl ErrorAnswer {
         }
         // The tenant has too many different values of a label. A value may take a day to expire, so a retry by an SDK
         // does not help.
-        let code = TOO_MANY_VALUES;
+        let code = ErrorCode::TooManyValues;
         let detail = failure.message.clone();
-        ErrorAnswer { code, detail, retry_after_ms: None, should_retry: Some(false), ..busy }
+        ErrorAnswer { code, detail, retry_after_ms: None, retry: RetryAdvice::DoNotRetry, ..busy }
     }
 
     fn overloaded(code: &'static str, who: &str, failure: &Failure) -> Self {
@@ -169,10 +208,10 @@ impl ErrorAnswer {
         self
     }
 
-    /// Sets whether the client may try again by itself.
+    /// Tells the client not to try again by itself.
     #[must_use]
-    pub fn with_should_retry(mut self, should_retry: bool) -> Self {
-        self.should_retry = Some(should_retry);
+    pub fn without_retry(mut self) -> Self {
+        self.retry = RetryAdvice::DoNotRetry;
         self
     }
 
@@ -181,7 +220,7 @@ impl ErrorAnswer {
     pub(crate) fn with_longest_wait(mut self, most_ms: u64) -> Self {
         if most_ms > 0 {
             // Decide about retries from the real wait, before it is shortened.
-            self.should_retry = self.should_retry();
+            self.retry = self.retry_advice();
             self.retry_after_ms = self.retry_after_ms.map(|ms| ms.min(most_ms));
         }
         self
@@ -220,27 +259,33 @@ impl ErrorAnswer {
 
     /// Whether a total has refused the request.
     pub(super) fn is_of_total(&self) -> bool {
-        self.code == OF_TOTAL
+        self.code == ErrorCode::TotalExceeded
     }
 
     /// Whether the request would fit all its limits if other requests held nothing.
     pub(super) fn is_held(&self) -> bool {
-        self.should_retry == Some(true)
+        self.retry == RetryAdvice::Retry
             && self.rejection().is_some_and(|rejection| rejection.reason == Reason::Held)
     }
 
     /// Presents this refusal as the refusal of a rate limit, so that clients wait and try again.
     pub(super) fn as_rate(&self, wait_ms: u64) -> Self {
         let retry_after_ms = Some(self.retry_after_ms.map_or(wait_ms, |ms| ms.min(wait_ms)));
-        ErrorAnswer { code: OF_RATE, retry_after_ms, should_retry: Some(true), ..self.clone() }
+        ErrorAnswer {
+            code: ErrorCode::RateExceeded,
+            retry_after_ms,
+            retry: RetryAdvice::Retry,
+            ..self.clone()
+        }
     }
 
     /// The same refusal with the status 402. `None` if it is no refusal, or a short wait may help.
     pub(super) fn to_payment_required(&self) -> Option<Self> {
-        let is_lasting = self.status == StatusCode::TOO_MANY_REQUESTS && self.should_retry() == Some(false);
+        let is_lasting =
+            self.status == StatusCode::TOO_MANY_REQUESTS && self.retry_advice() == RetryAdvice::DoNotRetry;
         is_lasting.then(|| ErrorAnswer {
             status: StatusCode::PAYMENT_REQUIRED,
-            code: OF_TOTAL,
+            code: ErrorCode::TotalExceeded,
             ..self.clone()
         })
     }
@@ -251,9 +296,9 @@ impl ErrorAnswer {
     }
 
     /// Whether the client may try again by itself. Official SDKs ignore long waits, and would come back at once.
-    fn should_retry(&self) -> Option<bool> {
+    fn retry_advice(&self) -> RetryAdvice {
         let is_long = self.retry_after_ms.is_some_and(|ms| u128::from(ms) >= RETRY_WORTHWHILE.as_millis());
-        self.should_retry.or(is_long.then_some(false))
+        if self.retry == RetryAdvice::Unspecified && is_long { RetryAdvice::DoNotRetry } else { self.retry }
     }
 
     /// The sentence for people.
@@ -263,7 +308,7 @@ impl ErrorAnswer {
 
     /// The error code for programs.
     pub fn code(&self) -> &'static str {
-        self.code
+        self.code.as_str()
     }
 
     /// The answer to a refused admission.
@@ -273,7 +318,7 @@ impl ErrorAnswer {
             Refusal::Unavailable(outage) => ErrorAnswer::ledger_unavailable(&outage),
             Refusal::Busy(failure) => match ErrorAnswer::limiter_busy(&failure) {
                 // After a 503, routers in front of the gateway would try another way to the provider.
-                answer if answer.code == TOO_MANY_VALUES => {
+                answer if answer.code == ErrorCode::TooManyValues => {
                     ErrorAnswer { status: StatusCode::TOO_MANY_REQUESTS, ..answer }
                 }
                 busy => busy,
@@ -295,15 +340,16 @@ impl ErrorAnswer {
         let is_total = refused_by
             .zip(policy.as_ref())
             .is_some_and(|(rejection, policy)| policy.is_total(&rejection.limit));
-        let code = if is_total { OF_TOTAL } else { OF_RATE };
-        let mut answer = ErrorAnswer::new(StatusCode::TOO_MANY_REQUESTS, code, message);
+        let code = if is_total { ErrorCode::TotalExceeded } else { ErrorCode::RateExceeded };
+        let mut answer = ErrorAnswer::from_code(StatusCode::TOO_MANY_REQUESTS, code, message);
         answer.retry_after_ms = retry_after_ms;
         // Coding agents treat the error code of a total as final. If only the holds of running requests are in the way
         // and the wait is short, tell them explicitly to retry.
         let is_held = is_total && refused_by.is_some_and(|rejection| rejection.reason == Reason::Held);
-        answer.should_retry = match retry_after_ms {
-            None => Some(false),
-            Some(ms) => (is_held && u128::from(ms) < RETRY_WORTHWHILE.as_millis()).then_some(true),
+        answer.retry = match retry_after_ms {
+            None => RetryAdvice::DoNotRetry,
+            Some(ms) if is_held && u128::from(ms) < RETRY_WORTHWHILE.as_millis() => RetryAdvice::Retry,
+            Some(_) => RetryAdvice::Unspecified,
         };
         let remaining_quota = RemainingQuota::from_refusal(&facts.quota, refused_by, request, policy);
         let limit = refused_by.map(|rejection| RefusingLimit::of(rejection, labels, raise));
@@ -320,7 +366,7 @@ impl ErrorAnswer {
     /// The headers and the body of the answer.
     pub(crate) fn to_headers_and_body(&self, style: Style) -> (HeaderMap, String) {
         crate::spans::note(|span| {
-            span.record("holdfast.outcome", self.code);
+            span.record("holdfast.outcome", self.code());
             span.record("holdfast.limit", self.refused_by().map(|rejection| rejection.limit.as_str()));
         });
         let (body, content_type) = match style {
@@ -373,17 +419,19 @@ impl ErrorAnswer {
             headers.insert(RETRY_AFTER, ms.div_ceil(1_000).into());
             headers.insert(HeaderName::from_static("retry-after-ms"), ms.into());
         }
-        if let Some(should_retry) = self.should_retry() {
-            let word = if should_retry { "true" } else { "false" };
-            headers.insert(HeaderName::from_static("x-should-retry"), HeaderValue::from_static(word));
-        }
+        let should_retry = match self.retry_advice() {
+            RetryAdvice::Unspecified => return,
+            RetryAdvice::Retry => "true",
+            RetryAdvice::DoNotRetry => "false",
+        };
+        headers.insert(HeaderName::from_static("x-should-retry"), HeaderValue::from_static(should_retry));
     }
 
     /// The error object of an API.
     fn object(&self, api: &Api) -> Map<String, Value> {
         let mut error = (api.error)(&ErrorFacts {
             status: self.status,
-            code: self.code,
+            code: self.code(),
             message: &self.detail,
             is_refusal: self.refusal.is_some(),
             unit: self.refused_by().map(|rejection| rejection.unit),
@@ -396,7 +444,7 @@ impl ErrorAnswer {
         let title = self.status.canonical_reason().unwrap_or("Error");
         let status = self.status.as_u16();
         let mut problem =
-            object(Problem { title, status, detail: &self.detail, code: self.code, facts: self.facts() });
+            object(Problem { title, status, detail: &self.detail, code: self.code(), facts: self.facts() });
         problem.extend(self.members.iter().flat_map(|members| (**members).clone()));
         problem
     }

@@ -30,12 +30,11 @@ impl From<Repetition> for ErrorAnswer {
                 let detail = format!(
                     "{done}, and this gateway has no answer to repeat; to run it again, send a new key"
                 );
-                ErrorAnswer::new(StatusCode::CONFLICT, "already_done", detail).with_should_retry(false)
+                ErrorAnswer::new(StatusCode::CONFLICT, "already_done", detail).without_retry()
             }
             Repetition::TooManyAttempts => {
                 let detail = "requests with this Idempotency-Key have failed too often; send a new key";
-                ErrorAnswer::new(StatusCode::CONFLICT, "idempotency_key_spent", detail)
-                    .with_should_retry(false)
+                ErrorAnswer::new(StatusCode::CONFLICT, "idempotency_key_spent", detail).without_retry()
             }
         }
     }

@@ -28,7 +28,7 @@ impl ErrorAnswer {
         }
         let detail = format!("{what}: the list {name} of the plan's allowed_models has {allowed_text}");
         ErrorAnswer::new(StatusCode::FORBIDDEN, "model_not_allowed", detail)
-            .with_should_retry(false)
+            .without_retry()
             .with_members(Map::from_iter([("list".to_owned(), name.into())]))
     }
 

@@ -135,11 +135,13 @@ pub(super) async fn post(
 
     // Read the new quota for the response.
     let has_changed = new_limit.is_some() || set.used.is_some();
-    let quota =
-        document(&api, &caller, &tenant, None, labels, None).await.map_err(|error| match has_changed {
-            true => outcome_unknown("everything is set, but the new figures cannot be read".to_owned()),
-            false => error,
-        })?;
+    let quota = document(&api, &caller, &tenant, None, labels, None).await.map_err(|error| {
+        if has_changed {
+            outcome_unknown("everything is set, but the new figures cannot be read".to_owned())
+        } else {
+            error
+        }
+    })?;
     Ok(Json(quota))
 }
 

@@ -38,11 +38,12 @@ impl GatewayConfig {
                 serving.map(|(_, upstream)| upstream.model_for(alias).to_owned()).collect(),
             );
         }
-        upstreams
-            .iter()
-            .flat_map(|(_, upstream)| &upstream.models)
-            .for_each(|pattern| settings.add_served_pattern(pattern));
-        self.requests.guessed_prices.iter().for_each(|key| settings.mark_as_guessed(key));
+        for pattern in upstreams.iter().flat_map(|(_, upstream)| &upstream.models) {
+            settings.add_served_pattern(pattern);
+        }
+        for key in &self.requests.guessed_prices {
+            settings.mark_as_guessed(key);
+        }
         settings
     }
 }

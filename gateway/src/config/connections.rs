@@ -71,9 +71,10 @@ impl Ledger {
     /// # Errors
     /// The variable or the file is missing or empty. The message does not contain the credential.
     pub(crate) fn token(&self) -> Result<Option<String>, String> {
-        match self.token_file.as_os_str().is_empty() {
-            true => read_secret_variable(&self.token_env),
-            false => super::Source::File(&self.token_file).read().map(Some),
+        if self.token_file.as_os_str().is_empty() {
+            read_secret_variable(&self.token_env)
+        } else {
+            super::Source::File(&self.token_file).read().map(Some)
         }
     }
 }

@@ -167,7 +167,9 @@ impl Configuration for GatewayConfig {
     fn sample() -> Self {
         let mut sample =
             GatewayConfig { oidc: holdfast_oidc::Settings::sample(), ..GatewayConfig::default() };
-        sample.paths.iter_mut().for_each(|rule| rule.methods = vec![Method::Get]);
+        for rule in &mut sample.paths {
+            rule.methods = vec![Method::Get];
+        }
         sample.requests.guessed_prices = vec!["claude-*".into()];
         sample.requests.front_keys = vec!["front".into()];
         sample.requests.shared_files = vec!["file-*".into()];

@@ -82,9 +82,10 @@ impl GatewayConfig {
         }
         let owner = api.owner;
         let dialects = Dialect::names_with(api);
-        let what = match self.upstreams.is_empty() {
-            true => format!("if yours does, set upstream.dialect to {dialects}"),
-            false => format!("add one to upstreams with the dialect {dialects}"),
+        let what = if self.upstreams.is_empty() {
+            format!("if yours does, set upstream.dialect to {dialects}")
+        } else {
+            format!("add one to upstreams with the dialect {dialects}")
         };
         format!("no upstream of this gateway speaks {owner} API; {what}")
     }
@@ -92,10 +93,12 @@ impl GatewayConfig {
     /// A note if a path needs another API than the default one, and no upstream supports that API. A configuration with
     /// a single upstream and only the built-in paths gets no note.
     pub(super) fn note_on_missing_api(&self) -> Option<String> {
-        let wanted = match self.upstreams.is_empty() {
-            true if self.paths == built_in_paths() => Vec::new(),
-            true => self.paths.clone(),
-            false => self.forwarded(),
+        let wanted = if !self.upstreams.is_empty() {
+            self.forwarded()
+        } else if self.paths == built_in_paths() {
+            Vec::new()
+        } else {
+            self.paths.clone()
         };
         let lacks_upstream =
             |rule: &&PathRule| rule.form.spec().api != DEFAULT_API && self.upstreams_for(rule).is_empty();

@@ -6,8 +6,8 @@ use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use super::EnvoyState;
+use crate::answer::EXPIRED;
 use crate::config::AccessMode;
-use crate::identity::EXPIRED;
 
 /// The path of Envoy's call.
 const ENVOY: &str = "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit";
@@ -34,7 +34,7 @@ pub(super) async fn check(
         Err(error) if error.code() == "limiter_unavailable" => {
             Err(Status::unavailable("the ledger did not answer, so the credential could not be checked"))
         }
-        Err(error) if error.detail() == EXPIRED => Err(Status::unauthenticated(EXPIRED)),
+        Err(error) if error.is_credential_expired() => Err(Status::unauthenticated(EXPIRED)),
         Err(_) => {
             let why = "send a gateway's credential as `authorization: Bearer …` (initial_metadata of the grpc_service), or show \
                        a gateway's certificate";

@@ -68,7 +68,7 @@ pub(super) fn build_refusal(
 /// The answer to an invalid request. `detail` is for the caller.
 pub(super) fn invalid(descriptors: usize, detail: &str) -> RateLimitResponse {
     let error = ErrorAnswer::new(StatusCode::TOO_MANY_REQUESTS, "invalid_request", detail);
-    let (headers, body) = error.with_should_retry(false).to_headers_and_body(Style::Problem);
+    let (headers, body) = error.without_retry().to_headers_and_body(Style::Problem);
     RateLimitResponse {
         response_headers_to_add: convert_headers(&headers),
         raw_body: body.into_bytes(),

@@ -63,9 +63,10 @@ mod tests {
         let mut random = ChaCha8Rng::seed_from_u64(7);
         for _ in 0..10_000 {
             let (number, seconds) = (random.random_range(0..100_000_000_u64), random.random::<bool>());
-            let (unit, wanted) = match seconds {
-                true => ("S", Duration::from_secs(number)),
-                false => ("u", Duration::from_micros(number)),
+            let (unit, wanted) = if seconds {
+                ("S", Duration::from_secs(number))
+            } else {
+                ("u", Duration::from_micros(number))
             };
             assert_eq!(read_timeout(&format!("{number}{unit}")), Some(wanted));
             let text: String =

@@ -36,7 +36,9 @@ pub(super) async fn book(state: &EnvoyState, described: &DescribedRequest) -> Re
             ));
         }
     };
-    if let Some(policy) = state.admission.policy().filter(|_| booked.is_new()) {
+    if let Some(policy) = state.admission.policy()
+        && booked.is_new()
+    {
         // The size of emergency shards is based on the actual usage.
         state.shards.record_admission(&request, &policy);
     }

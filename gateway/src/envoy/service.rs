@@ -77,7 +77,9 @@ impl EnvoyService {
         let model_check =
             policy.as_ref().map(|policy| check_model(policy, &mut described.request, &described.labels));
         // What was used is booked, also with a model that is not allowed.
-        if let Some(Err(error)) = model_check.filter(|_| !described.has_run()) {
+        if let Some(Err(error)) = model_check
+            && !described.has_run()
+        {
             return Ok(refuse_without_limit(described.shown.len(), &error));
         }
 
@@ -193,12 +195,11 @@ impl EnvoyService {
         let turn = self.state.admission.breaker().enter(Some(&described.request.tenant));
         let decided = self.state.tasks.spawn(async move {
             let is_cut_off = state.outage.is_active();
-            let decided = match turn.is_ok() && !is_cut_off {
-                true => reports::book(&state, &described).await,
-                false => {
-                    reports::book_later(&state, &described, is_cut_off).await;
-                    Err(DecisionError::Unavailable(Outage::other(BOOKED_LATER)))
-                }
+            let decided = if turn.is_ok() && !is_cut_off {
+                reports::book(&state, &described).await
+            } else {
+                reports::book_later(&state, &described, is_cut_off).await;
+                Err(DecisionError::Unavailable(Outage::other(BOOKED_LATER)))
             };
             drop((turn, permit));
             decided
@@ -237,11 +238,10 @@ impl EnvoyService {
     ) -> Result<RateLimitResponse, Status> {
         let is_error = self.state.config.envoy.error_if_unavailable;
         if let Some(requests) = self.log_throttle.note_problem("unavailable") {
-            let done = match is_error {
-                true => {
-                    "got an error, so Envoy lets them through uncounted unless its `failure_mode_deny` is true"
-                }
-                false => "were refused",
+            let done = if is_error {
+                "got an error, so Envoy lets them through uncounted unless its `failure_mode_deny` is true"
+            } else {
+                "were refused"
             };
             tracing::warn!(requests, why = outage.why, "requests of Envoy without a decision in time {done}");
         }

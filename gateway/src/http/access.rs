@@ -55,11 +55,13 @@ pub(super) async fn check(State(guard): State<Guard>, request: Request, next: Ne
     }
 
     // Identify the visitor.
-    let browser_secret = match () {
-        () if is_page && head.method == Method::GET => password(&head.headers),
+    let browser_secret = if is_page && head.method == Method::GET {
+        password(&head.headers)
+    } else if is_console_path {
         // The session comes before `Authorization`, which a proxy that signs people in may fill with a token of its own.
-        () if is_console_path => guard.site.session(&head.headers),
-        () => None,
+        guard.site.session(&head.headers)
+    } else {
+        None
     };
     let visitor = match browser_secret {
         Some(secret) => guard.credentials.visitor_by_secret(&secret).await,

@@ -26,7 +26,10 @@ pub(super) async fn apply_cors(
     let path = request.uri().path();
     let is_for_operators = path.starts_with("/admin/") || path.starts_with("/api/usage") || path == "/usage";
     let is_for_operators = is_for_operators || is_of_console(path) || path.starts_with("/console/");
-    let Some(origin) = origin.filter(is_shared).filter(|_| !is_for_operators) else {
+    if is_for_operators {
+        return next.run(request).await;
+    }
+    let Some(origin) = origin.filter(is_shared) else {
         return next.run(request).await;
     };
     let is_preflight = request.method() == Method::OPTIONS

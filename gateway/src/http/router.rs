@@ -38,22 +38,23 @@ impl Paths {
         api: Arc<JsonApi>,
     ) -> Paths {
         // With CORS, no request may skip the router, because the router adds the CORS headers.
-        let rules = config.forwarded().into_iter().filter(|_| config.cors_origins.is_empty());
-        let direct =
-            rules.filter(|rule| !rule.path.ends_with("/*") && rule.allowed_methods().contains(&Method::Post));
+        let rules = if config.cors_origins.is_empty() { config.forwarded() } else { Vec::new() };
+        let direct = rules
+            .into_iter()
+            .filter(|rule| !rule.path.ends_with("/*") && rule.allowed_methods().contains(&Method::Post));
         let router = router(config, credentials, proxy.clone(), api);
         Paths { direct: direct.map(Arc::new).collect(), router, proxy }
     }
 
     pub(super) fn answer(&self, request: Request) -> BoxFuture<'static, Response> {
         let rule = self.direct.iter().find(|rule| rule.path == request.uri().path());
-        match rule.filter(|_| request.method() == http::Method::POST) {
-            Some(rule) => {
+        match rule {
+            Some(rule) if request.method() == http::Method::POST => {
                 let proxy = self.proxy.get();
                 let rule = Arc::clone(rule);
                 async move { proxy::forward(proxy, &rule, request).await }.boxed()
             }
-            None => self.router.clone().call(request).map(|Ok(response)| response).boxed(),
+            _ => self.router.clone().call(request).map(|Ok(response)| response).boxed(),
         }
     }
 }

@@ -15,11 +15,14 @@ pub(crate) struct OwnCertificates {
 
 impl OwnCertificates {
     pub(crate) fn open(config: &GatewayConfig) -> Result<Self, ConfigProblem> {
-        let read = |key: &str, settings: &ServerSettings| match settings.is_empty() {
-            true => Ok(None),
-            false => Certificates::open(settings, None)
-                .map(Some)
-                .map_err(|error| ConfigProblem::new(key, error.to_string())),
+        let read = |key: &str, settings: &ServerSettings| {
+            if settings.is_empty() {
+                Ok(None)
+            } else {
+                Certificates::open(settings, None)
+                    .map(Some)
+                    .map_err(|error| ConfigProblem::new(key, error.to_string()))
+            }
         };
         Ok(OwnCertificates {
             callers: read("tls", &config.tls)?,

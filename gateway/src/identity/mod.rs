@@ -138,13 +138,11 @@ struct CachedCaller {
 enum CredentialLookup {
     /// A caller, and the ledger's time at which its credential expires, ms.
     Caller(Arc<Caller>, Option<u64>),
+    Expired,
     /// Why the key has stopped working.
     Ended(String),
     Nobody,
 }
-
-/// The detail of the answer to an expired credential.
-pub(crate) const EXPIRED: &str = "the credential has expired; ask for a new one";
 
 impl Credentials {
     pub(crate) fn new(
@@ -195,9 +193,9 @@ impl Credentials {
             return identify_by_headers(headers, self.spelling);
         }
         // A browser also shows its user's certificate for requests of other sites. Such requests name their origin.
-        match peer.filter(|_| !headers.contains_key(ORIGIN)) {
-            Some(peer) => self.identify_by_certificate(peer),
-            None => Err(ErrorAnswer::unauthenticated(
+        match peer {
+            Some(peer) if !headers.contains_key(ORIGIN) => self.identify_by_certificate(peer),
+            _ => Err(ErrorAnswer::unauthenticated(
                 "the request has no credential; send `Authorization: Bearer …` or `api-key: …`",
             )),
         }
@@ -282,7 +280,9 @@ impl Credentials {
             {
                 Ok(caller)
             }
-            CredentialLookup::Caller(..) => Err(ErrorAnswer::unauthenticated(EXPIRED)),
+            CredentialLookup::Caller(..) | CredentialLookup::Expired => {
+                Err(ErrorAnswer::credential_expired())
+            }
             CredentialLookup::Ended(why) => Err(ErrorAnswer::unauthenticated(&why)),
             CredentialLookup::Nobody => Err(ErrorAnswer::unauthenticated(
                 "the credential is not valid: it does not exist or was removed",
@@ -312,7 +312,7 @@ impl Credentials {
             Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::NotFound => {
                 let has = |fact: &str| failure.facts.metadata.contains_key(fact);
                 Ok(match (has("expired_at_ms"), has("stopped")) {
-                    (true, _) => CredentialLookup::Ended(EXPIRED.to_owned()),
+                    (true, _) => CredentialLookup::Expired,
                     (_, true) => CredentialLookup::Ended(failure.message),
                     _ => CredentialLookup::Nobody,
                 })
@@ -373,7 +373,7 @@ impl CredentialCache for Credentials {
             CredentialLookup::Caller(caller, _) => {
                 caller.name().is_some_and(|name| !names.contains(name)) && !is_of_person(caller)
             }
-            CredentialLookup::Ended(_) | CredentialLookup::Nobody => false,
+            CredentialLookup::Expired | CredentialLookup::Ended(_) | CredentialLookup::Nobody => false,
         });
     }
 }

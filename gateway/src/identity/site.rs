@@ -89,12 +89,12 @@ impl Site {
             None | Some("none") => request.get(ORIGIN).is_none_or(is_own),
             Some(_) => false,
         };
-        match is_from_here {
-            true => Ok(()),
-            false => Err(cross_site(
-                "the request comes from a page of another site. If a proxy changes the header Host, set oidc.gateway_url",
-            )),
+        if is_from_here {
+            return Ok(());
         }
+        Err(cross_site(
+            "the request comes from a page of another site. If a proxy changes the header Host, set oidc.gateway_url",
+        ))
     }
 
     /// Refuses a request that the console's page has not made.

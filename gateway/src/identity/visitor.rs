@@ -98,9 +98,12 @@ impl Visitor {
     }
 
     fn from_person(person: Arc<Person>, proof: Proof) -> Visitor {
-        let platform_caller = person.role.map(|role| match role.includes(Role::Operator) {
-            true => Caller::Operator(person.name.clone()),
-            false => Caller::Observer(person.name.clone()),
+        let platform_caller = person.role.map(|role| {
+            if role.includes(Role::Operator) {
+                Caller::Operator(person.name.clone())
+            } else {
+                Caller::Observer(person.name.clone())
+            }
         });
         let tenant_caller = person.tenant.clone().map(|tenant| Caller::Tenant {
             tenant,

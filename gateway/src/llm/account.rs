@@ -103,7 +103,10 @@ pub(crate) enum AccountError {
 impl AccountError {
     /// Reads a whole answer or the data of an event. `request` has the body, and the other texts that the caller has sent.
     pub(crate) fn detect(answer: &[u8], request: &[&[u8]]) -> Option<AccountError> {
-        let document = may_have_error(answer).then(|| parse_abridged::<Value>(answer))??;
+        if !may_have_error(answer) {
+            return None;
+        }
+        let document = parse_abridged::<Value>(answer)?;
         let document = document.get(0).unwrap_or(&document);
         let error = error_in(document);
         // OpenRouter passes the error of the provider behind it as a text.
@@ -155,18 +158,41 @@ fn has_code(error: &Value) -> bool {
 fn detect_in_message(message: &str, request: &[&[u8]]) -> Option<AccountError> {
     let leading_phrase = SENTENCES.iter().chain(BEGINNINGS).find(|phrase| message.starts_with(**phrase));
     let phrase = leading_phrase.or_else(|| SENTENCES.iter().find(|phrase| message.contains(**phrase)))?;
-    let quotes = request.iter().flat_map(|part| texts_in(part)).filter_map(|text| {
+    let in_request = request
+        .iter()
+        .flat_map(|part| texts_in(part))
+        .map(|text| PhraseInRequest::find(phrase, &text, message))
+        .max()
+        .unwrap_or(PhraseInRequest::Absent);
+    if leading_phrase.is_none() {
+        return (in_request == PhraseInRequest::Absent).then_some(AccountError::Likely);
+    }
+    Some(match in_request {
+        PhraseInRequest::Absent => AccountError::Certain,
+        PhraseInRequest::Mentioned => AccountError::Likely,
+        PhraseInRequest::Echoed => AccountError::Echo,
+    })
+}
+
+/// Whether the caller has written a phrase of an error message. The later variants are stronger signs of a copy.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum PhraseInRequest {
+    Absent,
+    /// A text of the request contains the phrase.
+    Mentioned,
+    /// The message begins with a text of the request, from the phrase to the end of that text.
+    Echoed,
+}
+
+impl PhraseInRequest {
+    /// Looks at one text of the request. `phrase` and `message` must be in lower case.
+    fn find(phrase: &str, text: &str, message: &str) -> PhraseInRequest {
         let text = text.split_whitespace().fold(String::new(), |all, word| all + word + " ").to_lowercase();
-        Some(message.starts_with(text[text.find(phrase)?..].trim_end()))
-    });
-    // The first value says whether the message begins with the phrase. The second is `None` if no text of the request
-    // contains the phrase. It is `Some(true)` if the message begins with such a text, from the phrase to the end of
-    // that text.
-    match (leading_phrase.is_some(), quotes.max()) {
-        (true, None) => Some(AccountError::Certain),
-        (true, Some(true)) => Some(AccountError::Echo),
-        (true, Some(false)) | (false, None) => Some(AccountError::Likely),
-        (false, Some(_)) => None,
+        match text.find(phrase) {
+            None => PhraseInRequest::Absent,
+            Some(at) if message.starts_with(text[at..].trim_end()) => PhraseInRequest::Echoed,
+            Some(_) => PhraseInRequest::Mentioned,
+        }
     }
 }
 

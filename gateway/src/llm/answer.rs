@@ -125,7 +125,9 @@ impl Answer {
         let completion = if reports_completion { None } else { completion_of(body) };
         let mut names = AnswerNames::default();
         names.note(metadata.id, metadata.model);
-        metadata.usage.iter().for_each(|usage| names.charges.note_usage(&usage.0));
+        if let Some(usage) = &metadata.usage {
+            names.charges.note_usage(&usage.0);
+        }
         names.charges.note_answer(&metadata);
         let service_tier = names.charges.service_tier().map(str::to_owned);
         (Answer { usage, completion, service_tier }, names)

@@ -39,6 +39,8 @@ fn add_content(content: &str, digest: &mut Xxh3Default) {
         }
         let content_members =
             members(part).filter(|(name, _)| !["type", "cache_control"].contains(&name.as_str()));
-        content_members.for_each(|(_, value)| digest.update(value.as_bytes()));
+        for (_, value) in content_members {
+            digest.update(value.as_bytes());
+        }
     }
 }

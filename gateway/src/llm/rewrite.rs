@@ -15,7 +15,9 @@ use super::body::{Body, BodyError};
 pub fn degrade(form: Form, body: &mut Body, rewrite: &Rewrite) -> Result<Option<String>, BodyError> {
     for field in &rewrite.without {
         (form.spec().remove_field)(body, field);
-        list_dependent_fields(field).iter().for_each(|other| body.remove(other));
+        for other in list_dependent_fields(field) {
+            body.remove(other);
+        }
     }
     if let Some(most) = rewrite.max_tokens {
         bound_completion(form, body, most)?;

@@ -316,19 +316,19 @@ impl<'de> Visitor<'de> for SizeVisitor {
         while let Some(name) = fields.next_key::<Name<'de>>()? {
             let name = name.as_str();
             let inner = SizeVisitor { field: Field::from_name(name), ..self };
-            match self.is_answer {
-                true if LABELS.contains(&name) => _ = fields.next_value::<IgnoredAny>()?,
-                true => size.add_value(name, fields.next_value_seed(inner)?),
-                false if name == MEDIA_TYPE_FIELD => {
-                    let AbridgedDocument { value, is_whole: true } =
-                        fields.next_value::<AbridgedDocument>()?
-                    else {
-                        return Err(A::Error::custom("has a media_type with too many values"));
-                    };
-                    size.add(name, Size::deserialize(&value).unwrap_or_default());
-                    size.media_type = value.as_str().map(str::to_owned);
-                }
-                false => size.add(name, fields.next_value_seed(inner)?),
+            if self.is_answer && LABELS.contains(&name) {
+                fields.next_value::<IgnoredAny>()?;
+            } else if self.is_answer {
+                size.add_value(name, fields.next_value_seed(inner)?);
+            } else if name == MEDIA_TYPE_FIELD {
+                let AbridgedDocument { value, is_whole: true } = fields.next_value::<AbridgedDocument>()?
+                else {
+                    return Err(A::Error::custom("has a media_type with too many values"));
+                };
+                size.add(name, Size::deserialize(&value).unwrap_or_default());
+                size.media_type = value.as_str().map(str::to_owned);
+            } else {
+                size.add(name, fields.next_value_seed(inner)?);
             }
         }
         Ok(size.end())

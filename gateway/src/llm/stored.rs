@@ -52,7 +52,9 @@ impl<'a> Member<'a, '_> {
             return;
         }
         visit(self);
-        elements(self.value).for_each(|value| Member { value, ..*self }.walk(depth + 1, visit));
+        for value in elements(self.value) {
+            Member { value, ..*self }.walk(depth + 1, visit);
+        }
         let kinds = find_members(self.value, "type").map(|kind| kind.trim_matches('"')).map(|kind| {
             (
                 kind.ends_with("code_execution_output"),

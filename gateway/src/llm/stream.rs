@@ -202,7 +202,9 @@ impl Seen {
             ..answer
         };
         self.names.note(answer.id.or(chunk.id), answer.model.or(chunk.model));
-        metadata.usage.iter().for_each(|usage| self.names.charges.note_usage(&usage.0));
+        if let Some(usage) = &metadata.usage {
+            self.names.charges.note_usage(&usage.0);
+        }
         self.names.charges.note_answer(&metadata);
         let usage = match (metadata.usage, meaning.read_merged) {
             (Some(part), Some(read)) => {

@@ -112,9 +112,10 @@ impl Progress {
     }
 
     pub(crate) fn verdict(&self, expected: ExpectedFormat) -> Verdict {
-        match self.has_answer(expected) {
-            true => Verdict::Answer,
-            false => self.error.clone().map_or(Verdict::Nothing, Verdict::Error),
+        if self.has_answer(expected) {
+            Verdict::Answer
+        } else {
+            self.error.clone().map_or(Verdict::Nothing, Verdict::Error)
         }
     }
 

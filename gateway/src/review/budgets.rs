@@ -152,8 +152,8 @@ fn describe_wider_budget(plan: &Plan, own_amount: u64, wider: &Limit, wider_amou
 }
 
 pub(super) fn amount_text(plan: &Plan, unit: Unit, amount: u64) -> String {
-    match plan.currency.as_ref().filter(|_| unit == Unit::Micros) {
-        Some(currency) => format!("{} {currency}", short_decimal(amount)),
-        None => format!("{amount} {unit}"),
+    match &plan.currency {
+        Some(currency) if unit == Unit::Micros => format!("{} {currency}", short_decimal(amount)),
+        _ => format!("{amount} {unit}"),
     }
 }

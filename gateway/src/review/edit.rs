@@ -57,14 +57,15 @@ pub fn without_entries(document: &str, path: &[&str], keys: &BTreeSet<String>) -
     let range_to_remove = |at: usize| {
         let start = offsets.offset_at(entries[at].span.start);
         let end = offsets.offset_at(entries[at].node.span.end);
-        match offsets.is_in_braces(mapping) {
-            // Each entry takes one comma with it.
-            true if at < last_kept => start..offsets.offset_at(entries[at + 1].span.start),
-            true => offsets.offset_at(entries[at - 1].node.span.end)..end,
-            false => {
-                let line_start = document[..start].rfind('\n').map_or(0, |at| at + 1);
-                line_start..document[end..].find('\n').map_or(document.len(), |at| end + at + 1)
-            }
+        if !offsets.is_in_braces(mapping) {
+            let line_start = document[..start].rfind('\n').map_or(0, |at| at + 1);
+            return line_start..document[end..].find('\n').map_or(document.len(), |at| end + at + 1);
+        }
+        // Each entry takes one comma with it.
+        if at < last_kept {
+            start..offsets.offset_at(entries[at + 1].span.start)
+        } else {
+            offsets.offset_at(entries[at - 1].node.span.end)..end
         }
     };
     let removed = (0..entries.len()).filter(|at| keys.contains(&entries[*at].key));

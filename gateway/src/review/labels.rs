@@ -73,9 +73,9 @@ impl Review {
 
         // The warning is about the first such tenant, and only names the others.
         let (first, record) = *unlabelled_tenants.first()?;
-        let effect = match missed_limit(first, record).filter(|_| !label.required) {
-            Some(limit) => format!("{} does not count its requests", limit.id),
-            None => "its requests are refused".to_owned(),
+        let effect = match missed_limit(first, record) {
+            Some(limit) if !label.required => format!("{} does not count its requests", limit.id),
+            _ => "its requests are refused".to_owned(),
         };
         let others: Vec<&str> = unlabelled_tenants[1..].iter().map(|(tenant, _)| tenant.as_str()).collect();
         let others = if others.is_empty() {

@@ -35,7 +35,10 @@ impl Review {
         for (class, parent) in PARENTS {
             let follows =
                 !values.contains_key(class) && price_of_class(price, class) == price_of_class(price, parent);
-            let Some(value) = changed.get(parent).filter(|_| follows).cloned() else { continue };
+            if !follows {
+                continue;
+            }
+            let Some(value) = changed.get(parent).cloned() else { continue };
             // A class that the plan does not name follows by itself.
             if written.entry(class).is_some() {
                 values.insert(class.to_owned(), value.clone());

@@ -9,7 +9,10 @@ use super::Review;
 impl Review {
     /// A reservation has one amount of tokens, so two limits on one attempt cannot weigh them differently.
     pub(super) fn check_token_weights(&self, limit: &Limit) -> Option<PlanError> {
-        let settings = self.extension.limits.get(&limit.id).filter(|_| limit.unit == Unit::Tokens)?;
+        if limit.unit != Unit::Tokens {
+            return None;
+        }
+        let settings = self.extension.limits.get(&limit.id)?;
         let (other, _) = self.extension.limits.range(..limit.id.clone()).find(|(id, other_settings)| {
             let counts_same_models = |other: &Limit| {
                 other.is_upstream_limit()

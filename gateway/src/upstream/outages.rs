@@ -59,8 +59,9 @@ impl OutageReporter {
             tokio::time::sleep(round).await;
             let watched = self.list_watched();
             let has_alerts = self.admission.policy().is_some_and(|policy| policy.has_upstream_alerts());
-            if let Some(registry) =
-                Registry::for_own_tasks(&self.admission).filter(|_| has_alerts && !watched.is_empty())
+            if let Some(registry) = Registry::for_own_tasks(&self.admission)
+                && has_alerts
+                && !watched.is_empty()
             {
                 join_all(watched.iter().map(|upstream| upstream.probe_if_idle(round))).await;
                 // If the ledger does not answer, the next round tries again.

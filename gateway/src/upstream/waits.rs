@@ -51,7 +51,9 @@ mod tests {
     #[test]
     fn waits_are_bounded_in_length_and_number() {
         let (waits, now) = (Waits::default(), Instant::now());
-        (0..1_000).for_each(|model| waits.add(&model.to_string(), 0, Duration::MAX, now));
+        for model in 0..1_000 {
+            waits.add(&model.to_string(), 0, Duration::MAX, now);
+        }
         assert_eq!(waits.0.lock().len(), UPSTREAM_WAITS_MAX);
         assert!(waits.applies_to("999", 1, now + UPSTREAM_WAIT_MAX / 2));
         assert!(!waits.applies_to("999", 1, now + UPSTREAM_WAIT_MAX));

@@ -81,7 +81,8 @@ impl ModelRequest {
             None => None,
         };
         // Anthropic has no such field.
-        let choices = match fields.get("n").filter(|_| !is_anthropic) {
+        let choices = match fields.get("n") {
+            _ if is_anthropic => 1,
             None | Some(Value::Null) => 1,
             Some(_) => read_at_least(1, &fields, "n")?.min(CHOICES_MAX),
         };

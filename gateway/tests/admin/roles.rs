@@ -316,26 +316,22 @@ async fn ask_everything(mode: AccessMode) {
                 let before = if is_change { company.next_event().await } else { 0 };
                 let answer = company.send(&role.secret, &route, &condition.collect::<Vec<_>>(), &body).await;
                 let mut found = Vec::new();
-                match is_allowed {
-                    true if !answer.status.is_success() => found.push("it was refused"),
-                    true if list.is_some_and(|list| answer.document()[list] == json!([])) => {
-                        found.push("it is empty")
-                    }
-                    true if *operation != "exportUsage" => {
-                        schemas.check_answer(described[operation], &answer)
-                    }
-                    true => {}
-                    false => found.extend(fault_of_refusal(role, &answer, operation, list)),
+                if !is_allowed {
+                    found.extend(fault_of_refusal(role, &answer, operation, list));
+                } else if !answer.status.is_success() {
+                    found.push("it was refused");
+                } else if list.is_some_and(|list| answer.document()[list] == json!([])) {
+                    found.push("it is empty");
+                } else if *operation != "exportUsage" {
+                    schemas.check_answer(described[operation], &answer);
                 }
                 if is_change {
                     let events =
                         company.ledger.events(before, false, None).next().await.unwrap().unwrap_or_default();
-                    match is_allowed {
-                        true if events.iter().all(|event| event.actor() != role.name) => {
-                            found.push("no event has its name")
-                        }
-                        false if !events.is_empty() => found.push("something has changed"),
-                        _ => {}
+                    if is_allowed && events.iter().all(|event| event.actor() != role.name) {
+                        found.push("no event has its name");
+                    } else if !is_allowed && !events.is_empty() {
+                        found.push("something has changed");
                     }
                 }
                 let asked = format!("{route} {body}");

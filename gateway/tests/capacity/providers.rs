@@ -78,7 +78,9 @@ async fn a_quota_books_what_its_provider_counts() {
     let gateway = world
         .gateway("a", |config| {
             name_upstreams(config, &["weighs", "bounds", "down"]);
-            config.upstreams.iter_mut().for_each(|upstream| upstream.models = vec![upstream.name.clone()]);
+            for upstream in &mut config.upstreams {
+                upstream.models = vec![upstream.name.clone()];
+            }
             config.upstreams[2].url = "http://127.0.0.1:1".into();
         })
         .await;

@@ -54,9 +54,8 @@ struct Reply {
 }
 
 fn events(data: &[&str]) -> Reply {
-    let part = |data: &&str| match data.starts_with(['{', '[']) {
-        true => format!("data: {data}\n\n"),
-        false => (*data).to_owned(),
+    let part = |data: &&str| {
+        if data.starts_with(['{', '[']) { format!("data: {data}\n\n") } else { (*data).to_owned() }
     };
     let headers = vec![("content-type", "text/event-stream; charset=utf-8".to_owned())];
     Reply { status: 200, headers, parts: data.iter().map(part).collect() }

@@ -106,7 +106,9 @@ async fn a_member_makes_no_key_that_could_do_more_than_the_token() {
             .into_iter()
             .partition(Result::is_ok);
     assert_eq!(made.len(), 3);
-    refused.into_iter().for_each(|outcome| assert_denied(outcome, "oidc.keys_max"));
+    for outcome in refused {
+        assert_denied(outcome, "oidc.keys_max");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

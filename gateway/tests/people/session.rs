@@ -51,10 +51,11 @@ impl Browser {
             assert!(line.contains("; HttpOnly") && name.len() + value.len() < 4_096, "{line}");
             assert!(line.contains("SameSite=Strict") || name.ends_with("attempt"), "{line}");
             assert_eq!(line.contains("; Secure"), name.starts_with("__Host-"), "{line}");
-            match line.contains("Max-Age=0;") {
-                true => self.0.remove(name),
-                false => self.0.insert(name.into(), value.into()),
-            };
+            if line.contains("Max-Age=0;") {
+                self.0.remove(name);
+            } else {
+                self.0.insert(name.into(), value.into());
+            }
         }
         answer
     }

@@ -150,7 +150,9 @@ async fn a_grant_is_kept_after_the_first_overrun() {
         provider("older", |request| completion(request["max_tokens"].as_u64().unwrap_or(10_000))).await;
     let lenient = |config: &mut holdfast_gateway::GatewayConfig| {
         config.upstream = older;
-        config.paths.iter_mut().for_each(|rule| rule.min_tokens = 100);
+        for rule in &mut config.paths {
+            rule.min_tokens = 100;
+        }
     };
     let gateway = world.gateway("a", lenient).await;
     for tenant in ["first", "second"] {

@@ -47,7 +47,9 @@ async fn a_refusal_says_what_would_fit() {
 
     // A path can accept what is left.
     let lenient = |config: &mut holdfast_gateway::GatewayConfig| {
-        config.paths.iter_mut().for_each(|rule| rule.min_tokens = 100);
+        for rule in &mut config.paths {
+            rule.min_tokens = 100;
+        }
     };
     let gateway = world.gateway("b", lenient).await;
     let admitted = gateway.chat("beta", json!({"metadata": {"stand_in_tokens": 5}})).await;

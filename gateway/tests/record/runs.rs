@@ -127,7 +127,9 @@ async fn requests_of_an_open_route_arrive_once_also_from_an_old_journal() {
     let passed = rows(&gateway, "kind=open_run&tenant=acme", PASSED).await;
     let wanted =
         json!({"gateway": "a", "tokens": 100, "cached_tokens": 20, "micros": 490, "trace_id": TRACE_ID});
-    passed.iter().for_each(|row| assert_has(row, wanted.clone()));
+    for row in &passed {
+        assert_has(row, wanted.clone());
+    }
     assert_eq!(passed.iter().map(|row| row["id"].as_str()).collect::<BTreeSet<_>>().len(), PASSED);
     let unknown = rows(&gateway, "tenant=still-running", 1).await.remove(0);
     assert!(unknown["tokens"].as_u64() > Some(700) && unknown["status"].is_null(), "{unknown:#}");

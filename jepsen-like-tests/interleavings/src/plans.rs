@@ -111,13 +111,19 @@ impl Variant {
     }
 
     fn apply_to(self, mut plans: Vec<Facts>) -> Vec<Facts> {
-        for (at, plan) in plans.iter_mut().enumerate().filter(|_| self != Variant::Plain) {
+        if self == Variant::Plain {
+            return plans;
+        }
+        for (at, plan) in plans.iter_mut().enumerate() {
             // The first route settles unknown usage after its slots have returned, and the second route before that.
             plan.routes[0].settle_unknown_after_ms = Some(45_000);
             plan.routes[1].settle_unknown_after_ms = Some(4_000);
             let (tenant_share_percent, reservations) = [(25, 20), (60, 16), (10, 32)][at % 3];
-            plan.ceilings = Some(Ceilings { tenant_share_percent, open_reservations: 16, reservations })
-                .filter(|_| self == Variant::Small);
+            plan.ceilings = (self == Variant::Small).then_some(Ceilings {
+                tenant_share_percent,
+                open_reservations: 16,
+                reservations,
+            });
         }
         plans
     }

@@ -77,7 +77,9 @@ pub(crate) fn read(history: impl BufRead) -> Result<BTreeMap<String, Vec<Operati
             budgets.entry(tenant.clone()).or_default().extend(line.operation(*id).map_err(at_line)?);
         }
     }
-    budgets.values_mut().for_each(|calls| allow_for_retries(calls));
+    for calls in budgets.values_mut() {
+        allow_for_retries(calls);
+    }
     Ok(budgets)
 }
 

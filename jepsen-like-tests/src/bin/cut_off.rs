@@ -54,5 +54,7 @@ fn show(outcome: &Outcome, json: bool) {
     );
     println!("  the provider got {} requests, the ledger booked {}", outcome.upstream, outcome.used);
     println!("  the longest answer took {} ms", outcome.longest_ms);
-    outcome.findings.iter().for_each(|finding| println!("  {finding}"));
+    for finding in &outcome.findings {
+        println!("  {finding}");
+    }
 }

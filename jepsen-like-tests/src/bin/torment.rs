@@ -72,7 +72,9 @@ fn node_count(text: &str) -> Result<u64, String> {
 fn main() -> ExitCode {
     let args = Args::parse();
     if args.list_faults {
-        FaultKind::ALL.iter().for_each(|kind| println!("{:<16} {}", kind.word(), kind.what()));
+        for kind in FaultKind::ALL {
+            println!("{:<16} {}", kind.word(), kind.what());
+        }
         return ExitCode::SUCCESS;
     }
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
@@ -183,8 +185,12 @@ async fn run_with_hostile_tenant(
         }
     }
     println!("  how often the hostile tenant met its share or its refusal:");
-    outcome.acts.iter().for_each(|(act, times)| println!("    {act:<27} {times:>5}"));
-    outcome.findings.iter().for_each(|finding| println!("  {finding}"));
+    for (act, times) in &outcome.acts {
+        println!("    {act:<27} {times:>5}");
+    }
+    for finding in &outcome.findings {
+        println!("  {finding}");
+    }
     Ok(outcome.verdict)
 }
 

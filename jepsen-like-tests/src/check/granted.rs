@@ -23,14 +23,11 @@ fn problem_of(operation: &Operation) -> Option<String> {
     amounts.iter().find_map(|(unit, requested)| {
         let granted = receipt.reserved.get(unit).copied().unwrap_or(0);
         let requested_in_receipt = receipt.extras.asked.get(unit);
-        let fits = match granted == *requested {
-            true => requested_in_receipt.is_none(),
-            false => {
+        let fits = if granted == *requested {requested_in_receipt.is_none()} else {
                 granted < *requested
                     && minimum.get(unit).is_some_and(|least| granted >= *least)
                     && requested_in_receipt == Some(requested)
-            }
-        };
+};
         let least = minimum.get(unit);
         (!fits).then(|| {
             format!(

@@ -27,9 +27,10 @@ pub fn check(operations: &[Operation]) -> Vec<Finding> {
             }
         }
         let Some(before) = latest else { continue };
-        let in_order = match operation.is_acknowledged_write() {
-            true => before.revision < operation.revision,
-            false => before.revision <= operation.revision,
+        let in_order = if operation.is_acknowledged_write() {
+            before.revision < operation.revision
+        } else {
+            before.revision <= operation.revision
         };
         if !in_order {
             findings.violation(format!(

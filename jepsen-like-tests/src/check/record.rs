@@ -37,9 +37,9 @@ pub fn check(operations: &[Operation], applied: &[NodeApplied], records: &[NodeR
                 }
             }
         }
-        problems
-            .into_iter()
-            .for_each(|problem| findings.violation(format!("node {}: {problem}", record.node)));
+        for problem in problems {
+            findings.violation(format!("node {}: {problem}", record.node));
+        }
     }
     findings.finish()
 }
@@ -179,7 +179,9 @@ fn check_amounts_and_legs(rows: &[RowFacts]) -> Vec<String> {
             shard => shards.entry(shard).or_default().push(row),
         }
     }
-    shards.iter().for_each(|(shard, rows)| compare(&|| format!("shard {shard}"), rows));
+    for (shard, rows) in &shards {
+        compare(&|| format!("shard {shard}"), rows);
+    }
     problems
 }
 
@@ -248,7 +250,9 @@ mod tests {
     #[track_caller]
     fn assert_finds(details: &str, all: &[&str]) {
         assert!(details.lines().all(|line| line.starts_with("node 2: ")), "{details}");
-        all.iter().for_each(|words| assert!(details.contains(words), "{words:?} is not in:\n{details}"));
+        for words in all {
+            assert!(details.contains(words), "{words:?} is not in:\n{details}");
+        }
     }
 
     #[test]

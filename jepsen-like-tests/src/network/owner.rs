@@ -63,7 +63,10 @@ fn inode_of(own: SocketAddrV4, other: SocketAddrV4) -> Option<u32> {
     // `nlmsghdr`, and `inet_diag_msg`, which ends with the inode. An error has another type.
     let mut answer = [0; 88];
     let is_found = kernel.read(&mut answer).ok()? == answer.len() && answer[4..6] == request[4..6];
-    answer.last_chunk().filter(|_| is_found).map(|inode| u32::from_ne_bytes(*inode))
+    if !is_found {
+        return None;
+    }
+    answer.last_chunk().map(|inode| u32::from_ne_bytes(*inode))
 }
 
 fn has_open(process: u32, socket: &str) -> bool {

@@ -60,7 +60,9 @@ impl<'a> Plots<'a> {
                 latencies[bucket].push(at.saturating_sub(operation.invoked_us));
             }
         }
-        latencies.iter_mut().for_each(|bucket| bucket.sort_unstable());
+        for bucket in latencies.iter_mut() {
+            bucket.sort_unstable();
+        }
         Plots { faults: &run.faults, end_us, bucket_us, counts, latencies }
     }
 

@@ -107,9 +107,10 @@ pub(super) async fn fail_a_read(
         world.wait_until(PURGED_WITHIN, || handle.status().purged_index > follower_applied).await;
     }
     world.expect_end(leader);
-    match is_changed {
-        true => world.disk(leader).change_next_read(),
-        false => world.disk(leader).fail_next_read(),
+    if is_changed {
+        world.disk(leader).change_next_read();
+    } else {
+        world.disk(leader).fail_next_read();
     }
     world.ensure_up(follower).await;
     world.wait_until(NOTICED_WITHIN, || world.has_ended(leader)).await;

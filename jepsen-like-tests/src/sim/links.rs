@@ -95,9 +95,10 @@ impl SimLinks {
         let mut delay = || Duration::from_micros(state.rng.random_range(state.weather.delay_us.clone()));
         let first = delay();
         let again = delay();
-        match state.rng.random_range(0..100) < state.weather.twice_percent {
-            true => Delivery::Twice(first, again),
-            false => Delivery::After(first),
+        if state.rng.random_range(0..100) < state.weather.twice_percent {
+            Delivery::Twice(first, again)
+        } else {
+            Delivery::After(first)
         }
     }
 

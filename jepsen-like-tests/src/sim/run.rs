@@ -143,19 +143,18 @@ async fn run(options: SimOptions) -> (Evidence, FaultLog) {
             move || over.load(Ordering::Relaxed),
         )));
     }
-    let waiting = Vec::from_iter(
-        (options.clients..options.clients + WAITING_CLIENTS).filter(|_| has_line).map(|number| {
-            let rng = seed::stream(seed, "waiting", number.into());
-            let client = WaitingClient {
-                number,
-                client: test_client(&world, seed, number),
-                rng,
-                recorder: recorder.clone(),
-            };
-            let winding_down = winding_down.clone();
-            Sim::spawn(client.run(move || winding_down.load(Ordering::Relaxed)))
-        }),
-    );
+    let waiting_count = if has_line { WAITING_CLIENTS } else { 0 };
+    let waiting = Vec::from_iter((options.clients..options.clients + waiting_count).map(|number| {
+        let rng = seed::stream(seed, "waiting", number.into());
+        let client = WaitingClient {
+            number,
+            client: test_client(&world, seed, number),
+            rng,
+            recorder: recorder.clone(),
+        };
+        let winding_down = winding_down.clone();
+        Sim::spawn(client.run(move || winding_down.load(Ordering::Relaxed)))
+    }));
 
     // Cause random faults until the time is up.
     let strength = Strength::draw(&mut rng);

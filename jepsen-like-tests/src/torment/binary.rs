@@ -77,9 +77,12 @@ fn is_up_to_date(program: &Path) -> bool {
 }
 
 fn newest_change_time(directory: &Path) -> Option<SystemTime> {
-    let age = |entry: std::fs::DirEntry| match entry.file_type().ok()?.is_dir() {
-        true => newest_change_time(&entry.path()),
-        false => entry.metadata().ok()?.modified().ok(),
+    let age = |entry: std::fs::DirEntry| {
+        if entry.file_type().ok()?.is_dir() {
+            newest_change_time(&entry.path())
+        } else {
+            entry.metadata().ok()?.modified().ok()
+        }
     };
     std::fs::read_dir(directory).ok()?.flatten().filter_map(age).max()
 }
@@ -107,10 +110,10 @@ fn build(profile_directory: &Path) -> Result<(), BinaryError> {
         }
     }
     let output = command.output().map_err(BinaryError::Cargo)?;
-    match output.status.success() {
-        true => Ok(()),
-        false => Err(BinaryError::Build(String::from_utf8_lossy(&output.stderr).into_owned())),
+    if !output.status.success() {
+        return Err(BinaryError::Build(String::from_utf8_lossy(&output.stderr).into_owned()));
     }
+    Ok(())
 }
 
 #[cfg(test)]

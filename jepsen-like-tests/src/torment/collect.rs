@@ -35,10 +35,7 @@ pub(crate) async fn collect(
     let usage = read_final_usage(client, tenants, &mut mishaps).await;
     // A cluster that also runs an earlier release has no usage record. Read the rows before the applied logs, so that
     // the logs have every entry that made a row.
-    let records = match cluster.beside.is_some() {
-        true => Ok(Vec::new()),
-        false => records(cluster).await,
-    };
+    let records = if cluster.beside.is_some() { Ok(Vec::new()) } else { records(cluster).await };
     let records = records.unwrap_or_else(|error| {
         mishaps.push(format!("the usage record cannot be read: {error}"));
         Vec::new()

@@ -125,12 +125,10 @@ impl Cluster {
             return Err(ClusterError::Command { command, said: format!("it took more than {timeout:?}") });
         };
         let output = output.map_err(io_error(command.clone()))?;
-        match output.status.success() {
-            true => Ok(()),
-            false => {
-                let said = String::from_utf8_lossy(&output.stderr).into_owned();
-                Err(ClusterError::Command { command, said })
-            }
+        if !output.status.success() {
+            let said = String::from_utf8_lossy(&output.stderr).into_owned();
+            return Err(ClusterError::Command { command, said });
         }
+        Ok(())
     }
 }

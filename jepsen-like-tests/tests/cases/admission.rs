@@ -55,9 +55,10 @@ fn a_settle_never_lets_a_reserve_slip_in() {
             race.reverse();
         }
         // Both commands in one entry or in two.
-        let answers = match rng.random_bool(0.5) {
-            true => apply(&mut book, race),
-            false => race.into_iter().flat_map(|command| apply(&mut book, vec![command])).collect(),
+        let answers = if rng.random_bool(0.5) {
+            apply(&mut book, race)
+        } else {
+            race.into_iter().flat_map(|command| apply(&mut book, vec![command])).collect()
         };
         let (settled, refused) =
             if reserve_first { (&answers[1], &answers[0]) } else { (&answers[0], &answers[1]) };

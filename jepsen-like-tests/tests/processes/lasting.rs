@@ -241,7 +241,9 @@ async fn a_leader_whose_large_packets_are_lost_says_so_and_gives_way() {
     until("/readyz says it", async || {
         let (present, others) = site.roles(&client).await;
         leader = present;
-        others.iter().for_each(|to| site.network.lose_large_packets(leader, *to));
+        for to in others.iter() {
+            site.network.lose_large_packets(leader, *to);
+        }
         let published =
             client.with_deadline(Duration::from_secs(2)).publish_plan(&large, None, false, "kim").await;
         unanswered += usize::from(matches!(published, Err(CallError::Unknown(_))));
@@ -263,7 +265,9 @@ async fn a_leader_whose_large_packets_are_lost_says_so_and_gives_way() {
 async fn all_calls_succeed_under_one_leader_while_every_sync_takes_half_a_second() {
     let site = Site::start(false, false).await;
     let client = site.client(Role::Gateway, "edge").with_patience(TIMEOUT);
-    site.cluster.ids().into_iter().for_each(|node| site.cluster.order_disk(node, Some("slow 500")).unwrap());
+    for node in site.cluster.ids() {
+        site.cluster.order_disk(node, Some("slow 500")).unwrap();
+    }
     reserve(&client).await.unwrap();
     let term = client.members().await.unwrap().term;
     let call = async |n: u32| {

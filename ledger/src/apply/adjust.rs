@@ -20,10 +20,10 @@ use crate::usage::{Booking, BookingKind, Change, Details, Who};
 impl Book {
     pub(super) fn apply_adjust(&mut self, adjust: &Adjust, labels: &Labels) -> Result<Answer, Refusal> {
         if let Some(known) = self.adjustments.get(&adjust.id) {
-            return match known.receipt.command == *adjust && known.receipt.labels == *labels {
-                true => Ok(Answer::Adjusted(Arc::clone(&known.receipt))),
-                false => Err(Refusal::AdjustmentConflict),
-            };
+            if known.receipt.command == *adjust && known.receipt.labels == *labels {
+                return Ok(Answer::Adjusted(Arc::clone(&known.receipt)));
+            }
+            return Err(Refusal::AdjustmentConflict);
         }
         self.check_id_time_is_fresh(adjust.id.time_ms(), self.header.clock_ms)?;
         if self.adjustments.len() >= ADJUSTMENTS_KEPT_MAX {

@@ -162,13 +162,13 @@ impl Book {
 fn check_closer(row: &Shard, by: &ShardCloser) -> Result<(), Refusal> {
     let ShardCloser::Gateway { boot, journal } = by else {
         let may_be_spent = row.holder.returns_unused() && row.state == ShardState::Issued;
-        return match may_be_spent {
-            true => Err(invalid(
+        if may_be_spent {
+            return Err(invalid(
                 "id",
                 "names a shard that its gateway may still spend: wait until the shard has expired",
-            )),
-            false => Ok(()),
-        };
+            ));
+        }
+        return Ok(());
     };
     match &row.holder {
         ShardHolder::Gateway { boot: holder, .. } if holder == boot => {}
@@ -203,13 +203,13 @@ fn check_usage(row: &Shard, close: &CloseShard) -> Result<ShardUsage, Refusal> {
         }
         used
     };
-    Ok(match row.holder.returns_unused() {
-        true => ShardUsage {
-            spent: used(&close.spent),
-            unknown: used(&close.unknown),
-            runs_digest: hash_runs(&close.runs),
-        },
-        false => ShardUsage { spent: used(&row.amounts), ..ShardUsage::default() },
+    if !row.holder.returns_unused() {
+        return Ok(ShardUsage { spent: used(&row.amounts), ..ShardUsage::default() });
+    }
+    Ok(ShardUsage {
+        spent: used(&close.spent),
+        unknown: used(&close.unknown),
+        runs_digest: hash_runs(&close.runs),
     })
 }
 

@@ -115,9 +115,10 @@ impl Book {
         let same = row.holder == issue.holder
             && row.subject == issue.subject
             && row.amounts.unit_bits() == issue.amounts.unit_bits();
-        match same && row.state == ShardState::Issued {
-            true => Ok(()),
-            false => Err(Refusal::ShardConflict { state: row.state }),
+        if same && row.state == ShardState::Issued {
+            Ok(())
+        } else {
+            Err(Refusal::ShardConflict { state: row.state })
         }
     }
 
@@ -374,10 +375,11 @@ impl Book {
             for (unit, amount) in more.iter() {
                 row.amounts.set(unit, Some(row.amounts.get(unit).unwrap_or(0).plus(amount)));
             }
-            match row.legs.is_empty() {
-                true => row.legs = legs.iter().copied().collect(),
-                false => {
-                    row.legs.iter_mut().zip(legs).for_each(|(leg, more)| leg.amount.increase(more.amount))
+            if row.legs.is_empty() {
+                row.legs = legs.iter().copied().collect();
+            } else {
+                for (leg, more) in row.legs.iter_mut().zip(legs) {
+                    leg.amount.increase(more.amount);
                 }
             }
             row.generation = generation;

@@ -195,9 +195,10 @@ table::commands! {
     /// Add what a gateway has counted to the sums of the hour.
     ReportTraffic(ReportTraffic) {
         apply: Ok(book.apply_report_traffic(it)),
-        needs: match it.named.is_empty() {
-            true => needs_version(TRAFFIC_REPORTS, "a traffic report"),
-            false => Some(RECORD_NEED.clone()),
+        needs: if it.named.is_empty() {
+            needs_version(TRAFFIC_REPORTS, "a traffic report")
+        } else {
+            Some(RECORD_NEED.clone())
         },
         actor: None,
     }
@@ -255,9 +256,10 @@ impl Book {
 
     /// The result of a command that has `row` at hand. Saves unpacking the row again for its receipt.
     pub(crate) fn answer_with_receipt(&self, row: &BookReservation) -> CommandOutcome {
-        match self.derived.is_quiet {
-            true => CommandOutcome::Unread,
-            false => Answer::Reservation(row.receipt(self.header.clock_ms).into()).into(),
+        if self.derived.is_quiet {
+            CommandOutcome::Unread
+        } else {
+            Answer::Reservation(row.receipt(self.header.clock_ms).into()).into()
         }
     }
 

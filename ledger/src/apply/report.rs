@@ -89,7 +89,9 @@ impl Book {
         };
         let mut row = self.new_reservation(path, reserve, admission);
         row.extras_mut().reported = true;
-        if let Some(Sender::Operator(actor)) = by.filter(|_| self.header.rules_version >= ONE_BILL) {
+        if self.header.rules_version >= ONE_BILL
+            && let Some(Sender::Operator(actor)) = by
+        {
             row.extras_mut().resolved_by = Some(actor.clone());
         }
         row.operation = Some(operation);

@@ -106,9 +106,10 @@ impl Book {
                 // A caller can make a reservation with the key that its gateway will use. The gateway must not run under it.
                 let is_callers =
                     by_gateway && row.id != reserve.id && row.ended.is_none() && !row.is_run_by_gateway();
-                match row.request_digest == reserve.request_digest && !is_callers {
-                    true => Ok(CommandOutcome::Reservation(row_index)),
-                    false => Err(Refusal::Conflict { state: self.current_state(&row) }),
+                if row.request_digest == reserve.request_digest && !is_callers {
+                    Ok(CommandOutcome::Reservation(row_index))
+                } else {
+                    Err(Refusal::Conflict { state: self.current_state(&row) })
                 }
             }
         }
@@ -116,10 +117,7 @@ impl Book {
 
     /// Before [`NEIGHBOURS`], a lane with too many accounts also refuses requests that need no new one.
     pub(super) fn check_accounts_under_old_rules(&self, lane: Lane) -> Result<(), Refusal> {
-        match self.header.rules_version < NEIGHBOURS {
-            true => self.check_new_account(lane, None),
-            false => Ok(()),
-        }
+        if self.header.rules_version < NEIGHBOURS { self.check_new_account(lane, None) } else { Ok(()) }
     }
 
     /// Refuses to open these lineages if their lane or their tenant has too many accounts, or too many values of a label.
@@ -143,10 +141,10 @@ impl Book {
 
     /// Refuses a path with more limits than a reservation can have legs.
     pub(crate) fn check_legs(&self, path: &Path) -> Result<(), Refusal> {
-        match path.legs.len() > LEGS_MAX && self.header.rules_version < NEIGHBOURS {
-            true => Err(Refusal::Overloaded { ceiling: "legs" }),
-            false => Ok(()),
+        if path.legs.len() > LEGS_MAX && self.header.rules_version < NEIGHBOURS {
+            return Err(Refusal::Overloaded { ceiling: "legs" });
         }
+        Ok(())
     }
 
     fn reserve_on_path(
@@ -423,9 +421,10 @@ impl Book {
         if let Some(same) = path.last.as_ref().filter(|known| can_share(known, in_shadow, legs)) {
             return Arc::clone(same);
         }
-        let named = match self.is_recording() {
-            true => Named::new(path.model.as_ref(), path.region.as_ref()).at_upstream(path.upstream.as_ref()),
-            false => Named::default(),
+        let named = if self.is_recording() {
+            Named::new(path.model.as_ref(), path.region.as_ref()).at_upstream(path.upstream.as_ref())
+        } else {
+            Named::default()
         };
         let hold = self.find_or_make_hold(&path.subject, &path.labels, named, path.lane, legs);
         Arc::clone(path.last.insert(hold))

@@ -28,18 +28,21 @@ impl Book {
         self.take_dispute(dispute.id);
         self.push_dispute_event(&dispute, step, Some(&resolve.actor), &resolve.reason);
         if step == DisputeStep::Confirmed {
-            dispute.legs.iter().for_each(|leg| self.confirm_leg(leg));
+            for leg in &dispute.legs {
+                self.confirm_leg(leg);
+            }
             self.confirm_on_receipt(&dispute);
             self.add_confirmation_row(&dispute, &resolve.actor);
         } else {
-            dispute
-                .legs
-                .iter()
-                .for_each(|leg| self.disputed_account(leg).columns.voided.increase(leg.amount));
+            for leg in &dispute.legs {
+                self.disputed_account(leg).columns.voided.increase(leg.amount);
+            }
         }
         // The accounts are checked before their last leg goes, which may archive them.
         self.finish_touched();
-        dispute.legs.iter().for_each(|leg| self.forget_leg(&leg.make_leg()));
+        for leg in &dispute.legs {
+            self.forget_leg(&leg.make_leg());
+        }
         Ok(Answer::DisputeResolved)
     }
 

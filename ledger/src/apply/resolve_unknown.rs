@@ -23,10 +23,10 @@ impl Book {
         let actual = actual_amounts(&row, &resolve.actual, false)?;
         if let Some(ended) = &row.ended {
             // The executor may have settled the reservation first. Equal usage is then not a conflict.
-            return match ended.actual == actual {
-                true => Ok(CommandOutcome::Reservation(row_index)),
-                false => Err(Refusal::Conflict { state }),
-            };
+            if ended.actual == actual {
+                return Ok(CommandOutcome::Reservation(row_index));
+            }
+            return Err(Refusal::Conflict { state });
         }
         if state != State::UsageUnknown {
             return Err(Refusal::WrongState { state });

@@ -26,10 +26,10 @@ impl Book {
         }
         // A repeated command gets its answer again, marked as not new.
         if let Some(known) = parts.iter().find(|known| known.id == *id) {
-            return match known.asked == *amounts {
-                true => Ok(self.build_reversal_answer(reverse, *known, false)),
-                false => Err(Refusal::AdjustmentConflict),
-            };
+            if known.asked == *amounts {
+                return Ok(self.build_reversal_answer(reverse, *known, false));
+            }
+            return Err(Refusal::AdjustmentConflict);
         }
         let part = self.compute_next_reversal(reverse, &parts)?;
         // Disputed usage waits for an operator's confirmation, and a reversal voids it. Since `PLAIN_CHANGES`, such a
@@ -73,18 +73,19 @@ impl Book {
         let returned = if amounts.is_empty() { before } else { *amounts };
         let has_nothing = before.is_empty() && (!earlier.is_empty() || booking.legs.is_empty());
         let left = Change::from_fn(|unit| amount(&before, unit).minus(amount(&returned, unit))).used;
-        let obstacle = match earlier.is_empty() {
-            _ if self.header.clock_ms >= booking.until_ms => Obstacle::TooOld,
-            // The book has forgotten the earlier reversals, because an earlier leader allowed a shorter time for
-            // reversals.
-            true if booking.is_reversed => Obstacle::TooOld,
+        // The book has forgotten the earlier reversals, because an earlier leader allowed a shorter time for reversals.
+        let are_earlier_forgotten = earlier.is_empty() && booking.is_reversed;
+        let obstacle = if self.header.clock_ms >= booking.until_ms || are_earlier_forgotten {
+            Obstacle::TooOld
+        } else if earlier.is_empty() && self.open_ends(booking.id) != booking.open_ends {
             // A correction or a dispute has changed the booking since it was read for this command.
-            true if self.open_ends(booking.id) != booking.open_ends => Obstacle::Changed,
-            _ if has_nothing || returned.iter().any(|(unit, wanted)| Some(wanted) > before.get(unit)) => {
-                Obstacle::Left(before)
-            }
-            _ if earlier.len() >= REVERSALS_IN_PART_MAX && !left.is_empty() => Obstacle::TooManyParts,
-            _ => return Ok(Part { id: *id, asked: *amounts, returned, left }),
+            Obstacle::Changed
+        } else if has_nothing || returned.iter().any(|(unit, wanted)| Some(wanted) > before.get(unit)) {
+            Obstacle::Left(before)
+        } else if earlier.len() >= REVERSALS_IN_PART_MAX && !left.is_empty() {
+            Obstacle::TooManyParts
+        } else {
+            return Ok(Part { id: *id, asked: *amounts, returned, left });
         };
         Err(Refusal::Reversal(obstacle))
     }
@@ -134,7 +135,9 @@ impl Book {
     fn record_reversal(&mut self, reverse: &Reverse, part: &Part, changed: &[Leg]) {
         let Reverse { actor, booking, reason, .. } = reverse;
         // `(0, 0)`: no amounts of an emergency shard are involved.
-        changed.iter().for_each(|leg| self.add_leg(leg, 0.minus(i128::from(leg.amount)), (0, 0)));
+        for leg in changed {
+            self.add_leg(leg, 0.minus(i128::from(leg.amount)), (0, 0));
+        }
         let kind = BookingKind::Confirmation(actor.clone());
         let who = booking.who.clone();
         let row = Booking { kind, id: Some(booking.id), who, gateway: None, generation: booking.generation };
@@ -144,15 +147,14 @@ impl Book {
         self.derived.rows.reversals.insert(self.header.last_row, reverse.clone());
         let id = booking.id;
         let actor = actor.clone();
-        let act = match self.header.rules_version >= PLAIN_CHANGES {
-            true => {
-                let tenant = booking.who.tenant.clone();
-                let user = booking.who.user.clone();
-                let currency = booking.currency.clone();
-                Refund { id, tenant, user, returned: part.returned, currency, reason: reason.clone() }
-                    .to_act(actor)
-            }
-            false => Act { kind: REVERSED.to_owned(), actor, what: format!("usage of {id} was taken back") },
+        let act = if self.header.rules_version >= PLAIN_CHANGES {
+            let tenant = booking.who.tenant.clone();
+            let user = booking.who.user.clone();
+            let currency = booking.currency.clone();
+            Refund { id, tenant, user, returned: part.returned, currency, reason: reason.clone() }
+                .to_act(actor)
+        } else {
+            Act { kind: REVERSED.to_owned(), actor, what: format!("usage of {id} was taken back") }
         };
         self.push_event(EventKind::Acted(Box::new(act)));
     }

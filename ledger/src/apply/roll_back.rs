@@ -16,7 +16,7 @@ impl Book {
     pub(super) fn apply_roll_back(&mut self, roll_back: &RollBack) -> Result<Answer, Refusal> {
         let generation = self.header.generation;
         let active = self.generations.plan().ok_or_else(no_plan_refusal)?;
-        let known = self.plan_at(roll_back.to).filter(|_| roll_back.to <= generation);
+        let known = if roll_back.to <= generation { self.plan_at(roll_back.to) } else { None };
         let Some(target) = known else {
             return Err(invalid(
                 "generation",

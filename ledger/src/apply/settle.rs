@@ -32,10 +32,10 @@ impl Book {
         // A repeated settlement must equal the first one.
         if let Some(ended) = &row.ended {
             let same = ended.actual == actual && row.estimate().is_some() == settle.estimated;
-            return match same {
-                true => Ok(CommandOutcome::Reservation(row_index)),
-                false => Err(Refusal::Conflict { state }),
-            };
+            if same {
+                return Ok(CommandOutcome::Reservation(row_index));
+            }
+            return Err(Refusal::Conflict { state });
         }
         if settle.estimated && state == State::UsageUnknown && self.header.rules_version < NEIGHBOURS {
             // Under earlier rules, an estimate does not end unknown usage.
@@ -87,9 +87,9 @@ impl Book {
         let mut debts = Amounts::NONE;
         for leg in legs {
             let level = self.leg_owner(leg);
-            book(self, std::slice::from_ref(leg), level)
-                .iter()
-                .for_each(|(unit, debt)| keep_largest_debt(&mut debts, unit, debt.into()));
+            for (unit, debt) in book(self, std::slice::from_ref(leg), level).iter() {
+                keep_largest_debt(&mut debts, unit, debt.into());
+            }
         }
         debts
     }
@@ -145,9 +145,10 @@ impl Book {
     /// caller could avoid a freeze on its own label by sending another value. A user's freeze has no label, so it
     /// covers all keys.
     fn label_to_freeze(&self, row: &BookReservation, key: &LineageId) -> Labels {
-        let Some(published) = self.plan().filter(|_| row.hold.subject.user.is_none()) else {
+        if row.hold.subject.user.is_some() {
             return Labels::NONE;
-        };
+        }
+        let Some(published) = self.plan() else { return Labels::NONE };
         let proven = key
             .each_label()
             .filter(|(name, _)| published.plan.source_of(name) == Some(LabelSource::Credential));
@@ -159,9 +160,12 @@ impl Book {
         let id = row.id;
         let lane = row.lane();
         let (scope, labels, frozen) = self.scope_to_freeze(row, breach);
-        let used = actual.get(breach.unit).filter(|_| self.header.rules_version >= NEIGHBOURS).unwrap_or(0);
+        let used =
+            if self.header.rules_version >= NEIGHBOURS { actual.get(breach.unit).unwrap_or(0) } else { 0 };
         let named = breach.leg.or_else(|| self.narrowest_leg(row, breach.unit));
-        if let Some(named) = named.filter(|_| frozen > Level::Global) {
+        if frozen > Level::Global
+            && let Some(named) = named
+        {
             let freeze = Freeze {
                 scope: scope.clone(),
                 labels: labels.clone(),

@@ -17,10 +17,10 @@ impl Book {
         let (row_index, mut row) = self.require_reservation(start.id)?;
         let state = self.current_state(&row);
         if let Some(bound) = &row.operation {
-            return match *bound == start.operation {
-                true => Ok(CommandOutcome::Reservation(row_index)),
-                false => Err(Refusal::Conflict { state }),
-            };
+            if *bound == start.operation {
+                return Ok(CommandOutcome::Reservation(row_index));
+            }
+            return Err(Refusal::Conflict { state });
         }
         if state != State::Reserved {
             return Err(Refusal::WrongState { state });

@@ -55,9 +55,10 @@ impl Book {
         let mut active_records = SharedMap::default();
         for (tenant, versions) in self.generations.tenants.rows.iter() {
             for (index, version) in versions.iter().enumerate() {
-                match index.plus(1) == versions.len() && version.record.is_some() {
-                    true => drop(active_records.insert(tenant.clone(), vec![version.clone()])),
-                    false => dropped_hash_sum = dropped_hash_sum.wrapping_add(hash_tenant(version)),
+                if index.plus(1) == versions.len() && version.record.is_some() {
+                    active_records.insert(tenant.clone(), vec![version.clone()]);
+                } else {
+                    dropped_hash_sum = dropped_hash_sum.wrapping_add(hash_tenant(version));
                 }
             }
         }

@@ -87,9 +87,14 @@ impl Book {
         path: &Path,
         now_ms: u64,
     ) -> Option<RefusalAlert> {
-        let route =
-            &self.plan().filter(|_| self.header.rules_version >= SPENT_ALERTS)?.plan.routes[path.route];
-        let reason = find_refusal_reason(request).filter(|_| self.find_freeze_for_path(path).is_none())?;
+        if self.header.rules_version < SPENT_ALERTS {
+            return None;
+        }
+        let route = &self.plan()?.plan.routes[path.route];
+        let reason = find_refusal_reason(request)?;
+        if self.find_freeze_for_path(path).is_some() {
+            return None;
+        }
         request.lineage.find_refusal_alert(
             reason,
             request.held_before,

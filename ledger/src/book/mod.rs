@@ -231,7 +231,9 @@ impl Book {
         self.header.index = header.index;
         self.header.term = header.term;
         self.header.clock_ms = self.header.clock_ms.max(header.stamp_ms);
-        if let Some(rules_version) = header.rules_version.filter(|_| self.header.revision == 0) {
+        if self.header.revision == 0
+            && let Some(rules_version) = header.rules_version
+        {
             self.raise_rules(rules_version);
         }
         self.begin_usage_record();

@@ -105,14 +105,14 @@ impl Book {
         if space_bytes >= REGISTRY_SPACE_BYTES.plus(if by_operator { REGISTRY_OPERATOR_BYTES } else { 0 }) {
             return Err(Refusal::Overloaded { ceiling });
         }
-        let share = self
-            .tenant_share(space_bytes, REGISTRY_SPACE_BYTES)
-            .filter(|_| key.tenant.is_some() && !by_operator);
-        if share.is_some_and(|share| tenant_bytes >= share) {
-            Err(Refusal::OverShare { ceiling })
-        } else {
-            Ok(())
+        if key.tenant.is_some()
+            && !by_operator
+            && let Some(share) = self.tenant_share(space_bytes, REGISTRY_SPACE_BYTES)
+            && tenant_bytes >= share
+        {
+            return Err(Refusal::OverShare { ceiling });
         }
+        Ok(())
     }
 
     pub(crate) fn put_entry(&mut self, row: EntryRow) {
@@ -142,7 +142,9 @@ impl Book {
 
     pub(crate) fn is_registry_index_right(&self) -> bool {
         let mut fresh = RegistryIndex::default();
-        self.registry.values().for_each(|row| fresh.add(row));
+        for row in self.registry.values() {
+            fresh.add(row);
+        }
         fresh == self.derived.registry
     }
 }

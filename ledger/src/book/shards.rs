@@ -79,7 +79,10 @@ impl ShardIndex {
         self.ids.remove(&row.id);
         self.due.remove(&(row.due_ms(), row_index));
         self.open.decrease(u64::from(row.state.is_open()));
-        let Some(out) = self.out.get_mut(&row.route).filter(|_| row.counts_against_caps()) else { return };
+        if !row.counts_against_caps() {
+            return;
+        }
+        let Some(out) = self.out.get_mut(&row.route) else { return };
         let Some(one) = out.by_gateway.get_mut(row.holder.name()) else { return };
         for (unit, amount) in row.amounts.iter() {
             out.all[unit as usize].decrease(u128::from(amount));
@@ -200,9 +203,10 @@ impl Book {
         }
         // A limiter's budget does not come back.
         let is_lent = row.holder.returns_unused();
-        let said = match is_lent {
-            true => ShardUsage { unknown, ..ShardUsage::default() },
-            false => ShardUsage { spent: unknown, ..ShardUsage::default() },
+        let said = if is_lent {
+            ShardUsage { unknown, ..ShardUsage::default() }
+        } else {
+            ShardUsage { spent: unknown, ..ShardUsage::default() }
         };
         // Nothing was used beyond the shard. `true`: the shard was open until now.
         self.end_shard_legs(row_index, &back, &Amounts::NONE, true);

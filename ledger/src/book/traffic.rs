@@ -55,9 +55,10 @@ impl Book {
     /// late repeat of its last report would count twice.
     pub(crate) fn put_reporter(&mut self, row: TrafficReporter) {
         let reporters = Arc::make_mut(&mut self.traffic.reporters);
-        let replaced = match reporters.contains_key(&row.gateway) || reporters.len() < TRAFFIC_REPORTERS_MAX {
-            true => Some(row.gateway.clone()),
-            false => reporters.values().min_by_key(|known| known.at_ms).map(|known| known.gateway.clone()),
+        let replaced = if reporters.contains_key(&row.gateway) || reporters.len() < TRAFFIC_REPORTERS_MAX {
+            Some(row.gateway.clone())
+        } else {
+            reporters.values().min_by_key(|known| known.at_ms).map(|known| known.gateway.clone())
         };
         if let Some(replaced) = replaced.and_then(|replaced| reporters.remove(&replaced)) {
             self.small_sum = self.small_sum.wrapping_sub(replaced.hash());

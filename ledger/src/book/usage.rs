@@ -180,12 +180,11 @@ impl Book {
     /// processes are stored, the oldest is forgotten.
     pub(crate) fn put_last_run(&mut self, row: LastRun) {
         let key = (row.gateway.clone(), row.boot_epoch);
-        let replaced = match self.last_runs.contains_key(&key) || self.last_runs.len() < LAST_RUNS_KEPT_MAX {
-            true => Some(key.clone()),
-            false => {
-                let oldest = self.last_runs.values().min_by_key(|known| known.at_ms);
-                oldest.map(|known| (known.gateway.clone(), known.boot_epoch))
-            }
+        let replaced = if self.last_runs.contains_key(&key) || self.last_runs.len() < LAST_RUNS_KEPT_MAX {
+            Some(key.clone())
+        } else {
+            let oldest = self.last_runs.values().min_by_key(|known| known.at_ms);
+            oldest.map(|known| (known.gateway.clone(), known.boot_epoch))
         };
         if let Some(replaced) = replaced.and_then(|replaced| self.last_runs.remove(&replaced)) {
             self.small_sum = self.small_sum.wrapping_sub(replaced.hash());
@@ -229,7 +228,9 @@ impl BookSnapshot {
             in_open_shards.entry((leg.lineage, leg.account)).or_default().increase(leg.amount.into());
         }
         let mut closed: BTreeMap<u32, Vec<&Account>> = BTreeMap::new();
-        self.closed.iter().for_each(|(_, row)| closed.entry(row.lineage).or_default().push(&row.account));
+        for (_, row) in self.closed.iter() {
+            closed.entry(row.lineage).or_default().push(&row.account);
+        }
         for (row_index, lineage) in self.lineages.iter().filter(|(_, row)| row.kind == LimitKind::Total) {
             for account in closed.remove(&row_index).into_iter().flatten().chain([&lineage.current]) {
                 let mut booked = account.columns.booked();

@@ -170,9 +170,12 @@ impl Ord for LineageId {
         };
         (&self.limit, &self.tenant, &self.user)
             .cmp(&(&other.limit, &other.tenant, &other.user))
-            .then_with(|| match has_only_labels(self) && has_only_labels(other) {
-                true => Ordering::Equal,
-                false => self.built_in().cmp(&other.built_in()),
+            .then_with(|| {
+                if has_only_labels(self) && has_only_labels(other) {
+                    Ordering::Equal
+                } else {
+                    self.built_in().cmp(&other.built_in())
+                }
             })
             .then_with(|| (&self.dimensions, self.lane).cmp(&(&other.dimensions, other.lane)))
     }

@@ -136,9 +136,10 @@ impl Labels {
     /// The labels whose names `keep` accepts.
     #[must_use]
     pub fn filter(&self, keep: impl Fn(&str) -> bool) -> Labels {
-        match self.iter().all(|(name, _)| keep(name)) {
-            true => self.clone(),
-            false => Labels::from_sorted(self.iter().filter(|(name, _)| keep(name))),
+        if self.iter().all(|(name, _)| keep(name)) {
+            self.clone()
+        } else {
+            Labels::from_sorted(self.iter().filter(|(name, _)| keep(name)))
         }
     }
 

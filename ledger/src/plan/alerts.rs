@@ -72,7 +72,10 @@ pub fn at_this_pace_ms(used: u64, left: u64, period: Range<u64>, now_ms: u64) ->
 /// tenth of the period has passed, which says too little about the pace.
 pub fn runs_out_ms(used: u64, left: u64, period: Range<u64>, now_ms: u64) -> Option<u64> {
     let is_early = now_ms.saturating_sub(period.start) < period.end.saturating_sub(period.start) / 10;
-    at_this_pace_ms(used, left, period, now_ms).filter(|_| left > 0 && !is_early)
+    if left == 0 || is_early {
+        return None;
+    }
+    at_this_pace_ms(used, left, period, now_ms)
 }
 
 /// Whether to send the forecast alert, which comes only once in a period. At least a quarter must be used (a third of

@@ -178,9 +178,10 @@ fn record_facts(record: &TenantRecord) -> Facts {
 
 /// Formats a pattern for a list. Like the `Debug` form of names, adds quotes if the end of the pattern would be unclear.
 fn show_pattern(pattern: &str) -> String {
-    match is_within_id(pattern.strip_suffix('*').unwrap_or(pattern)) {
-        true => pattern.to_owned(),
-        false => Quoted(pattern).to_string(),
+    if is_within_id(pattern.strip_suffix('*').unwrap_or(pattern)) {
+        pattern.to_owned()
+    } else {
+        Quoted(pattern).to_string()
     }
 }
 
@@ -308,11 +309,14 @@ fn write_price(price: &Price) -> String {
         }
     }
     for (name, Rate { per_million, is_fixed }) in &price.quantities {
-        text.push_str(&match is_fixed {
-            _ if name == INPUT_MAX => format!(", input_max {per_million}"),
-            true => format!(", each of {name} {}", per_million.divided_by(TOKENS_PER_PRICE)),
-            false => format!(", {name} {per_million}"),
-        });
+        let part = if name == INPUT_MAX {
+            format!(", input_max {per_million}")
+        } else if *is_fixed {
+            format!(", each of {name} {}", per_million.divided_by(TOKENS_PER_PRICE))
+        } else {
+            format!(", {name} {per_million}")
+        };
+        text.push_str(&part);
     }
     for (tokens, price) in &price.above {
         text.push_str(&format!(", above {tokens} tokens ({})", write_price(price)));

@@ -55,9 +55,10 @@ pub(super) fn part_matches(patterns: &[String], value: Option<&str>) -> bool {
 
 /// The pattern that fits only this name.
 pub fn pattern_of(name: &str) -> Cow<'_, str> {
-    match name.contains(['*', '\\']) {
-        true => Cow::Owned(name.replace('\\', "\\\\").replace('*', "\\*")),
-        false => Cow::Borrowed(name),
+    if name.contains(['*', '\\']) {
+        Cow::Owned(name.replace('\\', "\\\\").replace('*', "\\*"))
+    } else {
+        Cow::Borrowed(name)
     }
 }
 

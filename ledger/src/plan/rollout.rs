@@ -40,7 +40,7 @@ impl Rollout {
             Rollout::Shadow => false,
             Rollout::Enforce => true,
             Rollout::Percent { percent, by } => {
-                let user = user.filter(|_| by == RolloutBy::User);
+                let user = if by == RolloutBy::User { user } else { None };
                 compute_percentile(route, tenant, user) < percent
             }
         };

@@ -43,7 +43,10 @@ impl Refund {
     /// `None`: the event is of another kind, or of an earlier rules version.
     pub fn of(kind: &EventKind) -> Option<Refund> {
         let EventKind::Acted(act) = kind else { return None };
-        let mut lines = Some(&act.what).filter(|_| act.kind == REVERSED)?.splitn(6, '\n');
+        if act.kind != REVERSED {
+            return None;
+        }
+        let mut lines = act.what.splitn(6, '\n');
         let mut line = || lines.next();
         let add = |all: Amounts, word: &str| {
             let (unit, amount) = word.split_once('=')?;

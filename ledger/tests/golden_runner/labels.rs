@@ -80,9 +80,10 @@ pub fn credential(set: SetCredential, words: &Words) -> Command {
     let amounts =
         pairs(words, "amounts").map(|(limit, amount)| (limit.parse().unwrap(), read_amount(amount).unwrap()));
     let key = SetKey { set, options, amounts: amounts.collect() };
-    match key.options == KeyOptions::default() && key.amounts.is_empty() {
-        true => Command::SetCredential(key.set),
-        false => Command::SetKey(Box::new(key)),
+    if key.options == KeyOptions::default() && key.amounts.is_empty() {
+        Command::SetCredential(key.set)
+    } else {
+        Command::SetKey(Box::new(key))
     }
 }
 

@@ -179,7 +179,9 @@ impl Run {
                     QuerySubject { tenant, user: user.as_ref(), labels: &named },
                     self.now_ms,
                 );
-                self.statements.iter().for_each(|statement| draft.add(statement));
+                for statement in &self.statements {
+                    draft.add(statement);
+                }
                 let mut lines: Vec<String> =
                     self.book.finish_statements(draft).iter().map(show::statement).collect();
                 if self.book.statements_from_ms() > 0 {
@@ -201,10 +203,7 @@ impl Run {
                 let line = |usage: &UnknownUsage| {
                     format!("since {}: {}", time::show(usage.since_ms), show::receipt(&usage.receipt))
                 };
-                match found.is_empty() {
-                    true => vec!["none".to_owned()],
-                    false => found.iter().map(line).collect(),
-                }
+                if found.is_empty() { vec!["none".to_owned()] } else { found.iter().map(line).collect() }
             }
             "counts" => {
                 let counts = self.book.counts();
@@ -445,9 +444,10 @@ impl Run {
             }
             "tenant" => {
                 let unchecked = words.option("unchecked").is_some();
-                let record = (!document.is_empty()).then(|| match unchecked {
-                    true => Arc::new(unchecked_record(&text)),
-                    false => {
+                let record = (!document.is_empty()).then(|| {
+                    if unchecked {
+                        Arc::new(unchecked_record(&text))
+                    } else {
                         let plan = &self.book.plan().unwrap().plan;
                         Arc::new(TenantRecord::parse(&text, plan).unwrap())
                     }

@@ -126,9 +126,8 @@ pub fn shard(row: &Shard) -> String {
     let Some(end) = end else {
         return text + &format!(", until {}, lost {}", time::show(*expires_at_ms), time::show(*lost_at_ms));
     };
-    let usage = |word: &str, amounts: &Amounts| match amounts.is_empty() {
-        true => String::new(),
-        false => format!(", {word} {}", show::amounts(amounts)),
+    let usage = |word: &str, amounts: &Amounts| {
+        if amounts.is_empty() { String::new() } else { format!(", {word} {}", show::amounts(amounts)) }
     };
     text += &usage("spent", &end.said.spent);
     text += &usage("unknown", &end.said.unknown);

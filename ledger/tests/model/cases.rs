@@ -95,7 +95,9 @@ fn five_reserves_on_a_bucket_of_100() {
 fn requests_on_a_limit_of_100() {
     let mut writer =
         Writer::new("  l: { unit: requests, scope: global, period: { limit: 100, every: month } }\n");
-    (0..180).for_each(|number| writer.reserve(number, Amounts::NONE));
+    for number in 0..180 {
+        writer.reserve(number, Amounts::NONE);
+    }
     assert_eq!(reasons(&writer.run()).iter().filter(|reason| reason.is_none()).count(), 100);
 }
 
@@ -103,7 +105,9 @@ fn requests_on_a_limit_of_100() {
 fn twenty_estimates_of_100_on_1000() {
     let mut writer =
         Writer::new("  l: { unit: tokens, scope: global, period: { limit: 1000, every: day } }\n");
-    (0..20).for_each(|number| writer.reserve(number, tokens(100)));
+    for number in 0..20 {
+        writer.reserve(number, tokens(100));
+    }
     let reasons = reasons(&writer.run());
     assert_eq!(reasons.iter().filter(|reason| reason.is_none()).count(), 10);
     assert!(reasons[10..].iter().all(|reason| *reason == Some(Reason::Held)));
@@ -145,10 +149,16 @@ fn an_overrun_is_repaid_before_anything_is_admitted() {
 fn a_bucket_has_no_boundary_to_burst_over() {
     let mut writer =
         Writer::new("  l: { unit: requests, scope: global, bucket: { amount: 10, per: 60s } }\n");
-    (0..10).for_each(|number| writer.reserve(number, Amounts::NONE));
-    (0..10).for_each(|number| writer.settle(BEGIN_MS, number, Amounts::NONE));
+    for number in 0..10 {
+        writer.reserve(number, Amounts::NONE);
+    }
+    for number in 0..10 {
+        writer.settle(BEGIN_MS, number, Amounts::NONE);
+    }
     writer.now += 200;
-    (10..20).for_each(|number| writer.reserve(number, Amounts::NONE));
+    for number in 10..20 {
+        writer.reserve(number, Amounts::NONE);
+    }
     let outcome = writer.run();
     let spent =
         |rejection: &&Rejection| rejection.reason == Reason::Spent && rejection.retry_after_ms == Some(5_800);

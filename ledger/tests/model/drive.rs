@@ -367,7 +367,9 @@ fn with_revision(effect: Effect) -> Option<(u64, Effect)> {
     // An operator's confirmation changes a receipt after its end.
     let Effect::Ended(receipt) = &effect else { return Some((revision, effect)) };
     let mut receipt = Receipt::clone(receipt);
-    receipt.extras.iter_mut().for_each(|extras| Arc::make_mut(extras).disputed = None);
+    if let Some(extras) = &mut receipt.extras {
+        Arc::make_mut(extras).disputed = None;
+    }
     Some((revision, Effect::Ended(receipt.into())))
 }
 

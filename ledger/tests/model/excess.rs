@@ -84,7 +84,9 @@ impl Model {
             return Verdict::NotFound;
         }
         if resolve.verdict == Decision::Void {
-            self.disputed.iter_mut().filter(|part| is_its(part)).for_each(|part| part.is_void = true);
+            for part in self.disputed.iter_mut().filter(|part| is_its(part)) {
+                part.is_void = true;
+            }
             self.seen.insert("voided");
             return Verdict::Done;
         }

@@ -31,7 +31,9 @@ impl Model {
             ("model: admitted beside a frozen one", self.frozen.iter().any(is_beside)),
             ("match: does not fit", plan.limits.iter().any(|limit| !requested.fits(&limit.matches))),
         ]);
-        row.legs.iter().for_each(|(key, _)| self.meet_amounts(key));
+        for (key, _) in &row.legs {
+            self.meet_amounts(key);
+        }
     }
 
     fn meet_amounts(&mut self, key: &Key) {

@@ -294,12 +294,15 @@ impl Model {
         if self.has_bad_labels(&plan, &reserve.request, in_shadow) {
             return Verdict::Invalid;
         }
-        let (held, shadow) =
-            match self.has_too_many_values(&self.keys_for(&plan, route, &reserve.request, used)) {
-                true if in_shadow => (Amounts::NONE, Shadow::Undecided),
-                true => return Verdict::TooManyValues,
-                false => (nothing, Shadow::Admitted(Tier::Normal)),
-            };
+        let is_full = self.has_too_many_values(&self.keys_for(&plan, route, &reserve.request, used));
+        if is_full && !in_shadow {
+            return Verdict::TooManyValues;
+        }
+        let (held, shadow) = if is_full {
+            (Amounts::NONE, Shadow::Undecided)
+        } else {
+            (nothing, Shadow::Admitted(Tier::Normal))
+        };
         let mut row = self.hold(&plan, route, &reserve, held);
         (row.receipt.tier, row.receipt.reserved, row.receipt.shadow) =
             (Tier::Normal, nothing, in_shadow.then_some(shadow));
@@ -330,7 +333,9 @@ impl Model {
             return Verdict::Invalid;
         }
         let mut needed = requested;
-        minimum.iter().for_each(|(unit, least)| needed.set(unit, Some(least)));
+        for (unit, least) in minimum.iter() {
+            needed.set(unit, Some(least));
+        }
         let too_large = requested.iter().any(too_large);
         let in_shadow = lane_of(route, &reserve.request) == Lane::Shadow;
         if self.has_bad_labels(&plan, &reserve.request, in_shadow) {
@@ -346,10 +351,12 @@ impl Model {
             (true, true, _) => Some(Shadow::Undecided),
             (true, false, Some(no)) => Some(Shadow::of(&no)),
             (_, false, None) => {
-                match self.has_too_many_values(&self.keys_for(&plan, route, &reserve.request, requested)) {
-                    true if !in_shadow => return Verdict::TooManyValues,
-                    is_full => is_full.then_some(Shadow::Undecided),
+                let is_full =
+                    self.has_too_many_values(&self.keys_for(&plan, route, &reserve.request, requested));
+                if is_full && !in_shadow {
+                    return Verdict::TooManyValues;
                 }
+                is_full.then_some(Shadow::Undecided)
             }
         };
         let (granted, mut cut) = match refused {

@@ -63,9 +63,10 @@ impl UsageRecord {
             }
         });
         let of_rows = self.accounts.iter().filter(|(_, sum)| **sum != Booked::default());
-        match of_rows.eq(&accounts) && book.last_row() == self.last {
-            true => Ok(()),
-            false => Err(format!("the rows add up to {:#?}\nand the book has {accounts:#?}", self.accounts)),
+        if of_rows.eq(&accounts) && book.last_row() == self.last {
+            Ok(())
+        } else {
+            Err(format!("the rows add up to {:#?}\nand the book has {accounts:#?}", self.accounts))
         }
     }
 }

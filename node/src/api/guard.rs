@@ -88,7 +88,7 @@ fn answer(
         return std::future::ready(Ok(refusal)).boxed();
     }
     let source = connection.map(Connection::address);
-    let peer = connection.and_then(Connection::peer).filter(|_| is_grpc(request.headers()));
+    let peer = if is_grpc(request.headers()) { connection.and_then(Connection::peer) } else { None };
     // `false`: gRPC calls do not accept `Basic` authentication.
     let claim = Claim::new(request.headers(), peer, source, false);
     async move {
@@ -149,12 +149,12 @@ fn count_connection_and_call(
     let permit = cx.shares.take_call(tenant, path)?;
     if !fast::is_stream(path) {
         let body = Limited::new(std::mem::take(request.body_mut()), TENANT_REQUEST_BYTES_MAX);
-        *request.body_mut() = Body::new(body.map_err(|error| match error.is::<LengthLimitError>() {
-            true => {
-                let problem = format!("is larger than {TENANT_REQUEST_BYTES_MAX} bytes");
-                Failure::from(FieldError::new("message", problem)).to_status()
+        *request.body_mut() = Body::new(body.map_err(|error| {
+            if !error.is::<LengthLimitError>() {
+                return Status::from_error(error);
             }
-            false => Status::from_error(error),
+            let problem = format!("is larger than {TENANT_REQUEST_BYTES_MAX} bytes");
+            Failure::from(FieldError::new("message", problem)).to_status()
         }));
     }
     Ok(Some(permit))

@@ -99,7 +99,7 @@ impl Context {
             };
         };
         let (entries, more) = take_first_entries(entries, self.entries_max(page.entries_max), PAGE_BYTES_MAX);
-        let next = entries.last().filter(|_| more).map(cursor_of).unwrap_or_default();
+        let next = if more { entries.last().map(cursor_of).unwrap_or_default() } else { String::new() };
         Ok((entries, next))
     }
 }

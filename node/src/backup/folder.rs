@@ -108,15 +108,21 @@ impl Folder {
         let disk = RealDisk::new(&self.path)?;
         let others = self.list_times()?.into_iter().rev().filter(|at_s| *at_s != newest_s);
         let kept = usize::try_from(keep.saturating_sub(1)).unwrap_or(usize::MAX);
-        others.skip(kept).try_for_each(|at_s| disk.remove(&self.name(at_s)))
+        for at_s in others.skip(kept) {
+            disk.remove(&self.name(at_s))?;
+        }
+        Ok(())
     }
 }
 
 /// A cluster's id as part of a file name.
 pub(super) fn escape_cluster_id(cluster_id: &str) -> String {
-    let plain = |byte: u8| match byte.is_ascii_alphanumeric() || b"._-".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
+    let plain = |byte: u8| {
+        if byte.is_ascii_alphanumeric() || b"._-".contains(&byte) {
+            char::from(byte).to_string()
+        } else {
+            format!("%{byte:02X}")
+        }
     };
     cluster_id.bytes().map(plain).collect()
 }

@@ -67,7 +67,10 @@ impl RowFiles {
         if read_up_to(file.as_ref(), 0, expected_start.len())? != expected_start {
             return Ok(());
         }
-        intact_blocks(file.as_ref())?.try_for_each(|block| take(block?))
+        for block in intact_blocks(file.as_ref())? {
+            take(block?)?;
+        }
+        Ok(())
     }
 
     fn is_whole(&self, name: &str, rows: &Numbers) -> io::Result<bool> {
@@ -127,9 +130,12 @@ impl RowFiles {
                     bytes.extend_from_slice(&block.encode()?);
                     rows.end = block.numbers().end;
                 }
-                let check = |partial: &str, _| match self.is_whole(partial, &rows)? {
-                    true => Ok(()),
-                    false => Err(io::Error::other("a new file of rows cannot be read back")),
+                let check = |partial: &str, _| {
+                    if self.is_whole(partial, &rows)? {
+                        Ok(())
+                    } else {
+                        Err(io::Error::other("a new file of rows cannot be read back"))
+                    }
                 };
                 if !rows.is_empty() {
                     folder.write_file(

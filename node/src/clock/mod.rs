@@ -320,17 +320,20 @@ impl<R: AsyncRuntime> StampClock<R> {
         voters: &[u64],
     ) -> Result<Vec<u64>, ClockFault> {
         let fresh = |id: &u64| {
-            let sample = state.samples.get(id).filter(|_| *id != me)?;
+            if *id == me {
+                return None;
+            }
+            let sample = state.samples.get(id)?;
             let age = now.saturating_duration_since(sample.at);
             (age <= self.bounds.sample_age_max).then(|| add_sample_age(sample.clock_ms, age))
         };
         let mut clocks = vec![now_ms];
         clocks.extend(voters.iter().filter_map(fresh));
         let needed = voters.len() / 2 + 1;
-        match clocks.len() < needed {
-            true => Err(ClockFault::NoQuorum { known: clocks.len(), needed }),
-            false => Ok(clocks),
+        if clocks.len() < needed {
+            return Err(ClockFault::NoQuorum { known: clocks.len(), needed });
         }
+        Ok(clocks)
     }
 
     /// The state, with the monotonic and the wall clock now. Notices a step of the wall clock since the last call.

@@ -130,7 +130,11 @@ fn a_step_of_all_clocks_is_not_followed_until_it_is_confirmed() {
     run(async {
         let begin_ms = 100 * HOUR_MS;
         let (clock, guard) = guard(begin_ms);
-        let others = |at_ms| ALL[1..].iter().for_each(|id| guard.observe(*id, at_ms, Now::now()));
+        let others = |at_ms| {
+            for id in &ALL[1..] {
+                guard.observe(*id, at_ms, Now::now());
+            }
+        };
         others(begin_ms);
         assert_eq!(stamp(&guard, &ALL), Ok(begin_ms));
         let wrong_ms = begin_ms + 8 * HOUR_MS;

@@ -99,7 +99,9 @@ mod tests {
     fn a_book_that_is_kept_by_other_rules_is_odd() {
         let mut kept = digests(&[(1, &[(256, 7)]), (2, &[(256, 7)]), (3, &[(256, 7)])]);
         assert_eq!(find_diverged(&[1, 2, 3], &kept), []);
-        kept.get_mut(&3).into_iter().flatten().for_each(|at| at.rules_version = 2);
+        for at in kept.get_mut(&3).into_iter().flatten() {
+            at.rules_version = 2;
+        }
         assert_eq!(find_diverged(&[1, 2, 3], &kept).len(), 1);
     }
 

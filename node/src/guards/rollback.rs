@@ -279,9 +279,10 @@ impl RollbackState {
                 .then(|| format!("node {node}"))
         };
         let holders: Vec<String> = self.acknowledged.iter().filter_map(name_if_holder).collect();
-        let holders = match holders.is_empty() {
-            true => "the members that are down".to_owned(),
-            false => format!("the members that have them ({})", holders.join(", ")),
+        let holders = if holders.is_empty() {
+            "the members that are down".to_owned()
+        } else {
+            format!("the members that have them ({})", holders.join(", "))
         };
         Some(format!(
             "this node's disk was put back to an older copy: it lacks log entries up to {until} that this node had \

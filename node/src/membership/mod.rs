@@ -196,7 +196,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
 
         // The member must not leave before another one has the whole usage record.
         let member = Some((leaving.member.clone(), leaving.is_voter));
-        let rows_at_risk = |views: &MemberViews| views.rows_at_risk(node_id).filter(|_| !lose_rows);
+        let rows_at_risk = |views: &MemberViews| if lose_rows { None } else { views.rows_at_risk(node_id) };
         // A new leader does not know yet which usage rows the members lack. This only waits for their reports, and the
         // check that decides follows below.
         drop(self.check(answer_by, |views| rows_at_risk(views).map_or(Ok(()), |_| Err(String::new()))).await);

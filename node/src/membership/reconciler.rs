@@ -55,10 +55,7 @@ impl MemberView {
 
     /// The change that removes the member.
     pub(crate) fn removal(&self) -> Change {
-        match self.is_voter {
-            true => Change::RemoveVoter(self.id),
-            false => Change::RemoveLearner(self.id),
-        }
+        if self.is_voter { Change::RemoveVoter(self.id) } else { Change::RemoveLearner(self.id) }
     }
 }
 
@@ -130,9 +127,10 @@ impl MemberViews {
         if able > other_voters.len() / 2 {
             return Ok(());
         }
-        let advice = match silent.is_empty() {
-            true => format!("Wait until node {} has caught up", behind.join(" and node ")),
-            false => format!("Start node {} again, or remove it first", silent.join(" and node ")),
+        let advice = if silent.is_empty() {
+            format!("Wait until node {} has caught up", behind.join(" and node "))
+        } else {
+            format!("Start node {} again, or remove it first", silent.join(" and node "))
         };
         Err(format!(
             "without node {id}, only {able} of {} voting members could vote, and the cluster could stand still. {advice}",

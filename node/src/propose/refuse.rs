@@ -64,7 +64,9 @@ impl Refuser {
         let ids: Vec<_> = commands.iter().filter_map(|command| Some(as_reserve(command)?.id)).collect();
         if !ids.is_empty() {
             let mut under_way = self.under_way.lock();
-            ids.iter().for_each(|id| *under_way.entry(*id).or_default() += 1);
+            for id in &ids {
+                *under_way.entry(*id).or_default() += 1;
+            }
         }
         ReservesUnderWay { refuser: Arc::clone(self), ids }
     }

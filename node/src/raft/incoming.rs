@@ -259,7 +259,7 @@ impl<R: AsyncRuntime> PeerServer<R> {
         let leader = self.raft().ok().and_then(|raft| {
             let metrics = raft.metrics();
             let seen = metrics.borrow_watched();
-            seen.current_leader.filter(|_| !self.shared.has_given_way_in(seen.current_term))
+            if self.shared.has_given_way_in(seen.current_term) { None } else { seen.current_leader }
         });
         Ok(v1::IdentifyResponse {
             identity: Some(self.shared.sender()),

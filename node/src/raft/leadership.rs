@@ -163,11 +163,15 @@ impl<R: AsyncRuntime> Leadership<R> {
     /// The rules version that each member supports, by node id.
     pub(crate) fn rules_of_members(&self) -> Vec<MemberRules> {
         let Some(membership) = self.shared.membership() else { return Vec::new() };
-        let supports = |id: NodeId| match id == self.shared.me() {
-            true => Some(self.shared.rules_version),
+        let supports = |id: NodeId| {
+            if id == self.shared.me() {
+                return Some(self.shared.rules_version);
+            }
             // The other members report their version only to the leader.
-            false if !self.may_lead() || !self.has_heard_of(id) => None,
-            false => self.shared.reports().get(&id).map(|report| report.rules_version),
+            if !self.may_lead() || !self.has_heard_of(id) {
+                return None;
+            }
+            self.shared.reports().get(&id).map(|report| report.rules_version)
         };
         let member = |(id, member): (&NodeId, &Member)| MemberRules {
             node_id: *id,
@@ -181,9 +185,12 @@ impl<R: AsyncRuntime> Leadership<R> {
     pub(crate) fn common_rules(&self) -> Option<u32> {
         let membership = self.shared.membership()?;
         let reports = self.shared.reports();
-        let supports = |(id, _): (&NodeId, &Member)| match *id == self.shared.me() {
-            true => Some(self.shared.rules_version),
-            false => reports.get(id).map(|report| report.rules_version),
+        let supports = |(id, _): (&NodeId, &Member)| {
+            if *id == self.shared.me() {
+                Some(self.shared.rules_version)
+            } else {
+                reports.get(id).map(|report| report.rules_version)
+            }
         };
         // `None` sorts first, so one missing report gives `None`.
         membership.nodes().map(supports).min().flatten()

@@ -172,14 +172,12 @@ impl<R: AsyncRuntime> Link<R> {
     fn check_may_replicate(&self, vote: &RaftVote) -> Result<(), PeerError> {
         let shared = &self.shared;
         let has_handed_over = shared.unanswered_in.load(Ordering::Relaxed) == vote.leader_id.term().max(1);
-        match has_handed_over
-            && !shared.contacts.has_heard_of(self.to.node_id, shared.timeouts.leader_silence)
-        {
-            true => {
-                Err(PeerError::Unreachable("it does not answer, and this leader has handed over".to_owned()))
-            }
-            false => Ok(()),
+        if has_handed_over && !shared.contacts.has_heard_of(self.to.node_id, shared.timeouts.leader_silence) {
+            return Err(PeerError::Unreachable(
+                "it does not answer, and this leader has handed over".to_owned(),
+            ));
         }
+        Ok(())
     }
 
     async fn ask_vote(

@@ -96,17 +96,19 @@ impl<R: AsyncRuntime> Shared<R> {
     /// Says that the id or the disk of a node belonged to a member that was removed, if that is so.
     pub(crate) fn explain_removal(&self, node: &Identity) -> Option<String> {
         let removed = self.replica.read(|book| book.retired_member(node.node_id, node.disk_id.0).copied())?;
-        Some(match removed.disk_id == node.disk_id.0 {
-            true => format!(
+        let explanation = if removed.disk_id == node.disk_id.0 {
+            format!(
                 "node {} {WAS_REMOVED}, and its disk {} is never used again. To use this machine again, \
                  delete the data directory and join the cluster under a new id",
                 removed.node_id, node.disk_id
-            ),
-            false => format!(
+            )
+        } else {
+            format!(
                 "node id {} belonged to a member that was removed, and is never used again. Give this node a new id \
                  and an empty data directory",
                 node.node_id
-            ),
-        })
+            )
+        };
+        Some(explanation)
     }
 }

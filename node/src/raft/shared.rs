@@ -291,7 +291,11 @@ impl<R: AsyncRuntime> Shared<R> {
     pub(super) fn note_disk_copies(&self, copies: &[v1::DiskCopy]) {
         match self.incarnations.note_reported_copies(copies) {
             // The new address may belong to the copy. The real member will report its address again.
-            Ok(copied) => copied.into_iter().for_each(|member| self.moved.forget(member)),
+            Ok(copied) => {
+                for member in copied {
+                    self.moved.forget(member);
+                }
+            }
             Err(why) => {
                 self.fail(why);
             }

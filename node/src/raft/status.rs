@@ -143,11 +143,10 @@ pub(crate) fn status<R: AsyncRuntime>(
             clock_offset_ms: sample.map(|s| s.offset_ms),
             clock_age_ms: sample.map(|s| s.age.as_millis() as u64),
             rules_version: reports.get(id).map(|r| r.rules_version),
-            lacks_until: match *id == shared.me() {
-                true => shared.rollback.missing_until(),
-                false => {
-                    raft_state.replication.as_ref().and_then(|_| shared.rollback.member_missing_until(*id))
-                }
+            lacks_until: if *id == shared.me() {
+                shared.rollback.missing_until()
+            } else {
+                raft_state.replication.as_ref().and_then(|_| shared.rollback.member_missing_until(*id))
             },
         }
     };

@@ -134,8 +134,10 @@ impl<R: AsyncRuntime> LeaderWatch<R> {
     }
 
     fn describe_stall(&self) -> Option<Stall> {
-        let progress =
-            self.progress.as_ref().filter(|_| self.stalled >= self.leadership.shared.timeouts.stall)?;
+        if self.stalled < self.leadership.shared.timeouts.stall {
+            return None;
+        }
+        let progress = self.progress.as_ref()?;
         let lacking = progress.next.iter().filter(|(_, next)| **next <= progress.waiting).map(|(id, _)| *id);
         Some(Stall { index: progress.waiting, length: self.stalled, lacking: lacking.collect() })
     }

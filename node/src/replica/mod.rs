@@ -241,16 +241,19 @@ impl Replica {
         let (applied, effects) = {
             let mut book = self.book.write();
             let revision_before = book.revision();
-            let (applied, left_out) = match self.effects.has_room(endings) {
-                true => (apply(&mut book, &header, &commands), 0),
-                false => book.without_endings(|book| apply(book, &header, &commands)),
+            let (applied, left_out) = if self.effects.has_room(endings) {
+                (apply(&mut book, &header, &commands), 0)
+            } else {
+                book.without_endings(|book| apply(book, &header, &commands))
             };
             if left_out > 0 {
                 self.effects.left_out(left_out);
             }
 
             // Record the entry before anybody can see the new book.
-            self.record.iter().for_each(|record| record.take_rows(&book));
+            if let Some(record) = &self.record {
+                record.take_rows(&book);
+            }
             let digest = if self.effects.wants_digests() { book.digest() } else { 0 };
             self.effects.recorded(&AppliedRecord { index, term, revision_before, digest, payload: &payload });
             self.publish(&book);
@@ -280,7 +283,9 @@ impl Replica {
         let replaced = {
             let mut held = self.book.write();
             let replaced = std::mem::replace(&mut *held, book);
-            self.record.iter().for_each(|record| record.note_restore(&held));
+            if let Some(record) = &self.record {
+                record.note_restore(&held);
+            }
             self.publish(&held);
             replaced
         };

@@ -126,7 +126,9 @@ impl Clients {
             tracing::warn!("the HTTP port did not close cleanly: {error}");
         }
         self.watch.abort();
-        self.keys.iter().for_each(JoinHandle::abort);
+        if let Some(keys) = &self.keys {
+            keys.abort();
+        }
         if let Some(webhooks) = self.webhooks
             && let Err(error) = webhooks.await
         {

@@ -23,9 +23,12 @@ impl DataDirectory {
     /// Locks the directory. Creates it if it does not exist. Refuses a disk with less room than the configured minimum.
     pub(super) fn open(config: &NodeConfig) -> Result<Self, Fatal> {
         let path = config.data_dir.as_path();
-        let lock = DirectoryLock::acquire(path).map_err(|error| match comes_from_full_disk(&error) {
-            true => Fatal::disk_full(format!("cannot start: {error}"), path, None),
-            false => Fatal::Start(error.to_string()),
+        let lock = DirectoryLock::acquire(path).map_err(|error| {
+            if comes_from_full_disk(&error) {
+                Fatal::disk_full(format!("cannot start: {error}"), path, None)
+            } else {
+                Fatal::Start(error.to_string())
+            }
         })?;
         report_permissions(path);
         let disk = Arc::new(RealDisk::new(path).map_err(|error| directory_error(path, &error))?);
@@ -74,8 +77,9 @@ fn shorten_record(disk: Arc<dyn Disk>, config: &NodeConfig) -> Result<(), Box<dy
 
 /// The error for a data directory that cannot be used.
 pub(super) fn directory_error(directory: &Path, error: &(dyn Error + 'static)) -> Fatal {
-    match comes_from_full_disk(error) {
-        true => Fatal::disk_full(format!("cannot start: {error}"), directory, None),
-        false => Fatal::Data { directory: directory.display().to_string(), problem: error.to_string() },
+    if comes_from_full_disk(error) {
+        Fatal::disk_full(format!("cannot start: {error}"), directory, None)
+    } else {
+        Fatal::Data { directory: directory.display().to_string(), problem: error.to_string() }
     }
 }

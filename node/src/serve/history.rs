@@ -41,10 +41,8 @@ impl History {
     /// first records create it. Call this once the node runs.
     pub(super) fn begin(&self, replica: &Replica) {
         let is_written = replica.revision() > 0 && replica.rules_version() < RECORD_NEED.rules_version;
-        if let Some(thread) = self
-            .thread
-            .as_ref()
-            .filter(|_| is_written || self.reader.as_ref().is_some_and(HistoryReader::exists))
+        if let Some(thread) = &self.thread
+            && (is_written || self.reader.as_ref().is_some_and(HistoryReader::exists))
         {
             thread.begin();
         }

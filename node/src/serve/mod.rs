@@ -321,9 +321,10 @@ fn warn_if_open(access: &Access) {
 
 /// The path of the key that signs emergency shards.
 fn shard_key_path(config: &NodeConfig) -> PathBuf {
-    match config.shard_key_file.as_os_str().is_empty() {
-        true => config.data_dir.join("shard.key"),
-        false => config.shard_key_file.clone(),
+    if config.shard_key_file.as_os_str().is_empty() {
+        config.data_dir.join("shard.key")
+    } else {
+        config.shard_key_file.clone()
     }
 }
 

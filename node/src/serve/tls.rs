@@ -12,8 +12,8 @@ pub(super) fn certificates(config: &NodeConfig) -> Result<Option<Certificates>, 
     let certificates = read_certificates(config).map_err(Fatal::Start)?;
     let is_local = |port: &&Listen| port.listen.parse::<Address>().is_ok_and(|address| address.is_loopback());
     let is_reachable = ![&config.client, &config.peer, &config.http].iter().all(is_local);
-    if let Some(open) =
-        describe_open_ports(certificates.as_ref()).filter(|_| is_reachable || certificates.is_some())
+    if let Some(open) = describe_open_ports(certificates.as_ref())
+        && (is_reachable || certificates.is_some())
     {
         tracing::warn!("{open}");
     }

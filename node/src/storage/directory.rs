@@ -11,7 +11,10 @@ use std::path::{Path, PathBuf};
 pub(super) fn create_directory(path: &Path) -> io::Result<()> {
     let missing = missing_directories(path);
     DirBuilder::new().recursive(true).mode(0o700).create(path)?;
-    missing.iter().try_for_each(|created| sync_directory(&parent(created)))
+    for created in &missing {
+        sync_directory(&parent(created))?;
+    }
+    Ok(())
 }
 
 /// The directories of `path` that do not exist, the outermost first.

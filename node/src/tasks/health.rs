@@ -81,7 +81,7 @@ pub(crate) async fn watch_health<R: AsyncRuntime>(
         let ahead_ms = choose_clock_note(
             stored_ahead_ms,
             shared.clock.far_ahead_ms(),
-            has_common_step(&shared, &voters),
+            compare_member_clocks(&shared, &voters),
         );
         if has_note_changed(stored_ahead_ms, ahead_ms) {
             stored_ahead_ms = ahead_ms;
@@ -115,24 +115,38 @@ fn check_quorum<R: AsyncRuntime>(
     }
 }
 
-/// Whether the members' clocks made a step that the ledger does not follow. `None`: too few clocks are known.
-fn has_common_step<R: AsyncRuntime>(shared: &Shared<R>, voters: &[u64]) -> Option<bool> {
+/// What the members' clocks show together.
+#[derive(Clone, Copy)]
+enum MemberClocks {
+    /// They made a step that the ledger does not follow.
+    CommonStep,
+    NoCommonStep,
+    TooFewKnown,
+}
+
+fn compare_member_clocks<R: AsyncRuntime>(shared: &Shared<R>, voters: &[u64]) -> MemberClocks {
     let clock = &shared.clock;
     let node = shared.me();
-    clock.off_ms(node, voters).ok()?;
-    Some(clock.unconfirmed_ms(node, voters).is_some())
+    if clock.off_ms(node, voters).is_err() {
+        return MemberClocks::TooFewKnown;
+    }
+    if clock.unconfirmed_ms(node, voters).is_some() {
+        MemberClocks::CommonStep
+    } else {
+        MemberClocks::NoCommonStep
+    }
 }
 
 /// What to note about this node's clock, which is ahead by `ahead_ms`. If only this node's clock is wrong, no note is stored.
 /// Somebody may correct the clock while all members are stopped. The note would then hold back the ledger's time although the
 /// clocks are right.
-fn choose_clock_note(
-    noted: Option<u64>,
-    ahead_ms: Option<u64>,
-    has_common_step: Option<bool>,
-) -> Option<u64> {
-    // While a cluster stops, its members see fewer and fewer clocks. They keep their notes.
-    ahead_ms.filter(|_| has_common_step.unwrap_or(noted.is_some()))
+fn choose_clock_note(noted: Option<u64>, ahead_ms: Option<u64>, clocks: MemberClocks) -> Option<u64> {
+    match clocks {
+        MemberClocks::CommonStep => ahead_ms,
+        // While a cluster stops, its members see fewer and fewer clocks. They keep their notes.
+        MemberClocks::TooFewKnown if noted.is_some() => ahead_ms,
+        MemberClocks::TooFewKnown | MemberClocks::NoCommonStep => None,
+    }
 }
 
 fn has_note_changed(noted: Option<u64>, ahead_ms: Option<u64>) -> bool {
@@ -233,14 +247,11 @@ mod tests {
     #[test]
     fn only_a_step_of_most_clocks_is_noted() {
         let ahead_ms = Some(28_800_000);
-        assert_eq!(choose_clock_note(None, ahead_ms, Some(true)), ahead_ms);
-        assert_eq!(choose_clock_note(ahead_ms, ahead_ms, Some(false)), None);
-        // Too few clocks are known.
-        assert_eq!(
-            (choose_clock_note(None, ahead_ms, None), choose_clock_note(ahead_ms, ahead_ms, None)),
-            (None, ahead_ms)
-        );
-        assert_eq!(choose_clock_note(ahead_ms, None, Some(true)), None);
+        assert_eq!(choose_clock_note(None, ahead_ms, MemberClocks::CommonStep), ahead_ms);
+        assert_eq!(choose_clock_note(ahead_ms, ahead_ms, MemberClocks::NoCommonStep), None);
+        assert_eq!(choose_clock_note(None, ahead_ms, MemberClocks::TooFewKnown), None);
+        assert_eq!(choose_clock_note(ahead_ms, ahead_ms, MemberClocks::TooFewKnown), ahead_ms);
+        assert_eq!(choose_clock_note(ahead_ms, None, MemberClocks::CommonStep), None);
     }
 
     #[test]

@@ -74,7 +74,10 @@ impl<R: AsyncRuntime> RowRepair<R> {
 
     /// Asks each other member for each range, as far as it is still missing.
     async fn copy_all(&self, missing: Vec<Numbers>) -> io::Result<()> {
-        let Some(membership) = self.shared.membership().filter(|_| !missing.is_empty()) else {
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let Some(membership) = self.shared.membership() else {
             return Ok(());
         };
         let mut removed_before = 0;

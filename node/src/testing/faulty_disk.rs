@@ -154,7 +154,10 @@ impl TestFile {
     }
 
     fn write_held(&self, held: &mut Vec<(u64, Vec<u8>)>) -> io::Result<()> {
-        held.drain(..).try_for_each(|(offset, bytes)| self.file.write_at(offset, &bytes))
+        for (offset, bytes) in held.drain(..) {
+            self.file.write_at(offset, &bytes)?;
+        }
+        Ok(())
     }
 }
 

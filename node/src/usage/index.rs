@@ -45,7 +45,9 @@ fn bits(hash: u64, bytes: usize) -> impl Iterator<Item = (usize, u8)> {
 fn build_bloom_filter(hashes: &[u64]) -> Vec<u8> {
     let mut filter = vec![0; hashes.len() * FILTER_BYTES_PER_VALUE + 8];
     let bytes = filter.len();
-    hashes.iter().flat_map(|hash| bits(*hash, bytes)).for_each(|(byte, bit)| filter[byte] |= bit);
+    for (byte, bit) in hashes.iter().flat_map(|hash| bits(*hash, bytes)) {
+        filter[byte] |= bit;
+    }
     filter
 }
 
@@ -268,7 +270,9 @@ impl Indexer {
             }
             self.next_of_days = numbers.end;
             day.extend(numbers, hour.times);
-            hour.sums.iter().for_each(|(key, sums)| day.add(key, sums));
+            for (key, sums) in &hour.sums {
+                day.add(key, sums);
+            }
         }
         day.store(index, Tree::Days);
     }

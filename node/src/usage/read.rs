@@ -252,9 +252,10 @@ impl Scan {
     }
 
     fn advance_past(&mut self, passed: Numbers) {
-        match self.newest_first {
-            true => self.numbers.end = passed.start.max(self.numbers.start),
-            false => self.numbers.start = passed.end.min(self.numbers.end),
+        if self.newest_first {
+            self.numbers.end = passed.start.max(self.numbers.start);
+        } else {
+            self.numbers.start = passed.end.min(self.numbers.end);
         }
     }
 }

@@ -233,7 +233,11 @@ impl UsageRecord {
         if self.writer.get().is_none() {
             let (sender, woken) = channel::<Arc<UsageRecord>>();
             // An error can be dropped here: it stays in `failed`, and the record's background task then stops the node.
-            let write = move || woken.into_iter().for_each(|record| drop(record.write()));
+            let write = move || {
+                for record in woken {
+                    drop(record.write());
+                }
+            };
             std::thread::Builder::new().name("usage-write".into()).spawn(write)?;
             self.writer.get_or_init(|| sender);
         }

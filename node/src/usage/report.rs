@@ -175,7 +175,7 @@ impl Lines {
         // within the report and lie in one period. Otherwise read rows, but only up to where the next stored sums may
         // begin.
         let mut until = end;
-        let usable_index = reader.index.filter(|_| self.selector.fits_sums());
+        let usable_index = if self.selector.fits_sums() { reader.index } else { None };
         let days_then_hours =
             usable_index.into_iter().flat_map(|index| [(index, Tree::Days), (index, Tree::Hours)]);
         for (index, tree) in days_then_hours {
@@ -187,7 +187,10 @@ impl Lines {
                 && period == self.period(stored.times.1)
             {
                 self.scan.numbers.start = numbers.end;
-                return stored.sums.iter().try_for_each(|(key, sums)| self.add(key, period, sums));
+                for (key, sums) in &stored.sums {
+                    self.add(key, period, sums)?;
+                }
+                return Ok(());
             }
             until = until.min(if numbers.start > start { numbers.start } else { numbers.end });
         }

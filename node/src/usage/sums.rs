@@ -25,7 +25,9 @@ impl<'a> StoredSums<'a, Sums> {
 }
 
 pub(super) fn add(sums: &mut Sums, more: &Sums) {
-    sums.iter_mut().zip(more).for_each(|(sum, more)| *sum = sum.saturating_add(*more));
+    for (sum, more) in sums.iter_mut().zip(more) {
+        *sum = sum.saturating_add(*more);
+    }
 }
 
 /// Sums while rows are added to them.

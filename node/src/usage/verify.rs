@@ -21,11 +21,22 @@ use super::{Reader, RowsError, Scan};
 use crate::limits::{USAGE_DIGESTS_MAX, USAGE_GAPS_MAX, USAGE_PROBLEMS_MAX};
 use crate::storage::usage::Numbers;
 
-/// An account: its subject, whether it is of the shadow lane, the start of its epoch, and its generation.
-type Account = (v1::LimitSubject, bool, u64, u64);
+/// What tells an account from all others.
+#[derive(PartialEq, Eq, Hash)]
+struct Account {
+    subject: v1::LimitSubject,
+    is_shadow: bool,
+    epoch_start_ms: u64,
+    generation: u64,
+}
 
 fn account_key(lineage: &LineageId, epoch_start_ms: Option<u64>, generation: u64) -> Account {
-    (lineage.into(), lineage.lane == Lane::Shadow, epoch_start_ms.unwrap_or(0), generation)
+    Account {
+        subject: lineage.into(),
+        is_shadow: lineage.lane == Lane::Shadow,
+        epoch_start_ms: epoch_start_ms.unwrap_or(0),
+        generation,
+    }
 }
 
 /// A check while its rows are read.
@@ -134,8 +145,8 @@ impl Verifier {
         let index_in_range = (number - start) % rows_per_digest;
         self.digest = if index_in_range == 0 { Some(0) } else { self.digest }
             .map(|digest| xxh3_64_with_seed(bytes, digest));
-        if let Some(digest) =
-            self.digest.filter(|_| index_in_range + 1 == rows_per_digest || number + 1 == end)
+        if let Some(digest) = self.digest
+            && (index_in_range + 1 == rows_per_digest || number + 1 == end)
         {
             self.check.digests.push(v1::RowsDigest {
                 rows: Some(v1::RowRange { first: number - index_in_range, last: number }),
@@ -146,11 +157,16 @@ impl Verifier {
 
     /// Whether the account's epoch began late enough that the check sees all of its rows.
     fn is_whole(&self, account: &Account) -> bool {
-        self.whole_from_ms.is_some_and(|from_ms| account.2 >= from_ms)
+        self.whole_from_ms.is_some_and(|from_ms| account.epoch_start_ms >= from_ms)
     }
 
     fn check_leg(&mut self, row: &v1::UsageRow, leg: v1::UsageLeg) {
-        let account = (leg.subject.unwrap_or_default(), row.shadow, leg.epoch_start_ms, leg.generation);
+        let account = Account {
+            subject: leg.subject.unwrap_or_default(),
+            is_shadow: row.shadow,
+            epoch_start_ms: leg.epoch_start_ms,
+            generation: leg.generation,
+        };
         let in_leg_unit = |amounts: &Option<v1::Amounts>| {
             amounts
                 .iter()
@@ -161,7 +177,7 @@ impl Verifier {
 
         // A leg on a tenant's account must have the same amounts as its row. This does not hold for a shard's row,
         // which leaves out the requests that have rows of their own, or for an amount that was capped at `u64::MAX`.
-        let (subject, ..) = &account;
+        let subject = &account.subject;
         let should_match_row =
             subject.tenant.is_some() && subject.user.is_none() && row.kind() != UsageKind::Shard;
         // A reversal takes no more from an account than it has used.
@@ -236,19 +252,19 @@ impl Verifier {
         });
         let mut unmatched: Vec<String> = self.accounts.keys().map(describe_account).collect();
         unmatched.sort_unstable();
-        unmatched.into_iter().for_each(|account| {
-            self.report_problem(format!("{account} has rows, but neither an account nor a statement"))
-        });
+        for account in unmatched {
+            self.report_problem(format!("{account} has rows, but neither an account nor a statement"));
+        }
         (v1::UsageCheck { rows_done: self.check.rows, done: true, ..self.check }, self.skipped)
     }
 }
 
-fn describe_account((subject, shadow, epoch_start_ms, generation): &Account) -> String {
+fn describe_account(Account { subject, is_shadow, epoch_start_ms, generation }: &Account) -> String {
     let lineage =
         LineageId::try_from(subject).map_or_else(|_| subject.limit.clone(), |lineage| lineage.to_string());
     format!(
         "{lineage}{} (epoch {}, generation {generation})",
-        if *shadow { " lane=shadow" } else { "" },
+        if *is_shadow { " lane=shadow" } else { "" },
         instant(*epoch_start_ms)
     )
 }

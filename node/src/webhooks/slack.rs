@@ -187,7 +187,7 @@ fn format_amounts(amounts: &Amounts, currency: Option<&str>) -> String {
 
 /// `50 000 tokens`, `1 250.50 EUR`. Money is cut to hundredths, unless it is less than 1.
 fn format_amount(unit: Unit, number: u64, currency: Option<&str>) -> String {
-    let Some(currency) = currency.filter(|_| unit == Unit::Micros) else {
+    let (Unit::Micros, Some(currency)) = (unit, currency) else {
         return format!("{} {unit}", grouped_wide(number.into()));
     };
     let text = short_decimal(if number < MICROS_IN_ONE { number } else { number - number % 10_000 });

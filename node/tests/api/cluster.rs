@@ -46,7 +46,9 @@ impl Cluster {
         let held: Vec<_> = (0..3 * count).map(|_| HeldPort::any().unwrap()).collect();
         let listens =
             configs.iter_mut().flat_map(|config| [&mut config.client, &mut config.peer, &mut config.http]);
-        listens.zip(&held).for_each(|(port, held)| port.listen = held.address());
+        for (port, held) in listens.zip(&held) {
+            port.listen = held.address();
+        }
         let member = |config: &NodeConfig| Member {
             id: config.node_id,
             peer: config.peer.listen.clone(),

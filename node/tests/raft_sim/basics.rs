@@ -112,7 +112,9 @@ fn small_entries_wait_only_a_moment_for_the_entry_before() {
         let (sim, wires, leader) = founded(3).await;
         let before = put(&sim, leader, 100).await.unwrap().index;
         // No entry finishes while these commands come.
-        (1..=3).for_each(|node| wires.stall_syncs(node));
+        for node in 1..=3 {
+            wires.stall_syncs(node);
+        }
         let node = sim.node(leader).unwrap();
         let entries_after = async |us: u64| {
             SimRuntime::sleep(Duration::from_micros(us)).await;

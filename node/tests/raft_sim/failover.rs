@@ -115,7 +115,9 @@ fn a_leader_stays_if_all_nodes_pause_together() {
         run(seed, async move {
             let (sim, _, _) = founded_with_default_timers(&[1, 2, 3], seed).await;
             let term = put_acked(&sim, 1).await.term;
-            (1..=3).for_each(|id| sim.machine(id).work(ms(900)));
+            for id in 1..=3 {
+                sim.machine(id).work(ms(900));
+            }
             SimRuntime::sleep(ms(3_000)).await;
             assert_eq!(put_acked(&sim, 2).await.term, term, "seed {seed}");
         });
@@ -146,7 +148,9 @@ fn a_busy_leader_that_hears_nobody_hands_over() {
     run(2, async {
         let (sim, wires, leader) = founded(2).await;
         put_acked(&sim, 1).await;
-        (1..=3).for_each(|other| wires.cut_one_way(other, leader));
+        for other in 1..=3 {
+            wires.cut_one_way(other, leader);
+        }
         // More entries than may be under way, before the leader notices the silence.
         let entries = 2 * RaftSettings::for_tests().entries_under_way_max as u32;
         for n in (2..).take(entries as usize) {

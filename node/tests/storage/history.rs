@@ -115,7 +115,9 @@ fn tenant(reader: &HistoryReader, from: u64, since: u64, max: usize) -> (Vec<u64
 fn what_ended_is_found_by_id_and_by_tenant_and_survives_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let mut running = start(dir.path(), HistoryConfig::default());
-    (1..=30).for_each(|index| offer(&running.feed, batch(index)));
+    for index in 1..=30 {
+        offer(&running.feed, batch(index));
+    }
     wait(&running.reader, 60);
     for life in 0..2 {
         let page = running.reader.reservation(id(10)).unwrap();
@@ -137,7 +139,9 @@ fn what_ended_is_found_by_id_and_by_tenant_and_survives_a_restart() {
             assert_eq!(running.reader.dropped(), 0);
             // The node replays the log after a snapshot. The index adds no record twice, and sees no gap.
             running.feed.start_after(20);
-            (21..=30).for_each(|index| offer(&running.feed, batch(index)));
+            for index in 21..=30 {
+                offer(&running.feed, batch(index));
+            }
         } else {
             assert!(matches!(running.reader.reservation(id(1)), Err(HistoryError::Unavailable(_))));
             return;
@@ -220,7 +224,9 @@ fn a_full_queue_drops_and_never_waits() {
         HistoryConfig { queue_max: 1, records_per_second_max: u32::MAX, ..HistoryConfig::default() },
     );
     let offered = 5_000;
-    (1..=offered).for_each(|index| offer(&running.feed, batch(index)));
+    for index in 1..=offered {
+        offer(&running.feed, batch(index));
+    }
     let left_out = running.reader.left_out();
     assert!(left_out > 0);
     // The range that the index reports as complete must be complete.
@@ -250,7 +256,9 @@ fn old_records_go_by_age_and_by_size() {
     for config in [by_age, by_size] {
         let dir = tempfile::tempdir().unwrap();
         let running = start(dir.path(), config.clone());
-        (1..=100).for_each(|index| offer(&running.feed, batch(index)));
+        for index in 1..=100 {
+            offer(&running.feed, batch(index));
+        }
         wait(&running.reader, 200);
         let complete = running.reader.reservation(id(1)).unwrap().complete_from_revision;
         assert!(complete > 150, "{complete}");
@@ -272,7 +280,9 @@ fn old_records_go_by_age_and_by_size() {
 /// Fills an index and closes it.
 fn filled(dir: &Path) {
     let running = start(dir, HistoryConfig::default());
-    (1..=200).for_each(|index| offer(&running.feed, batch(index)));
+    for index in 1..=200 {
+        offer(&running.feed, batch(index));
+    }
     wait(&running.reader, 400);
     running.thread.stop();
 }
@@ -320,7 +330,9 @@ fn an_index_that_lost_nothing_asks_for_nothing() {
     let (refill_requests, tell) = counted(tell_from_391);
     let running = start_telling(dir.path(), HistoryConfig::default(), tell);
     running.feed.start_after(150);
-    (151..=201).for_each(|index| offer(&running.feed, batch(index)));
+    for index in 151..=201 {
+        offer(&running.feed, batch(index));
+    }
     wait(&running.reader, 402);
     let page = running.reader.reservation(id(10)).unwrap();
     assert_eq!((page.records.len(), page.complete_from_revision, page.statements_from_revision), (1, 1, 1));

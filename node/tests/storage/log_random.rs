@@ -50,5 +50,7 @@ fn life(seed: u64) {
 
 #[test]
 fn random_lives_agree_with_the_model() {
-    (0..60).for_each(life);
+    for seed in 0..60 {
+        life(seed);
+    }
 }

@@ -89,7 +89,9 @@ fn a_file_without_a_name_has_the_same_bytes_and_leaves_nothing() {
     disk.create("backup.tmp").unwrap();
     let mut writer = SnapshotWriter::unnamed(&disk, meta(5)).unwrap();
     assert_eq!(disk.list("").unwrap(), [""; 0]);
-    records(40, 20).iter().for_each(|record| writer.push(record).unwrap());
+    for record in &records(40, 20) {
+        writer.push(record).unwrap();
+    }
     let (file, bytes) = writer.finish_unnamed().unwrap();
     assert_eq!(bytes, written.bytes);
     assert_eq!(read_whole(file.as_ref(), bytes).unwrap(), named.contents(&path(&store)).unwrap());

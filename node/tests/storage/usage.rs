@@ -10,9 +10,9 @@ const ALL: Numbers = 1..61;
 
 fn block(numbers: Numbers) -> Block {
     let mut block = Block::at(numbers.start);
-    numbers.for_each(|number| {
-        block.push(number, |out| out.extend_from_slice(format!("row {number}").as_bytes()))
-    });
+    for number in numbers {
+        block.push(number, |out| out.extend_from_slice(format!("row {number}").as_bytes()));
+    }
     block
 }
 
@@ -21,7 +21,9 @@ fn written() -> (tempfile::TempDir, Arc<dyn Disk>) {
     let dir = tempfile::tempdir().unwrap();
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(dir.path()).unwrap());
     let mut appender = Appender::new(open(&disk), BOUNDS);
-    ALL.step_by(10).for_each(|first| assert!(appender.append(&block(first..first + 10)).unwrap()));
+    for first in ALL.step_by(10) {
+        assert!(appender.append(&block(first..first + 10)).unwrap());
+    }
     (dir, disk)
 }
 
@@ -57,7 +59,9 @@ fn a_damaged_byte_costs_one_block_and_a_copy_repairs_it() {
             assert_eq!(unreadable(&segments).len(), 10, "at {offset}");
             // The other member has other blocks.
             let mut copier = Appender::new(segments.clone(), BOUNDS);
-            [1..25, 25..61].into_iter().for_each(|numbers| _ = copier.append(&block(numbers)).unwrap());
+            for numbers in [1..25, 25..61] {
+                _ = copier.append(&block(numbers)).unwrap();
+            }
             assert_eq!((unreadable(&segments), unreadable(&open(&disk))), (vec![], vec![]));
         }
     }

@@ -262,7 +262,9 @@ fn describe_ladder_event(
     }
 
     // If requests are refused, say what is left and how to raise the limit.
-    if let Some(Progress { unit, currency, used, allowed, .. }) = progress.filter(|_| percent == REFUSING) {
+    if let Some(Progress { unit, currency, used, allowed, .. }) = progress
+        && percent == REFUSING
+    {
         let left =
             amounts_in_words(&Amounts::NONE.with(*unit, allowed.saturating_sub(*used)), currency.as_deref());
         text_parts.push(format!(
@@ -349,9 +351,9 @@ pub(crate) fn format_amounts(amounts: &Amounts) -> String {
 
 /// `3 tokens, 12.50 EUR`. Without a currency, money is in millionths.
 pub fn amounts_in_words(amounts: &Amounts, currency: Option<&str>) -> String {
-    let shown = |(unit, amount)| match currency.filter(|_| unit == Unit::Micros) {
-        Some(currency) => with_currency(amount, currency),
-        None => format!("{amount} {unit}"),
+    let shown = |(unit, amount)| match currency {
+        Some(currency) if unit == Unit::Micros => with_currency(amount, currency),
+        _ => format!("{amount} {unit}"),
     };
     let amounts: Vec<_> = amounts.iter().map(shown).collect();
     if amounts.is_empty() { "nothing".to_owned() } else { amounts.join(", ") }

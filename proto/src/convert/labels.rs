@@ -99,9 +99,10 @@ pub fn subject_flags(subject: &v1::LimitSubject) -> String {
         let is_plain = value.chars().all(|c| c.is_ascii_alphanumeric() || "._:@/+-=".contains(c));
         // After a space, such a value could be misread as another flag, so write `--flag=value`.
         let separator = if value.starts_with(['-', '=']) { '=' } else { ' ' };
-        match is_plain {
-            true => format!(" --{flag}{separator}{value}"),
-            false => format!(" --{flag}{separator}'{}'", value.replace('\'', r"'\''")),
+        if is_plain {
+            format!(" --{flag}{separator}{value}")
+        } else {
+            format!(" --{flag}{separator}'{}'", value.replace('\'', r"'\''"))
         }
     };
     names.chain(labels).map(flag).collect()

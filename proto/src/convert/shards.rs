@@ -84,7 +84,10 @@ field_types! {
 pub fn decode_key_id(field: &str, text: &str) -> Result<ShardKeyId, FieldError> {
     let wrong = || FieldError::new(field, "is not 16 hexadecimal digits");
     let is_16_hex_digits = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let number = u64::from_str_radix(text, 16).ok().filter(|_| is_16_hex_digits).ok_or_else(wrong)?;
+    if !is_16_hex_digits {
+        return Err(wrong());
+    }
+    let number = u64::from_str_radix(text, 16).map_err(|_| wrong())?;
     Ok(ShardKeyId(number.to_be_bytes()))
 }
 
@@ -164,12 +167,13 @@ impl TryFrom<&v1::LogCloseShard> for CloseShard {
     type Error = FieldError;
 
     fn try_from(wire: &v1::LogCloseShard) -> Result<Self, FieldError> {
-        let by = match wire.boot.is_empty() {
-            true => ShardCloser::Operator { actor: name("actor", &wire.actor)?, reason: wire.reason.clone() },
-            false => ShardCloser::Gateway {
+        let by = if wire.boot.is_empty() {
+            ShardCloser::Operator { actor: name("actor", &wire.actor)?, reason: wire.reason.clone() }
+        } else {
+            ShardCloser::Gateway {
                 boot: SecretHash(decode_fixed_bytes("boot", &wire.boot)?),
                 journal: wire.journal.map(Into::into),
-            },
+            }
         };
         Ok(CloseShard {
             id: Decode::from_wire("id", &wire.id)?,
@@ -216,7 +220,9 @@ impl From<&Shard> for v1::ShardEntry {
 
 /// The amounts, without the units that `others` has.
 fn remove_units(mut amounts: Amounts, others: &Amounts) -> Amounts {
-    others.iter().for_each(|(unit, _)| amounts.set(unit, None));
+    for (unit, _) in others.iter() {
+        amounts.set(unit, None);
+    }
     amounts
 }
 

@@ -130,7 +130,9 @@ pub(crate) fn put_receipt(out: &mut Vec<u8>, receipt: &Receipt, detail: Detail) 
         put_number(out, 12, *reserved_revision);
     }
     put_number(out, 13, *expires_at_ms);
-    if let Some(operation) = operation.as_ref().filter(|_| detail != Detail::Unnamed) {
+    if detail != Detail::Unnamed
+        && let Some(operation) = operation
+    {
         put_bytes(out, 14, operation.as_str().as_bytes());
     }
     if let Some(started_at_ms) = started_at_ms {
@@ -152,7 +154,7 @@ pub(crate) fn put_receipt(out: &mut Vec<u8>, receipt: &Receipt, detail: Detail) 
     if let Some(extras) = extras {
         message::encode(20, &v1::ReceiptExtras::from(&**extras), out);
     }
-    if let Some(shadow) = shadow.as_ref().filter(|_| is_whole) {
+    if is_whole && let Some(shadow) = shadow {
         message::encode(30, &v1::ShadowDecision::from(&**shadow), out);
     }
     if is_whole {

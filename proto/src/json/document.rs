@@ -107,7 +107,10 @@ pub trait Members {
 
 impl<T: Members> Members for Option<T> {
     fn put_members<M: SerializeMap>(&self, object: &mut M) -> Result<(), M::Error> {
-        self.iter().try_for_each(|part| part.put_members(object))
+        match self {
+            Some(part) => part.put_members(object),
+            None => Ok(()),
+        }
     }
 }
 
@@ -167,7 +170,8 @@ pub fn absent_is_not_null(schema: &mut Schema) {
         if let Some(Value::Array(types)) = member.get("type") {
             member.insert("type".into(), types[0].clone());
         } else if member.get("anyOf").is_some_and(|any| any[1] == json!({"type": "null"})) {
-            member.remove("anyOf").into_iter().for_each(|any| member.extend(object(&any[0])));
+            let any_of = member.remove("anyOf").unwrap_or_default();
+            member.extend(object(&any_of[0]));
         }
     }
 }

@@ -174,9 +174,10 @@ impl Changed {
 /// The shell command that removes the overriding amount, so that the plan's amount applies again.
 pub fn removal_of_amount(hidden: &v1::HiddenAmount) -> String {
     let subject = hidden.subject.clone().unwrap_or_default();
-    match hidden.by_record {
-        true => tenant_command("set", subject.tenant(), "--remove"),
-        false => format!("holdfast limit unset {}{}", subject.limit, subject_flags(&subject)),
+    if hidden.by_record {
+        tenant_command("set", subject.tenant(), "--remove")
+    } else {
+        format!("holdfast limit unset {}{}", subject.limit, subject_flags(&subject))
     }
 }
 
@@ -187,8 +188,9 @@ pub fn removal_of_label(hidden: &v1::HiddenLabel) -> String {
 
 /// A command on a tenant that is safe to paste, also if the name begins like a flag.
 pub fn tenant_command(command: &str, tenant: &str, flags: &str) -> String {
-    match tenant.starts_with('-') {
-        true => format!("holdfast tenant {command} {flags} -- {}", argument(tenant)),
-        false => format!("holdfast tenant {command} {} {flags}", argument(tenant)).trim_end().to_owned(),
+    if tenant.starts_with('-') {
+        format!("holdfast tenant {command} {flags} -- {}", argument(tenant))
+    } else {
+        format!("holdfast tenant {command} {} {flags}", argument(tenant)).trim_end().to_owned()
     }
 }

@@ -110,7 +110,9 @@ impl<K: Into<String>, N: Into<Wide>> FromIterator<(K, N)> for Counts {
 impl Serialize for Counts {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut object = serializer.serialize_map(None)?;
-        self.0.iter().try_for_each(|(name, number)| put_member(&mut object, name, number))?;
+        for (name, number) in self.0.iter() {
+            put_member(&mut object, name, number)?;
+        }
         object.end()
     }
 }

@@ -84,7 +84,9 @@ pub(super) fn put(out: &mut Vec<u8>, index: u32, row: &ReservationRow) {
     }
     put_labels(out, 31, &row.labels);
     for (field, name) in [(32, row.named.model()), (33, row.named.region()), (34, row.named.upstream())] {
-        name.iter().for_each(|name| put_bytes(out, field, name.as_bytes()));
+        if let Some(name) = name {
+            put_bytes(out, field, name.as_bytes());
+        }
     }
 }
 

@@ -27,7 +27,10 @@ pub struct Arithmetic<'a> {
 impl<'a> Arithmetic<'a> {
     /// `None`: the row names neither tokens nor fees.
     pub fn of(row: &'a v1::UsageRow) -> Option<Arithmetic<'a>> {
-        let details = row.details.as_ref().filter(|_| !super::is_reversal(row))?;
+        if super::is_reversal(row) {
+            return None;
+        }
+        let details = row.details.as_ref()?;
         let product = |item: &v1::UsageItem| Some(u128::from(item.quantity) * u128::from(item.price?));
         let lines: Vec<_> =
             details.tokens.iter().chain(&details.fees).map(|item| (item, product(item))).collect();

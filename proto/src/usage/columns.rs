@@ -150,7 +150,10 @@ fn change(row: &UsageRow, unit: v1::Unit) -> Option<i128> {
 
 /// The row's usage of a unit. An adjustment has none: it changes one limit's account, not what requests have cost.
 pub(super) fn usage(row: &UsageRow, unit: v1::Unit) -> Option<i128> {
-    change(row, unit).filter(|_| row.kind() != UsageKind::Adjustment)
+    if row.kind() == UsageKind::Adjustment {
+        return None;
+    }
+    change(row, unit)
 }
 
 fn amount(row: &UsageRow, unit: v1::Unit) -> Value<'static> {
@@ -159,14 +162,19 @@ fn amount(row: &UsageRow, unit: v1::Unit) -> Value<'static> {
 
 /// The unit and the amount of an adjustment.
 pub fn adjusted(row: &UsageRow) -> Option<(v1::Unit, i128)> {
+    if row.kind() != UsageKind::Adjustment {
+        return None;
+    }
     let units = [v1::Unit::Micros, v1::Unit::Tokens, v1::Unit::Requests];
-    let mut units = units.into_iter().filter(|_| row.kind() == UsageKind::Adjustment);
-    units.find_map(|unit| Some((unit, change(row, unit)?)))
+    units.into_iter().find_map(|unit| Some((unit, change(row, unit)?)))
 }
 
 /// The correction of an estimate has the tokens of the whole request, so those of the estimate do not count.
 fn tokens_in_class(row: &UsageRow, name: &str) -> Value<'static> {
-    let details = row.details.as_ref().filter(|_| row.kind() != UsageKind::Estimate);
+    if row.kind() == UsageKind::Estimate {
+        return Value::None;
+    }
+    let details = row.details.as_ref();
     let item = details.and_then(|details| details.tokens.iter().find(|item| item.name == name));
     let sign = if is_reversal(row) { -1 } else { 1 };
     item.filter(|item| item.quantity > 0)
@@ -226,7 +234,10 @@ fn count_unpriced_fees(details: &v1::UsageDetails) -> Value<'_> {
 }
 
 fn duration(row: &UsageRow) -> Value<'static> {
-    let duration_ms = row.ended_at_ms.checked_sub(row.started_at_ms).filter(|_| row.started_at_ms > 0);
+    if row.started_at_ms == 0 {
+        return Value::None;
+    }
+    let duration_ms = row.ended_at_ms.checked_sub(row.started_at_ms);
     duration_ms.map_or(Value::None, |ms| Value::Number(ms.into()))
 }
 

@@ -179,7 +179,9 @@ pub fn priced(price: Option<&Price>, tokens: TokenClasses, service_tier: Option<
         .fold(Metered::of(tokens), |used, tier| used.with_option("service_tier", tier));
     let mut bill = price.unwrap_or(&Price::default()).bill(&used);
     if price.is_none() {
-        bill.items.iter_mut().for_each(|item| item.price = None);
+        for item in &mut bill.items {
+            item.price = None;
+        }
     }
     billed(&bill)
 }

@@ -69,7 +69,7 @@ fn sum_booking_rows(first: &UsageRow, rows: &[&UsageRow]) -> Result<v1::LogBooki
     // One confirmation may cover the disputed usage of several bookings. So cap each sum at the usage in this request's
     // receipt.
     let is_confirmed = rows.iter().any(|row| row.kind() == UsageKind::Confirmation);
-    let receipt = rows.iter().rev().find_map(|row| row.receipt.clone()).filter(|_| is_confirmed);
+    let receipt = if is_confirmed { rows.iter().rev().find_map(|row| row.receipt.clone()) } else { None };
     let receipt_usage =
         receipt.map(Receipt::try_from).transpose()?.and_then(|receipt| receipt.used()).unwrap_or_default();
     let cap_at_receipt = |unit, sum: i128| {
@@ -147,8 +147,9 @@ fn build_reversal_details(rows: &[&UsageRow]) -> (Details, Details) {
     let names =
         v1::UsageDetails { gateway, model, upstream, status, provider_id, trace_id, ..Default::default() };
     // The tokens by class of an estimate are not counted in any sum.
-    let tokens = tokens.into_iter().filter(|_| row.is_some_and(|row| row.kind() != UsageKind::Estimate));
-    let tokens = tokens.map(|item| v1::UsageItem { price: None, ..item }).collect();
+    let has_counted_tokens = row.is_some_and(|row| row.kind() != UsageKind::Estimate);
+    let tokens = if has_counted_tokens { tokens } else { Vec::new() };
+    let tokens = tokens.into_iter().map(|item| v1::UsageItem { price: None, ..item }).collect();
     (details(names.clone()), details(v1::UsageDetails { tokens, ..names }))
 }
 

@@ -222,9 +222,9 @@ fn put_ending(out: &mut Vec<u8>, receipt: &Receipt, context: &RowContext<'_>) {
     put_text(out, field::ACTOR, extras.resolved_by.as_ref().map(|actor| actor.as_str()));
     if let Some(excess) = extras.disputed.as_deref() {
         let mut largest = Amounts::NONE;
-        Unit::ALL
-            .into_iter()
-            .for_each(|unit| largest.set(unit, excess.global.get(unit).max(excess.tenant.get(unit))));
+        for unit in Unit::ALL {
+            largest.set(unit, excess.global.get(unit).max(excess.tenant.get(unit)));
+        }
         put_amounts_if_any(out, field::DISPUTED, &largest);
     }
 }
@@ -257,11 +257,15 @@ fn put_booking(out: &mut Vec<u8>, booking: &Booking, reversal: Option<&Reverse>,
         BookingKind::Run { shard, started_at_ms, ended_at_ms } => {
             put_number(out, field::STARTED_AT_MS, *started_at_ms);
             put_number(out, field::ENDED_AT_MS, *ended_at_ms);
-            shard.iter().for_each(|shard| put_bytes(out, field::SHARD, &shard.text()));
+            if let Some(shard) = shard {
+                put_bytes(out, field::SHARD, &shard.text());
+            }
             if shard.is_some() { UsageKind::ShardRun } else { UsageKind::OpenRun }
         }
         BookingKind::Shard => {
-            id.iter().for_each(|id| put_bytes(out, field::SHARD, &id.text()));
+            if let Some(id) = id {
+                put_bytes(out, field::SHARD, &id.text());
+            }
             UsageKind::Shard
         }
         BookingKind::Refusals { limit, reason, requests } => {
@@ -283,7 +287,9 @@ fn put_booking(out: &mut Vec<u8>, booking: &Booking, reversal: Option<&Reverse>,
     put_text(out, field::CURRENCY, currency);
     put_text(out, field::GATEWAY, gateway.as_ref().map(|name| name.as_str()));
     put_number(out, field::GENERATION, *generation);
-    id.iter().for_each(|id| put_bytes(out, field::ID, &id.text()));
+    if let Some(id) = id {
+        put_bytes(out, field::ID, &id.text());
+    }
 }
 
 /// The generated code would write the columns in the order of a hash map.
@@ -300,7 +306,9 @@ fn put_statement(out: &mut Vec<u8>, statement: &Statement) {
         put_number(out, 2, shadow);
         put_number(out, 3, unit.number() as u64);
         put_number(out, 4, *generation);
-        epoch_start_ms.iter().for_each(|start_ms| put_optional_number(out, 5, *start_ms));
+        if let Some(start_ms) = epoch_start_ms {
+            put_optional_number(out, 5, *start_ms);
+        }
         for (name, sum) in named_columns(columns).into_iter().filter(|(_, sum)| *sum != 0) {
             put_message(out, 6, |out| {
                 put_bytes(out, 1, name.as_bytes());
@@ -316,7 +324,9 @@ fn put_subject(out: &mut Vec<u8>, lineage: &LineageId) {
     put_text(out, 2, lineage.tenant.as_ref().map(|name| name.as_str()));
     put_text(out, 3, lineage.user.as_ref().map(|name| name.as_str()));
     // Fields 4 to 6: route, model and region.
-    (4..).zip(lineage.built_in()).for_each(|(field, name)| put_text(out, field, name));
+    for (field, name) in (4..).zip(lineage.built_in()) {
+        put_text(out, field, name);
+    }
     for (name, value) in lineage.each_label() {
         put_message(out, 7, |out| {
             put_bytes(out, 1, name.as_bytes());

@@ -104,7 +104,9 @@ impl<'a> RowSummary<'a> {
         }
         // A correction with a reason is an operator's refund (see `is_reversal`), so its tokens are subtracted.
         if has_reason && summary.kind == UsageKind::Correction as i32 {
-            summary.sums[FIRST_CLASS..].iter_mut().for_each(|sum| *sum = -*sum);
+            for sum in &mut summary.sums[FIRST_CLASS..] {
+                *sum = -*sum;
+            }
         }
         Ok(summary)
     }

@@ -184,8 +184,12 @@ impl Log {
             rules_version: (index == 1).then_some(self.rules_version),
         };
         let answers = self.book.apply_entry(&header, &commands);
-        answers.iter().for_each(|answer| self.sum.add_answer(answer));
-        self.book.drain_effects().iter().for_each(|effect| self.sum.add_effect(effect));
+        for answer in &answers {
+            self.sum.add_answer(answer);
+        }
+        for effect in self.book.drain_effects().iter() {
+            self.sum.add_effect(effect);
+        }
         #[cfg(not(before_0_3_0))]
         self.sum.add_rows(&self.book);
         #[cfg(not(before_0_4_0))]
@@ -239,10 +243,8 @@ impl Log {
 
     fn reserve(&mut self, tenant: u64, user: Option<u64>) -> Command {
         let amounts = self.amounts();
-        let minimum = match self.random.random_ratio(1, 6) {
-            true => Amounts::NONE.with(Unit::Tokens, 1),
-            false => Amounts::NONE,
-        };
+        let minimum =
+            if self.random.random_ratio(1, 6) { Amounts::NONE.with(Unit::Tokens, 1) } else { Amounts::NONE };
         let request = Request {
             tenant: format!("t{tenant}").parse().unwrap(),
             user: user.map(|user| format!("u{user}").parse().unwrap()),
@@ -472,9 +474,10 @@ impl Log {
     #[cfg(not(before_0_2_0))]
     fn issue_shard(&mut self, tenant: u64) -> Command {
         let lent = self.random.random_ratio(3, 4);
-        let holder = match lent {
-            true => ShardHolder::Gateway { name: gateway(), boot: SecretHash([1; 32]) },
-            false => ShardHolder::Limiter { name: gateway(), actor: actor() },
+        let holder = if lent {
+            ShardHolder::Gateway { name: gateway(), boot: SecretHash([1; 32]) }
+        } else {
+            ShardHolder::Limiter { name: gateway(), actor: actor() }
         };
         let id = ShardId::from_parts(self.now_ms, self.number());
         self.shards.push(id);
@@ -499,14 +502,16 @@ impl Log {
         let reach = self.shards.len().min(4);
         let offset = self.random.random_range(0..reach.max(1));
         let id = *self.shards.iter().rev().nth(offset)?;
-        let by = match self.random.random_ratio(2, 3) {
-            true => ShardCloser::Gateway { boot: SecretHash([1; 32]), journal: None },
-            false => ShardCloser::Operator { actor: actor(), reason: "test".to_owned() },
+        let by = if self.random.random_ratio(2, 3) {
+            ShardCloser::Gateway { boot: SecretHash([1; 32]), journal: None }
+        } else {
+            ShardCloser::Operator { actor: actor(), reason: "test".to_owned() }
         };
         let spent = Amounts::NONE.with(Unit::Requests, self.random.random_range(0..3));
-        let unknown = match self.rules_version >= REGISTRY && self.random.random_bool(0.5) {
-            true => Amounts::NONE.with(Unit::Tokens, 1),
-            false => Amounts::NONE,
+        let unknown = if self.rules_version >= REGISTRY && self.random.random_bool(0.5) {
+            Amounts::NONE.with(Unit::Tokens, 1)
+        } else {
+            Amounts::NONE
         };
         Some(Command::CloseShard(Box::new(CloseShard { id, by, spent, unknown, runs: Vec::new() })))
     }

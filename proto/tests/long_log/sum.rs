@@ -20,7 +20,9 @@ impl Sum {
     /// An answer that consists of a few numbers.
     fn add_numbers(&mut self, kind: &str, numbers: &[u128]) {
         self.add(kind.as_bytes());
-        numbers.iter().for_each(|number| self.add(&number.to_le_bytes()));
+        for number in numbers.iter() {
+            self.add(&number.to_le_bytes());
+        }
     }
 
     fn add_record(&mut self, record: &Record) {
@@ -33,7 +35,9 @@ impl Sum {
     fn add_refusal(&mut self, refusal: &Refusal) {
         let mut failure = Failure::from(refusal);
         failure.message.clear();
-        failure.facts.violations.iter_mut().for_each(|violation| violation.problem.clear());
+        for violation in &mut failure.facts.violations {
+            violation.problem.clear();
+        }
         // A map has no fixed order in a message.
         for (key, value) in std::mem::take(&mut failure.facts.metadata) {
             // 0.3.0 gave this ceiling a name for people.
@@ -132,7 +136,9 @@ impl Sum {
     }
 
     pub fn add_snapshot(&mut self, book: &mut Book) {
-        book.snapshot().records().for_each(|record| self.add_record(&record));
+        for record in book.snapshot().records() {
+            self.add_record(&record);
+        }
     }
 
     pub fn show(self) -> String {

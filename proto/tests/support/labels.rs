@@ -81,14 +81,15 @@ impl Random {
     }
 
     pub fn labels_event(&mut self) -> EventKind {
-        match self.flip() {
-            true => EventKind::AmountSet(Box::new(self.amount_version())),
-            false => EventKind::TenantLabelsSet {
+        if self.flip() {
+            EventKind::AmountSet(Box::new(self.amount_version()))
+        } else {
+            EventKind::TenantLabelsSet {
                 generation: self.number(),
                 tenant: self.name(),
                 labels: self.labels(),
                 actor: self.name(),
-            },
+            }
         }
     }
 

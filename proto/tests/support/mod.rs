@@ -404,9 +404,10 @@ impl Random {
 
     pub fn overrides(&mut self) -> Overrides {
         let one = |random: &mut Self| {
-            let rule = match random.flip() {
-                true => Override::Unlimited,
-                false => Override::Amount { amount: random.number(), burst: random.maybe(Random::number) },
+            let rule = if random.flip() {
+                Override::Unlimited
+            } else {
+                Override::Amount { amount: random.number(), burst: random.maybe(Random::number) }
             };
             (random.name(), rule)
         };
@@ -819,10 +820,13 @@ impl Random {
         match self.0.random_range(0..21) {
             20 => Record::Entry(Box::new(self.entry_row())),
             19 => Record::ReversedBooking(self.reversed_booking()),
-            18 => match self.flip() {
-                true => Record::Dispute(self.dispute()),
-                false => self.labels_record(),
-            },
+            18 => {
+                if self.flip() {
+                    Record::Dispute(self.dispute())
+                } else {
+                    self.labels_record()
+                }
+            }
             17 => Record::RetiredMember(RetiredMember {
                 node_id: self.number(),
                 disk_id: self.wide(),
@@ -905,15 +909,16 @@ impl Random {
                 labels: self.labels(),
                 scope: self.freeze_scope(),
                 at_ms: self.number(),
-                cause: match self.flip() {
-                    true => FreezeCause::Operator { actor: self.name(), reason: self.text() },
-                    false => FreezeCause::Breach {
+                cause: if self.flip() {
+                    FreezeCause::Operator { actor: self.name(), reason: self.text() }
+                } else {
+                    FreezeCause::Breach {
                         used: self.number(),
                         reservation: self.id(),
                         limit: self.name(),
                         level: self.one_of(&LEVELS),
                         unit: self.unit(),
-                    },
+                    }
                 },
             }),
             9 => Record::Shadow(ShadowCounts {

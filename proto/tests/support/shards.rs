@@ -32,9 +32,10 @@ impl Random {
     }
 
     fn shard_holder(&mut self) -> ShardHolder {
-        match self.flip() {
-            true => ShardHolder::Gateway { name: self.name(), boot: SecretHash(self.0.random()) },
-            false => ShardHolder::Limiter { name: self.name(), actor: self.name() },
+        if self.flip() {
+            ShardHolder::Gateway { name: self.name(), boot: SecretHash(self.0.random()) }
+        } else {
+            ShardHolder::Limiter { name: self.name(), actor: self.name() }
         }
     }
 
@@ -56,12 +57,13 @@ impl Random {
             })),
             2 => Command::CloseShard(Box::new(CloseShard {
                 id: self.shard_id(),
-                by: match self.flip() {
-                    true => ShardCloser::Gateway {
+                by: if self.flip() {
+                    ShardCloser::Gateway {
                         boot: SecretHash(self.0.random()),
                         journal: self.maybe(Random::fence),
-                    },
-                    false => ShardCloser::Operator { actor: self.name(), reason: self.text() },
+                    }
+                } else {
+                    ShardCloser::Operator { actor: self.name(), reason: self.text() }
                 },
                 spent: self.amounts(),
                 unknown: self.amounts(),

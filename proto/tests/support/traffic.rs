@@ -38,17 +38,18 @@ impl Random {
     }
 
     pub fn traffic_record(&mut self) -> Record {
-        match self.flip() {
-            true => Record::TrafficHour(Arc::new(TrafficHour {
+        if self.flip() {
+            Record::TrafficHour(Arc::new(TrafficHour {
                 start_ms: self.number(),
                 answered: self.list(4, Random::answered).into_iter().collect(),
                 refused: self.list(4, Random::refused).into_iter().collect(),
-            })),
-            false => Record::TrafficReporter(TrafficReporter {
+            }))
+        } else {
+            Record::TrafficReporter(TrafficReporter {
                 gateway: self.name(),
                 sequence: self.number(),
                 at_ms: self.number(),
-            }),
+            })
         }
     }
 }

@@ -138,9 +138,10 @@ impl Ceiling {
     /// Refuses a tenant that has reached its share. `ignored` is a part of the tenant's usage that this check ignores.
     fn judge_share(&self, counts: &Counts, tenant: Option<&TenantId>, ignored: u64) -> Result<(), Full> {
         let CeilingState { name, max, share_percent, .. } = *self.0;
-        let Some(tenant) = tenant.filter(|_| share_percent < 100 && counts.used > max / 2) else {
+        let Some(tenant) = tenant else { return Ok(()) };
+        if share_percent >= 100 || counts.used <= max / 2 {
             return Ok(());
-        };
+        }
         let tenant_used = counts.tenants.get(tenant).map_or(0, |tenant_used| tenant_used - ignored);
         let has_reached_share = u128::from(tenant_used) * 100 >= u128::from(max) * u128::from(share_percent);
         if has_reached_share { Err(Full { ceiling: name, is_share: true }) } else { Ok(()) }
@@ -155,7 +156,9 @@ impl Ceiling {
 impl Counts {
     fn add(&mut self, tenant: Option<&TenantId>, amount: u64) {
         self.used += amount;
-        if let Some(tenant) = tenant.filter(|_| amount > 0) {
+        if let Some(tenant) = tenant
+            && amount > 0
+        {
             *self.tenants.entry(tenant.clone()).or_default() += amount;
         }
     }
@@ -234,9 +237,10 @@ impl Drop for Permit {
 
 impl fmt::Display for Full {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.is_share {
-            true => write!(f, "this tenant has used its share of {}", self.ceiling),
-            false => write!(f, "{} is full", self.ceiling),
+        if self.is_share {
+            write!(f, "this tenant has used its share of {}", self.ceiling)
+        } else {
+            write!(f, "{} is full", self.ceiling)
         }
     }
 }

@@ -100,7 +100,9 @@ mod tests {
         let mut recent = Recent::new(ceiling.clone(), life);
         let (quiet, loud) = ("quiet".parse().unwrap(), "loud".parse().unwrap());
         recent.insert(&quiet, 0, (), 1, now);
-        (1..=1_000).for_each(|key| recent.insert(&loud, key, (), 1, now));
+        for key in 1..=1_000 {
+            recent.insert(&loud, key, (), 1, now);
+        }
         let kept: Vec<_> = (0..=1_000).filter(|key| recent.get(*key, now).is_some()).collect();
         assert_eq!(kept, [0].into_iter().chain(951..=1_000).collect::<Vec<_>>());
 
@@ -108,7 +110,9 @@ mod tests {
         recent.insert(&loud, 7, (), 1, now + life);
         assert_eq!((ceiling.figure().used, recent.numbers.len(), recent.by_tenant.len()), (1, 1, 1));
         // If many tenants fill the whole, the oldest entries go.
-        (100..300).for_each(|key| recent.insert(&format!("t{key}").parse().unwrap(), key, (), 1, now + life));
+        for key in 100..300 {
+            recent.insert(&format!("t{key}").parse().unwrap(), key, (), 1, now + life);
+        }
         assert!(recent.get(199, now + life).is_none() && recent.get(200, now + life).is_some());
     }
 }

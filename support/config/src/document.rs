@@ -168,9 +168,9 @@ fn collect(table: &DeTable<'_>, entries: &mut Vec<Entry>) {
         match value.get_ref() {
             DeValue::Table(inner) => collect(inner, entries),
             DeValue::Array(list) if list.iter().any(|item| item.get_ref().is_table()) => {
-                list.iter()
-                    .filter_map(|item| item.get_ref().as_table())
-                    .for_each(|item| collect(item, entries));
+                for table in list.iter().filter_map(|item| item.get_ref().as_table()) {
+                    collect(table, entries);
+                }
             }
             _ => entries.push(Entry { key: Spanned::span(name).start, value: value.span() }),
         }

@@ -68,9 +68,10 @@ impl Connector {
     /// Tries twice, since one machine behind an address may fail while the others work.
     pub(crate) async fn connect(self, server: Uri) -> Result<Stream, Failure> {
         let proxy = if self.uses_proxy { Proxy::of(&server)? } else { None };
-        let tls = match is_https(&server) || proxy.as_ref().is_some_and(|proxy| is_https(proxy.uri())) {
-            true => self.tls.get_or_init(|| self.trust.config()).clone()?,
-            false => make_config(RootCertStore::empty())?,
+        let tls = if is_https(&server) || proxy.as_ref().is_some_and(|proxy| is_https(proxy.uri())) {
+            self.tls.get_or_init(|| self.trust.config()).clone()?
+        } else {
+            make_config(RootCertStore::empty())?
         };
         let open_with_retry = async {
             match self.open(&server, proxy.as_ref(), &tls).await {

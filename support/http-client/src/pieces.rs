@@ -42,7 +42,9 @@ impl Buf for Pieces {
     }
 
     fn chunks_vectored<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
-        slices.iter_mut().zip(&self.0).for_each(|(slice, piece)| *slice = IoSlice::new(piece));
+        for (slice, piece) in slices.iter_mut().zip(&self.0) {
+            *slice = IoSlice::new(piece);
+        }
         slices.len().min(self.0.len())
     }
 

@@ -101,7 +101,7 @@ impl Pool {
     pub fn trusting(server: Uri, connect: Duration, trust: Trust) -> Pool {
         Pool {
             host: make_host_header(&server).parse().ok(),
-            forwarder: Proxy::of(&server).ok().flatten().filter(|_| !is_https(&server)),
+            forwarder: if is_https(&server) { None } else { Proxy::of(&server).ok().flatten() },
             server,
             connector: Connector::new(connect, trust),
             idle: Arc::default(),
@@ -219,7 +219,9 @@ async fn sweep(idle: Weak<IdleConnections>) {
             since.elapsed() >= IDLE_MAX || !connection.is_usable()
         };
         let over: Vec<_> = idle.connections.lock().extract_if(.., is_over).collect();
-        over.into_iter().for_each(|(connection, _)| connection.close());
+        for (connection, _) in over {
+            connection.close();
+        }
     }
 }
 

@@ -101,9 +101,10 @@ pub struct AwsSigner {
 impl AwsSigner {
     /// `None` if the identity is not at AWS, or if [`crate::Recipe::new`] refuses its region.
     pub fn new(settings: &IdentitySettings, upstream: &Uri) -> Option<AwsSigner> {
-        let region = find_region(settings, upstream)
-            .ok()
-            .filter(|_| settings.source.is_some_and(IdentitySource::is_aws))?;
+        if !settings.source.is_some_and(IdentitySource::is_aws) {
+            return None;
+        }
+        let region = find_region(settings, upstream).ok()?;
         let service = match settings.service.as_str() {
             "" if split_host(upstream).next() == Some("bedrock-mantle") => "bedrock-mantle",
             "" => "bedrock",

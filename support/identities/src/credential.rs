@@ -23,8 +23,10 @@ pub(crate) enum Secret {
 
 impl Credential {
     pub(crate) fn from_token(token: &str, ends_at: SystemTime) -> Result<Credential, String> {
-        let header = HeaderValue::try_from(format!("Bearer {token}")).ok();
-        let mut header = header.filter(|_| !token.is_empty() && token.is_ascii()).ok_or(NO_CREDENTIAL)?;
+        if token.is_empty() || !token.is_ascii() {
+            return Err(NO_CREDENTIAL.into());
+        }
+        let mut header = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| NO_CREDENTIAL)?;
         header.set_sensitive(true);
         Ok(Credential { secret: Secret::Bearer(header), ends_at: Some(ends_at) })
     }

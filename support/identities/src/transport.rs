@@ -60,7 +60,8 @@ fn is_local(url: &Uri) -> bool {
 pub(crate) fn check_endpoint(endpoint: &str, source: IdentitySource) -> Result<(), &'static str> {
     let url: Uri = endpoint.parse().unwrap_or_default();
     let has_plain_host = url.authority().is_some_and(|server| !server.as_str().contains('@'));
-    match url.scheme_str().filter(|_| has_plain_host) {
+    let scheme = if has_plain_host { url.scheme_str() } else { None };
+    match scheme {
         Some("https") => Ok(()),
         Some("http") if source.is_local() || is_local(&url) => Ok(()),
         Some("http") => Err("must begin with https://, since it gets a secret"),

@@ -98,10 +98,13 @@ fn read_user(claims: &Claims, settings: &Settings) -> Result<UserId, TokenError>
             return UserId::new(name).map_err(|error| TokenError::Claim(claim.into(), error.to_string()));
         }
         (Some(_), Some(_)) => "has several values, so it cannot name the user",
-        (None, _) if claim == EMAIL && claims.contains_key(EMAIL) => match claims.contains_key(VERIFIED) {
-            true => "is not verified: `email_verified` is not true",
-            false => "is not verified: `email_verified` is missing (oidc.trust_email)",
-        },
+        (None, _) if claim == EMAIL && claims.contains_key(EMAIL) => {
+            if claims.contains_key(VERIFIED) {
+                "is not verified: `email_verified` is not true"
+            } else {
+                "is not verified: `email_verified` is missing (oidc.trust_email)"
+            }
+        }
         (None, _) => "is missing, and it names the user (oidc.user_claim)",
     };
     Err(TokenError::Claim(claim.into(), problem.into()))

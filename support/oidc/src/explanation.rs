@@ -96,10 +96,10 @@ impl Finding {
 impl fmt::Display for Explanation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "iss {}; aud {}; claims {}", self.issuer, self.audience.join(" "), self.claims.join(" "))?;
-        let mut rules = self.rules.iter().enumerate();
-        rules.try_for_each(|(at, rule)| {
-            write!(f, "; rules[{at}] ({} = {:?}): {}", rule.claim, rule.value, rule.found)
-        })
+        for (at, rule) in self.rules.iter().enumerate() {
+            write!(f, "; rules[{at}] ({} = {:?}): {}", rule.claim, rule.value, rule.found)?;
+        }
+        Ok(())
     }
 }
 

@@ -55,12 +55,10 @@ impl KeySet {
                 set.listed.push(listed.clone());
             }
         }
-        match set.keys.is_empty() {
-            true => {
-                Err("it has no public key for signatures; it must be a JWKS, like {\"keys\": […]}".into())
-            }
-            false => Ok(set),
+        if set.keys.is_empty() {
+            return Err("it has no public key for signatures; it must be a JWKS, like {\"keys\": […]}".into());
         }
+        Ok(set)
     }
 }
 

@@ -23,9 +23,10 @@ pub const KEY_PREFIX: &str = "sso-";
 pub fn actor_name(user: &UserId) -> Result<ActorName, IdError> {
     let mut name = ACTOR_PREFIX.to_owned();
     for byte in user.as_str().bytes() {
-        match byte.is_ascii_alphanumeric() || b"._:@/-".contains(&byte) {
-            true => name.push(byte.into()),
-            false => _ = write!(name, "+{byte:02X}"),
+        if byte.is_ascii_alphanumeric() || b"._:@/-".contains(&byte) {
+            name.push(byte.into());
+        } else {
+            _ = write!(name, "+{byte:02X}");
         }
     }
     if name.len() > NAME_BYTES_MAX {

@@ -131,13 +131,13 @@ impl Provider {
     async fn fetch_description(&self) -> DescriptionResult {
         let address = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
         let described = self.get(&address).await?;
-        match described["issuer"] == self.issuer.as_str() {
-            true => Ok(Arc::new(described)),
-            false => Err(format!(
+        if described["issuer"] != self.issuer.as_str() {
+            return Err(format!(
                 "{address} names the issuer {}; oidc.issuer must be exactly that",
                 described["issuer"]
-            )),
+            ));
         }
+        Ok(Arc::new(described))
     }
 
     async fn get(&self, address: &str) -> Result<Value, String> {
@@ -245,10 +245,10 @@ impl Verifier {
         // Check that the ID token is valid and belongs to this attempt.
         let claims = self.signed_claims(token).await.inspect_err(|error| self.log_refusal(token, error))?;
         let access = answer["access_token"].as_str().unwrap_or_default().to_owned();
-        match claims.get("nonce").is_some_and(|nonce| *nonce == attempt.derive_value("nonce")) {
-            true => Ok(Tokens { id: token.to_owned(), access }),
-            false => Err(TokenError::Claim("nonce".into(), "is not that of this sign-in".into()).into()),
+        if claims.get("nonce").is_none_or(|nonce| *nonce != attempt.derive_value("nonce")) {
+            return Err(TokenError::Claim("nonce".into(), "is not that of this sign-in".into()).into());
         }
+        Ok(Tokens { id: token.to_owned(), access })
     }
 }
 

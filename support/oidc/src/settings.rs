@@ -241,7 +241,7 @@ impl Rule {
             }
         };
         for (key, tenant) in [(".tenant", &self.tenant), (".leads_tenant", &self.leads_tenant)] {
-            let problem = TenantId::new(tenant).err().filter(|_| !tenant.is_empty());
+            let problem = if tenant.is_empty() { None } else { TenantId::new(tenant).err() };
             check(key, tenant, problem.map(|error| error.to_string()));
         }
         let label_problem = |name: &str, value: &str| match name {

@@ -39,10 +39,10 @@ struct SignatureVerifier {
 }
 
 fn make_verifier(algorithm: &Algorithm, key: &DecodingKey) -> Result<Box<dyn JwtVerifier>> {
-    match key.family() == algorithm.family() {
-        true => Ok(Box::new(SignatureVerifier { algorithm: *algorithm, key: key.clone() })),
-        false => Err(ErrorKind::InvalidKeyFormat.into()),
+    if key.family() != algorithm.family() {
+        return Err(ErrorKind::InvalidKeyFormat.into());
     }
+    Ok(Box::new(SignatureVerifier { algorithm: *algorithm, key: key.clone() }))
 }
 
 impl JwtVerifier for SignatureVerifier {

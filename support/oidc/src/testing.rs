@@ -178,10 +178,10 @@ impl ProviderState {
     }
 
     fn answer(&self, document: Value) -> Response {
-        match self.orders.lock().is_down {
-            true => StatusCode::SERVICE_UNAVAILABLE.into_response(),
-            false => Json(document).into_response(),
+        if self.orders.lock().is_down {
+            return StatusCode::SERVICE_UNAVAILABLE.into_response();
         }
+        Json(document).into_response()
     }
 }
 

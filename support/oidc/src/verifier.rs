@@ -269,7 +269,10 @@ fn is_signed(error: &TokenError) -> bool {
 }
 
 fn unverified_claims(token: &str) -> Option<Claims> {
-    let payload = token.split('.').nth(1).filter(|_| token.len() <= TOKEN_BYTES_MAX)?;
+    if token.len() > TOKEN_BYTES_MAX {
+        return None;
+    }
+    let payload = token.split('.').nth(1)?;
     decode_json_part(payload)?.as_object().cloned()
 }
 

@@ -144,7 +144,9 @@ impl Executor {
     fn advance_clock(&self) {
         let due = self.clock.lock().advance();
         assert!(!due.is_empty(), "a deadlock: no task can run, and no timer is set");
-        due.into_iter().for_each(Waker::wake);
+        for waker in due {
+            waker.wake();
+        }
     }
 
     /// Frees the memory of all tasks. They refer to the executor, so nothing else would drop them.

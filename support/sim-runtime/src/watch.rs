@@ -30,7 +30,9 @@ struct ChannelState {
 
 impl ChannelState {
     fn wake_receivers(&mut self) {
-        self.receivers.values_mut().filter_map(Option::take).for_each(Waker::wake);
+        for waker in self.receivers.values_mut().filter_map(Option::take) {
+            waker.wake();
+        }
     }
 }
 

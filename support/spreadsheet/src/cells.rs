@@ -60,7 +60,7 @@ impl NumberFormat {
         let has_digit = cell.contains(|char: char| char.is_ascii_digit());
         let text =
             format!("{sign}0{}{}{fraction}", groups.concat(), if fraction.is_empty() { "" } else { "." });
-        let number = parse_scaled(&text, digits).filter(|_| is_grouped && has_digit);
+        let number = if is_grouped && has_digit { parse_scaled(&text, digits) } else { None };
         number.ok_or_else(|| format!("{cell:?} is not a number such as 1234{mark}56"))
     }
 
@@ -83,19 +83,24 @@ fn decimal_mark(cell: &str) -> Option<char> {
     let (last_mark, other_mark) = if cell[before.len()..].starts_with('.') { ('.', ',') } else { (',', '.') };
     // A mark that appears twice separates thousands, so the other one is the decimal mark. Otherwise the last mark is
     // the decimal mark, unless the cell is ambiguous like `1,234`.
-    match before.contains(last_mark) {
-        true => Some(other_mark),
-        false => {
-            (after.len() != 3 || !is_first_group(before) || before.contains(other_mark)).then_some(last_mark)
-        }
+    if before.contains(last_mark) {
+        return Some(other_mark);
     }
+    (after.len() != 3 || !is_first_group(before) || before.contains(other_mark)).then_some(last_mark)
 }
 
 /// How the days of one column are written.
 #[derive(Debug)]
 pub struct DateFormat {
-    /// For days such as `01/02/2026`. `None`: the column does not tell.
-    is_day_first: Option<bool>,
+    /// `None`: the column does not tell.
+    order: Option<DateOrder>,
+}
+
+/// What comes first in a day such as `01/02/2026`.
+#[derive(Clone, Copy, Debug)]
+enum DateOrder {
+    DayFirst,
+    MonthFirst,
 }
 
 /// The three numbers of a day that may have a time after it.
@@ -108,9 +113,13 @@ impl DateFormat {
     /// Looks for a cell that shows whether the day or the month comes first.
     pub fn detect<'a>(cells: impl Iterator<Item = &'a str>) -> DateFormat {
         // A number above 12 must be the day. Cells that begin with a year tell nothing.
-        let order =
-            |[first, second, _]: [i16; 3]| (first <= 31 && first.max(second) > 12).then_some(first > 12);
-        DateFormat { is_day_first: cells.filter_map(split_date).find_map(order) }
+        let find_order = |[first, second, _]: [i16; 3]| {
+            if first > 31 || first.max(second) <= 12 {
+                return None;
+            }
+            Some(if first > 12 { DateOrder::DayFirst } else { DateOrder::MonthFirst })
+        };
+        DateFormat { order: cells.filter_map(split_date).find_map(find_order) }
     }
 
     /// The day in a cell.
@@ -125,24 +134,24 @@ impl DateFormat {
         };
         // If the column does not show the order, a date with points, such as `01.02.2026`, has the day first.
         let has_points = cell.split(' ').next().is_some_and(|day| day.contains('.'));
-        let read =
-            match (split_date(cell), self.is_day_first.or(has_points.then_some(true)), cell.parse::<i32>()) {
-                (Some([year @ 100..10_000, month, day_of_month]), ..) => day(year, month, day_of_month),
-                (Some([first, second, _]), None, _) if first != second => {
-                    return Err(format!(
-                        "{cell:?} may have the day or the month first; write days as 2026-11-30"
-                    ));
-                }
-                (Some([day_of_month, month, year]), Some(true), _)
-                | (Some([month, day_of_month, year]), ..) => day(year, month, day_of_month),
-                // A spreadsheet's own number of a day, between the years 2009 and 2173.
-                (None, _, Ok(serial @ 40_000..100_000)) => date(1899, 12, 30).checked_add(serial.days()).ok(),
-                (None, ..) => {
-                    let forms =
-                        ["%Y%m%d", "%d-%b-%y", "%d-%b-%Y", "%d %b %Y", "%d %B %Y", "%b %d, %Y", "%B %d, %Y"];
-                    forms.iter().find_map(|form| Date::strptime(form, cell).ok())
-                }
-            };
+        let order = self.order.or(has_points.then_some(DateOrder::DayFirst));
+        let read = match (split_date(cell), order, cell.parse::<i32>()) {
+            (Some([year @ 100..10_000, month, day_of_month]), ..) => day(year, month, day_of_month),
+            (Some([first, second, _]), None, _) if first != second => {
+                return Err(format!(
+                    "{cell:?} may have the day or the month first; write days as 2026-11-30"
+                ));
+            }
+            (Some([day_of_month, month, year]), Some(DateOrder::DayFirst), _)
+            | (Some([month, day_of_month, year]), ..) => day(year, month, day_of_month),
+            // A spreadsheet's own number of a day, between the years 2009 and 2173.
+            (None, _, Ok(serial @ 40_000..100_000)) => date(1899, 12, 30).checked_add(serial.days()).ok(),
+            (None, ..) => {
+                let forms =
+                    ["%Y%m%d", "%d-%b-%y", "%d-%b-%Y", "%d %b %Y", "%d %B %Y", "%b %d, %Y", "%B %d, %Y"];
+                forms.iter().find_map(|form| Date::strptime(form, cell).ok())
+            }
+        };
         read.filter(|day| (2000..3000).contains(&day.year()))
             .ok_or_else(|| format!("{cell:?} is not a day such as 2026-11-30"))
     }

@@ -84,16 +84,11 @@ impl Acceptor {
         let builder = ServerConfig::builder_with_provider(provider);
         let builder = builder.with_safe_default_protocol_versions().map_err(wrong)?;
         let verifies_clients = certificates.current().callers.is_some();
-        let builder = match verifies_clients {
-            true => {
-                let certificates = certificates.clone();
-                builder.with_client_cert_verifier(Arc::new(CallerVerifier {
-                    certificates,
-                    callers,
-                    algorithms,
-                }))
-            }
-            false => builder.with_no_client_auth(),
+        let builder = if verifies_clients {
+            let certificates = certificates.clone();
+            builder.with_client_cert_verifier(Arc::new(CallerVerifier { certificates, callers, algorithms }))
+        } else {
+            builder.with_no_client_auth()
         };
         let mut config = builder.with_cert_resolver(Arc::new(OwnCertificate(certificates.clone())));
         config.alpn_protocols = vec![protocol.name()];
@@ -154,13 +149,12 @@ impl Tls {
 async fn refuse(stream: &mut TcpStream, first_bytes: &[u8]) {
     // If the socket were closed with unread bytes, the caller would see a reset instead of the answer.
     let _ = stream.try_read(&mut [0; 4_096]);
-    let answer = match HTTP2_PREFACE.starts_with(first_bytes) {
-        true => http2_refusal(),
-        false => {
-            let length = NO_TLS.len() + 1;
-            let head = "HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: text/plain";
-            format!("{head}\r\ncontent-length: {length}\r\n\r\n{NO_TLS}\n").into_bytes()
-        }
+    let answer = if HTTP2_PREFACE.starts_with(first_bytes) {
+        http2_refusal()
+    } else {
+        let length = NO_TLS.len() + 1;
+        let head = "HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: text/plain";
+        format!("{head}\r\ncontent-length: {length}\r\n\r\n{NO_TLS}\n").into_bytes()
     };
     let _ = stream.write_all(&answer).await;
     let _ = stream.shutdown().await;

@@ -99,7 +99,9 @@ mod tests {
             random.fill(&mut bytes[..]);
             // Most inputs have the tags of a certificate, so that the reader gets further.
             for (at, tag) in [(0, SEQUENCE), (2, SEQUENCE)] {
-                if let Some(byte) = bytes.get_mut(at).filter(|_| random.random_ratio(9, 10)) {
+                if let Some(byte) = bytes.get_mut(at)
+                    && random.random_ratio(9, 10)
+                {
                     *byte = tag;
                 }
             }

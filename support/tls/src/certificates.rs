@@ -205,9 +205,12 @@ impl CertificateStore {
     /// Puts new contents in use, if they can be used.
     pub(crate) fn renew(&self, texts: &FileContents) {
         let loaded = LoadedCertificates::parse(&self.settings, texts, self.owner.as_ref());
-        let loaded = loaded.and_then(|loaded| match loaded.end.is_some_and(|end| end <= now_s()) {
-            true => Err(TlsError::new(&self.settings.cert, "the new certificate has ended already")),
-            false => Ok(loaded),
+        let loaded = loaded.and_then(|loaded| {
+            if loaded.end.is_some_and(|end| end <= now_s()) {
+                Err(TlsError::new(&self.settings.cert, "the new certificate has ended already"))
+            } else {
+                Ok(loaded)
+            }
         });
         match loaded {
             Ok(loaded) => {
@@ -305,13 +308,12 @@ impl LoadedCertificates {
         let roots = Arc::new(roots);
 
         // Build the verifier for callers' certificates, if there is a CA.
-        let callers = match roots.is_empty() {
-            true => None,
-            false => {
-                let verifier =
-                    WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
-                Some(verifier.build().map_err(|error| TlsError::new(&settings.ca, error))?)
-            }
+        let callers = if roots.is_empty() {
+            None
+        } else {
+            let verifier =
+                WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
+            Some(verifier.build().map_err(|error| TlsError::new(&settings.ca, error))?)
         };
 
         // Load this program's certificate, if it has one. With an `owner`, it must name the owner and be signed by a trusted CA.
@@ -355,10 +357,10 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 pub(crate) fn parse_certificates(path: &Path, text: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let found = CertificateDer::pem_slice_iter(text).collect::<Result<Vec<_>, _>>();
     let found = found.map_err(|error| TlsError::new(path, format!("is not PEM: {error}")))?;
-    match found.is_empty() && !path.as_os_str().is_empty() {
-        true => Err(TlsError::new(path, "has no certificate")),
-        false => Ok(found),
+    if found.is_empty() && !path.as_os_str().is_empty() {
+        return Err(TlsError::new(path, "has no certificate"));
     }
+    Ok(found)
 }
 
 fn make_certified_key(
@@ -391,10 +393,10 @@ pub(crate) fn read(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     if !path.as_os_str().is_empty() {
         File::open(path)?.take(bytes_max + 1).read_to_end(&mut text)?;
     }
-    match text.len() as u64 > bytes_max {
-        true => Err(io::Error::other(format!("it has more than {bytes_max} bytes"))),
-        false => Ok(text),
+    if text.len() as u64 > bytes_max {
+        return Err(io::Error::other(format!("it has more than {bytes_max} bytes")));
     }
+    Ok(text)
 }
 
 fn now_s() -> u64 {

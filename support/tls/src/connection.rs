@@ -62,10 +62,10 @@ impl<S> TlsConnection<S> {
             self.is_revoked = chain.iter().any(|certificate| revocations.has(certificate));
             self.checked = version;
         }
-        match self.is_revoked {
-            true => Err(io::Error::new(io::ErrorKind::PermissionDenied, "the certificate is revoked")),
-            false => Ok(()),
+        if self.is_revoked {
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, "the certificate is revoked"));
         }
+        Ok(())
     }
 }
 

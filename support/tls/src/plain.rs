@@ -36,9 +36,8 @@ impl<'a> V1Certificate<'a> {
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> Result<(), Error> {
         let validity = self.parsed.tbs_certificate().validity();
-        let is_trusted = |known: &CertificateDer<'_>| {
-            **known == *self.bytes || self.is_signed_by(known, algorithms) == Some(true)
-        };
+        let is_trusted =
+            |known: &CertificateDer<'_>| **known == *self.bytes || self.is_signed_by(known, algorithms);
         let problem = match now.as_secs() {
             now if now < validity.not_before.to_unix_duration().as_secs() => CertificateError::NotValidYet,
             now if now > validity.not_after.to_unix_duration().as_secs() => CertificateError::Expired,
@@ -48,16 +47,18 @@ impl<'a> V1Certificate<'a> {
         Err(problem.into())
     }
 
-    fn is_signed_by(&self, authority: &[u8], algorithms: &WebPkiSupportedAlgorithms) -> Option<bool> {
-        let authority = Certificate::from_der(authority).ok()?;
-        let [body, algorithm, _] = read_fields(AnyRef::from_der(self.bytes).ok()?)?[..] else { return None };
+    /// False also if one of the two certificates cannot be read.
+    fn is_signed_by(&self, authority: &[u8], algorithms: &WebPkiSupportedAlgorithms) -> bool {
+        let Ok(authority) = Certificate::from_der(authority) else { return false };
+        let Some(fields) = AnyRef::from_der(self.bytes).ok().and_then(read_fields) else { return false };
+        let [body, algorithm, _] = fields[..] else { return false };
+        let Ok(body) = body.to_der() else { return false };
+        let Some(signature) = self.parsed.signature().as_bytes() else { return false };
         let fitting = algorithms.all.iter().filter(|known| *known.signature_alg_id() == *algorithm.value());
-        Some(
-            authority.tbs_certificate().subject() == self.parsed.tbs_certificate().issuer()
-                // Constraints on names are not checked here, so such an authority does not count.
-                && matches!(authority.tbs_certificate().get_extension::<NameConstraints>(), Ok(None))
-                && has_signed(&authority, fitting, &body.to_der().ok()?, self.parsed.signature().as_bytes()?),
-        )
+        authority.tbs_certificate().subject() == self.parsed.tbs_certificate().issuer()
+            // Constraints on names are not checked here, so such an authority does not count.
+            && matches!(authority.tbs_certificate().get_extension::<NameConstraints>(), Ok(None))
+            && has_signed(&authority, fitting, &body, signature)
     }
 
     /// Checks that the server has the key. TLS 1.3 allows only the first algorithm of a scheme, and fewer schemes.

@@ -152,9 +152,10 @@ impl Reader {
         let Frame { mut node, anchor, .. } =
             self.frames.pop().ok_or(Problem::EndWithoutStart.at_line(at.line))?;
         let last = node.items().last().or(node.entries().last().map(|entry| &entry.node));
-        node.span.end = match has_bracket {
-            true => Mark { column: at.column.saturating_add(1), ..at },
-            false => last.map_or(node.span.start, |last| last.span.end),
+        node.span.end = if has_bracket {
+            Mark { column: at.column.saturating_add(1), ..at }
+        } else {
+            last.map_or(node.span.start, |last| last.span.end)
         };
         if let (Mode::Merged, Value::Map(entries)) = (self.mode, &mut node.value) {
             *entries = merge_entries(std::mem::take(entries), &mut self.duplicates);

@@ -99,7 +99,7 @@ impl Node {
 
     /// The text of a single value without quotes, which may stand for a number or for nothing.
     pub fn unquoted(&self) -> Option<&str> {
-        self.scalar().filter(|_| matches!(self.value, Value::Scalar { is_quoted: false, .. }))
+        if matches!(self.value, Value::Scalar { is_quoted: false, .. }) { self.scalar() } else { None }
     }
 
     /// The items of a list. Empty for other values.

@@ -42,11 +42,10 @@ fn text(ledger_ms: u64, clocks_ms: u64, moved_ms: u64) -> String {
              agree\n"
         );
     }
-    match moved_ms > AGREE_MS {
-        true => {
-            format!("the ledger's time moved ahead by {} and is {now}\n", format_rough_duration(moved_ms))
-        }
-        false => format!("the ledger's time already follows the members' clocks and is {now}\n"),
+    if moved_ms > AGREE_MS {
+        format!("the ledger's time moved ahead by {} and is {now}\n", format_rough_duration(moved_ms))
+    } else {
+        format!("the ledger's time already follows the members' clocks and is {now}\n")
     }
 }
 

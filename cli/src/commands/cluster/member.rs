@@ -197,12 +197,13 @@ fn join_progress(change: &v1::MemberChange) -> String {
 
 /// Why a member has not left yet, as text.
 fn leave_progress(change: &v1::MemberChange) -> String {
-    match change.waits_for_rows {
-        true => format!(
+    if change.waits_for_rows {
+        format!(
             "waiting until {} are copied; if this number stays, see `holdfast usage verify` and --lose-rows",
             describe_missing_rows(change)
-        ),
-        false => LEAVING.to_owned(),
+        )
+    } else {
+        LEAVING.to_owned()
     }
 }
 

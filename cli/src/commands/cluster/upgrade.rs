@@ -34,9 +34,12 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
             let done = client.finish_upgrade(&actor(), force).await;
             let done = done.map_err(|error| calls::failure("upgrade finish", error))?;
             let v1::FinishUpgradeResponse { rules_version, raised, revision, .. } = done;
-            settings.output.show(&document! { rules_version, raised, revision }, || match done.raised {
-                true => format!("rules version {} is active\n", done.rules_version),
-                false => format!("rules version {} was active already\n", done.rules_version),
+            settings.output.show(&document! { rules_version, raised, revision }, || {
+                if done.raised {
+                    format!("rules version {} is active\n", done.rules_version)
+                } else {
+                    format!("rules version {} was active already\n", done.rules_version)
+                }
             })
         }
     }

@@ -275,12 +275,11 @@ fn write_new(path: &Path, text: &str) -> Outcome {
             written.map_err(cannot)
         }
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-            match std::fs::read(path).is_ok_and(|known| known == text.as_bytes()) {
-                true => Ok(()),
-                false => {
-                    Err(Failure::failed(format!("{} is there already, with other content", path.display()))
-                        .advise("Nothing was written. Name another file, or remove this one."))
-                }
+            if std::fs::read(path).is_ok_and(|known| known == text.as_bytes()) {
+                Ok(())
+            } else {
+                Err(Failure::failed(format!("{} is there already, with other content", path.display()))
+                    .advise("Nothing was written. Name another file, or remove this one."))
             }
         }
         Err(error) => Err(cannot(error)),

@@ -56,13 +56,14 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     let labels = labels.read()?;
     let client = calls::client(settings)?.with_labels(labels.clone());
     let actor = named_actor()?;
-    let (what, changed_text, unchanged_text) = match is_freeze {
-        true => ("route freeze", "frozen", "frozen already"),
-        false => (
+    let (what, changed_text, unchanged_text) = if is_freeze {
+        ("route freeze", "frozen", "frozen already")
+    } else {
+        (
             "route unfreeze",
             "no longer frozen",
             "not frozen under exactly these names; `holdfast quota TENANT --user USER` shows the freezes with their labels",
-        ),
+        )
     };
     let plan = if scope.model.is_some() { calls::read_plan_if_allowed(&client).await? } else { None };
     let mut result = json::Changed::of(false, 0);
@@ -76,9 +77,10 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
         };
         result = json::Changed::of(result.changed || changed, revision);
         let subject = subject_text(&freeze.scope, &labels);
-        text += &match changed {
-            true => format!("{subject} is {changed_text}\n"),
-            false => format!("nothing changed: {subject} was {unchanged_text}\n"),
+        text += &if changed {
+            format!("{subject} is {changed_text}\n")
+        } else {
+            format!("nothing changed: {subject} was {unchanged_text}\n")
         };
     }
     settings.output.show(&result, || text)

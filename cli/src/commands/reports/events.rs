@@ -35,9 +35,10 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let labels = args.labels.to_wire()?;
     let client = calls::client(settings)?;
     let tenant = args.tenant.as_deref();
-    let mut events = match args.new {
-        true => client.new_events(tenant).await.map_err(|error| calls::failure("events", error))?,
-        false => client.events(args.from, args.follow, tenant),
+    let mut events = if args.new {
+        client.new_events(tenant).await.map_err(|error| calls::failure("events", error))?
+    } else {
+        client.events(args.from, args.follow, tenant)
     };
     let mut money = None;
     loop {

@@ -57,9 +57,10 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let mut after = String::new();
     let mut money = Money::default();
     loop {
-        let page = match global {
-            true => client.statements_global(request.clone()).await,
-            false => client.statements_page(request.clone(), &after).await,
+        let page = if global {
+            client.statements_global(request.clone()).await
+        } else {
+            client.statements_page(request.clone(), &after).await
         };
         let page = page.map_err(|error| calls::failure(&what, error))?;
         let units = page.statements.iter().map(|statement| statement.unit);

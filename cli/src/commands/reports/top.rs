@@ -184,12 +184,9 @@ fn choose_limit<'a>(plan: &'a Plan, args: &Args) -> Outcome<&'a Limit> {
         let level = wanted_level.unwrap_or(Level::Tenant);
         return main_limit(plan, level).ok_or_else(|| {
             let name = level.as_str();
-            let advice = match plan.limits.iter().any(|limit| is_plain_limit_of(limit, level)) {
-                true => format!("Name another limit with --limit: {}.", list_limits(Some(level))),
-                false => format!(
+            let advice = if plan.limits.iter().any(|limit| is_plain_limit_of(limit, level)) {format!("Name another limit with --limit: {}.", list_limits(Some(level)))} else {format!(
                     "To count usage by {name}, add a limit with `scope: {name}` to the plan. With the amount `unlimited` it refuses nobody."
-                ),
-            };
+                )};
             Failure::failed(format!("the active plan has no total of the {name} level")).advise(advice)
         });
     };

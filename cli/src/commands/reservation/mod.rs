@@ -77,9 +77,10 @@ pub async fn show(settings: &Settings, client: &Client, decided: &Decided) -> Ou
 pub async fn show_receipt(settings: &Settings, client: &Client, revision: u64, receipt: &Receipt) -> Outcome {
     let receipt = v1::Receipt::from(receipt);
     // With labels, only the plan tells a group from the global level, and a run from a user.
-    let money = match receipt.labels.is_empty() {
-        true => money::load_format(settings, client, receipt_units(&receipt)).await,
-        false => money::load_table_format(settings, client, true).await,
+    let money = if receipt.labels.is_empty() {
+        money::load_format(settings, client, receipt_units(&receipt)).await
+    } else {
+        money::load_table_format(settings, client, true).await
     };
     settings.output.show(&json::Receipt::of(revision, &receipt), || receipt_text(&receipt, &money))
 }

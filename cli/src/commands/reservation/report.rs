@@ -57,10 +57,10 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let decided = labelled.report(&Report { id, request, key }).await.map_err(|error| {
         let is_unknown = matches!(error, CallError::Unknown(_));
         let failure = calls::failure(&format!("report {id}"), error);
-        match is_unknown {
-            true => failure
-                .advise(format!("Repeat the command with `--id {id}`: the ledger books an id only once.")),
-            false => failure,
+        if is_unknown {
+            failure.advise(format!("Repeat the command with `--id {id}`: the ledger books an id only once."))
+        } else {
+            failure
         }
     })?;
     reservation::show(settings, &client, &decided).await

@@ -119,10 +119,11 @@ fn failure(id: Option<ReservationId>, error: CallError) -> Failure {
     let Some(id) = id.or(last_id) else { return calls::failure("reserve", error) };
     let unknown = matches!(error, CallError::Unknown(_));
     let failure = calls::failure(&format!("reserve {id}"), error);
-    match unknown {
-        true => failure.advise(format!(
+    if unknown {
+        failure.advise(format!(
             "Check the reservation with `holdfast get {id}`, or end it with `holdfast release {id}`."
-        )),
-        false => failure,
+        ))
+    } else {
+        failure
     }
 }

@@ -123,7 +123,7 @@ async fn list(
             add_outstanding(&mut out, shard);
             list.add(|| json::Shard::of(shard), once_with(|| row(shard, &money)));
         }
-        request.after = shards.last().filter(|_| more).map(|shard| shard.id.clone());
+        request.after = if more { shards.last().map(|shard| shard.id.clone()) } else { None };
         if !list.end_page()? || request.after.is_none() {
             let sums = json::Counts::from_iter(out.iter().map(|(number, sum)| (unit(*number), *sum)));
             return list.end(document! { out: sums }, "no shards found\n", &outstanding_text(&out, &money));
@@ -283,8 +283,11 @@ fn keys_text(keys: &[v1::ShardKeyEntry]) -> String {
 async fn remove(settings: &Settings, client: &Client, key: &str) -> Outcome {
     let changed = client.remove_shard_key(key, &actor()).await;
     let changed = changed.map_err(|error| calls::failure("shard keys --remove", error))?;
-    settings.output.show(&json!({ "changed": changed }), || match changed {
-        true => format!("key {key} removed; the shards that it signed are invalid\n"),
-        false => format!("nothing changed: there is no key {key}\n"),
+    settings.output.show(&json!({ "changed": changed }), || {
+        if changed {
+            format!("key {key} removed; the shards that it signed are invalid\n")
+        } else {
+            format!("nothing changed: there is no key {key}\n")
+        }
     })
 }

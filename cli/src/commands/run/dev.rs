@@ -225,12 +225,13 @@ fn format_tenant_examples(Shell { holdfast, curl, gateway, exports }: &Shell, ha
     let chat = r#"{"model": "large", "max_tokens": 20, "messages": [{"role": "user", "content": "Hello"}]}"#;
     let set_quota = r#"{"tenantId": "acme", "used": 48000000}"#;
     // `\x20` is a space. It keeps the indentation, which Rust drops after a `\` at the end of a line.
-    let nearly_spent = match has_sample {
-        true => format!(
+    let nearly_spent = if has_sample {
+        format!(
             "\x20 {curl} {gateway}/admin/quota/set -d '{set_quota}'\n\n\
              The last one leaves acme 4 % of its monthly quota: repeat the first to see the effect. "
-        ),
-        false => "\n".to_owned(),
+        )
+    } else {
+        "\n".to_owned()
     };
     format!(
         "Try in another terminal:\n\n\

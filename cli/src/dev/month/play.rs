@@ -106,7 +106,7 @@ impl Player<'_> {
         };
         let request =
             Request { amounts: self.amounts(call.model, longest), ..request(call.caller, call.model)? };
-        let run = call.run.as_ref().filter(|_| self.plan.labels.contains_key("run"));
+        let run = if self.plan.labels.contains_key("run") { call.run.as_ref() } else { None };
         let named = run.map_or(Ok(Labels::NONE), |run| labels("run", run))?;
         let sent = SentLabels { named, of_credential: labels(KEY, call.caller.key)? };
         let id = ReservationId::from_parts(at_ms, rand::random());

@@ -106,7 +106,7 @@ fn parse_url(url: &str) -> Result<(Config, [Option<String>; 4]), String> {
     }
     let config: Config = format!("{base_url}?{}", driver_parameters.join("&")).parse().map_err(|error| {
         // After a password with `&`, an unknown parameter is a part of it.
-        let cause = std::error::Error::source(&error).filter(|_| !query.contains("password="));
+        let cause = if query.contains("password=") { None } else { std::error::Error::source(&error) };
         cause.map_or_else(|| "cannot be read".to_owned(), |cause| format!("cannot be read: {cause}"))
     })?;
     if config.get_hosts().is_empty() {

@@ -91,16 +91,22 @@ impl Export<'_> {
         let mut has_warned = false;
         let bar = exported.bar.clone();
         let warn = |warning: String| {
-            bar.suspend(|| match as_json {
-                true => eprintln!("{}", serde_json::json!({"warnings": [{"problem": warning}]})),
-                false => eprintln!("warning: {warning}"),
+            bar.suspend(|| {
+                if as_json {
+                    eprintln!("{}", serde_json::json!({"warnings": [{"problem": warning}]}))
+                } else {
+                    eprintln!("warning: {warning}")
+                }
             });
         };
         'read_cursor: loop {
             let mut cursor = self.prepare(&mut database).await?;
             let (columns, warning) =
                 self.call_with_timeout(TRANSACTION_MAX, self.upgrade_schema(&mut database)).await?;
-            if let Some(warning) = warning.filter(|_| !std::mem::replace(&mut has_warned, true)) {
+            if let Some(warning) = warning
+                && !has_warned
+            {
+                has_warned = true;
                 warn(warning);
             }
             let request =
@@ -119,12 +125,11 @@ impl Export<'_> {
                     self.request.until_number = last.last;
                 }
                 let next = last.next.map(Cursor).or(cursor);
-                let added = match next == cursor {
-                    true => Some(0),
-                    false => {
-                        let adding = self.insert_rows(&mut database, &columns, cursor, next, &batch);
-                        self.call_with_timeout(TRANSACTION_MAX, adding).await?
-                    }
+                let added = if next == cursor {
+                    Some(0)
+                } else {
+                    let adding = self.insert_rows(&mut database, &columns, cursor, next, &batch);
+                    self.call_with_timeout(TRANSACTION_MAX, adding).await?
                 };
                 let Some(added) = added else { continue 'read_cursor };
                 // Without `follow`, the warning is printed at the end of the export.
@@ -348,13 +353,14 @@ impl Export<'_> {
             Err(_) => (format!("no answer in {}", format_duration(limit.as_millis() as u64)), true),
         };
         let failure = Failure::failed(format!("PostgreSQL at {}: {}", self.address, one_line(&problem)));
-        Err(match is_transient {
-            true => {
-                AttemptError::Transient(failure.advise(
+        Err(if is_transient {
+            AttemptError::Transient(
+                failure.advise(
                     "Repeat the command when the database answers: it goes on at the table's cursor.",
-                ))
-            }
-            false => AttemptError::Permanent(failure),
+                ),
+            )
+        } else {
+            AttemptError::Permanent(failure)
         })
     }
 }

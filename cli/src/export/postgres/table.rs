@@ -38,12 +38,12 @@ impl FromStr for Table {
                 && name.starts_with(|first: char| !first.is_ascii_digit())
                 && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'))
         };
-        match text.splitn(2, '.').all(is_name) {
-            true => Ok(Table(text.to_owned())),
-            false => Err(format!(
+        if !text.splitn(2, '.').all(is_name) {
+            return Err(format!(
                 "must be NAME or SCHEMA.NAME, each with at most {NAME_BYTES_MAX} of a-z, 0-9 and _"
-            )),
+            ));
         }
+        Ok(Table(text.to_owned()))
     }
 }
 

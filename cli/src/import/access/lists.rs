@@ -181,7 +181,9 @@ fn expand(entry: &str, models: &[ModelGroup], patterns: &mut BTreeSet<String>) -
     }
     let entry_pattern = if ALL.contains(&entry) { Some("*".to_owned()) } else { pattern_for(entry) };
     let is_expressible = entry_pattern.is_some() || !entry.contains('*');
-    patterns.extend(entry_pattern.filter(|_| !is_group));
+    if !is_group {
+        patterns.extend(entry_pattern);
+    }
     is_expressible
 }
 

@@ -69,7 +69,9 @@ fn run(config: &str, lists: &Value) -> (ImportOutput, Plan, String) {
 
 #[track_caller]
 fn assert_has(text: &str, parts: &[&str]) {
-    parts.iter().for_each(|part| assert!(text.contains(part), "{part}\nis not in\n{text}"));
+    for part in parts {
+        assert!(text.contains(part), "{part}\nis not in\n{text}");
+    }
 }
 
 #[test]

@@ -102,9 +102,9 @@ fn list_names(group: &ModelGroup, target: &Target, notes: &mut Notes) -> Vec<(St
     let main_name = target.names.iter().find(|(name, _)| *name == group.name && !name.ends_with('*'));
     let mut names = target.names.clone();
     for alias in &group.aliases {
-        match main_name.filter(|_| !alias.contains(['*', '\\'])) {
-            Some((_, model)) => names.push((alias.clone(), model.clone())),
-            None => notes.add(&target.at, format!("model {alias}"), NO_ALIAS),
+        match main_name {
+            Some((_, model)) if !alias.contains(['*', '\\']) => names.push((alias.clone(), model.clone())),
+            _ => notes.add(&target.at, format!("model {alias}"), NO_ALIAS),
         }
     }
     names

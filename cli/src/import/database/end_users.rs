@@ -43,7 +43,9 @@ struct EndUsers<'a> {
 /// Notes that the last page may be missing.
 pub fn note_full_pages(pages: &[Node], notes: &mut Notes) {
     let size = pages.iter().map(|page| page.items().len()).max().filter(|size| PAGE_SIZES.contains(size));
-    if let Some(last) = pages.last().filter(|_| pages.iter().all(|page| Some(page.items().len()) == size)) {
+    if let Some(last) = pages.last()
+        && pages.iter().all(|page| Some(page.items().len()) == size)
+    {
         let text = "is a full page, so there may be more; save the others with &page=2 and so on, until a page is not full, and give all files";
         notes.add(&last.at, "customers", text);
     }
@@ -100,9 +102,9 @@ pub fn read(
         }
     }
     for EndUser { name, amounts: own_limits, .. } in &with_own_budget {
-        tenants.iter().for_each(|tenant| {
-            inventory.add_rows(Level::EndUser, Some(tenant), Some(name), own_limits, notes)
-        });
+        for tenant in tenants.iter() {
+            inventory.add_rows(Level::EndUser, Some(tenant), Some(name), own_limits, notes);
+        }
     }
 }
 

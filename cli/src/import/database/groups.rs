@@ -83,9 +83,10 @@ pub fn read_organizations(
     }
     for (id, allowance) in &limits {
         let name = names::to_label_value(id);
-        match labelled_by_key.contains(id) {
-            true => inventory.add_shared_budget(&format!("{ORG}-{name}"), (ORG, &name), allowance),
-            false => inventory.add_rows(Level::Organization, None, Some(&name), allowance, notes),
+        if labelled_by_key.contains(id) {
+            inventory.add_shared_budget(&format!("{ORG}-{name}"), (ORG, &name), allowance);
+        } else {
+            inventory.add_rows(Level::Organization, None, Some(&name), allowance, notes);
         }
     }
     label_teams(
@@ -214,13 +215,12 @@ fn add_tag_limits(
             "counts only as the first tag of a request, and in each team by itself: a plan has room for {OWN_LABELS_MAX} tags that \
              count as in LiteLLM"
         );
-        tag_limits
-            .iter()
-            .take(1)
-            .for_each(|(_, _, quota)| notes.add(&quota.at, format!("tag {name}"), &*text));
-        tenants
-            .iter()
-            .for_each(|tenant| inventory.add_rows(Level::Tag, Some(tenant), Some(&name), tag_limits, notes));
+        if let Some((_, _, quota)) = tag_limits.iter().next() {
+            notes.add(&quota.at, format!("tag {name}"), &*text);
+        }
+        for tenant in tenants.iter() {
+            inventory.add_rows(Level::Tag, Some(tenant), Some(&name), tag_limits, notes);
+        }
     }
 }
 

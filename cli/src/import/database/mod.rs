@@ -127,7 +127,9 @@ fn read_team(team: &Node, budget_table: &BudgetTable<'_>, inventory: &mut Invent
         let Some(user) = read_name::<UserId>(member, "user_id", &path, notes) else { continue };
         let mut own = budget_table.read(member, &path, notes);
         // A member without a money budget of its own spends from the team's default budget for members.
-        if let Some(row) = default_row.filter(|_| !own.all_models.keys().any(|kind| kind.is_money())) {
+        if let Some(row) = default_row
+            && !own.all_models.keys().any(|kind| kind.is_money())
+        {
             let spent = allowance::read_default_spending(member, row, &tenant.user_defaults, &path, notes);
             inventory.default_budget_spending.push((Level::User, id.clone(), user.clone(), spent));
         }

@@ -67,12 +67,16 @@ impl Outcome {
     #[track_caller]
     fn assert_plan_has(&self, parts: &[&str]) {
         let document = &self.imported.document;
-        parts.iter().for_each(|part| assert!(document.contains(part), "{part}\nis not in\n{document}"));
+        for part in parts {
+            assert!(document.contains(part), "{part}\nis not in\n{document}");
+        }
     }
 
     #[track_caller]
     fn assert_notes(&self, parts: &[&str]) {
-        parts.iter().for_each(|part| assert!(self.notes.contains(part), "{part}\nis not in\n{}", self.notes));
+        for part in parts {
+            assert!(self.notes.contains(part), "{part}\nis not in\n{}", self.notes);
+        }
         assert_eq!(self.notes.lines().count(), parts.len(), "{}", self.notes);
     }
 

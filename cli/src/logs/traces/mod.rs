@@ -120,7 +120,8 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for SamplingLayer<S> {
         let Some(span) = cx.span(id).filter(|span| is_request_span(span.metadata())) else { return };
         if span.name() == "request" {
             let parent = read_parent(attributes);
-            let decision = parent.as_ref().filter(|_| self.follows_parent).map(SpanContext::is_sampled);
+            let decision =
+                if self.follows_parent { parent.as_ref().map(SpanContext::is_sampled) } else { None };
             if !decision.unwrap_or_else(|| rand::random_bool(self.share)) {
                 return;
             }

@@ -122,7 +122,9 @@ impl Keeper {
     /// Sets the plan. Subjects that the plan does not have any more lose their shards in the next round.
     pub fn set_plan(&mut self, plan: ShardPlan) {
         let before = std::mem::replace(&mut self.plan, plan);
-        self.plan.routes.values_mut().for_each(|caps| caps.ttl_ms = caps.ttl_ms.max(1));
+        for caps in self.plan.routes.values_mut() {
+            caps.ttl_ms = caps.ttl_ms.max(1);
+        }
         // If the new plan adds the model to subjects, the old subjects without a model covered all models. If the new plan
         // removes the model, no request matches a subject with a model. The same applies to regions.
         let by_model_changed = before.by_model != self.plan.by_model;
@@ -146,14 +148,19 @@ impl Keeper {
         if self.plan.routes.is_empty() {
             self.set_plan(more);
         } else if self.plan.routes.len() < SUBJECTS_WATCHED_MAX {
-            more.routes.values_mut().for_each(|caps| caps.ttl_ms = caps.ttl_ms.max(1));
+            for caps in more.routes.values_mut() {
+                caps.ttl_ms = caps.ttl_ms.max(1);
+            }
             self.plan.routes.extend(more.routes);
         }
     }
 
     /// Counts a request that was admitted, by the ledger or from a shard. `amounts` are what it holds.
     pub fn admitted(&mut self, subject: &ShardSubject, amounts: &Amounts, at_ms: u64) {
-        let Some(caps) = self.plan.routes.get(&subject.route).filter(|_| !self.stopped) else { return };
+        if self.stopped {
+            return;
+        }
+        let Some(caps) = self.plan.routes.get(&subject.route) else { return };
         let ttl_ms = caps.ttl_ms;
         if let Some(state) = self.subjects.get_mut(subject) {
             state.traffic.add(amounts, at_ms, ttl_ms);

@@ -59,7 +59,9 @@ impl Ratio {
 pub(super) fn scale(sizes: &[Size], max: &Amounts) -> Vec<Option<Amounts>> {
     let mut totals = [0; 4];
     for size in sizes {
-        size.whole.iter().for_each(|(unit, amount)| totals[unit as usize] += u128::from(amount));
+        for (unit, amount) in size.whole.iter() {
+            totals[unit as usize] += u128::from(amount);
+        }
     }
     let mut scaled: Vec<Option<Amounts>> = vec![None; sizes.len()];
     for (size, scaled) in sizes.iter().zip(&mut scaled).rev() {
@@ -70,7 +72,9 @@ pub(super) fn scale(sizes: &[Size], max: &Amounts) -> Vec<Option<Amounts>> {
         if size.least.iter().all(fits) {
             *scaled = Some(size.whole);
         } else {
-            size.whole.iter().for_each(|(unit, amount)| totals[unit as usize] -= u128::from(amount));
+            for (unit, amount) in size.whole.iter() {
+                totals[unit as usize] -= u128::from(amount);
+            }
         }
     }
     let ratios = compute_ratios(&totals, max);
@@ -92,7 +96,9 @@ fn compute_ratios(totals: &[u128; 4], max: &Amounts) -> [Ratio; 4] {
         let tightest =
             bounds.min_by(|a, b| a.part.saturating_mul(b.whole).cmp(&b.part.saturating_mul(a.whole)));
         if let Some(tightest) = tightest {
-            units.iter().for_each(|unit| ratios[*unit as usize] = tightest);
+            for unit in units.iter() {
+                ratios[*unit as usize] = tightest;
+            }
         }
     }
     ratios

@@ -54,9 +54,9 @@ impl World {
     }
 
     fn answer(&mut self, round: &Round, answer: fn(&Ask) -> AskAnswer) {
-        round.asks.iter().for_each(|shard_request| {
-            self.keeper.answered(shard_request, answer(shard_request), self.now_ms)
-        });
+        for shard_request in &round.asks {
+            self.keeper.answered(shard_request, answer(shard_request), self.now_ms);
+        }
     }
 
     fn round(&mut self) -> Round {

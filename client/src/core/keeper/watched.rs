@@ -171,10 +171,14 @@ impl SubjectState {
         // Ask before the next extension only if the shard is still being filled, or if the need has more than doubled.
         // Measured slots have no safety margin, so any increase of them is enough.
         let is_exact = |unit| unit == Unit::Slots && self.traffic.slots_peak(now_ms).is_some();
-        let needs_more = |(unit, amount): (_, u64)| match shard.is_filling {
-            true => allocated.get(unit).unwrap_or(0) < amount,
-            false if is_exact(unit) => shard.wanted.get(unit).unwrap_or(0) < amount,
-            false => shard.wanted.get(unit).unwrap_or(0) < amount / 2,
+        let needs_more = |(unit, amount): (_, u64)| {
+            if shard.is_filling {
+                allocated.get(unit).unwrap_or(0) < amount
+            } else if is_exact(unit) {
+                shard.wanted.get(unit).unwrap_or(0) < amount
+            } else {
+                shard.wanted.get(unit).unwrap_or(0) < amount / 2
+            }
         };
         amounts.iter().any(needs_more).then_some(RequestReason::Fill)
     }

@@ -234,7 +234,9 @@ impl Wallet {
                     self.by_subject.remove(&shard.terms.subject);
                 }
             }
-            ended.into_iter().for_each(|number| self.remember(RunId { shard: id, number }));
+            for number in ended {
+                self.remember(RunId { shard: id, number });
+            }
             self.assert_balanced(id);
         }
         self.shards.get(&id)?.closed.as_ref().map(|(_, end)| end.clone())

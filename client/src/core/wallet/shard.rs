@@ -86,12 +86,12 @@ impl Shard {
         if let Some(unit) = overdrawn.or_else(lacking) {
             return Some(WalletRefusal::UsedUp(unit));
         }
-        let had = user.and_then(|user| self.users.get(user)).copied().unwrap_or_default();
+        let had = self.users.get(user?).copied().unwrap_or_default();
         let too_much = |(unit, amount): &(Unit, u64)| {
             let most = self.terms.per_user_max.get(*unit);
             most.is_some_and(|most| had[*unit as usize] + u128::from(*amount) > most.into())
         };
-        amounts.iter().find(too_much).filter(|_| user.is_some()).map(|(unit, _)| WalletRefusal::UserMax(unit))
+        amounts.iter().find(too_much).map(|(unit, _)| WalletRefusal::UserMax(unit))
     }
 
     /// See [`Wallet::set_aside`](super::Wallet::set_aside).
@@ -118,7 +118,9 @@ impl Shard {
         }
         if let Some(user) = user {
             let had = self.users.entry(user.clone()).or_default();
-            amounts.iter().for_each(|(unit, amount)| had[unit as usize] += u128::from(amount));
+            for (unit, amount) in amounts.iter() {
+                had[unit as usize] += u128::from(amount);
+            }
         }
         self.runs += 1;
         let run = OpenRun { user: user.cloned(), held: amounts, held_at_ms: now_ms, started: false };

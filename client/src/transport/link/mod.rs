@@ -316,7 +316,9 @@ impl Link {
         let mut outcomes = Vec::new();
         let read = wire.read(message, |correlation, outcome| outcomes.push((correlation, outcome)));
         let has_decision = outcomes.iter().any(|(_, outcome)| is_decision(outcome));
-        outcomes.iter().for_each(|(correlation, _)| self.in_flight.prefetch(*correlation));
+        for (correlation, _) in &outcomes {
+            self.in_flight.prefetch(*correlation);
+        }
         for (correlation, outcome) in outcomes {
             if !self.in_flight.end(correlation, outcome) {
                 tracing::trace!(correlation, "an answer arrived after its caller had given up");

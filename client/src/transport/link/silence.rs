@@ -62,7 +62,7 @@ impl Silence {
         if has_decision {
             self.last_heard_at = Instant::now();
         }
-        self.since = self.since.filter(|_| commands_wait).map(|since| since.max(self.last_heard_at));
+        self.since = if commands_wait { self.since.map(|since| since.max(self.last_heard_at)) } else { None };
     }
 
     pub(super) fn note_missing_answer(&mut self) {
@@ -75,7 +75,9 @@ impl Silence {
     /// # Errors
     /// The stream must end, for this reason.
     pub(super) fn check(&mut self, dial: &Dialer, commands_wait: bool) -> Result<Option<Instant>, String> {
-        self.since = self.since.filter(|_| commands_wait || self.is_answer_missing);
+        if !commands_wait && !self.is_answer_missing {
+            self.since = None;
+        }
         let Some(since) = self.since else { return Ok(None) };
         let now = Instant::now();
         match dial.investigate_silence(since) {

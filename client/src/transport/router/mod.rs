@@ -89,7 +89,9 @@ impl Router {
     /// Has the host names of all members resolved in advance. The client needs their addresses when its current member
     /// fails, and the name server may have failed by then.
     fn remember_names(&self) {
-        self.members().iter().for_each(|member| names::remember(member));
+        for member in self.members().iter() {
+            names::remember(member);
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, RouterState> {

@@ -104,9 +104,10 @@ fn forecast(row: &v1::QuotaLine, at_ms: u64) -> Option<Forecast> {
     let period = row.epoch_start_ms?..row.reset_at_ms?;
     let whole_ms = period.end.checked_sub(period.start)?;
     let passed_ms = at_ms.checked_sub(period.start)?;
-    let at_reset = (u128::from(row.used) * u128::from(whole_ms))
-        .checked_div(passed_ms.into())
-        .filter(|_| passed_ms >= whole_ms / 10)?;
+    if passed_ms < whole_ms / 10 {
+        return None;
+    }
+    let at_reset = (u128::from(row.used) * u128::from(whole_ms)).checked_div(passed_ms.into())?;
     // What reservations and emergency shards hold is not spent yet, so it counts as left.
     let left =
         row.remaining.map(|remaining| remaining.saturating_add(row.held).saturating_add(row.in_shards));

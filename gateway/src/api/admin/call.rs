@@ -249,12 +249,12 @@ async fn check_rules(api: &JsonApi) -> Result<(), Problem> {
         Err(error) if error.reason() == Some(ErrorReason::Unsupported) => 0,
         Err(error) => return Err(convert_call_error(error).into()),
     };
-    match version >= NEIGHBOURS {
-        true => Ok(()),
-        false => Err(unsupported(
+    if version < NEIGHBOURS {
+        return Err(unsupported(
             "the admin API works after the cluster's upgrade is finished: `holdfast upgrade finish`",
-        )),
+        ));
     }
+    Ok(())
 }
 
 pub(super) fn unsupported(detail: &str) -> Problem {

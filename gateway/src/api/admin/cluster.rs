@@ -74,14 +74,15 @@ pub(super) async fn get(call: &Call) -> Answer<Cluster> {
 
 async fn member(call: &Call, status: &v1::MemberStatus) -> Member {
     let member = status.member.clone().unwrap_or_default();
-    let audit = match status.reachable {
-        true => make_member_client(call, &member)
+    let audit = if status.reachable {
+        make_member_client(call, &member)
             .with_deadline(ADMIN_MEMBER_DEADLINE)
             .last_audit()
             .await
             .ok()
-            .flatten(),
-        false => None,
+            .flatten()
+    } else {
+        None
     };
     Member::of(member, status, audit)
 }

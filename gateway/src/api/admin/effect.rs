@@ -77,7 +77,10 @@ fn check_balance(
     let LimitChange { before, after, old, new } = *change;
     let row = top.quota?;
     let wire = subject_of(top.tenant.as_deref(), &row);
-    let subject = LineageId::try_from(&wire).ok().filter(|_| !is_hidden(&wire, diff))?;
+    let subject = LineageId::try_from(&wire).ok()?;
+    if is_hidden(&wire, diff) {
+        return None;
+    }
     let amount = |plan: &Plan, limit: &Limit| {
         let record = subject
             .tenant

@@ -184,9 +184,10 @@ pub(super) async fn rotate(call: &Call, body: Rotation) -> Answer<StoredKey> {
         labels: match body.labels {
             Some(_) => fields::labels(&body.labels)?,
             // A member's own key gets the labels that the member's token has now.
-            None => own_labels(call, &key.holder)
-                .filter(|_| call.visitor.role_name() == "member")
-                .unwrap_or(key.options.labels),
+            None if call.visitor.role_name() == "member" => {
+                own_labels(call, &key.holder).unwrap_or(key.options.labels)
+            }
+            None => key.options.labels,
         },
     };
     key.expires_at_ms = instant_ms("expires_at", body.expires_at.as_deref())?.or(key.expires_at_ms);

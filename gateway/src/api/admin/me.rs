@@ -179,7 +179,7 @@ fn is_shown(call: &Call, limit: &Limit) -> bool {
 /// The models that the plan or the gateway names in full, without those that the caller's lists of models refuse.
 fn models(call: &Call, plan: &Plan) -> BTreeSet<String> {
     let visitor = &call.visitor;
-    let tenant = visitor.tenant().filter(|_| !visitor.reads_all());
+    let tenant = if visitor.reads_all() { None } else { visitor.tenant() };
     models_for(call, plan, tenant.map(|tenant| (tenant, visitor.user(), visitor.labels())))
 }
 

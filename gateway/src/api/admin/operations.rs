@@ -195,7 +195,10 @@ impl Operation {
     pub(super) fn check_query(&self, query: &[(String, String)]) -> Result<(), Problem> {
         let known: Vec<&str> =
             self.query.split_whitespace().filter_map(|word| word.split(':').next()).collect();
-        for (at, (name, _)) in query.iter().enumerate().filter(|_| !known.contains(&SELECTION)) {
+        if known.contains(&SELECTION) {
+            return Ok(());
+        }
+        for (at, (name, _)) in query.iter().enumerate() {
             if !known.contains(&name.as_str()) {
                 let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
                 return Err(format!(

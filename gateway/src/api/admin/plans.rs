@@ -63,7 +63,7 @@ pub(super) async fn get(call: &Call) -> Answer<TaggedReply<StoredPlan>> {
     let generation = optional_name("generation", call.part.as_deref())?;
     let answer = call.client.plan(generation).await?;
     let plan = StoredPlan::of(&answer.head.unwrap_or_default(), answer.document);
-    Ok(TaggedReply(plan.etag.clone(), plan))
+    Ok(TaggedReply { etag: plan.etag.clone(), document: plan })
 }
 
 pub(super) async fn list(call: &Call) -> Answer<Plans> {
@@ -259,5 +259,5 @@ async fn publish<W: Future<Output = Result<v1::PublishResponse, CallError>>>(
     let tag = before.filter(|_| !answer.changed).unwrap_or_else(|| etag(answer.generation));
     let mut changed = Changed::published(&answer);
     changed.etag = Some(tag.clone());
-    Ok(TaggedReply(tag, changed))
+    Ok(TaggedReply { etag: tag, document: changed })
 }

@@ -40,7 +40,10 @@ impl<T: Serialize + JsonSchema> Reply for CreatedReply<T> {
 }
 
 /// An entity tag and its document.
-pub(super) struct TaggedReply<T>(pub(super) String, pub(super) T);
+pub(super) struct TaggedReply<T> {
+    pub(super) etag: String,
+    pub(super) document: T,
+}
 
 impl<T: Reply> Reply for TaggedReply<T> {
     fn describe(entry: &mut Entry<'_>) {
@@ -48,7 +51,7 @@ impl<T: Reply> Reply for TaggedReply<T> {
     }
 
     fn respond(self) -> Response {
-        ([(ETAG, self.0)], self.1.respond()).into_response()
+        ([(ETAG, self.etag)], self.document.respond()).into_response()
     }
 }
 

@@ -77,7 +77,7 @@ pub(super) async fn get(call: &Call) -> Answer<TaggedReply<Tenant>> {
     let labels =
         call.client.tenant_labels_page(Some(tenant.as_str()), "").await?.tenants.pop().unwrap_or_default();
     let tenant = read(call, &tenant, &labels).await?;
-    Ok(TaggedReply(tenant.etag.clone(), tenant))
+    Ok(TaggedReply { etag: tenant.etag.clone(), document: tenant })
 }
 
 async fn read(call: &Call, tenant: &TenantId, labels: &v1::TenantLabelsEntry) -> Answer<Tenant> {

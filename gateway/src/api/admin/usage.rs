@@ -72,12 +72,13 @@ pub(super) async fn request(call: &Call) -> Answer<RequestRows> {
             .filter(|coverage| id.time_ms() < coverage.from_ms)
             .and_then(|coverage| coverage.warning()));
     }
-    match rows.is_empty() {
-        true => Err(Problem::not_found(format!(
+    if rows.is_empty() {
+        Err(Problem::not_found(format!(
             "you can see no request with this id; {}",
             coverage_warning.as_deref().unwrap_or("a request gets its row when it ends")
-        ))),
-        false => Ok(RequestRows::of(&rows)),
+        )))
+    } else {
+        Ok(RequestRows::of(&rows))
     }
 }
 

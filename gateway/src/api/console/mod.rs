@@ -98,9 +98,10 @@ pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
 pub(super) fn redirect_to_console(has_console: bool) -> Response {
     const NO_CONSOLE: &str = "<!doctype html><title>Holdfast</title><p>This gateway has no console, since its configuration forwards \
                               a path below /console. For the figures, run <code>holdfast top</code> or ask <code>/api/usage</code>.\n";
-    match has_console {
-        true => Redirect::temporary("console/").into_response(),
-        false => (STRICT, Html(NO_CONSOLE)).into_response(),
+    if has_console {
+        Redirect::temporary("console/").into_response()
+    } else {
+        (STRICT, Html(NO_CONSOLE)).into_response()
     }
 }
 

@@ -345,7 +345,9 @@ impl Call {
     /// Adds a settlement to the traffic counts for operators. A repeated settlement is not counted again.
     fn count(&self, decided: &Decided, model: Option<&ModelName>) {
         let Done::Receipt(receipt) = &decided.done else { return };
-        if let Some(used) = receipt.actual.filter(|_| receipt.ended_revision == Some(decided.revision)) {
+        if let Some(used) = receipt.actual
+            && receipt.ended_revision == Some(decided.revision)
+        {
             self.api.traffic.count_reported_usage(&receipt.hold.subject.tenant, model, used);
         }
     }

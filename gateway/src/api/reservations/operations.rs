@@ -20,10 +20,15 @@ struct Operation {
     route: &'static str,
     handler: MethodRouter<Arc<JsonApi>>,
     summary: &'static str,
-    /// The request body: its schema, an example, and whether it is required.
-    body: Option<(Shape, Value, bool)>,
+    body: Option<RequestBody>,
     /// The statuses of [`PROBLEMS`] that this operation never returns, separated by spaces.
     never: &'static str,
+}
+
+struct RequestBody {
+    schema: Shape,
+    example: Value,
+    is_required: bool,
 }
 
 // Each row is `id "METHOD path" = handler, "summary", never "statuses"`. A row may end with `needs` for a required body
@@ -35,7 +40,11 @@ macro_rules! operations {
             route: $route,
             handler: $handler,
             summary: $summary,
-            body: None$(.or(Some((schema_of::<$body> as Shape, json!($example), stringify!($need) == "needs"))))?,
+            body: None$(.or(Some(RequestBody {
+                schema: schema_of::<$body>,
+                example: json!($example),
+                is_required: stringify!($need) == "needs",
+            })))?,
             never: $never,
         }),*]
     };
@@ -104,8 +113,8 @@ pub(in crate::api) fn describe(all: &mut Description) {
         if matches!(id, "reserve" | "reportUsage") {
             entry.parameters("header", "Idempotency-Key");
         }
-        if let Some((shape, example, is_required)) = body {
-            entry.body(shape).set_at("/requestBody", "required", is_required);
+        if let Some(RequestBody { schema, example, is_required }) = body {
+            entry.body(schema).set_at("/requestBody", "required", is_required);
             entry.set_at("/requestBody/content/application~1json", "example", example);
         }
         let shard = "The emergency shard that has admitted the reservation, if the ledger did not answer";

@@ -73,7 +73,9 @@ impl Reader {
             ));
         }
         let mut lines: Vec<_> = report.lines.iter().map(|row| SumLine::of(&request.by, row)).collect();
-        lines.iter_mut().rev().take(rest_row_count).for_each(|row| row.rest = true);
+        for row in lines.iter_mut().rev().take(rest_row_count) {
+            row.rest = true;
+        }
         let record_began_at = time(report.began_at_ms);
         let coverage = report.coverage.as_ref().map(Coverage::from);
         let of_limit = |row| SumLine::of(&["limit".to_owned()], row);
@@ -125,7 +127,9 @@ async fn sum_largest(
     others.by.remove(column);
     let mut rest = reader.add_up(others).await?.lines;
     // Give these rows an empty value in the column, so that all rows have the same columns.
-    rest.iter_mut().for_each(|row| row.values.insert(column.min(row.values.len()), String::new()));
+    for row in &mut rest {
+        row.values.insert(column.min(row.values.len()), String::new());
+    }
     let count = rest.len();
     report.lines.append(&mut rest);
     report.adjustments = totals.adjustments.clone();

@@ -124,7 +124,9 @@ mod tests {
 
     fn after(events: &[&str]) -> Seen {
         let mut seen = Seen::default();
-        events.iter().for_each(|event| look(&mut seen, event));
+        for event in events {
+            look(&mut seen, event);
+        }
         assert!(!seen.has_unread);
         seen
     }
@@ -175,7 +177,9 @@ mod tests {
         };
         let written = |events: &[String]| {
             let mut seen = after(&[]);
-            events.iter().for_each(|event| look(&mut seen, event));
+            for event in events {
+                look(&mut seen, event);
+            }
             assert_eq!(seen.usage, None);
             seen.completion_estimate()
         };

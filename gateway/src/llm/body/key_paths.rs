@@ -60,7 +60,10 @@ impl Body {
         let mut copied = 0;
         let mut error = None;
         parts(&mut |written| {
-            let Some(text) = text_of(written).filter(|_| error.is_none()) else { return };
+            if error.is_some() {
+                return;
+            }
+            let Some(text) = text_of(written) else { return };
             let Ok(Some(value)) = change(&text).map_err(|first| error = Some(first)) else { return };
             let start = written.as_ptr().addr() - whole.as_ptr().addr();
             changed.push_str(&whole[copied..start]);
@@ -132,7 +135,9 @@ impl Body {
             Some((field.to_owned(), new_name_of(&model)?))
         };
         let renamed_fields: Vec<(String, &str)> = self.model_fields().filter_map(renamed).collect();
-        renamed_fields.iter().for_each(|(field, model)| self.set(field, model));
+        for (field, model) in &renamed_fields {
+            self.set(field, model);
+        }
         let rename = |model: &str| Ok::<_, ()>(new_name_of(model).map(Value::from));
         // Each path is changed, so this must not stop at the first.
         OTHER_MODELS.iter().filter(|path| self.replace_at(path, rename) == Ok(true)).count()
@@ -204,10 +209,14 @@ mod tests {
         match (value, keys) {
             (Value::String(text), []) => text.push('!'),
             (Value::Array(values), ["*", inner @ ..]) => {
-                values.iter_mut().for_each(|value| mark(value, inner))
+                for value in values {
+                    mark(value, inner);
+                }
             }
             (Value::Object(fields), [key, inner @ ..]) => {
-                fields.get_mut(*key).into_iter().for_each(|value| mark(value, inner));
+                if let Some(value) = fields.get_mut(*key) {
+                    mark(value, inner);
+                }
             }
             _ => {}
         }

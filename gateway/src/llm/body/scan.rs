@@ -239,8 +239,9 @@ impl<'a> Scan<'a> {
 
 /// The text of a string that is written with its quotes. Every escape is longer than its character.
 fn decode_string(written: &str, length: usize) -> Option<Cow<'_, str>> {
-    match written.len() == length + 2 {
-        true => Some(Cow::Borrowed(&written[1..=length])),
-        false => serde_json::from_str(written).ok().map(Cow::Owned),
+    if written.len() == length + 2 {
+        Some(Cow::Borrowed(&written[1..=length]))
+    } else {
+        serde_json::from_str(written).ok().map(Cow::Owned)
     }
 }

@@ -135,8 +135,9 @@ impl Iterations {
         // cover these counts and add information: more tokens, several turns, or a fallback.
         let are_all = covers_top_counts
             && (sum(TokenClasses::total) > top.total() || included.len() > 1 || has_fallen_back);
-        let included = included.into_iter().filter(|_| are_all);
-        Iterations { attempts: included.chain(excluded.into_iter().filter_map(attempt)).collect(), are_all }
+        let mut attempts = if are_all { included } else { Vec::new() };
+        attempts.extend(excluded.into_iter().filter_map(attempt));
+        Iterations { attempts, are_all }
     }
 
     pub(in crate::llm) fn tokens(&self) -> impl Iterator<Item = TokenClasses> {
@@ -211,9 +212,13 @@ impl Charges {
             return;
         }
         let mut output_charges = Charges::default();
-        elements(metadata.output.map_or("", RawValue::get)).for_each(|item| output_charges.note_item(item));
+        for item in elements(metadata.output.map_or("", RawValue::get)) {
+            output_charges.note_item(item);
+        }
         // A stream has brought these items before, or a part of them.
-        output_charges.counted.iter().for_each(|(name, count)| raise(&mut self.counted, name, *count));
+        for (name, count) in &output_charges.counted {
+            raise(&mut self.counted, name, *count);
+        }
         self.options.append(&mut output_charges.options);
         let tools = metadata
             .tool_usage
@@ -255,7 +260,9 @@ impl Charges {
         for option in OPTIONS {
             self.choose(option, usage[option].as_str());
         }
-        token_parts(usage).for_each(|(name, tokens)| raise(&mut self.quantities, name, tokens));
+        for (name, tokens) in token_parts(usage) {
+            raise(&mut self.quantities, name, tokens);
+        }
         self.note_numbers(usage, &mut Vec::new());
         if usage["iterations"].is_array()
             && let Some(top) = usage::read(usage)

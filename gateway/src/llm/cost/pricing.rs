@@ -175,7 +175,9 @@ impl<'a> Pricing<'a> {
         if let Some(quantity) = names.charges.reported {
             // Remove the marks, whose names have the form `option=value`.
             bill.items.retain(|item| !item.name.contains('='));
-            bill.items.iter_mut().for_each(|item| item.price = Some(0));
+            for item in &mut bill.items {
+                item.price = Some(0);
+            }
             bill.items.push(BillItem {
                 name: "reported_cost".into(),
                 quantity,

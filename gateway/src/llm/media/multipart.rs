@@ -118,7 +118,9 @@ impl Multipart {
 
     /// Replaces the contents of these parts.
     pub(crate) fn set_file(&mut self, name: &str, bytes: &Bytes) {
-        self.parts.iter_mut().filter(|part| part.stem() == name).for_each(|part| part.bytes = bytes.clone());
+        for part in self.parts.iter_mut().filter(|part| part.stem() == name) {
+            part.bytes = bytes.clone();
+        }
     }
 
     /// The body for an upstream. `fields`: those of [`Multipart::fields`], after the gateway has set the model or removed some.

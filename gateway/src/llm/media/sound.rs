@@ -363,8 +363,10 @@ fn frame(head: u64) -> Option<(u64, u64, u64)> {
     }
     // MP3: 11 sync bits and layer 3. The version bits stand for 2.5, reserved, 2 and 1, and say how often the sample
     // rate is halved.
-    let halvings = *[Some(2), None, Some(1), Some(0)].get(bits(11, 2))?;
-    let halvings: usize = halvings.filter(|_| bits(0, 11) == 0x7ff && bits(13, 2) == 1)?;
+    let halvings: usize = (*[Some(2), None, Some(1), Some(0)].get(bits(11, 2))?)?;
+    if bits(0, 11) != 0x7ff || bits(13, 2) != 1 {
+        return None;
+    }
     let rate = MPEG_RATES.get(bits(20, 2))? >> halvings;
     let kbits = MPEG_KBITS[halvings.min(1)].get(bits(16, 4).checked_sub(1)?)?;
     let samples = 1_152 >> halvings.min(1);

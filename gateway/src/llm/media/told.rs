@@ -189,11 +189,12 @@ impl MediaAnswer {
         if media.medium == Medium::Images {
             let assumed = with_options(used.clone(), QUALITIES[0], SIZES[0]);
             let reserved_options = media.usage_to_hold(price).options;
-            used = match price.is_none_or(|price| media.has_price(&assumed, price)) {
-                true => assumed,
+            used = if price.is_none_or(|price| media.has_price(&assumed, price)) {
+                assumed
+            } else {
                 // The provider has used options without a price. They are not free: the options of the reservation
                 // count instead.
-                false => with_options(Metered { options: reserved_options, ..used }, QUALITIES[0], SIZES[0]),
+                with_options(Metered { options: reserved_options, ..used }, QUALITIES[0], SIZES[0])
             };
         }
         let mut used = media.keep_priced_usage(used, price);

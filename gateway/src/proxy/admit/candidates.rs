@@ -120,8 +120,9 @@ pub(crate) struct Candidates {
 impl Candidates {
     /// `left` is in the order of the configuration.
     pub(super) fn new(mut left: Vec<Candidate>, keys: OrderKeys) -> Candidates {
-        left.chunk_by_mut(|one, other| one.group.rank == other.group.rank)
-            .for_each(|peers| keys.sort_by_weight(peers));
+        for peers in left.chunk_by_mut(|one, other| one.group.rank == other.group.rank) {
+            keys.sort_by_weight(peers);
+        }
         left.sort_by_key(|candidate| keys.is_foreign(candidate));
         if let Some(first) = left.first_mut() {
             first.is_preferred = true;

@@ -24,10 +24,10 @@ pub(super) async fn admit_despite_debt(
     (request, labels): (&Request, &SentLabels),
     refusal: Refusal,
 ) -> Result<Grant, Refusal> {
-    let Some(policy) = services.admission.policy().filter(|_| form == Form::Plain && is_free(services, head))
-    else {
+    let Some(policy) = services.admission.policy() else { return Err(refusal) };
+    if form != Form::Plain || !is_free(services, head) {
         return Err(refusal);
-    };
+    }
     let is_allowed_cancel =
         || is_cancel(services, head) && services.replays.passes_cancel(&request.tenant, head.uri.path());
     let passes = match &refusal {

@@ -160,10 +160,12 @@ impl Models {
             refusal = refusal.or(found);
             found.is_none()
         });
-        match refusal.filter(|_| upstreams.is_empty()) {
-            Some((name, list)) => Err(ErrorAnswer::model_not_allowed(name, list)),
-            None => Ok(()),
+        if let Some((name, list)) = refusal
+            && upstreams.is_empty()
+        {
+            return Err(ErrorAnswer::model_not_allowed(name, list));
         }
+        Ok(())
     }
 }
 

@@ -91,7 +91,10 @@ impl QuotaRequest {
         let policy = &hold.grant.policy;
         let GroupRequest { request, parsed, .. } = &hold.own;
         let has_quotas = policy.extension().limits.values().any(|limit| !limit.upstreams.is_empty());
-        let body = parsed.body.as_ref().filter(|_| has_quotas && hold.grant.backing.id().is_some())?;
+        if !has_quotas || hold.grant.backing.id().is_none() {
+            return None;
+        }
+        let body = parsed.body.as_ref()?;
         let mut estimate = parsed.estimate;
         // The admission may have shortened the completion.
         if let Ok(Some(bound)) = bound_of(parsed.form, body)

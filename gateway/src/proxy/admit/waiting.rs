@@ -57,9 +57,10 @@ pub(super) fn read_waiter(
 ) -> Result<Option<AdmissionWaiter>, ErrorAnswer> {
     let longest_ms = incoming.policy.extension().limits.values().filter_map(|limit| limit.wait_max_ms).max();
     // A cancel must not wait for the work that it would end.
-    let Some(longest_ms) = longest_ms.filter(|_| !is_cancel(services, &incoming.head)) else {
+    let Some(longest_ms) = longest_ms else { return Ok(None) };
+    if is_cancel(services, &incoming.head) {
         return Ok(None);
-    };
+    }
     let requested_ms = match incoming.head.headers.get(WAIT_HEADER) {
         None => longest_ms,
         Some(value) => value.to_str().ok().and_then(|text| text.trim().parse().ok()).ok_or_else(|| {

@@ -7,7 +7,6 @@
 
 use std::time::Instant;
 
-use holdfast_client::admission::engine::AdmissionWaiter;
 use holdfast_client::{Slot, Turn};
 
 use super::Dispatch;
@@ -120,7 +119,9 @@ impl Dispatch {
                 Ok(hold) => break (queued_index, hold),
                 Err(RefusalOrWait::Waiting(pause)) => pause,
                 Err(RefusalOrWait::Refused(error)) => {
-                    full.iter().for_each(|candidate| self.note_busy(candidate, error.clone(), began));
+                    for candidate in &full {
+                        self.note_busy(candidate, error.clone(), began);
+                    }
                     return None;
                 }
             };
@@ -131,7 +132,9 @@ impl Dispatch {
             {
                 // Tell the ledger that the request leaves the queue. Otherwise it would keep capacity free for the
                 // request until its place expires.
-                waiter.iter_mut().for_each(AdmissionWaiter::give_up);
+                if let Some(waiter) = &mut waiter {
+                    waiter.give_up();
+                }
                 drop(quota.reserve(&full[queued_index], &mut waiter, false).await);
                 break (other_index, Some(hold));
             }

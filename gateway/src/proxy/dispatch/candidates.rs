@@ -86,7 +86,9 @@ impl Dispatch {
         }
         loop {
             let result = self.send(round, &permit.candidate, permit.slot, caller).await;
-            if let Some(quota) = permit.quota.filter(|_| result.was_sent()) {
+            if let Some(quota) = permit.quota
+                && result.was_sent()
+            {
                 quota.settle(&result.ending, &round.tally);
             }
             if result.outcome == Outcome::Answered {

@@ -32,10 +32,16 @@ pub(super) enum ErrorKind {
     Charged,
 }
 
+/// An error of the model that the request is meant for ranks above that of a fallback. After that, the later stage ranks
+/// higher. The order of the fields decides this.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    is_primary: bool,
+    stage: Stage,
+}
+
 struct RankedError {
-    /// `(is_primary, stage)`. An error of the model that the request is meant for ranks above that of a fallback. After
-    /// that, the later stage ranks higher.
-    rank: (bool, Stage),
+    rank: Rank,
     kind: ErrorKind,
     reply: ErrorReply,
 }
@@ -55,7 +61,7 @@ impl ErrorChoice {
 
     pub(super) fn add_refusal(&mut self, is_primary: bool, error: ErrorAnswer) {
         self.add(RankedError {
-            rank: (is_primary, Stage::Admission),
+            rank: Rank { is_primary, stage: Stage::Admission },
             kind: ErrorKind::Permanent,
             reply: ErrorReply::Own(error),
         });
@@ -63,7 +69,7 @@ impl ErrorChoice {
 
     pub(super) fn add_busy(&mut self, is_primary: bool, error: ErrorAnswer) {
         self.add(RankedError {
-            rank: (is_primary, Stage::Slot),
+            rank: Rank { is_primary, stage: Stage::Slot },
             kind: ErrorKind::Transient,
             reply: ErrorReply::Own(error),
         });
@@ -71,11 +77,11 @@ impl ErrorChoice {
 
     /// Returns whether this error is chosen.
     pub(super) fn add_attempt(&mut self, is_primary: bool, kind: ErrorKind, reply: ErrorReply) -> bool {
-        self.add(RankedError { rank: (is_primary, Stage::Attempt), kind, reply })
+        self.add(RankedError { rank: Rank { is_primary, stage: Stage::Attempt }, kind, reply })
     }
 
     fn add(&mut self, new: RankedError) -> bool {
-        self.has_failure |= new.rank.1 > Stage::Admission;
+        self.has_failure |= new.rank.stage > Stage::Admission;
         let is_better = self.best.as_ref().is_none_or(|best| {
             // If there were no further candidate, the caller would have been told to try again. The error of a further
             // candidate that cannot help must not replace this advice.

@@ -159,7 +159,7 @@ impl Dispatch {
     async fn charge(&mut self, round: Box<Round>, booking: Booking, last: ReplyTail) {
         let last = match last {
             ReplyTail::Error(caller, error) if round.ending.estimated => {
-                ReplyTail::Error(caller, error.with_should_retry(false))
+                ReplyTail::Error(caller, error.without_retry())
             }
             last => last,
         };

@@ -70,7 +70,10 @@ impl Dispatch {
     fn take_prices(&self, round: &mut Round, candidate: &Candidate) {
         let policy = &self.routed.incoming.policy;
         // A batch has the models of its lines.
-        let Some(before) = round.parsed.model.as_ref().filter(|_| round.group.name.is_some()) else { return };
+        if round.group.name.is_none() {
+            return;
+        }
+        let Some(before) = round.parsed.model.as_ref() else { return };
         let model = candidate.model();
         if model != before.as_str() {
             round.tally.price = policy.price(model).or(round.tally.price.take());
@@ -155,7 +158,9 @@ fn describe(relay: &Relay<'_>, span: &Span, began: Instant, outcome: Outcome, la
     span.record("holdfast.outcome", outcome.label());
     span.record("holdfast.provider_id", non_empty(&trail.provider_id));
     span.record("http.response.status_code", (trail.status != 0).then_some(i64::from(trail.status)));
-    if let Some(error) = last.error().filter(|_| last.outcome() != "hung_up") {
+    if let Some(error) = last.error()
+        && last.outcome() != "hung_up"
+    {
         span.record("error.type", &*error).record("otel.status_code", "error");
     }
     if let Some(operation) = form.spec().operation {

@@ -64,7 +64,10 @@ pub(super) fn with_model(head: &Parts, bytes: Bytes) -> Bytes {
 
 /// The forwarded path that one of Azure's paths stands for, with the deployment that it names.
 fn usual_path(azure_path: &str, rules: &[PathRule]) -> Option<(String, Option<Deployment>)> {
-    let rest = azure_path.strip_prefix("/openai/").filter(|_| is_plain(azure_path))?;
+    let rest = azure_path.strip_prefix("/openai/")?;
+    if !is_plain(azure_path) {
+        return None;
+    }
     let has_rule =
         |path: &str| rules.iter().any(|rule| rule.covers(path)) || find_creating_rule(path, rules).is_some();
     let Some(named) = rest.strip_prefix("deployments/") else {

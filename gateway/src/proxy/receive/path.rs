@@ -37,8 +37,10 @@ pub(crate) fn right_path(requested_path: &str, rules: &[PathRule]) -> Option<Str
 /// The rule for a request that reads or cancels a stored response. `None` if a configured rule covers its path. Without this, callers
 /// could not get the answers of background responses under the built-in paths.
 pub(crate) fn stored_rule(method: &Method, path: &str, rules: &[PathRule]) -> Option<PathRule> {
-    let (creating_rule, allowed_method) =
-        find_creating_rule(path, rules).filter(|_| !rules.iter().any(|rule| rule.covers(path)))?;
+    let (creating_rule, allowed_method) = find_creating_rule(path, rules)?;
+    if rules.iter().any(|rule| rule.covers(path)) {
+        return None;
+    }
     (method == allowed_method).then(|| PathRule {
         path: format!("{}/*", creating_rule.path),
         route: creating_rule.route.clone(),

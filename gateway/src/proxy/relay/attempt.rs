@@ -198,9 +198,10 @@ impl Relay<'_> {
 
     /// What an answer with these headers must look like.
     pub(crate) fn expected_format(&self, headers: &HeaderMap) -> ExpectedFormat {
-        match headers.contains_key(CONTENT_ENCODING) {
-            true => ExpectedFormat::Anything,
-            false => ExpectedFormat::for_request(self.head.uri.path(), self.parsed.form),
+        if headers.contains_key(CONTENT_ENCODING) {
+            ExpectedFormat::Anything
+        } else {
+            ExpectedFormat::for_request(self.head.uri.path(), self.parsed.form)
         }
     }
 

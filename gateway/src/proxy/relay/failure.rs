@@ -39,7 +39,7 @@ impl Outcome {
         Failure {
             outcome: self,
             ending: OperationEnd::guessed(Amounts::NONE),
-            error: error.with_should_retry(false),
+            error: error.without_retry(),
             retry_after: None,
         }
     }
@@ -128,7 +128,7 @@ impl Relay<'_> {
                     answer = answer.with_retry_after(wait_ms);
                 }
             }
-            _ => answer = answer.with_should_retry(false),
+            _ => answer = answer.without_retry(),
         }
 
         let ending = match charge {

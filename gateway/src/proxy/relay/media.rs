@@ -72,15 +72,17 @@ impl Relay<'_> {
         let is_whole = matches!(last, ReplyTail::Stream { is_whole: true, .. });
         let unfinished = events.rest();
         media_answer.read_event(&media, &data_of(&unfinished).unwrap_or_default());
-        if let Some(sound) = sound.filter(|_| is_whole && !has_events) {
+        if let Some(sound) = sound
+            && is_whole
+            && !has_events
+        {
             media_answer.read_body(&media, &sound, false);
         }
-        let ending = match is_whole || is_cost_known || media_answer.is_complete(&media) {
-            true => self.tally.record_media_answer(&media, &media_answer),
+        let ending = if is_whole || is_cost_known || media_answer.is_complete(&media) {
+            self.tally.record_media_answer(&media, &media_answer)
+        } else {
             // The answer was cut short, but the provider makes and bills the rest too. So the reserved usage is booked.
-            false => OperationEnd::guessed(
-                self.tally.record_metered(media.usage_to_hold(self.tally.price.as_deref())),
-            ),
+            OperationEnd::guessed(self.tally.record_metered(media.usage_to_hold(self.tally.price.as_deref())))
         };
 
         // A stream of events ends with a comment that has the cost.

@@ -209,7 +209,10 @@ impl ReplyContext {
 
     /// Adds the shard that admitted the request to an answer that is a JSON object.
     fn add_shard_name(&self, headers: &HeaderMap, body: Bytes) -> Bytes {
-        let Some(shard) = self.shard.filter(|_| !headers.contains_key(CONTENT_ENCODING)) else { return body };
+        let Some(shard) = self.shard else { return body };
+        if headers.contains_key(CONTENT_ENCODING) {
+            return body;
+        }
         let start = body.iter().position(|byte| !byte.is_ascii_whitespace()).unwrap_or(0);
         let is_object = body.get(start) == Some(&b'{') && serde_json::from_slice::<IgnoredAny>(&body).is_ok();
         if !is_object {

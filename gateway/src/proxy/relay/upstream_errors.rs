@@ -22,7 +22,7 @@ pub(crate) const OF_ACCOUNT: &str = "the upstream failed: it refuses the key tha
 
 /// The answer to such an error. Waiting does not help.
 pub(super) fn make_account_error() -> ErrorAnswer {
-    ErrorAnswer::new(StatusCode::BAD_GATEWAY, "upstream_failed", OF_ACCOUNT).with_should_retry(false)
+    ErrorAnswer::new(StatusCode::BAD_GATEWAY, "upstream_failed", OF_ACCOUNT).without_retry()
 }
 
 /// Whether an answer or the data of an event is an error about the platform's account. `head` and `sent` are the request.

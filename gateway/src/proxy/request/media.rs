@@ -51,7 +51,9 @@ pub(crate) fn read(
         });
     };
     // The upstream is told the model too, since its own default may cost more.
-    if let Some(model) = medium.default_model().filter(|_| body.raw("model").is_none()) {
+    if let Some(model) = medium.default_model()
+        && body.raw("model").is_none()
+    {
         body.set("model", &model);
     }
     let media = Some(Box::new(Media::read(medium, &body, upload.as_deref())?));
@@ -111,6 +113,9 @@ pub(crate) fn max_cost(media: &Media, price: &Price, prices: &Prices) -> u64 {
     let others = || prices.others.iter().map(|(_, price)| &**price);
     let media_cost =
         others().chain([price]).map(|price| price.bill(&media.usage_to_hold(Some(price))).cost()).max();
+    if !media.has_author {
+        return media_cost.unwrap_or(0);
+    }
     let author_cost = others().map(|price| price.cost(AUTHOR.classes(AUTHOR.completion), None)).max();
-    media_cost.unwrap_or(0).saturating_add(author_cost.filter(|_| media.has_author).unwrap_or(0))
+    media_cost.unwrap_or(0).saturating_add(author_cost.unwrap_or(0))
 }

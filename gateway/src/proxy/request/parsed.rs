@@ -101,9 +101,11 @@ impl ParsedRequest {
         let streams = body.read("stream")?.unwrap_or(false);
         let is_background = form.spec().is_stored && body.read("background")?.unwrap_or(false);
         // For Ollama and llama.cpp, -1 means no limit. Other providers would refuse it.
-        for field in form.bound_fields().iter().filter(|_| !form.spec().needs_bound) {
-            if body.raw(field) == Some("-1") {
-                body.remove(field);
+        if !form.spec().needs_bound {
+            for field in form.bound_fields() {
+                if body.raw(field) == Some("-1") {
+                    body.remove(field);
+                }
             }
         }
         let bound = bound_of(form, &body)?;

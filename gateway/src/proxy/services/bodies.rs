@@ -62,15 +62,13 @@ pub(crate) async fn read_body(
             memory = services.upload_memory.nothing(Some(tenant));
             bytes_to_add = length;
         }
-        let grown = match is_large {
+        let grown = if is_large {
             // Large uploads do not wait for memory. A few of them could each hold a part of it, and all wait for the rest.
-            true => memory
-                .grow(bytes_to_add)
-                .now_or_never()
-                .unwrap_or_else(|| Err(services.upload_memory.no_room())),
-            false => lazy_timeout(time_left(), memory.grow(bytes_to_add))
+            memory.grow(bytes_to_add).now_or_never().unwrap_or_else(|| Err(services.upload_memory.no_room()))
+        } else {
+            lazy_timeout(time_left(), memory.grow(bytes_to_add))
                 .await
-                .unwrap_or_else(|_| Err(services.body_memory.no_room())),
+                .unwrap_or_else(|_| Err(services.body_memory.no_room()))
         };
         grown.map_err(ErrorAnswer::gateway_busy)?;
 

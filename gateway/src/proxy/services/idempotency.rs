@@ -21,7 +21,9 @@ pub(crate) fn fingerprint(head: &Parts, caller_and_path: &[&str], labels: &SentL
     }
     // Methods and addresses contain no spaces, so the parts cannot be confused.
     let address = head.uri.path_and_query().map_or("", |address| address.as_str());
-    [head.method.as_str(), " ", address, " "].iter().for_each(|part| digest.update(part.as_bytes()));
+    for part in [head.method.as_str(), " ", address, " "] {
+        digest.update(part.as_bytes());
+    }
     digest.update(bytes);
     digest.digest128()
 }

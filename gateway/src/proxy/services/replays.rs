@@ -152,10 +152,11 @@ impl StoredAnswer {
     fn respond(&self, to: Key) -> Response {
         let mut response = Response::new(Body::from(self.body.clone()));
         *response.status_mut() = self.status;
-        *response.headers_mut() = match to.credential == self.key.credential {
-            true => self.headers.as_ref().clone(),
+        *response.headers_mut() = if to.credential == self.key.credential {
+            self.headers.as_ref().clone()
+        } else {
             // Without the quota headers, which have the figures of another credential.
-            false => for_caller(&self.headers),
+            for_caller(&self.headers)
         };
         response.headers_mut().insert("idempotent-replayed", HeaderValue::from_static("true"));
         response

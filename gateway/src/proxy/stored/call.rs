@@ -62,7 +62,9 @@ impl StoredCall {
             Some(objects) => Some(Box::pin(batches::prepare(objects, head, parsed, context)).await?),
             None => None,
         };
-        if let Some(response) = ids.and_then(TenantIds::response).filter(|_| head.method == Method::DELETE) {
+        if let Some(response) = ids.and_then(TenantIds::response)
+            && head.method == Method::DELETE
+        {
             Box::pin(background::settle_before_delete(store, &tenant, response)).await?;
         }
         if parsed.is_background {

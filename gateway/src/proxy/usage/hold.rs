@@ -43,14 +43,13 @@ pub(crate) fn find_prices(
         }
     }
     media::fit_to_price(policy, parsed, price.as_deref())?;
-    match price
-        .as_deref()
-        .filter(|_| settings.refuse_unpriced)
-        .and_then(|price| first_unpriced(parsed, price))
+    if settings.refuse_unpriced
+        && let Some(price) = &price
+        && let Some(what) = first_unpriced(parsed, price)
     {
-        Some(what) => Err(no_price(&format!("{} with this model; leave it out", format_for_message(&what)))),
-        None => Ok(price),
+        return Err(no_price(&format!("{} with this model; leave it out", format_for_message(&what))));
     }
+    Ok(price)
 }
 
 /// An option or a fee that the request asks for, and that has no price.

@@ -171,7 +171,9 @@ impl UsageTally {
             let mut bill = make(Prices::default().pricing(model, &Price::default()));
             // Items named `option=value` only mark a missing price, and are no usage.
             bill.items.retain(|item| !item.name.contains('='));
-            bill.items.iter_mut().for_each(|item| item.price = None);
+            for item in &mut bill.items {
+                item.price = None;
+            }
             return bill;
         };
         make(self.prices.pricing(model, price))

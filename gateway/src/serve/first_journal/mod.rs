@@ -30,21 +30,21 @@ fn read(dir: &Path) -> Result<Vec<Change>, JournalError> {
     if !dir.join(STORE).try_exists()? {
         return Ok(Vec::new());
     }
-    let opening = dir.join("opening");
+    let counter_file = dir.join("opening");
     // sled may abort the process on a damaged file, so this counts the attempts to open it. One attempt that was cut off is no
     // sign of damage.
-    let openings = fs::read_to_string(&opening).ok().and_then(|text| text.trim().parse().ok());
+    let openings = fs::read_to_string(&counter_file).ok().and_then(|text| text.trim().parse().ok());
     let openings: u32 = openings.unwrap_or(0);
     if openings >= JOURNAL_OPENINGS_MAX {
-        fs::remove_file(&opening)?;
+        fs::remove_file(&counter_file)?;
         put_aside(dir, STORE, "the process ended each time that the gateway opened it")?;
         return Ok(Vec::new());
     }
-    fs::write(&opening, format!("{}\n", openings + 1))?;
-    let left = read_or_put_aside(dir);
+    fs::write(&counter_file, format!("{}\n", openings + 1))?;
+    let changes = read_or_put_aside(dir);
     // The attempt has ended. If the file cannot be removed, one attempt is counted too many, which does no harm.
-    let _ = fs::remove_file(&opening);
-    left
+    let _ = fs::remove_file(&counter_file);
+    changes
 }
 
 /// Removes the store after it was taken over.
@@ -58,8 +58,8 @@ fn remove(dir: &Path) -> io::Result<()> {
     clear()
 }
 
-fn ignore_not_found(done: io::Result<()>) -> io::Result<()> {
-    done.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 fn read_or_put_aside(dir: &Path) -> Result<Vec<Change>, JournalError> {

@@ -100,12 +100,13 @@ fn render_findings(report: &Report, script: &[String]) -> String {
             let _ = write!(findings, "<li>world {}: {}</li>", failing.number, escape(&found.to_string()));
         }
     }
-    match script.is_empty() {
-        true => "<p>Nothing was found.</p>".to_owned(),
-        false => format!(
+    if script.is_empty() {
+        "<p>Nothing was found.</p>".to_owned()
+    } else {
+        format!(
             "<ul>{findings}</ul><h2>The shortest failing script</h2><pre>{}</pre>",
             escape(&script.join("\n"))
-        ),
+        )
     }
 }
 

@@ -4,7 +4,7 @@ use holdfast_ledger::adjust::{Adjust, Adjustment};
 use holdfast_ledger::answer::{Answer, Refusal};
 use holdfast_ledger::labels::LineageId;
 
-use super::labels::find_too_many_refusal;
+use super::labels::{ValuesVerdict, find_too_many_refusal};
 use super::news::EventContent;
 use super::{AHEAD_MS, LineageIndex, Tally, refusal};
 use crate::found::Kind;
@@ -44,15 +44,17 @@ impl Tally {
     fn on_new_adjustment(&mut self, adjust: &Adjust, answer: &Answer) {
         let lineage_index = self.lineages.find(&LineageId::new(&adjust.lineage, &self.sent.named));
         // An adjustment can introduce a label value, so the ledger may refuse it if the tenant has too many values.
-        let too_many_values = find_too_many_refusal(refusal(answer));
-        if too_many_values.is_some() || matches!(answer, Answer::Adjusted(_)) {
-            self.judge_values(lineage_index.as_slice(), too_many_values);
-        }
-        if too_many_values.is_some() {
+        if let Some(too_many) = find_too_many_refusal(refusal(answer)) {
+            self.judge_values(lineage_index.as_slice(), ValuesVerdict::Refused(too_many));
             return;
         }
+        if matches!(answer, Answer::Adjusted(_)) {
+            self.judge_values(lineage_index.as_slice(), ValuesVerdict::Accepted);
+        }
         let booked = lineage_index.is_some_and(|lineage_index| self.book_adjustment(lineage_index, adjust));
-        if let Some(lineage_index) = lineage_index.filter(|_| booked) {
+        if let Some(lineage_index) = lineage_index
+            && booked
+        {
             self.begin_values(lineage_index);
             self.expect_event(EventContent::Adjusted(adjust.id));
             self.adjusted.insert(adjust.id, adjust.clone());

@@ -7,6 +7,7 @@ use holdfast_ledger::record::Lane;
 use holdfast_ledger::shadow::{ShadowDecision, Undecided};
 use holdfast_ledger::{Amounts, ReservationId};
 
+use super::labels::ValuesVerdict;
 use super::neighbours::Ceiling;
 use super::refusals::{Decision, ExpectedAnswer};
 use super::{KnownId, Leg, LineageIndex, TalliedReservation, Tally, receipt};
@@ -154,8 +155,7 @@ impl Tally {
             }
             ExpectedAnswer::Decided(Lane::Shadow, Decision::Admitted(..)) if has_no_accounts(receipt) => {
                 held = Amounts::NONE;
-                // `Some(None)` means that the ledger found too many label values, but gave no refusal.
-                self.judge_values(&self.find_lineages_for(reserve, lane), Some(None));
+                self.judge_values(&self.find_lineages_for(reserve, lane), ValuesVerdict::TooManyInShadow);
                 self.count_shadow(
                     reserve.request.route.as_str(),
                     &ShadowDecision::Undecided(Undecided::AccountsMax),
@@ -265,7 +265,7 @@ impl Tally {
 
     pub(super) fn hold(&mut self, subject: &Subject, lane: Lane, amounts: &Amounts) -> Vec<Leg> {
         let indexes = self.find_lineages(subject, lane, amounts);
-        self.judge_values(&indexes, None);
+        self.judge_values(&indexes, ValuesVerdict::Accepted);
         let mut legs = Vec::with_capacity(indexes.len());
         for index in indexes {
             self.begin_values(index);

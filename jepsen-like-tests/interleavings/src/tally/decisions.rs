@@ -52,9 +52,10 @@ impl Balance {
 
     /// How much of a total is used, in whole percent. `None`: it has no thresholds.
     pub(super) fn percent_used(&self, with_holds: bool) -> Option<i128> {
-        let Some(Rule::Period { limit, .. }) = self.boosted_rule().filter(|_| self.has_thresholds()) else {
+        if !self.has_thresholds() {
             return None;
-        };
+        }
+        let Some(Rule::Period { limit, .. }) = self.boosted_rule() else { return None };
         let used = self.used - self.in_shards() - if with_holds { 0 } else { self.held };
         Some((used.max(0) + self.earlier_repaid) * 100 / self.allowance(limit))
     }
@@ -75,6 +76,9 @@ impl Balance {
         let used = (self.used - self.in_shards() + more + self.earlier_repaid) * 100;
         let reached = LADDER.iter().rev().find(|(percent, _)| used >= allowance * i128::from(*percent));
         // A limit of 0 has no thresholds.
-        reached.filter(|_| allowance > 0).map_or(Tier::Normal, |(_, tier)| *tier)
+        match reached {
+            Some((_, tier)) if allowance > 0 => *tier,
+            _ => Tier::Normal,
+        }
     }
 }

@@ -320,7 +320,9 @@ fn update_thresholds(thresholds: &mut ThresholdEvents, balance: &Balance, unit: 
         thresholds.refusing = false;
         thresholds.held_since_ms = None;
     }
-    thresholds.held_since_ms = thresholds.held_since_ms.filter(|_| is_nearly_full(balance));
+    if thresholds.held_since_ms.is_some() && !is_nearly_full(balance) {
+        thresholds.held_since_ms = None;
+    }
     let reached = thresholds_of(balance, unit);
     thresholds.reached |= reached;
     if are_due {

@@ -5,8 +5,8 @@ use holdfast_ledger::command::Reserve;
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
-use super::labels::find_too_many_refusal;
-use super::{AHEAD_MS, LineageIndex, Tally, refusal};
+use super::labels::ValuesVerdict;
+use super::{AHEAD_MS, LineageIndex, Tally};
 use crate::found::Kind;
 use crate::subject::Subject;
 
@@ -76,13 +76,16 @@ impl Tally {
         let tokens = amounts.get(Unit::Tokens);
         let exceeds_reservation_max =
             route.tokens_max.is_some_and(|most| tokens.is_some_and(|tokens| tokens > most));
-        let lane = match route.rollout.enforces(&subject) {
-            true if exceeds_reservation_max || !self.is_complete(&subject) => return ExpectedAnswer::Invalid,
-            true => Lane::Enforced,
-            false if exceeds_reservation_max => {
+        let lane = if route.rollout.enforces(&subject) {
+            if exceeds_reservation_max || !self.is_complete(&subject) {
+                return ExpectedAnswer::Invalid;
+            }
+            Lane::Enforced
+        } else {
+            if exceeds_reservation_max {
                 return ExpectedAnswer::Decided(Lane::Shadow, Decision::Undecided);
             }
-            false => Lane::Shadow,
+            Lane::Shadow
         };
         ExpectedAnswer::Decided(lane, self.decide(reserve, &subject, lane, amounts))
     }
@@ -107,7 +110,9 @@ impl Tally {
             }
             // With a minimum, the grant is as much as every limit has.
             let unit = self.unit_at(index);
-            if let Some(most) = granted.get(unit).filter(|_| !balance.is_unlimited()) {
+            if let Some(most) = granted.get(unit)
+                && !balance.is_unlimited()
+            {
                 let available = u64::try_from(balance.available()).unwrap_or(u64::MAX);
                 granted.set(unit, Some(most.min(available)));
             }
@@ -138,12 +143,12 @@ impl Tally {
             | (Answer::Refused(Refusal::IdInFuture { .. }), ExpectedAnswer::InFuture)
             | (Answer::Refused(Refusal::Invalid { .. }), ExpectedAnswer::Invalid) => true,
             (
-                Answer::Refused(Refusal::TooManyValues { .. }),
+                Answer::Refused(too_many @ Refusal::TooManyValues { .. }),
                 ExpectedAnswer::Decided(Lane::Enforced, Decision::Admitted(..)),
             ) => {
                 return self.judge_values(
                     &self.find_lineages_for(reserve, Lane::Enforced),
-                    find_too_many_refusal(refusal(answer)),
+                    ValuesVerdict::Refused(too_many),
                 );
             }
             (

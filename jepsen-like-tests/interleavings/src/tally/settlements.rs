@@ -147,9 +147,10 @@ impl Tally {
             Estimate::Corrected(final_usage) => final_usage,
             Estimate::No => before,
         };
-        match final_usage == actual {
-            true => self.expect_receipt("correct", id, answer, state),
-            false => self.expect_conflict("correct", id, answer),
+        if final_usage == actual {
+            self.expect_receipt("correct", id, answer, state)
+        } else {
+            self.expect_conflict("correct", id, answer)
         }
     }
 

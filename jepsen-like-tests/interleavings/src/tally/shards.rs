@@ -228,12 +228,12 @@ impl Tally {
             let balance = self.lineages.at(index).balance.as_ref();
             balance.is_some_and(|balance| balance.judge(None).is_err())
         };
-        match self.is_frozen(subject)
+        if self.is_frozen(subject)
             || self.list_requested_amounts(subject, Lane::Enforced, &Amounts::NONE).any(refuses)
         {
-            true => Err(ExpectedRefusal::Rejected),
-            false => Ok(()),
+            return Err(ExpectedRefusal::Rejected);
         }
+        Ok(())
     }
 
     /// A shard can be extended only if the same balances apply, with unchanged rules and periods, and if the issued

@@ -10,7 +10,10 @@ use super::{Estimate, TalliedReservation, Tally};
 impl TalliedReservation {
     fn slots_return_ms(&self) -> Option<u64> {
         let holds_slots = self.legs.iter().any(|leg| leg.unit == Unit::Slots && !leg.has_returned);
-        Some(self.unknown_since_ms? + self.terms().filter(|_| holds_slots)?.usage_deadline_ms)
+        if !holds_slots {
+            return None;
+        }
+        Some(self.unknown_since_ms? + self.terms()?.usage_deadline_ms)
     }
 
     fn settled_as_held_ms(&self) -> Option<u64> {
@@ -31,9 +34,10 @@ impl Tally {
     /// Does what is due at the start of an entry, the earliest first.
     pub(super) fn serve_unknowns(&mut self) {
         while let Some((id, settles)) = self.next_unknown() {
-            match settles {
-                true => self.settle_as_held(id),
-                false => self.return_slots(id),
+            if settles {
+                self.settle_as_held(id);
+            } else {
+                self.return_slots(id);
             }
             self.predict_events(ChangeCause::Booked);
         }

@@ -212,7 +212,9 @@ impl World<'_> {
         let tally = &self.cluster.tally;
         let which = self.choices.index(tally.disputes().count() + usize::from(!tally.frozen().is_empty()));
         let dispute = tally.disputes().nth(which);
-        if let Some((id, _)) = dispute.filter(|_| self.choices.chance(25)) {
+        if let Some((id, _)) = dispute
+            && self.choices.chance(25)
+        {
             // Another operator may decide on it meanwhile.
             return self.reverse(Some(id));
         }

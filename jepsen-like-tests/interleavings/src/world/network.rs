@@ -135,7 +135,7 @@ impl World<'_> {
     fn on_request(&mut self, origin: Origin, member_index: usize, command: Command, deadline_ms: u64) {
         let member = &self.cluster.members[member_index];
         if !member.leads {
-            let leader = self.cluster.leader.filter(|_| !member.cut);
+            let leader = if member.cut { None } else { self.cluster.leader };
             let hint =
                 leader.map(|leader| LeaderHint { node_id: leader as u64, address: format!("m{leader}:1") });
             return self.answer(origin, member_index, Reply::Failed(Failure::not_leader(hint)), None);

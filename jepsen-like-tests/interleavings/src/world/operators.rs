@@ -140,17 +140,15 @@ impl World<'_> {
     fn adjust_command(&mut self) -> Command {
         self.report.counts.adjustments += 1;
         let what = self.draw_adjustment();
-        let (mut adjust, mut labels) = match self.adjustments.is_empty() || self.choices.chance(70) {
-            true => self.new_adjustment(what),
-            false => {
-                let (mut again, labels) =
-                    self.adjustments[self.choices.index(self.adjustments.len())].clone();
-                if self.choices.chance(20) {
-                    again.what = what;
-                }
-                return Command::Adjust(Box::new(again)).with_labels(labels.into());
+        let is_new = self.adjustments.is_empty() || self.choices.chance(70);
+        if !is_new {
+            let (mut again, labels) = self.adjustments[self.choices.index(self.adjustments.len())].clone();
+            if self.choices.chance(20) {
+                again.what = what;
             }
-        };
+            return Command::Adjust(Box::new(again)).with_labels(labels.into());
+        }
+        let (mut adjust, mut labels) = self.new_adjustment(what);
 
         // Sometimes end an earlier boost instead.
         let boosts =

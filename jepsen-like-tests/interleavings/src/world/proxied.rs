@@ -251,13 +251,15 @@ impl World<'_> {
             Conclusion::Repeated => return,
         };
         let spent = tally.spent(id);
-        let is_consistent = match has_used {
-            true => spent.is_some(),
+        let is_consistent = if has_used {
+            spent.is_some()
+        } else if tally.stands_as_held(id) {
             // The gateway lost its journal, or was cut off until the ledger had forgotten the reservation.
-            false if tally.stands_as_held(id) => true,
-            false => spent.is_none_or(|spent| {
+            true
+        } else {
+            spent.is_none_or(|spent| {
                 [Unit::Tokens, Unit::Micros].iter().all(|unit| spent.get(*unit).unwrap_or(0) == 0)
-            }),
+            })
         };
         if !is_consistent && !self.shared.contains(&id) {
             let detail = format!("{id}: its gateway concluded {conclusion:?}, the book has {spent:?}");

@@ -72,10 +72,13 @@ impl Reconciling {
 
 /// The journal record of a request. `None` before it is started.
 pub fn written_down(actor: &Actor) -> Option<(ReservationId, Option<OperationEnd>)> {
-    if let Driver::Proxied(proxied) = &actor.driver {
-        return proxied.journal().filter(|_| actor.is_alive());
+    if !actor.is_alive() {
+        return None;
     }
-    let life = actor.life().filter(|_| actor.is_alive())?;
+    if let Driver::Proxied(proxied) = &actor.driver {
+        return proxied.journal();
+    }
+    let life = actor.life()?;
     let ended = match (life.stage(), life.outgoing().as_deref()) {
         (Stage::Ending, Some(Command::Settle(settle))) => {
             Some(OperationEnd { actual: settle.actual, estimated: settle.estimated })
@@ -107,7 +110,7 @@ impl World<'_> {
             self.truths.push(ActualUsage { id, tokens });
         }
         let has_receipt = self.choices.chance(50);
-        let truth = self.truths.iter().find(|truth| truth.id == id).filter(|_| has_receipt);
+        let truth = if has_receipt { self.truths.iter().find(|truth| truth.id == id) } else { None };
         let receipt = truth.map(|truth| match held {
             0 => Amounts::NONE,
             _ => Amounts::NONE.with(Unit::Tokens, truth.tokens),

@@ -23,9 +23,10 @@ impl World<'_> {
         let gateway = self.choices.index(self.routes.len());
         self.report.counts.requests += 1;
         let (reserve, labels) = self.draw_reserve();
-        match self.choices.chance(50) {
-            true => self.proxy(gateway, reserve, labels),
-            false => self.ask(gateway, reserve, labels),
+        if self.choices.chance(50) {
+            self.proxy(gateway, reserve, labels);
+        } else {
+            self.ask(gateway, reserve, labels);
         }
     }
 

@@ -62,7 +62,10 @@ impl World<'_> {
     /// some are repeats and others compete.
     pub fn reverse(&mut self, preferred: Option<ReservationId>) {
         let settled: Vec<_> = self.cluster.tally.settled_ids().collect();
-        let Some(member) = self.cluster.foremost().filter(|_| !settled.is_empty()) else { return };
+        if settled.is_empty() {
+            return;
+        }
+        let Some(member) = self.cluster.foremost() else { return };
         let id = preferred.unwrap_or_else(|| settled[self.choices.index(settled.len())]);
         if self.cluster.tally.stands_as_held(id) {
             // The late settlement of its gateway is refused.

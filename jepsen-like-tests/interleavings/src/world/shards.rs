@@ -108,10 +108,7 @@ impl Emergencies {
 
     /// Whether a gateway can do something about its shards. After all faults have ended, it only gives shards back.
     pub fn have_work(&self, healed: bool) -> bool {
-        match healed {
-            false => self.steps_left > 0,
-            true => self.processes.iter().any(Process::has_to_wind_up),
-        }
+        if healed { self.processes.iter().any(Process::has_to_wind_up) } else { self.steps_left > 0 }
     }
 
     /// Whether a running process may still use a shard.
@@ -231,9 +228,10 @@ impl World<'_> {
         let subject = subject.clone();
         let amounts = *amounts;
         let holder = process.holder();
-        let minimum = match self.choices.chance(20) {
-            true => Amounts::NONE.with(Unit::Tokens, amounts.get(Unit::Tokens).unwrap_or(0)),
-            false => Amounts::NONE,
+        let minimum = if self.choices.chance(20) {
+            Amounts::NONE.with(Unit::Tokens, amounts.get(Unit::Tokens).unwrap_or(0))
+        } else {
+            Amounts::NONE
         };
         let issue = IssueShard { id, holder, subject, amounts, minimum, ttl_ms: None, key: Some(KEY) };
         self.call_shards(which, Command::IssueShard(Box::new(issue)));
@@ -309,9 +307,10 @@ impl World<'_> {
     /// Runs a new request while the ledger does not answer.
     fn run_offline(&mut self, which: usize) {
         let requested: Vec<_> = self.emergencies.processes[which].requested_shards.values().collect();
-        let subject = match requested.is_empty() || self.choices.chance(15) {
-            true => self.draw_shard_subject(),
-            false => requested[self.choices.index(requested.len())].0.clone(),
+        let subject = if requested.is_empty() || self.choices.chance(15) {
+            self.draw_shard_subject()
+        } else {
+            requested[self.choices.index(requested.len())].0.clone()
         };
         let user = [Some(&USER_IDS[0]), Some(&USER_IDS[1]), None][self.choices.index(3)];
         let tokens = [100, 50, 250, 1][self.choices.index(4)];
@@ -469,7 +468,9 @@ impl World<'_> {
             return self.propose_own(Command::CloseShard(Box::new(close)));
         }
         let open = self.cluster.tally.open_shards().next();
-        if let Some((id, unknown)) = open.filter(|_| self.choices.chance(50)) {
+        if let Some((id, unknown)) = open
+            && self.choices.chance(50)
+        {
             let close = CloseShard { id, by, spent: Amounts::NONE, unknown, runs: Vec::new() };
             self.propose_own(Command::CloseShard(Box::new(close)));
         }

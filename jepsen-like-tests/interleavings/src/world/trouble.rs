@@ -204,7 +204,9 @@ impl World<'_> {
         self.log_step(|| format!("gateway {gateway} dies, its journal stays: {has_journal}"));
         let mut journal_records = Vec::new();
         for actor in self.actors.iter_mut().filter(|actor| actor.gateway == gateway && actor.is_alive()) {
-            journal_records.extend(written_down(actor).filter(|_| has_journal));
+            if has_journal {
+                journal_records.extend(written_down(actor));
+            }
             actor.die();
         }
         for (id, ended) in journal_records {

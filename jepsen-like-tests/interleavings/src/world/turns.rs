@@ -102,8 +102,8 @@ impl Turns {
         let lead = self.lead();
         let swing = self.lead_range.map(|(least, most)| (least.min(lead), most.max(lead)));
         self.waiting[tenant] -= 1;
-        self.lead_range = swing.filter(|_| self.waiting[tenant] > 0);
-        let error = swing.filter(|_| !self.misjudged).map_or(0, |(least, most)| most - least);
+        self.lead_range = if self.waiting[tenant] > 0 { swing } else { None };
+        let error = if self.misjudged { 0 } else { swing.map_or(0, |(least, most)| most - least) };
         Some((actor, self.in_thousandths(error)))
     }
 
@@ -126,7 +126,9 @@ impl Turns {
         let Some(request) = self.requests.remove(&ticket) else { return };
         if !self.queue.is_running(ticket) {
             self.waiting[request.tenant] -= 1;
-            self.lead_range = self.lead_range.filter(|_| self.waiting[request.tenant] > 0);
+            if self.waiting[request.tenant] == 0 {
+                self.lead_range = None;
+            }
             self.queue.cancel(ticket);
         } else {
             self.misjudged |= !ran;

@@ -96,7 +96,7 @@ impl SimClient {
             }
             _ => match command_of(id, call, attempt).map_err(|error| invalid(error.to_string()))? {
                 Some(command) => {
-                    let wait = self.wait.filter(|_| matches!(call, Call::Reserve { .. }));
+                    let wait = if matches!(call, Call::Reserve { .. }) { self.wait } else { None };
                     let options = ReserveOptions { wait, ..ReserveOptions::default() }.into_shared();
                     Ok(Request::Command(Box::new(Command::from(command).with_options(options))))
                 }

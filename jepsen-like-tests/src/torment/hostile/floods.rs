@@ -113,9 +113,10 @@ async fn spend(client: &Client, request: Request, is_estimate: bool) -> Result<(
     let mut reservation = client.reserve(request.tokens(1)).await?;
     reservation.start("own").await?;
     let used = Amounts::NONE.with(Unit::Tokens, 1);
-    match is_estimate {
-        true => reservation.settle_estimated(used).await.map(drop),
-        false => reservation.settle(used).await.map(drop),
+    if is_estimate {
+        reservation.settle_estimated(used).await.map(drop)
+    } else {
+        reservation.settle(used).await.map(drop)
     }
 }
 

@@ -79,10 +79,9 @@ impl Observations {
 /// `evidence` has the audits, applied entries and mishaps, for the checkers of every run.
 pub(super) fn judge(observations: &Observations, evidence: &Evidence) -> Vec<Finding> {
     let mut quiet = Findings::new("quiet");
-    observations
-        .quiet_errors
-        .iter()
-        .for_each(|error| quiet.violation(format!("the quiet tenant got an error: {error}")));
+    for error in &observations.quiet_errors {
+        quiet.violation(format!("the quiet tenant got an error: {error}"));
+    }
 
     let mut chats = Findings::new("chats");
     for call in &observations.taken_over {
@@ -106,9 +105,9 @@ pub(super) fn judge(observations: &Observations, evidence: &Evidence) -> Vec<Fin
     }
 
     let mut floods = Findings::new("floods");
-    observations
-        .incomplete_acts()
-        .for_each(|act| floods.inconclusive(format!("{} never met its share or its refusal", act.word())));
+    for act in observations.incomplete_acts() {
+        floods.inconclusive(format!("{} never met its share or its refusal", act.word()));
+    }
 
     let hostile_findings = [quiet, chats, reports, floods].into_iter().flat_map(Findings::finish);
     hostile_findings.chain(check::judge(evidence)).collect()

@@ -90,11 +90,15 @@ impl Nemesis<'_> {
         match kind {
             FaultKind::PausedLeader | FaultKind::SlowSyncs => {}
             FaultKind::LargePacketsLost => {
-                followers.for_each(|to| self.network.lose_large_packets(leader, to))
+                for to in followers {
+                    self.network.lose_large_packets(leader, to);
+                }
             }
             FaultKind::LeaderOutOfReach => {
                 let out_of_reach = nodes.iter().filter(|node| majority.last() != Some(node));
-                out_of_reach.for_each(|node| self.network.cut(OUTSIDE, *node));
+                for node in out_of_reach {
+                    self.network.cut(OUTSIDE, *node);
+                }
             }
             FaultKind::CutsOutsideAMajority => {
                 for (from, to) in nodes.iter().flat_map(|from| nodes.iter().map(move |to| (from, to))) {

@@ -26,8 +26,17 @@ const REPLAYS_FEW: usize = 2;
 pub(crate) struct LineageTemplates {
     /// The generation and the rules version that the templates are valid for. The time is the same for a whole entry.
     valid_for: (u64, u32),
-    /// The templates by tenant, limit and kinds of names. Tenants without any record share a template.
-    patterns: BTreeMap<(Option<TenantId>, LimitId, u64), LineageTemplate>,
+    by_key: BTreeMap<TemplateKey, LineageTemplate>,
+}
+
+/// What the lineages that share a template have in common.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct TemplateKey {
+    /// `None` for all tenants without any record, so that they share a template.
+    tenant: Option<TenantId>,
+    limit: LimitId,
+    /// The kinds of names that the lineage's key has: see [`hash_key_shape`].
+    shape: u64,
 }
 
 #[derive(Debug)]
@@ -41,7 +50,7 @@ struct LineageTemplate {
 impl LineageTemplates {
     /// Call it at the end of each entry.
     pub(crate) fn clear(&mut self) {
-        self.patterns.clear();
+        self.by_key.clear();
     }
 }
 
@@ -100,13 +109,12 @@ impl Book {
             lineage: None,
             names_users: records().any(|record| !record.users.is_empty()),
         };
-        let template = templates
-            .patterns
-            .entry((tenant.cloned(), key.limit.clone(), hash_key_shape(key)))
-            .or_insert_with(new);
+        let template_key =
+            TemplateKey { tenant: tenant.cloned(), limit: key.limit.clone(), shape: hash_key_shape(key) };
+        let template = templates.by_key.entry(template_key).or_insert_with(new);
         // A user who is named in a record of the tenant cannot use the shared template.
-        let user = key.user.as_ref().filter(|_| template.names_users);
-        let has_own_terms = user.is_some_and(|user| records().any(|record| record.users.contains_key(user)));
+        let has_own_terms = template.names_users
+            && key.user.as_ref().is_some_and(|user| records().any(|record| record.users.contains_key(user)));
         (!has_own_terms).then_some(&mut template.lineage)
     }
 }
@@ -123,7 +131,8 @@ mod tests {
 
     /// A book with 21 plans and 20 records of tenant 1. Tenant 2 had a record with terms for user 12.
     fn after_changes() -> Crowd {
-        let (mut crowd, mut of_user) = (Crowd::new(1), record_with(2, 700));
+        let mut crowd = Crowd::new(1);
+        let mut of_user = record_with(2, 700);
         let Command::SetTenant(set) = &mut of_user else { unreachable!() };
         let own = [("user-tokens".parse().unwrap(), Override::Amount { amount: 5, burst: None })];
         Arc::make_mut(set.record.as_mut().unwrap()).users.insert("u12".parse().unwrap(), own.into());
@@ -152,13 +161,16 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_of_a_pattern_is_what_a_replay_gives() {
-        let (mut together, mut alone) = (after_changes(), after_changes());
+    fn a_copy_of_a_template_is_what_a_replay_gives() {
+        let mut together = after_changes();
+        let mut alone = after_changes();
         let mut commands = reserves(&mut together, 90);
         commands.insert(30, plan_with(9_000));
         commands.insert(60, record_with(3, 800));
         together.done(&commands);
-        commands.chunks(1).for_each(|command| alone.done(command));
+        for command in commands.chunks(1) {
+            alone.done(command);
+        }
         assert!(together.book.lineages.iter().eq(alone.book.lineages.iter()));
     }
 }

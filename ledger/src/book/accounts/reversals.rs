@@ -50,9 +50,9 @@ impl ReversedBooking {
         out.put_u64(self.until_ms);
         for Part { id, asked, returned, left } in &self.parts {
             out.put_u128(id.0);
-            [asked, returned, left]
-                .iter()
-                .for_each(|amounts| out.put_options(Unit::ALL.map(|unit| amounts.get(unit))));
+            for amounts in [asked, returned, left] {
+                out.put_options(Unit::ALL.map(|unit| amounts.get(unit)));
+            }
         }
         xxh3_128(out.as_slice())
     }

@@ -154,7 +154,9 @@ impl Book {
         let sums = BTreeMap::new();
         let mut draft =
             StatementDraft { subject, now_ms, statements, sums, keys: self.keys_of_subject(subject) };
-        self.statements.list_for_tenant(subject.tenant).for_each(|statement| draft.add(statement));
+        for statement in self.statements.list_for_tenant(subject.tenant) {
+            draft.add(statement);
+        }
         draft.keys.extend(draft.statements.keys().map(|(key, _)| Arc::clone(key)));
         for key in &draft.keys {
             self.collect_closed_accounts(key, now_ms, &mut draft.statements);
@@ -220,7 +222,9 @@ impl Book {
             }
         };
         let closed = self.derived.closed_indexes(row_index, 0).rev().take(CLOSED_LOOKED_AT_MAX as usize);
-        closed.for_each(|closed| add_account(&self.closed.get(closed).account));
+        for closed_index in closed {
+            add_account(&self.closed.get(closed_index).account);
+        }
 
         // A query must not change the book, so a copy is advanced to now.
         let mut replayed = row.clone();
@@ -234,7 +238,9 @@ impl Book {
             &self.calendars,
             &mut sink,
         );
-        sink.closed.iter().for_each(|(account, _)| add_account(account));
+        for (account, _) in &sink.closed {
+            add_account(account);
+        }
         if has_epoch_ended(&replayed, now_ms) {
             add_account(&replayed.current);
         }

@@ -83,14 +83,12 @@ impl Book {
             let statements = std::mem::take(&mut self.derived.sink.statements);
             for statement in statements.into_iter().map(Arc::new) {
                 self.derived.effects.push(Effect::Statement(Arc::clone(&statement)));
-                // A statement (the final figures of an account) goes to the usage record, if its limit has periods.
+                // A statement goes to the usage record, if its limit has periods.
                 // Without a usage record, the book keeps it.
-                match self.is_recording() {
-                    true if statement.epoch_start_ms.is_some() => {
-                        self.add_note(Content::Statement(statement))
-                    }
-                    true => {}
-                    false => self.keep_statement(statement),
+                if !self.is_recording() {
+                    self.keep_statement(statement);
+                } else if statement.epoch_start_ms.is_some() {
+                    self.add_note(Content::Statement(statement));
                 }
             }
         }

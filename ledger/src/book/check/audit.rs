@@ -49,7 +49,9 @@ struct Findings {
 
 impl Findings {
     fn add(&mut self, violation: Option<Violation>) {
-        if let Some(violation) = violation.filter(|_| self.violations.len() < VIOLATIONS_SHOWN_MAX) {
+        if let Some(violation) = violation
+            && self.violations.len() < VIOLATIONS_SHOWN_MAX
+        {
             self.violations.push(violation);
         }
     }
@@ -164,8 +166,12 @@ impl Book {
                 check_id(row.id, IdRow::Tombstone(row_index));
             }
         }
-        key_violations.into_iter().for_each(|violation| findings.add(Some(violation)));
-        (from..end).for_each(|row_index| findings.add(self.check_timers(row_index)));
+        for violation in key_violations {
+            findings.add(Some(violation));
+        }
+        for row_index in from..end {
+            findings.add(self.check_timers(row_index));
+        }
         (findings.violations, (end < table_end).then_some(end))
     }
 }
@@ -305,12 +311,14 @@ impl BookRows<'_> {
             for leg in row.legs() {
                 by_account.entry((leg.lineage, leg.account)).or_default().legs.increase(1);
             }
-            for leg in row.held_legs().iter().filter(|_| row.state.is_open()) {
-                by_account
-                    .entry((leg.lineage, leg.account))
-                    .or_default()
-                    .open
-                    .increase(u128::from(leg.amount));
+            if row.state.is_open() {
+                for leg in row.held_legs().iter() {
+                    by_account
+                        .entry((leg.lineage, leg.account))
+                        .or_default()
+                        .open
+                        .increase(u128::from(leg.amount));
+                }
             }
         }
         self.add_dispute_legs(&mut by_account);

@@ -97,9 +97,10 @@ fn to_compact(columns: &Columns) -> Option<CompactColumns> {
 
 impl TouchedAccounts {
     fn contains(&self, row_index: u32) -> bool {
-        match self.row_indexes.is_empty() {
-            true => self.lineages.iter().any(|saved| saved.row_index == row_index),
-            false => self.row_indexes.contains(&row_index),
+        if self.row_indexes.is_empty() {
+            self.lineages.iter().any(|saved| saved.row_index == row_index)
+        } else {
+            self.row_indexes.contains(&row_index)
         }
     }
 
@@ -163,8 +164,12 @@ impl Book {
     pub(crate) fn finish_touched(&mut self) {
         if !self.derived.touched.lineages.is_empty() || !self.derived.touched.closed.is_empty() {
             let mut touched = std::mem::take(&mut self.derived.touched);
-            touched.lineages.iter().for_each(|saved| self.finish_lineage(saved));
-            touched.closed.iter().for_each(|(row_index, before)| self.finish_closed(*row_index, before));
+            for saved in &touched.lineages {
+                self.finish_lineage(saved);
+            }
+            for (row_index, before) in &touched.closed {
+                self.finish_closed(*row_index, before);
+            }
             touched.clear();
             self.derived.touched = touched;
         }

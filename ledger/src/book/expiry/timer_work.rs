@@ -64,9 +64,10 @@ impl Book {
         let new_rows = std::mem::take(&mut self.derived.new_rows);
         // Since `PACED_ENTRIES`, the timers and lineages that were handled at the beginning of the entry count toward
         // this work.
-        let (served, checked) = match self.header.rules_version >= PACED_ENTRIES {
-            true => (self.timer_work_limits().timers, self.derived.work.checked),
-            false => (0, 0),
+        let (served, checked) = if self.header.rules_version >= PACED_ENTRIES {
+            (self.timer_work_limits().timers, self.derived.work.checked)
+        } else {
+            (0, 0)
         };
         if self.derived.work.left_reservations {
             // Each new reservation may need two timers: one to expire, and one to be forgotten.
@@ -82,9 +83,10 @@ impl Book {
     /// The [cost](crate::Command::cost) up to which the leader fills the next entry. A command takes longer if its rows are not in the
     /// processor's cache, and if the entry must drop a lineage for each new one. The result never changes what an entry does.
     pub fn entry_cost_max(&self) -> usize {
-        match self.lineages.len() > SMALL_BOOK_LINEAGES_MAX || self.derived.work.left_lineages {
-            true => SHORT_ENTRY_COST_MAX,
-            false => ENTRY_COST_MAX,
+        if self.lineages.len() > SMALL_BOOK_LINEAGES_MAX || self.derived.work.left_lineages {
+            SHORT_ENTRY_COST_MAX
+        } else {
+            ENTRY_COST_MAX
         }
     }
 

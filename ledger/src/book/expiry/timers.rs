@@ -224,16 +224,17 @@ mod tests {
     #[test]
     fn timers_in_order_need_little_memory_and_leave_room_for_others() {
         let mut timers = Timers::default();
-        (0..100_000)
-            .for_each(|row_index| timers.schedule(5, 2 * row_index, 2 * row_index, |row_index| row_index));
+        for row_index in 0..100_000 {
+            timers.schedule(5, 2 * row_index, 2 * row_index, |row_index| row_index);
+        }
         let chunks = timers.instants[&5].later.len();
         assert!(chunks <= 100_000 / CHUNK_LEFT, "{chunks}");
         let capacities =
             |timers: &Timers<u32>| Vec::from_iter(timers.instants[&5].later.values().map(Vec::capacity));
         let before = capacities(&timers);
-        (1..200_000)
-            .step_by(1_000)
-            .for_each(|row_index| timers.schedule(5, row_index, row_index, |row_index| row_index));
+        for row_index in (1..200_000).step_by(1_000) {
+            timers.schedule(5, row_index, row_index, |row_index| row_index);
+        }
         assert_eq!(capacities(&timers), before, "no chunk was split or moved");
     }
 }

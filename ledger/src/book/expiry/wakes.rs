@@ -132,7 +132,9 @@ impl Book {
         let row_indexes =
             self.lineages.iter().filter(|(_, row)| row.may_wake()).map(|(row_index, _)| row_index);
         let row_indexes: Vec<u32> = row_indexes.collect();
-        row_indexes.into_iter().for_each(|row_index| self.schedule_wake(row_index));
+        for row_index in row_indexes {
+            self.schedule_wake(row_index);
+        }
     }
 
     /// Touches the lineages whose wake is due, a bounded number of them, in the order of (time, row index).

@@ -86,7 +86,8 @@ impl SetByCommands {
             .tenant
             .as_ref()
             .and_then(|tenant| self.0.tenants.active_version(tenant)?.record.as_deref());
-        let amount = self.0.amounts.find_for_lineage(&subject).active_at(u64::MAX).filter(|_| !by_record);
+        let amount =
+            if by_record { None } else { self.0.amounts.find_for_lineage(&subject).active_at(u64::MAX) };
         let in_force = resolve_rule(to, limit, &subject, command_record, amount).amount();
         if in_force != after {
             push_or_count(

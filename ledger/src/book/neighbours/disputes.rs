@@ -148,11 +148,10 @@ impl Book {
         // Adds to the reservation's own dispute if it has one. Otherwise, if the tenant has too many disputes, adds to
         // the sum on the same accounts. If neither exists, a new dispute begins.
         let existing = self.take_dispute(row.id).or_else(|| {
-            let sum = self
-                .derived
-                .disputes
-                .find_summed_dispute(list_dispute_accounts(tenant, &legs))
-                .filter(|_| is_sum)?;
+            if !is_sum {
+                return None;
+            }
+            let sum = self.derived.disputes.find_summed_dispute(list_dispute_accounts(tenant, &legs))?;
             self.take_dispute(sum)
         });
         let mut dispute = existing.unwrap_or_else(|| Dispute {
@@ -205,10 +204,13 @@ impl Book {
             self.disputed_account(leg).columns.voided.increase(leg.amount);
         }
         // The reservation has a leg on these accounts too, so none of them is archived.
-        dispute.legs.extract_if(.., |leg| leg.amount == 0).for_each(|leg| self.forget_leg(&leg.make_leg()));
-        match dispute.legs.is_empty() {
-            true => self.push_dispute_event(&before, DisputeStep::Voided, None, ""),
-            false => self.put_dispute(dispute),
+        for leg in dispute.legs.extract_if(.., |leg| leg.amount == 0) {
+            self.forget_leg(&leg.make_leg());
+        }
+        if dispute.legs.is_empty() {
+            self.push_dispute_event(&before, DisputeStep::Voided, None, "");
+        } else {
+            self.put_dispute(dispute);
         }
     }
 
@@ -220,10 +222,9 @@ impl Book {
         reason: &str,
     ) {
         let mut amounts = Amounts::NONE;
-        dispute
-            .legs
-            .iter()
-            .for_each(|leg| keep_largest_debt(&mut amounts, self.lineages.get(leg.lineage).unit, leg.amount));
+        for leg in &dispute.legs {
+            keep_largest_debt(&mut amounts, self.lineages.get(leg.lineage).unit, leg.amount);
+        }
         let Dispute { id, tenant, user, route, .. } = dispute.clone();
         let actor = actor.cloned();
         let reason = reason.to_owned();
@@ -242,7 +243,9 @@ impl Book {
     /// Compares the index with that of all rows.
     pub(crate) fn are_disputes_indexed(&self) -> bool {
         let mut fresh = DisputeIndex::default();
-        self.disputes.values().for_each(|row| fresh.count(&self.lineages, row, CountChange::Added));
+        for row in self.disputes.values() {
+            fresh.count(&self.lineages, row, CountChange::Added);
+        }
         fresh == self.derived.disputes
     }
 

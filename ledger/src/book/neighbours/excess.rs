@@ -44,7 +44,10 @@ impl Book {
     fn find_route_for_maximums(&self, row: &BookReservation) -> Option<&Route> {
         let is_operators =
             row.extras.as_ref().is_some_and(|extras| extras.reported && extras.resolved_by.is_some());
-        self.find_admitted_route(row).filter(|_| !is_operators && row.hold.named.upstream().is_none())
+        if is_operators || row.hold.named.upstream().is_some() {
+            return None;
+        }
+        self.find_admitted_route(row)
     }
 
     /// The breach that booking `actual` would be. The lineages must be touched. `before`: the usage that a correction replaces.
@@ -87,9 +90,10 @@ impl Book {
     pub(crate) fn find_excess(&self, row: &BookReservation, actual: &Amounts, booked: &Amounts) -> Excess {
         let is_over = actual.iter().any(|(unit, used)| used > booked.get(unit).unwrap_or(0));
         // The shadow lane refuses nobody, so nobody needs protection there.
-        match is_over && self.header.rules_version >= NEIGHBOURS && row.lane() == Lane::Enforced {
-            true => self.excess_of_overrun(row, actual, booked),
-            false => Excess::NONE,
+        if is_over && self.header.rules_version >= NEIGHBOURS && row.lane() == Lane::Enforced {
+            self.excess_of_overrun(row, actual, booked)
+        } else {
+            Excess::NONE
         }
     }
 

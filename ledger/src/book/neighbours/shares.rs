@@ -81,7 +81,9 @@ impl Shares {
     /// Loads a tenant's numbers into the processor's cache.
     #[inline]
     pub(crate) fn prefetch(&self, tenant: &TenantId) {
-        self.tenants.iter_hash(hash_tenant(Some(tenant))).take(1).for_each(prefetch);
+        if let Some(counts) = self.tenants.iter_hash(hash_tenant(Some(tenant))).next() {
+            prefetch(counts);
+        }
     }
 
     pub(crate) fn count(&mut self, tenant: Option<&TenantId>, kept: RowKind, counted: CountChange) {
@@ -164,13 +166,12 @@ impl Book {
         if used >= most {
             return Err(Refusal::Overloaded { ceiling });
         }
-        match self
-            .tenant_share(used, most)
-            .is_some_and(|share| self.derived.shares.row_count(tenant, kept) >= share)
+        if let Some(share) = self.tenant_share(used, most)
+            && self.derived.shares.row_count(tenant, kept) >= share
         {
-            true => Err(Refusal::OverShare { ceiling }),
-            false => Ok(()),
+            return Err(Refusal::OverShare { ceiling });
         }
+        Ok(())
     }
 
     /// The most that one tenant may have of a ceiling of `most`, of which `used` is used. `None`: no share binds.
@@ -187,13 +188,13 @@ impl Book {
         let older = self.events.iter().nth_back(NEWER_EVENTS);
         let is_flood =
             older.is_some_and(|older| older.at_ms.saturating_add(EVENTS_KEPT_MS_MIN) > self.header.clock_ms);
-        let share = self.tenant_share(self.events.len(), EVENTS_KEPT_MAX).filter(|_| is_flood);
-        match share
-            .is_some_and(|share| self.derived.shares.row_count(Some(tenant), RowKind::NewerEvent) >= share)
+        if is_flood
+            && let Some(share) = self.tenant_share(self.events.len(), EVENTS_KEPT_MAX)
+            && self.derived.shares.row_count(Some(tenant), RowKind::NewerEvent) >= share
         {
-            true => Err(Refusal::OverShare { ceiling: "events" }),
-            false => Ok(()),
+            return Err(Refusal::OverShare { ceiling: "events" });
         }
+        Ok(())
     }
 
     /// Every ceiling past which the book refuses something or keeps less, with its use.
@@ -229,21 +230,27 @@ impl Book {
     /// Compares the numbers with those of all rows.
     pub(crate) fn are_shares_right(&self) -> bool {
         let mut fresh = Shares::default();
-        self.reservations.iter().for_each(|(_, row)| fresh.count_reservation(&row, CountChange::Added));
+        for (_, row) in self.reservations.iter() {
+            fresh.count_reservation(&row, CountChange::Added);
+        }
         let mut count =
             |tenant: Option<&TenantId>, kept: RowKind| fresh.count(tenant, kept, CountChange::Added);
-        self.tombstones.iter().for_each(|(_, row)| count(row.tenant.as_ref(), RowKind::Reservation));
+        for (_, row) in self.tombstones.iter() {
+            count(row.tenant.as_ref(), RowKind::Reservation);
+        }
         let closed = self.closed.iter().filter_map(|(_, closed)| self.lineages.find(closed.lineage));
         for row in self.lineages.iter().map(|(_, row)| row).chain(closed) {
             count(row.key.tenant.as_ref(), RowKind::from_account_lane(row.key.lane));
         }
-        self.events
-            .iter()
-            .rev()
-            .take(NEWER_EVENTS)
-            .for_each(|event| count(event.kind.tenant(), RowKind::NewerEvent));
-        self.freezes.values().for_each(|freeze| count(Some(&freeze.scope.tenant), RowKind::Freeze));
-        self.disputes.values().for_each(|dispute| count(Some(&dispute.tenant), RowKind::Dispute));
+        for event in self.events.iter().rev().take(NEWER_EVENTS) {
+            count(event.kind.tenant(), RowKind::NewerEvent);
+        }
+        for freeze in self.freezes.values() {
+            count(Some(&freeze.scope.tenant), RowKind::Freeze);
+        }
+        for dispute in self.disputes.values() {
+            count(Some(&dispute.tenant), RowKind::Dispute);
+        }
         let kept = &self.derived.shares;
         let is_kept = |of: &(Option<TenantId>, RowCounts)| {
             kept.tenants.find(hash_tenant(of.0.as_ref()), |known| known == of).is_some()

@@ -52,7 +52,9 @@ pub(crate) fn write_amount(version: &AmountVersion, out: &mut RowBytes) {
     write_key(subject, out);
     out.put_words([*generation, *set_at_ms]);
     out.put_text(actor.as_str());
-    amount.iter().for_each(|amount| write_override(amount, out));
+    if let Some(amount) = amount {
+        write_override(amount, out);
+    }
 }
 
 /// The versions of each amount.

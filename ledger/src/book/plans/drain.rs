@@ -20,9 +20,9 @@ impl Drain {
         match row.state {
             State::Reserved => {
                 self.reserved.decrease(1);
-                row.reserved
-                    .iter()
-                    .for_each(|(unit, amount)| self.held[unit as usize].decrease(u128::from(amount)));
+                for (unit, amount) in row.reserved.iter() {
+                    self.held[unit as usize].decrease(u128::from(amount));
+                }
             }
             State::Started => {
                 self.started.decrease(1);
@@ -45,7 +45,9 @@ impl Book {
                 drain.reserved.increase(sums.reserved);
                 drain.started.increase(sums.started);
                 drain.usage_unknown.increase(sums.unknown);
-                drain.held.iter_mut().zip(sums.held).for_each(|(held, more)| held.increase(more));
+                for (held, more) in drain.held.iter_mut().zip(sums.held) {
+                    held.increase(more);
+                }
             }
         }
         if drains.is_empty() {
@@ -55,10 +57,9 @@ impl Book {
             self.derived.reservation_timers.due_by(now_ms).take(self.timer_work_limits().timers)
         {
             let row = self.reservations.get(row_index);
-            drains
-                .iter_mut()
-                .filter(|drain| drain.covers(row.generation))
-                .for_each(|drain| drain.count_after_timer(&row));
+            for drain in drains.iter_mut().filter(|drain| drain.covers(row.generation)) {
+                drain.count_after_timer(&row);
+            }
         }
         self.add_debts(&mut drains, now_ms);
         drains
@@ -66,7 +67,9 @@ impl Book {
 
     fn add_debts(&self, drains: &mut [Drain], now_ms: u64) {
         if self.derived.debts.are_many() {
-            drains.iter_mut().for_each(|drain| self.add_sums_of_debts(drain));
+            for drain in drains.iter_mut() {
+                self.add_sums_of_debts(drain);
+            }
             return;
         }
         for row in self.indebted_lineages().filter(|row| row.key.lane == Lane::Enforced) {

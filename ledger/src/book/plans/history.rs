@@ -103,7 +103,9 @@ fn record_settings_for_limit<'a>(
 fn prefetch_records(next: &[TenantVersion]) {
     let record = |ahead: usize| next.get(ahead)?.record.as_deref();
     // A record is loaded 8 steps ahead. Its overrides are reached through it, so they are loaded 4 steps ahead.
-    record(8).into_iter().for_each(prefetch);
+    if let Some(record) = record(8) {
+        prefetch(record);
+    }
     if let Some((limit, amount)) = record(4).and_then(|record| record.overrides.iter().next()) {
         prefetch(limit);
         prefetch(amount);
@@ -175,9 +177,10 @@ impl Generations {
 
             count("generation");
             last_generation = generation;
-            let update = match are_terms_same {
-                true => TermsUpdate::Same,
-                false => TermsUpdate::Terms(self.plans[..plans_passed].last().and_then(|active_plan| {
+            let update = if are_terms_same {
+                TermsUpdate::Same
+            } else {
+                TermsUpdate::Terms(self.plans[..plans_passed].last().and_then(|active_plan| {
                     let command_record =
                         versions[..records_passed].last().and_then(|version| version.record.as_deref());
                     resolve_terms(
@@ -187,7 +190,7 @@ impl Generations {
                         command_record,
                         amounts.active_at(generation),
                     )
-                })),
+                }))
             };
             step(&Change { generation, at_ms, update })?;
         }

@@ -153,7 +153,10 @@ impl Book {
 
 /// The loss that a lineage belongs to.
 fn find_loss_mut<'a>(key: &LineageId, plan: &Plan, losses: &'a mut Losses) -> Option<&'a mut LimitLoss> {
-    let loss = losses.get_mut(&key.limit).filter(|_| key.lane == Lane::Enforced)?;
+    if key.lane != Lane::Enforced {
+        return None;
+    }
+    let loss = losses.get_mut(&key.limit)?;
     // If only the limit's scope changes, some lineages may still fit it.
     let stays = loss.change == LossyChange::Rescoped
         && plan.limit(&key.limit).is_some_and(|limit| has_matching_scope(limit, key));

@@ -95,9 +95,10 @@ impl Book {
                 IdRow::Tombstone(_) => Err(Refusal::WrongState { state: State::Released }),
                 IdRow::Reservation(row_index) => {
                     let row = self.reservations.get(row_index);
-                    match row.request_digest == labels.named.digest_with(reserve.request_digest) {
-                        true => Ok(None),
-                        false => Err(Refusal::Conflict { state: row.state_at(now_ms) }),
+                    if row.request_digest == labels.named.digest_with(reserve.request_digest) {
+                        Ok(None)
+                    } else {
+                        Err(Refusal::Conflict { state: row.state_at(now_ms) })
                     }
                 }
             };
@@ -133,7 +134,9 @@ impl Book {
         let mut projected = self.project_path(plan, &path, request, now_ms)?;
         if sent.options.full_rate {
             let amounts = amounts_at_full_rate(request, projected.iter().map(|balance| &balance.lineage));
-            projected.iter_mut().for_each(|balance| balance.amount = amounts.get(balance.lineage.unit));
+            for balance in projected.iter_mut() {
+                balance.amount = amounts.get(balance.lineage.unit);
+            }
         }
         Ok(Some((path, projected)))
     }

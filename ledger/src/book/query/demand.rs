@@ -40,8 +40,10 @@ impl Book {
     /// `None` if no line matters: the book knows the reserve, refuses it for good, or has no such limit for it.
     pub fn demand(&self, command: &Command, at_ms: u64) -> Option<Demand> {
         let active = self.generations.plan().filter(|active| !active.extension.limits.is_empty())?;
-        let sent = SentReserve::from_command(command)
-            .filter(|sent| self.find_by_id_or_key(sent.reserve).is_none())?;
+        let sent = SentReserve::from_command(command)?;
+        if self.find_by_id_or_key(sent.reserve).is_some() {
+            return None;
+        }
         let request = &sent.reserve.request;
         let now_ms = at_ms.max(self.header.clock_ms);
         let (path, projected) = self.project_new_reserve(sent, now_ms).ok()??;
@@ -60,9 +62,10 @@ impl Book {
             if is_short && (wait_max_ms.is_none() || attainable < projection.amount.unwrap_or(0).max(1)) {
                 return None;
             }
-            let Some(wait_max_ms) = wait_max_ms.filter(|_| is_short || projection.amount.is_some()) else {
+            let Some(wait_max_ms) = wait_max_ms else { continue };
+            if !is_short && projection.amount.is_none() {
                 continue;
-            };
+            }
             let signed = |amount: u128| i128::try_from(amount).unwrap_or(i128::MAX);
             let refusal = self.judge_projected(&path, std::slice::from_ref(projection), now_ms).err();
             balances.push(BalanceDemand {

@@ -270,7 +270,10 @@ impl Book {
     /// Whether a freeze covers some of the requests that the lineage counts, even if only on one route or for one model.
     /// A freeze with a label counts only for lineages with that label.
     fn is_frozen(&self, key: &LineageId) -> bool {
-        let Some(tenant) = key.tenant.as_ref().filter(|_| !self.freezes.is_empty()) else { return false };
+        if self.freezes.is_empty() {
+            return false;
+        }
+        let Some(tenant) = key.tenant.as_ref() else { return false };
         // A route, model or region matches unless the freeze and the lineage name different ones.
         let is_compatible = |name: &str, frozen: Option<&str>| {
             frozen.zip(key.dimensions.get(name)).is_none_or(|(frozen, own)| frozen == own)

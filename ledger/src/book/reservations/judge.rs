@@ -86,9 +86,10 @@ pub(crate) fn judge<'a>(
 }
 
 pub(crate) fn build_refusal(lineage: &Lineage, rejection: Rejection) -> Refusal {
-    match lineage.key.has_labels() {
-        true => Refusal::RejectedFor { rejection, lineage: std::sync::Arc::clone(&lineage.key) },
-        false => Refusal::Rejected(rejection),
+    if lineage.key.has_labels() {
+        Refusal::RejectedFor { rejection, lineage: std::sync::Arc::clone(&lineage.key) }
+    } else {
+        Refusal::Rejected(rejection)
     }
 }
 

@@ -380,14 +380,13 @@ impl Packed {
 
         // The extras come from the flags if they were packed.
         let rare = self.rare.as_deref();
-        let extras = match has(EXTRAS) {
-            true => {
-                let estimate = has(ESTIMATED).then(Estimate::default);
-                let by_gateway = has(BY_GATEWAY);
-                let reported = has(REPORTED);
-                Some(Arc::new(Extras { key, estimate, by_gateway, reported, ..Extras::default() }))
-            }
-            false => rare.and_then(|rare| rare.extras.clone()),
+        let extras = if has(EXTRAS) {
+            let estimate = has(ESTIMATED).then(Estimate::default);
+            let by_gateway = has(BY_GATEWAY);
+            let reported = has(REPORTED);
+            Some(Arc::new(Extras { key, estimate, by_gateway, reported, ..Extras::default() }))
+        } else {
+            rare.and_then(|rare| rare.extras.clone())
         };
         BookReservation {
             id,

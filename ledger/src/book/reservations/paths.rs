@@ -103,9 +103,10 @@ impl Path {
             limits.map(|(index, limit)| PathLeg { limit: index, found: None, unit: limit.unit }).collect();
         let model = request.model.clone();
         let region = request.region.clone();
-        let dimensions = match legs.iter().any(|leg| plan.limits[leg.limit].has_dimensions()) {
-            true => join_dimensions(Some(&subject.route), model.as_ref(), region.as_ref(), &labels),
-            false => Labels::NONE,
+        let dimensions = if legs.iter().any(|leg| plan.limits[leg.limit].has_dimensions()) {
+            join_dimensions(Some(&subject.route), model.as_ref(), region.as_ref(), &labels)
+        } else {
+            Labels::NONE
         };
         let requested_route = request.route.clone();
         let sent = sent.clone();

@@ -59,9 +59,10 @@ pub(crate) struct BookReservation<H = Arc<Hold>> {
 /// be the same.
 pub(crate) fn can_share(hold: &Hold, in_shadow: bool, legs: &[Leg]) -> bool {
     let account = |leg: &Leg| (leg.lineage, leg.account);
-    match in_shadow {
-        true => hold.indexed_legs.as_slice() == legs,
-        false => hold.indexed_legs.iter().map(account).eq(legs.iter().map(account)),
+    if in_shadow {
+        hold.indexed_legs.as_slice() == legs
+    } else {
+        hold.indexed_legs.iter().map(account).eq(legs.iter().map(account))
     }
 }
 
@@ -69,7 +70,9 @@ impl<H: Deref<Target = Hold>> BookReservation<H> {
     #[inline]
     pub(crate) fn legs(&self) -> Legs {
         let mut legs = Legs::new();
-        self.each_leg().for_each(|leg| legs.push(leg));
+        for leg in self.each_leg() {
+            legs.push(leg);
+        }
         legs
     }
 

@@ -34,9 +34,9 @@ impl GenerationSums {
         self.need_terms.increase(u64::from(row.needs_terms()));
         if let Some(count) = self.counter_mut(row.state) {
             count.increase(1);
-            row.held()
-                .iter()
-                .for_each(|(unit, amount)| self.held[unit as usize].increase(u128::from(amount)));
+            for (unit, amount) in row.held().iter() {
+                self.held[unit as usize].increase(u128::from(amount));
+            }
         }
     }
 
@@ -44,9 +44,9 @@ impl GenerationSums {
         self.need_terms.decrease(u64::from(row.needs_terms()));
         if let Some(count) = self.counter_mut(row.state) {
             count.decrease(1);
-            row.held()
-                .iter()
-                .for_each(|(unit, amount)| self.held[unit as usize].decrease(u128::from(amount)));
+            for (unit, amount) in row.held().iter() {
+                self.held[unit as usize].decrease(u128::from(amount));
+            }
         }
     }
 
@@ -221,8 +221,10 @@ impl Book {
             lineages.map(|(row_index, row)| (row_index, fresh.add_lineage(&row.key, row.unit))).collect();
         for (_, row) in self.reservations.iter() {
             fresh.add_reservation(&row);
-            for leg in row.held_legs().iter().filter(|_| row.ended.is_none()) {
-                fresh.hold(tags.get(&leg.lineage).copied()?, leg.amount);
+            if row.ended.is_none() {
+                for leg in row.held_legs().iter() {
+                    fresh.hold(tags.get(&leg.lineage).copied()?, leg.amount);
+                }
             }
         }
         let kept = self.derived.sums.to_comparable();

@@ -103,11 +103,10 @@ impl Book {
 
     /// When the next timer of a reservation with unknown usage is due, ms.
     pub(crate) fn next_unknown_ms(&self) -> Option<u64> {
-        self.derived
-            .unknown_due
-            .first()
-            .filter(|_| self.header.rules_version >= NEIGHBOURS)
-            .map(|(due_ms, _)| *due_ms)
+        if self.header.rules_version < NEIGHBOURS {
+            return None;
+        }
+        self.derived.unknown_due.first().map(|(due_ms, _)| *due_ms)
     }
 
     /// Runs the due timers of unknown usage, up to the maximum for one log entry.
@@ -121,9 +120,10 @@ impl Book {
                 panic!("unknown usage is due without a reservation")
             };
             let row = self.reservations.get(row_index);
-            let served = match self.settle_as_held_ms(&row).is_some_and(|due_ms| due_ms <= now_ms) {
-                true => self.settle_as_held(row_index, row),
-                false => self.return_slots(row_index, row),
+            let served = if self.settle_as_held_ms(&row).is_some_and(|due_ms| due_ms <= now_ms) {
+                self.settle_as_held(row_index, row)
+            } else {
+                self.return_slots(row_index, row)
             };
             self.finish_touched();
             if served.is_err() {

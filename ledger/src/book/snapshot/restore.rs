@@ -58,10 +58,13 @@ impl BookRestorer {
             Record::Tenant(version) => self.add_tenant(version),
             Record::TenantLabels(row) => self.add_tenant_labels(row),
             Record::Amount(version) => self.add_amount(version),
-            Record::Value(row_index, row) => match self.book.restore_value(row_index, row) {
-                true => Ok(()),
-                false => Err(RestoreError::Duplicate(format!("the value in slot {row_index}"))),
-            },
+            Record::Value(row_index, row) => {
+                if self.book.restore_value(row_index, row) {
+                    Ok(())
+                } else {
+                    Err(RestoreError::Duplicate(format!("the value in slot {row_index}")))
+                }
+            }
             Record::Calendar(row) => self.add_calendar(row),
             Record::Lineage(row_index, row) => self.add_lineage(row_index, *row),
             Record::ClosedAccount(row_index, row) => self.add_closed(row_index, *row),
@@ -212,10 +215,12 @@ impl BookRestorer {
         let lane = if row.shadow.is_some() { Lane::Shadow } else { Lane::Enforced };
         let hold = book.find_or_make_hold(&row.subject, &row.labels, row.named.clone(), lane, &row.legs);
         let row = BookReservation::from_record(row, hold);
-        for leg in row.held_legs().iter().filter(|_| row.ended.is_none()) {
-            book.derived.tally.held_by_legs[book.lineages.get(leg.lineage).unit as usize]
-                .increase(u128::from(leg.amount));
-            book.derived.sums.hold(book.lineages.tag(leg.lineage), leg.amount);
+        if row.ended.is_none() {
+            for leg in row.held_legs().iter() {
+                book.derived.tally.held_by_legs[book.lineages.get(leg.lineage).unit as usize]
+                    .increase(u128::from(leg.amount));
+                book.derived.sums.hold(book.lineages.tag(leg.lineage), leg.amount);
+            }
         }
         book.derived.tally.increment(row.state);
         book.derived.shares.count_reservation(&row, CountChange::Added);
@@ -296,10 +301,10 @@ impl BookRestorer {
 
     fn add_adjustment(&mut self, row: AdjustmentRow) -> Result<(), RestoreError> {
         let id = row.receipt.command.id;
-        match self.book.insert_adjustment(row) {
-            true => Ok(()),
-            false => Err(RestoreError::Duplicate(format!("adjustment {id}"))),
+        if !self.book.insert_adjustment(row) {
+            return Err(RestoreError::Duplicate(format!("adjustment {id}")));
         }
+        Ok(())
     }
 
     fn add_webhook(&mut self, row: WebhookRow) -> Result<(), RestoreError> {
@@ -370,10 +375,10 @@ impl BookRestorer {
     }
 
     fn add_retired(&mut self, row: RetiredMember) -> Result<(), RestoreError> {
-        match self.book.insert_retired_member(row) {
-            true => Ok(()),
-            false => Err(RestoreError::Duplicate(format!("removed member {}", row.node_id))),
+        if !self.book.insert_retired_member(row) {
+            return Err(RestoreError::Duplicate(format!("removed member {}", row.node_id)));
         }
+        Ok(())
     }
 
     fn finish(self, header: Header, found: u64) -> Result<Book, RestoreError> {

@@ -83,7 +83,9 @@ impl RowBytes {
         let any = values.iter().fold(0, |any, value| any | value) != 0;
         self.put_u8(u8::from(any));
         if any {
-            values.into_iter().for_each(|value| self.put_u128(value));
+            for value in values {
+                self.put_u128(value);
+            }
         }
     }
 

@@ -82,8 +82,11 @@ mod tests {
             [|_| NOW_MS, |n| NOW_MS + n, |n| NOW_MS - 97 * n, |n| NOW_MS + n * SPANS * SPAN_MS];
         for time_ms in times {
             let id = |location: u32| ReservationId::from_parts(time_ms(location.into()), location.into());
-            let (mut index, locations) = (IdIndex::default(), 0..SPAN_IDS_MAX as u32 + 500);
-            locations.clone().for_each(|location| index.insert(id(location), location));
+            let mut index = IdIndex::default();
+            let locations = 0..SPAN_IDS_MAX as u32 + 500;
+            for location in locations.clone() {
+                index.insert(id(location), location);
+            }
             assert!(index.spans.get(0).is_some_and(|table| table.len() <= SPAN_IDS_MAX));
             for location in locations {
                 assert_eq!(index.find(id(location), |known| known == location), Some(location));

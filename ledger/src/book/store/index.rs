@@ -147,10 +147,12 @@ mod tests {
         let hash = |row_index: u32| hash_pair(7, row_index / 2);
         let mut index = Index::default();
         let rows = LIST_MAX as u32;
-        (0..rows).for_each(|row_index| index.insert(hash(row_index), row_index));
-        (0..rows)
-            .filter(|row_index| row_index % 3 > 0)
-            .for_each(|row_index| index.remove(hash(row_index), row_index));
+        for row_index in 0..rows {
+            index.insert(hash(row_index), row_index);
+        }
+        for row_index in (0..rows).filter(|row_index| row_index % 3 > 0) {
+            index.remove(hash(row_index), row_index);
+        }
         for row_index in 0..rows {
             let expected = (row_index % 3 == 0).then_some(row_index);
             assert_eq!(index.find(hash(row_index), |known| known == row_index), expected);
@@ -163,10 +165,12 @@ mod tests {
         let hash = |row_index: u32| hash_pair(7, row_index / 2);
         let mut index = Index::default();
         assert_eq!(index.find(hash(0), |_| true), None);
-        (0..200_000).for_each(|row_index| index.insert(hash(row_index), row_index));
-        (0..200_000)
-            .filter(|row_index| row_index % 3 > 0)
-            .for_each(|row_index| index.remove(hash(row_index), row_index));
+        for row_index in 0..200_000 {
+            index.insert(hash(row_index), row_index);
+        }
+        for row_index in (0..200_000).filter(|row_index| row_index % 3 > 0) {
+            index.remove(hash(row_index), row_index);
+        }
         for row_index in 0..200_000 {
             let expected = (row_index % 3 == 0).then_some(row_index);
             assert_eq!(index.find(hash(row_index), |known| known == row_index), expected);

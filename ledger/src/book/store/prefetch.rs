@@ -61,7 +61,9 @@ impl LineagesAhead {
         while let Some((needed_by, row_index)) = self.keys.get(self.keys_loaded)
             && usize::from(*needed_by) < command_index.plus(COMMANDS_AHEAD)
         {
-            lineages.find(*row_index).into_iter().for_each(|row| prefetch_shared(&row.key));
+            if let Some(row) = lineages.find(*row_index) {
+                prefetch_shared(&row.key);
+            }
             self.keys_loaded.increase(1);
         }
     }
@@ -101,16 +103,25 @@ impl Book {
             return;
         }
         let firsts = self.prefetch_first_rows(commands);
-        firsts.iter().filter_map(|(_, first)| first.hold()).for_each(prefetch_shared);
+        for hold in firsts.iter().filter_map(|(_, first)| first.hold()) {
+            prefetch_shared(hold);
+        }
         for &(command_index, first) in &firsts {
             if let Some(hold) = first.hold() {
                 prefetch(hold.subject.as_ref());
                 prefetch(&*hold.legs);
             }
-            let mut list = |row_index: u32| ahead.row_indexes.push((command_index, row_index));
             match first {
-                FirstRow::Path(path) => path.legs.iter().filter_map(PathLeg::row_index).for_each(list),
-                FirstRow::ToEnd(row) => row.hold().indexed_legs.iter().for_each(|leg| list(leg.lineage)),
+                FirstRow::Path(path) => {
+                    for row_index in path.legs.iter().filter_map(PathLeg::row_index) {
+                        ahead.row_indexes.push((command_index, row_index));
+                    }
+                }
+                FirstRow::ToEnd(row) => {
+                    for leg in &row.hold().indexed_legs {
+                        ahead.row_indexes.push((command_index, leg.lineage));
+                    }
+                }
                 FirstRow::ToStart(_) => {}
             }
         }
@@ -144,21 +155,26 @@ impl Book {
     pub(crate) fn prefetch_reservations(&self, row_indexes: &[u32]) {
         let rows: PerCommand<&Packed> =
             row_indexes.iter().filter_map(|row_index| self.reservations.prefetch(*row_index)).collect();
-        rows.iter().for_each(|row| prefetch_shared(row.hold()));
+        for row in &rows {
+            prefetch_shared(row.hold());
+        }
         for hold in rows.iter().map(|row| row.hold()) {
             prefetch_shared(&hold.subject);
             prefetch(&*hold.legs);
-            hold.indexed_legs.iter().for_each(|leg| self.lineages.prefetch(leg.lineage));
+            for leg in &hold.indexed_legs {
+                self.lineages.prefetch(leg.lineage);
+            }
         }
     }
 
     /// Loads lineages with their keys.
     pub(crate) fn prefetch_lineages(&self, row_indexes: &[u32]) {
-        row_indexes.iter().for_each(|row_index| self.lineages.prefetch(*row_index));
-        row_indexes
-            .iter()
-            .filter_map(|row_index| self.lineages.find(*row_index))
-            .for_each(|row| prefetch_shared(&row.key));
+        for row_index in row_indexes {
+            self.lineages.prefetch(*row_index);
+        }
+        for row in row_indexes.iter().filter_map(|row_index| self.lineages.find(*row_index)) {
+            prefetch_shared(&row.key);
+        }
     }
 
     /// Loads the path or the reservation of each command. Returns them with the indexes of their commands.
@@ -212,7 +228,9 @@ impl Book {
         let Some(published) = self.plan() else { return };
         let replaced: PerCommand<&Path> =
             requests.iter().filter_map(|(_, hash)| self.derived.paths.guess_next_evicted(*hash)).collect();
-        replaced.iter().for_each(|path| prefetch(*path));
+        for path in &replaced {
+            prefetch(*path);
+        }
         // Only limits that are keyed by tenant and user alone: the keys of other lineages are not known without the
         // path.
         let has_simple_key = |limit: &&Limit| limit.scope.level > Level::Global && !limit.has_dimensions();
@@ -225,7 +243,9 @@ impl Book {
         }
         for path in replaced {
             prefetch_shared(&path.subject);
-            path.last.iter().for_each(prefetch_shared);
+            if let Some(hold) = &path.last {
+                prefetch_shared(hold);
+            }
         }
         self.prefetch_lineages(&row_indexes);
     }

@@ -374,7 +374,9 @@ mod tests {
             table.waiting.len()
         };
         let write_all = |table: &mut Table<Number, 4>| {
-            row_indexes.iter().for_each(|row_index| table.get_mut(*row_index).0 += 1);
+            for row_index in &row_indexes {
+                table.get_mut(*row_index).0 += 1;
+            }
             end_entry(table)
         };
         let full = WAITING_MAX - WAITING_HASHED_PER_ENTRY;

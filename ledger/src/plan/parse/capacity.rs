@@ -64,7 +64,7 @@ pub(super) fn check_upstream_limit(fields: &Fields<'_>, problems: &mut Problems,
         ("ladder", limit.ladder.is_some(), "must be left out"),
         ("overdraft_max", true, "must be left out"),
     ] {
-        if let Some(node) = fields.get(key).filter(|_| is_wrong) {
+        if is_wrong && let Some(node) = fields.get(key) {
             node.complain(problems, format!("{problem}, since the limit has match.upstream"));
         }
     }

@@ -108,11 +108,10 @@ fn read_scope(
     problems: &mut Problems,
     declared: &DeclaredLabels,
 ) -> Option<(Scope, Vec<String>)> {
-    let wanted = match declared.is_empty() {
-        true => "global, tenant or tenant+user, with any of +route, +model, +region",
-        false => {
-            "global, tenant, tenant+user or a label from the tenant, with any of +route, +model, +region and +LABEL"
-        }
+    let wanted = if declared.is_empty() {
+        "global, tenant or tenant+user, with any of +route, +model, +region"
+    } else {
+        "global, tenant, tenant+user or a label from the tenant, with any of +route, +model, +region and +LABEL"
     };
     let (text, _) = node.scalar(problems, wanted)?;
     let mut scope = Scope::default();

@@ -216,10 +216,8 @@ fn read_classes(
 ) -> [Option<u64>; CLASSES] {
     let mut named = [None; CLASSES];
     for (at, (class, key)) in named.iter_mut().zip(KEYS).enumerate() {
-        let node = match at < FIRST_CLASSES {
-            true => fields.get(key),
-            false => fields.get_since(problems, key, PRICE_CLASSES),
-        };
+        let node =
+            if at < FIRST_CLASSES { fields.get(key) } else { fields.get_since(problems, key, PRICE_CLASSES) };
         *class = node.and_then(|node| read_amount(node, problems, Unit::Micros, currency));
     }
     named

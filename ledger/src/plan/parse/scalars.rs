@@ -157,7 +157,10 @@ pub(super) fn parse_duration_ms(text: &str) -> Result<u64, String> {
 fn parse_money(text: &str, currency: Option<&str>) -> Option<Result<u64, String>> {
     let Some((number, code)) = text.split_once(' ') else {
         let is_whole = text.chars().all(|c| c.is_ascii_digit() || "_-".contains(c));
-        let currency = currency.filter(|_| !is_whole)?;
+        if is_whole {
+            return None;
+        }
+        let currency = currency?;
         let shown = shorten(text);
         return Some(Err(format!("is {shown:?}; money is written as 4000 {currency} or 0.25 {currency}")));
     };

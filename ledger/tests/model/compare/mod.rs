@@ -117,12 +117,14 @@ pub fn compare_drains(book: &Book, model: &Model, at_ms: u64) -> Result<(), Stri
                 State::UsageUnknown => open[2] += 1,
                 _ => continue,
             }
-            found
+            for (unit, amount) in found
                 .receipt
                 .reserved
                 .iter()
                 .filter(|(unit, _)| *unit != Unit::Slots || !found.slots_returned)
-                .for_each(|(unit, amount)| held[unit as usize] += i128::from(amount));
+            {
+                held[unit as usize] += i128::from(amount);
+            }
         }
         let mut debts: BTreeMap<LimitId, (u64, i128)> = BTreeMap::new();
         for key in model.keys().into_iter().filter(|key| key.lane == Lane::Enforced) {

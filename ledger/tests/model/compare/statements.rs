@@ -29,7 +29,9 @@ pub fn compare_statements(
             QuerySubject { tenant: Some(&tenant), user: user.as_ref(), labels: &labels },
             at_ms,
         );
-        record.statements.iter().for_each(|statement| draft.add(statement));
+        for statement in &record.statements {
+            draft.add(statement);
+        }
         for of in book.finish_statements(draft).iter().filter(|of| (of.used, of.held) != (0, 0)) {
             let (key, figures) = (Key::from(&*of.lineage), (i128::from(of.used), i128::from(of.held)));
             check_reader(&key, &tenant, user.as_ref())?;

@@ -116,13 +116,11 @@ impl Model {
             let is_new = !self.values.contains_key(&value);
             is_beside_full |= is_new && foreign.len() >= label.values_max;
             is_refused |= own.len() >= label.values_max
-                && match self.book_is_full {
-                    true => !is_surely_live(&value),
-                    false => {
-                        is_new
-                            && own.into_iter().filter(|other| is_surely_live(other)).count()
-                                >= label.values_max
-                    }
+                && if self.book_is_full {
+                    !is_surely_live(&value)
+                } else {
+                    is_new
+                        && own.into_iter().filter(|other| is_surely_live(other)).count() >= label.values_max
                 };
         }
         self.meet([

@@ -62,7 +62,9 @@ impl Model {
             ("reversal: disputed", self.open_ends(known.id).is_disputed),
             ("reversal: forgotten", self.reservation(known.id, 0).is_none()),
         ]);
-        self.disputed.iter_mut().filter(|part| part.id == known.id).for_each(|part| part.is_void = true);
+        for part in self.disputed.iter_mut().filter(|part| part.id == known.id) {
+            part.is_void = true;
+        }
         for (key, epoch, spent) in totals {
             let unit = self.units[&key];
             let had = if earlier.is_empty() { spent } else { spent.min(before.get(unit).unwrap_or(0)) };

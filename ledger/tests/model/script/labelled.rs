@@ -107,9 +107,10 @@ pub fn add_to(document: &str, shape: u64, variant: u8, scale: Scale) -> String {
             continue;
         }
         let rule = rule(kind, &mut kinds, &mut amounts, scale);
-        let matches = match name.contains("picked") {
-            true => format!(", match: {{ {} }}", MATCHES[amounts.random_range(0..MATCHES.len())]),
-            false => String::new(),
+        let matches = if name.contains("picked") {
+            format!(", match: {{ {} }}", MATCHES[amounts.random_range(0..MATCHES.len())])
+        } else {
+            String::new()
         };
         // Some variants no longer key a limit by the run.
         let scope = if amounts.random_ratio(1, 12) { scope.trim_end_matches("+run") } else { scope };

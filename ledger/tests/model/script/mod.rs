@@ -871,9 +871,12 @@ fn scope_of(subject: &Caller, of_user: bool) -> FreezeScope {
 
 /// The plan with further events for each total that resets. They must change no decision.
 fn with_notify(document: &str) -> String {
-    let line = |line: &str| match line.contains("lifetime") {
-        true => line.to_owned(),
-        false => line.replace(" period: {", " ladder: { notify: [10%, 80%, 100%, forecast] }, period: {"),
+    let line = |line: &str| {
+        if line.contains("lifetime") {
+            line.to_owned()
+        } else {
+            line.replace(" period: {", " ladder: { notify: [10%, 80%, 100%, forecast] }, period: {")
+        }
     };
     document.split_inclusive('\n').map(line).collect()
 }

@@ -42,9 +42,10 @@ pub fn document(shape: u64, variant: u8, scale: Scale) -> String {
         }
         let rule = rule(kind, &mut kinds, &mut amounts, scale);
         // Each variant has another match, so holds outlive the match that they were made under.
-        let matches = match name.contains("chosen") {
-            true => format!(", match: {{ {} }}", MATCHES[amounts.random_range(0..MATCHES.len())]),
-            false => String::new(),
+        let matches = if name.contains("chosen") {
+            format!(", match: {{ {} }}", MATCHES[amounts.random_range(0..MATCHES.len())])
+        } else {
+            String::new()
         };
         // Some variants no longer key a limit by the model.
         let scope = if amounts.random_ratio(1, 10) { scope.trim_end_matches("+model") } else { scope };

@@ -49,7 +49,9 @@ impl RefusedCalls {
         if sources.len() >= REFUSED_SOURCES_MAX && !sources.contains_key(&address) {
             sources.retain(|_, source| now.duration_since(source.last) < REFUSED_REMEMBERED);
             let oldest = sources.iter().min_by_key(|(_, source)| source.last).map(|(address, _)| *address);
-            if let Some(oldest) = oldest.filter(|_| sources.len() >= REFUSED_SOURCES_MAX) {
+            if sources.len() >= REFUSED_SOURCES_MAX
+                && let Some(oldest) = oldest
+            {
                 sources.remove(&oldest);
             }
         }

@@ -171,7 +171,7 @@ impl Caller {
         // Keys have labels only from the rules version `NEIGHBOURS` on.
         let has_labels = self.tenant().is_some() && book.rules_version() >= NEIGHBOURS;
         // An open stream may live a moment longer than its secret, so the key is looked up by its name.
-        let id = self.secret.filter(|_| has_labels).and_then(|_| self.name.as_str().parse().ok());
+        let id = if has_labels && self.secret.is_some() { self.name.as_str().parse().ok() } else { None };
         let labels = |id| {
             book.credential(&id)
                 .map_or(Labels::NONE, |row| labels_of_key(book, row, self.spelling))

@@ -181,10 +181,10 @@ impl Caller {
         let Some(is_visible) = is_visible else {
             // A new leader may lack reservations that the previous leader has made.
             let view = *cx.node.watch_leader().borrow_watched();
-            return match view.is_some_and(|view| view.is_me && cx.replica().term() < view.term) {
-                true => Err(Failure::not_leader(None)),
-                false => Ok(None),
-            };
+            if view.is_some_and(|view| view.is_me && cx.replica().term() < view.term) {
+                return Err(Failure::not_leader(None));
+            }
+            return Ok(None);
         };
         if is_visible {
             return Ok(None);
@@ -211,13 +211,13 @@ fn check_name(command: &Command, cx: &Context) -> Result<(), FieldError> {
         _ => return Ok(()),
     };
     let has_person_prefix = cx.access.tokens.is_some() && id.as_str().starts_with(ACTOR_PREFIX);
-    match has_person_prefix && cx.replica().read(|book| book.credential(id).is_none()) {
-        true => Err(FieldError::new(
+    if has_person_prefix && cx.replica().read(|book| book.credential(id).is_none()) {
+        return Err(FieldError::new(
             "id",
             format!("begins with {ACTOR_PREFIX}, as the names of people do; choose another name"),
-        )),
-        false => Ok(()),
+        ));
     }
+    Ok(())
 }
 
 /// Gives another id to a command for the reservation `id`, which the caller may not see, or refuses the command.

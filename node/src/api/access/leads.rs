@@ -88,12 +88,12 @@ impl PersonCheck<'_> {
         })?;
         let rows = self.book.amounts_after(None, Some((&subject.limit, subject.tenant.as_ref())));
         let others = rows.filter(|row| row.amount.is_some() && *row.subject != *subject);
-        match amount.is_some() && others.take(LEAD_ROWS_MAX).count() >= LEAD_ROWS_MAX {
-            true => Err(denied_failure(format!(
+        if amount.is_some() && others.take(LEAD_ROWS_MAX).count() >= LEAD_ROWS_MAX {
+            return Err(denied_failure(format!(
                 "the tenant has {LEAD_ROWS_MAX} amounts of this limit; remove some"
-            ))),
-            false => Ok(()),
+            )));
         }
+        Ok(())
     }
 
     pub(super) fn check_adjustment(&self, subject: &LineageId, what: Adjustment) -> Result<(), Failure> {
@@ -227,14 +227,13 @@ impl PersonCheck<'_> {
                 "a lead can only freeze a user, a key or a run; ask an operator for the whole tenant",
             ));
         }
-        match self.book.freezes().filter(|freeze| freeze.scope.tenant == scope.tenant).count()
-            < FREEZES_PER_TENANT_MAX
-        {
-            true => Ok(()),
-            false => {
-                Err(denied_failure(format!("the tenant has {FREEZES_PER_TENANT_MAX} freezes; lift some")))
-            }
+        let freezes = self.book.freezes().filter(|freeze| freeze.scope.tenant == scope.tenant).count();
+        if freezes >= FREEZES_PER_TENANT_MAX {
+            return Err(denied_failure(format!(
+                "the tenant has {FREEZES_PER_TENANT_MAX} freezes; lift some"
+            )));
         }
+        Ok(())
     }
 
     /// The book knows who has frozen a subject, but not in which role. So a lead lifts only their own freezes.

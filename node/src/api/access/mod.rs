@@ -313,7 +313,7 @@ impl Context {
                 spelling: self.access.spelling,
             });
         }
-        let Some(user) = claim.session.as_ref().filter(|_| self.access.tokens.is_some()) else {
+        let (Some(user), Some(_)) = (&claim.session, &self.access.tokens) else {
             return self.authenticate_secret(&secret);
         };
         let person = self.holder_of_session(user, &secret).ok_or(AuthenticationError::Unknown)?;

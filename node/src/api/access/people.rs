@@ -69,14 +69,15 @@ impl PersonCheck<'_> {
     fn check_key_amounts(&self, key: &SetKey) -> Result<(), Failure> {
         let tenant = key.set.credential.holder.tenant();
         let labels = KeyOptions::default().labels_of(&key.set.id);
-        key.amounts.iter().try_for_each(|(limit, amount)| {
+        for (limit, amount) in &key.amounts {
             let limit = limit.clone();
             let tenant = tenant.cloned();
             let lane = Lane::Enforced;
             let tenant_lineage =
                 LineageKey { limit, tenant, user: None, route: None, model: None, region: None, lane };
-            self.check_amount(&LineageId::new(&tenant_lineage, &labels), Some(*amount))
-        })
+            self.check_amount(&LineageId::new(&tenant_lineage, &labels), Some(*amount))?;
+        }
+        Ok(())
     }
 }
 

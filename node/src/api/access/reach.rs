@@ -152,7 +152,9 @@ impl<'a> Permissions<'a> {
     pub(in crate::api) fn led_tenants(self) -> BTreeSet<&'a TenantId> {
         let Some(Person { leads, .. }) = self.person() else { return BTreeSet::new() };
         let mut led: BTreeSet<_> = leads.tenants.iter().collect();
-        if let Some(published) = self.book.plan().filter(|_| !leads.groups.is_empty()) {
+        if !leads.groups.is_empty()
+            && let Some(published) = self.book.plan()
+        {
             let set = self.book.tenant_labels_after(None).map(|row| &row.tenant);
             led.extend(published.plan.tenant_labels.keys().chain(set).filter(|tenant| self.leads(tenant)));
         }
@@ -196,12 +198,12 @@ impl<'a> Permissions<'a> {
         key_labels: &Labels,
     ) -> Result<Labels, Failure> {
         let Some((tenant, user)) = subject else {
-            return match self.leads_group(requested) {
-                true => Ok(requested.clone()),
-                false => Err(denied_failure(
-                    "the credential belongs to one tenant, but this request concerns all tenants",
-                )),
-            };
+            if self.leads_group(requested) {
+                return Ok(requested.clone());
+            }
+            return Err(denied_failure(
+                "the credential belongs to one tenant, but this request concerns all tenants",
+            ));
         };
         if user.is_some() || self.own_subject().is_none_or(|(caller_labels, _)| caller_labels != tenant) {
             self.check_subject(tenant, user)?;

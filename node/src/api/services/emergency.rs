@@ -137,15 +137,16 @@ impl EmergencyService {
     ) -> Result<v1::CloseShardResponse, Failure> {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
         let wire = request.into_inner();
-        let by = match wire.secret.is_empty() {
-            true => ShardCloser::Operator {
+        let by = if wire.secret.is_empty() {
+            ShardCloser::Operator {
                 actor: fields::parse_name::<ActorName>("actor", &wire.actor)?,
                 reason: checked_reason(&wire.reason)?,
-            },
-            false => ShardCloser::Gateway {
+            }
+        } else {
+            ShardCloser::Gateway {
                 boot: hash_gateway_secret(&wire.secret)?,
                 journal: wire.journal.map(Into::into),
-            },
+            }
         };
         let close = CloseShard {
             id: fields::parse_name::<ShardId>("id", &wire.id)?,
@@ -258,14 +259,12 @@ impl EmergencyService {
 
 /// The hash of the secret that a gateway made when it started. Refuses short secrets, because they can be guessed.
 fn hash_gateway_secret(secret: &str) -> Result<SecretHash, FieldError> {
-    match SHARD_SECRET_BYTES.contains(&secret.len()) {
-        true => Ok(SecretHash::of(secret)),
-        false => {
-            let least = SHARD_SECRET_BYTES.start();
-            let most = SHARD_SECRET_BYTES.end();
-            Err(FieldError::new("secret", format!("must have {least} to {most} bytes")))
-        }
+    if !SHARD_SECRET_BYTES.contains(&secret.len()) {
+        let least = SHARD_SECRET_BYTES.start();
+        let most = SHARD_SECRET_BYTES.end();
+        return Err(FieldError::new("secret", format!("must have {least} to {most} bytes")));
     }
+    Ok(SecretHash::of(secret))
 }
 
 fn make_issue_command(

@@ -63,9 +63,9 @@ pub(super) fn watch_events(
     if request.new_only && request.from != 0 {
         return Err(FieldError::new("from", "must be 0 if new_only is set").into());
     }
-    cx.read_with_permissions(|permissions, _| {
-        tenant.iter().try_for_each(|tenant| permissions.check_lead(Some(tenant)))
-    })?;
+    if let Some(tenant) = &tenant {
+        cx.read_with_permissions(|permissions, _| permissions.check_lead(Some(tenant)))?;
+    }
     let caller_tenant = access::tenant();
     let permit = cx.shares.event_streams.take(caller_tenant.as_ref(), 1);
     let permit =

@@ -165,7 +165,7 @@ impl LedgerService {
             let subject = receipt.as_ref().map(|receipt| &receipt.hold.subject);
             let is_seen =
                 subject.is_some_and(|subject| permissions.sees(&subject.tenant, subject.user.as_ref()));
-            (book.revision(), receipt.filter(|_| is_seen))
+            (book.revision(), if is_seen { receipt } else { None })
         });
         let receipt =
             receipt.ok_or_else(|| failures::not_found(format!("reservation {id}")).at_revision(revision))?;

@@ -95,9 +95,9 @@ impl LimitsService {
         let after = (!page.after.is_empty()).then(|| read_subject(&page.after)).transpose()?;
         self.cx.wait_for_read_point(stale, at).await?;
         if access::tenant().is_some() {
-            self.cx.read_with_permissions(|permissions, _| {
-                tenant.iter().try_for_each(|tenant| permissions.check_lead(Some(tenant)))
-            })?;
+            if let Some(tenant) = &tenant {
+                self.cx.read_with_permissions(|permissions, _| permissions.check_lead(Some(tenant)))?;
+            }
             let within = limit.as_ref().map(|limit| (limit, tenant.as_ref()));
             return self.read_amounts_of_lead(within, &filter, after, &page).await;
         }
@@ -115,13 +115,14 @@ impl LimitsService {
             pages::take_first_entries(wanted, self.cx.entries_max(page.entries_max), PAGE_BYTES_MAX);
         // After a full page, the list continues behind the page's last entry. Otherwise it continues behind the last
         // scanned row, if the scan stopped at its maximum.
-        let last = match is_page_full {
-            true => amounts.last().and_then(|entry| entry.subject.clone()),
-            false => scanned
+        let last = if is_page_full {
+            amounts.last().and_then(|entry| entry.subject.clone())
+        } else {
+            scanned
                 .get(AMOUNTS_PER_LOOK - 1)
                 .map(|version| LineageId::clone(&version.subject))
                 .as_ref()
-                .map(Into::into),
+                .map(Into::into)
         };
         Ok(v1::ListAmountsResponse {
             revision,
@@ -170,9 +171,9 @@ impl LimitsService {
         let after = pages::parse_after::<TenantId>(Some(&page))?;
         let most = self.cx.entries_max(page.entries_max);
         self.cx.wait_for_read_point(stale, at).await?;
-        self.cx.read_with_permissions(|permissions, _| {
-            tenant.iter().try_for_each(|tenant| permissions.check_lead(Some(tenant)))
-        })?;
+        if let Some(tenant) = &tenant {
+            self.cx.read_with_permissions(|permissions, _| permissions.check_lead(Some(tenant)))?;
+        }
         let (revision, listed) = self.cx.read_with_permissions(|permissions, book| {
             let tenants = match &tenant {
                 Some(tenant) => [tenant].into(),

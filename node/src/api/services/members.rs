@@ -142,7 +142,11 @@ impl MembersService {
         let mut notes = self.cx.certificates.as_ref().map(Certificates::notices).unwrap_or_default();
         notes.extend(self.cx.node.describe_disk_trouble());
         // Without a quorum, the status says so already.
-        notes.extend(self.cx.node.describe_stall().filter(|_| self.cx.node.leader().is_some()));
+        if let Some(stall) = self.cx.node.describe_stall()
+            && self.cx.node.leader().is_some()
+        {
+            notes.push(stall);
+        }
         notes.extend(self.cx.node.copied_disks());
         notes.extend(self.cx.transport.refusals());
         if let rows @ 1.. = self.cx.rows_missing() {

@@ -169,7 +169,10 @@ impl OperationsService {
 
         // The book has no index of open reservations, so this scans its table, in several looks.
         for _ in 0..OPEN_LOOKS_PER_PAGE {
-            let Some(from) = next.filter(|_| matching.len() < receipts_max) else { break };
+            if matching.len() >= receipts_max {
+                break;
+            }
+            let Some(from) = next else { break };
             let (open, next_index) =
                 self.cx.replica().read(|book| book.open_reservations(from, OPEN_SLOTS_PER_LOOK, now_ms));
             matching.extend(open.into_iter().filter(|(_, receipt)| {

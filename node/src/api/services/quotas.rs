@@ -179,7 +179,10 @@ impl QuotasService {
             accounts_left -= part_size;
             part_size = accounts_left.min(QUOTA_ACCOUNTS_PER_LOOK);
             let page_has_room = part_size > 0 && bytes < bytes_max;
-            let Some(from) = next.as_ref().filter(|_| page_has_room) else { break };
+            if !page_has_room {
+                break;
+            }
+            let Some(from) = &next else { break };
             part_start = Some(from.clone());
             // Entries are applied meanwhile, and other calls get the thread.
             tokio::task::yield_now().await;

@@ -117,10 +117,18 @@ impl Reader {
 
         // The tenants that the caller leads, and those that the plan names.
         let plan = self.read_once(|permissions, book| {
-            permissions.person().iter().flat_map(|person| &person.leads.tenants).for_each(&mut add);
+            if let Some(person) = permissions.person() {
+                for tenant in &person.leads.tenants {
+                    add(tenant);
+                }
+            }
             book.plan().map(|published| Arc::clone(&published.plan))
         })?;
-        plan.iter().flat_map(|plan| plan.tenants.keys().chain(plan.tenant_labels.keys())).for_each(&mut add);
+        if let Some(plan) = &plan {
+            for tenant in plan.tenants.keys().chain(plan.tenant_labels.keys()) {
+                add(tenant);
+            }
+        }
 
         // The tenants with a record.
         self.read_in_parts(|_, book, after: Option<TenantId>| {
@@ -144,17 +152,23 @@ impl Reader {
 
         // The tenants with a key.
         self.read_in_parts(|_, book, after: Option<CredentialId>| {
-            let rows = book.credentials_after(after.as_ref()).take(LOOK);
-            rows.inspect(|row| row.credential.holder.tenant().into_iter().for_each(&mut add))
-                .last()
-                .map(|row| row.id.clone())
+            let mut last = None;
+            for row in book.credentials_after(after.as_ref()).take(LOOK) {
+                if let Some(tenant) = row.credential.holder.tenant() {
+                    add(tenant);
+                }
+                last = Some(row);
+            }
+            last.map(|row| row.id.clone())
         })?;
 
         // The tenants with an account.
         self.read_in_parts(|_, book, next_index| {
             // Only the tenants are needed, so this filter accepts no balance.
             let note = |key: &LineageId| {
-                key.tenant.iter().for_each(&mut add);
+                if let Some(tenant) = &key.tenant {
+                    add(tenant);
+                }
                 false
             };
             book.find_balances((next_index.unwrap_or(0), TOP_SLOTS_PER_LOOK), self.at_ms, note).1
@@ -308,11 +322,14 @@ impl SearchService {
             .map_err(|error| error.inside("filter"))?;
         self.run((stale, at), move |reader| {
             let plan = reader.read_once(|permissions, book| {
-                wanted.tenant.iter().try_for_each(|tenant| permissions.check_lead(Some(tenant)))?;
-                limit
-                    .iter()
-                    .filter(|_| permissions.sees_all())
-                    .try_for_each(|limit| check_limit(book, limit))?;
+                if let Some(tenant) = &wanted.tenant {
+                    permissions.check_lead(Some(tenant))?;
+                }
+                if let Some(limit) = &limit
+                    && permissions.sees_all()
+                {
+                    check_limit(book, limit)?;
+                }
                 Ok::<_, Failure>(book.plan().map(|published| Arc::clone(&published.plan)))
             })??;
 
@@ -381,8 +398,9 @@ impl SearchService {
         let page_after = pages::parse_after::<TenantId>(Some(&page))?;
         let most = self.cx.entries_max(page.entries_max);
         self.run((stale, at), move |reader| {
-            reader.read_once(|permissions, _| {
-                only_tenant.iter().try_for_each(|tenant| permissions.check_lead(Some(tenant)))
+            reader.read_once(|permissions, _| match &only_tenant {
+                Some(tenant) => permissions.check_lead(Some(tenant)),
+                None => Ok(()),
             })??;
             let mut answer = v1::SearchFreezesResponse::default();
             // Each part is one tenant.

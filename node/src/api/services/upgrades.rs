@@ -45,14 +45,16 @@ impl UpgradesService {
         request: Request<v1::UpgradeStatusRequest>,
     ) -> Result<v1::UpgradeStatusResponse, Failure> {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
-        match request.get_ref().only_this {
-            _ if access::tenant().is_some() => Ok(v1::UpgradeStatusResponse {
+        if access::tenant().is_some() {
+            return Ok(v1::UpgradeStatusResponse {
                 rules_version: self.active_rules_version(),
                 ..Default::default()
-            }),
-            true => Ok(self.own_status()),
-            false => Ok(self.fetch_cluster_status(at).await),
+            });
         }
+        if request.get_ref().only_this {
+            return Ok(self.own_status());
+        }
+        Ok(self.fetch_cluster_status(at).await)
     }
 
     /// The active rules version. 0 for an empty book: its first log entry sets the version.

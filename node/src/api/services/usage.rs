@@ -63,10 +63,10 @@ impl UsageService {
 
         // The caller must lead the tenant, or the group that the labels name.
         self.cx.read_with_permissions(|permissions, _| {
-            match tenant.is_none() && permissions.leads_group(&labels) {
-                true => Ok(()),
-                false => permissions.check_lead(tenant.as_ref()),
+            if tenant.is_none() && permissions.leads_group(&labels) {
+                return Ok(());
             }
+            permissions.check_lead(tenant.as_ref())
         })?;
         let rows_max = check_row_count(most)?;
 

@@ -328,7 +328,7 @@ impl<W: Wire> Batch<W> {
                 answer = original_id.restore(answer);
             }
             let quota = pending.quotas(&self.cx, &answer);
-            let digest = digest.filter(|_| pending.want_digest);
+            let digest = if pending.want_digest { digest } else { None };
             let outcome = Ok(fast::Decision { answer, revision, digest });
             answers.push(Reply { correlation: pending.correlation, detail: pending.detail, outcome, quota });
         }

@@ -144,7 +144,7 @@ impl BalanceLine {
     ) -> bool {
         let window_ms = now_ms.saturating_sub(self.pace.since_ms);
         let knows_pace = self.pace.calls >= PACE_CALLS_MIN / 2 && window_ms >= PACE_WINDOW_MS / 2;
-        let owner_cost = self.by_owner.get(&self.entries[&ticket].owner).filter(|_| knows_pace);
+        let owner_cost = if knows_pace { self.by_owner.get(&self.entries[&ticket].owner) } else { None };
         let wanted = owner_cost.copied().unwrap_or(balance.cost.into());
         let missing = wanted.saturating_sub(balance.available).saturating_sub_unsigned(balance.held);
         balance.refill.is_some()

@@ -88,7 +88,7 @@ impl Lines {
                 continue;
             };
             // The request waits only if its caller wants to, and if the limit that has refused it allows waiting.
-            let rejection = refusal.rejection().filter(|_| command.options().wait.is_some());
+            let rejection = if command.options().wait.is_some() { refusal.rejection() } else { None };
             let demand = rejection.and_then(|rejected| {
                 book.demand(command, now_ms).filter(|demand| {
                     demand.balances.iter().any(|balance| balance.key.limit == rejected.limit)

@@ -315,7 +315,9 @@ impl Places {
     }
 
     fn close(&mut self, place: Place, end: WaitEnd) {
-        place.positions.into_iter().for_each(|position| self.leave(position));
+        for position in place.positions {
+            self.leave(position);
+        }
         let Some((limit, _)) = place.waited else { return };
         if self.ended.len() > LIMITS_COUNTED_MAX {
             self.ended.clear();
@@ -341,7 +343,9 @@ impl Places {
     fn keep_positions(&mut self, place: &mut Place, balances: &[BalanceDemand]) {
         let is_other =
             |position: &mut Position| balances.iter().all(|balance| balance.key != position.balance);
-        place.positions.extract_if(.., is_other).for_each(|position| self.leave(position));
+        for position in place.positions.extract_if(.., is_other) {
+            self.leave(position);
+        }
     }
 
     fn join(

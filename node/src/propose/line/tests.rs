@@ -217,7 +217,9 @@ fn a_backlog_is_refused_at_once_only_if_the_line_is_known_to_be_too_slow() {
     let mut leader = Leader::new(RATE);
     let mut steady = [caller("other", 100, 60_000); 20];
     for _ in 0..30 {
-        steady.iter_mut().for_each(|caller| drop(leader.ask(caller)));
+        for caller in &mut steady {
+            drop(leader.ask(caller));
+        }
         leader.now_ms += 100;
     }
     // 4 000 are held, and 2 s refill 2 000.

@@ -103,7 +103,7 @@ pub(crate) async fn purge_log<R: AsyncRuntime>(
         shared.log_needs.too_old.store(too_old.unwrap_or(0), Ordering::Relaxed);
         // A member can get another snapshot, but this node stops if its disk becomes full.
         let has_room = shared.disk_usage.last().is_none_or(|usage| !usage.is_low());
-        let unneeded = shared.log_needs.last_unneeded_index().filter(|_| has_room);
+        let unneeded = if has_room { shared.log_needs.last_unneeded_index() } else { None };
         let upto = last_to_purge(covered, settings.snapshot_entries_kept, unneeded, too_old);
         let Some(upto) = upto.filter(|upto| Some(*upto) > last_requested) else { continue };
         last_requested = Some(upto);

@@ -167,12 +167,11 @@ impl Applier {
             );
             io::Error::new(io::ErrorKind::InvalidData, what)
         };
-        let (commands, applied) = match answer {
-            true => {
-                let applied = self.replica.apply(index, term, bytes).map_err(unreadable)?;
-                (applied.answers.len(), Some(applied))
-            }
-            false => (self.replica.apply_quietly(index, term, bytes).map_err(unreadable)?, None),
+        let (commands, applied) = if answer {
+            let applied = self.replica.apply(index, term, bytes).map_err(unreadable)?;
+            (applied.answers.len(), Some(applied))
+        } else {
+            (self.replica.apply_quietly(index, term, bytes).map_err(unreadable)?, None)
         };
         self.metrics.record_apply(began, commands, size);
         Ok(applied)

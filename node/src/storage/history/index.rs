@@ -49,7 +49,9 @@ impl Meta {
             self.bytes,
             self.clock_ms,
         ];
-        numbers.iter().for_each(|number| bytes.extend_from_slice(&number.to_le_bytes()));
+        for number in &numbers {
+            bytes.extend_from_slice(&number.to_le_bytes());
+        }
         bytes
     }
 
@@ -268,7 +270,9 @@ impl Index {
         let added = self.add(records, &mut meta, &mut changes)?;
         self.store(changes, meta)?;
         catch_panics(|| {
-            records.iter().for_each(|(_, record)| panic_if_asked(record));
+            for (_, record) in records {
+                panic_if_asked(record);
+            }
             Ok(())
         })?;
         let mut removals = Batch::default();

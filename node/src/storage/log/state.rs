@@ -315,7 +315,7 @@ impl LogState {
         self.segments.iter().rev().find_map(|(highest, size)| {
             let is_before = newer_bytes >= bytes;
             newer_bytes += size;
-            highest.filter(|_| is_before)
+            if is_before { *highest } else { None }
         })
     }
 

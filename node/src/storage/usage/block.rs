@@ -130,7 +130,9 @@ impl Block {
             return self.clone();
         }
         let mut part = Block::at(numbers.start.max(self.first));
-        self.rows(numbers).for_each(|(_, row)| part.push(self.at_ms, |out| out.extend_from_slice(row)));
+        for (_, row) in self.rows(numbers) {
+            part.push(self.at_ms, |out| out.extend_from_slice(row));
+        }
         part
     }
 
@@ -142,7 +144,9 @@ impl Block {
         let body = compress(&self.rows)?;
         let mut out = Vec::with_capacity(HEAD_BYTES + body.len());
         out.extend_from_slice(&MAGIC);
-        [self.first, self.at_ms].iter().for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
+        for number in [self.first, self.at_ms] {
+            out.extend_from_slice(&number.to_le_bytes());
+        }
         for number in
             [self.ends.len() as u32, self.rows.len() as u32, body.len() as u32, crc32c::crc32c(&body)]
         {

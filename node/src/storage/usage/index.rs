@@ -110,7 +110,10 @@ impl UsageIndex {
 
     fn with_database<T>(&self, run: impl FnOnce(&sled::Db) -> Result<Option<T>, HistoryError>) -> Option<T> {
         let db = self.db.read();
-        let db = db.as_ref().filter(|_| !self.has_failed.load(Ordering::Relaxed))?;
+        if self.has_failed.load(Ordering::Relaxed) {
+            return None;
+        }
+        let db = db.as_ref()?;
         catch_panics(|| run(db)).unwrap_or_else(|error| {
             tracing::warn!(%error, "the index of the usage record has failed");
             self.has_failed.store(true, Ordering::Relaxed);

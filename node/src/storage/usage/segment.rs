@@ -51,9 +51,10 @@ impl Segment {
 
     pub(super) fn path(&self) -> String {
         let Segment { serial, numbers: Numbers { start, end }, .. } = self;
-        match self.is_open {
-            true => format!("{DIR}/{start:020}.{serial}.open"),
-            false => format!("{DIR}/{start:020}-{:020}.{serial}.rows", end - 1),
+        if self.is_open {
+            format!("{DIR}/{start:020}.{serial}.open")
+        } else {
+            format!("{DIR}/{start:020}-{:020}.{serial}.rows", end - 1)
         }
     }
 

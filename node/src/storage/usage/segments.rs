@@ -93,7 +93,10 @@ impl Segments {
     /// Closes the segments that an earlier process has left open.
     pub fn close_left(&self) -> io::Result<()> {
         let left = std::mem::take(&mut self.state.lock().left_open);
-        left.into_iter().try_for_each(|serial| self.close(serial))
+        for serial in left {
+            self.close(serial)?;
+        }
+        Ok(())
     }
 
     /// Renames a synced segment to its final name, or removes it if it is empty. After a crash it may have the old name

@@ -50,8 +50,15 @@ pub(super) struct Faults {
     pub(super) recorded: Option<Vec<Call>>,
     /// The number of the call that will fail, and its error.
     fail_at: Option<(u64, io::ErrorKind)>,
-    /// The number of the call at which the power fails, and whether that call still takes effect.
-    crash_at: Option<(u64, bool)>,
+    crash_at: Option<PowerLoss>,
+}
+
+/// A call at which the power will fail.
+#[derive(Clone, Copy)]
+struct PowerLoss {
+    call_number: u64,
+    /// Whether that call still takes effect.
+    takes_effect: bool,
 }
 
 /// The outcome of one call.
@@ -81,7 +88,7 @@ impl Faults {
     }
 
     pub(super) fn crash_at(&mut self, nth: u64, effect: bool) {
-        self.crash_at = Some((self.calls + nth, effect));
+        self.crash_at = Some(PowerLoss { call_number: self.calls + nth, takes_effect: effect });
     }
 
     pub(super) fn check_up(&self) -> io::Result<()> {
@@ -109,7 +116,7 @@ impl Faults {
         if let Some(recorded) = &mut self.recorded {
             recorded.push(call);
         }
-        if let Some((call_number, takes_effect)) = self.crash_at
+        if let Some(PowerLoss { call_number, takes_effect }) = self.crash_at
             && call_number == self.calls
         {
             self.down = true;

@@ -275,7 +275,9 @@ impl Contents {
                 if let Some(Write::Bytes(offset, bytes)) = pending.get(kept) {
                     let sectors = bytes.len().div_ceil(SECTOR_BYTES) as u64;
                     let torn = split_into_sectors(*offset, bytes).take(random.below(sectors) as usize);
-                    torn.for_each(|(offset, sector)| write_into(&mut self.durable, offset, sector));
+                    for (offset, sector) in torn {
+                        write_into(&mut self.durable, offset, sector);
+                    }
                 }
             }
             Loss::Random => {
@@ -284,8 +286,11 @@ impl Contents {
                 for write in &pending {
                     match write {
                         Write::Bytes(offset, bytes) => {
-                            let kept = split_into_sectors(*offset, bytes).filter(|_| random.chance(percent));
-                            kept.for_each(|(offset, sector)| write_into(&mut self.durable, offset, sector));
+                            for (offset, sector) in split_into_sectors(*offset, bytes) {
+                                if random.chance(percent) {
+                                    write_into(&mut self.durable, offset, sector);
+                                }
+                            }
                         }
                         Write::Truncate(_) => write.apply(&mut self.durable),
                     }

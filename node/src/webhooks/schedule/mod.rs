@@ -72,7 +72,9 @@ impl Schedule {
     /// all events from there on to [`Schedule::on_event`], even those before a cursor.
     pub(super) fn begin<'a>(rows: impl Iterator<Item = &'a WebhookRow>, first_kept: u64) -> Schedule {
         let mut schedule = Schedule { last_sequence: first_kept.saturating_sub(1), ..Schedule::default() };
-        rows.for_each(|row| schedule.add(row, first_kept));
+        for row in rows {
+            schedule.add(row, first_kept);
+        }
         schedule
     }
 

@@ -83,7 +83,9 @@ fn a_webhook_that_fails_is_tried_again_later_and_holds_up_nobody() {
         assert_eq!(sequences(&due)[0], ("acme", 1));
         schedule.on_failed(&acme, status_500(), now_ms, 0);
         assert_eq!(schedule.problems()[&acme], (failures, "status 500".into()));
-        due[1..].iter().for_each(|of_beta| schedule.on_delivered(of_beta, now_ms));
+        for of_beta in &due[1..] {
+            schedule.on_delivered(of_beta, now_ms);
+        }
         let due_ms = schedule.next_due_ms().unwrap();
         assert_eq!(schedule.take_due(due_ms - 1), []);
         pauses.push(due_ms - now_ms);
@@ -108,7 +110,9 @@ fn slack_gets_one_message_a_second_and_the_pause_that_it_asks_for() {
     let mut of_slack = row(tenant("acme"), 0);
     of_slack.webhook.url = of_slack.webhook.url.for_slack();
     let mut schedule = Schedule::begin([of_slack].iter(), 1);
-    (1..=2).for_each(|sequence| schedule.on_event(&event(sequence, "acme")));
+    for sequence in 1..=2 {
+        schedule.on_event(&event(sequence, "acme"));
+    }
     deliver(&mut schedule, 1);
     let mut now_ms = schedule.next_due_ms().unwrap();
     assert_eq!(now_ms, 1_000);
@@ -142,7 +146,9 @@ fn a_flood_pushes_out_only_its_own_events() {
     let under_way = schedule.take_due(0).remove(0);
     schedule.on_event(&event(2, "calm"));
     let last = WEBHOOK_EVENTS_WAITING_MAX as u64 + 1;
-    (3..=last).for_each(|sequence| schedule.on_event(&event(sequence, "loud")));
+    for sequence in 3..=last {
+        schedule.on_event(&event(sequence, "loud"));
+    }
     let first_kept = last + 1 - EVENTS_KEPT_MAX as u64;
     schedule.drop_excess_events(first_kept);
     schedule.on_delivered(&under_way, 0);
@@ -154,7 +160,9 @@ fn a_flood_pushes_out_only_its_own_events() {
 #[test]
 fn what_is_not_kept_any_more_is_told_with_the_next_delivery() {
     let mut schedule = Schedule::begin([row(tenant("acme"), 10)].iter(), 51);
-    (51..=54).for_each(|sequence| schedule.on_event(&event(sequence, "acme")));
+    for sequence in 51..=54 {
+        schedule.on_event(&event(sequence, "acme"));
+    }
     let due = deliver(&mut schedule, 2);
     assert_eq!((due[0].missed, due[1].missed), (Some((11, 50)), None));
     let too_old = schedule.take_due(0).remove(0);

@@ -177,7 +177,9 @@ async fn a_member_copies_what_a_snapshot_skipped_and_what_is_damaged() {
     assert_eq!(rows(&client, filtered(Vec::new())).await.unwrap(), before);
     clean(&client).await;
 
-    segments(&cluster, behind).iter().for_each(|file| std::fs::remove_file(file).unwrap());
+    for file in &segments(&cluster, behind) {
+        std::fs::remove_file(file).unwrap();
+    }
     clean(&client).await;
     assert_eq!(rows(&client.at(&address).with_stale_reads(), filtered(Vec::new())).await.unwrap(), before);
 }

@@ -111,7 +111,9 @@ async fn large_answers_come_in_several_messages() {
     // Starts cost little, so one log entry has them all.
     say(&stream, false, &|id| Command::Start(start(id, "op"))).await;
     let (started, messages) = stream.hear(1_024).await;
-    reserved.values().chain(started.values()).for_each(|outcome| drop(receipt(answered(outcome).clone())));
+    for outcome in reserved.values().chain(started.values()) {
+        drop(receipt(answered(outcome).clone()));
+    }
     assert!(messages >= 2, "{messages} messages");
 }
 

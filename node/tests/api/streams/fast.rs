@@ -76,7 +76,9 @@ fn lasting(outcome: Result<Decided, CallError>) -> Result<Done, Failure> {
     let facts = &mut *failure.facts;
     (facts.revision, facts.unlogged_at_ms) = (None, None);
     let waits = [Some(&mut facts.retry_after_ms), facts.rejection.as_mut().map(|no| &mut no.retry_after_ms)];
-    waits.into_iter().flatten().for_each(|wait| *wait = wait.map(|_| 0));
+    for wait in waits.into_iter().flatten() {
+        *wait = wait.map(|_| 0);
+    }
     Err(failure)
 }
 

@@ -28,9 +28,10 @@ fn a_leader_that_cannot_read_its_log_stops_and_the_others_go_on() {
             // So the leader reads what the member lacks from the disk.
             sim.log_mut().cache_bytes = 0;
             let (leader, behind) = one_is_behind(&mut sim, 20).await;
-            match is_changed {
-                true => sim.disk(leader).change_next_read(),
-                false => sim.disk(leader).fail_next_read(),
+            if is_changed {
+                sim.disk(leader).change_next_read();
+            } else {
+                sim.disk(leader).fail_next_read();
             }
             sim.start(behind, RaftStartMode::Normal).await.unwrap();
             let why = |sim: &Sim| sim.node(leader).unwrap().status().fatal;

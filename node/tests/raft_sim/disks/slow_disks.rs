@@ -16,7 +16,9 @@ fn all_commands_succeed_under_one_leader_while_all_syncs_are_slow() {
         run(seed, async move {
             let (sim, wires, leader) = founded_with_default_timers(&[1, 2, 3], seed).await;
             let term = put_acked(&sim, 0).await.term;
-            (1..=3).for_each(|node| wires.slow_syncs(node, sync));
+            for node in 1..=3 {
+                wires.slow_syncs(node, sync);
+            }
             let node = sim.node(leader).unwrap();
             let propose = async |n: u32| {
                 SimRuntime::sleep(Duration::from_millis(50) * n).await;
@@ -33,7 +35,9 @@ fn all_commands_succeed_under_one_leader_while_all_syncs_are_slow() {
 fn followers_with_slow_disks_wait_for_a_leader_that_pauses() {
     run(1, async {
         let (sim, wires, leader) = founded_with_default_timers(&[1, 2, 3], 1).await;
-        (1..=3).for_each(|node| wires.slow_syncs(node, HALF_A_SECOND));
+        for node in 1..=3 {
+            wires.slow_syncs(node, HALF_A_SECOND);
+        }
         let term = put_acked(&sim, 1).await.term;
         // Followers with fast disks replace the leader after such a pause.
         sim.machine(leader).work(HALF_A_SECOND * 2);
@@ -62,7 +66,9 @@ fn a_leader_hands_over_to_a_quick_disk() {
 fn a_leader_with_a_wrong_clock_stays_and_serves_if_the_other_disks_are_slow() {
     run(1, async {
         let (sim, wires, leader) = founded_with_default_timers(&[1, 2, 3], 1).await;
-        (1..=3).for_each(|node| wires.slow_syncs(node, HALF_A_SECOND));
+        for node in 1..=3 {
+            wires.slow_syncs(node, HALF_A_SECOND);
+        }
         let term = put_acked(&sim, 1).await.term;
         SimRuntime::sleep(HALF_A_SECOND).await;
         sim.clock(leader).set_offset_ms(60_000);
@@ -90,7 +96,9 @@ fn a_leader_whose_disk_hangs_gives_way() {
 fn followers_whose_disks_hang_are_no_quorum() {
     run(1, async {
         let (sim, wires, leader) = founded_with_default_timers(&[1, 2, 3], 1).await;
-        (1..=3).filter(|node| *node != leader).for_each(|node| wires.stall_syncs(node));
+        for node in (1..=3).filter(|node| *node != leader) {
+            wires.stall_syncs(node);
+        }
         put(&sim, leader, 1).await.unwrap_err();
         let has_no_quorum = |sim: &Sim| sim.node(leader).unwrap().leader().is_none();
         sim.wait_for("the leader misses its quorum", SOON, has_no_quorum).await.unwrap();

@@ -50,6 +50,8 @@ impl<'a> Line<'a> {
 /// Writes the line of titles.
 pub fn header<'a>(bytes: &mut Vec<u8>, titles: impl Iterator<Item = &'a str>) {
     let mut line = Line::new(bytes);
-    titles.for_each(|title| line.plain(title));
+    for title in titles {
+        line.plain(title);
+    }
     line.end();
 }

@@ -118,7 +118,9 @@ impl Focus {
             line.plain(time);
         }
         // BilledCost, EffectiveCost, ContractedCost and ListCost are all the same.
-        (0..4).for_each(|_| line.plain(decimal(amount(row, v1::Unit::Micros))));
+        for _ in 0..4 {
+            line.plain(decimal(amount(row, v1::Unit::Micros)));
+        }
         line.text(text_or_default(&row.currency, NO_CURRENCY));
 
         let corrects_earlier_month = kind == v1::UsageKind::Correction && ended < self.month.start;
@@ -132,15 +134,21 @@ impl Focus {
             tokens => (tokens, "Tokens"),
         };
         // PricingQuantity and PricingUnit, then ConsumedQuantity and ConsumedUnit.
-        (0..2).for_each(|_| line.plain(format_args!("{quantity}.0,{unit}")));
+        for _ in 0..2 {
+            line.plain(format_args!("{quantity}.0,{unit}"));
+        }
 
         let (answered_model, upstream) =
             row.details.as_ref().map_or(("", ""), |details| (&details.model, &details.upstream));
         // ProviderName, InvoiceIssuerName, BillingAccountId and BillingAccountName. PublisherName follows.
-        (0..4).for_each(|_| line.text(&self.provider));
+        for _ in 0..4 {
+            line.text(&self.provider);
+        }
         line.text(text_or_default(upstream, &self.provider));
         // SubAccountId, SubAccountName, RegionId and RegionName.
-        [&row.tenant, &row.tenant, &row.region, &row.region].into_iter().for_each(|text| line.text(text));
+        for text in [&row.tenant, &row.tenant, &row.region, &row.region] {
+            line.text(text);
+        }
         // ServiceName, ServiceCategory and ServiceSubcategory.
         match text_or_default(answered_model, &row.model) {
             "" => line.plain("Other,Other,Other (Other)"),
@@ -151,7 +159,9 @@ impl Focus {
         }
         // Two empty cells: InvoiceId and CommitmentDiscountStatus.
         line.plain(",");
-        self.copied.iter().for_each(|(_, column)| line.column(column, row));
+        for (_, column) in &self.copied {
+            line.column(column, row);
+        }
         line.end();
         true
     }
@@ -163,7 +173,10 @@ fn text_or_default<'a>(text: &'a str, otherwise: &'a str) -> &'a str {
 
 /// The start of an instant's second. `None`: the row has no such time.
 fn truncate_to_second(ms: u64) -> Option<Timestamp> {
-    Timestamp::from_second(i64::try_from(ms / 1_000).ok()?).ok().filter(|_| ms != 0)
+    if ms == 0 {
+        return None;
+    }
+    Timestamp::from_second(i64::try_from(ms / 1_000).ok()?).ok()
 }
 
 fn find_month_range(instant: Timestamp, zone: &TimeZone) -> Result<Range<Timestamp>, jiff::Error> {

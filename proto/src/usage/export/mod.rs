@@ -44,7 +44,9 @@ impl Layout {
             }
             Layout::Csv => {
                 let mut line = csv::Line::new(bytes);
-                usage::COLUMNS.iter().for_each(|column| line.column(column, row));
+                for column in usage::COLUMNS.iter() {
+                    line.column(column, row);
+                }
                 line.end();
             }
             Layout::Focus(focus) => return focus.add(bytes, row),

@@ -95,7 +95,9 @@ impl Authority {
             results.push(Revoked { serial: format_serial(serial), holder, was_revoked });
         }
         self.write_list(&entries)?;
-        revoked.values().flatten().try_for_each(|known| self.delete_key(known))?;
+        for known in revoked.values().flatten() {
+            self.delete_key(known)?;
+        }
         Ok(results)
     }
 

@@ -21,9 +21,10 @@ pub struct Budget {
 
 /// Reads `AMOUNT` or `LIMIT=AMOUNT`.
 pub fn parse(text: &str) -> Result<Budget, String> {
-    match text.contains('=') {
-        true => parse::limit_amount(text).map(|(limit, amount)| Budget { limit: Some(limit), amount }),
-        false => parse::amount_or_unlimited(text).map(|amount| Budget { limit: None, amount }),
+    if text.contains('=') {
+        parse::limit_amount(text).map(|(limit, amount)| Budget { limit: Some(limit), amount })
+    } else {
+        parse::amount_or_unlimited(text).map(|amount| Budget { limit: None, amount })
     }
 }
 
@@ -80,9 +81,9 @@ fn find_limit<'a>(plan: &'a Plan, budget: &Budget) -> Outcome<&'a Limit> {
         }
         (None, _) => {
             let has_money = plan.limits.iter().any(|limit| is_per_key(limit) && limit.unit == Unit::Micros);
-            let advice = match plan.currency.as_ref().filter(|_| has_money) {
-                Some(currency) => format!("For money, write --budget \"{typed} {currency}\"."),
-                None => format!(
+            let advice = match &plan.currency {
+                Some(currency) if has_money => format!("For money, write --budget \"{typed} {currency}\"."),
+                _ => format!(
                     "Add one under `limits` in the plan. Keys without a budget get its amount:\n  \
                      key-budget: {{ scope: tenant+key, unit: {unit}, period: {{ limit: unlimited, every: month }} }}"
                 ),

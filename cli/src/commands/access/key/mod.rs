@@ -285,9 +285,10 @@ async fn remove(settings: &Settings, client: &Client, id: CredentialId) -> Outco
     settings.output.show(&object, || {
         let amounts =
             amounts.iter().map(|subject| format!("its amount of {} is removed\n", limit_text(subject)));
-        match answer.changed {
-            true => format!("key {id} removed; its secret no longer works\n{}", amounts.collect::<String>()),
-            false => format!("nothing changed: there is no key {id}\n"),
+        if answer.changed {
+            format!("key {id} removed; its secret no longer works\n{}", amounts.collect::<String>())
+        } else {
+            format!("nothing changed: there is no key {id}\n")
         }
     })
 }

@@ -61,11 +61,14 @@ async fn read(client: &Client) -> Result<NamesWithCapitals, CallError> {
         answer => Plan::parse(&answer?.document).ok(),
     };
     for (tenant, record) in plan.iter().flat_map(|plan| &plan.tenants) {
-        record.users.keys().for_each(|user| note(&mut capitals.amounts, tenant.as_str(), user.as_str()));
+        for user in record.users.keys() {
+            note(&mut capitals.amounts, tenant.as_str(), user.as_str());
+        }
     }
     for entry in client.tenants().await?.tenants {
-        let users = entry.record.iter().flat_map(|record| &record.users);
-        users.for_each(|user_record| note(&mut capitals.amounts, &entry.tenant, &user_record.user));
+        for user_record in entry.record.iter().flat_map(|record| &record.users) {
+            note(&mut capitals.amounts, &entry.tenant, &user_record.user);
+        }
     }
     for key in client.credentials().await?.credentials {
         note(&mut capitals.keys, key.tenant(), key.user());
@@ -84,8 +87,9 @@ async fn note_amounts(client: &Client, capitals: &mut NamesWithCapitals) -> Resu
     let mut next = Some(String::new());
     while let Some(after) = next {
         let page = client.amounts_page(&v1::LimitSubject::default(), &after).await?;
-        let subjects = page.amounts.iter().flat_map(|entry| &entry.subject);
-        subjects.for_each(|subject| note(&mut capitals.amounts, subject.tenant(), subject.user()));
+        for subject in page.amounts.iter().flat_map(|entry| &entry.subject) {
+            note(&mut capitals.amounts, subject.tenant(), subject.user());
+        }
         next = Some(page.next).filter(|next| !next.is_empty());
     }
     Ok(())
@@ -97,7 +101,9 @@ async fn note_frozen_people(client: &Client, capitals: &mut NamesWithCapitals) -
         let page = Some(v1::Page { after, ..Default::default() });
         let page = client.people(v1::ListPeopleRequest { page, ..Default::default() }).await?;
         let frozen = page.people.iter().filter(|person| person.frozen.is_some());
-        frozen.for_each(|person| note(&mut capitals.freezes, "*", &person.user));
+        for person in frozen {
+            note(&mut capitals.freezes, "*", &person.user);
+        }
         next = Some(page.next).filter(|next| !next.is_empty());
     }
     Ok(())
@@ -109,11 +115,11 @@ async fn note_debts(client: &Client, capitals: &mut NamesWithCapitals) -> Result
         .await?
         .lines
     {
-        balance
-            .quota
-            .iter()
-            .filter(|line| line.debt > 0)
-            .for_each(|line| note(&mut capitals.debts, balance.tenant(), line.user()));
+        if let Some(quota) = &balance.quota
+            && quota.debt > 0
+        {
+            note(&mut capitals.debts, balance.tenant(), quota.user());
+        }
     }
     Ok(())
 }

@@ -104,7 +104,9 @@ mod tests {
                 Page(vec![Series { name: "used".into(), labels, value }]),
                 "{text}"
             );
-            text.char_indices().for_each(|(end, _)| assert!(Page::read(&text[..end]).0.len() <= 1));
+            for (end, _) in text.char_indices() {
+                assert!(Page::read(&text[..end]).0.len() <= 1);
+            }
         }
     }
 }

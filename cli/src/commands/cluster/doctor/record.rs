@@ -38,7 +38,7 @@ pub async fn list_unreported_shards(settings: &Settings) -> Outcome<Vec<v1::Shar
             .shards(v1::ListShardsRequest { all: true, stale: true, after, ..Default::default() })
             .await;
         let page = page.map_err(|error| calls::failure("shard list", error))?;
-        after = page.shards.last().filter(|_| page.more).map(|last| last.id.clone());
+        after = if page.more { page.shards.last().map(|last| last.id.clone()) } else { None };
         unreported.extend(page.shards.into_iter().filter(|shard| {
             !shard.limiter && matches!(shard.state(), v1::ShardState::Expired | v1::ShardState::Lost)
         }));

@@ -209,7 +209,7 @@ impl<'a> Reader<'a> {
         };
 
         // Fetch both pages within one deadline.
-        let secret = Token::secret(self.settings.token.as_ref()).filter(|_| is_trusted);
+        let secret = if is_trusted { Token::secret(self.settings.token.as_ref()) } else { None };
         let mut connection = Connection::new(&url.address, tls);
         let responses = async {
             let metrics = get(&mut connection, "/metrics", secret).await?;
@@ -220,11 +220,12 @@ impl<'a> Reader<'a> {
             responses.unwrap_or_else(|_| Err("no answer within --deadline".to_owned())).map_err(failed)?;
 
         if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
-            let advice = match is_trusted {
-                true => "Set HOLDFAST_TOKEN to a key with the role observer or a higher one.".to_owned(),
-                false => format!(
+            let advice = if is_trusted {
+                "Set HOLDFAST_TOKEN to a key with the role observer or a higher one.".to_owned()
+            } else {
+                format!(
                     "It has no TLS, so your credential was not sent. If the address is right, add `--gateway {url}`."
-                ),
+                )
             };
             return Err(ScrapeError::new(format!("{url}/metrics needs a credential ({status})."), advice));
         }

@@ -192,9 +192,10 @@ fn read(
 }
 
 fn rows_text(rows: &Range<u64>) -> String {
-    match rows.is_empty() {
-        true => "no rows".to_owned(),
-        false => format!("rows {} to {}", group_digits(rows.start), group_digits(rows.end - 1)),
+    if rows.is_empty() {
+        "no rows".to_owned()
+    } else {
+        format!("rows {} to {}", group_digits(rows.start), group_digits(rows.end - 1))
     }
 }
 
@@ -320,9 +321,12 @@ fn contents_document(contents: &Contents) -> Map<String, Value> {
 
 fn contents_text(path: &Path, contents: &Contents) -> String {
     let head = &contents.head;
-    let members = head.members.iter().map(|member| match member.voter {
-        true => format!("{} ({})", member.id, member.client_address),
-        false => format!("{} ({}, learner)", member.id, member.client_address),
+    let members = head.members.iter().map(|member| {
+        if member.voter {
+            format!("{} ({})", member.id, member.client_address)
+        } else {
+            format!("{} ({}, learner)", member.id, member.client_address)
+        }
     });
     let open = |all: u64, open: u64| format!("{} ({} open)", group_digits(all), group_digits(open));
     let mut rows = Rows::new(["backup", ""]);

@@ -100,7 +100,10 @@ async fn list(settings: &Settings, tenant: Option<&str>) -> Outcome {
 
 /// Where the next page begins. `None`: this is the last one.
 pub fn next_page_start(page: &v1::ListUnknownResponse) -> Option<v1::UnknownPlace> {
-    let last = page.entries.last().filter(|_| page.more)?;
+    if !page.more {
+        return None;
+    }
+    let last = page.entries.last()?;
     let id = last.receipt.as_ref().map(|receipt| receipt.id.clone()).unwrap_or_default();
     Some(v1::UnknownPlace { since_ms: last.since_ms, id })
 }
@@ -130,13 +133,14 @@ async fn resolve(settings: &Settings, args: Resolve) -> Outcome {
     let failed = |error| calls::failure(&format!("unknown resolve {id}"), error);
     let actor = named_actor()?;
     let client = calls::client(settings)?;
-    let actual = match stated.is_given() {
-        true => match client.get(id).await.map_err(failed)?.done {
+    let actual = if stated.is_given() {
+        match client.get(id).await.map_err(failed)?.done {
             Done::Receipt(receipt) => stated.to_usage(&receipt.reserved),
             // The ledger says why it cannot be resolved.
             Done::Tombstone(_) => Default::default(),
-        },
-        false => money::resolve_amounts(&client, &actual).await?,
+        }
+    } else {
+        money::resolve_amounts(&client, &actual).await?
     };
     let answer = client.resolve_unknown(&ResolveUnknown { id, actual, actor, reason }).await;
     let decided = answer.map_err(failed)?;

@@ -278,9 +278,10 @@ pub fn show_publish_result(settings: &Settings, answer: &v1::PublishResponse, wh
 
 /// The result of a publish, as text. `what` names the plan or record that was published.
 pub fn published_text(answer: &v1::PublishResponse, what: &str) -> String {
-    match answer.changed {
-        true => format!("{what} is active: generation {}\n", answer.generation),
-        false => format!("{what} changes nothing: generation {} stays active\n", answer.generation),
+    if answer.changed {
+        format!("{what} is active: generation {}\n", answer.generation)
+    } else {
+        format!("{what} changes nothing: generation {} stays active\n", answer.generation)
     }
 }
 

@@ -198,9 +198,10 @@ impl Selection {
 }
 
 fn currency_code(text: &str) -> Result<String, String> {
-    match text.len() == 3 && text.bytes().all(|byte| byte.is_ascii_alphabetic()) {
-        true => Ok(text.to_ascii_uppercase()),
-        false => Err("is not three letters such as EUR".into()),
+    if text.len() == 3 && text.bytes().all(|byte| byte.is_ascii_alphabetic()) {
+        Ok(text.to_ascii_uppercase())
+    } else {
+        Err("is not three letters such as EUR".into())
     }
 }
 

@@ -50,22 +50,21 @@ pub async fn run(settings: &Settings, client: &Client, args: Args) -> Outcome {
         let why = if planned { "; its value stands in the plan" } else { "" };
         warnings.push(format!("no command has set the label {label} of {shown}{why}"));
     }
-    let (changed, head, now) = match set.is_empty() && unset.is_empty() {
-        true => (None, String::new(), before),
-        false => {
-            let answer = change(client, &tenant, set, unset).await?;
-            let head = match answer.changed {
-                true => format!("the labels of {shown} have changed: generation {}\n\n", answer.generation),
-                false => "nothing changed\n\n".to_owned(),
-            };
-            (Some(json::Changed::published(&answer)), head, read_for_tenant(client, tenant.as_str()).await?)
-        }
+    let (changed, head, now) = if set.is_empty() && unset.is_empty() {
+        (None, String::new(), before)
+    } else {
+        let answer = change(client, &tenant, set, unset).await?;
+        let head = if answer.changed {
+            format!("the labels of {shown} have changed: generation {}\n\n", answer.generation)
+        } else {
+            "nothing changed\n\n".to_owned()
+        };
+        (Some(json::Changed::published(&answer)), head, read_for_tenant(client, tenant.as_str()).await?)
     };
     let [labels, set_by_command] = [&now.labels, &now.set].map(|labels| json::Labels::of(labels));
     let document = document! { ..changed, tenant: tenant.as_str(), labels, set_by_command };
-    warnings::show(settings, document, &warnings, || match now.labels.is_empty() {
-        true => format!("{head}{shown} has no labels\n"),
-        false => head + &table(&now),
+    warnings::show(settings, document, &warnings, || {
+        if now.labels.is_empty() { format!("{head}{shown} has no labels\n") } else { head + &table(&now) }
     })
 }
 

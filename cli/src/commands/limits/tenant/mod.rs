@@ -90,11 +90,11 @@ async fn get(settings: &Settings, client: &Client, tenant: &str, generation: Opt
     let answer = answer
         .or_else(|failure| if labels.labels.is_empty() { Err(failure) } else { Ok(Default::default()) })?;
     let entry = answer.tenant.unwrap_or_else(|| v1::TenantEntry { tenant: tenant.to_owned(), record: None });
-    let set = answer.setting.as_ref().map(|v1::TenantSetting { generation, at_ms, actor }| {
+    let set_by_command = answer.setting.as_ref().map(|v1::TenantSetting { generation, at_ms, actor }| {
         let removed = entry.record.is_none();
         document! { set_by_generation: generation, set_at: instant(*at_ms), actor, removed }
     });
-    let document = document! { ..entry_document(&entry, &labels.labels), ..set, };
+    let document = document! { ..entry_document(&entry, &labels.labels), ..set_by_command, };
     let money = money::load_table_format(settings, client, true).await;
     settings.output.show(&document, || {
         let planned = if entry.record.is_some() { "This record comes from the plan.\n" } else { "" };
@@ -103,9 +103,10 @@ async fn get(settings: &Settings, client: &Client, tenant: &str, generation: Opt
             let hidden = if is_latest { hidden_text(tenant, &money) } else { String::new() };
             format!("Set by {actor}, {}: generation {generation}.\n{hidden}", instant(at_ms))
         });
-        let record = match entry.record.is_some() {
-            true => entries_text(std::slice::from_ref(&entry), &money) + &origin,
-            false => format!("the record of tenant {tenant} was removed\n{origin}"),
+        let record = if entry.record.is_some() {
+            entries_text(std::slice::from_ref(&entry), &money) + &origin
+        } else {
+            format!("the record of tenant {tenant} was removed\n{origin}")
         };
         if labels.labels.is_empty() { record } else { format!("{record}\n{}", label::table(&labels)) }
     })
@@ -114,12 +115,13 @@ async fn get(settings: &Settings, client: &Client, tenant: &str, generation: Opt
 /// A warning if the record set by a command hides the tenant's record in the plan. Edits of the plan then have no effect on the
 /// tenant.
 pub fn hidden_text(tenant: &str, money: &Money) -> String {
-    match money.plan().is_some_and(|plan| plan.tenants.contains_key(tenant)) {
-        true => format!(
+    if money.plan().is_some_and(|plan| plan.tenants.contains_key(tenant)) {
+        format!(
             "It replaces the plan's record. `holdfast tenant set {} --remove` activates that one again.\n",
             argument(tenant)
-        ),
-        false => String::new(),
+        )
+    } else {
+        String::new()
     }
 }
 
@@ -173,10 +175,24 @@ pub fn extract_record(answer: v1::GetTenantResponse) -> Outcome<Option<TenantRec
 }
 
 /// Where a tenant's record comes from.
-const FROM_PLAN: &str = "plan";
-const FROM_COMMAND: &str = "record";
-/// The tenant has no record, only labels that a command has set.
-const FROM_LABELS: &str = "labels";
+#[derive(Clone, Copy, PartialEq)]
+enum Origin {
+    Plan,
+    Command,
+    /// The tenant has no record, only labels that a command has set.
+    Labels,
+}
+
+impl Origin {
+    /// The word in the column `from`.
+    fn word(self) -> &'static str {
+        match self {
+            Origin::Plan => "plan",
+            Origin::Command => "record",
+            Origin::Labels => "labels",
+        }
+    }
+}
 
 async fn list(settings: &Settings, client: &Client) -> Outcome {
     let money = Money::new(read_optional_plan(client).await?);
@@ -200,14 +216,22 @@ async fn list(settings: &Settings, client: &Client) -> Outcome {
             let labels = labels.get(&entry.tenant).map_or(&[][..], Vec::as_slice);
             // In JSON, the list `tenants` has only the records that a command has set, as in the first release. The
             // others go into separate fields.
-            if settings.output.is_json() && origin != FROM_COMMAND {
-                let others = if origin == FROM_PLAN { &mut planned } else { &mut labelled };
+            if settings.output.is_json() && origin != Origin::Command {
+                let others = if origin == Origin::Plan { &mut planned } else { &mut labelled };
                 others.push(Value::from(entry_document(&entry, labels)));
                 continue;
             }
             let rows = once_with(|| entry_rows(&entry, &money)).flatten();
             let full_row = |[user, tier, limit, amount]: [String; 4]| {
-                [name(&entry.tenant), origin.to_owned(), user, tier, limit, amount, labels_text(labels)]
+                [
+                    name(&entry.tenant),
+                    origin.word().to_owned(),
+                    user,
+                    tier,
+                    limit,
+                    amount,
+                    labels_text(labels),
+                ]
             };
             list.add(|| entry_document(&entry, labels), rows.map(full_row));
         }
@@ -242,17 +266,17 @@ fn merge_active_records(
     labels: &BTreeMap<String, Vec<v1::Label>>,
     after: &str,
     last: &str,
-) -> Vec<(v1::TenantEntry, &'static str)> {
+) -> Vec<(v1::TenantEntry, Origin)> {
     let end = if last.is_empty() { Bound::Unbounded } else { Bound::Included(last) };
     let planned =
         plan.into_iter().flat_map(|plan| plan.tenants.range::<str, _>((Bound::Excluded(after), end)));
     let of_plan = planned.map(|(tenant, record)| {
         let entry = v1::TenantEntry { tenant: tenant.to_string(), record: Some(record.into()) };
-        (entry.tenant.clone(), (entry, FROM_PLAN))
+        (entry.tenant.clone(), (entry, Origin::Plan))
     });
-    let set = set.iter().map(|entry| (entry.tenant.clone(), (entry.clone(), FROM_COMMAND)));
+    let set = set.iter().map(|entry| (entry.tenant.clone(), (entry.clone(), Origin::Command)));
     let labelled = labels.range::<str, _>((Bound::Excluded(after), end)).map(|(tenant, _)| {
-        (tenant.clone(), (v1::TenantEntry { tenant: tenant.clone(), record: None }, FROM_LABELS))
+        (tenant.clone(), (v1::TenantEntry { tenant: tenant.clone(), record: None }, Origin::Labels))
     });
     // For the same tenant, the later source wins.
     labelled.chain(of_plan).chain(set).collect::<BTreeMap<_, _>>().into_values().collect()
@@ -331,8 +355,11 @@ mod tests {
         let set = |tenant: &str| v1::TenantEntry { tenant: tenant.into(), record: Some(Default::default()) };
         let records =
             merge_active_records(&[set("beta"), set("zeta")], Some(&plan), &BTreeMap::new(), "", "");
-        let shown = |records: &[(v1::TenantEntry, &'static str)]| {
-            records.iter().map(|(entry, from)| format!("{} {from}", entry.tenant)).collect::<Vec<_>>()
+        let shown = |records: &[(v1::TenantEntry, Origin)]| {
+            records
+                .iter()
+                .map(|(entry, origin)| format!("{} {}", entry.tenant, origin.word()))
+                .collect::<Vec<_>>()
         };
         assert_eq!(shown(&records), ["acme plan", "beta record", "zeta record"]);
         assert_eq!(

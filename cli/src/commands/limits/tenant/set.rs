@@ -63,9 +63,12 @@ async fn remove(settings: &Settings, client: &Client, args: &Args) -> Outcome {
     let answer = client.set_tenant(&args.tenant, None, args.expected_generation, &actor()).await;
     let answer = answer.map_err(|error| failure(&args.tenant, error))?;
     let what = format!("the record of {}", args.tenant);
-    settings.output.show(&json::Changed::published(&answer), || match answer.changed {
-        true => format!("{what} is removed: generation {}\n", answer.generation),
-        false => format!("nothing changed: no command has set {what}\n"),
+    settings.output.show(&json::Changed::published(&answer), || {
+        if answer.changed {
+            format!("{what} is removed: generation {}\n", answer.generation)
+        } else {
+            format!("nothing changed: no command has set {what}\n")
+        }
     })
 }
 
@@ -106,9 +109,9 @@ async fn change(settings: &Settings, client: &Client, args: &Args) -> Outcome {
         let hidden = if answer.changed { hidden_text(&args.tenant, &money) } else { String::new() };
         format!("{}\n{}{hidden}", published_text(&answer, &what), entries_text(&[entry], &money))
     })?;
-    args.limits.iter().for_each(|(limit, typed)| {
-        crate::commands::money::warn_of_missing_currency(&money, limit, typed.iter())
-    });
+    for (limit, typed) in &args.limits {
+        crate::commands::money::warn_of_missing_currency(&money, limit, typed.iter());
+    }
     Ok(())
 }
 

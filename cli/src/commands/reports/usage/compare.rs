@@ -94,29 +94,50 @@ fn has_usage(sums: &v1::UsageLine) -> bool {
 /// Adds a row of a report to a comparison.
 type AddToComparison = fn(&mut Comparison, &v1::UsageLine);
 
-/// The reports that are read: the condition of each, whether the caller's conditions on the upstream apply, and where its sums go.
-/// A row names only one upstream, and a free attempt may have been at another one.
-const REPORTS: [(&str, bool, AddToComparison); 4] = [
-    ("kind!=refusals", true, |comparison, sums| {
-        comparison.record.add(sums);
-        let part = match [sums.values[KIND].as_str(), sums.values[SOURCE].as_str()] {
-            ["reversal", _] => &mut comparison.reversals,
-            [_, "estimated"] => &mut comparison.estimates,
-            _ => return,
-        };
-        part.rows += line_sum(sums, "rows");
-        part.sums.add(sums);
-    }),
-    ("unpriced>=1", true, |comparison, sums| comparison.unpriced_requests += line_sum(sums, "rows")),
-    ("free_attempts>=1", false, |comparison, sums| {
-        comparison.requests_with_free_attempts += line_sum(sums, "rows")
-    }),
-    (NO_UPSTREAM, false, |comparison, sums| {
-        if has_usage(sums) {
-            comparison.without_upstream.rows += line_sum(sums, "rows");
-            comparison.without_upstream.sums.add(sums);
-        }
-    }),
+/// One of the reports that are read from the usage record.
+struct ReportQuery {
+    condition: &'static str,
+    /// Whether the caller's conditions on the upstream apply. A row names only one upstream, and a free attempt may have
+    /// been at another one.
+    keeps_upstream: bool,
+    add: AddToComparison,
+}
+
+const REPORTS: [ReportQuery; 4] = [
+    ReportQuery {
+        condition: "kind!=refusals",
+        keeps_upstream: true,
+        add: |comparison, sums| {
+            comparison.record.add(sums);
+            let part = match [sums.values[KIND].as_str(), sums.values[SOURCE].as_str()] {
+                ["reversal", _] => &mut comparison.reversals,
+                [_, "estimated"] => &mut comparison.estimates,
+                _ => return,
+            };
+            part.rows += line_sum(sums, "rows");
+            part.sums.add(sums);
+        },
+    },
+    ReportQuery {
+        condition: "unpriced>=1",
+        keeps_upstream: true,
+        add: |comparison, sums| comparison.unpriced_requests += line_sum(sums, "rows"),
+    },
+    ReportQuery {
+        condition: "free_attempts>=1",
+        keeps_upstream: false,
+        add: |comparison, sums| comparison.requests_with_free_attempts += line_sum(sums, "rows"),
+    },
+    ReportQuery {
+        condition: NO_UPSTREAM,
+        keeps_upstream: false,
+        add: |comparison, sums| {
+            if has_usage(sums) {
+                comparison.without_upstream.rows += line_sum(sums, "rows");
+                comparison.without_upstream.sums.add(sums);
+            }
+        },
+    },
 ];
 
 /// Shows both sides and their difference. A difference is no failure.
@@ -185,7 +206,8 @@ async fn read_reports(
 ) -> Outcome<Vec<v1::UsageReport>> {
     let mut reports = Vec::new();
     // The last report, of rows without an upstream, is needed only if the user filters by upstream.
-    for (condition, keeps_upstream, _) in &REPORTS[..REPORTS.len() - usize::from(!by_upstream)] {
+    for ReportQuery { condition, keeps_upstream, .. } in &REPORTS[..REPORTS.len() - usize::from(!by_upstream)]
+    {
         let mut selection = selection.clone();
         selection.filters.retain(|filter| *keeps_upstream || !is_upstream(filter));
         selection.filters.extend(usage::parse_filter(condition));
@@ -205,7 +227,7 @@ fn common_days(
     options: &Selection,
     mut chosen: v1::UsageSelection,
 ) -> Outcome<(v1::UsageSelection, (Date, Date))> {
-    let statement_days = bill.days().filter(|_| bill.has_cost() || bill.has_tokens());
+    let statement_days = if bill.has_cost() || bill.has_tokens() { bill.days() } else { None };
     let statement_days =
         statement_days.ok_or_else(|| Failure::usage("the statement has neither costs nor tokens"))?;
     if bill.is_in_utc && options.zone.iana_name() != Some("UTC") {
@@ -297,7 +319,7 @@ fn build_comparison(
             }
         }
     }
-    for ((condition, keeps_upstream, add), report) in REPORTS.iter().zip(reports) {
+    for (ReportQuery { condition, keeps_upstream, add }, report) in REPORTS.iter().zip(reports) {
         for sums in &report.lines {
             let model = if bill.is_by_model() { names[name_by_pair[&sums.values[MODELS]]] } else { "" };
             let key = (sums.values[DAY].clone(), model.to_owned());

@@ -50,9 +50,10 @@ pub async fn report(
             for (leg_index, leg) in row.legs.iter().filter(is_chosen).enumerate() {
                 let is_adjustment = row.kind() == v1::UsageKind::Adjustment;
                 let values = fields.iter().map(|field| field.kind().show(field.value(row)).into_owned());
-                let values = match is_adjustment {
-                    true => vec![limit.to_owned()],
-                    false => [instant(leg.epoch_start_ms)].into_iter().chain(values).collect(),
+                let values = if is_adjustment {
+                    vec![limit.to_owned()]
+                } else {
+                    [instant(leg.epoch_start_ms)].into_iter().chain(values).collect()
                 };
                 let row_sums = sums.entry((is_adjustment, values, row.currency.clone())).or_default();
                 for ((sum, name), column) in row_sums.iter_mut().zip(SUMS).zip(columns) {

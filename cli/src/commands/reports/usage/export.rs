@@ -208,7 +208,9 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
 
 /// Tells how to go on after the rows that standard output has got.
 fn with_cursor(mut failure: Failure, exported: &ExportProgress) -> Failure {
-    if let Some(cursor) = exported.cursor.filter(|_| exported.rows > 0) {
+    if let Some(cursor) = exported.cursor
+        && exported.rows > 0
+    {
         failure.problem += &format!("; the export is incomplete, and the rest follows with --after {cursor}");
     }
     failure

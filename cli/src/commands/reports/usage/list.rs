@@ -54,7 +54,9 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let (rows, next, coverage) = read(&client, request).await?;
     warnings.extend(coverage.as_ref().and_then(v1::UsageCoverage::warning));
     let coverage = coverage.as_ref().map(usage::Coverage::from);
-    rows.iter().for_each(|row| list.add(|| usage::row_json(row), once_with(|| cells(row))));
+    for row in &rows {
+        list.add(|| usage::row_json(row), once_with(|| cells(row)));
+    }
     if !list.end_page()? {
         return Ok(());
     }
@@ -81,7 +83,8 @@ pub(super) async fn read(
         rows.extend(page.rows);
         coverage = coverage.or(page.coverage);
         if !page.more || request.rows_max == 0 {
-            return Ok((rows, page.next.filter(|_| page.more).map(Cursor), coverage));
+            let next = if page.more { page.next.map(Cursor) } else { None };
+            return Ok((rows, next, coverage));
         }
         let at = page.next.map_or(0, |next| next.number);
         super::advance(&bar, if request.newest_first { page.last.saturating_sub(at) } else { at }, page.last);
@@ -181,7 +184,9 @@ async fn show_request(
 
     // Group the rows by request.
     let mut requests: BTreeMap<String, Vec<v1::UsageRow>> = BTreeMap::new();
-    rows.into_iter().for_each(|row| requests.entry(row.id.clone()).or_default().push(row));
+    for row in rows {
+        requests.entry(row.id.clone()).or_default().push(row);
+    }
     let documents = Vec::from_iter(requests.values().map(|rows| usage::RequestRows::of(rows)));
     warnings::show(settings, document! { requests: documents }, &warnings, || {
         requests.values().map(|rows| request_text(rows)).collect::<Vec<_>>().join("\n")

@@ -70,7 +70,9 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     if csv {
         output::write(&usage::lines_csv(&by, &report.lines))?;
         eprint!("{}", describe_adjustments(&report.adjustments));
-        warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        for warning in &warnings {
+            eprintln!("warning: {warning}");
+        }
         return Ok(());
     }
     let bound = |ms| (ms != 0).then(|| instant(ms));
@@ -124,7 +126,9 @@ fn as_table(by: &[String], rows: &[v1::UsageLine]) -> String {
     for row in rows {
         let sums = SHOWN.map(|name| usage::line_sum(row, name));
         let total = totals.entry(&row.currency).or_default();
-        total.iter_mut().zip(sums).for_each(|(total, sum)| *total = total.saturating_add(sum));
+        for (total, sum) in total.iter_mut().zip(sums) {
+            *total = total.saturating_add(sum);
+        }
         let value = |value: &String| if value.is_empty() { "-".to_owned() } else { one_line(&name(value)) };
         add(row.values.iter().map(value).collect(), &row.currency, sums);
     }

@@ -43,11 +43,10 @@ pub async fn run(settings: &Settings) -> Outcome {
         .members
         .iter()
         .any(|(_, check)| check.as_ref().is_ok_and(|check| !missing_ranges(check).is_empty()));
-    Err(match lacks_rows {
-        true => {
-            failure.advise("A member copies the rows that it lacks from another one. Verify again later.")
-        }
-        false => failure,
+    Err(if lacks_rows {
+        failure.advise("A member copies the rows that it lacks from another one. Verify again later.")
+    } else {
+        failure
     })
 }
 

@@ -60,7 +60,9 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let mut node_config = setup::make_node_config(&directory, &admin_secret, &config)?;
     let (log_level, _pending) =
         service::start_log(&node_config.log_level, node_config.log_format, Some(&config))?;
-    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    for warning in &warnings {
+        tracing::warn!("{warning}");
+    }
     // Reloads compare with the configuration as it was read, before the limit on open files lowers a value.
     let user_config = config.clone();
     open_files::GATEWAY.fit(&mut config.requests.connections_max)?;
@@ -84,7 +86,9 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         let next_config = move || {
             file.wait_for_change();
             Some(setup::load_user_config(Some(&file.path), args.listen).and_then(|(config, warnings)| {
-                warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+                for warning in &warnings {
+                    tracing::warn!("{warning}");
+                }
                 setup::complete_gateway_config(config, &path, &endpoint)
             }))
         };

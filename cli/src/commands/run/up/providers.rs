@@ -106,7 +106,9 @@ pub fn from_environment(listen: SocketAddr) -> Outcome<Vec<Upstream>> {
             upstream.url = format!("{}/v1beta/openai", upstream.url.trim_end_matches('/'));
             upstream.models = vec!["gemini-*".to_owned()];
             let others = upstreams.iter_mut().filter(|other: &&mut Upstream| other.dialect == dialect);
-            others.for_each(|other| other.models = OPENAI_MODELS.map(String::from).into());
+            for other in others {
+                other.models = OPENAI_MODELS.map(String::from).into();
+            }
         }
         upstreams.push(upstream);
     }
@@ -161,7 +163,10 @@ pub fn describe_ignored_variables(upstreams: &[Upstream], come_from_file: bool) 
         })
     };
     let sentence = |name: &str| {
-        let why = match variable(name).filter(|_| !is_used(name))? {
+        if is_used(name) {
+            return None;
+        }
+        let why = match variable(name)? {
             value if value.starts_with("hf_") => "it has a key of Holdfast, not of a provider, by its prefix",
             _ if UNUSED.contains(&name) => {
                 "`holdfast up` reads only the variables in docs/start/one-server.md"

@@ -120,7 +120,10 @@ impl KeyClaim {
 
     /// Notes the end of the request. If it had no effect, the key is free again.
     pub fn end(self, end: &OperationEnd) {
-        if let Some(key_use) = self.0.as_ref().filter(|_| !end.estimated && is_unused(end.actual)) {
+        if let Some(key_use) = &self.0
+            && !end.estimated
+            && is_unused(end.actual)
+        {
             key_use.lock().state = State::Released;
         }
     }

@@ -70,10 +70,12 @@ impl Admission {
         route.check_request(request, lane).map_err(|invalid| Refusal::Invalid((&invalid).into()))?;
         let checked = policy.check_labels(request, labels);
         checked.map_err(|problem| Refusal::Invalid(FieldError::new("labels", problem).into()))?;
-        match self.freezes.find_rejection(request, labels, policy).filter(|_| lane == Lane::Enforced) {
-            Some(rejection) => Err(Refusal::Limit((&answer::Refusal::Rejected(rejection)).into())),
-            None => Ok(()),
+        if let Some(rejection) = self.freezes.find_rejection(request, labels, policy)
+            && lane == Lane::Enforced
+        {
+            return Err(Refusal::Limit((&answer::Refusal::Rejected(rejection)).into()));
         }
+        Ok(())
     }
 }
 

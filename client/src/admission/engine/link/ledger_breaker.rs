@@ -142,10 +142,12 @@ impl LedgerBreaker {
         let probing = async {
             loop {
                 let answered_ms = self.answered_ms.load(Ordering::Relaxed);
-                let pause = match self.is_reachable() {
-                    true => PROBE_PAUSE,
-                    false if self.all_members_refuse() => self.pause.min(PROBE_PAUSE_REFUSED),
-                    false => self.pause,
+                let pause = if self.is_reachable() {
+                    PROBE_PAUSE
+                } else if self.all_members_refuse() {
+                    self.pause.min(PROBE_PAUSE_REFUSED)
+                } else {
+                    self.pause
                 };
                 let _ = timeout(pause, self.opened.notified()).await;
                 if !self.is_reachable() || self.answered_ms.load(Ordering::Relaxed) == answered_ms {

@@ -125,9 +125,10 @@ impl Drop for AnnouncedOperation {
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         operations.giving_up.fetch_add(1, Ordering::Relaxed);
         let give_up = async move {
-            match may_be_held {
-                true => operations.write_and_end(entry).await,
-                false => operations.remove_entry(&mut entry).await,
+            if may_be_held {
+                operations.write_and_end(entry).await;
+            } else {
+                operations.remove_entry(&mut entry).await;
             }
             operations.giving_up.fetch_sub(1, Ordering::Relaxed);
         };

@@ -45,7 +45,9 @@ impl Operations {
         // This gateway may never start again, and no TTL ends a started reservation. Operations without an end stay in the journal: a
         // provider may still work on them.
         self.left.lock().retain(|(_, record)| record.ended.is_some());
-        waiting.values_mut().for_each(|operation| operation.due = Instant::now());
+        for operation in waiting.values_mut() {
+            operation.due = Instant::now();
+        }
         let _ = tokio::time::timeout(RECONCILE_INTERVAL, async {
             while self.reconcile_due(&mut waiting).await {}
         })
@@ -128,7 +130,9 @@ impl Operations {
                     // The ledger cannot settle a reservation whose start it does not know. If the operation used
                     // something anyway, book that as a report, which needs no reservation.
                     let usage = record.ended.map(OperationEnd::from).filter(OperationEnd::used_something);
-                    if let Some(usage) = usage.filter(|_| ledger_lacks_start && end.is_over())
+                    if let Some(usage) = usage
+                        && ledger_lacks_start
+                        && end.is_over()
                         && !self.reports.report_unstarted(id, usage, &record.details).await
                     {
                         return Reconciled::Later;

@@ -46,9 +46,11 @@ impl Policy {
         let AnsweredModel { name, family, own_price } = AnsweredModel::new(answered, &response_model);
         let forms = NameForms::new(requested);
         let is_same_model = forms.contains(name) || family.is_some_and(|pattern| forms.fits(pattern));
-        match request_model.price.as_deref().filter(|_| is_same_model || own_price.is_none()) {
-            Some(price) => Some(make_bill(price, request_model.is_guess && !is_free(price), used)),
-            None => Some(make_bill(own_price?, response_model.is_guess, used)),
+        if let Some(price) = request_model.price.as_deref()
+            && (is_same_model || own_price.is_none())
+        {
+            return Some(make_bill(price, request_model.is_guess && !is_free(price), used));
         }
+        Some(make_bill(own_price?, response_model.is_guess, used))
     }
 }

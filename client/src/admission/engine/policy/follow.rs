@@ -254,7 +254,9 @@ async fn read_policy(
     let tenants: Vec<&String> = due.tenants.iter().collect();
     for batch in tenants.chunks(TENANTS_READ_AT_ONCE) {
         let reads: Vec<_> = batch.iter().map(|tenant| read_active_record(client, tenant)).collect();
-        try_join_all(reads).await?.iter().for_each(|entry| policy.records.set(entry));
+        for entry in try_join_all(reads).await? {
+            policy.records.set(&entry);
+        }
     }
     Ok((policy, due.generation))
 }
@@ -265,7 +267,9 @@ async fn read_all_records(client: &Client) -> Result<(TenantRecords, u64), Strin
     let mut page = client.tenants_page("").await.map_err(|error| error.to_string())?;
     let generation = page.generation;
     loop {
-        page.tenants.iter().for_each(|entry| records.set(entry));
+        for entry in &page.tenants {
+            records.set(entry);
+        }
         if page.next.is_empty() {
             return Ok((records, generation));
         }
@@ -481,9 +485,9 @@ mod tests {
         assert!(tell(event("ROLLED_BACK", "", 7)));
         due.join(take_changes(&changes));
         assert_eq!((due.tenants.len(), due.generation, due.plan), (2, 7, true));
-        (0..TENANTS_CHANGED_MAX).for_each(|number| {
+        for number in 0..TENANTS_CHANGED_MAX {
             due.add(&event("TENANT_SET", &format!("t{number}"), 8));
-        });
+        }
         assert!(due.everything && due.tenants.len() < TENANTS_CHANGED_MAX);
     }
 }

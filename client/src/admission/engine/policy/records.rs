@@ -76,7 +76,9 @@ mod tests {
     #[test]
     fn a_change_copies_one_part_and_earlier_copies_stay() {
         let mut records = TenantRecords::default();
-        (0..10_000).for_each(|number| records.set(&entry(&format!("t{number}"), Some("small"))));
+        for number in 0..10_000 {
+            records.set(&entry(&format!("t{number}"), Some("small")));
+        }
         let before = records.clone();
         records.set(&entry("t7", Some("large")));
         records.set(&entry("t7", Some("huge")));

@@ -152,9 +152,10 @@ impl<T: BacklogItem> Backlog<T> {
             if queue.failed_at.is_none_or(|at| at.elapsed() >= REPORT_PAUSE) {
                 taken.extend(queue.reports.drain(..queue.reports.len().min(REPORTS_PER_TURN)));
             }
-            match queue.reports.is_empty() {
-                true => drop(by_tenant.remove(&tenant)),
-                false => turns.push_back(tenant),
+            if queue.reports.is_empty() {
+                by_tenant.remove(&tenant);
+            } else {
+                turns.push_back(tenant);
             }
             if taken.len() >= REPORTS_AT_ONCE {
                 break;

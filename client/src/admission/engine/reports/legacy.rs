@@ -90,13 +90,13 @@ impl LegacyReporter {
         // Before rules version 4, the ledger takes only ids as names. Envoy cannot be told so.
         let is_unsupported =
             booked.as_ref().is_err_and(|error| error.reason() == Some(ErrorReason::Unsupported));
-        match is_unsupported
+        if is_unsupported
             && usage.origin == Origin::Envoy
             && replace_names_with_ids(&mut with_ids.report.request)
         {
-            true => self.reserve_or_charge(client, &with_ids).await,
-            false => booked,
+            return self.reserve_or_charge(client, &with_ids).await;
         }
+        booked
     }
 
     async fn reserve_or_charge(&self, client: &Client, usage: &UsageReport) -> Result<Booking, CallError> {
@@ -242,9 +242,10 @@ impl LegacyReport<'_> {
         let is_exact = earlier.extras.as_ref().is_none_or(|extras| extras.estimate.is_none());
         let has =
             |(unit, amount): (Unit, u64)| earlier.actual.and_then(|actual| actual.get(unit)) == Some(amount);
-        match (is_exact && self.report.used().iter().all(has)) || accept_earlier(earlier) {
-            true => Ok(Booking::Receipt(decided)),
-            false => Err(conflict_error()),
+        if (is_exact && self.report.used().iter().all(has)) || accept_earlier(earlier) {
+            Ok(Booking::Receipt(decided))
+        } else {
+            Err(conflict_error())
         }
     }
 
@@ -441,9 +442,10 @@ impl Charges {
             let is_idle = waiting.is_empty();
             waiting = self.send(waiting).await;
             let next = async {
-                match is_idle {
-                    true => self.added.notified().await,
-                    false => sleep(ENVOY_CHARGE_PAUSE).await,
+                if is_idle {
+                    self.added.notified().await;
+                } else {
+                    sleep(ENVOY_CHARGE_PAUSE).await;
                 }
             };
             tokio::select! {

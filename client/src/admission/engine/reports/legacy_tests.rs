@@ -96,7 +96,9 @@ fn the_same_report_has_the_same_id_at_every_gateway() {
     let charge = |number: u64, reports: &[u128]| {
         let (lineage, id) = (Arc::new(lineage("a")), None);
         let mut charge = Charge { number, lineage, amount: 0, reports: 0, id, is_kept: true };
-        reports.iter().for_each(|report| charge.add(*report, 5));
+        for report in reports.iter() {
+            charge.add(*report, 5);
+        }
         charge
     };
     let id = charge(1, &[7]).new_id(10_001);

@@ -354,9 +354,10 @@ impl Reports {
     /// Removes the labels that the plan has stopped allowing while a report waited, so that all other limits still count it.
     /// Returns false if nothing was removed. A caller's own report stays as it is, since the caller may repeat it.
     fn drop_outdated_labels(&self, UsageReport { labels, origin, .. }: &mut UsageReport) -> bool {
-        let Some(policy) = self.policy.borrow().clone().filter(|_| *origin != Origin::Caller) else {
+        if *origin == Origin::Caller {
             return false;
-        };
+        }
+        let Some(policy) = self.policy.borrow().clone() else { return false };
         let is_allowed = |name: &str| {
             policy
                 .plan()

@@ -164,7 +164,8 @@ impl Reports {
         let settle = Command::Settle(Settle { id: *id, operation, actual, estimated: *estimated });
         if let Decided { done: Done::Receipt(ended), revision, .. } =
             client.with_details(details.clone()).submit(settle).await?
-            && let Some(used) = ended.actual.filter(|_| ended.ended_revision == Some(revision))
+            && ended.ended_revision == Some(revision)
+            && let Some(used) = ended.actual
         {
             let model = report.as_ref().and_then(|usage| usage.report.request.model.as_ref());
             self.traffic.count_reported_usage(&subject.tenant, model, used);

@@ -184,7 +184,10 @@ impl Claims {
         let (theirs, largest) = others.into_values().max_by_key(|(theirs, _)| *theirs)?;
         // Half of the difference must also be a useful amount.
         let is_unfair = theirs > 2 * ours && theirs - ours >= 2 * u128::from(lack.least.max(1));
-        self.find_largest_shard(&largest.filter(|_| is_unfair)?.subject, unit, &self.gateway)
+        if !is_unfair {
+            return None;
+        }
+        self.find_largest_shard(&largest?.subject, unit, &self.gateway)
     }
 
     /// The shard that a claim of `claimant` is meant for. All gateways find the same one.

@@ -102,9 +102,10 @@ impl Shards {
             return;
         }
         let should_share = has_routes && !registration.is_fenced;
-        match should_share {
-            true => self.read_other_shards(&mut registration.sharing).await,
-            false => self.drop_claims(&mut registration.sharing),
+        if should_share {
+            self.read_other_shards(&mut registration.sharing).await;
+        } else {
+            self.drop_claims(&mut registration.sharing);
         }
 
         // The keeper decides which shards to close and which to request.
@@ -185,9 +186,9 @@ impl Shards {
             Err(error) => {
                 tracing::debug!(%error, "the gateway could not ask for emergency shards and tries again");
                 let mut state = self.lock_state();
-                shard_requests
-                    .iter()
-                    .for_each(|shard_request| state.keeper.answered(shard_request, AskAnswer::Lost, now_ms));
+                for shard_request in &shard_requests {
+                    state.keeper.answered(shard_request, AskAnswer::Lost, now_ms);
+                }
                 return;
             }
         };

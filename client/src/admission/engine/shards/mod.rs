@@ -233,5 +233,8 @@ impl ShardsState {
 /// What the plan says about the shards of a request's route. `None` if the request may not use a shard.
 pub(crate) fn find_emergency_settings<'a>(request: &Request, policy: &'a Policy) -> Option<&'a Emergency> {
     let route = policy.route_for(request)?;
-    route.emergency.as_ref().filter(|_| route.on_unavailable == OnUnavailable::Shard)
+    if route.on_unavailable != OnUnavailable::Shard {
+        return None;
+    }
+    route.emergency.as_ref()
 }

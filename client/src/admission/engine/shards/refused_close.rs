@@ -21,7 +21,7 @@ impl Shards {
     ) -> bool {
         // Leave out unknown usage if the close was rebuilt from a journal. That journal may be a copy, and the original
         // gateway may have booked the requests that were running.
-        let unknown = close.unknown.as_ref().filter(|_| close.journal.is_none());
+        let unknown = if close.journal.is_none() { close.unknown.as_ref() } else { None };
         let used = add_up([close.spent.as_ref(), unknown]);
         // Look up this shard by listing one entry after the preceding id.
         let after = Some(ShardId(id.0.saturating_sub(1)).to_string());

@@ -42,7 +42,7 @@ impl Shards {
         let request = v1::ListShardsRequest { after: sharing.after.clone(), ..Default::default() };
         let Ok(page) = self.client.shards(request).await else { return };
         let ledger_ms = self.client.ledger_ms();
-        sharing.after = page.shards.last().filter(|_| page.more).map(|last| last.id.clone());
+        sharing.after = if page.more { page.shards.last().map(|last| last.id.clone()) } else { None };
         let alive = page.shards.into_iter().filter(|entry| !entry.limiter && entry.expires_at_ms > ledger_ms);
         sharing.pages.extend(alive.filter_map(parse_listed_shard));
         if sharing.after.is_some() {

@@ -59,7 +59,10 @@ impl Slots {
     /// Stops counting the reservations whose end this gateway has not seen in time.
     pub(super) fn forget_expired(&mut self, now_ms: u64) {
         let old = self.reserved.iter().filter(|(_, reserved)| reserved.until_ms <= now_ms);
-        old.map(|(id, _)| *id).collect::<Vec<_>>().into_iter().for_each(|id| self.end(id));
+        let ids: Vec<_> = old.map(|(id, _)| *id).collect();
+        for id in ids {
+            self.end(id);
+        }
     }
 }
 

@@ -26,8 +26,7 @@ use super::balances::Balance;
 use super::call::Call;
 use super::fields::name;
 use super::problem::{Answer, Problem};
-use crate::answer::FROZEN;
-use crate::identity::EXPIRED;
+use crate::answer::{EXPIRED, FROZEN};
 use crate::llm::Form;
 
 /// Input and output tokens of the test request. An amount of 0 would pass a limit that is used up. A tiny amount would
@@ -245,9 +244,10 @@ impl StandingChecker<'_> {
             });
         }
         if identities.is_empty() {
-            labels.of_credential = match is_about_caller {
-                true => call.visitor.labels().joined(&labels.of_credential),
-                false => self.with_required(&labels.of_credential, LabelSource::Credential),
+            labels.of_credential = if is_about_caller {
+                call.visitor.labels().joined(&labels.of_credential)
+            } else {
+                self.with_required(&labels.of_credential, LabelSource::Credential)
             };
             let is_frozen = is_about_caller && call.visitor.is_frozen();
             identities.push(RequestIdentity {
@@ -369,7 +369,8 @@ impl StandingChecker<'_> {
         };
         // If the budget is nearly full, ask for one more than is left, to get its refusal. A limit on requests needs no
         // such test, since every request counts as 1.
-        if let Some(rest) = quota.and_then(|quota| quota.remaining).filter(|_| budget.unit != Unit::Requests)
+        if let Some(rest) = quota.and_then(|quota| quota.remaining)
+            && budget.unit != Unit::Requests
         {
             let least = Amounts::NONE.with(Unit::Tokens, 1).with(Unit::Micros, 1);
             answer = self
@@ -480,5 +481,8 @@ impl StandingChecker<'_> {
 
 /// `None`: the request would pass. A dry run (the shadow lane) refuses nothing.
 fn find_refusal(answer: &v1::ExplainResponse) -> Option<Failure> {
-    holdfast_proto::json::explained_refusal(answer).filter(|_| !answer.shadow)
+    if answer.shadow {
+        return None;
+    }
+    holdfast_proto::json::explained_refusal(answer)
 }

@@ -159,7 +159,10 @@ impl Call {
     fn keep_run(&self, reserve: &ReserveRequest, run: ShardRun, policy: &Policy) -> Option<Entry> {
         let ReserveRequest { id, request, key, .. } = reserve;
         let now_ms = self.now_ms();
-        let route = policy.route_for(request).filter(|_| self.is_new_id(*id, policy))?;
+        let route = policy.route_for(request)?;
+        if !self.is_new_id(*id, policy) {
+            return None;
+        }
         let mut book = self.api.on_shards.book();
         // A concurrent attempt of the same request may have stored its reservation first.
         if let Some(entry) = book.find(*id, key.as_ref().map(|key| (&request.tenant, key))) {
@@ -191,8 +194,9 @@ impl Call {
         }
         // If the ids differ, the reservation was found by its key. It belongs to an earlier request, so this request
         // must not start it.
-        let operation = reserve.operation.as_ref().filter(|_| reservation.id() == reserve.id);
-        if let Some(operation) = operation {
+        if let Some(operation) = &reserve.operation
+            && reservation.id() == reserve.id
+        {
             reservation
                 .start(operation, reserve.usage_deadline_ms, self.now_ms())
                 .await

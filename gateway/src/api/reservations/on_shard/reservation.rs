@@ -215,8 +215,9 @@ impl ShardReservation {
             let is_same = self.actual == Some(used) && self.estimated == estimated;
             return if is_same { Ok(None) } else { Err(convert_refusal(Refusal::Conflict { state })) };
         }
-        let run = self.run.as_ref().filter(|_| state == State::Started);
-        let run = run.ok_or_else(|| convert_refusal(Refusal::WrongState { state }))?;
+        let (Some(run), State::Started) = (&self.run, state) else {
+            return Err(convert_refusal(Refusal::WrongState { state }));
+        };
         // Usage beyond the reserved amounts (the *overrun*) goes to the ledger as a separate report.
         let within = run
             .split_overrun(
@@ -273,7 +274,9 @@ impl ShardReservation {
     /// Leaves the reservation to the ledger, which holds it by now. The shard gets everything back.
     pub(super) fn leave_to_ledger(&mut self) {
         let is_started = self.state == State::Started;
-        if let Some(run) = self.run.take().filter(|_| is_started) {
+        if let Some(run) = self.run.take()
+            && is_started
+        {
             run.end(OperationEnd::unused(), &Details::NONE);
         }
         self.has_moved = true;

@@ -212,9 +212,10 @@ impl Relay<'_> {
     ) -> AttemptResult {
         let Failure { outcome, ending, error, .. } = failure;
         self.tally.trail.status = error.status().as_u16();
-        let rest = match passed.seen.progress.has_ended() {
-            true => passed.rest.clone(),
-            false => error.event(self.api, self.parsed.form, &passed.last_event).into(),
+        let rest = if passed.seen.progress.has_ended() {
+            passed.rest.clone()
+        } else {
+            error.event(self.api, self.parsed.form, &passed.last_event).into()
         };
         let last = ReplyTail::Cut { parts, rest, code: error.code(), has_content: false };
         outcome.into_attempt_result((ending, if passed.has_caller { last } else { ReplyTail::Nobody }))
@@ -267,7 +268,10 @@ impl Relay<'_> {
     ) -> ReplyTail {
         let StreamResult { seen, mut rest, end, has_caller, last_event, .. } = passed;
         // A comment, which readers of events skip. It has no empty line of its own: some SDKs would make an event of that.
-        if let Some(cost) = self.tally.cost_text(ending).filter(|_| !is_encoded && !self.is_followed()) {
+        if let Some(cost) = self.tally.cost_text(ending)
+            && !is_encoded
+            && !self.is_followed()
+        {
             rest = [format!(": {COST}: {cost}\n").as_bytes(), &rest].concat().into();
         }
         // In a known API, the events say whether the answer is complete. In other formats, only a normal end of the
@@ -284,13 +288,13 @@ impl Relay<'_> {
         let can_send_error_event = !is_encoded
             && !seen.progress.ends_unread()
             && (end == End::Stopping || expected != ExpectedFormat::Anything);
-        match has_caller && !is_whole && can_send_error_event {
-            true => self.cut(parts, &rest, &last_event),
+        if has_caller && !is_whole && can_send_error_event {
+            self.cut(parts, &rest, &last_event)
+        } else if is_whole && seen.progress.has_error() {
             // The caller has got the provider's own error event.
-            false if is_whole && seen.progress.has_error() => {
-                ReplyTail::Cut { parts, rest, code: "broken_off", has_content: true }
-            }
-            false => ReplyTail::Stream { parts, rest, is_whole },
+            ReplyTail::Cut { parts, rest, code: "broken_off", has_content: true }
+        } else {
+            ReplyTail::Stream { parts, rest, is_whole }
         }
     }
 

@@ -139,7 +139,8 @@ impl Relay<'_> {
             }
             // The ledger must have the id of a running background response before the caller sees it.
             if let Some(stored) = self.stored.as_mut().filter(|stored| stored.lacks_id())
-                && let Some(id) = seen.response.as_deref().filter(|_| !seen.is_over)
+                && let Some(id) = seen.response.as_deref()
+                && !seen.is_over
                 && let Some(location) = WorkLocation::new(upstream, &self.head.uri, id)
                 && Box::pin(stored.share(&location, self.tally, true)).await.is_err()
             {

@@ -135,7 +135,10 @@ impl WorkTask {
             PollOutcome::Response(body) => !reports_completion(body),
             other => matches!(other, PollOutcome::Gone) && self.tally.batch.is_none(),
         };
-        let Some(shared) = self.shared.as_ref().filter(|_| lacks_usage) else { return (outcome, 0) };
+        if !lacks_usage {
+            return (outcome, 0);
+        }
+        let Some(shared) = self.shared.as_ref() else { return (outcome, 0) };
         Box::pin(shared.wait_for_received_tokens(store))
             .await
             .map_or((PollOutcome::Gone, 0), |received| (outcome, received))
@@ -235,10 +238,8 @@ async fn is_final(store: &Store, shared: Option<&SharedWork>) -> bool {
     // Without the registry, no other gateway knows the work.
     let may_ask = Registry::for_own_tasks(&store.services.admission).is_some()
         && store.services.admission.breaker().is_reachable();
-    match shared.filter(|_| may_ask) {
-        Some(shared) => Box::pin(shared.is_final(store)).await,
-        None => false,
-    }
+    let Some(shared) = shared else { return false };
+    may_ask && Box::pin(shared.is_final(store)).await
 }
 
 /// Keeps work in the table of [`Background`](super::Background) while its task lives.

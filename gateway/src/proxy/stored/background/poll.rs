@@ -101,7 +101,9 @@ impl Poller {
         loop {
             let _ = timeout(pause, self.hint.wake.notified()).await;
             pause = pause_after(pause, self.began.elapsed());
-            if let Some(body) = self.hint.response.lock().take().filter(|_| self.of_batch.is_none()) {
+            if let Some(body) = self.hint.response.lock().take()
+                && self.of_batch.is_none()
+            {
                 return PollOutcome::Response(body);
             }
 

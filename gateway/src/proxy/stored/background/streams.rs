@@ -92,7 +92,7 @@ impl StoredCall {
         };
         for reservation in Vec::from_iter(own_reservation.chain(open)) {
             if let Some(registry) = Registry::for_own_tasks(&self.store.services.admission)
-                .filter(|_| self.store.services.admission.breaker().is_reachable())
+                && self.store.services.admission.breaker().is_reachable()
             {
                 drop(shared::change(&registry, &self.tenant, reservation, close).await);
             }

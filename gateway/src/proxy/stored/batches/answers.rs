@@ -69,7 +69,9 @@ impl StoredCall {
         let id = object.as_ref().and_then(|object| object.read::<String>("id").ok().flatten());
 
         // A new batch or file gets an entry for the tenant's list.
-        if let Some(id) = id.as_ref().filter(|_| call.makes_object()) {
+        if let Some(id) = id.as_ref()
+            && call.makes_object()
+        {
             let unreserved =
                 || ReservationId::from_parts(self.store.services.admission.ledger_ms(), rand::random());
             let creation_id = reservation.unwrap_or_else(unreserved);

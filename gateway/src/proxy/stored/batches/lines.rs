@@ -118,13 +118,14 @@ impl<'a> Lines<'a> {
             let default = self.store.services.config.requests.completion_tokens;
             let body = media::parse(&self.rule, &bytes)?;
             let parsed = media::read(&self.rule, &HeaderMap::new(), (bytes, body, None), default)?;
-            let problem = match () {
-                () if parsed.model.is_none() => "model is missing",
-                () if parsed.is_background => "background is true; leave it out in a batch",
-                () if !parsed.prices.assumed.quantities.is_empty() => {
-                    "the answer to this search would not say what it has cost; send it outside a batch"
-                }
-                () => return Ok((line, parsed)),
+            let problem = if parsed.model.is_none() {
+                "model is missing"
+            } else if parsed.is_background {
+                "background is true; leave it out in a batch"
+            } else if !parsed.prices.assumed.quantities.is_empty() {
+                "the answer to this search would not say what it has cost; send it outside a batch"
+            } else {
+                return Ok((line, parsed));
             };
             Err(ErrorAnswer::invalid(problem))
         };

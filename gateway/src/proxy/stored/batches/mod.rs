@@ -149,13 +149,10 @@ pub(crate) async fn prepare(
             if head.method == Method::DELETE {
                 // A batch must be settled before its results are deleted. They are deleted either with the batch, or as
                 // its output file.
-                let batch = match is_batch {
-                    true => Some(provider_id.to_owned()),
-                    false => store
-                        .lists
-                        .batch_of(store, tenant, provider_id)
-                        .await
-                        .map_err(convert_registry_error)?,
+                let batch = if is_batch {
+                    Some(provider_id.to_owned())
+                } else {
+                    store.lists.batch_of(store, tenant, provider_id).await.map_err(convert_registry_error)?
                 };
                 if let Some(batch) = batch {
                     background::settle_before_delete(store, tenant, (upstream_index, &batch)).await?;

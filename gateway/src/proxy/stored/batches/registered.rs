@@ -231,8 +231,8 @@ pub(crate) async fn complete_lists(current: impl Fn() -> Arc<Store>) {
         Registry::wait_until_available(&admission).await;
         let waiting = lists.0.iter().filter(|(_, waiting)| !waiting.lock().is_empty());
         for (tenant, collection) in Vec::from_iter(waiting.map(|(key, _)| key)) {
-            if let Some(registry) =
-                Registry::for_own_tasks(&admission).filter(|_| admission.breaker().is_reachable())
+            if let Some(registry) = Registry::for_own_tasks(&admission)
+                && admission.breaker().is_reachable()
             {
                 drop(lists.write_all(&registry, &tenant, collection).await);
             }

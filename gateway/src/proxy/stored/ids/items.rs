@@ -58,13 +58,17 @@ impl TenantIds {
             let is_open = item.is_open_reasoning();
             let is_known =
                 if is_open { self.tags.find(id).is_some() } else { self.provider_id(id).is_some() };
-            // The id is not this caller's in the last three arms. An item that works without an id loses it. Reasoning
-            // with its text keeps a foreign tag. Any other item is refused.
-            match is_known {
-                true => {}
-                false if !item.is_stored() => positions_to_strip.push(at),
-                false if is_open && split(id).is_some() => drop(unknown_ids.insert(id.to_owned())),
-                false => return Err(object_not_found("Item", id, "not_found")),
+            if is_known {
+                continue;
+            }
+            // The id is not this caller's. An item that works without an id loses it. Reasoning with its text keeps a
+            // foreign tag. Any other item is refused.
+            if !item.is_stored() {
+                positions_to_strip.push(at);
+            } else if is_open && split(id).is_some() {
+                unknown_ids.insert(id.to_owned());
+            } else {
+                return Err(object_not_found("Item", id, "not_found"));
             }
         }
         self.affinity.sealed_at = self.affinity.sealed_at.or(sealed_at);

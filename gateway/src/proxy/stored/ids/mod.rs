@@ -141,10 +141,14 @@ impl StoredIds {
         let mut is_changed = has_items;
         is_changed |= self.claim_references(ids, tenant, caller, api, body)?;
         is_changed |= self.claim_files(ids, tenant, caller, body)?;
-        if let Some(ids) = ids.as_mut().filter(|_| has_items) {
+        if let Some(ids) = ids.as_mut()
+            && has_items
+        {
             ids.claim_body(body)?;
         }
-        if let Some(body) = newly_parsed.filter(|_| is_changed) {
+        if let Some(body) = newly_parsed
+            && is_changed
+        {
             request.bytes = body.to_bytes();
         }
         Ok(())
@@ -289,9 +293,10 @@ impl TenantIds {
             body.set("previous_response_id", &provider_id);
         }
         let is_object = body.raw("conversation").is_some_and(|text| text.starts_with('{'));
-        let conversation = match is_object {
-            true => body.read::<Conversation>("conversation")?.map(|conversation| conversation.id),
-            false => body.read::<String>("conversation")?,
+        let conversation = if is_object {
+            body.read::<Conversation>("conversation")?.map(|conversation| conversation.id)
+        } else {
+            body.read::<String>("conversation")?
         };
         if let Some(id) = conversation {
             let provider_id =

@@ -143,7 +143,11 @@ mod tests {
                     }
                 }
             }
-            Value::Array(values) => values.iter_mut().for_each(changed),
+            Value::Array(values) => {
+                for value in values {
+                    changed(value);
+                }
+            }
             _ => {}
         }
     }

@@ -12,7 +12,7 @@ use holdfast_ledger::plan::{self, LabelSource, Level};
 use holdfast_ledger::shard::ShardSubject;
 
 pub use cases::LabelCases;
-pub(super) use values::{Value, find_too_many_refusal};
+pub(super) use values::{Value, ValuesVerdict, find_too_many_refusal};
 
 use super::news::EventContent;
 use super::{Tally, refusal};
@@ -69,9 +69,10 @@ impl Tally {
 
     /// Adds the department and the tier that the subject's tenant has now.
     pub(super) fn add_department_and_tier(&self, subject: Subject) -> Subject {
-        let Some(tenant) = subject.index(Dimension::Tenant).filter(|_| self.family.has_labels) else {
+        if !self.family.has_labels {
             return subject;
-        };
+        }
+        let Some(tenant) = subject.index(Dimension::Tenant) else { return subject };
         let tier = TIERS[usize::from(self.is_gold(tenant))];
         subject.with(Dimension::Department, self.department_of(tenant)).with(Dimension::Tier, Some(tier))
     }

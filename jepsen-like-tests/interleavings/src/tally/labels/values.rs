@@ -104,7 +104,9 @@ impl Tally {
             self.label_cases.value_ended_whole += u64::from(used > 1);
             self.ended_values.extend((used > 0).then_some(value));
             self.values.remove(&value);
-            self.lineages.iter_mut().filter(|(_, row)| row.has(value)).for_each(|(_, row)| row.begin_anew());
+            for (_, row) in self.lineages.iter_mut().filter(|(_, row)| row.has(value)) {
+                row.begin_anew();
+            }
         }
     }
 
@@ -128,27 +130,26 @@ impl Tally {
     }
 
     /// Checks the ledger's decision on `values_max` for a command that would book on these lineages.
-    ///
-    /// `ledger_verdict` is `None` if the ledger accepted the values, and `Some(Some(refusal))` if it refused them. It is
-    /// `Some(None)` if the ledger found too many values in the shadow lane, which refuses nothing.
     pub(in crate::tally) fn judge_values(
         &mut self,
         indexes: &[LineageIndex],
-        ledger_verdict: Option<Option<&Refusal>>,
+        ledger_verdict: ValuesVerdict<'_>,
     ) {
         let rows = indexes.iter().map(|index| self.lineages.at(*index));
         let values: Vec<_> = rows.flat_map(|row| values_of(row.subject, row.lane)).collect();
         let maybe_too_many: Vec<_> =
             values.iter().filter_map(|value| Some((value.label, self.one_too_many(*value)?))).collect();
         let is_correct = match ledger_verdict {
-            None => maybe_too_many.iter().all(|(_, (_, is_sure))| !is_sure),
-            Some(ledger_verdict) => maybe_too_many.iter().any(|(label, (most, _))| {
+            ValuesVerdict::Accepted => maybe_too_many.iter().all(|(_, (_, is_sure))| !is_sure),
+            ValuesVerdict::TooManyInShadow => !maybe_too_many.is_empty(),
+            ValuesVerdict::Refused(refusal) => maybe_too_many.iter().any(|(label, (most, _))| {
                 let expected = Refusal::TooManyValues { label: label.as_str().to_owned(), most: *most };
-                ledger_verdict.is_none_or(|ledger_verdict| *ledger_verdict == expected)
+                *refusal == expected
             }),
         };
+        let is_accepted = matches!(ledger_verdict, ValuesVerdict::Accepted);
         if !is_correct {
-            let kind = if ledger_verdict.is_some() { Kind::WrongRefusal } else { Kind::OverIssue };
+            let kind = if is_accepted { Kind::OverIssue } else { Kind::WrongRefusal };
             let detail = format!(
                 "too many values: {ledger_verdict:?} for {values:?}; live are at most {:?}",
                 self.values
@@ -162,13 +163,22 @@ impl Tally {
             !self.values.contains_key(value)
                 && most.is_some_and(|most| self.values.keys().filter(is_of_other_tenant).count() >= most)
         };
-        let is_beside_full = ledger_verdict.is_none() && values.iter().any(is_full_elsewhere);
+        let is_beside_full = is_accepted && values.iter().any(is_full_elsewhere);
         self.label_cases.values_beside_full += u64::from(is_beside_full);
-        self.label_cases.values_refused += u64::from(ledger_verdict.is_some());
+        self.label_cases.values_refused += u64::from(!is_accepted);
     }
 }
 
-/// What [`Tally::judge_values`] needs to know of an answer's refusal.
-pub(in crate::tally) fn find_too_many_refusal(answered: Option<&Refusal>) -> Option<Option<&Refusal>> {
-    answered.filter(|answered| matches!(answered, Refusal::TooManyValues { .. })).map(Some)
+/// What the ledger has decided about the label values of a command.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::tally) enum ValuesVerdict<'a> {
+    Accepted,
+    Refused(&'a Refusal),
+    /// It has found too many values in the shadow lane, which refuses nothing.
+    TooManyInShadow,
+}
+
+/// The refusal of an answer, if its reason is too many values.
+pub(in crate::tally) fn find_too_many_refusal(answered: Option<&Refusal>) -> Option<&Refusal> {
+    answered.filter(|answered| matches!(answered, Refusal::TooManyValues { .. }))
 }

@@ -173,7 +173,7 @@ impl Tally {
         let Some(life) = self.life(id) else { return };
         let subject = life.subject.clone();
         let is_enforced = life.lane == Lane::Enforced;
-        let frozen = self.subject_to_freeze(life).filter(|_| overrun.is_guilty && is_enforced);
+        let frozen = if overrun.is_guilty && is_enforced { self.subject_to_freeze(life) } else { None };
         let is_narrowest_a_run =
             self.narrowest(life).is_some_and(|(row, _)| row.scope.contains(&Dimension::Run));
         let is_group_leg =

@@ -60,8 +60,11 @@ impl Tally {
         answer: &Answer,
     ) -> bool {
         let is_fresh = self.refusal_of_id(id).is_none();
-        let expected =
-            ceilings.iter().filter(|_| is_fresh).find_map(|ceiling| self.refusal_at(*ceiling, tenant));
+        let expected = if is_fresh {
+            ceilings.iter().find_map(|ceiling| self.refusal_at(*ceiling, tenant))
+        } else {
+            None
+        };
         let answered = refusal(answer)
             .filter(|answered| matches!(answered, Refusal::Overloaded { .. } | Refusal::OverShare { .. }));
         if answered != expected.as_ref() {

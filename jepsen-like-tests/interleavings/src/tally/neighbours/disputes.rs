@@ -44,7 +44,9 @@ impl Tally {
         let dispute = self.disputes.entry(id).or_default();
         dispute.bookings += 1;
         dispute.amounts.resize(excess.len(), 0);
-        dispute.amounts.iter_mut().zip(excess).for_each(|(amount, more)| *amount += more);
+        for (amount, more) in dispute.amounts.iter_mut().zip(excess) {
+            *amount += more;
+        }
         if dispute.bookings == 1 {
             self.expect_dispute_event(id, DisputeStep::Opened, excess);
         }
@@ -53,7 +55,9 @@ impl Tally {
     /// Removes what a correction takes back, by leg.
     pub(in crate::tally) fn withdraw(&mut self, id: ReservationId, taken_back: &[u64]) {
         let Some(dispute) = self.disputes.get_mut(&id) else { return };
-        dispute.amounts.iter_mut().zip(taken_back).for_each(|(amount, less)| *amount -= less);
+        for (amount, less) in dispute.amounts.iter_mut().zip(taken_back) {
+            *amount -= less;
+        }
         if dispute.amounts.iter().all(|amount| *amount == 0) {
             self.disputes.remove(&id);
             self.expect_dispute_event(id, DisputeStep::Voided, taken_back);

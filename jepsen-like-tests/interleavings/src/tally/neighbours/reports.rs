@@ -10,7 +10,7 @@ use super::Ceiling;
 use crate::found::Kind;
 use crate::subject::{Dimension, Subject};
 use crate::tally::admissions::has_no_accounts;
-use crate::tally::labels::find_too_many_refusal;
+use crate::tally::labels::{ValuesVerdict, find_too_many_refusal};
 use crate::tally::{TalliedReservation, Tally, receipt, refusal};
 
 impl Tally {
@@ -54,12 +54,14 @@ impl Tally {
         // run) accepts it without legs.
         let too_many_values = find_too_many_refusal(refusal(answer));
         let mut on_legs = held;
-        if too_many_values.is_some() && is_enforced {
-            return self.judge_values(&self.find_lineages(&subject, lane, &held), too_many_values);
+        if let Some(refusal) = too_many_values
+            && is_enforced
+        {
+            return self
+                .judge_values(&self.find_lineages(&subject, lane, &held), ValuesVerdict::Refused(refusal));
         }
         if receipt(answer).is_some_and(has_no_accounts) && !is_enforced {
-            // `Some(None)` means that the ledger found too many label values, but gave no refusal.
-            self.judge_values(&self.find_lineages(&subject, lane, &held), Some(None));
+            self.judge_values(&self.find_lineages(&subject, lane, &held), ValuesVerdict::TooManyInShadow);
             on_legs = Amounts::NONE;
         }
 

@@ -21,7 +21,9 @@ impl Tally {
 
     pub(in crate::tally) fn on_reverse(&mut self, reverse: &Reverse, answer: &Answer) {
         let expected = self.judge_reversal(reverse);
-        if let Ok((part, true)) = expected {
+        if let Ok((part, is_new)) = expected
+            && is_new
+        {
             self.book_reversal(reverse, part);
         }
         let is_right = match answer {
@@ -40,7 +42,7 @@ impl Tally {
         }
     }
 
-    /// What a reversal takes back, and whether it is new.
+    /// What a reversal refunds, and whether it is new.
     fn judge_reversal(
         &mut self,
         Reverse { id, amounts, booking, .. }: &Reverse,
@@ -94,7 +96,7 @@ impl Tally {
         }
 
         // A disputed booking can only be refunded in full.
-        if self.disputes.contains_key(&booking.id) && !left.is_empty() {
+        if open_ends.is_disputed && !left.is_empty() {
             return Err(Refusal::Reversal(Obstacle::Disputed));
         }
         let returned = if amounts.is_empty() { refundable } else { *amounts };

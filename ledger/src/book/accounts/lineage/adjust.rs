@@ -36,9 +36,10 @@ impl Lineage {
             Adjustment::Correct(amount) => self.correct(u128::from(amount), held_before, sink)?,
             Adjustment::SetUsed(used) => {
                 let more = i128::from(used).minus(self.settled_usage(held_before));
-                match more >= 0 {
-                    true => self.charge(more.unsigned_abs(), sink),
-                    false => self.correct(more.unsigned_abs(), held_before, sink)?,
+                if more >= 0 {
+                    self.charge(more.unsigned_abs(), sink);
+                } else {
+                    self.correct(more.unsigned_abs(), held_before, sink)?;
                 }
             }
             Adjustment::Boost { amount, until_ms } => {
@@ -48,12 +49,12 @@ impl Lineage {
         }
         // Each alert is sent once in an epoch. Since the rules version `SPENT_ALERTS`, a larger allowance allows alerts
         // again, and lower usage allows only the alert about refusals again.
-        match header.rules_version >= SPENT_ALERTS {
-            true if self.comparable_allowance() > gave => {
-                self.rearm_alerts(held_before, header.rules_version)
+        if header.rules_version >= SPENT_ALERTS {
+            if self.comparable_allowance() > gave {
+                self.rearm_alerts(held_before, header.rules_version);
+            } else if self.used() < used {
+                self.rearm_refusal_alert();
             }
-            true if self.used() < used => self.rearm_refusal_alert(),
-            _ => {}
         }
         Ok(())
     }

@@ -321,7 +321,9 @@ pub(crate) fn write_key(key: &LineageId, out: &mut RowBytes) {
     out.put_text(key.limit.as_str());
     out.put_optional_text(key.tenant.as_ref().map(TenantId::as_str));
     out.put_optional_text(key.user.as_ref().map(UserId::as_str));
-    key.built_in().into_iter().for_each(|name| out.put_optional_text(name));
+    for name in key.built_in() {
+        out.put_optional_text(name);
+    }
     if key.has_labels() {
         write_labels(&key.labels(), out);
     }

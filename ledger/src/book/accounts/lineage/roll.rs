@@ -14,6 +14,16 @@ use crate::exact::Exact;
 use crate::plan::{Calendar, Rule};
 use crate::record::{Account, Columns, Lineage};
 
+/// What a roll needs of a lineage's rule.
+struct PeriodSettings {
+    /// The amount of an epoch. `None`: there is none.
+    limit: Option<u128>,
+    /// The most that is carried over into the next epoch.
+    carry_over: u64,
+    /// Whether debt passes to the next epoch.
+    carry_debt: bool,
+}
+
 impl Lineage {
     /// Advances the lineage to `until_ms` under its current rule. If an epoch and a boost end at the same instant, the epoch
     /// ends first.
@@ -101,7 +111,7 @@ impl Lineage {
 
     /// Ends the running epoch and opens the next one.
     fn roll(&mut self, start_ms: u64, end_ms: Option<u64>, sink: &mut LineageOutput) {
-        let (limit, carry_over, carry_debt) = self.period_settings();
+        let PeriodSettings { limit, carry_over, carry_debt } = self.period_settings();
         let limited = limit.is_some();
         if !carry_debt && self.debt > 0 {
             let amount = self.debt;
@@ -121,12 +131,12 @@ impl Lineage {
         }
     }
 
-    /// The amount of an epoch (`None`: there is none), the largest carry-over, and whether debt passes to the next
-    /// epoch.
-    fn period_settings(&self) -> (Option<u128>, u64, bool) {
+    fn period_settings(&self) -> PeriodSettings {
         match &self.rule {
-            Some(Rule::Period { carry_over, carry_debt, .. }) => (self.limit(), *carry_over, *carry_debt),
-            _ => (None, 0, true),
+            Some(Rule::Period { carry_over, carry_debt, .. }) => {
+                PeriodSettings { limit: self.limit(), carry_over: *carry_over, carry_debt: *carry_debt }
+            }
+            _ => PeriodSettings { limit: None, carry_over: 0, carry_debt: true },
         }
     }
 
@@ -199,7 +209,7 @@ impl Lineage {
     /// Advances over `rolls` epochs in which nothing happens, in one step. Afterwards the current account is that of the last
     /// of them; the grants and repayments of the others are summed.
     fn skip_idle_epochs(&mut self, rolls: u128, sink: &mut LineageOutput) {
-        let (limit, carry_over, _) = self.period_settings();
+        let PeriodSettings { limit, carry_over, .. } = self.period_settings();
         let Some(limit) = limit else { return };
         let debt = self.debt;
         let available = self.current.columns.available;

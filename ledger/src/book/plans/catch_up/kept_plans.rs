@@ -23,7 +23,9 @@ impl Book {
         let plans = &self.generations.plans;
         let mut indexes = BTreeSet::new();
         // With fewer plans, none is dropped.
-        if let Some(active_plan) = plans.last().filter(|_| plans.len() > PLANS_KEPT_MAX) {
+        if plans.len() > PLANS_KEPT_MAX
+            && let Some(active_plan) = plans.last()
+        {
             for limit in &active_plan.published.plan.limits {
                 indexes.extend(self.find_last_gradual_change(limit).into_iter().flatten());
                 indexes.extend(self.plans_at_rolls(limit));

@@ -80,9 +80,10 @@ impl Book {
             // Drops from the tenant records or from the overrides, whichever has the oldest replaced version.
             let oldest_amount = amounts.versions.superseded.keys().next().unwrap_or(&u64::MAX);
             let (weight, hash) =
-                match tenants.superseded.keys().next().is_some_and(|oldest| oldest < oldest_amount) {
-                    true => sum_weights_and_hashes(&tenants.drop_superseded(seen, most)),
-                    false => sum_weights_and_hashes(&amounts.drop_superseded(seen, most)),
+                if tenants.superseded.keys().next().is_some_and(|oldest| oldest < oldest_amount) {
+                    sum_weights_and_hashes(&tenants.drop_superseded(seen, most))
+                } else {
+                    sum_weights_and_hashes(&amounts.drop_superseded(seen, most))
                 };
             if weight == 0 {
                 return;
@@ -122,19 +123,19 @@ impl Book {
 
     /// Refuses a plan while too many old ones wait for lineages that have to catch up.
     pub(crate) fn check_old_plans(&self) -> Result<(), Refusal> {
-        match self.header.rules_version >= BOUNDED_WORK && self.old_plans().count() >= PLANS_WAITING_MAX {
-            true => Err(Refusal::Overloaded { ceiling: "old_plans" }),
-            false => Ok(()),
+        if self.header.rules_version >= BOUNDED_WORK && self.old_plans().count() >= PLANS_WAITING_MAX {
+            return Err(Refusal::Overloaded { ceiling: "old_plans" });
         }
+        Ok(())
     }
 
     /// Like `check_old_plans`, for a tenant's record or an amount.
     pub(crate) fn check_old_versions(&self) -> Result<(), Refusal> {
         let waiting = self.generations.count_superseded();
-        match self.header.rules_version >= BOUNDED_WORK && waiting >= TENANT_VERSIONS_WAITING_MAX {
-            true => Err(Refusal::Overloaded { ceiling: "old_tenant_records" }),
-            false => Ok(()),
+        if self.header.rules_version >= BOUNDED_WORK && waiting >= TENANT_VERSIONS_WAITING_MAX {
+            return Err(Refusal::Overloaded { ceiling: "old_tenant_records" });
         }
+        Ok(())
     }
 }
 

@@ -111,7 +111,10 @@ fn keep_visible(permissions: Permissions<'_>, mut entry: v1::PersonEntry) -> Opt
 
 /// An entry with only the user name and the display name, if the person leads this tenant and is not frozen.
 fn to_lead_entry(book: &Book, tenant: &TenantId, entry: v1::PersonEntry) -> Option<v1::PersonEntry> {
-    let facts = entry.facts.filter(|_| entry.frozen.is_none())?;
+    if entry.frozen.is_some() {
+        return None;
+    }
+    let facts = entry.facts?;
     let leads = facts.leads_tenants.iter().any(|led| led == tenant.as_str())
         || facts
             .leads_groups

@@ -72,9 +72,11 @@ impl PeopleService {
                 // Notes the tenants in which the user has a balance. The filter returns false, because the balances
                 // themselves are not needed.
                 let note = |key: &LineageId| {
-                    tenants.extend(
-                        key.tenant.iter().filter(|_| is_user(key.user.as_ref())).map(ToString::to_string),
-                    );
+                    if let Some(tenant) = &key.tenant
+                        && is_user(key.user.as_ref())
+                    {
+                        tenants.insert(tenant.to_string());
+                    }
                     false
                 };
                 book.find_balances((next_index.unwrap_or(0), TOP_SLOTS_PER_LOOK), reader.at_ms, note).1
@@ -214,7 +216,8 @@ impl PeopleService {
                 key.tenant().parse().map(|tenant| key_prefix(&tenant, key.user().parse().ok().as_ref()));
             let belongs_to_person = prefix.is_ok_and(|prefix| key.id.starts_with(&prefix))
                 || teams.iter().any(|team| team == key.tenant());
-            let Some(id) = key.id.parse().ok().filter(|_| belongs_to_person) else {
+            let id = if belongs_to_person { key.id.parse().ok() } else { None };
+            let Some(id) = id else {
                 report.keys.push(key);
                 continue;
             };

@@ -11,6 +11,7 @@ use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
 use prost::Message;
 use tonic::{Request, Response, Status};
 
+use super::reading::ReadFailure;
 use crate::api::{Context, fields};
 use crate::history;
 use crate::storage::history::{HistoryError, HistoryReader};
@@ -75,11 +76,11 @@ impl Query {
         }
     }
 
-    fn answer(&self, cx: &Context, reader: &mut Reader<'_>) -> Result<v1::ReadHistoryResponse, Failure> {
+    fn answer(&self, cx: &Context, reader: &mut Reader<'_>) -> Result<v1::ReadHistoryResponse, ReadFailure> {
         if !cx.is_recording() {
             let none =
                 || unavailable("this member keeps no history; ask another member, or set history.enabled");
-            return self.answer_from_index(cx, cx.history.as_ref().ok_or_else(none)?);
+            return Ok(self.answer_from_index(cx, cx.history.as_ref().ok_or_else(none)?)?);
         }
         let indexed_revision = cx.replica().revision();
         let first = (!reader.kept.is_empty()).then(|| reader.first_from(0)).transpose()?.flatten();
@@ -112,7 +113,11 @@ impl Query {
 
     /// Adds entries from the usage record until the page is full. The next page begins with the next revision, so an
     /// incomplete last revision is removed, unless it is the only one on the page.
-    fn add_rows(&self, reader: &mut Reader<'_>, answer: &mut v1::ReadHistoryResponse) -> Result<(), Failure> {
+    fn add_rows(
+        &self,
+        reader: &mut Reader<'_>,
+        answer: &mut v1::ReadHistoryResponse,
+    ) -> Result<(), ReadFailure> {
         let selector = Selector::new(&[match &self.subject {
             Subject::Reservation(id) => is("id", [id.to_string()]),
             Subject::Tenant(tenant) => is("tenant", [tenant.as_str()]),
@@ -137,10 +142,10 @@ impl Query {
                 answer.entries.iter().rposition(|entry| entry.revision < revision).map_or(0, |last| last + 1);
             let is_full = answer.entries.len() >= self.entries_max && earlier_entries > 0;
             answer.more = is_full || bytes > HISTORY_PAGE_BYTES_MAX;
-            match answer.more {
-                true if earlier_entries > 0 => answer.entries.truncate(earlier_entries),
-                true => {}
-                false => answer.entries.push(entry),
+            if !answer.more {
+                answer.entries.push(entry);
+            } else if earlier_entries > 0 {
+                answer.entries.truncate(earlier_entries);
             }
             Ok(!answer.more)
         };

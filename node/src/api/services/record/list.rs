@@ -9,7 +9,7 @@ use holdfast_proto::usage::read_row;
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
 use tonic::Status;
 
-use super::reading::Selection;
+use super::reading::{ReadFailure, Selection};
 use super::turns::share_owner;
 use crate::api::{Context, failures};
 use crate::limits::{PAGE_BYTES_MAX, USAGE_FOLLOW_POLL, USAGE_PAGE_ROWS_MAX, USAGE_PAGE_TIME};
@@ -109,9 +109,11 @@ impl RowQuery {
         cx: &Context,
         reader: &mut Reader<'_>,
         after: Option<v1::UsageCursor>,
-    ) -> Result<v1::UsagePage, Failure> {
+    ) -> Result<v1::UsagePage, ReadFailure> {
         let Selection { from_ms, until_ms, selector, .. } = &self.selection;
-        after.iter().try_for_each(|after| check_cursor(cx, reader, after))?;
+        if let Some(after) = &after {
+            check_cursor(cx, reader, after)?;
+        }
         let last = reader.kept.end - 1;
         self.check_cursor_within(after, last)?;
 
@@ -122,10 +124,10 @@ impl RowQuery {
         } else {
             reader.between(*from_ms, *until_ms)?
         };
-        let after_ms = after
-            .filter(|_| continues)
-            .and_then(|after| reader.row(after.number).ok())
-            .map_or(0, |row| row.at_ms);
+        let after_ms = match after {
+            Some(after) if continues => reader.row(after.number).map_or(0, |row| row.at_ms),
+            _ => 0,
+        };
         let coverage = reader.coverage(after_ms.max(*from_ms), *until_ms, cx.now_ms())?;
 
         // Narrow the range to the rows that follow the cursor.
@@ -162,7 +164,7 @@ impl RowQuery {
         reader: &mut Reader<'_>,
         scan: &mut Scan,
         numbers: &Numbers,
-    ) -> Result<Vec<v1::UsageRow>, Failure> {
+    ) -> Result<Vec<v1::UsageRow>, ReadFailure> {
         let Selection { selector, tenant, .. } = &self.selection;
         let mut rows = Vec::new();
         let mut bytes = 0;
@@ -207,7 +209,7 @@ impl RowQuery {
 }
 
 /// Refuses the cursor of another cluster. That may be the lost cluster whose backup this one began with.
-fn check_cursor(cx: &Context, reader: &mut Reader<'_>, cursor: &v1::UsageCursor) -> Result<(), Failure> {
+fn check_cursor(cx: &Context, reader: &mut Reader<'_>, cursor: &v1::UsageCursor) -> Result<(), ReadFailure> {
     // The cursor's own row may be in a gap. Then a row next to the gap shows whether the cursor belongs to this record.
     let is_in_own_gap = |reader: &mut Reader<'_>| match reader.row(cursor.number) {
         Err(RowsError::Lacks(gap)) => [gap.end, gap.start - 1]
@@ -224,13 +226,13 @@ fn check_cursor(cx: &Context, reader: &mut Reader<'_>, cursor: &v1::UsageCursor)
     };
     match local_record.unwrap_or_else(|| cx.record_id()) {
         local_record if local_record == cursor.record => Ok(()),
-        local_record => Err(Failure::new(
+        local_record => Err(ReadFailure::Other(Failure::new(
             ErrorReason::Conflict,
             format!(
                 "the cursor is at row {} of the usage record {:016x}, but this cluster has the record {local_record:016x} there. It is another \
                  cluster, or was restored from a backup. Ask the right cluster, or begin again without a cursor",
                 cursor.number, cursor.record
             ),
-        )),
+        ))),
     }
 }

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::Answers;
-use super::reading::Selection;
+use super::reading::{ReadFailure, Selection};
 use super::turns::{end_when_unread, share_owner};
 use crate::api::{Context, failures};
 use crate::limits::{PAGE_BYTES_MAX, USAGE_LINES_MAX, USAGE_PAGE_TIME};
@@ -24,17 +24,17 @@ trait Work: Send + 'static {
     type Message: Send + 'static;
 
     /// Returns false after the last step.
-    fn step(&mut self, reader: &mut Reader<'_>) -> Result<bool, Failure>;
+    fn step(&mut self, reader: &mut Reader<'_>) -> Result<bool, ReadFailure>;
     fn progress(&self) -> Self::Message;
     /// The last messages.
-    fn finish(self, cx: &Context, reader: &mut Reader<'_>) -> Result<Vec<Self::Message>, Failure>;
+    fn finish(self, cx: &Context, reader: &mut Reader<'_>) -> Result<Vec<Self::Message>, ReadFailure>;
 }
 
 /// Begins work and does it in turns, until it is done or the caller has gone.
 fn run<W: Work>(
     cx: &Arc<Context>,
     tenant: Option<TenantId>,
-    begin: impl FnOnce(&Context, &mut Reader<'_>) -> Result<W, Failure> + Send + 'static,
+    begin: impl FnOnce(&Context, &mut Reader<'_>) -> Result<W, ReadFailure> + Send + 'static,
 ) -> Result<Answers<W::Message>, Failure> {
     let permit = cx.shares.usage_reports.take(Some(&share_owner(tenant.as_ref())), 1)?;
     let cx = Arc::clone(cx);
@@ -76,7 +76,7 @@ fn run<W: Work>(
 }
 
 /// Takes steps for about `USAGE_PAGE_TIME`. Returns whether work is left.
-fn work_one_turn(work: &mut impl Work, reader: &mut Reader<'_>) -> Result<bool, Failure> {
+fn work_one_turn(work: &mut impl Work, reader: &mut Reader<'_>) -> Result<bool, ReadFailure> {
     let began = Instant::now();
     loop {
         let has_more = work.step(reader)?;
@@ -116,7 +116,7 @@ pub(super) fn report(
 impl Work for Report {
     type Message = v1::UsageReport;
 
-    fn step(&mut self, reader: &mut Reader<'_>) -> Result<bool, Failure> {
+    fn step(&mut self, reader: &mut Reader<'_>) -> Result<bool, ReadFailure> {
         let goes_on = self.sums.step(reader)?;
         if self.sums.count() > USAGE_LINES_MAX {
             let problem = format!(
@@ -131,7 +131,7 @@ impl Work for Report {
         v1::UsageReport { rows_done: self.head.rows - self.sums.rows_left(), ..self.head.clone() }
     }
 
-    fn finish(self, _: &Context, _: &mut Reader<'_>) -> Result<Vec<v1::UsageReport>, Failure> {
+    fn finish(self, _: &Context, _: &mut Reader<'_>) -> Result<Vec<v1::UsageReport>, ReadFailure> {
         let empty = self.progress();
         let mut messages = Vec::new();
         let mut bytes = 0;
@@ -172,7 +172,7 @@ pub(super) fn verify(
 impl Work for Verifier {
     type Message = v1::UsageCheck;
 
-    fn step(&mut self, reader: &mut Reader<'_>) -> Result<bool, Failure> {
+    fn step(&mut self, reader: &mut Reader<'_>) -> Result<bool, ReadFailure> {
         // The check must also notice the gaps that an admin has accepted, because its sums begin again after each gap.
         reader.accepted.clear();
         Ok(Verifier::step(self, reader)?)
@@ -182,7 +182,7 @@ impl Work for Verifier {
         Verifier::progress(self)
     }
 
-    fn finish(self, cx: &Context, reader: &mut Reader<'_>) -> Result<Vec<v1::UsageCheck>, Failure> {
+    fn finish(self, cx: &Context, reader: &mut Reader<'_>) -> Result<Vec<v1::UsageCheck>, ReadFailure> {
         let (check, skipped) = Verifier::finish(self);
         let mut status = cx.record_status(reader)?;
         // Reports the rows that the check has skipped. Some may have arrived from another member since, but they were

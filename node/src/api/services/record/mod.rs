@@ -114,10 +114,9 @@ impl v1::usage_record_server::UsageRecord for RecordService {
             let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
             let mut runs = request.into_inner();
             let rules_version = self.cx.replica().rules_version();
-            runs.runs
-                .iter_mut()
-                .flat_map(|run| &mut run.details)
-                .for_each(|details| clear_unsupported_details(details, rules_version));
+            for details in runs.runs.iter_mut().flat_map(|run| &mut run.details) {
+                clear_unsupported_details(details, rules_version);
+            }
             match self.cx.propose_one(Command::AddRuns(AddRuns::try_from(&runs)?), at).await? {
                 (Answer::RunsAdded { added }, _) => Ok(v1::AddRunsResponse { added }),
                 (Answer::Refused(refusal), revision) => Err(Failure::from(&refusal).at_revision(revision)),

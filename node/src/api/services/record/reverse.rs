@@ -13,6 +13,7 @@ use holdfast_proto::usage::{Selector, is, read_row, reversal_of};
 use holdfast_proto::{ErrorReason, Failure, v1};
 use tonic::Request;
 
+use super::reading::ReadFailure;
 use crate::api::{Context, deadline, failures, fields};
 use crate::usage::{Needle, Reader, Scan};
 
@@ -86,7 +87,7 @@ fn read_booking_rows(
     reader: &mut Reader<'_>,
     id: ReservationId,
     last_row: u64,
-) -> Result<Vec<v1::UsageRow>, Failure> {
+) -> Result<Vec<v1::UsageRow>, ReadFailure> {
     reader.accepted.clear();
     let text = id.to_string();
     let mut rows = Vec::new();

@@ -11,6 +11,7 @@ use holdfast_proto::usage::{SUMS, Selector, Sums, is};
 use holdfast_proto::{Failure, v1};
 use jiff::Timestamp;
 
+use super::reading::ReadFailure;
 use crate::api::{Context, pages};
 use crate::usage::{Grouping, Lines, Reader};
 
@@ -33,7 +34,10 @@ fn add<const K: usize, const N: usize>(
     if by_key.len() >= TRAFFIC_ROWS_MAX && !by_key.contains_key(&key) {
         key[..2].fill(String::new());
     }
-    by_key.entry(key).or_insert([0; N]).iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
+    let sums = by_key.entry(key).or_insert([0; N]);
+    for (sum, more) in sums.iter_mut().zip(more) {
+        *sum += more;
+    }
 }
 
 impl Context {
@@ -81,7 +85,7 @@ fn add_rows(
     start: u64,
     tenant: Option<&TenantId>,
     hours: &mut BTreeMap<u64, Hour>,
-) -> Result<u64, Failure> {
+) -> Result<u64, ReadFailure> {
     let first_ms = reader.row(start)?.at_ms;
     let end = reader.kept_between(0, first_ms - first_ms % TRAFFIC_HOUR_MS + TRAFFIC_KEPT_MS)?.end;
     let selector = Selector::new(&Vec::from_iter(tenant.map(|tenant| is("tenant", [tenant.as_str()]))))?;
@@ -159,8 +163,9 @@ mod tests {
     fn an_answer_has_as_many_hours_as_fit_beginning_with_the_oldest() {
         let hour = |start_ms: u64| {
             let mut hour = Hour::default();
-            (0..3 * TRAFFIC_ROWS_MAX)
-                .for_each(|at| add(&mut hour.answered, [format!("{at:0256}"), String::new()], [1, 0, 0, 0]));
+            for at in 0..3 * TRAFFIC_ROWS_MAX {
+                add(&mut hour.answered, [format!("{at:0256}"), String::new()], [1, 0, 0, 0]);
+            }
             (start_ms, hour)
         };
         let hours = first_hours((0..10).map(hour).collect());

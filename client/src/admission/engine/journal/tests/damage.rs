@@ -14,10 +14,14 @@ fn open(dir: &Path) -> Entries {
 /// Writes twice. Returns the length of the file and its entries after the first write, then the whole file and its entries.
 fn write_twice(dir: &Path) -> ((usize, Entries), (Vec<u8>, Entries)) {
     let mut store = Store::open(dir, None).unwrap();
-    [put("a", "1"), put("b", "2")].into_iter().for_each(|change| store.add(change));
+    for change in [put("a", "1"), put("b", "2")] {
+        store.add(change);
+    }
     store.write().unwrap();
     let first = (fs::read(log(dir)).unwrap().len(), store.entries().clone());
-    [put("a", "3"), forget("b"), put("c", "4")].into_iter().for_each(|change| store.add(change));
+    for change in [put("a", "3"), forget("b"), put("c", "4")] {
+        store.add(change);
+    }
     store.write().unwrap();
     (first, (fs::read(log(dir)).unwrap(), store.entries().clone()))
 }
@@ -97,9 +101,13 @@ fn what_is_forgotten_gives_its_room_back() {
     store.add(put("stays", "1"));
     let (value, mut longest) = (vec![7; 100_000], 0);
     for nth in 0..100 {
-        (0..5).for_each(|key| store.add(put(&format!("{nth}-{key}"), value.clone())));
+        for key in 0..5 {
+            store.add(put(&format!("{nth}-{key}"), value.clone()));
+        }
         store.write().unwrap();
-        (0..5).for_each(|key| store.add(forget(&format!("{nth}-{key}"))));
+        for key in 0..5 {
+            store.add(forget(&format!("{nth}-{key}")));
+        }
         store.compact_if_needed().unwrap();
         longest = longest.max(fs::metadata(log(dir.path())).unwrap().len());
     }

@@ -55,7 +55,9 @@ fn random_file(random: &mut ChaCha8Rng) -> (Vec<u8>, Vec<(usize, Entries)>) {
             })
             .collect();
         append(&mut file, &changes);
-        changes.into_iter().for_each(|change| held.apply(change));
+        for change in changes {
+            held.apply(change);
+        }
         ends.push((file.len(), held.clone()));
     }
     (file, ends)

@@ -21,7 +21,9 @@ fn forget(key: &str) -> Change {
 /// The entries after these changes.
 fn entries(changes: impl IntoIterator<Item = Change>) -> Entries {
     let mut entries = Entries::default();
-    changes.into_iter().for_each(|change| entries.apply(change));
+    for change in changes {
+        entries.apply(change);
+    }
     entries
 }
 

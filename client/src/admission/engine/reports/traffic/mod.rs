@@ -191,8 +191,8 @@ impl Traffic {
             row.user = request.user.clone();
             row.key = labels.of_credential.get(KEY).map(str::to_owned);
             let has_caller = row.user.is_some() || row.key.is_some();
-            row.model =
-                request.model.clone().filter(|_| has_caller && matches!(row.kind, RowKind::Refused(..)));
+            let shows_model = has_caller && matches!(row.kind, RowKind::Refused(..));
+            row.model = if shows_model { request.model.clone() } else { None };
         }
         self.add(&request.tenant, row, Sum { requests: 1, ..Sum::default() });
     }
@@ -232,7 +232,9 @@ impl Traffic {
 
     /// Forgets everything that was counted.
     fn clear(&self) {
-        self.parts.iter().for_each(|part| part.lock().clear());
+        for part in &self.parts {
+            part.lock().clear();
+        }
     }
 
     /// Takes out rows for a report, at most `most` of them.
@@ -400,7 +402,9 @@ mod tests {
             let request = Request { user: format!("u{user}").parse().ok(), ..request(name) };
             traffic.count_refusal(&request, &SentLabels::NONE, &rejection(Reason::Spent));
         };
-        (0..10_000).for_each(|user| refuse("loud", user));
+        for user in 0..10_000 {
+            refuse("loud", user);
+        }
         refuse("quiet", 7);
         traffic.count_answer(&tenant("quiet"), Some("large"), TokenClasses::default(), 0);
         let ReportTrafficRequest { answered, refused, named, .. } = traffic.take(usize::MAX);
