@@ -41,15 +41,12 @@
 //! | seat | The permit for one HTTP connection. |
 //! | visitor | A caller of the gateway's own paths. It is a *person* if it has signed in with SSO. |
 //! | standing | Whether a subject's chat request would be admitted now. |
-//! | policy | The gateway's copy of the plan. |
 //! | keyed | A limit is keyed by a label if it has a separate balance for each value of that label. |
 //! | dialect | Which APIs a provider's server offers. |
 //! | form | The format of a request body, such as that of a chat or of embeddings. |
 //! | medium | A kind of media request: images, speech, transcription, rerank or moderation. |
 //! | bound | A request's limit on output tokens: `max_completion_tokens` or `max_tokens`. |
 //! | option | A setting of a request that changes its price, such as a service tier. |
-//! | degrade | To make a request cheaper when a budget is nearly used up. |
-//! | slot | The permission to run one request at an upstream. |
 //! | provider's quota | A rate limit that a provider sets for the platform. |
 //! | candidate | One model at one upstream that may answer a request. |
 //! | group of candidates | Candidates that share a reservation. The ledger counts them under the same model name. |
@@ -58,7 +55,6 @@
 //! | tally, trail | The tally collects a request's usage. The trail has its details for the usage record. |
 //! | batch | A list of requests that a provider runs later, at a lower price. Each is a line of the batch's file. |
 //! | work | A batch or a background response. It runs at the provider after its request has ended. |
-//! | registry | A key-value store in the ledger that all gateways share. |
 //! | follow, claim | To follow work is to poll it. The claim in its registry entry says which gateway does so, and until when. |
 //! | adopt | To take over work that this process has not begun. |
 //! | tag | A signature that the gateway adds to the id of a stored object. It shows which tenant owns the object. |

@@ -8,7 +8,6 @@
 //! | --- | --- |
 //! | act | An admin's action, such as adding a member or taking a backup. |
 //! | reach | The tenants, users and keys that a caller may see. |
-//! | registry | A small key-value store in the book. Its keys are grouped in *spaces*. |
 //! | ring | The book's list of the public keys that may sign emergency shards. |
 //! | look | One short read under the book's lock. A long read takes many looks. |
 //! | proposal | The commands of one caller that go into a log entry together. |

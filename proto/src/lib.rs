@@ -9,7 +9,6 @@
 //! - *row* of a quota (`QuotaLine`): what one subject has used and has left of one limit.
 //! - *record* of a tenant: its own settings, such as its tier and its amounts for limits.
 //! - *details* of a request: what its sender adds for the usage record, such as tokens by class, prices and attempts.
-//! - *run*: a request that a gateway served while it could not reach the ledger.
 //! - *confirmation*: the row of the usage record by which an operator accepts disputed usage or makes a refund.
 //! - *correlation*: the number by which a client matches an answer on a stream to its command.
 //! - *document*: a JSON object that Holdfast outputs. Its fields are its *members*.

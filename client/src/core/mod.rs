@@ -8,7 +8,6 @@
 //! - *tunnel*: a connection to the leader through a follower, the *carrier*, which forwards the bytes.
 //! - *subject* of an emergency shard: the tenant and route that it serves, sometimes with a model and a region.
 //! - *certificate*: the signed statement with which the ledger issues a shard.
-//! - *boot epoch*: the number under which the ledger has registered a gateway process. It grows with each start.
 //! - *wallet*: the balances of a gateway's shards. A request that it admits is a *run*.
 //! - *keeper*: decides in each *round* which shards a gateway requests, extends and closes.
 

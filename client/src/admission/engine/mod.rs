@@ -3,7 +3,6 @@
 //!
 //! # Terms
 //!
-//! - *policy*: a gateway's copy of the active plan and of the tenants' records.
 //! - *forms* of a model's name: its spellings without provider prefixes, dates and similar endings.
 //! - models *behind* a name: the providers' models that an alias stands for.
 //! - *record* of an operation: its entry in the journal.
@@ -12,7 +11,6 @@
 //! - *reconciler*: the background task that ends the operations on which no other task works.
 //! - to *close* an id: to release it before it is reserved, which leaves a tombstone.
 //! - *report*: the command that books usage without a reservation. The report of a shard is its usage at its close.
-//! - *run*: a request that runs without the ledger, on an emergency shard or uncounted.
 //! - *round*: one pass of a background task.
 //! - *claim*: a tiny shard that signals another gateway to give capacity back.
 //! - to *yield*: to return a shard early, because ordinary requests need its capacity.
