@@ -259,6 +259,7 @@ export type Explanation = {
   tier: TierName | null;
   unpriced: boolean;
   user: string | null;
+  warning: string | null;
 };
 
 export type Factor = {
