@@ -41,10 +41,15 @@ pub use options::{LimiterError, LimiterOptions};
 #[doc(hidden)]
 pub mod parts {
     pub use super::engine::link::{breaker, ledger_breaker, members, outage};
-    pub use super::engine::reports::{runs, traffic};
+    pub use super::engine::reports::{details, runs, traffic};
     pub use super::engine::tools::clock::unix_ms;
     pub use super::engine::tools::{log_throttle, names, spans};
     pub use super::engine::*;
     #[cfg(feature = "test-util")]
     pub use super::memory;
+
+    pub mod operations {
+        pub use crate::admission::engine::operations::*;
+        pub use crate::admission::engine::receipts::{NoReceipts, OperationReceipts};
+    }
 }

@@ -7,7 +7,7 @@
 //! that has not finished its upgrade lacks the command, so the gateway imitates it there (`legacy`).
 
 mod backlog;
-pub(crate) mod details;
+pub mod details;
 mod from_receipt;
 mod legacy;
 mod lost;
