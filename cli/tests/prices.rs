@@ -77,6 +77,30 @@ fn prices_go_into_a_plan_file_and_the_rest_stays() {
 }
 
 #[test]
+fn a_retired_model_gets_its_price_if_the_pattern_of_its_family_is_lower() {
+    let folder = tempfile::tempdir().unwrap();
+    let [list, file] = ["list.json", "plan.yaml"].map(|name| folder.path().join(name));
+    let entries = r#"    "claude-opus-*": { input: 2 EUR, output: 10 EUR }
+    "claude-sonnet-*": { input: 9 EUR, output: 9 EUR }
+    claude-opus-4: { input: 1 EUR, output: 1 EUR }
+  unknown:"#;
+    std::fs::write(&file, PLAN.replace("  unknown:", entries)).unwrap();
+    let import_from = |provider: &str| {
+        std::fs::write(&list, LIST.replace("maker", provider)).unwrap();
+        let answer = import(&list, &["--into", file.to_str().unwrap(), "--rate", "0.5"]);
+        assert_eq!(answer.code, 0, "{}", answer.stderr);
+        std::fs::read_to_string(&file).unwrap()
+    };
+    assert!(!import_from("openai").contains("claude-opus-4-1"));
+
+    let plan = import_from("anthropic");
+    assert!(plan.contains("claude-opus-4-1: { input: 7.50 EUR, output: 37.50 EUR,"), "{plan}");
+    assert!(plan.contains("claude-opus-4: { input: 1 EUR,"), "{plan}");
+    assert!(!plan.contains("claude-sonnet-4") && !plan.contains("-2025"), "{plan}");
+    assert_eq!(import_from("anthropic"), plan);
+}
+
+#[test]
 fn a_date_gets_an_entry_only_for_a_price_of_its_own() {
     let price = |input: f64, output: f64| {
         serde_json::json!({

@@ -51,7 +51,7 @@ prices:
     surcharge: { priority: 100% }
     when: { service_tier=fast: 200% }
   models:
-    # From the price list of LiteLLM 1.115.1 (https://github.com/BerriAI/litellm, MIT licence), read on 2026-12-30.
+    # From the price list of LiteLLM 1.115.1 (https://github.com/BerriAI/litellm, MIT licence), read on 2027-01-01.
     chat-latest: { input: 5 USD, output: 30 USD, cached: 0.50 USD, each: { web_search_requests: 0.01 USD }, input_max: 272000 }
     chatgpt-image-latest: { input: 5 USD, output: 10 USD, cached: 1.25 USD, per_million: { cached_image: 2 USD, image_input: 8 USD, image_output: 32 USD }, when: { service_tier=batch: { input: 2.50 USD, output: 5 USD, cached: 0.63 USD, per_million: { cached_image: 1 USD, image_input: 4 USD, image_output: 16 USD } } } }
     claude-fable-5: { input: 10 USD, output: 50 USD, cached: 1 USD, cache_write: 12.50 USD, cache_write_hour: 20 USD, each: { web_search_requests: 0.01 USD }, discount: { batch: 50% }, when: { inference_geo=us: 110% }, input_max: 1000000 }
@@ -276,6 +276,12 @@ prices:
     tts-1: { per_million: { characters: 15 USD } }
     tts-1-hd: { per_million: { characters: 30 USD } }
     whisper-1: { per_million: { seconds: 100 USD } }
+    # Retired models that cost more than the guess for their family.
+    claude-opus-4: { input: 15 USD, output: 75 USD, cached: 1.50 USD, cache_write: 18.75 USD, cache_write_hour: 30 USD, each: { web_search_requests: 0.01 USD }, discount: { batch: 50% }, input_max: 200000 }
+    claude-opus-4-0: { input: 15 USD, output: 75 USD, cached: 1.50 USD, cache_write: 18.75 USD, cache_write_hour: 30 USD, each: { web_search_requests: 0.01 USD }, discount: { batch: 50% }, input_max: 200000 }
+    claude-opus-4-1: { input: 15 USD, output: 75 USD, cached: 1.50 USD, cache_write: 18.75 USD, cache_write_hour: 30 USD, each: { web_search_requests: 0.01 USD }, discount: { batch: 50% }, input_max: 200000 }
+    claude-sonnet-4: { input: 3 USD, output: 15 USD, cached: 0.30 USD, cache_write: 3.75 USD, cache_write_hour: 6 USD, each: { web_search_requests: 0.01 USD }, above: { 200000: { input: 6 USD, output: 22.50 USD, cached: 0.60 USD, cache_write: 7.50 USD } }, discount: { batch: 50% }, input_max: 200000 }
+    claude-sonnet-4-0: { input: 3 USD, output: 15 USD, cached: 0.30 USD, cache_write: 3.75 USD, cache_write_hour: 6 USD, each: { web_search_requests: 0.01 USD }, above: { 200000: { input: 6 USD, output: 22.50 USD, cached: 0.60 USD, cache_write: 7.50 USD } }, discount: { batch: 50% }, input_max: 200000 }
     # Guesses: a new Claude has the price of the newest member of its family.
     "claude-fable-*": { input: 8 USD, output: 40 USD, cached: 0.20 USD, cache_write: 10 USD, cache_write_hour: 16 USD, each: { web_search_requests: 0.01 USD }, discount: { batch: 50% }, when: { inference_geo=us: 110%, speed=fast: 200% }, input_max: 1000000 }
     "claude-haiku-*": { input: 0.10 USD, output: 0.50 USD, cached: 0.01 USD, cache_write: 0.125 USD, cache_write_hour: 0.20 USD, each: { web_search_requests: 0.01 USD }, above: { 100000: { input: 0.50 USD, output: 2.50 USD, cached: 0.05 USD, cache_write: 0.625 USD, cache_write_hour: 1 USD } }, discount: { batch: 50% }, when: { inference_geo=us: 110% }, input_max: 1000000 }

@@ -13,7 +13,7 @@ use super::price_list::{PriceList, configured_price, configured_price_fields};
 use super::setting::Setting;
 use super::target::{Address, NO_ALIAS, Share, Target, name_at_provider};
 use super::unsupported;
-use crate::prices::{Model, Price, is_price};
+use crate::prices::{Model, Price, is_price, merge_prices};
 
 /// The deployments that callers reach under one name.
 #[derive(Clone, Debug)]
@@ -322,7 +322,7 @@ fn combine_deployments(
                 let text =
                     "does not cost the same as another deployment of the model: the higher price counts";
                 notes.add(&deployment.at, &*deployment.path, text);
-                raise_price(group_price, price);
+                *group_price = merge_prices(group_price, price);
             }
         }
     }
@@ -338,15 +338,6 @@ fn combine_deployments(
         targets: deployments.iter().filter_map(|deployment| deployment.target.clone()).collect(),
         name,
     })
-}
-
-/// Starts from the price with the higher rank, and raises it to the other one.
-fn raise_price(group_price: &mut Price, price: &Price) {
-    let mut other = price.clone();
-    if group_price.rank() < other.rank() {
-        std::mem::swap(group_price, &mut other);
-    }
-    group_price.raise_to(&other);
 }
 
 /// The sum of the deployments' limits. If one deployment is unlimited, the model is unlimited too.

@@ -6,10 +6,12 @@ mod field_tests;
 mod lite_llm;
 mod lite_llm_fields;
 mod makers;
+mod merge;
 mod models_dev;
 mod notes;
 mod pictures;
 mod price;
+mod retired;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -23,9 +25,11 @@ pub use choose::{Choice, check_pattern, check_provider, choose, drop_excess_mode
 pub use holdfast_gateway::review::edit::write_word;
 pub use holdfast_spreadsheet::Decimal;
 pub use lite_llm_fields::is_price;
+pub use merge::merge_prices;
 pub use notes::{Notes, Reason};
 use price::{IMAGE_OUTPUT, IMAGES, INPUT_IMAGES, PIXELS};
 pub use price::{Item, Price};
+pub use retired::add_retired_models;
 pub use write::{Line, block, merge_into_plan, write_money, write_price};
 
 /// Pairs of prices that state the same cost in two units. A request must not pay both, so the first is dropped if the

@@ -83,7 +83,7 @@ pub fn make_condition(option: &str, value: &str) -> Conditions {
 }
 
 /// `amount` times `after` divided by `before`, rounded up.
-fn scale_amount(amount: u64, (after, before): (u64, u64)) -> u64 {
+pub fn scale_amount(amount: u64, (after, before): (u64, u64)) -> u64 {
     let product = u128::from(amount) * u128::from(after);
     u64::try_from(product.div_ceil(before.max(1).into())).unwrap_or(u64::MAX)
 }
@@ -115,7 +115,7 @@ impl Item {
     }
 
     /// The class whose price it has if it has none of its own.
-    fn parent(self) -> Option<Item> {
+    pub(super) fn parent(self) -> Option<Item> {
         match self {
             Item::Input | Item::Output | Item::Each(_) => None,
             Item::Cached | Item::CacheWrite | Item::AudioInput => Some(Item::Input),
@@ -241,7 +241,7 @@ impl Price {
         self.base.rates.len() + self.base.above.len() + self.tables.len() + self.factors.len()
     }
 
-    fn all_rates(&mut self) -> impl Iterator<Item = &mut Rates> {
+    pub(super) fn all_rates(&mut self) -> impl Iterator<Item = &mut Rates> {
         let tables = std::iter::once(&mut self.base).chain(self.tables.values_mut());
         tables.flat_map(|table| std::iter::once(&mut table.rates).chain(table.above.values_mut()))
     }
@@ -265,21 +265,6 @@ impl Price {
         for (item, amount) in self.all_rates().flatten() {
             if !matches!(item, Item::Each(_)) {
                 *amount = scale_amount(*amount, (millionths, 1_000_000));
-            }
-        }
-    }
-
-    /// Raises each base rate to at least that of `other`. Also takes the factors above 100 % from `other`, unless this
-    /// price has a table or a higher factor for their conditions.
-    pub fn raise_to(&mut self, other: &Price) {
-        let before = self.base.clone();
-        for item in before.rates.keys().chain(other.base.rates.keys()) {
-            self.base.rates.insert(*item, before.cost(*item).max(other.base.cost(*item)).unwrap_or(0));
-        }
-        for (conditions, percent) in other.factors.iter().filter(|(_, percent)| **percent > 100) {
-            if !self.tables.contains_key(conditions) {
-                let known = self.factors.entry(conditions.clone()).or_default();
-                *known = (*known).max(*percent);
             }
         }
     }

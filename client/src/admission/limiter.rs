@@ -78,7 +78,8 @@ impl Limiter {
     ///
     /// - *Rejected* if a limit refuses. With the reason `DENIED` if the plan does not allow the model, and with `CONFLICT` if the
     ///   idempotency key was used before.
-    /// - *Invalid* if a name, a label or an amount is wrong, or if the model lacks a price that a limit needs.
+    /// - *Invalid* if a name, a label or an amount is wrong, if the model looks like an API key, or if it lacks a price that
+    ///   a limit needs.
     /// - *Unavailable* if neither the ledger nor an emergency shard can admit it now, or if the route requires another estimator.
     pub async fn admit(&self, request: Request) -> Result<Admitted, CallError> {
         let request = CheckedRequest::new(&request)?;

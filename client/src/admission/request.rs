@@ -10,6 +10,7 @@ use holdfast_proto::ledger::ids::ModelName;
 use super::engine::RequestKey;
 use super::engine::policy::{Cost, Policy};
 use super::engine::reports::{LostUsage, Reports};
+use super::engine::tools::misplaced_keys::check_model_is_no_key;
 use super::state::LimiterState;
 use crate::metering::{Bookkeeper, LATE_USAGE, Terms, UsageToBook};
 use crate::{Amounts, CallError, ErrorReason, Failure, FieldError, Request, SentLabels, Unit, Usage};
@@ -42,6 +43,9 @@ impl CheckedRequest {
         }
         let labels = stated.merge_labels(&SentLabels::NONE)?;
         let request = stated.to_reserve(0, 0)?.request;
+        if let Some(model) = &request.model {
+            check_model_is_no_key(model.as_str())?;
+        }
         Ok(CheckedRequest {
             model: request.model.clone(),
             request,

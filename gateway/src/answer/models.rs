@@ -1,8 +1,9 @@
-//! Checks the model that a request names, and makes the error response if the model is not allowed or its name is
-//! ambiguous. All entry points of the gateway check this before they ask the ledger.
+//! Checks the model that a request names, and makes the error response if the model is not allowed, or its name is
+//! ambiguous or an API key. All entry points of the gateway check this before they ask the ledger.
 
 use axum::http::StatusCode;
 use holdfast_client::admission::engine::policy::{AmbiguousModel, Policy};
+use holdfast_client::admission::engine::tools::misplaced_keys::check_model_is_no_key;
 use holdfast_proto::ledger::SentLabels;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::ModelList;
@@ -36,6 +37,12 @@ impl ErrorAnswer {
     pub(crate) fn ambiguous_model(ambiguous: &AmbiguousModel) -> Self {
         ErrorAnswer::new(StatusCode::BAD_REQUEST, "ambiguous_model", ambiguous.to_string())
     }
+}
+
+/// Refuses a request whose model looks like an API key. This needs no plan, so it also holds without the ledger.
+pub(crate) fn refuse_key_as_model(model: &str) -> Result<(), ErrorAnswer> {
+    check_model_is_no_key(model)
+        .map_err(|error| ErrorAnswer::invalid(&format!("{} {}", error.field, error.problem)))
 }
 
 /// For a request that somebody else runs: checks that its model is allowed, and gives it the name under which it is counted.

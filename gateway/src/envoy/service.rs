@@ -9,6 +9,7 @@ use std::sync::Arc;
 use holdfast_ceiling::{Ceiling, Full, Permit};
 use holdfast_client::admission::engine::link::outage::{Outage, OutageCause};
 use holdfast_client::admission::engine::tools::log_throttle::LogThrottle;
+use holdfast_client::admission::engine::tools::misplaced_keys::redact_request_model;
 use holdfast_client::admission::engine::{AdmitOptions, Grant, Refusal};
 use holdfast_client::{ErrorReason, v1};
 use holdfast_tls::Caller;
@@ -28,7 +29,7 @@ use super::deadline::answer_timeout;
 use super::descriptors::{DescribedRequest, InvalidRequest, Questions};
 use super::hold::{self, Hold};
 use super::{booking, reports};
-use crate::answer::{ErrorAnswer, check_model};
+use crate::answer::{ErrorAnswer, check_model, refuse_key_as_model};
 use crate::limits::ENVOY_BOOKING_MAX;
 use crate::metrics::{Outcome, Reason};
 use crate::trace_id::trace_id;
@@ -74,6 +75,13 @@ impl EnvoyService {
         described.details =
             self.state.admission.make_details(v1::UsageDetails { trace_id, ..Default::default() });
 
+        if described.has_run() {
+            redact_request_model(&mut described.request);
+        } else if let Some(model) = &described.request.model
+            && let Err(error) = refuse_key_as_model(model.as_str())
+        {
+            return Ok(refuse_without_limit(described.shown.len(), &error));
+        }
         let model_check =
             policy.as_ref().map(|policy| check_model(policy, &mut described.request, &described.labels));
         // What was used is booked, also with a model that is not allowed.

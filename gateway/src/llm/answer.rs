@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use holdfast_client::admission::engine::tools::misplaced_keys::redact_model;
 use serde::Deserialize;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::Value;
@@ -104,10 +105,11 @@ pub(crate) struct AnswerNames {
 impl AnswerNames {
     /// Takes the names that are not known yet.
     pub(super) fn note(&mut self, id: Option<&RawValue>, model: Option<&RawValue>) {
-        for (known, reported) in [(&mut self.id, id), (&mut self.model, model)] {
-            if known.is_empty() {
-                *known = read_as(reported);
-            }
+        if self.id.is_empty() {
+            self.id = read_as(id);
+        }
+        if self.model.is_empty() {
+            self.model = redact_model(read_as(model));
         }
     }
 }

@@ -1,6 +1,7 @@
 //! What the gateway adds to the usage record, and how callers read it over HTTP.
 
 mod details;
+mod misplaced_keys;
 mod reading;
 mod runs;
 

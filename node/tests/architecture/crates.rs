@@ -8,7 +8,8 @@ use crate::{root, sources};
 
 /// Each folder with the crates that its library or program may use, without `holdfast-`. A crate uses only crates above it.
 const ARROWS: &[(&str, &[&str])] = &[
-    ("support/config", &[]),
+    ("support/secrets", &[]),
+    ("support/config", &["secrets"]),
     ("support/open-files", &[]),
     ("support/http-client", &["open-files"]),
     ("support/identities", &["config", "https"]),
@@ -24,7 +25,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("support/ceiling", &["proto"]),
     ("support/fair", &["ledger"]),
     ("support/oidc", &["config", "https", "proto"]),
-    ("client", &["ceiling", "fair", "open-files", "proto", "tls"]),
+    ("client", &["ceiling", "fair", "open-files", "proto", "secrets", "tls"]),
     ("node", &["ceiling", "config", "fair", "https", "ledger", "oidc", "open-files", "proto", "tls"]),
     ("gateway/stand-in", &[]),
     (

@@ -10,15 +10,14 @@ mod document;
 mod env;
 mod fit;
 mod problem;
-mod secrets;
 mod text;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-pub use problem::{ConfigProblem, Findings, Source};
 #[doc(hidden)]
-pub use secrets::{Suspects, cut_secrets, is_key};
+pub use holdfast_secrets::{Suspects, cut_secrets, is_key};
+pub use problem::{ConfigProblem, Findings, Source};
 pub use text::{decode, from_bytes, lookalike};
 pub use toml::{Table, Value};
 

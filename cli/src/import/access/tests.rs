@@ -211,6 +211,25 @@ litellm_settings: { block_requests_for_models_without_pricing: true }
 }
 
 #[test]
+fn deployments_with_different_prices_keep_the_price_of_long_prompts() {
+    let tiered = "input_cost_per_token: 3e-6, output_cost_per_token: 1.5e-5, input_cost_per_token_above_200k_tokens: 6e-6";
+    let flat = "input_cost_per_token: 3.3e-6, output_cost_per_token: 1.65e-5";
+    for [first, second] in [[tiered, flat], [flat, tiered]] {
+        let config = format!(
+            "model_list:
+- {{ model_name: long, litellm_params: {{ model: a, {first} }} }}
+- {{ model_name: long, litellm_params: {{ model: b, {second} }} }}
+"
+        );
+        let (_, plan, _) = run(&config, &json!({}));
+        let book = plan.prices.unwrap();
+        let cost =
+            |input| book.price("long").unwrap().cost(TokenClasses { input, ..TokenClasses::default() }, None);
+        assert_eq!([100_000, 1_000_000].map(cost), [330_000, 6_000_000]);
+    }
+}
+
+#[test]
 fn what_restricts_and_is_not_imported_has_a_line() {
     let config = "model_list:
 - { model_name: a, rpm: 7, litellm_params: { model: gpt-9 }, model_info: { team_id: web, access_windows: [1] } }

@@ -16,6 +16,10 @@ fn every_model_works_and_a_guessed_price_says_so() {
         (CHAT, "gpt-6.3-astra", "", false),
         ("/v1/messages", "claude-opus-5-5", "0.400200", false),
         ("/v1/messages", "claude-opus-5-6", "0.400200", true),
+        // Retired models that cost more than the guess for their family.
+        ("/v1/messages", "claude-opus-4-1", "1.500750", false),
+        ("/v1/messages", "claude-opus-4-20250514", "1.500750", false),
+        ("/v1/messages", "claude-sonnet-4-0", "0.300150", false),
         (CHAT, "new-model", "1.500750", true),
         // Another spelling of a model that costs more than the guess, and of one that costs less.
         (CHAT, "openai/GPT-5.4-pro:nitro", "3.001800", true),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::response::Response;
 use bytes::Bytes;
 use holdfast_client::admission::engine::reports::{Booking, Origin, UsageReport};
+use holdfast_client::admission::engine::tools::misplaced_keys::redact_request_model;
 use holdfast_client::{CallError, Done, ErrorReason, State, Tier, v1};
 use holdfast_proto::ledger::command::Report;
 use holdfast_proto::words::Word;
@@ -22,6 +23,7 @@ pub(super) async fn report(call: Call) -> Result<Response, ErrorAnswer> {
     let id = body.id.0;
     let details = call.details(body.details, &body.used.0)?;
     let mut request = call.request(body.tenant, body.user, body.route, body.model, body.region, body.used)?;
+    redact_request_model(&mut request);
     let labels = call.labels(body.labels, body.optional_labels).await?;
     if let Some(policy) = call.api.admission.wait_for_policy().await {
         // What was used is booked, also with a model that is not allowed.

@@ -23,7 +23,7 @@ use super::ladder;
 use super::on_shard::ReserveRequest;
 use super::problem::{from_call_error, from_failure, from_model_error, from_outage, id_in_use, invalid};
 use super::values::{Amounts, Name, Stated};
-use crate::answer::{ErrorAnswer, check_model, wait_ms};
+use crate::answer::{ErrorAnswer, check_model, refuse_key_as_model, wait_ms};
 use crate::api::labels;
 
 /// Reserves under the id in the path.
@@ -32,6 +32,9 @@ pub(super) async fn reserve(PathId(id): PathId, call: Call) -> Result<Response, 
     let body: NewReservation = read(&call.body)?;
     let mut request =
         call.request(body.tenant, body.user, body.route, body.model, body.region, body.amounts)?;
+    if let Some(model) = &request.model {
+        refuse_key_as_model(model.as_str()).map_err(from_model_error)?;
+    }
     request.minimum = body.minimum.unwrap_or_default().0;
     request.hold_ttl_ms = body.hold_ttl_ms;
     let key = call.key(body.key.map(|key| key.0))?;

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_client::admission::engine::tools::misplaced_keys::redact_model;
 use holdfast_proto::ledger::plan::{Metered, Price, TokenClasses};
 use serde::Deserialize;
 use serde_json::Value;
@@ -119,7 +120,7 @@ impl Iterations {
             is_turn(entry) && (is_unnamed || last.is_some_and(|last| last["model"] == entry["model"]))
         };
         let attempt = |entry: &Value| {
-            let model = entry["model"].as_str().map(truncate_name);
+            let model = entry["model"].as_str().map(truncate_name).map(redact_model);
             // A declined attempt without a name is the request's own model.
             let model = model.or_else(|| (has_fallen_back && is_turn(&entry)).then(String::new));
             Some(Attempt { model, tokens: usage::read(entry)?.classes })

@@ -1,6 +1,7 @@
 //! Reads the usage from a provider's response to a media request: images, speech, transcription, rerank or moderation.
 //! What the response does not report is estimated.
 
+use holdfast_client::admission::engine::tools::misplaced_keys::redact_model;
 use holdfast_proto::ledger::plan::{Metered, Price, TokenClasses};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -82,8 +83,11 @@ impl MediaAnswer {
             document;
         self.has_failed |= !error.is_null() || kind == "error";
         self.names.charges.note_usage(&usage);
-        for (known, reported) in [(&mut self.names.id, id), (&mut self.names.model, model)] {
-            *known = reported.as_str().map_or(std::mem::take(known), str::to_owned);
+        if let Some(id) = id.as_str() {
+            self.names.id = id.to_owned();
+        }
+        if let Some(model) = model.as_str() {
+            self.names.model = redact_model(model.to_owned());
         }
 
         // For images, note the options that the provider has used, and count a completed image.
@@ -99,7 +103,7 @@ impl MediaAnswer {
         let billed = &meta["billed_units"];
         self.note_quantities(media, &usage, billed, &duration);
         if let Some((model, usage)) = svg_usage["model"].as_str().zip(tokens_of(&svg_usage)) {
-            self.author = Some((model.to_owned(), Metered::of(usage.classes)));
+            self.author = Some((redact_model(model.to_owned()), Metered::of(usage.classes)));
         }
         if let Some(tokens) = [&usage, billed, &meta["tokens"]].into_iter().find_map(tokens_of) {
             self.note_tokens(media.medium, tokens, &usage);

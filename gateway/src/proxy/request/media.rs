@@ -9,7 +9,7 @@ use holdfast_proto::ledger::plan::{Metered, Price};
 
 use super::parsed::ParsedRequest;
 use super::prices::{Prices, no_price};
-use crate::answer::{ErrorAnswer, format_for_message};
+use crate::answer::{ErrorAnswer, format_for_message, refuse_key_as_model};
 use crate::config::{PathRule, Requests};
 use crate::llm::{Body, BodyError, Estimate, Form, MEDIA_FORM, Media, Multipart, PathKind};
 
@@ -56,12 +56,16 @@ pub(crate) fn read(
     {
         body.set("model", &model);
     }
+    let author = Media::author(&body);
+    if let Some(author) = &author {
+        refuse_key_as_model(author)?;
+    }
     let media = Some(Box::new(Media::read(medium, &body, upload.as_deref())?));
     Ok(ParsedRequest {
         media,
         upload,
         requested: Metered::default(),
-        other_models: Media::author(&body).into_iter().collect(),
+        other_models: author.into_iter().collect(),
         prices: Prices::default(),
         ..ParsedRequest::from_body(MEDIA_FORM, headers, body, completion_default)?
     })

@@ -165,6 +165,9 @@ impl Selection {
             reader.forget_missing_providers();
         }
         let mut models = prices::choose(listed, &mut reader).map_err(Failure::usage)?;
+        if let Some(book) = target.and_then(|target| target.plan.prices.as_ref()) {
+            prices::add_retired_models(&mut models, book, &reader);
+        }
         let mut notes = reader.notes;
         if models.is_empty() {
             return Err(match notes.text().trim_end() {

@@ -16,6 +16,7 @@ use crate::admission::engine::reports::runs::Runs;
 use crate::admission::engine::reports::traffic::Traffic;
 use crate::admission::engine::shards::Shards;
 use crate::admission::engine::tools::log_throttle::LogThrottle;
+use crate::admission::engine::tools::misplaced_keys::redact_model;
 use crate::usage::{self, Details};
 use crate::{Client, v1};
 
@@ -114,6 +115,10 @@ impl Admission {
         if self.policy.borrow().as_ref().is_some_and(|policy| !policy.has_record()) {
             return Details::NONE;
         }
-        usage::details(v1::UsageDetails { gateway: self.name.clone(), ..known })
+        usage::details(v1::UsageDetails {
+            gateway: self.name.clone(),
+            model: redact_model(known.model),
+            ..known
+        })
     }
 }

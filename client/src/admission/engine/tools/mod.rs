@@ -2,5 +2,6 @@
 
 pub mod clock;
 pub mod log_throttle;
+pub mod misplaced_keys;
 pub mod names;
 pub mod spans;
