@@ -331,3 +331,27 @@ async fn the_record_and_the_metrics_show_one_request_with_both_models() {
     let row = rows(&gateway, "where=marks!=passed_on&tenant=beta", 1).await.remove(0);
     assert_eq!([&row["model"], &row["kind"], &row["attempts"][1]["upstream"]], ["main", "estimate", "b"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_budget_without_room_for_a_second_hold_causes_no_false_alert_and_no_wrong_mark() {
+    // The hold of `main` takes 100 of 120 micros. That of `spare` is as large, and that of `last` has 10.
+    let plan = PLAN
+        .replace("limit: 100 USD", "limit: 0.00012 USD")
+        .replace("output: 10 USD", "output: 1 USD")
+        .replace("output: 100 USD", "output: 0.1 USD");
+    let world = World::new(&plan).await;
+    let gateway = start(&world, &["main", "spare", "last"], |_| {}).await;
+
+    let answer = ask(&gateway, "acme", json!({"a": "504"})).await;
+    assert_eq!(answer.document()["id"], "c", "{}", answer.text);
+    assert_eq!(paid(&world, "acme").await, (1, 1));
+    let mut pages = world.ledger.events(0, false, Some("acme"));
+    while let Some(events) = pages.next().await.unwrap() {
+        assert!(events.iter().all(|event| event.kind != "CROSSED"), "{events:?}");
+    }
+
+    assert_eq!(ask(&gateway, "beta", json!({"a": "504", "c": "500"})).await.status, 502);
+    assert_eq!(paid(&world, "beta").await, (1, 100));
+    rows(&gateway, "where=kind=estimate&where=marks!=passed_on&tenant=beta", 1).await;
+    rows(&gateway, "where=kind=settlement&where=marks=passed_on&tenant=beta", 1).await;
+}

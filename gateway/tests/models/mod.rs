@@ -7,6 +7,7 @@ mod fallbacks;
 mod foreign;
 mod sharing;
 mod spellings;
+mod unknown_usage;
 
 use std::sync::{Arc, Mutex};
 

@@ -23,11 +23,6 @@ pub const KNOWN: &[KnownFault] = &[
         features: &[Aliases, ModelLimits, ReservationMax, LargeMaximum],
     },
     KnownFault {
-        signature: "estimate_bounded/hold_of_another_body",
-        description: "a degraded or shortened request without an answer pays its whole hold",
-        features: &[MoneyBudgets, Degrading, LostAnswers],
-    },
-    KnownFault {
         signature: "explain_agrees/model_not_allowed",
         description: "explain ignores allowed models",
         features: &[AllowedModels],

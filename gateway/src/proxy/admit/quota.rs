@@ -21,7 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::candidates::Candidate;
 use super::reserve::{GroupRequest, Hold};
 use super::waiting::{Pause, RefusalOrWait};
-use crate::llm::{Estimate, bound_of};
+use crate::llm::Estimate;
 use crate::proxy::services::Services;
 use crate::proxy::usage::tally::UsageTally;
 use crate::upstream::no_slot_error;
@@ -86,28 +86,20 @@ pub(super) fn limits_on(policy: &Policy, candidate: &Candidate) -> Vec<QuotaLimi
 }
 
 impl QuotaRequest {
-    /// `None` if no quota counts the request. Call it when the body is final.
+    /// `None` if no quota counts the request. Call it when the body and its estimate are final.
     pub(crate) fn new(services: &Arc<Services>, hold: &Hold) -> Option<Box<QuotaRequest>> {
         let policy = &hold.grant.policy;
         let GroupRequest { request, parsed, .. } = &hold.own;
         let has_quotas = policy.extension().limits.values().any(|limit| !limit.upstreams.is_empty());
-        if !has_quotas || hold.grant.backing.id().is_none() {
+        if !has_quotas || hold.grant.backing.id().is_none() || parsed.body.is_none() {
             return None;
-        }
-        let body = parsed.body.as_ref()?;
-        let mut estimate = parsed.estimate;
-        // The admission may have shortened the completion.
-        if let Ok(Some(bound)) = bound_of(parsed.form, body)
-            && estimate.choices > 0
-        {
-            estimate.completion = estimate.completion.min(bound.saturating_mul(estimate.choices));
         }
         Some(Box::new(QuotaRequest {
             services: Arc::clone(services),
             policy: Arc::clone(policy),
             request: request.clone(),
             route: policy.route_for(request)?.name.clone(),
-            estimate,
+            estimate: parsed.estimate,
         }))
     }
 

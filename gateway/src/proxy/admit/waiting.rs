@@ -21,13 +21,16 @@ pub(crate) enum RefusalOrWait {
 }
 
 impl RefusalOrWait {
-    /// Whether the cause may be the amounts or the slot that an earlier reservation of the same request still holds.
+    /// The unit that is lacking, if the cause may be what an earlier reservation of the same request still holds.
     /// Settling that reservation may then help.
-    pub(crate) fn may_be_by_own_hold(&self) -> bool {
+    pub(crate) fn find_held_unit(&self) -> Option<Unit> {
         match self {
-            RefusalOrWait::Refused(refusal) => refusal.refusal_reason() == Some(Reason::Held),
+            RefusalOrWait::Refused(refusal) if refusal.refusal_reason() == Some(Reason::Held) => {
+                refusal.unit()
+            }
+            RefusalOrWait::Refused(_) => None,
             RefusalOrWait::Waiting(pause) => {
-                pause.rejection.as_ref().is_some_and(|rejection| rejection.unit == Unit::Slots)
+                pause.rejection.as_ref().map(|rejection| rejection.unit).filter(|unit| *unit == Unit::Slots)
             }
         }
     }

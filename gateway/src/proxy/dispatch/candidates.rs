@@ -125,9 +125,7 @@ impl Dispatch {
             || (ending.estimated && !self.may_have_run(round));
         round.note_error(&last);
         if ending.estimated {
-            // For now the attempt counts as free. `end_unanswered` charges one such attempt if the round gets no answer.
-            round.tally.trail.free_attempts += 1;
-            round.may_run_at = Some(failed.upstream.config.name.clone());
+            round.note_unanswered(&failed.upstream.config.name, ending);
         }
 
         // Take the error out of the reply. If no other attempt may follow, the round ends with this reply.
@@ -168,9 +166,9 @@ impl Dispatch {
         ControlFlow::Continue(caller)
     }
 
-    /// Whether an earlier attempt may still run, and so costs a hold.
+    /// Whether an earlier attempt may still run, and so is charged.
     pub(super) fn may_have_run(&self, round: &Round) -> bool {
-        round.may_run_at.is_some() || self.payer_may_have_run()
+        round.unanswered.is_some() || self.payer_may_have_run()
     }
 }
 

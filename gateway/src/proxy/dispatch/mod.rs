@@ -119,7 +119,9 @@ impl Dispatch {
             };
             drop(free);
             // This request's reservation for an earlier model may be in the way. Settle it, and ask again.
-            if not_admitted.may_be_by_own_hold() && Box::pin(self.settle_payer_early()).await {
+            if let Some(unit) = not_admitted.find_held_unit()
+                && Box::pin(self.settle_payer_early(unit)).await
+            {
                 continue;
             }
             let pause = match not_admitted {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use holdfast_client::admission::engine::Execution;
 use holdfast_client::core::OperationEnd;
 use holdfast_client::usage::Details;
-use holdfast_client::{Amounts, ReservationId};
+use holdfast_client::{Amounts, ReservationId, Unit};
 use holdfast_proto::ledger::ids::OperationId;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -59,7 +59,7 @@ impl EarlyEstimate {
     }
 }
 
-/// Ranks what a round without an answer costs, from low to high: nothing, a request without tokens, or all held amounts.
+/// Ranks what a round without an answer costs, from low to high: nothing, a request without tokens, or an estimate.
 fn rank_charge(ending: OperationEnd) -> (bool, bool) {
     (ending.estimated, ending != OperationEnd::unused())
 }
@@ -102,9 +102,15 @@ impl Dispatch {
         self.book(&mut round, booking).await;
     }
 
-    /// Settles an open payer as an estimate, which frees its slot. Returns whether there was one.
-    pub(super) async fn settle_payer_early(&mut self) -> bool {
+    /// Settles an open payer as an estimate, if that frees some of the unit that is lacking. Returns whether it did.
+    ///
+    /// It is the last resort: the estimate counts for alerts, and its row is written before anybody knows whether it pays.
+    pub(super) async fn settle_payer_early(&mut self, lacking: Unit) -> bool {
         let Some(payer) = &mut self.payer else { return false };
+        // Slots always return. In any other unit that the estimate leaves out, the whole hold would become usage.
+        if lacking != Unit::Slots && payer.round.ending.actual.get(lacking).is_none() {
+            return false;
+        }
         let Booking::Open(Execution::ByLedger(running)) = &payer.booking else { return false };
         let Ok(operation) = running.name().parse() else { return false };
         let ending = OperationEnd::guessed(payer.round.ending.actual);

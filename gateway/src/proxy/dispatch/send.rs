@@ -39,11 +39,18 @@ impl Dispatch {
             });
         }
         self.take_prices(round, candidate);
+        if round.may_use_less_than_held {
+            round.tally.compare_with_hold(&round.parsed);
+        }
         let mut relay = self.open_relay(round, candidate);
-        let result = send_adapted(&mut relay, upstream, caller).await;
+        let mut result = send_adapted(&mut relay, upstream, caller).await;
         record_health(&relay, upstream, &result, began);
         if !span.is_disabled() {
             describe(&relay, &span, began, result.outcome, &result.last);
+        }
+        // The attempt has only said that its usage is unknown.
+        if result.ending.estimated && result.ending.actual.is_empty() {
+            result.ending = round.tally.record_sent_request();
         }
         slot.finish(result.ending.actual.get(Unit::Tokens).unwrap_or(round.turn.cost).max(1));
         if let Some(name) = upstream.label() {

@@ -2,14 +2,14 @@
 //! caller who reads its quota right after the response finds the request counted.
 
 use axum::http::header::HeaderMap;
-use holdfast_client::Amounts;
+use holdfast_client::Unit;
 use holdfast_client::admission::engine::Execution;
 use holdfast_client::core::OperationEnd;
 use holdfast_proto::ledger::ids::ModelName;
 
 use super::Dispatch;
 use super::payer::Booking;
-use super::start::Round;
+use super::start::{Round, UnansweredAttempt};
 use crate::metrics::Fallback;
 use crate::proxy::relay::reply::ReplyTail;
 use crate::proxy::usage::trail::Mark;
@@ -24,14 +24,34 @@ impl Round {
         }
     }
 
-    /// Decides the cost of a round without an answer. If one of its attempts may still run at the provider, the whole
-    /// hold is charged for that attempt.
+    /// Notes an attempt that may still run at the provider. Of several, the most expensive one pays, or else the last.
+    pub(super) fn note_unanswered(&mut self, upstream: &str, ending: OperationEnd) {
+        // For now the attempt counts as free. `end_unanswered` charges one such attempt if the round gets no answer.
+        self.tally.trail.free_attempts += 1;
+        // An estimate without money charges all that is held.
+        let cost = |ending: &OperationEnd| ending.actual.get(Unit::Micros).unwrap_or(u64::MAX);
+        if self.unanswered.as_ref().is_some_and(|earlier| cost(&earlier.ending) > cost(&ending)) {
+            return;
+        }
+        self.unanswered = Some(Box::new(UnansweredAttempt {
+            upstream: upstream.to_owned(),
+            model: self.tally.model.clone(),
+            price: self.tally.price.clone(),
+            ending,
+        }));
+    }
+
+    /// Decides the cost of a round without an answer. If one of its attempts may still run at the provider, that
+    /// attempt is charged.
     pub(super) fn end_unanswered(&mut self) {
         self.reply.fallback = None;
-        if let Some(upstream) = self.may_run_at.take() {
+        if let Some(attempt) = self.unanswered.take() {
+            let UnansweredAttempt { upstream, model, price, ending } = *attempt;
             self.tally.trail.free_attempts -= 1;
             self.tally.trail.upstream = upstream;
-            self.ending = OperationEnd::guessed(Amounts::NONE);
+            self.tally.model = model;
+            self.tally.price = price;
+            self.ending = ending;
         }
     }
 }
@@ -85,7 +105,7 @@ impl Dispatch {
             && !matches!(last, ReplyTail::Nobody)
             && replays.record_unanswered(&round.turn.tenant, incoming.fingerprint, round.tally.began, is_retry(&incoming.head.headers))
         {
-            // This request was already charged with the amounts that an earlier attempt held.
+            // This request was already charged for an earlier attempt.
             round.ending = OperationEnd::guessed(round.tally.zero_tokens());
             round.tally.trail.free_attempts += 1;
         }

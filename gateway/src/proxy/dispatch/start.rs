@@ -12,6 +12,7 @@ use holdfast_client::admission::engine::{Backing, Execution, Grant, KeyClaim, St
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{CallError, Turn};
 use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::plan::{OnUnavailable, Price, Route};
 use holdfast_proto::ledger::record::Lane;
 
@@ -50,9 +51,19 @@ pub(super) struct Round {
     pub(super) ending: OperationEnd,
     /// The label of its last error in metrics.
     pub(super) error: Option<Cow<'static, str>>,
-    /// The last upstream that may still work on an attempt that has no answer.
-    pub(super) may_run_at: Option<String>,
+    /// The attempt that pays if the round gets no answer.
+    pub(super) unanswered: Option<Box<UnansweredAttempt>>,
+    /// Whether the body has changed since its admission, or the hold covers several models.
+    pub(super) may_use_less_than_held: bool,
     _slots: Option<SlotsInUse>,
+}
+
+/// An attempt without an answer, on which its upstream may still work.
+pub(super) struct UnansweredAttempt {
+    pub(super) upstream: String,
+    pub(super) model: Option<ModelName>,
+    pub(super) price: Option<Arc<Price>>,
+    pub(super) ending: OperationEnd,
 }
 
 /// The body for the upstreams of one reservation.
@@ -104,11 +115,13 @@ impl Dispatch {
         }
 
         // Start the reservation.
+        let held = hold.grant.reserved().unwrap_or(request.amounts);
         let begun = begin(&self.services, &self.routed.incoming, &request, hold.grant).await;
         let (execution, key_claim) = begun.map_err(|refusal| self.skip_refused(&group, refusal)).ok()?;
 
         // Open the tally of the usage, and mark how the round differs from what the caller has asked for.
         let mut tally = self.open_tally(&request, &parsed, price, &policy);
+        tally.held = held;
         tally.batch = stored.as_deref().and_then(StoredCall::batch_hold);
         if group.fallback().is_some() {
             tally.trail.mark(Mark::Fallback);
@@ -128,6 +141,7 @@ impl Dispatch {
             self.routed.incoming.ids.clone(),
         );
         reply.fallback = group.fallback().and_then(|name| name.parse().ok());
+        let may_use_less_than_held = granted.is_some() || is_degraded || !parsed.other_models.is_empty();
         let round = Box::new(Round {
             group,
             turn,
@@ -141,7 +155,8 @@ impl Dispatch {
             key_claim,
             ending: OperationEnd::unused(),
             error: None,
-            may_run_at: None,
+            unanswered: None,
+            may_use_less_than_held,
             _slots: slots,
         });
         Some((round, execution, permit))
@@ -175,6 +190,9 @@ impl Dispatch {
     fn make_body(&mut self, hold: &mut Hold, route: Option<&Route>) -> Result<FinalBody, ErrorAnswer> {
         let granted = hold.shorten_to_grant()?;
         let is_degraded = self.routed.degrade(hold, route)?;
+        if granted.is_some() || is_degraded {
+            hold.own.parsed.estimate_changed_body();
+        }
         let may_run_twice = hold.own.parsed.may_run_twice(&self.routed.incoming.head.method);
         Ok(FinalBody {
             quota: QuotaRequest::new(&self.services, hold),

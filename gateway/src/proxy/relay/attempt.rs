@@ -1,7 +1,7 @@
 //! Makes one attempt at one upstream: sends the request, and judges the response.
 //!
-//! An `OperationEnd` says what the attempt costs: `unused()` costs nothing, and `guessed(Amounts::NONE)` charges the
-//! hold as an estimate.
+//! An `OperationEnd` says what the attempt costs: `unused()` costs nothing, and `guessed(Amounts::NONE)` says that
+//! the usage is unknown. `Dispatch::send` then charges the request that was sent.
 //!
 //! Steps that only some requests take are boxed. Otherwise the task of each request would have room for all of them.
 
@@ -68,7 +68,7 @@ pub(crate) struct AttemptPosition {
     pub(crate) is_spare_upstream: bool,
     /// Whether another name was the first choice. A request that this model rejects may be right for another one.
     pub(crate) is_spare_model: bool,
-    /// Whether an earlier attempt may still run, and so costs the hold.
+    /// Whether an earlier attempt may still run, and so is charged.
     pub(crate) earlier_may_run: bool,
     /// Whether another upstream can be asked next.
     pub(crate) has_next: bool,

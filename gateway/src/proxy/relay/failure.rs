@@ -33,7 +33,7 @@ impl Outcome {
         Failure { outcome: self, ending: OperationEnd::unused(), error, retry_after: None }
     }
 
-    /// The request may still run upstream. The held amounts are charged. A retry would run and cost a second time, so the answer tells
+    /// The request may still run upstream. An estimate is charged. A retry would run and cost a second time, so the answer tells
     /// SDKs not to retry automatically.
     pub(crate) fn into_charged_failure(self, error: ErrorAnswer) -> Failure {
         Failure {
@@ -48,7 +48,7 @@ impl Outcome {
 impl Failure {
     /// No content has come in time. A caller can make a model think for long, so this does not count against the upstream.
     pub(super) fn slow() -> Failure {
-        let detail = "the upstream took too long to begin its answer; the held amount is charged until the real usage is known";
+        let detail = "the upstream took too long to begin its answer; an estimate is charged until the real usage is known";
         Outcome::Declined("late").into_charged_failure(ErrorAnswer::new(
             StatusCode::GATEWAY_TIMEOUT,
             "upstream_timeout",
@@ -71,7 +71,7 @@ enum Charge {
     Nothing,
     /// The request, without tokens.
     Request,
-    /// All amounts that were reserved.
+    /// The most that the request may have used, up to its hold.
     Hold,
 }
 

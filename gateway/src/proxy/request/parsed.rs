@@ -3,7 +3,6 @@
 
 use axum::http::{HeaderMap, Method};
 use bytes::Bytes;
-use holdfast_config::is_key;
 use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::plan::{Metered, Price};
 use holdfast_proto::ledger::{Amounts, Unit};
@@ -11,7 +10,7 @@ use holdfast_proto::ledger::{Amounts, Unit};
 use super::media;
 use super::owner::Owner;
 use super::prices::Prices;
-use crate::answer::ErrorAnswer;
+use crate::answer::{ErrorAnswer, refuse_key_as_model};
 use crate::llm::{
     Body, Estimate, Form, Media, Multipart, OVERRIDING_BOUND, RequestExtras, bound_of, estimate,
 };
@@ -32,8 +31,10 @@ pub(crate) struct ParsedRequest {
     /// Whether the provider works on the request after its answer, and after its caller has hung up (`background`).
     pub(crate) is_background: bool,
     pub(crate) estimate: Estimate,
-    /// Whether the request limits its completion.
+    /// Whether the caller limits its completion.
     pub(crate) is_bounded: bool,
+    /// Whether the completion has a limit after the gateway has shortened or degraded the request.
+    pub(crate) is_bounded_after_change: bool,
     /// The fewest tokens per completion that the caller accepts, if it said so.
     pub(crate) least: Option<u64>,
     /// The options and quantities that the request may use. The hold pays for them.
@@ -64,6 +65,7 @@ impl ParsedRequest {
             is_background: false,
             estimate: Estimate::default(),
             is_bounded: false,
+            is_bounded_after_change: false,
             least: None,
             requested: Metered::default(),
             other_models: Vec::new(),
@@ -90,11 +92,9 @@ impl ParsedRequest {
         if model.is_none() && !form.spec().is_stored {
             return Err(ErrorAnswer::invalid("model is missing"));
         }
-        // The usage record would keep the secret, and a provider would get it.
-        if model.as_deref().is_some_and(is_key) {
-            return Err(ErrorAnswer::invalid(
-                "model looks like an API key; check the settings of your client",
-            ));
+        let other_models = body.other_models();
+        for name in model.iter().chain(&other_models) {
+            refuse_key_as_model(name)?;
         }
         let model = model.map(|model| model.parse::<ModelName>()).transpose();
         let model = model.map_err(|error| ErrorAnswer::invalid(&format!("model {error}")))?;
@@ -120,7 +120,7 @@ impl ParsedRequest {
         Ok(ParsedRequest {
             form,
             requested,
-            other_models: body.other_models(),
+            other_models,
             prices: Prices { assumed, ..Prices::default() },
             media: None,
             upload: None,
@@ -132,6 +132,7 @@ impl ParsedRequest {
             is_background,
             estimate,
             is_bounded: bound.is_some(),
+            is_bounded_after_change: false,
             least,
         })
     }
@@ -146,6 +147,21 @@ impl ParsedRequest {
             self.requested = most;
             self.prices.assumed = assumed;
         }
+    }
+
+    /// Estimates a body that the gateway has shortened or degraded. The usage of a medium or a batch does not follow from its body alone,
+    /// so they keep their estimates.
+    pub(crate) fn estimate_changed_body(&mut self) {
+        let Some(body) = &self.body else { return };
+        if self.form == Form::Plain || self.media.is_some() {
+            return;
+        }
+        // A completion without a limit keeps the length that was reserved for it.
+        let completion_default = self.estimate.completion.checked_div(self.estimate.choices).unwrap_or(0);
+        let Ok(changed) = estimate(self.form, body, completion_default) else { return };
+        self.estimate = changed;
+        self.is_bounded_after_change = matches!(bound_of(self.form, body), Ok(Some(_)));
+        self.requested = RequestExtras::from_body(body).most;
     }
 
     /// Accepts fewer tokens than asked for, but at least `least` per completion. Nothing changes if the request has its own number,
@@ -196,11 +212,28 @@ impl ParsedRequest {
 
     /// The most that the request may cost with a completion of this length.
     fn cost(&self, price: &Price, completion: u64) -> u64 {
+        self.cost_with(price, &self.prices, completion)
+    }
+
+    fn cost_with(&self, price: &Price, prices: &Prices, completion: u64) -> u64 {
         if let Some(media) = &self.media {
-            return media::max_cost(media, price, &self.prices);
+            return media::max_cost(media, price, prices);
         }
         let used = Metered { tokens: self.estimate.classes(completion), ..self.requested.clone() };
-        self.prices.pricing("", price).max_cost(&used)
+        prices.pricing("", price).max_cost(&used)
+    }
+
+    /// The amounts that the request would reserve for one candidate alone. `price` is that of its model, and `prices` has those of its
+    /// further models. Empty if `price` has nothing for the request's medium.
+    pub(crate) fn amounts_at(&self, price: Option<&Price>, prices: &Prices) -> Amounts {
+        let tokens = match &self.media {
+            Some(media) if price.is_some_and(|price| !media.is_priced_by(price)) => return Amounts::NONE,
+            Some(media) => media.usage_to_hold(price).tokens.total(),
+            None => self.estimate.total(),
+        };
+        let mut amounts = Amounts::NONE.with(Unit::Tokens, tokens.max(1));
+        amounts.set(Unit::Micros, price.map(|price| self.cost_with(price, prices, self.estimate.completion)));
+        amounts
     }
 
     /// The amounts to reserve. Without a `price`, no limit counts money.
@@ -377,6 +410,21 @@ mod tests {
         assert_eq!(granted(50, 0), Some(0));
         headers.insert(LEAST, "0".parse().unwrap());
         assert!(ParsedRequest::read(Form::Chat, &headers, Bytes::from_static(b"{}"), 10).is_err());
+    }
+
+    #[test]
+    fn a_changed_body_is_estimated_again() {
+        let body = Bytes::from_static(br#"{"model":"a","n":2,"web_search_options":{}}"#);
+        let mut parsed = ParsedRequest::read(Form::Chat, &HeaderMap::new(), body, 100).unwrap();
+        parsed.body.as_mut().unwrap().remove("web_search_options");
+        parsed.estimate_changed_body();
+        assert_eq!((parsed.estimate.completion, parsed.is_bounded_after_change), (200, false));
+        assert!(parsed.requested.quantities.is_empty());
+
+        // A plan's maximum may be above the default.
+        crate::llm::bound_completion(Form::Chat, parsed.body.as_mut().unwrap(), 300).unwrap();
+        parsed.estimate_changed_body();
+        assert_eq!((parsed.estimate.completion, parsed.is_bounded_after_change), (600, true));
     }
 
     #[test]

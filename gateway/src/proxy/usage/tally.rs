@@ -2,7 +2,7 @@
 //! metrics, and gives the details for the usage record.
 //!
 //! The result is an `OperationEnd`: `used` for reported amounts, and `guessed` for an estimate.
-//! `guessed(Amounts::NONE)` charges the hold.
+//! An estimate charges the hold in each unit that it leaves out.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -34,9 +34,14 @@ pub(crate) struct UsageTally {
     pub(crate) form: Form,
     /// The model that answers.
     pub(crate) model: Option<ModelName>,
+    /// The estimate of the body that is sent.
     pub(crate) estimate: Estimate,
     /// Whether the request limits its completion.
     pub(crate) is_bounded: bool,
+    /// What the request's reservation holds. Empty after a restart.
+    pub(crate) held: Amounts,
+    /// The most that the request may use as it was last sent, in the units in which that is less than `held`.
+    pub(crate) below_hold: Amounts,
     /// The price of the model, also if no limit counts money.
     pub(crate) price: Option<Arc<Price>>,
     /// Whether a limit counts money.
@@ -76,7 +81,9 @@ impl UsageTally {
             batch: None,
             model: parsed.model.clone(),
             estimate: parsed.estimate,
-            is_bounded: parsed.is_bounded,
+            is_bounded: parsed.is_bounded || parsed.is_bounded_after_change,
+            held: Amounts::NONE,
+            below_hold: Amounts::NONE,
             counts_money: price.is_some(),
             price: price.or_else(price_of_model),
             provider: "",
@@ -107,8 +114,8 @@ impl UsageTally {
                 self.record_partial_usage(usage, completion, names)
             }
             (_, Some(completion)) => OperationEnd::guessed(self.record_estimate(completion, names)),
-            // The gateway cannot read the answer, so the held amounts count.
-            (None, None) => OperationEnd::guessed(Amounts::NONE),
+            // The gateway cannot read the answer.
+            (None, None) => self.record_sent_request(),
         }
     }
 
@@ -120,20 +127,39 @@ impl UsageTally {
         match seen.usage {
             Some(usage) if unreported == 0 => OperationEnd::used(self.record_usage(usage, names, false)),
             Some(usage) => self.record_partial_usage(usage, unreported, names),
-            // The held amounts count.
-            None if is_unread => OperationEnd::guessed(Amounts::NONE),
+            None if is_unread => self.record_sent_request(),
             // The stream broke off, ended with an error, or has no usage: what has arrived counts.
             None => OperationEnd::guessed(self.record_estimate(unreported, names)),
         }
     }
 
-    /// How the operation ended if nobody knows its usage: the held amounts count, unless callers have received more.
+    /// How the operation ended if nobody knows its usage: the request that was sent counts, unless callers have received more.
     pub(crate) fn record_unknown_usage(&mut self) -> OperationEnd {
         if self.received > self.estimate.completion {
             return OperationEnd::guessed(self.record_estimate(self.received, &AnswerNames::default()));
         }
+        self.record_sent_request()
+    }
+
+    /// The charge for unknown usage: the most that the sent body may use at the model that got it, but no more than the hold.
+    pub(crate) fn record_sent_request(&mut self) -> OperationEnd {
         self.used = None;
-        OperationEnd::guessed(Amounts::NONE)
+        OperationEnd::guessed(self.below_hold)
+    }
+
+    /// Finds where the request may use less than it holds. Call it when the tally has the prices of the next attempt.
+    pub(crate) fn compare_with_hold(&mut self, parsed: &ParsedRequest) {
+        // A batch holds each of its lines at that line's own price.
+        if parsed.form == Form::Plain || self.batch.is_some() {
+            return;
+        }
+        self.below_hold = Amounts::NONE;
+        let most = parsed.amounts_at(self.price.as_deref(), &self.prices);
+        for (unit, amount) in most.iter() {
+            if self.held.get(unit).is_some_and(|held| amount < held) {
+                self.below_hold.set(unit, Some(amount));
+            }
+        }
     }
 
     /// The usage of a request that the provider has refused.
@@ -186,7 +212,7 @@ impl UsageTally {
         amounts
     }
 
-    /// The recorded tokens and bill, if `end` was computed from them. `None` if `end` charges the hold, or nothing.
+    /// The recorded tokens and bill, if `end` was computed from them. `None` if `end` charges unknown usage, or nothing.
     fn bill_of(&self, end: &OperationEnd) -> Option<&(TokenClasses, Bill)> {
         let is_booked = |(tokens, bill): &&(TokenClasses, Bill)| match end.actual.get(Unit::Tokens) {
             // The request may have been made free after its bill was recorded, so compare the amounts.
@@ -297,11 +323,7 @@ impl UsageTally {
         }
         let (tokens, micros) = match self.bill_of(end) {
             Some((tokens, bill)) => (*tokens, bill.cost()),
-            // Its usage is not known, so the estimate is charged.
-            None if end.estimated && end.actual.get(Unit::Tokens).is_none() => {
-                let held = self.estimate.classes(self.estimate.completion);
-                (held, self.price.as_ref().map_or(0, |price| price.cost(held, None)))
-            }
+            None if end.estimated && end.actual.get(Unit::Tokens) != Some(0) => self.count_unknown_usage(end),
             None => (TokenClasses::default(), 0),
         };
         crate::spans::note(|span| {
@@ -312,6 +334,16 @@ impl UsageTally {
         let listed =
             self.prices.policy.as_ref().zip(model).and_then(|(policy, model)| policy.listed_name(model));
         services.traffic.count_answer(&self.tenant, listed.as_deref().or(model), tokens, micros);
+    }
+
+    /// The tokens and the micros that the ledger books for unknown usage. If it books no money, the cost of these tokens.
+    fn count_unknown_usage(&self, end: &OperationEnd) -> (TokenClasses, u64) {
+        let booked = |unit: Unit| end.actual.get(unit).or(self.held.get(unit));
+        let total = booked(Unit::Tokens).unwrap_or(self.estimate.total());
+        let input = self.estimate.prompt.min(total);
+        let tokens = TokenClasses { input, output: total - input, ..TokenClasses::default() };
+        let cost = self.price.as_ref().map_or(0, |price| price.cost(tokens, None));
+        (tokens, booked(Unit::Micros).unwrap_or(cost))
     }
 
     fn measure(&self, services: &Services, error: Option<Cow<'static, str>>) {

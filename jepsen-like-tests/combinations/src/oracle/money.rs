@@ -104,15 +104,9 @@ pub fn check_estimates(evidence: &Evidence<'_>, verdict: &mut Verdict) {
                 .unwrap_or_default();
             let billed = trace.sum_bill(unit);
             if billed > most as i64 {
-                let is_hold = billed <= evidence.bound_hold(trace, unit) as i64;
-                let kind = if is_hold && was_changed(evidence, trace, &attempts) {
-                    "hold_of_another_body"
-                } else {
-                    "too_much"
-                };
                 let detail =
                     format!("{billed} {unit:?} are billed, but no attempt could cost more than {most}");
-                verdict.report_unless(find_reason_for_hold(evidence, trace), kind, trace, detail);
+                verdict.report_unless(find_reason_for_hold(evidence, trace), "too_much", trace, detail);
                 break;
             }
         }
@@ -124,14 +118,6 @@ fn bound_cost(evidence: &Evidence<'_>, trace: &Trace<'_>, attempt: &Attempt, uni
     let completion = attempt.max_tokens.unwrap_or(COMPLETION_TOKENS.max(2 * attempt.usage.completion));
     let usage = Usage { prompt: *trace.request.bound_prompt_estimate().end(), cached: 0, completion };
     Model::find(&attempt.model).map_or(0, |model| *evidence.measure(trace, unit, model, usage).end())
-}
-
-/// Whether an attempt had a lower maximum, or may have had another model, than its reservation.
-fn was_changed(evidence: &Evidence<'_>, trace: &Trace<'_>, attempts: &[&Attempt]) -> bool {
-    evidence.find_models(&trace.request.model).len() > 1
-        || attempts.iter().any(|attempt| {
-            attempt.max_tokens != trace.request.max_tokens || evidence.is_degraded(trace, attempt)
-        })
 }
 
 /// What a program has settled is booked once, as stated.

@@ -87,7 +87,7 @@ impl Poller {
                     upstream = self.upstream.label(),
                     response = self.id,
                     seconds = self.poll_timeout.as_secs(),
-                    "the upstream has not ended this background response in time; its held amounts are charged"
+                    "the upstream has not ended this background response in time; an estimate is charged"
                 );
                 PollOutcome::Gone
             }
@@ -121,7 +121,7 @@ impl Poller {
                         tracing::warn!(
                             upstream = self.upstream.label(),
                             response = self.id,
-                            "the upstream does not have this background response any more; its held amounts are charged"
+                            "the upstream does not have this background response any more; an estimate is charged"
                         );
                         return PollOutcome::Gone;
                     }

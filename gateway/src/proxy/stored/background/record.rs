@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::plan::Metered;
+use holdfast_proto::ledger::{Amounts, Unit};
 use serde::{Deserialize, Serialize};
 
 use super::WorkLocation;
@@ -65,6 +66,11 @@ pub(super) struct Record {
     /// The encoded request, with which the usage can still be reported if the ledger has lost the reservation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     report: Option<String>,
+    /// What unknown usage costs, if that is less than the hold.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tokens_below_hold: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    micros_below_hold: Option<u64>,
 }
 
 impl Record {
@@ -100,6 +106,8 @@ impl Record {
             owner: tally.owner,
             received: NonZeroU64::new(tally.received),
             report: tally.report.clone(),
+            tokens_below_hold: tally.below_hold.get(Unit::Tokens),
+            micros_below_hold: tally.below_hold.get(Unit::Micros),
         }
     }
 
@@ -117,6 +125,9 @@ impl Record {
         let wrong = |what: &str| format!("its record has an invalid {what}");
         let age = Duration::from_millis(unix_ms().saturating_sub(self.began_ms));
         let model = self.model.as_ref().map(|model| model.parse::<ModelName>()).transpose();
+        let mut below_hold = Amounts::NONE;
+        below_hold.set(Unit::Tokens, self.tokens_below_hold);
+        below_hold.set(Unit::Micros, self.micros_below_hold);
         let tally = UsageTally {
             tenant: self.tenant.parse().map_err(|_| wrong("tenant"))?,
             owner: self.owner,
@@ -125,6 +136,8 @@ impl Record {
             model: model.map_err(|_| wrong("model"))?,
             estimate: Estimate { prompt: self.prompt, completion: self.completion, choices: 1 },
             is_bounded: self.is_bounded,
+            held: Amounts::NONE,
+            below_hold,
             price: self.price.as_ref().map(|price| Arc::new(price.to_price())),
             counts_money: self.counts_money,
             provider: upstream.provider.unwrap_or(BACKGROUND_FORM.spec().api.name),
@@ -179,6 +192,8 @@ mod tests {
             owner: None,
             received: None,
             report: None,
+            tokens_below_hold: None,
+            micros_below_hold: None,
         }
     }
 
@@ -193,6 +208,19 @@ mod tests {
         let longer = wanted.replacen('{', r#"{"later":1,"#, 1);
         assert_eq!(Record::read(longer.as_bytes()), Ok(record()));
         assert!(Record::read(&wanted.as_bytes()[..50]).is_err());
+    }
+
+    #[test]
+    fn the_next_start_charges_unknown_usage_for_the_request_that_was_sent() {
+        let upstream =
+            Upstream::new(0, &config::Upstream { name: "openai".into(), ..Default::default() }).unwrap();
+        let degraded = Record { tokens_below_hold: Some(60), micros_below_hold: Some(7), ..record() };
+        let stored = degraded.to_bytes();
+        assert!(stored.ends_with(br#","tokens_below_hold":60,"micros_below_hold":7}"#));
+        let (mut tally, location) = Record::read(&stored).unwrap().restore(&upstream).unwrap();
+        assert_eq!(Record { began_ms: 258, ..Record::new(&tally, "openai", &location, 900_000) }, degraded);
+        let charged = Amounts::NONE.with(Unit::Tokens, 60).with(Unit::Micros, 7);
+        assert_eq!(tally.record_unknown_usage().actual, charged);
     }
 
     #[test]
