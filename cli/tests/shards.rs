@@ -34,7 +34,7 @@ fn tokens(amount: u64) -> Option<v1::Amounts> {
 
 fn shard_request(id: &str, route: &str, amount: u64) -> v1::ShardAsk {
     let subject = v1::ShardSubject { tenant: "acme".into(), route: route.into(), ..Default::default() };
-    v1::ShardAsk { id: id.into(), subject: Some(subject), amounts: tokens(amount), minimum: None }
+    v1::ShardAsk { id: id.into(), subject: Some(subject), amounts: tokens(amount), ..Default::default() }
 }
 
 async fn issue(client: &Client, secret: &str, id: &str) -> Result<v1::ShardCertificate, Failure> {

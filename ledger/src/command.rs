@@ -17,6 +17,7 @@ use crate::ids::{
     RouteName, TenantId, UserId,
 };
 use crate::labels::SentLabels;
+use crate::plan::OtherNames;
 use crate::plan::{Calendar, Override, Plan, TenantRecord};
 use crate::record::FreezeScope;
 use crate::unit::{Amounts, Unit};
@@ -134,6 +135,20 @@ impl Command {
                 command: Box::new(command),
             },
         }
+    }
+
+    /// The command with these other names of its model in place of its own. They count for a reserve, a report and the issue
+    /// of a shard.
+    #[must_use]
+    pub fn with_other_names(self, other_names: OtherNames) -> Command {
+        let options = ReserveOptions { other_names, ..self.options().clone() };
+        self.with_options(options.into_shared())
+    }
+
+    /// The other names of the model that are sent with the command.
+    #[inline]
+    pub fn other_names(&self) -> &OtherNames {
+        &self.options().other_names
     }
 
     /// The options that are sent with the command.

@@ -92,7 +92,7 @@ pub use dispute::Dispute;
 pub use event::{Effect, Event};
 pub use ids::{AdjustmentId, ReservationId, ShardId};
 pub use labels::{Labels, SentLabels};
-pub use plan::Plan;
+pub use plan::{OtherNames, Plan};
 pub use query::{AuditReport, Counts, EpochStatement, PublishedPlan, QuotaLine, UnknownUsage};
 pub use record::{Record, RestoreError};
 pub use shard::Shard;

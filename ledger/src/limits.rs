@@ -243,8 +243,12 @@ pub const VALUE_LINEAGES_PER_STEP_MAX: usize = 256;
 pub const AMOUNTS_MAX: usize = 4 * CREDENTIALS_MAX;
 /// Most hidden changes of each kind that a comparison of plans names.
 pub const HIDDEN_SHOWN_MAX: usize = 1_000;
-/// Labels of this length add 1 to the [cost](crate::Command::cost) of a command, so that an entry stays small.
+/// Labels, details and other names of this length add 1 to the [cost](crate::Command::cost) of a command, so that an entry stays
+/// small.
 pub const LABEL_BYTES_PER_COST: usize = 256;
+
+/// Most bytes of the [other names](crate::OtherNames) of a model, with one more for each name: about 100 names of usual length.
+pub const OTHER_NAMES_BYTES_MAX: usize = 4_096;
 
 /// Longest label of a credential: a sentence.
 pub const CREDENTIAL_LABEL_BYTES_MAX: usize = 256;

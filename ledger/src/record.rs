@@ -23,6 +23,7 @@ use crate::ids::{
     UserId,
 };
 use crate::member::RetiredMember;
+use crate::plan::OtherNames;
 use crate::plan::{Calendar, Ladder, Level, Limit, Rule};
 use crate::query::{PublishedPlan, TenantVersion};
 use crate::registry::EntryRow;
@@ -93,6 +94,8 @@ pub enum Record {
     Event(Arc<Event>),
     /// A shard whose slots do not wait for its end. Such shards stand among the other shards.
     ShardWithSlotReturn(u32, Box<Shard>, SlotReturn),
+    /// A shard whose model has other names. Such shards stand among the other shards.
+    ShardWithOtherNames(u32, Box<Shard>, SlotReturn, OtherNames),
 }
 
 impl Record {
@@ -104,6 +107,19 @@ impl Record {
                 Record::ShardWithSlotReturn(row_index, Box::new(shard), slot_return)
             }
         }
+    }
+
+    /// As [`Record::from_shard`], with the other names of the shard's model.
+    pub fn from_shard_named(
+        row_index: u32,
+        shard: Shard,
+        slot_return: SlotReturn,
+        other_names: OtherNames,
+    ) -> Record {
+        if other_names.is_empty() {
+            return Record::from_shard(row_index, shard, slot_return);
+        }
+        Record::ShardWithOtherNames(row_index, Box::new(shard), slot_return, other_names)
     }
 }
 

@@ -31,6 +31,7 @@
 //! | 14 | gateways count a dated name or a spelling of a model under the name that the plan lists;
 //! |   | an expired shard returns its slots before it is lost; the plan key `wait_max`; limits of upstreams;
 //! |   | events about outages of upstreams; webhooks in plain text |
+//! | 15 | a limit, route or freeze matches the other names of a model too; a gateway's retry is known by its key alone |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -47,7 +48,7 @@ use crate::webhook::Webhook;
 pub const RULES_VERSION_FIRST: u32 = 1;
 
 /// The newest version that this ledger knows.
-pub const RULES_VERSION_MAX: u32 = LISTED_NAMES;
+pub const RULES_VERSION_MAX: u32 = MODEL_NAMES;
 
 /// The version that brought the plan key `statements_kept`.
 pub const STATEMENTS_KEPT: u32 = 2;
@@ -119,6 +120,9 @@ pub const CAPACITY: u32 = 14;
 
 /// The version that brought events about outages of upstreams, and webhooks in plain text.
 pub const UPSTREAM_ALERTS: u32 = 14;
+
+/// The version that brought `other_names` and `key_only`.
+pub const MODEL_NAMES: u32 = 15;
 
 /// What every use of the usage record needs.
 pub static RECORD_NEED: Need = Need { rules_version: NEIGHBOURS, what: Cow::Borrowed("the usage record") };

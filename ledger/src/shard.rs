@@ -12,6 +12,7 @@ use crate::ids::{
     ActorName, GatewayName, IdempotencyKey, ModelName, RegionName, ReservationId, RouteName, ShardId,
     TenantId,
 };
+use crate::plan::OtherNames;
 use crate::record::Leg;
 use crate::unit::Amounts;
 
@@ -233,6 +234,8 @@ impl SlotReturn {
 pub(crate) struct ShardRow {
     pub(crate) shard: Shard,
     pub(crate) slot_return: SlotReturn,
+    /// The other names of the subject's model. Only a command with the same list extends the shard.
+    pub(crate) other_names: OtherNames,
 }
 
 impl Deref for ShardRow {

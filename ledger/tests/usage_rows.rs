@@ -8,10 +8,13 @@ use holdfast_ledger::shard::{
     CloseShard, IssueShard, RegisterGateway, SetShardKey, ShardCloser, ShardHolder, ShardKeyId, ShardSubject,
 };
 use holdfast_ledger::usage::{AddRuns, BookingKind, Content, Run};
-use holdfast_ledger::{Amounts, Answer, Book, Details, Labels, Plan, ReservationId, ShardId, Unit};
+use holdfast_ledger::{
+    Amounts, Answer, Book, Details, Labels, OtherNames, Plan, ReservationId, ShardId, Unit,
+};
 
 const PLAN: &str = "schema: admissionBudget.v1
 routes:
+  - { name: strict, match: { route: chat, model: smart } }
   - name: chat
     on_unavailable: shard
     emergency: { per_gateway_max: { tokens: 50 }, total_max: { tokens: 50 }, share: 50% }
@@ -121,6 +124,7 @@ fn runs(boot_epoch: u64, shard: Option<ShardId>, runs: &[(u64, u64)]) -> Command
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
         },
+        other_names: OtherNames::NONE,
         labels: Labels::NONE,
         started_at_ms: 1,
         ended_at_ms: 2,
@@ -169,6 +173,25 @@ fn a_run_is_known_by_its_boot_epoch_and_its_number() {
     assert_eq!(apply(book, &[runs(1, None, &[(1, 5), (3, 7)])]).len(), 2);
     assert_eq!(apply(book, &[runs(2, None, &[(1, 9)])]), [("run", 9, 0)]);
     assert_eq!(apply(book, &[runs(1, None, &[(1, 5), (3, 7), (4, 8)])]), [("run", 8, 0)]);
+}
+
+#[test]
+fn a_run_gets_the_route_of_any_name_of_its_model() {
+    let book = &mut upgraded();
+    let Command::AddRuns(mut add) = runs(1, None, &[(1, 5), (2, 7)]) else { unreachable!() };
+    for run in &mut add.runs {
+        run.request.model = Some("big".parse().unwrap());
+    }
+    add.runs[1].other_names = OtherNames::new(["smart"]).unwrap();
+    let add = Command::AddRuns(add);
+    assert_eq!(add.need_beyond(14).unwrap().rules_version, 15);
+
+    apply(book, &[Command::RaiseRules { rules_version: 15, actor: None }, add]);
+    let routes = book.rows().rows.iter().filter_map(|row| match &row.content {
+        Content::Booking(booking) => booking.who.route.as_ref().map(|route| route.as_str()),
+        _ => None,
+    });
+    assert_eq!(routes.collect::<Vec<_>>(), ["chat", "strict"]);
 }
 
 #[test]

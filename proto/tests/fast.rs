@@ -374,6 +374,7 @@ fn the_detail_depends_on_the_command() {
 
 #[test]
 fn the_options_of_a_reserve_arrive_and_the_log_has_no_wait() {
+    use holdfast_ledger::OtherNames;
     use holdfast_ledger::capacity::{ReserveOptions, Wait};
     use holdfast_proto::log::{decode_entry, encode_entry};
 
@@ -382,8 +383,14 @@ fn the_options_of_a_reserve_arrive_and_the_log_has_no_wait() {
         v1::ReserveRequest { id: ReservationId(1).to_string(), attempt: 1, request, ..Default::default() };
     let command = Command::Reserve((&wire).try_into().unwrap());
     let wait = Some(Wait { left_ms: 5, place: Some(ReservationId(2)) });
-    for (upstream, full_rate) in [(None, false), (None, true), ("azure".parse().ok(), false)] {
-        let options = ReserveOptions { wait, upstream, full_rate };
+    let waiting = || ReserveOptions { wait, ..ReserveOptions::default() };
+    for options in [
+        waiting(),
+        ReserveOptions { full_rate: true, ..waiting() },
+        ReserveOptions { upstream: "azure".parse().ok(), ..waiting() },
+        ReserveOptions { other_names: OtherNames::new(["smart", "é 1"]).unwrap(), ..waiting() },
+        ReserveOptions { key_only: true, ..waiting() },
+    ] {
         let head = Head { options: options.clone().into_shared(), ..Head::default() };
         let mut bytes = Vec::new();
         holdfast_proto::fast::put_command(&mut bytes, &head, by_ref(&command));

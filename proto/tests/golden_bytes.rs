@@ -502,3 +502,40 @@ fn outage_in_the_registry() {
     };
     assert_eq!(prost::Message::encode_to_vec(&outage), b"\x08\x01\x10\x02\x1a\x01g\x22\x01p");
 }
+
+#[test]
+fn other_names_and_key_only() {
+    use holdfast_ledger::OtherNames;
+    use holdfast_ledger::capacity::ReserveOptions;
+
+    let other_names = OtherNames::new(["smart", "big"]).unwrap();
+    let options = ReserveOptions { other_names: other_names.clone(), key_only: true, ..Default::default() };
+    let reserve = Reserve { id: ID, attempt: 2, request: request(), request_digest: [0xab; 32], key: None };
+    check(
+        Command::Reserve(reserve).with_options(options.into_shared()).sent_by(Some(&Sender::Gateway)),
+        "08011a80010a6a0a100123456789abcdef001122334455667710021a320a0461636d65120275311a046368617422056c617267652a02657532110a04080110010a05080210d8040a02080438b0ea012220abababababababababababababababababababababababababababababababab800101ba010e2a036269672a05736d6172743001",
+    );
+    let report = Command::Report(Box::new(Report { id: ID, request: request(), key: None }));
+    assert_eq!(report.clone().with_other_names(OtherNames::NONE), report);
+    check(
+        report.with_other_names(other_names),
+        "08011a58e203460a100123456789abcdef001122334455667712320a0461636d65120275311a046368617422056c617267652a02657532110a04080110010a05080210d8040a02080438b0ea01ba010c2a036269672a05736d617274",
+    );
+}
+
+#[test]
+fn other_names_in_runs_and_rows() {
+    use holdfast_proto::v1;
+    use prost::Message;
+
+    let names = || vec!["a".to_owned()];
+    assert_eq!(v1::UsageRun { other_names: names(), ..Default::default() }.encode_to_vec(), b"\x4a\x01a");
+    assert_eq!(
+        v1::StoredShard { other_names: names(), ..Default::default() }.encode_to_vec(),
+        b"\xba\x01\x01a"
+    );
+    assert_eq!(
+        v1::StoredReservation { other_names: names(), ..Default::default() }.encode_to_vec(),
+        b"\x9a\x02\x01a"
+    );
+}

@@ -59,7 +59,7 @@ impl Gateway {
                 ..v1::ShardSubject::default()
             }),
             amounts: Some(v1::Amounts { amounts: vec![amount] }),
-            minimum: None,
+            ..Default::default()
         };
         Gateway {
             name: format!("bench-{run}-{number}"),

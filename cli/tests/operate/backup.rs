@@ -93,7 +93,7 @@ fn tokens(node: &Node) -> Value {
 async fn issue(client: &Client, secret: &str, id: &str) -> Result<v1::ShardCertificate, Failure> {
     let subject = v1::ShardSubject { tenant: "acme".into(), route: "chat".into(), ..Default::default() };
     let amounts = Some(Amounts::NONE.with(Unit::Tokens, 10).into());
-    let ask = v1::ShardAsk { id: id.into(), subject: Some(subject), amounts, minimum: None };
+    let ask = v1::ShardAsk { id: id.into(), subject: Some(subject), amounts, ..Default::default() };
     client.issue_shards("g1", secret, vec![ask]).await.unwrap().remove(0)
 }
 

@@ -23,8 +23,12 @@ fn after_a_restore_chats_are_told_to_retry_and_doctor_names_lost_shards() {
     let (shard, secret) = (new_id(), "first-start-first-start-first-start");
     old.node.with_client(async |client| {
         let subject = v1::ShardSubject { tenant: "acme".into(), route: "lent".into(), ..Default::default() };
-        let ask =
-            v1::ShardAsk { id: shard.clone(), subject: Some(subject), amounts: tokens(), minimum: None };
+        let ask = v1::ShardAsk {
+            id: shard.clone(),
+            subject: Some(subject),
+            amounts: tokens(),
+            ..Default::default()
+        };
         client.register_gateway("g1", secret, 0).await.unwrap();
         client.issue_shards("g1", secret, vec![ask]).await.unwrap().remove(0).unwrap();
     });

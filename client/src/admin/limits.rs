@@ -78,6 +78,7 @@ impl Client {
             request: Some((&request.to_reserve(0, 0)?.request).into()),
             labels: encode_labels(&labels.named),
             credential_labels: encode_labels(&labels.of_credential),
+            other_names: Vec::new(),
             stale: self.options.stale,
         };
         self.later_unary(Kind::Read, request, methods::LIMITS_EXPLAIN).await

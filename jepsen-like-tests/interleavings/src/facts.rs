@@ -119,9 +119,10 @@ impl Limit {
         }
     }
 
-    /// Whether a request fits its `match`.
+    /// Whether a request fits its `match`, under any name of its model.
     pub fn takes(&self, request: &Subject) -> bool {
         self.takes_in(request, |_| true)
+            || request.under_other_name().is_some_and(|renamed| self.takes_in(&renamed, |_| true))
     }
 
     /// Whether a request fits the limit's `match` in the dimensions for which `counts` is true.

@@ -34,6 +34,8 @@ pub enum Dimension {
     Route,
     /// The model.
     Model,
+    /// Another name of the model. Limits and freezes only match it.
+    OtherName,
     /// The tenant's tier. Limits only match it.
     Tier,
     /// A label from the caller: the cost centre.
@@ -56,6 +58,7 @@ impl Dimension {
             Dimension::User => "user",
             Dimension::Route => "route",
             Dimension::Model => "model",
+            Dimension::OtherName => "other_name",
             Dimension::Tier => "tier",
             Dimension::Centre => "centre",
             Dimension::Department => "department",
@@ -71,7 +74,7 @@ impl Dimension {
             Dimension::Tenant => &TENANTS,
             Dimension::User => &USERS,
             Dimension::Route => &ROUTES,
-            Dimension::Model => &MODELS,
+            Dimension::Model | Dimension::OtherName => &MODELS,
             Dimension::Tier => &TIERS,
             Dimension::Centre => &["cc-1", "cc-2"],
             Dimension::Department => &["engineering", "sales"],
@@ -178,6 +181,12 @@ impl Subject {
     #[must_use]
     pub fn only(&self, keeps: impl Fn(Dimension) -> bool) -> Subject {
         Subject(self.0.iter().copied().filter(|(dimension, _)| keeps(*dimension)).collect())
+    }
+
+    /// The subject under the other name of its model. `None`: it has no model, or the model has no other name.
+    pub fn under_other_name(&self) -> Option<Subject> {
+        let other_name = self.get(Dimension::Model).and(self.get(Dimension::OtherName))?;
+        Some(self.clone().with(Dimension::Model, Some(other_name)))
     }
 
     /// The value of a dimension.

@@ -73,13 +73,14 @@ impl Book {
 
     fn build_run_booking(&self, run: &Run, gateway: &GatewayName) -> Booking {
         let Run { request, shard, started_at_ms, ended_at_ms, .. } = run;
-        let mut routes = self.plan().into_iter().flat_map(|published| &published.plan.routes);
         // A run on a known shard has the shard's route and configuration version. Other runs get the first matching
         // route of the active plan.
         let (route, generation) = match shard.and_then(|id| self.shard(id)) {
             Some(shard) => (&shard.route, shard.generation),
             None => {
-                let route = routes.find(|route| route.matches.matches(request));
+                let route = self
+                    .plan()
+                    .and_then(|published| published.plan.route_for_named(request, &run.other_names));
                 (route.map_or(&request.route, |route| &route.name), self.header.generation)
             }
         };

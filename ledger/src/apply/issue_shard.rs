@@ -17,6 +17,7 @@ use crate::exact::Exact;
 use crate::ids::{GatewayName, LimitId, RouteName};
 use crate::labels::SentLabels;
 use crate::limits::{DURATION_MS_MAX, GATEWAY_KEPT_MS, SHARDS_MAX};
+use crate::plan::OtherNames;
 use crate::plan::{Emergency, Level, OnUnavailable};
 use crate::record::{Lane, Leg, Lineage};
 use crate::rules::SHARD_SLOTS;
@@ -62,14 +63,18 @@ impl ShardSubject {
 }
 
 impl Book {
-    pub(super) fn apply_issue_shard(&mut self, issue: &IssueShard) -> Result<Answer, Refusal> {
+    pub(super) fn apply_issue_shard(
+        &mut self,
+        issue: &IssueShard,
+        other_names: &OtherNames,
+    ) -> Result<Answer, Refusal> {
         check_amounts(issue)?;
         let start = self.check_holder(issue)?;
         self.extend_registration(issue.holder.name());
         // If the id is known, this command extends the shard at that index. Otherwise it creates a shard.
         let known = self.derived.shards.find(issue.id);
         match known {
-            Some(row_index) => self.check_same_shard(row_index, issue)?,
+            Some(row_index) => self.check_same_shard(row_index, issue, other_names)?,
             None => {
                 self.check_id_time_is_fresh(issue.id.time_ms(), self.header.clock_ms)?;
                 if self.shards.len() >= SHARDS_MAX {
@@ -80,7 +85,7 @@ impl Book {
         }
         let request = issue.subject.request(issue.amounts);
         let (cache_index, mut path) =
-            self.derived.paths.lend(&self.generations, &request, SentLabels::none())?;
+            self.derived.paths.lend(&self.generations, &request, other_names, SentLabels::none())?;
         let answer = self.issue_on_path(&mut path, issue, start, known);
         self.derived.paths.give_back(cache_index, path);
         answer
@@ -110,10 +115,16 @@ impl Book {
         }
     }
 
-    fn check_same_shard(&self, row_index: u32, issue: &IssueShard) -> Result<(), Refusal> {
+    fn check_same_shard(
+        &self,
+        row_index: u32,
+        issue: &IssueShard,
+        other_names: &OtherNames,
+    ) -> Result<(), Refusal> {
         let row = self.shards.get(row_index);
         let same = row.holder == issue.holder
             && row.subject == issue.subject
+            && row.other_names == *other_names
             && row.amounts.unit_bits() == issue.amounts.unit_bits();
         if same && row.state == ShardState::Issued {
             Ok(())
@@ -149,7 +160,7 @@ impl Book {
         let legs = self.move_to_shard(path, &more, known.is_none(), issue.holder.returns_unused());
         let row_index = match known {
             Some(row_index) => row_index,
-            None => self.insert_shard(issue, &terms),
+            None => self.insert_shard(issue, &path.other_names, &terms),
         };
         self.write_issue(row_index, issue, start, &terms, &more, &legs);
         if let ShardHolder::Limiter { actor, .. } = &issue.holder {
@@ -329,7 +340,7 @@ impl Book {
     }
 
     /// An empty row, for [`Book::write_issue`] to fill.
-    fn insert_shard(&mut self, issue: &IssueShard, terms: &ShardTerms) -> u32 {
+    fn insert_shard(&mut self, issue: &IssueShard, other_names: &OtherNames, terms: &ShardTerms) -> u32 {
         let shard = Shard {
             id: issue.id,
             holder: issue.holder.clone(),
@@ -351,7 +362,8 @@ impl Book {
             key: None,
             end: None,
         };
-        let row_index = self.shards.insert(ShardRow { shard, slot_return: SlotReturn::AtEnd });
+        let other_names = other_names.clone();
+        let row_index = self.shards.insert(ShardRow { shard, slot_return: SlotReturn::AtEnd, other_names });
         self.derived.shards.add(row_index, self.shards.get(row_index));
         row_index
     }
@@ -371,7 +383,7 @@ impl Book {
         let lineages = || legs.iter().map(|leg| self.lineages.get(leg.lineage));
         let tier = lineages().map(|lineage| tier_after_using(lineage, 0)).max().unwrap_or_default();
         let epoch_start_ms = lineages().filter_map(|lineage| lineage.current.epoch_start_ms).max();
-        self.change_shard(row_index, |ShardRow { shard: row, slot_return }| {
+        self.change_shard(row_index, |ShardRow { shard: row, slot_return, .. }| {
             for (unit, amount) in more.iter() {
                 row.amounts.set(unit, Some(row.amounts.get(unit).unwrap_or(0).plus(amount)));
             }

@@ -19,6 +19,7 @@ use crate::ids::{ActorName, OperationId, ReservationId};
 use crate::labels::{Labels, SentLabels, SetAmount, SetTenantLabels};
 use crate::limits::{ID_AHEAD_MS, LABEL_BYTES_PER_COST};
 use crate::member::RetireMember;
+use crate::plan::OtherNames;
 use crate::registry::WriteEntry;
 use crate::rules::{
     LABELS_NEED, MEMBER_CHANGES, NEIGHBOURS, Need, ONE_BILL, RECORD_NEED, REGISTRY, TRAFFIC_REPORTS,
@@ -98,7 +99,7 @@ table::commands! {
     }
     /// Book usage that happened without a hold, whatever is left.
     Report(Box<Report>) {
-        apply: book.apply_report(it, SentLabels::none(), None),
+        apply: book.apply_report(it, SentLabels::none(), OtherNames::none(), None),
         needs: needs_version(NEIGHBOURS, "a report of usage"),
         actor: None,
         reservation: it.id,
@@ -178,7 +179,7 @@ table::commands! {
     }
     /// Issue an emergency shard, or extend it and fill it up.
     IssueShard(Box<IssueShard>) {
-        apply: book.apply_issue_shard(it),
+        apply: book.apply_issue_shard(it, OtherNames::none()),
         needs: need_of_shards(),
         actor: if let ShardHolder::Limiter { actor, .. } = &mut it.holder { Some(actor) } else { None },
     }
@@ -205,7 +206,7 @@ table::commands! {
     /// Add rows to the usage record for requests that ran without the ledger.
     AddRuns(AddRuns) {
         apply: Ok(book.apply_add_runs(it)),
-        needs: Some(RECORD_NEED.clone()),
+        needs: it.runs.iter().find_map(|run| run.other_names.need()).or_else(|| Some(RECORD_NEED.clone())),
         actor: None,
         cost: it.runs.len(),
     }

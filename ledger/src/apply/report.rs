@@ -13,6 +13,7 @@ use crate::book::{Book, Ceiling, Legs, Path};
 use crate::command::{Report, Reserve, Sender};
 use crate::ids::OperationId;
 use crate::labels::SentLabels;
+use crate::plan::OtherNames;
 use crate::record::Lane;
 use crate::rules::ONE_BILL;
 use crate::shadow::{ShadowDecision, Undecided};
@@ -23,6 +24,7 @@ impl Book {
         &mut self,
         report: &Report,
         labels: &SentLabels,
+        other_names: &OtherNames,
         by: Option<&Sender>,
     ) -> Result<CommandOutcome, Refusal> {
         let id = report.id;
@@ -45,7 +47,8 @@ impl Book {
             self.check_events(&report.request.tenant)?;
         }
         let operation = id.to_string().parse().map_err(|error| invalid("id", format!("{error}")))?;
-        let (cache_index, mut path) = self.derived.paths.lend(&self.generations, &report.request, labels)?;
+        let (cache_index, mut path) =
+            self.derived.paths.lend(&self.generations, &report.request, other_names, labels)?;
         let answer = self.report_on_path(&mut path, &reserve, report.used(), operation, by);
         self.derived.paths.give_back(cache_index, path);
         answer

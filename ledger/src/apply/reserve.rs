@@ -18,7 +18,7 @@ use crate::exact::Exact;
 use crate::ids::TenantId;
 use crate::labels::{Labels, SentLabels};
 use crate::limits::LEGS_MAX;
-use crate::plan::Route;
+use crate::plan::{OtherNames, Route};
 use crate::record::{Freeze, FreezeScope, Lane, Leg, Lineage};
 use crate::rules::NEIGHBOURS;
 use crate::shadow::ShadowDecision;
@@ -51,6 +51,7 @@ impl Book {
         options: &ReserveOptions,
         by_gateway: bool,
     ) -> Result<CommandOutcome, Refusal> {
+        check_key_only(options, by_gateway)?;
         // The labels that the caller names are part of the request's digest. So the same id with other labels is a
         // conflict.
         let labelled;
@@ -64,18 +65,28 @@ impl Book {
             &labelled
         };
         if let Some(found) = self.find_by_id_or_key(reserve) {
+            if let Some(row_index) = self.find_retried_by_key(found, reserve, options) {
+                return Ok(CommandOutcome::Reservation(row_index));
+            }
             return self.repeat_reserve(found, reserve, by_gateway);
         }
         self.check_id_is_fresh(reserve.id)?;
         self.check_ceiling(Ceiling::OpenReservations, Some(&reserve.request.tenant))?;
         self.check_ceiling(Ceiling::Reservations, Some(&reserve.request.tenant))?;
+        let other_names = &options.other_names;
         // A reserve for one attempt at a provider uses the limits of that upstream, and its path is not cached.
         if let Some(upstream) = &options.upstream {
-            let mut path =
-                Path::from_upstream_attempt(&self.generations, &reserve.request, upstream, by_gateway)?;
+            let mut path = Path::from_upstream_attempt(
+                &self.generations,
+                &reserve.request,
+                other_names,
+                upstream,
+                by_gateway,
+            )?;
             return self.reserve_on_path(&mut path, reserve, options, by_gateway);
         }
-        let (cache_index, mut path) = self.derived.paths.lend(&self.generations, &reserve.request, labels)?;
+        let (cache_index, mut path) =
+            self.derived.paths.lend(&self.generations, &reserve.request, other_names, labels)?;
         let answer = match path.lane {
             Lane::Enforced => self.reserve_on_path(&mut path, reserve, options, by_gateway),
             Lane::Shadow => self.reserve_in_shadow(&mut path, reserve, options, by_gateway),
@@ -90,6 +101,23 @@ impl Book {
             let row_index = self.find_key(&reserve.request.tenant, reserve.key.as_ref()?)?;
             Some(IdRow::Reservation(row_index))
         })
+    }
+
+    /// The row index of `found`, if [`ReserveOptions::key_only`] makes its receipt the answer. A report was never run, so it is
+    /// no earlier attempt of a request.
+    pub(crate) fn find_retried_by_key(
+        &self,
+        found: IdRow,
+        reserve: &Reserve,
+        options: &ReserveOptions,
+    ) -> Option<u32> {
+        let IdRow::Reservation(row_index) = found else { return None };
+        if !options.key_only {
+            return None;
+        }
+        let row = self.reservations.get(row_index);
+        let is_report = row.extras.as_ref().is_some_and(|extras| extras.reported);
+        (row.id != reserve.id && row.is_run_by_gateway() && !is_report).then_some(row_index)
     }
 
     /// Answers a known id or key: the same request gets the same receipt, whatever else has changed.
@@ -380,28 +408,40 @@ impl Book {
             FreezeScope::of_route(subject.tenant.clone(), subject.user.clone(), subject.route.clone());
         self.find_widest_freeze(
             &FreezeScope { model: path.model.clone(), region: path.region.clone(), ..of_route },
+            &path.other_names,
             &path.labels,
         )
     }
 
-    /// The widest freeze that covers requests with exactly these names and labels.
-    pub(crate) fn find_widest_freeze(&self, request: &FreezeScope, labels: &Labels) -> Option<&Freeze> {
+    /// The widest freeze that covers requests with exactly these names and labels. It may name any name of the model.
+    pub(crate) fn find_widest_freeze(
+        &self,
+        request: &FreezeScope,
+        other_names: &OtherNames,
+        labels: &Labels,
+    ) -> Option<&Freeze> {
         if self.derived.shares.row_count(Some(&request.tenant), RowKind::Freeze) == 0 {
             return None;
         }
         [Labels::NONE]
             .into_iter()
             .chain(labels.iter_single_labels())
-            .find_map(|label| self.find_freeze_with_label(request, label))
+            .find_map(|label| self.find_freeze_with_label(request, other_names, label))
     }
 
     /// As [`Book::find_widest_freeze`], among the freezes with exactly this label.
-    fn find_freeze_with_label(&self, request: &FreezeScope, label: Labels) -> Option<&Freeze> {
+    fn find_freeze_with_label(
+        &self,
+        request: &FreezeScope,
+        other_names: &OtherNames,
+        label: Labels,
+    ) -> Option<&Freeze> {
         // A freeze without a user, a model or a region covers all of them. So each is tried as `None` first.
         let mut key = (request.clone(), label);
         for user in iter_none_then_value(&request.user) {
             key.0.user = user;
-            for model in iter_none_then_value(&request.model) {
+            let names = other_names.all_names(request.model.as_ref()).cloned();
+            for model in std::iter::once(None).chain(names.map(Some)) {
                 key.0.model = model;
                 for region in iter_none_then_value(&request.region) {
                     key.0.region = region;
@@ -421,11 +461,17 @@ impl Book {
         if let Some(same) = path.last.as_ref().filter(|known| can_share(known, in_shadow, legs)) {
             return Arc::clone(same);
         }
-        let named = if self.is_recording() {
+        let mut named = if self.is_recording() {
             Named::new(path.model.as_ref(), path.region.as_ref()).at_upstream(path.upstream.as_ref())
         } else {
             Named::default()
         };
+        // Later, a freeze of a model is looked up only for a reservation with a limit that is keyed by the model. The others
+        // need not keep the names.
+        let is_keyed_by_model = |leg: &Leg| self.lineages.get(leg.lineage).key.model().is_some();
+        if !path.other_names.is_empty() && path.upstream.is_none() && legs.iter().any(is_keyed_by_model) {
+            named = named.with_other_names(&path.other_names);
+        }
         let hold = self.find_or_make_hold(&path.subject, &path.labels, named, path.lane, legs);
         Arc::clone(path.last.insert(hold))
     }
@@ -475,6 +521,14 @@ fn build_extras(
         cut.set(unit, None);
     }
     Some(Arc::new(Extras { asked: cut, key: reserve.key.clone(), by_gateway, ..Extras::default() }))
+}
+
+/// Refuses `key_only` from all but a gateway. Nobody else could tell whether the receipt is for the same request.
+pub(crate) fn check_key_only(options: &ReserveOptions, by_gateway: bool) -> Result<(), Refusal> {
+    if options.key_only && !by_gateway {
+        return Err(invalid("key_only", "can be set only by a gateway, for a request that it runs itself"));
+    }
+    Ok(())
 }
 
 pub(crate) fn no_plan_refusal() -> Refusal {

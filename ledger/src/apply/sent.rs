@@ -27,12 +27,15 @@ impl Book {
         let by_gateway = by == Some(&Sender::Gateway);
         match (by, command) {
             (_, Command::Reserve(reserve)) => self.apply_reserve(reserve, labels, options, by_gateway),
-            (_, Command::Report(report)) => self.apply_report(report, labels, by),
+            (_, Command::Report(report)) => self.apply_report(report, labels, &options.other_names, by),
             (Some(Sender::Caller(_)), _) if self.targets_gateway_reservation(command) => {
                 Err(Refusal::RunByGateway)
             }
             (Some(Sender::Caller(tenant)), Command::Release(release)) => {
                 self.apply_release(release, Some(tenant))
+            }
+            (_, Command::IssueShard(issue)) => {
+                self.apply_issue_shard(issue, &options.other_names).map(CommandOutcome::from)
             }
             (_, Command::Adjust(adjust)) => {
                 self.apply_adjust(adjust, &labels.all()).map(CommandOutcome::from)

@@ -65,7 +65,11 @@ macro_rules! commands {
                     $(Command::$name($it) => table::or!($($cost)?, 1),)*
                     Command::Sent { .. } | Command::Tick | Command::RaiseRules { .. } => 1,
                 };
-                plain.plus(self.labels().bytes().plus(self.details().len()) / LABEL_BYTES_PER_COST)
+                if !matches!(self, Command::Sent { .. }) {
+                    return plain;
+                }
+                let bytes = self.labels().bytes().plus(self.details().len()).plus(self.other_names().bytes());
+                plain.plus(bytes / LABEL_BYTES_PER_COST)
             }
 
             /// The reservation that the command refers to; `None` if it does not refer to a single reservation.
@@ -91,7 +95,7 @@ macro_rules! commands {
             pub(crate) fn need_for_kind(&self) -> Option<Need> {
                 match self {
                     $(Command::$name($it) => $needs,)*
-                    Command::Sent { options: Some(options), .. } if options.matter_to_book() => ReserveOptions::need(),
+                    Command::Sent { options: Some(options), .. } if options.matter_to_book() => options.need(),
                     Command::Sent { labels, .. } if !labels.named.is_empty() => Some(LABELS_NEED.clone()),
                     Command::Sent { command, .. } => command.need_for_kind(),
                     Command::Tick | Command::RaiseRules { .. } => None,

@@ -411,6 +411,9 @@ impl Row for ShardRow {
         out.put_optional_text(self.subject.model.as_ref().map(ModelName::as_str));
         out.put_optional_text(self.subject.region.as_ref().map(RegionName::as_str));
         out.put_text(self.route.as_str());
+        for name in self.other_names.iter() {
+            out.put_text(name.as_str());
+        }
     }
 
     fn write(&self, out: &mut RowBytes) {

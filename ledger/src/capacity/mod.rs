@@ -1,5 +1,5 @@
 //! The options of a reserve command. A caller can choose to wait for a full limit instead of being refused. A gateway
-//! can reserve on the quota of an upstream for one attempt to call it.
+//! can reserve on the quota of an upstream for one attempt to call it, and list the other names of the model.
 
 mod line;
 
@@ -7,9 +7,11 @@ use std::sync::Arc;
 
 pub use self::line::{BalanceDemand, Demand, LineRefusal, Waiting};
 use crate::ids::{ReservationId, UpstreamName};
-use crate::rules::{CAPACITY, Need, needs_version};
+use crate::plan::OtherNames;
+use crate::rules::{CAPACITY, MODEL_NAMES, Need, needs_version};
 
-/// What a reserve says beside its request. It is no part of the request's digest.
+/// What a reserve says beside its request. It is no part of the request's digest. A report and the issue of a shard can
+/// have only `other_names`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReserveOptions {
     /// Set if the caller would wait for a full limit. Only the leader reads this; it is not written to the log.
@@ -19,6 +21,12 @@ pub struct ReserveOptions {
     /// For a request with a minimum. If true, only a budget may reduce the grant to what it has left now. A rate or a
     /// concurrency cap reduces it only to its maximum, and refuses if it has less than that grant now.
     pub full_rate: bool,
+    /// The other names of the request's model.
+    pub other_names: OtherNames,
+    /// Only for a gateway. If the idempotency key belongs to another reservation that a gateway runs or ran, the answer is its
+    /// receipt, whatever the digest. A digest has the amounts and the counted name, so a new price would make a retry a conflict.
+    /// The gateway must compare the two requests itself.
+    pub key_only: bool,
 }
 
 /// A caller's wish to wait in line.
@@ -33,7 +41,13 @@ pub struct Wait {
 impl ReserveOptions {
     /// The options of most reserves.
     pub fn none() -> &'static ReserveOptions {
-        static NONE: ReserveOptions = ReserveOptions { wait: None, upstream: None, full_rate: false };
+        static NONE: ReserveOptions = ReserveOptions {
+            wait: None,
+            upstream: None,
+            full_rate: false,
+            other_names: OtherNames::NONE,
+            key_only: false,
+        };
         &NONE
     }
 
@@ -44,10 +58,17 @@ impl ReserveOptions {
 
     /// Whether any option is set that affects the replicated state.
     pub fn matter_to_book(&self) -> bool {
-        self.upstream.is_some() || self.full_rate
+        self.upstream.is_some() || self.full_rate || self.key_only || !self.other_names.is_empty()
     }
 
-    pub(crate) fn need() -> Option<Need> {
-        needs_version(CAPACITY, "a reserve with `upstream` or `full_rate`")
+    /// The version requirement of the newest option that is set.
+    pub(crate) fn need(&self) -> Option<Need> {
+        if self.key_only {
+            return needs_version(MODEL_NAMES, "a reserve with `key_only`");
+        }
+        if self.other_names.is_empty() && self.matter_to_book() {
+            return needs_version(CAPACITY, "a reserve with `upstream` or `full_rate`");
+        }
+        self.other_names.need()
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::other_names::OtherNames;
 use crate::command::Request;
 use crate::ids::{LimitId, RouteName, TenantId, TierId, UserId};
 use crate::labels::{Labels, Narrowness};
@@ -45,7 +46,17 @@ impl Plan {
 
     /// The route that admits a request: the first whose match fits.
     pub fn route_for(&self, request: &Request) -> Option<&Route> {
-        self.routes.iter().find(|route| route.matches.matches(request))
+        self.route_for_named(request, OtherNames::none())
+    }
+
+    /// As [`Plan::route_for`], for a model with other names. The order of the routes decides, not that of the names.
+    pub fn route_for_named(&self, request: &Request, other_names: &OtherNames) -> Option<&Route> {
+        self.routes.get(self.find_route_index(request, other_names)?)
+    }
+
+    /// The index of [`Plan::route_for_named`] among the routes.
+    pub fn find_route_index(&self, request: &Request, other_names: &OtherNames) -> Option<usize> {
+        self.routes.iter().position(|route| route.matches.matches_named(request, other_names))
     }
 
     /// What the emergency shard of a request is for. If no route and no global or tenant limit distinguishes models (or
@@ -80,7 +91,16 @@ impl Plan {
 
     /// The limits that [may apply](Limit::applies_to) to a request, sorted by id.
     pub fn limits_for<'a>(&'a self, request: &'a Request) -> impl Iterator<Item = &'a Limit> + 'a {
-        self.limits.iter().filter(|limit| limit.applies_to(request))
+        self.limits_for_named(request, OtherNames::none())
+    }
+
+    /// As [`Plan::limits_for`], for a model with other names. Each limit comes once, however many names fit it.
+    pub fn limits_for_named<'a>(
+        &'a self,
+        request: &'a Request,
+        other_names: &'a OtherNames,
+    ) -> impl Iterator<Item = &'a Limit> + 'a {
+        self.limits.iter().filter(move |limit| limit.applies_to_named(request, other_names))
     }
 
     /// The record that applies to a tenant: the one that a command set, else the plan's own.
@@ -151,13 +171,31 @@ impl Limit {
     /// Whether the limit applies to a request, whatever its amounts are. A limit of the user level applies only to requests
     /// with a user. This does not look at tenants, tiers and labels, which may still rule it out.
     pub fn applies_to(&self, request: &Request) -> bool {
-        (self.scope.level != Level::User || request.user.is_some()) && self.matches.matches(request)
+        self.applies_to_named(request, OtherNames::none())
+    }
+
+    /// As [`Limit::applies_to`], for a model with other names.
+    pub fn applies_to_named(&self, request: &Request, other_names: &OtherNames) -> bool {
+        (self.scope.level != Level::User || request.user.is_some())
+            && self.matches.matches_named(request, other_names)
     }
 
     /// Whether the limit applies to a request with these labels, whose tenant has this tier.
     #[inline]
     pub fn applies_with(&self, request: &Request, labels: &Labels, tier: Option<&TierId>) -> bool {
-        self.applies_to(request)
+        self.applies_with_named(request, OtherNames::none(), labels, tier)
+    }
+
+    /// As [`Limit::applies_with`], for a model with other names.
+    #[inline]
+    pub fn applies_with_named(
+        &self,
+        request: &Request,
+        other_names: &OtherNames,
+        labels: &Labels,
+        tier: Option<&TierId>,
+    ) -> bool {
+        self.applies_to_named(request, other_names)
             && self.labels.iter().all(|name| labels.get(name).is_some())
             && self.audience.find_mismatch(&request.tenant, tier, labels, |_| true).is_none()
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::matching::part_matches;
+use super::other_names::OtherNames;
 use super::{CLASSES, Limit, Plan, TokenClasses};
 use crate::ids::LimitId;
 
@@ -83,12 +84,23 @@ impl PlanExtension {
         upstream: &'a str,
         model: Option<&'a str>,
     ) -> impl Iterator<Item = (&'a Limit, &'a LimitExtension)> + Clone {
+        self.upstream_limits_named(plan, upstream, model, OtherNames::none())
+    }
+
+    /// As [`PlanExtension::upstream_limits`], for a model with other names.
+    pub fn upstream_limits_named<'a>(
+        &'a self,
+        plan: &'a Plan,
+        upstream: &'a str,
+        model: Option<&'a str>,
+        other_names: &'a OtherNames,
+    ) -> impl Iterator<Item = (&'a Limit, &'a LimitExtension)> + Clone {
         let at_upstream = self.limits.iter().filter(move |(_, extension)| {
             !extension.upstreams.is_empty() && part_matches(&extension.upstreams, Some(upstream))
         });
         at_upstream
             .filter_map(|(id, extension)| Some((plan.limit(id)?, extension)))
-            .filter(move |(limit, _)| part_matches(&limit.matches.model, model))
+            .filter(move |(limit, _)| limit.matches.takes_any_name(model, other_names))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use super::other_names::OtherNames;
 use crate::command::Request;
 use crate::ids::RouteName;
 
@@ -22,14 +23,24 @@ pub struct Match {
 impl Match {
     /// Whether a request matches: every part that is present has a pattern that fits.
     pub fn matches(&self, request: &Request) -> bool {
+        self.matches_named(request, OtherNames::none())
+    }
+
+    /// As [`Match::matches`], for a model with other names: any of its names may fit.
+    pub fn matches_named(&self, request: &Request, other_names: &OtherNames) -> bool {
         part_matches(&self.route, Some(request.route.as_str()))
-            && part_matches(&self.model, request.model.as_ref().map(|name| name.as_str()))
+            && self.takes_any_name(request.model.as_ref().map(|name| name.as_str()), other_names)
             && part_matches(&self.region, request.region.as_ref().map(|name| name.as_str()))
     }
 
     /// Whether a request for this model can match.
     pub fn takes_model(&self, model: &str) -> bool {
         part_matches(&self.model, Some(model))
+    }
+
+    /// Whether a request can match whose model has this counted name and these other names.
+    pub fn takes_any_name(&self, model: Option<&str>, other_names: &OtherNames) -> bool {
+        part_matches(&self.model, model) || other_names.iter().any(|name| self.takes_model(name.as_str()))
     }
 }
 

@@ -18,6 +18,7 @@ use crate::ids::{
 };
 use crate::labels::{Labels, LineageId, MODEL, REGION, join_dimensions};
 use crate::limits::DETAILS_BYTES_MAX;
+use crate::plan::OtherNames;
 use crate::unit::{Amounts, Unit};
 
 /// What the sender of a command knows of a request. To the book these are bytes, which it passes on to the row.
@@ -55,7 +56,13 @@ impl fmt::Debug for Details {
 /// The key of the upstream in [`Named`]. It sorts after those of the model and the region.
 const UPSTREAM: &str = "\u{4}";
 
-/// The model and the region that a request names, and the upstream of an attempt.
+/// The key of the model's other names in [`Named`]. It sorts last.
+const OTHER_NAMES: &str = "\u{5}";
+
+/// Separates the other names in [`Named`]. No name can contain it.
+const NAME_SEPARATOR: &str = "\n";
+
+/// The model and the region that a request names, the model's other names, and the upstream of an attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Named(pub(crate) Labels);
 
@@ -70,6 +77,22 @@ impl Named {
     pub fn at_upstream(self, upstream: Option<&UpstreamName>) -> Named {
         let Some(upstream) = upstream else { return self };
         Named(Labels::from_sorted(self.0.iter().chain([(UPSTREAM, upstream.as_str())])))
+    }
+
+    /// Adds the other names of the model. Call it after [`Named::at_upstream`].
+    #[must_use]
+    pub fn with_other_names(self, other_names: &OtherNames) -> Named {
+        if other_names.is_empty() {
+            return self;
+        }
+        let names: Vec<&str> = other_names.iter().map(ModelName::as_str).collect();
+        let text = names.join(NAME_SEPARATOR);
+        Named(Labels::from_sorted(self.0.iter().chain([(OTHER_NAMES, text.as_str())])))
+    }
+
+    /// The other names of the model. A reservation keeps them only if one of its limits is keyed by the model.
+    pub fn other_names(&self) -> impl Iterator<Item = &str> + Clone {
+        self.0.get(OTHER_NAMES).into_iter().flat_map(|text| text.split(NAME_SEPARATOR))
     }
 
     /// Set if the reservation counts only against the limits of this upstream.
@@ -270,6 +293,8 @@ pub struct Run {
     pub shard: Option<ShardId>,
     /// Who ran what. Its `amounts` are the usage, without defaults.
     pub request: Request,
+    /// The other names of its model.
+    pub other_names: OtherNames,
     /// The labels of the caller and of its credential.
     pub labels: Labels,
     /// The ledger's time of its start as the gateway knew it, ms.

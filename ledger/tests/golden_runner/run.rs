@@ -20,7 +20,7 @@ use holdfast_ledger::record::{FreezeScope, Lane};
 use holdfast_ledger::usage::reversal::{Recorded, Reverse};
 use holdfast_ledger::webhook::{Webhook, WebhookSecret, WebhookUrl};
 use holdfast_ledger::{
-    Adjust, Adjustment, AdjustmentId, Book, Effect, ReservationId, SentLabels, ShardId, UnknownUsage,
+    Adjust, Adjustment, AdjustmentId, Book, Effect, OtherNames, ReservationId, ShardId, UnknownUsage,
 };
 
 use super::recorded::Bookings;
@@ -221,15 +221,27 @@ impl Run {
                 )]
             }
             "preview" => {
-                let refusal = self.described(text, Book::preview_with);
+                let refusal = self
+                    .described(text, |book, command, now_ms| Some(book.preview_command(command, now_ms)?.0));
                 vec![refusal.as_ref().map_or("would be admitted".to_owned(), show::refusal)]
             }
-            "explain" => match self.described(text, |book, reserve, labels, now_ms| {
-                book.explain(&reserve.request, labels, now_ms)
+            "explain" => match self.described(text, |book, command, now_ms| {
+                let Command::Reserve(reserve) = command.plain() else { unreachable!() };
+                book.explain_named(&reserve.request, command.other_names(), command.labels(), now_ms)
             }) {
                 Ok(found) => labels::explanation(&found),
                 Err(refusal) => vec![show::refusal(&refusal)],
             },
+            "lines" => self.described(text, |book, command, now_ms| {
+                let Command::Reserve(reserve) = command.plain() else { unreachable!() };
+                let lines = book.quota_of_request_named(
+                    &reserve.request,
+                    command.other_names(),
+                    command.labels(),
+                    now_ms,
+                );
+                lines.iter().map(show::quota).collect()
+            }),
             "amounts" => self.book.amounts_after(None, None).map(labels::amount).collect(),
             "hidden" => {
                 let plan = Plan::parse(&document.join("\n")).unwrap();
@@ -252,10 +264,9 @@ impl Run {
     }
 
     /// Asks the book about the reserve that a line would be with that verb.
-    fn described<T>(&mut self, text: &str, query: impl Fn(&Book, &Reserve, &SentLabels, u64) -> T) -> T {
+    fn described<T>(&mut self, text: &str, query: impl Fn(&Book, &Command, u64) -> T) -> T {
         let command = self.command(&Words::of(&format!("reserve {}", text.split_once(' ').unwrap().1)), &[]);
-        let Command::Reserve(reserve) = command.plain() else { unreachable!() };
-        query(&self.book, reserve, command.labels(), self.now_ms)
+        query(&self.book, &command, self.now_ms)
     }
 
     /// `repeat 50 reserve r{i} …`: runs a command several times and counts equal answers.
@@ -399,7 +410,8 @@ impl Run {
         }
     }
 
-    /// `from=gateway`, `from=operator`, or `from=TENANT` for a caller, names the sender. `upstream=NAME` and `rate=full` are options of a reserve.
+    /// `from=gateway`, `from=operator`, or `from=TENANT` for a caller, names the sender. `upstream=NAME`, `rate=full` and `only=key` are options
+    /// of a reserve. `names=A,B` are the other names of the model.
     fn command(&mut self, words: &Words, document: &[String]) -> Command {
         let sender = words.option("from").map(|name| match name {
             "gateway" => Sender::Gateway,
@@ -410,6 +422,9 @@ impl Run {
             wait: None,
             upstream: words.option("upstream").map(|name| name.parse().unwrap()),
             full_rate: words.option("rate") == Some("full"),
+            other_names: OtherNames::new(words.option("names").into_iter().flat_map(|list| list.split(',')))
+                .unwrap(),
+            key_only: words.option("only") == Some("key"),
         };
         labels::command(words).unwrap_or_else(|| {
             self.plain_command(words, document)

@@ -4,15 +4,15 @@ use holdfast_ledger::answer::{Reason, Tier};
 use holdfast_ledger::command::Request;
 use holdfast_ledger::plan::{Limit, Plan, Rollout, RolloutBy, Route, Rule};
 use holdfast_ledger::record::Lane;
-use holdfast_ledger::{Amounts, Unit};
+use holdfast_ledger::{Amounts, OtherNames, Unit};
 
 use crate::lineage::Balance;
 use crate::subject::Subject;
 
 /// The first route of the plan that fits a request.
-pub fn route_of<'a>(plan: &'a Plan, request: &Request) -> Option<&'a Route> {
-    let subject = Subject::of_request(request);
-    plan.routes.iter().find(|route| subject.fits(&route.matches))
+pub fn route_of<'a>(plan: &'a Plan, request: &Request, other_names: &OtherNames) -> Option<&'a Route> {
+    let subjects = Subject::of_request(request).under_each_name(other_names);
+    plan.routes.iter().find(|route| subjects.iter().any(|subject| subject.fits(&route.matches)))
 }
 
 /// The lane of a request. Its subject is hashed, and the range of the hash is divided into 100 equal parts.

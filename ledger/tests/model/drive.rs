@@ -217,10 +217,11 @@ impl<'s> Run<'s> {
 
     /// The preview of a reserve, if it must agree with the answer: that is, if no timer is due before the entry.
     fn preview(&self, command: Option<&Command>) -> Option<Option<(Refusal, bool)>> {
-        let (Command::Reserve(reserve), labels) = (command?.plain(), command?.labels()) else { return None };
+        let command = command?;
+        let Command::Reserve(reserve) = command.plain() else { return None };
         let due = self.book.next_timer_ms().is_some_and(|due| due <= self.stamp_ms);
         let known = self.book.reservation(reserve.id, self.stamp_ms).is_some();
-        (!due && !known).then(|| self.book.preview_news(reserve, labels, self.stamp_ms))
+        (!due && !known).then(|| self.book.preview_command(command, self.stamp_ms))
     }
 
     /// The bounds that a leader would add, for the calendars in force and for those of plans in the entry.

@@ -160,7 +160,7 @@ impl Model {
     fn is_frozen(&self, known: &Reservation) -> bool {
         let is_on_leg = |dimension| known.legs.iter().any(|(key, _)| key.subject.has(dimension));
         let subject = known.subject.only(|dimension| is_kept(dimension) || is_on_leg(dimension));
-        self.frozen.iter().any(|frozen| frozen.covers(&subject))
+        self.is_any_name_frozen(&subject, &known.other_names)
     }
 
     /// A breach freezes the narrowest lineage of the reservation, and only its user if it has one. It never freezes the global

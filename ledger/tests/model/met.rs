@@ -24,7 +24,14 @@ impl Model {
         let is_by_model = limits.any(|limit| scope_of(limit).contains(&Dimension::Model));
         let requested = Subject::of_request(&row.request);
         let is_beside = |frozen: &Subject| frozen.only(|of| of != Dimension::Model).covers(&row.subject);
+        let is_by_other_name = row
+            .legs
+            .iter()
+            .filter_map(|(key, _)| plan.limit(&key.limit))
+            .any(|limit| !requested.fits(&limit.matches));
         self.meet([
+            ("other names: limit", is_by_other_name),
+            ("other names: route", !requested.fits(&row.route.matches)),
             ("money: 0 held", free().next().is_some()),
             ("money: 0 held on nothing", free().any(is_used_up)),
             ("model: absent", is_by_model && !requested.has(Dimension::Model)),
@@ -72,13 +79,15 @@ impl Model {
 
     pub fn meet_refusal(&mut self, plan: &Plan, subject: &Subject, no: &No) {
         let Some(key) = &no.by else {
+            let is_of_other_name = !self.frozen.iter().any(|frozen| frozen.covers(subject));
             let mut freezes = self.frozen.iter().filter(|frozen| frozen.covers(subject));
             let is_of_model = freezes.all(|frozen| frozen.has(Dimension::Model));
             let unlabelled = subject.only(|of| of.label().is_none());
             let is_of_label = !self.frozen.iter().any(|frozen| frozen.covers(&unlabelled));
             return self.meet([
-                ("model: refused by a freeze", is_of_model),
-                ("labels: refused by a freeze", is_of_label),
+                ("other names: freeze", is_of_other_name),
+                ("model: refused by a freeze", is_of_model && !is_of_other_name),
+                ("labels: refused by a freeze", is_of_label && !is_of_other_name),
             ]);
         };
         self.refused.insert(key.clone());

@@ -15,7 +15,7 @@ use holdfast_ledger::record::Lane;
 use holdfast_ledger::traffic::ReportTraffic;
 use holdfast_ledger::usage::reversal::{Obstacle, Part};
 use holdfast_ledger::webhook::Webhook;
-use holdfast_ledger::{Adjust, Amounts, ReservationId, SentLabels, Unit};
+use holdfast_ledger::{Adjust, Amounts, OtherNames, ReservationId, SentLabels, Unit};
 
 use crate::decide::{actual_of, hit, lane_of, reason_rank, route_of, tier_of};
 use crate::excess::Disputed;
@@ -54,6 +54,8 @@ pub struct Model {
     pub shadow: BTreeMap<(RouteName, Shadow), u64>,
     /// The labels of the command that is being decided.
     pub sent: SentLabels,
+    /// The other names of its model.
+    pub other_names: OtherNames,
     /// The departments that commands have set.
     pub departments: BTreeMap<TenantId, String>,
     /// The values that may be live, each with the time of its last use.
@@ -188,6 +190,7 @@ impl Model {
     pub fn apply(&mut self, command: &Command) -> Verdict {
         self.revision += 1;
         self.sent = command.labels().clone();
+        self.other_names = command.other_names().clone();
         let verdict = self.decide(command);
         self.seen.extend(words_for(&verdict));
         verdict
@@ -287,7 +290,9 @@ impl Model {
             return verdict;
         }
         let Some(plan) = self.plan().cloned() else { return Verdict::Invalid };
-        let Some(route) = route_of(&plan, &reserve.request) else { return Verdict::Invalid };
+        let Some(route) = route_of(&plan, &reserve.request, &self.other_names) else {
+            return Verdict::Invalid;
+        };
         let used = report.used();
         let nothing = used.iter().fold(Amounts::NONE, |nothing, (unit, _)| nothing.with(unit, 0));
         let in_shadow = lane_of(route, &reserve.request) == Lane::Shadow;
@@ -319,7 +324,9 @@ impl Model {
             return verdict;
         }
         let Some(plan) = self.plan().cloned() else { return Verdict::Invalid };
-        let Some(route) = route_of(&plan, &reserve.request) else { return Verdict::Invalid };
+        let Some(route) = route_of(&plan, &reserve.request, &self.other_names) else {
+            return Verdict::Invalid;
+        };
         let requested = reserve.request.amounts_asked();
         let ttl = reserve.request.hold_ttl_ms.unwrap_or(route.hold_ttl_ms);
         let too_large = |(unit, amount)| route.reservation_max.get(unit).is_some_and(|most| amount > most);
@@ -417,6 +424,7 @@ impl Model {
         Reservation {
             id: reserve.id,
             sent: self.sent.clone(),
+            other_names: self.other_names.clone(),
             lane,
             digest: reserve.request_digest,
             key: reserve.key.clone(),
@@ -477,12 +485,17 @@ impl Model {
         (granted, cut)
     }
 
+    pub fn is_any_name_frozen(&self, subject: &Subject, other_names: &OtherNames) -> bool {
+        let subjects = subject.under_each_name(other_names);
+        self.frozen.iter().any(|frozen| subjects.iter().any(|subject| frozen.covers(subject)))
+    }
+
     /// The refusal by a limit, if there is one. The order of reporting is that of docs/reference/ledger-rules.md.
     fn reject(&self, plan: &Plan, route: &Route, request: &Request, requested: Amounts) -> Option<No> {
         let now = self.clock_ms;
         let generation = self.generation();
         let subject = self.subject_of(plan, route, request);
-        if self.frozen.iter().any(|frozen| frozen.covers(&subject)) {
+        if self.is_any_name_frozen(&subject, &self.other_names) {
             // The specification leaves open which limit the rejection by a freeze names.
             let limit = LimitId::new("frozen").ok()?;
             let (level, unit, reason) = (Level::Tenant, Unit::Requests, Reason::Frozen);

@@ -8,7 +8,7 @@ use holdfast_ledger::command::Request;
 use holdfast_ledger::ids::{IdempotencyKey, LimitId, TenantId};
 use holdfast_ledger::plan::{Override, Plan, Route, TenantRecord};
 use holdfast_ledger::record::Lane;
-use holdfast_ledger::{ReservationId, SentLabels, Unit};
+use holdfast_ledger::{OtherNames, ReservationId, SentLabels, Unit};
 
 use crate::lineage::Fact;
 use crate::subject::{Key, Subject};
@@ -21,6 +21,7 @@ pub struct Reservation {
     /// Without its labels.
     pub digest: [u8; 32],
     pub sent: SentLabels,
+    pub other_names: OtherNames,
     pub lane: Lane,
     pub key: Option<IdempotencyKey>,
     pub request: Request,

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use holdfast_ledger::QuotaLine;
 use holdfast_ledger::command::Request;
 use holdfast_ledger::ids::{LimitId, TenantId};
 use holdfast_ledger::labels::{Labels, LineageId};
 use holdfast_ledger::plan::{Audience, Level, Limit, Match};
 use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
+use holdfast_ledger::{OtherNames, QuotaLine};
 
 /// An optional name of the ledger as text.
 macro_rules! text {
@@ -107,6 +107,15 @@ impl Subject {
         let mut values: BTreeMap<_, _> = self.0.into_iter().collect();
         values.insert(dimension, value.to_owned());
         Subject(values.into_iter().collect())
+    }
+
+    /// The subject once for each name of its model. Without a model, only itself.
+    pub fn under_each_name(&self, other_names: &OtherNames) -> Vec<Subject> {
+        let mut subjects = vec![self.clone()];
+        if self.has(Model) {
+            subjects.extend(other_names.iter().map(|name| self.clone().with(Model, name.as_str())));
+        }
+        subjects
     }
 
     /// Keeps the values of some dimensions.

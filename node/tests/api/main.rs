@@ -13,6 +13,7 @@ mod labels;
 mod lifecycle;
 mod limits;
 mod neighbours;
+mod other_names;
 mod refusals;
 mod stopping;
 mod streams;

@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use holdfast_ledger::Command;
 use holdfast_ledger::capacity::{ReserveOptions, Wait};
 use holdfast_ledger::command::{
     Correct, Release, Renew, Report, ReportUnknown, Request, Reserve, Sender, Settle, Start,
 };
+use holdfast_ledger::{Command, OtherNames};
 
 use crate::convert::amounts::check_nonzero;
 use crate::convert::labels::decode_sent;
@@ -17,7 +17,7 @@ use crate::usage::optional_details;
 use crate::v1;
 use crate::v1::batch_command::Command as Wire;
 
-// The `decode_` functions below read the labels and the details. The client crate adds them and the sender.
+// The `decode_` functions below read the labels, the details and the other names. The client crate adds them and the sender.
 convert! {
     Start <=> StartRequest { id, operation }
     Settle <=> SettleRequest { id, operation, actual, estimated; encode { details: None } }
@@ -27,7 +27,14 @@ convert! {
     ReportUnknown <=> ReportUnknownRequest { id, operation }
     Report <=> ReportRequest {
         id, request by decode_reported_request, key as idempotency_key;
-        encode { by_gateway: false, operator: None, labels: Vec::new(), credential_labels: Vec::new(), details: None }
+        encode {
+            by_gateway: false,
+            operator: None,
+            labels: Vec::new(),
+            credential_labels: Vec::new(),
+            details: None,
+            other_names: Vec::new(),
+        }
     }
 }
 
@@ -116,13 +123,15 @@ impl TryFrom<&Wire> for Command {
 }
 
 impl From<&ReserveOptions> for v1::ReserveOptions {
-    fn from(ReserveOptions { wait, upstream, full_rate }: &ReserveOptions) -> Self {
+    fn from(ReserveOptions { wait, upstream, full_rate, other_names, key_only }: &ReserveOptions) -> Self {
         let Wait { left_ms, place } = wait.unwrap_or_default();
         v1::ReserveOptions {
             wait_ms: left_ms,
             place: place.map(|id| id.to_string()),
             upstream: upstream.as_ref().map(ToString::to_string),
             full_rate: *full_rate,
+            other_names: encode_other_names(other_names),
+            key_only: *key_only,
         }
     }
 }
@@ -136,6 +145,8 @@ pub(crate) fn decode_options(
         wait: (wait != Wait::default()).then_some(wait),
         upstream: optional_name("options.upstream", wire.upstream.as_deref())?,
         full_rate: wire.full_rate,
+        other_names: decode_other_names("options.other_names", &wire.other_names)?,
+        key_only: wire.key_only,
     };
     Ok(options.into_shared())
 }
@@ -157,9 +168,10 @@ pub fn decode_correct(wire: &v1::CorrectRequest) -> Result<Command, FieldError> 
     Ok(Command::Correct(wire.try_into()?).with_details(optional_details(wire.details.as_ref())?))
 }
 
-/// Decodes a report with its labels and its details.
+/// Decodes a report with its labels, its details and the other names of its model.
 pub fn decode_report(wire: &v1::ReportRequest) -> Result<Command, FieldError> {
     Ok(Command::Report(Box::new(wire.try_into()?))
+        .with_other_names(decode_other_names("other_names", &wire.other_names)?)
         .with_details(optional_details(wire.details.as_ref())?)
         .with_labels(decode_sent(&wire.labels, &wire.credential_labels)?))
 }
@@ -167,4 +179,15 @@ pub fn decode_report(wire: &v1::ReportRequest) -> Result<Command, FieldError> {
 /// Decodes one command of a batch.
 pub fn decode_batched(wire: &v1::BatchCommand) -> Result<Command, FieldError> {
     required("command", wire.command.as_ref())?.try_into()
+}
+
+/// The field `other_names` of a message.
+pub fn encode_other_names(other_names: &OtherNames) -> Vec<String> {
+    other_names.iter().map(|name| name.as_str().to_owned()).collect()
+}
+
+/// The names in a field of a message.
+#[inline]
+pub fn decode_other_names(field: &str, wire: &[String]) -> Result<OtherNames, FieldError> {
+    OtherNames::new(wire).map_err(|error| FieldError::new(field, error.to_string()))
 }

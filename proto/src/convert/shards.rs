@@ -36,6 +36,7 @@ convert! {
             slot: 0,
             slots_return_at_ms: None,
             has_returned_slots: false,
+            other_names: Vec::new(),
             legs: legs.iter().copied().map(Into::into).collect(),
         }
         decode { legs: legs.iter().copied().map(Into::into).collect() }

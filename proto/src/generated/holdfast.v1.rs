@@ -625,6 +625,14 @@ pub struct ReserveOptions {
     /// rules version 14.
     #[prost(bool, tag = "4")]
     pub full_rate: bool,
+    /// The names that the request's model has besides `model`, at most 4 096 bytes with one more for each name. A limit, route or freeze
+    /// matches if any name matches. Usage is counted under `model`. Only for gateways and operators. Since rules version 15.
+    #[prost(string, repeated, tag = "5")]
+    pub other_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// If the idempotency key belongs to another reservation that a gateway runs or ran, return its receipt, even if the request
+    /// differs. Only with `by_gateway`. Since rules version 15.
+    #[prost(bool, tag = "6")]
+    pub key_only: bool,
 }
 /// The units that limits count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -1855,6 +1863,9 @@ pub struct ReportRequest {
     /// Ignored if the caller lacks the role of an operator.
     #[prost(string, optional, tag = "8")]
     pub operator: ::core::option::Option<::prost::alloc::string::String>,
+    /// As in `ReserveOptions`.
+    #[prost(string, repeated, tag = "9")]
+    pub other_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StartRequest {
@@ -6587,6 +6598,9 @@ pub struct ExplainRequest {
     pub credential_labels: ::prost::alloc::vec::Vec<Label>,
     #[prost(bool, tag = "4")]
     pub stale: bool,
+    /// As in `ReserveOptions`, but every caller may send them, since an explanation changes nothing.
+    #[prost(string, repeated, tag = "5")]
+    pub other_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExplainResponse {
@@ -10428,6 +10442,9 @@ pub struct ShardAsk {
     /// The smallest amounts that the gateway accepts. An absent unit needs at least 1.
     #[prost(message, optional, tag = "4")]
     pub minimum: ::core::option::Option<Amounts>,
+    /// As in `ReserveOptions`. Only for a subject with a model. A repeated id must have the same names.
+    #[prost(string, repeated, tag = "5")]
+    pub other_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IssueShardsResponse {
@@ -12828,6 +12845,9 @@ pub struct UsageRun {
     pub ended_at_ms: u64,
     #[prost(message, optional, tag = "8")]
     pub details: ::core::option::Option<UsageDetails>,
+    /// As in `ReserveOptions`.
+    #[prost(string, repeated, tag = "9")]
+    pub other_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddRunsResponse {
@@ -17810,7 +17830,7 @@ pub struct LogCommand {
     /// The operator who sends a report. Without effect before rules version 11.
     #[prost(string, optional, tag = "22")]
     pub operator: ::core::option::Option<::prost::alloc::string::String>,
-    /// Since rules version 14. Never with `wait_ms` or `place`.
+    /// Since rules version 14. Never with `wait_ms` or `place`. A report and the issue of a shard have only `other_names`.
     #[prost(message, optional, tag = "23")]
     pub options: ::core::option::Option<ReserveOptions>,
     #[prost(
@@ -18785,6 +18805,9 @@ pub struct StoredReservation {
     /// Since rules version 14.
     #[prost(string, optional, tag = "34")]
     pub upstream: ::core::option::Option<::prost::alloc::string::String>,
+    /// Since rules version 15. Only if a limit of the reservation is keyed by the model.
+    #[prost(string, repeated, tag = "35")]
+    pub other_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredLeg {
@@ -19001,6 +19024,9 @@ pub struct StoredShard {
     pub slots_return_at_ms: ::core::option::Option<u64>,
     #[prost(bool, tag = "22")]
     pub has_returned_slots: bool,
+    /// Since rules version 15.
+    #[prost(string, repeated, tag = "23")]
+    pub other_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -10,6 +10,7 @@ use holdfast_ledger::record::{Leg, ReservationEnd, ReservationRow};
 use holdfast_ledger::usage::Named;
 use prost::encoding::message;
 
+use crate::convert::commands::decode_other_names;
 use crate::convert::labels::put_labels;
 use crate::convert::receipt::decode_subject;
 use crate::field::optional_name;
@@ -30,6 +31,7 @@ convert! {
             model: named.model().map(str::to_owned),
             region: named.region().map(str::to_owned),
             upstream: named.upstream().map(str::to_owned),
+            other_names: named.other_names().map(str::to_owned).collect(),
             legs: legs.iter().copied().map(Into::into).collect(),
         }
         decode {
@@ -38,7 +40,8 @@ convert! {
                 optional_name("model", model.as_deref())?.as_ref(),
                 optional_name("region", region.as_deref())?.as_ref(),
             )
-            .at_upstream(optional_name("upstream", upstream.as_deref())?.as_ref()),
+            .at_upstream(optional_name("upstream", upstream.as_deref())?.as_ref())
+            .with_other_names(&decode_other_names("other_names", other_names)?),
             legs: legs.iter().copied().map(Into::into).collect(),
         }
     }
@@ -87,6 +90,9 @@ pub(super) fn put(out: &mut Vec<u8>, index: u32, row: &ReservationRow) {
         if let Some(name) = name {
             put_bytes(out, field, name.as_bytes());
         }
+    }
+    for name in row.named.other_names() {
+        put_bytes(out, 35, name.as_bytes());
     }
 }
 

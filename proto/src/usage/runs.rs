@@ -10,6 +10,7 @@ use holdfast_ledger::traffic::NamedRefusals;
 use holdfast_ledger::usage::{AddRuns, LastRun, Run, Who};
 
 use super::optional_details;
+use crate::convert::commands::{decode_other_names, encode_other_names};
 use crate::convert::labels::{decode_labels, encode_labels};
 use crate::convert::traffic::{decode_optional_name, decode_reason, decode_rows, encode_optional_name};
 use crate::field::{FieldError, InField, name, required};
@@ -43,12 +44,23 @@ impl TryFrom<&v1::AddRunsRequest> for AddRuns {
 }
 
 fn decode_run(wire: &v1::UsageRun) -> Result<Run, FieldError> {
-    let v1::UsageRun { sequence, id, shard, request, labels, started_at_ms, ended_at_ms, details } = wire;
+    let v1::UsageRun {
+        sequence,
+        id,
+        shard,
+        request,
+        labels,
+        started_at_ms,
+        ended_at_ms,
+        details,
+        other_names,
+    } = wire;
     Ok(Run {
         sequence: *sequence,
         id: name("id", id)?,
         shard: decode_optional_name("shard", shard)?,
         request: Request::try_from(required("request", request.as_ref())?).in_field("request")?,
+        other_names: decode_other_names("other_names", other_names)?,
         labels: decode_labels("labels", labels)?,
         started_at_ms: *started_at_ms,
         ended_at_ms: *ended_at_ms,
@@ -56,25 +68,27 @@ fn decode_run(wire: &v1::UsageRun) -> Result<Run, FieldError> {
     })
 }
 
+fn encode_run(run: &Run) -> v1::UsageRun {
+    let Run { sequence, id, shard, request, other_names, labels, started_at_ms, ended_at_ms, details } = run;
+    v1::UsageRun {
+        sequence: *sequence,
+        id: id.to_string(),
+        shard: encode_optional_name(shard.as_ref()),
+        request: Some(request.into()),
+        other_names: encode_other_names(other_names),
+        labels: encode_labels(labels),
+        started_at_ms: *started_at_ms,
+        ended_at_ms: *ended_at_ms,
+        details: v1::UsageDetails::of(details),
+    }
+}
+
 impl From<&AddRuns> for v1::AddRunsRequest {
     fn from(AddRuns { gateway, boot_epoch, runs }: &AddRuns) -> Self {
-        let encode =
-            |Run { sequence, id, shard, request, labels, started_at_ms, ended_at_ms, details }: &Run| {
-                v1::UsageRun {
-                    sequence: *sequence,
-                    id: id.to_string(),
-                    shard: encode_optional_name(shard.as_ref()),
-                    request: Some(request.into()),
-                    labels: encode_labels(labels),
-                    started_at_ms: *started_at_ms,
-                    ended_at_ms: *ended_at_ms,
-                    details: v1::UsageDetails::of(details),
-                }
-            };
         v1::AddRunsRequest {
             gateway: gateway.to_string(),
             boot_epoch: *boot_epoch,
-            runs: runs.iter().map(encode).collect(),
+            runs: runs.iter().map(encode_run).collect(),
         }
     }
 }

@@ -10,7 +10,7 @@ use holdfast_ledger::labels::{
 };
 use holdfast_ledger::plan::Override;
 use holdfast_ledger::record::{Lane, LineageKey};
-use holdfast_ledger::{Command, Labels, Record, SentLabels};
+use holdfast_ledger::{Command, Labels, OtherNames, Record, SentLabels};
 use rand::RngExt;
 
 use super::Random;
@@ -23,6 +23,12 @@ impl Random {
     pub fn labels(&mut self) -> Labels {
         let names = &["run", "key", "cost-centre"][..self.0.random_range(0..4)];
         names.iter().fold(Labels::NONE, |labels, name| labels.joined(&self.label(name)))
+    }
+
+    pub fn other_names(&mut self) -> OtherNames {
+        let count = self.0.random_range(0..4);
+        let names: Vec<holdfast_ledger::ids::ModelName> = (0..count).map(|_| self.name()).collect();
+        OtherNames::new(names.iter().map(|name| name.as_str())).unwrap()
     }
 
     pub fn sent_labels(&mut self) -> SentLabels {
@@ -76,7 +82,11 @@ impl Random {
                     SetTenantLabels { tenant: self.name(), set: self.labels(), unset, actor: self.name() };
                 Command::SetTenantLabels(Box::new(set))
             }
-            _ => self.batched().with_labels(self.sent_labels()).sent_by(self.maybe(Random::sender).as_ref()),
+            _ => self
+                .batched()
+                .with_labels(self.sent_labels())
+                .with_other_names(self.other_names())
+                .sent_by(self.maybe(Random::sender).as_ref()),
         }
     }
 

@@ -713,7 +713,7 @@ impl Random {
                 })
             }),
             extras: self.maybe(|random| Arc::new(random.extras())),
-            named: Default::default(),
+            named: holdfast_ledger::usage::Named::default().with_other_names(&self.other_names()),
         }
     }
 

@@ -54,7 +54,8 @@ impl Random {
                 minimum: self.amounts(),
                 ttl_ms: self.maybe(Random::number),
                 key: self.maybe(|random| ShardKeyId(random.0.random())),
-            })),
+            }))
+            .with_other_names(self.other_names()),
             2 => Command::CloseShard(Box::new(CloseShard {
                 id: self.shard_id(),
                 by: if self.flip() {
@@ -143,7 +144,7 @@ impl Random {
             _ => {
                 let without_timer = if self.flip() { SlotReturn::Done } else { SlotReturn::AtEnd };
                 let slot_return = self.maybe(Self::number).map_or(without_timer, SlotReturn::At);
-                Record::from_shard(slot, self.shard(), slot_return)
+                Record::from_shard_named(slot, self.shard(), slot_return, self.other_names())
             }
         }
     }

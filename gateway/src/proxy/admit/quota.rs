@@ -125,7 +125,15 @@ impl QuotaRequest {
         let Ok(upstream) = candidate.upstream.config.name.parse() else { return Ok(None) };
         let wait = waiter.and_then(|waiter| waiter.next_wait_option());
         let refusal = match self
-            .ask(candidate, ReserveOptions { wait, upstream: Some(upstream), full_rate: true })
+            .ask(
+                candidate,
+                ReserveOptions {
+                    wait,
+                    upstream: Some(upstream),
+                    full_rate: true,
+                    ..ReserveOptions::default()
+                },
+            )
             .await
         {
             Ok(hold) => return Ok(hold),

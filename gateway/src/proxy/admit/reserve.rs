@@ -138,8 +138,8 @@ impl RoutedRequest {
         let key = key.map(Key::for_admission);
         let reserve = ReserveOptions {
             wait: waiter.and_then(|waiter| waiter.next_wait_option()),
-            upstream: None,
             full_rate: !request.minimum.is_empty() && policy.has_full_rate(),
+            ..ReserveOptions::default()
         }
         .into_shared();
         let is_batch = stored.as_deref().and_then(StoredCall::batch_hold).is_some();

@@ -82,9 +82,13 @@ impl Tally {
             |life: &&TalliedReservation| life.digest == reserve.request_digest && !is_made_by_caller(life);
         let first_labels = life.filter(is_repeat).map(|life| &life.sent);
 
+        // With `key_only`, every request under the key of a gateway's reservation counts as the same one.
+        let is_known_by_key =
+            |life: &TalliedReservation| self.options.key_only && existing_id != reserve.id && life.by_gateway;
+        let has_same_content = first_labels.is_some_and(|first_labels| first_labels.named == self.sent.named);
         // `None` for a tombstone: an id that was released before it was reserved.
-        let is_same_request =
-            life.map(|_| first_labels.is_some_and(|first_labels| first_labels.named == self.sent.named));
+        let is_same_request = life.map(|life| has_same_content || is_known_by_key(life));
+        let is_other_content_accepted = is_same_request == Some(true) && !has_same_content;
         let has_other_key = first_labels.is_some_and(|first_labels| {
             first_labels.of_credential.get("key") != self.sent.of_credential.get("key")
         });
@@ -103,6 +107,7 @@ impl Tally {
             }
             _ => false,
         };
+        self.cases.known_by_key += u64::from(is_other_content_accepted);
         self.label_cases.other_labels += u64::from(has_other_labels);
         self.label_cases.other_key += u64::from(has_other_key && !has_other_labels);
         if !is_correct {

@@ -38,6 +38,10 @@ pub struct Cases {
     pub model_beside_frozen: u64,
     /// Shards that were given capacity of one model's lineage.
     pub model_in_shards: u64,
+    /// Admissions on a limit that matches only another name of the model.
+    pub other_name_matched: u64,
+    /// Reserves with `key_only` that got the receipt of a request with other content.
+    pub known_by_key: u64,
 }
 
 impl Cases {
@@ -56,6 +60,8 @@ impl Cases {
         self.model_breached += other.model_breached;
         self.model_frozen += other.model_frozen;
         self.model_beside_frozen += other.model_beside_frozen;
+        self.other_name_matched += other.other_name_matched;
+        self.known_by_key += other.known_by_key;
         self.model_in_shards += other.model_in_shards;
     }
 }
@@ -72,7 +78,13 @@ impl Tally {
         let is_unmatched = self.plan.iter().flat_map(|plan| &plan.limits).any(|limit| !limit.takes(subject));
         let is_other_model_frozen = !self.is_frozen(subject)
             && self.frozen.iter().any(|frozen| frozen.clone().with(Dimension::Model, None).covers(subject));
+        let is_matched_by_other_name = self
+            .plan
+            .iter()
+            .flat_map(|plan| &plan.limits)
+            .any(|limit| limit.takes(subject) && !limit.takes_in(subject, |_| true));
         let cases = &mut self.cases;
+        cases.other_name_matched += u64::from(is_matched_by_other_name);
         cases.money_free += u64::from(legs.iter().any(|leg| leg.unit == Unit::Micros && leg.amount == 0));
         cases.model_absent += u64::from(is_model_absent);
         cases.unmatched += u64::from(is_unmatched);

@@ -27,6 +27,7 @@ use std::sync::Arc;
 
 use holdfast_ledger::adjust::Adjust;
 use holdfast_ledger::answer::{Answer, Receipt, Refusal, State};
+use holdfast_ledger::capacity::ReserveOptions;
 use holdfast_ledger::command::Command;
 use holdfast_ledger::event::{Effect, Event};
 use holdfast_ledger::ids::{AdjustmentId, IdempotencyKey};
@@ -176,6 +177,8 @@ pub struct Tally {
     amounts: Vec<labels::Amount>,
     /// The labels of the command that is being judged.
     sent: SentLabels,
+    /// The options of that command.
+    options: ReserveOptions,
     /// The label values that the ledger may still store, each with the time of its last use, ms.
     values: BTreeMap<labels::Value, u64>,
     /// The label values that had usage when the ledger forgot them, and that were not used again.
@@ -218,6 +221,7 @@ impl Tally {
             departments: Default::default(),
             amounts: Vec::new(),
             sent: SentLabels::NONE,
+            options: ReserveOptions::default(),
             values: BTreeMap::new(),
             ended_values: Vec::new(),
             refused_run: None,
@@ -271,6 +275,7 @@ impl Tally {
         for ((command, answer), revision) in commands.iter().zip(answers).zip(revision_before + 1..) {
             let generation = self.generation;
             self.sent = command.labels().clone();
+            self.options = command.options().clone();
             self.observe(command, answer, revision);
             self.predict_events(if self.generation == generation {
                 ChangeCause::Booked

@@ -44,7 +44,8 @@ impl Tally {
     }
 
     pub(super) fn is_frozen(&self, subject: &Subject) -> bool {
-        self.frozen.iter().any(|frozen| frozen.covers(subject))
+        let is_covered = |subject: &Subject| self.frozen.iter().any(|frozen| frozen.covers(subject));
+        is_covered(subject) || subject.under_other_name().as_ref().is_some_and(is_covered)
     }
 
     /// The refusal of a new id that is too old or in the future.

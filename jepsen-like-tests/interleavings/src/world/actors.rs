@@ -7,6 +7,7 @@ use holdfast_client::core::{
 };
 use holdfast_ledger::ReservationId;
 use holdfast_ledger::answer::Answer;
+use holdfast_ledger::capacity::ReserveOptions;
 use holdfast_ledger::command::Sender;
 use holdfast_ledger::labels::SentLabels;
 use holdfast_proto::convert::answers::Decided;
@@ -66,11 +67,13 @@ pub struct Envelope {
     pub by: Option<Sender>,
     /// The labels of its reserves and reports.
     pub labels: SentLabels,
+    /// The options of its reserves.
+    pub options: ReserveOptions,
 }
 
 impl Envelope {
     pub fn new(by: Sender, labels: SentLabels) -> Self {
-        Envelope { by: Some(by), labels }
+        Envelope { by: Some(by), labels, options: ReserveOptions::default() }
     }
 
     /// A command as the ledger gets it.
@@ -78,7 +81,8 @@ impl Envelope {
         use holdfast_ledger::Command::{Report, Reserve};
         let labels =
             if matches!(command, Reserve(_) | Report(_)) { self.labels.clone() } else { SentLabels::NONE };
-        command.sent_by(self.by.as_ref()).with_labels(labels)
+        let options = if matches!(command, Reserve(_)) { self.options.clone().into_shared() } else { None };
+        command.sent_by(self.by.as_ref()).with_labels(labels).with_options(options)
     }
 }
 

@@ -180,8 +180,7 @@ impl World<'_> {
         if reserve.attempt != 1 || member.has_under_way(reserve.id) {
             return None;
         }
-        let (refusal, causes_event) =
-            member.book.preview_news(reserve, command.labels(), member.clock_ms(self.now_ms))?;
+        let (refusal, causes_event) = member.book.preview_command(command, member.clock_ms(self.now_ms))?;
         // A refusal that causes an event needs a log entry.
         (!causes_event).then(|| Failure::from(&refusal).at_revision(member.book.revision()))
     }
@@ -311,6 +310,12 @@ fn describe_request(request: &Request) -> String {
 /// A short description of a command.
 pub fn words(command: &Command) -> String {
     match command {
+        Command::Sent { options: Some(options), .. } => {
+            let names: String =
+                options.other_names.iter().map(|name| format!(", also named {name}")).collect();
+            let key_only = if options.key_only { ", by its key alone" } else { "" };
+            format!("{}{names}{key_only}", words(&command.clone().with_options(None)))
+        }
         Command::Sent { by, labels, command, .. } if !labels.is_empty() => {
             let plain = words(&command.as_ref().clone().sent_by(by.as_ref()));
             format!("{plain} [{}; of the credential: {}]", labels.named, labels.of_credential)

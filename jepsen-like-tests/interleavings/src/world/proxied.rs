@@ -3,14 +3,16 @@
 
 use holdfast_client::core::{Asked, CommandCall, Next, Operation, OperationEnd, OperationStep};
 use holdfast_client::{CallError, Command, Decided, Done};
+use holdfast_ledger::capacity::ReserveOptions;
 use holdfast_ledger::command::{Release, Request, Reserve, Sender};
 use holdfast_ledger::labels::SentLabels;
-use holdfast_ledger::{Amounts, ReservationId, Unit};
+use holdfast_ledger::{Amounts, OtherNames, ReservationId, Unit};
 
 use super::actors::{Driver, Envelope, NextAction};
 use super::program::{CALL_MS, operation_of};
 use super::{ActualUsage, World};
 use crate::found::Kind;
+use crate::plans::MODELS;
 
 /// One request of a gateway.
 pub struct Proxied {
@@ -155,19 +157,29 @@ impl Proxied {
     }
 }
 
+/// The options of a gateway's reserve: half of the models have another name, and half of the keys count alone. They follow from the
+/// random bits of the id, so they need no further choices.
+fn choose_options(reserve: &Reserve) -> ReserveOptions {
+    let bits = usize::from(reserve.id.0 as u16);
+    let other_name = reserve.request.model.as_ref().and(MODELS.get(bits / 2 % (2 * MODELS.len())));
+    ReserveOptions {
+        other_names: OtherNames::new(other_name)
+            .unwrap_or_else(|error| panic!("a list of the harness {error}")),
+        key_only: reserve.key.is_some() && bits.is_multiple_of(2),
+        ..ReserveOptions::default()
+    }
+}
+
 impl World<'_> {
     /// Gives a request to a gateway.
     pub fn proxy(&mut self, gateway: usize, reserve: Reserve, labels: SentLabels) {
         let deadline_ms = self.now_ms + CALL_MS[self.choices.index(2)];
         let at_once = reserve.key.is_none() && !self.shared.contains(&reserve.id) && self.choices.chance(50);
+        let envelope =
+            Envelope { options: choose_options(&reserve), ..Envelope::new(Sender::Gateway, labels) };
         let mut proxied = Proxied::new(reserve, at_once, deadline_ms);
         let due = proxied.resume(self.now_ms);
-        self.enter_as(
-            Envelope::new(Sender::Gateway, labels),
-            gateway,
-            Driver::Proxied(Box::new(proxied)),
-            due,
-        );
+        self.enter_as(envelope, gateway, Driver::Proxied(Box::new(proxied)), due);
     }
 
     /// Continues the request: it gets its slot, its caller hangs up, or the upstream answers. `drawn` is a random

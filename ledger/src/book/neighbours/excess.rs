@@ -8,6 +8,7 @@ use crate::answer::LegReceipt;
 use crate::book::{Book, BookReservation};
 use crate::dispute::Excess;
 use crate::exact::Exact;
+use crate::plan::OtherNames;
 use crate::plan::{Level, Route};
 use crate::record::{FreezeScope, Lane, Leg, Lineage};
 use crate::rules::NEIGHBOURS;
@@ -149,6 +150,8 @@ impl Book {
             region: keys().find_map(|key| key.region()),
             ..FreezeScope::of_route(subject.tenant.clone(), subject.user.clone(), subject.route.clone())
         };
-        self.find_widest_freeze(&request, &row.hold.labels).is_some()
+        // The names were a valid list when they were stored.
+        let other_names = OtherNames::new(row.hold.named.other_names()).unwrap_or_default();
+        self.find_widest_freeze(&request, &other_names, &row.hold.labels).is_some()
     }
 }

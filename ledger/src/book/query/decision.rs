@@ -4,12 +4,13 @@
 use std::sync::Arc;
 
 use crate::answer::{Refusal, State, Tier};
-use crate::apply::reserve::{check_form, no_plan_refusal};
+use crate::apply::reserve::{check_form, check_key_only, no_plan_refusal};
 use crate::book::plans::generations::resolve_amount_source;
 use crate::book::{Book, IdRow, LineageRequest, Path, amounts_at_full_rate, judge};
 use crate::capacity::ReserveOptions;
 use crate::command::{Command, Request, Reserve, Sender};
 use crate::labels::{ExplainedLimit, Explanation, LineageId, SentLabels};
+use crate::plan::OtherNames;
 use crate::plan::{Level, Limit, Plan};
 use crate::record::{Lane, Lineage};
 use crate::rules::need_of_labels;
@@ -77,9 +78,13 @@ impl Book {
     }
 
     fn preview_sent_reserve(&self, sent: SentReserve<'_>, at_ms: u64) -> Option<(Refusal, bool)> {
-        let SentReserve { reserve, labels, .. } = sent;
+        let SentReserve { reserve, labels, options, .. } = sent;
         let in_force = self.header.rules_version;
-        let need = reserve.request.need_beyond(in_force).or_else(|| need_of_labels(labels, in_force));
+        let need = reserve
+            .request
+            .need_beyond(in_force)
+            .or_else(|| options.need().filter(|need| need.rules_version > in_force))
+            .or_else(|| need_of_labels(labels, in_force));
         if let Some(need) = need {
             return Some((Refusal::NeedsRules { need, in_force }, false));
         }
@@ -89,8 +94,12 @@ impl Book {
 
     /// `Err`: the request is refused before any balance is checked. `Ok`: the result as in `preview_news`.
     fn try_preview(&self, sent: SentReserve<'_>, now_ms: u64) -> Result<Option<(Refusal, bool)>, Refusal> {
-        let SentReserve { reserve, labels, .. } = sent;
+        let SentReserve { reserve, labels, options, by_gateway } = sent;
+        check_key_only(options, by_gateway)?;
         if let Some(found) = self.find_by_id_or_key(reserve) {
+            if self.find_retried_by_key(found, reserve, options).is_some() {
+                return Ok(None);
+            }
             return match found {
                 IdRow::Tombstone(_) => Err(Refusal::WrongState { state: State::Released }),
                 IdRow::Reservation(row_index) => {
@@ -119,13 +128,19 @@ impl Book {
         now_ms: u64,
     ) -> Result<Option<(Path, Vec<ProjectedLineage>)>, Refusal> {
         let request = &sent.reserve.request;
+        let other_names = &sent.options.other_names;
+        check_key_only(sent.options, sent.by_gateway)?;
         self.check_id_is_fresh_at(sent.reserve.id, now_ms)?;
         let plan = &self.plan().ok_or_else(no_plan_refusal)?.plan;
         let path = match &sent.options.upstream {
-            Some(upstream) => {
-                Path::from_upstream_attempt(&self.generations, request, upstream, sent.by_gateway)?
-            }
-            None => Path::from_request(&self.generations, request, sent.labels)?,
+            Some(upstream) => Path::from_upstream_attempt(
+                &self.generations,
+                request,
+                other_names,
+                upstream,
+                sent.by_gateway,
+            )?,
+            None => Path::from_request(&self.generations, request, other_names, sent.labels)?,
         };
         if path.lane == Lane::Shadow {
             return check_form(request, &plan.routes[path.route]).map(|_| None);
@@ -186,9 +201,27 @@ impl Book {
         labels: &SentLabels,
         at_ms: u64,
     ) -> Result<Explanation, Refusal> {
+        self.explain_named(request, OtherNames::none(), labels, at_ms)
+    }
+
+    /// As [`Book::explain`], for a model with other names.
+    ///
+    /// # Errors
+    /// Also if the names need a later rules version, or the request has no model.
+    pub fn explain_named(
+        &self,
+        request: &Request,
+        other_names: &OtherNames,
+        labels: &SentLabels,
+        at_ms: u64,
+    ) -> Result<Explanation, Refusal> {
+        let in_force = self.header.rules_version;
+        if let Some(need) = other_names.need().filter(|need| need.rules_version > in_force) {
+            return Err(Refusal::NeedsRules { need, in_force });
+        }
         let now_ms = at_ms.max(self.header.clock_ms);
         let plan = &self.plan().ok_or_else(no_plan_refusal)?.plan;
-        let path = Path::from_request(&self.generations, request, labels)?;
+        let path = Path::from_request(&self.generations, request, other_names, labels)?;
         let mut projected = self.project_path(plan, &path, request, now_ms)?;
         let decision = self.check_before_balances(plan, &path, request).and_then(|()| {
             let tier = self.judge_projected(&path, &projected, now_ms)?;
@@ -205,22 +238,30 @@ impl Book {
             labels: path.labels.clone(),
             limits: projected
                 .iter()
-                .filter_map(|balance| self.explain_limit(plan, balance, now_ms))
+                .filter_map(|balance| self.explain_limit(plan, balance, other_names, now_ms))
                 .collect(),
             skipped: skipped.collect(),
             decision,
         })
     }
 
-    fn explain_limit(&self, plan: &Plan, balance: &ProjectedLineage, now_ms: u64) -> Option<ExplainedLimit> {
+    fn explain_limit(
+        &self,
+        plan: &Plan,
+        balance: &ProjectedLineage,
+        other_names: &OtherNames,
+        now_ms: u64,
+    ) -> Option<ExplainedLimit> {
         let key = &balance.lineage.key;
         let command_record = key.tenant.as_ref().and_then(|tenant| self.tenant(tenant)?.record.as_deref());
         let amount = self.generations.amounts.find_for_lineage(key).active_at(u64::MAX);
         let decision_of_limit =
             judge([balance.to_request()].into_iter(), None, now_ms, self.header.generation, &self.calendars);
+        let mut line = self.build_quota(&balance.lineage, balance.held_before, now_ms);
+        line.frozen |= self.is_other_name_frozen(key, other_names.iter().map(|name| name.as_str()));
         Some(ExplainedLimit {
             lineage: LineageId::clone(key),
-            line: self.build_quota(&balance.lineage, balance.held_before, now_ms),
+            line,
             asked: balance.amount,
             source: resolve_amount_source(plan, plan.limit(&key.limit)?, key, command_record, amount),
             refuses: decision_of_limit.err().and_then(|refusal| Some(refusal.rejection()?.reason)),
@@ -238,7 +279,7 @@ impl Book {
         if limit.is_upstream_limit() {
             return Some("it counts attempts at an upstream".to_owned());
         }
-        if !limit.matches.matches(request) {
+        if !limit.matches.matches_named(request, &path.other_names) {
             return Some("it matches another route, model or region".to_owned());
         }
         let tier = self.generations.tier_to_match(plan, &request.tenant);

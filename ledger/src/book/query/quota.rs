@@ -12,6 +12,7 @@ use crate::command::Request;
 use crate::exact::Exact;
 use crate::ids::{LimitId, ModelName, RouteName, TenantId, UserId};
 use crate::labels::{Labels, LineageId, MODEL, REGION, ROUTE, SentLabels, join_dimensions};
+use crate::plan::OtherNames;
 use crate::plan::{LabelSource, Level, Limit, Rule};
 use crate::query::{QuerySubject, QuotaLine};
 use crate::record::{Freeze, FreezeScope, Lane, LimitKind, Lineage};
@@ -116,13 +117,25 @@ impl Book {
 
     /// As [`Book::quota_of_request`], for a request with labels.
     pub fn quota_of_request_with(&self, request: &Request, sent: &SentLabels, at_ms: u64) -> Vec<QuotaLine> {
+        self.quota_of_request_named(request, OtherNames::none(), sent, at_ms)
+    }
+
+    /// As [`Book::quota_of_request_with`], for a model with other names.
+    pub fn quota_of_request_named(
+        &self,
+        request: &Request,
+        other_names: &OtherNames,
+        sent: &SentLabels,
+        at_ms: u64,
+    ) -> Vec<QuotaLine> {
         let Some(plan) = self.plan().map(|published| &published.plan) else { return Vec::new() };
         let labels = plan.accept_labels(sent).unwrap_or_default();
-        let route = plan.route_for(request).map(|route| &route.name);
+        let route = plan.route_for_named(request, other_names).map(|route| &route.name);
         let dimensions = || join_dimensions(route, request.model.as_ref(), request.region.as_ref(), &labels);
         self.build_request_quotas(
             QuerySubject { tenant: Some(&request.tenant), user: request.user.as_ref(), labels: &labels },
             dimensions,
+            other_names.iter().map(ModelName::as_str),
             at_ms,
         )
     }
@@ -144,15 +157,17 @@ impl Book {
         self.build_request_quotas(
             QuerySubject { tenant: Some(&subject.tenant), user: subject.user.as_ref(), labels: &hold.labels },
             dimensions,
+            hold.named.other_names(),
             at_ms,
         )
     }
 
     /// The quotas of one request. `dimensions` gives its route, model, region and labels.
-    fn build_request_quotas(
+    fn build_request_quotas<'a>(
         &self,
         subject: QuerySubject<'_>,
         dimensions: impl Fn() -> Labels,
+        other_names: impl Iterator<Item = &'a str> + Clone,
         at_ms: u64,
     ) -> Vec<QuotaLine> {
         let now_ms = at_ms.max(self.header.clock_ms);
@@ -162,7 +177,9 @@ impl Book {
                 key.dimensions =
                     cached_dimensions.get_or_insert_with(&dimensions).filter(|name| limit.is_keyed_by(name));
             }
-            self.find_quota(limit, &key, now_ms)
+            let mut quota = self.find_quota(limit, &key, now_ms)?;
+            quota.frozen |= self.is_other_name_frozen(&key, other_names.clone());
+            Some(quota)
         };
         self.list_base_lineages(subject, Lane::Enforced, true).filter_map(find_quota).collect()
     }
@@ -265,6 +282,21 @@ impl Book {
             epoch_start_ms: lineage.current.epoch_start_ms,
             boosts: lineage.operated.as_ref().map_or_else(Vec::new, |operated| operated.boosts.clone()),
         }
+    }
+
+    /// For the lineage of one model: whether a freeze of one of the model's other names covers some of its requests.
+    pub(super) fn is_other_name_frozen<'a>(
+        &self,
+        key: &LineageId,
+        mut other_names: impl Iterator<Item = &'a str>,
+    ) -> bool {
+        if self.freezes.is_empty() || key.dimensions.get(MODEL).is_none() {
+            return false;
+        }
+        other_names.any(|name| {
+            let dimensions = key.dimensions.joined(&Labels::from_sorted([(MODEL, name)]));
+            self.is_frozen(&LineageId { dimensions, ..key.clone() })
+        })
     }
 
     /// Whether a freeze covers some of the requests that the lineage counts, even if only on one route or for one model.

@@ -1,7 +1,7 @@
 //! A cache of paths, which lets a reserve find its lineages with one look-up.
 //!
-//! Requests with the same route, tenant, user, model, region and labels share a path. The cache is bounded, is not part
-//! of snapshots, and is valid for one plan only.
+//! Requests with the same route, tenant, user, model, other names, region and labels share a path. The cache is bounded,
+//! is not part of snapshots, and is valid for one plan only.
 
 use std::sync::Arc;
 
@@ -19,6 +19,7 @@ use crate::exact::Exact;
 use crate::ids::{ModelName, RegionName, RouteName, UpstreamName, UserId};
 use crate::labels::{Labels, SentLabels, join_dimensions};
 use crate::limits::{PATHS_AGE_MS_MAX, PATHS_MAX, PATHS_SWEPT_MAX};
+use crate::plan::OtherNames;
 use crate::plan::{LabelSource, Level, Limit, Route};
 use crate::record::{Lane, Subject};
 use crate::unit::{Amounts, Unit};
@@ -53,6 +54,7 @@ pub(crate) struct Path {
     pub(crate) route: usize,
     pub(crate) subject: Arc<Subject>,
     pub(crate) model: Option<ModelName>,
+    pub(crate) other_names: OtherNames,
     pub(crate) region: Option<RegionName>,
     /// Set for an attempt at an upstream. Such paths are not cached.
     pub(crate) upstream: Option<UpstreamName>,
@@ -78,14 +80,12 @@ impl Path {
     pub(crate) fn from_request(
         generations: &Generations,
         request: &Request,
+        other_names: &OtherNames,
         sent: &SentLabels,
     ) -> Result<Path, Refusal> {
+        check_other_names(request, other_names)?;
         let plan = &generations.plan().ok_or_else(no_plan_refusal)?.published.plan;
-        let route = plan
-            .routes
-            .iter()
-            .position(|route| route.matches.matches(request))
-            .ok_or_else(|| no_route_refusal(request))?;
+        let route = plan.find_route_index(request, other_names).ok_or_else(|| no_route_refusal(request))?;
         let subject = Arc::new(Subject {
             tenant: request.tenant.clone(),
             user: request.user.clone(),
@@ -97,8 +97,8 @@ impl Path {
         let sources = [LabelSource::Tenant, LabelSource::Credential, LabelSource::Caller];
         let incomplete = plan.check_complete(&labels, &sources).err().map(String::into_boxed_str);
         let tier = generations.tier_to_match(plan, &request.tenant);
-        let limits =
-            plan.limits.iter().enumerate().filter(|(_, limit)| limit.applies_with(request, &labels, tier));
+        let applies = |limit: &Limit| limit.applies_with_named(request, other_names, &labels, tier);
+        let limits = plan.limits.iter().enumerate().filter(|(_, limit)| applies(limit));
         let legs: SmallVec<[PathLeg; 8]> =
             limits.map(|(index, limit)| PathLeg { limit: index, found: None, unit: limit.unit }).collect();
         let model = request.model.clone();
@@ -116,6 +116,7 @@ impl Path {
             route,
             subject,
             model,
+            other_names: other_names.clone(),
             region,
             upstream: None,
             sent,
@@ -132,6 +133,7 @@ impl Path {
     pub(crate) fn from_upstream_attempt(
         generations: &Generations,
         request: &Request,
+        other_names: &OtherNames,
         upstream: &UpstreamName,
         by_gateway: bool,
     ) -> Result<Path, Refusal> {
@@ -141,6 +143,7 @@ impl Path {
                 "can be named only by a gateway, for a request that it runs itself",
             ));
         }
+        check_other_names(request, other_names)?;
         let active = generations.plan().ok_or_else(no_plan_refusal)?;
         let plan = &active.published.plan;
         let route = plan
@@ -148,10 +151,11 @@ impl Path {
             .iter()
             .position(|route| route.name == request.route)
             .ok_or_else(|| no_route_refusal(request))?;
-        let limits = active.extension.upstream_limits(
+        let limits = active.extension.upstream_limits_named(
             plan,
             upstream.as_str(),
             request.model.as_ref().map(ModelName::as_str),
+            other_names,
         );
         let legs = limits.filter_map(|(limit, _)| {
             let index = plan.limits.binary_search_by(|known| known.id.cmp(&limit.id)).ok()?;
@@ -167,6 +171,7 @@ impl Path {
                 route: request.route.clone(),
             }),
             model: request.model.clone(),
+            other_names: other_names.clone(),
             region: None,
             upstream: Some(upstream.clone()),
             sent: SentLabels::NONE,
@@ -192,12 +197,13 @@ impl Path {
         self.incomplete.as_deref().map_or(Ok(()), |problem| Err(invalid("labels", problem)))
     }
 
-    fn is_for(&self, request: &Request, sent: &SentLabels) -> bool {
+    fn is_for(&self, request: &Request, other_names: &OtherNames, sent: &SentLabels) -> bool {
         self.sent == *sent
             && self.subject.user == request.user
             && self.subject.tenant == request.tenant
             && self.requested_route == request.route
             && self.model == request.model
+            && self.other_names == *other_names
             && self.region == request.region
     }
 
@@ -213,6 +219,14 @@ impl Path {
             lane: self.lane,
         }
     }
+}
+
+/// Refuses other names without a counted one. A limit that is keyed by the model would count them as no model.
+fn check_other_names(request: &Request, other_names: &OtherNames) -> Result<(), Refusal> {
+    if request.model.is_none() && !other_names.is_empty() {
+        return Err(invalid("other_names", "can be sent only with a model"));
+    }
+    Ok(())
 }
 
 /// An entry of the cache. It has the fields needed to search and to grow the cache, so that these operations read no
@@ -272,12 +286,14 @@ impl Paths {
         &mut self,
         generations: &Generations,
         request: &Request,
+        other_names: &OtherNames,
         sent: &SentLabels,
     ) -> Result<(usize, Box<Path>), Refusal> {
-        let hash = hash_request(request, sent);
+        let hash = hash_request(request, other_names, sent);
         let known = self.candidate_entries(hash).find(|at| {
             let entry = &self.entries[*at];
-            entry.hash == hash && entry.path.as_ref().is_some_and(|path| path.is_for(request, sent))
+            entry.hash == hash
+                && entry.path.as_ref().is_some_and(|path| path.is_for(request, other_names, sent))
         });
         if let Some(at) = known {
             let entry = &mut self.entries[at];
@@ -286,7 +302,8 @@ impl Paths {
                 return Ok((at, path));
             }
         }
-        let path = Path { edition: self.edition, ..Path::from_request(generations, request, sent)? };
+        let path =
+            Path { edition: self.edition, ..Path::from_request(generations, request, other_names, sent)? };
         let at = known.unwrap_or_else(|| self.make_room(hash));
         self.entries[at] = CacheEntry { hash, used_ms: self.now_ms, path: None };
         Ok((at, Box::new(path)))
@@ -348,7 +365,7 @@ impl Paths {
     }
 }
 
-pub(crate) fn hash_request(request: &Request, sent: &SentLabels) -> u64 {
+pub(crate) fn hash_request(request: &Request, other_names: &OtherNames, sent: &SentLabels) -> u64 {
     let hash = hash_names(&[
         Some(request.tenant.as_str()),
         request.user.as_ref().map(UserId::as_str),
@@ -356,6 +373,7 @@ pub(crate) fn hash_request(request: &Request, sent: &SentLabels) -> u64 {
         request.model.as_ref().map(ModelName::as_str),
         request.region.as_ref().map(RegionName::as_str),
     ]);
+    let hash = other_names.iter().fold(hash, |hash, name| hash_more(hash, name.as_str()));
     if sent.is_empty() {
         hash
     } else {

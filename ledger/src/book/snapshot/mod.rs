@@ -154,10 +154,9 @@ impl BookSnapshot {
         let credentials = self.credentials.values().map(|row| Record::Credential(row.clone()));
         let gateways = self.gateways.values().map(|row| Record::Gateway(row.clone()));
         let shard_keys = self.shard_keys.values().map(|row| Record::ShardKey(row.clone()));
-        let shards = self
-            .shards
-            .iter()
-            .map(|(row_index, row)| Record::from_shard(row_index, row.shard.clone(), row.slot_return));
+        let shards = self.shards.iter().map(|(row_index, row)| {
+            Record::from_shard_named(row_index, row.shard.clone(), row.slot_return, row.other_names.clone())
+        });
         let hours = self.traffic.hours.values().map(|hour| Record::TrafficHour(Arc::clone(hour)));
         let reporters = self.traffic.reporters.values().map(|row| Record::TrafficReporter(row.clone()));
         let retired = self.retired.values().map(|row| Record::RetiredMember(*row));

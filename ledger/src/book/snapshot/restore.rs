@@ -17,6 +17,7 @@ use crate::book::{Book, BookReservation, CountChange, IdRow, RowKind, Version};
 use crate::credential::CredentialRow;
 use crate::dispute::Dispute;
 use crate::member::RetiredMember;
+use crate::plan::OtherNames;
 use crate::query::{PublishedPlan, TenantVersion};
 use crate::record::{CalendarRow, ClosedAccount, Freeze, Header, Lane, Lineage, Record, RestoreError};
 use crate::record::{ReservationRow, Tombstone};
@@ -86,11 +87,14 @@ impl BookRestorer {
             Record::Credential(row) => self.add_credential(row),
             Record::Gateway(row) => self.add_gateway(row),
             Record::ShardKey(row) => self.add_shard_key(row),
-            Record::Shard(row_index, shard) => {
-                self.add_shard(row_index, ShardRow { shard: *shard, slot_return: SlotReturn::AtEnd })
-            }
-            Record::ShardWithSlotReturn(row_index, shard, slot_return) => {
-                self.add_shard(row_index, ShardRow { shard: *shard, slot_return })
+            Record::Shard(row_index, shard) => self.add_shard(
+                row_index,
+                ShardRow { shard: *shard, slot_return: SlotReturn::AtEnd, other_names: OtherNames::NONE },
+            ),
+            Record::ShardWithSlotReturn(row_index, shard, slot_return) => self
+                .add_shard(row_index, ShardRow { shard: *shard, slot_return, other_names: OtherNames::NONE }),
+            Record::ShardWithOtherNames(row_index, shard, slot_return, other_names) => {
+                self.add_shard(row_index, ShardRow { shard: *shard, slot_return, other_names })
             }
             Record::TrafficHour(hour) => self.add_traffic_hour(hour),
             Record::TrafficReporter(row) => self.add_reporter(row),

@@ -103,10 +103,10 @@ impl Model {
     pub fn lineages_of<'a>(&self, plan: &'a Plan, route: &Route, request: &Request) -> Vec<(&'a Limit, Key)> {
         let (requested, subject) =
             (self.requested_subject(plan, request), self.subject_of(plan, route, request));
-        let limits = plan
-            .limits
-            .iter()
-            .filter(|limit| requested.fits(&limit.matches) && requested.is_in(&limit.audience, |_| true));
+        let under_each_name = requested.under_each_name(&self.other_names);
+        let fits = |limit: &Limit| under_each_name.iter().any(|named| named.fits(&limit.matches));
+        let limits =
+            plan.limits.iter().filter(|limit| fits(limit) && requested.is_in(&limit.audience, |_| true));
         limits.filter_map(|limit| Some((limit, Key::of(limit, &subject, lane_of(route, request))?))).collect()
     }
 

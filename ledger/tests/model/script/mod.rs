@@ -20,7 +20,9 @@ use holdfast_ledger::record::{FreezeScope, Lane, LineageKey};
 use holdfast_ledger::traffic::{AnsweredKey, AnsweredSums, RefusedKey, ReportTraffic};
 use holdfast_ledger::usage::reversal::Reverse;
 use holdfast_ledger::webhook::{Webhook, WebhookSecret, WebhookUrl};
-use holdfast_ledger::{Adjust, Adjustment, AdjustmentId, Amounts, ReservationId, SentLabels, Unit};
+use holdfast_ledger::{
+    Adjust, Adjustment, AdjustmentId, Amounts, OtherNames, ReservationId, SentLabels, Unit,
+};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
@@ -189,6 +191,12 @@ pub struct Caller {
 impl Id {
     pub fn ulid(self) -> ReservationId {
         ReservationId::from_parts(self.at_ms, u128::from(self.number))
+    }
+
+    /// The other names of the model of a request with this id. So the requests of one subject differ in them.
+    fn other_names(self) -> OtherNames {
+        let lists: [&[&str]; 6] = [&[], &["m1"], &[], &["m0", "m10"], &[], &["m10"]];
+        OtherNames::new(lists[self.number as usize % lists.len()]).unwrap()
     }
 
     pub fn adjustment(self) -> AdjustmentId {
@@ -437,7 +445,13 @@ impl Script {
             }
             Act::Tick => Command::Tick,
         };
-        Some(command.with_labels(labels))
+        let other_names = match act {
+            Act::Reserve { id, subject, .. } | Act::Report { id, subject, .. } if subject.model.is_some() => {
+                id.other_names()
+            }
+            _ => OtherNames::NONE,
+        };
+        Some(command.with_labels(labels).with_other_names(other_names))
     }
 }
 

@@ -31,13 +31,14 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use holdfast_ledger::Command;
 use holdfast_ledger::command::Sender;
 use holdfast_ledger::credential::SecretHash;
 use holdfast_ledger::ids::{ActorName, TenantId, UserId};
 use holdfast_oidc::{Person, TokenError, Verifier, is_token, user_of_session};
 use holdfast_proto::access::{May, Role, Rule, STRICT_METADATA, of_node_route, rule_of_rpc};
 use holdfast_proto::spelling::Spelling;
-use holdfast_proto::{ErrorReason, Failure};
+use holdfast_proto::{ErrorReason, Failure, FieldError};
 use holdfast_tls::Peer;
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, HeaderValue};
@@ -114,6 +115,19 @@ impl AdmittedCall {
     /// whatever the request says.
     pub(super) fn sender(&self, claimed: Option<Sender>) -> Option<Sender> {
         self.tenant.clone().map(Sender::Caller).or(claimed)
+    }
+
+    /// Refuses other names of a model from all but gateways and operators. Another name can select an earlier route, with
+    /// milder terms and without the freezes of the model's own route. A tenant's key is refused also if access is open.
+    pub(super) fn check_other_names(&self, command: &Command) -> Result<(), FieldError> {
+        if command.other_names().is_empty() {
+            return Ok(());
+        }
+        let has_role = self.caller.as_ref().is_none_or(|caller| caller.role.includes(Role::Gateway));
+        if has_role && self.tenant.is_none() {
+            return Ok(());
+        }
+        Err(FieldError::new("other_names", "can be sent only by gateways and operators"))
     }
 }
 

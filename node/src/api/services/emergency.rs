@@ -11,6 +11,7 @@ use holdfast_ledger::shard::{
     CloseShard, IssueShard, RegisterGateway, SetShardKey, Shard, ShardCloser, ShardHolder,
 };
 use holdfast_proto::certificate::Certificate;
+use holdfast_proto::convert::commands::decode_other_names;
 use holdfast_proto::convert::operators::checked_reason;
 use holdfast_proto::convert::shards::{decode_amounts, decode_key_id, decode_runs, decode_subject};
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
@@ -115,9 +116,7 @@ impl EmergencyService {
         let first_shard_index = commands.len();
         for (index, requested) in asks.iter().enumerate() {
             let add_field_path = |error: FieldError| error.inside(&format!("asks[{index}]"));
-            commands.push(Command::IssueShard(Box::new(
-                make_issue_command(requested, &holder, &key).map_err(add_field_path)?,
-            )));
+            commands.push(make_issue_command(requested, &holder, &key).map_err(add_field_path)?);
         }
         let (answers, revision) = self.cx.propose_all(&commands, at).await?;
         let cluster_id = self.cx.cluster_id.clone();
@@ -271,8 +270,8 @@ fn make_issue_command(
     requested: &v1::ShardAsk,
     holder: &ShardHolder,
     key: &Key,
-) -> Result<IssueShard, FieldError> {
-    Ok(IssueShard {
+) -> Result<Command, FieldError> {
+    let issue = IssueShard {
         id: fields::parse_name::<ShardId>("id", &requested.id)?,
         holder: holder.clone(),
         subject: decode_subject(requested.subject.as_ref())?,
@@ -280,7 +279,9 @@ fn make_issue_command(
         minimum: decode_amounts("minimum", requested.minimum.as_ref())?,
         ttl_ms: None,
         key: Some(key.id()),
-    })
+    };
+    let other_names = decode_other_names("other_names", &requested.other_names)?;
+    Ok(Command::IssueShard(Box::new(issue)).with_other_names(other_names))
 }
 
 /// The certificate of a committed shard, or the reason for the refusal. The leader signs only committed shards.

@@ -32,9 +32,10 @@ impl LedgerService {
         W: Into<v1::batch_command::Command>,
     {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
-        let by = sender(&request, None)?;
-        let (answer, revision) =
-            self.cx.propose_with_sender(decode(&request.into_inner().into())?, by, at).await?;
+        let admitted = find_admitted_call(&request)?;
+        let command = decode(&request.into_inner().into())?;
+        admitted.check_other_names(&command)?;
+        let (answer, revision) = self.cx.propose_with_sender(command, admitted.sender(None), at).await?;
         encode_answer(&answer, revision, None)
     }
 
@@ -48,20 +49,20 @@ impl LedgerService {
             Some(caller) => caller.operator_name(),
             None => Some(said),
         });
-        let by = sender(
-            &request,
-            request.get_ref().by_gateway.then_some(Sender::Gateway).or(operator.map(Sender::Operator)),
-        )?;
+        let admitted = find_admitted_call(&request)?;
+        let claimed =
+            request.get_ref().by_gateway.then_some(Sender::Gateway).or(operator.map(Sender::Operator));
+        let by = admitted.sender(claimed);
         let report = decode_report(request.get_ref())?;
+        admitted.check_other_names(&report)?;
         let (answer, revision) = self.cx.propose_with_sender(report, by, at).await?;
         encode_answer(&answer, revision, None)
     }
 }
 
-/// Who sends the command of a call that names `said` as its sender.
-fn sender<T>(request: &Request<T>, said: Option<Sender>) -> Result<Option<Sender>, Failure> {
+fn find_admitted_call<T>(request: &Request<T>) -> Result<access::AdmittedCall, Failure> {
     let admitted = request.extensions().get::<access::AdmittedCall>();
-    Ok(admitted.ok_or_else(|| failures::node_failed("the caller of a command is not known"))?.sender(said))
+    admitted.cloned().ok_or_else(|| failures::node_failed("the caller of a command is not known"))
 }
 
 /// Decodes as in a batch, but the field paths in errors begin at the call's own message.

@@ -12,6 +12,7 @@ use holdfast_ledger::labels::{Labels, LineageId};
 use holdfast_ledger::plan::Audience;
 use holdfast_ledger::{Book, Command};
 use holdfast_proto::convert::answers::encode_published;
+use holdfast_proto::convert::commands::decode_other_names;
 use holdfast_proto::convert::labels::{decode_labels, decode_sent, encode_labels};
 use holdfast_proto::figures::has_all;
 use holdfast_proto::{Failure, FieldError, v1};
@@ -207,6 +208,7 @@ impl LimitsService {
         let described = wire.request.as_ref().ok_or_else(|| FieldError::missing("request"))?;
         let mut described = LedgerRequest::try_from(described).map_err(|error| error.inside("request"))?;
         described.user = self.cx.access.spelling.optional(described.user);
+        let other_names = decode_other_names("other_names", &wire.other_names)?;
         let mut labels = decode_sent(&wire.labels, &wire.credential_labels)?;
         let tenant = &described.tenant;
         let user = described.user.as_ref();
@@ -218,7 +220,7 @@ impl LimitsService {
             let revision = book.revision();
             let at_ms = now_ms.max(book.clock_ms());
             let generation = book.generation();
-            match book.explain(&described, &labels, now_ms) {
+            match book.explain_named(&described, &other_names, &labels, now_ms) {
                 // A caller sees a limit that tenants share only if it leads their group, or sees all tenants.
                 Ok(mut explanation) => {
                     explanation.limits.retain(|limit| {

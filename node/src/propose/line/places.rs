@@ -30,7 +30,7 @@ use crate::metrics::counters::LineFigures;
 struct PlaceKey {
     first_id: ReservationId,
     request_digest: [u8; 32],
-    /// A hash of its labels and its upstream.
+    /// A hash of its labels, its upstream and the other names of its model.
     context: u64,
 }
 
@@ -48,7 +48,8 @@ impl ReserveAttempt<'_> {
         let options = command.options();
         let wait = options.wait.unwrap_or_default();
         let mut context = DefaultHasher::new();
-        (&command.labels().named, &command.labels().of_credential, &options.upstream).hash(&mut context);
+        (&command.labels().named, &command.labels().of_credential, &options.upstream, &options.other_names)
+            .hash(&mut context);
         let key = PlaceKey {
             first_id: wait.place.unwrap_or(reserve.id),
             request_digest: reserve.request_digest,

@@ -174,6 +174,7 @@ impl Shards {
             subject: Some((&shard_request.subject).into()),
             amounts: Some(shard_request.amounts.into()),
             minimum: Some(shard_request.minimum.into()),
+            other_names: Vec::new(),
         };
         let asked_at_ms = self.clock.now_ms();
         let answers = self

@@ -153,6 +153,7 @@ impl Shards {
             subject: Some((&claim.on.subject).into()),
             amounts: Some(Amounts::NONE.with(claim.lack.unit, 1).into()),
             minimum: Some(Amounts::NONE.with(claim.lack.unit, 0).into()),
+            other_names: Vec::new(),
         };
         // Without an answer, the claims may exist. They are closed like the others.
         let Ok(answers) = self

@@ -40,7 +40,12 @@ fn narrowness(subject: &Subject) -> (usize, usize, bool, bool) {
 impl Tally {
     /// The subject of the request whose command is being judged. `None`: it is invalid in both lanes.
     pub(super) fn subject_of(&self, request: &Request) -> Option<Subject> {
-        self.subject_with(request, &self.sent)
+        let subject = self.subject_with(request, &self.sent)?;
+        // Worlds send at most one other name.
+        match self.options.other_names.iter().next() {
+            Some(name) => subject.with_text(Dimension::OtherName, name.as_str()),
+            None => Some(subject),
+        }
     }
 
     /// The subject of a request that is sent with these labels.
