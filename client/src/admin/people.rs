@@ -18,21 +18,6 @@ impl Client {
             .await
     }
 
-    /// A warning for the explanation of a request that names this user and no key. The ledger admits such a request from a front
-    /// end even if the person is stopped. `None` also if the caller may not see the person.
-    #[doc(hidden)]
-    pub async fn warn_of_stopped_person(&self, user: &str) -> Option<String> {
-        let person = self.person(user).await.ok()?.person?;
-        let state = if person.frozen.is_some() {
-            "is frozen, so this person's own keys and tokens do not work"
-        } else if person.removed.is_some() && person.facts.is_none() {
-            "was removed, so this person's own keys and tokens may not work"
-        } else {
-            return None;
-        };
-        Some(format!("{user:?} {state}. To check a key, name it in place of the tenant"))
-    }
-
     /// Freezes, unfreezes or removes a person. If it fails, repeat it: it does what is left.
     pub async fn stop_person(&self, request: v1::StopPersonRequest) -> Result<v1::PersonReport, CallError> {
         self.later_unary(Kind::Once, request, methods::PEOPLE_STOP).await

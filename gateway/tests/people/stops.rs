@@ -287,13 +287,20 @@ async fn explain_refuses_a_key_that_does_not_work() {
     }
 
     // A front end may name these users, so the request is admitted.
+    let lead = company.provider.token(json!({"sub": "lea", "leads": "acme"}));
+    let stranger = company.provider.token(json!({"sub": "leo", "leads": "beta"}));
     for (user, words) in [("working", None), ("frozen", Some("is frozen")), ("removed", Some("was removed"))]
     {
-        let question = json!({"tenant": "acme", "user": user, "route": "later", "amounts": {"tokens": 1}});
-        let answer = company.call(&operator, "POST /explain", question).await.document();
-        assert_eq!(answer["admitted"], true, "{answer}");
-        let warning = answer["warning"].as_str();
-        assert_eq!(warning.is_some(), words.is_some(), "{answer}");
-        assert!(warning.unwrap_or_default().contains(words.unwrap_or_default()), "{answer}");
+        for (token, tenant, words) in
+            [(&operator, "acme", words), (&lead, "acme", words), (&stranger, "beta", None)]
+        {
+            let question =
+                json!({"tenant": tenant, "user": user, "route": "later", "amounts": {"tokens": 1}});
+            let answer = company.call(token, "POST /explain", question).await.document();
+            assert_eq!(answer["admitted"], true, "{answer}");
+            let warning = answer["warning"].as_str();
+            assert_eq!(warning.is_some(), words.is_some(), "{answer}");
+            assert!(warning.unwrap_or_default().contains(words.unwrap_or_default()), "{answer}");
+        }
     }
 }

@@ -6627,6 +6627,9 @@ pub struct ExplainResponse {
     /// The other limits of the plan.
     #[prost(message, repeated, tag = "8")]
     pub skipped: ::prost::alloc::vec::Vec<SkippedLimit>,
+    /// Set if the request's user is a frozen or removed person. The ledger admits such a request from a front end.
+    #[prost(string, optional, tag = "11")]
+    pub person_warning: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(oneof = "explain_response::Decision", tags = "9, 10")]
     pub decision: ::core::option::Option<explain_response::Decision>,
 }

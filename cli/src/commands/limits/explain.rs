@@ -91,6 +91,8 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let mut answer = answer.map_err(|error| calls::failure("explain", error))?;
     if let Some(key) = &key {
         key.correct_explanation(&mut answer);
+    } else {
+        warnings.extend(answer.person_warning.take());
     }
     warnings.extend(check_missing_units(&answer, &request));
 
@@ -124,9 +126,6 @@ async fn resolve_caller(
         let tenant =
             args.tenant.clone().ok_or_else(|| Failure::usage("no caller is given: add --tenant or --key"))?;
         warnings.extend(warnings::unknown_tenant(client, plan, tenant.as_str()).await);
-        if let Some(user) = &args.user {
-            warnings.extend(client.warn_of_stopped_person(user.as_str()).await);
-        }
         return Ok((tenant, args.user.clone()));
     };
     let id = &key.id;

@@ -81,8 +81,8 @@ pub(super) async fn post(call: &Call, question: Question) -> Answer<Explanation>
     let mut warning = None;
     if let Some(key) = &key {
         key.correct_explanation(&mut answer);
-    } else if let Some(user) = &request.user {
-        warning = call.client.warn_of_stopped_person(user.as_str()).await;
+    } else {
+        warning = answer.person_warning.take();
     }
     Ok(Explanation::of(&answer, &request, plan.currency.clone(), is_unpriced, warning))
 }

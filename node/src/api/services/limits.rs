@@ -19,6 +19,7 @@ use holdfast_proto::{Failure, FieldError, v1};
 use tonic::{Request, Response, Status};
 
 use super::cursors::{read_subject, write_subject};
+use super::people::warning::warn_of_stopped_person;
 use crate::api::{Context, access, deadline, fields, pages};
 use crate::limits::{AMOUNTS_PER_LOOK, PAGE_BYTES_MAX};
 
@@ -232,7 +233,15 @@ impl LimitsService {
                         limit.is_some_and(|limit| limit.audience == Audience::default())
                     };
                     explanation.skipped.retain(|(id, _)| permissions.sees_all() || is_for_all(id));
-                    Ok(v1::ExplainResponse { revision, at_ms, generation, ..(&explanation).into() })
+                    let person_warning =
+                        user.and_then(|user| warn_of_stopped_person(permissions, book, tenant, user));
+                    Ok(v1::ExplainResponse {
+                        revision,
+                        at_ms,
+                        generation,
+                        person_warning,
+                        ..(&explanation).into()
+                    })
                 }
                 Err(refusal) => Err(Failure::from(&refusal).at_revision(revision)),
             }

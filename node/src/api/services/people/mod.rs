@@ -4,6 +4,7 @@
 mod list;
 mod sessions;
 mod stop;
+pub(super) mod warning;
 
 use std::sync::Arc;
 

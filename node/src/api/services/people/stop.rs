@@ -262,7 +262,7 @@ impl Context {
 }
 
 /// The freezes that were made when this person was frozen or removed.
-fn find_person_freezes(book: &Book, user: &UserId) -> Vec<FreezeScope> {
+pub(super) fn find_person_freezes(book: &Book, user: &UserId) -> Vec<FreezeScope> {
     let is_person_freeze = |cause: &FreezeCause| matches!(cause, FreezeCause::Operator { reason, .. } if reason == FREEZE_REASON);
     book.freezes()
         .filter(|freeze| freeze.scope.user.as_ref() == Some(user) && is_person_freeze(&freeze.cause))
