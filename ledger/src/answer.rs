@@ -217,7 +217,7 @@ impl Receipt {
     }
 }
 
-/// The part of a receipt that says where its amounts are held. It never changes.
+/// The part of a receipt that says where its amounts are held. Only the amounts can change, if the hold is lowered.
 #[derive(Clone, Debug)]
 pub struct Hold {
     /// Who and what it is for.

@@ -86,6 +86,16 @@ impl Amounts {
         self
     }
 
+    /// The same units, each with at most its amount in `most`. A unit that `most` lacks keeps its amount.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn capped_at(mut self, most: &Amounts) -> Self {
+        for (unit, cap) in most.iter() {
+            self.set(unit, self.get(unit).map(|amount| amount.min(cap)));
+        }
+        self
+    }
+
     /// Whether no unit is present.
     pub fn is_empty(&self) -> bool {
         self.present == 0

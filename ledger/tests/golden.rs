@@ -73,6 +73,7 @@ fn every_command_refusal_and_reason_appears_in_some_script() {
         "settle",
         "release",
         "renew",
+        "lower",
         "estimate",
         "correct",
         "unknown",

@@ -200,6 +200,7 @@ const RPCS: &[(&str, &[(&str, Rule)])] = &[
             ("Release", only(&[Caller])),
             ("ReportUnknown", only(&[Caller])),
             ("Report", only(&[Caller])),
+            ("LowerHold", only(&[Caller])),
             ("GetReservation", only(&[Caller, Observer]).or_members()),
             ("Batch", only(&[Caller])),
         ],

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use holdfast_ledger::answer::Reason;
 use holdfast_ledger::command::{
-    AdvanceWebhook, Correct, EpochBounds, Freeze, PublishPlan, Release, RemoveCredential, Renew, Report,
-    ReportUnknown, Request, Reserve, ResolveUnknown, RollBack, Sender, SetCredential, SetKey, SetTenant,
-    SetWebhook, Settle, Start, Unfreeze,
+    AdvanceWebhook, Correct, EpochBounds, Freeze, LowerHold, PublishPlan, Release, RemoveCredential, Renew,
+    Report, ReportUnknown, Request, Reserve, ResolveUnknown, RollBack, Sender, SetCredential, SetKey,
+    SetTenant, SetWebhook, Settle, Start, Unfreeze,
 };
 use holdfast_ledger::credential::{Credential, Holder, KeyOptions, SecretHash};
 use holdfast_ledger::dispute::{ResolveDispute, Verdict};
@@ -128,6 +128,16 @@ fn renew() {
         Command::Renew(Renew { id: ID, extend_ms: 60_000 }),
         "08011a182a160a100123456789abcdef001122334455667710e0d403",
     );
+}
+
+#[test]
+fn lower_hold() {
+    let lower_to = |tokens| {
+        let amounts = Amounts::NONE.with(Unit::Tokens, tokens);
+        Command::LowerHold(LowerHold { id: ID, operation: "op-1".parse().unwrap(), amounts })
+    };
+    check(lower_to(200), "08011a24ea05210a100123456789abcdef001122334455667712046f702d311a070a05080210c801");
+    check(lower_to(0), "08011a21ea051e0a100123456789abcdef001122334455667712046f702d311a040a020802");
 }
 
 #[test]

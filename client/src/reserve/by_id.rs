@@ -4,14 +4,17 @@
 //! here ends a reservation in the background, as dropping a [`Reservation`](crate::Reservation) does.
 
 use holdfast_proto::convert::answers::{Decided, Done};
-use holdfast_proto::ledger::command::{Correct, Reserve, Settle, Start};
+use holdfast_proto::convert::commands::encode_sender;
+use holdfast_proto::ledger::command::{Correct, LowerHold, Reserve, Settle, Start};
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::ledger::{Amounts, ReservationId};
+use holdfast_proto::v1::{self, methods};
 use holdfast_proto::{ErrorReason, FieldError};
 use tokio::time::Instant;
 
 use crate::client::Client;
 use crate::command::Command;
+use crate::core::Kind;
 use crate::error::{CallError, Unknown};
 use crate::reserve::request::parse_name;
 use crate::reserve::selection::AnswerSelection;
@@ -86,6 +89,28 @@ impl Client {
     /// operation the reservation was started.
     pub async fn correct_by_id(&self, id: ReservationId, actual: Amounts) -> Result<Decided, CallError> {
         self.submit_with_operation(id, |operation| Command::Correct(Correct { id, operation, actual })).await
+    }
+
+    /// Lowers what a started reservation holds to at most `amounts`, without ending it. Units that are absent stay as they are.
+    /// The call never raises an amount, so it can be repeated.
+    ///
+    /// # Errors
+    /// - *Invalid* with UNSUPPORTED before rules version 15.
+    /// - *Rejected* with WRONG_STATE unless it is STARTED, and with CONFLICT if it was started with another operation.
+    #[doc(hidden)]
+    pub async fn lower_hold(
+        &self,
+        id: ReservationId,
+        operation: OperationId,
+        amounts: Amounts,
+    ) -> Result<(), CallError> {
+        let lower = LowerHold { id, operation, amounts };
+        // That a gateway is the sender matters only for commands that make a reservation.
+        let (_, caller_tenant) = encode_sender(self.sender.as_ref());
+        let request =
+            v1::LowerHoldRequest { caller_tenant: caller_tenant.map(str::to_owned), ..(&lower).into() };
+        self.later_unary(Kind::Repeatable, request, methods::LEDGER_LOWER_HOLD).await?;
+        Ok(())
     }
 
     /// Submits a command that names the operation of a reservation. Most reservations use the operation from [`operation_of`].

@@ -22,8 +22,8 @@ use crate::member::RetireMember;
 use crate::plan::OtherNames;
 use crate::registry::WriteEntry;
 use crate::rules::{
-    LABELS_NEED, MEMBER_CHANGES, NEIGHBOURS, Need, ONE_BILL, RECORD_NEED, REGISTRY, TRAFFIC_REPORTS,
-    need_of_holder, need_of_shards, need_of_webhook, needs_version,
+    LABELS_NEED, MEMBER_CHANGES, MODEL_NAMES, NEIGHBOURS, Need, ONE_BILL, RECORD_NEED, REGISTRY,
+    TRAFFIC_REPORTS, need_of_holder, need_of_shards, need_of_webhook, needs_version,
 };
 use crate::shard::{CloseShard, IssueShard, RegisterGateway, SetShardKey, ShardCloser, ShardHolder};
 use crate::traffic::ReportTraffic;
@@ -37,6 +37,7 @@ mod close_shard;
 mod correct;
 mod freeze;
 mod issue_shard;
+mod lower_hold;
 mod publish_plan;
 mod raise_rules;
 mod record_act;
@@ -68,6 +69,8 @@ mod trim;
 mod unfreeze;
 mod write_entry;
 
+pub use lower_hold::LowerHold;
+
 // `table.rs` explains the entries. Who may send a command is in `proto/src/access.rs`.
 table::commands! {
     |book, it|
@@ -89,6 +92,13 @@ table::commands! {
     Correct(Correct) { apply: book.apply_correct(it), needs: None, actor: None, reservation: it.id }
     /// Extend the hold TTL or the usage deadline.
     Renew(Renew) { apply: book.apply_renew(it), needs: None, actor: None, reservation: it.id }
+    /// Lower what a started reservation holds, without ending it.
+    LowerHold(LowerHold) {
+        apply: book.apply_lower_hold(it),
+        needs: needs_version(MODEL_NAMES, "lowering a hold"),
+        actor: None,
+        reservation: it.id,
+    }
     /// The gateway no longer knows the state of the operation: STARTED → USAGE_UNKNOWN.
     ReportUnknown(ReportUnknown) {
         apply: book.apply_report_unknown(it), needs: None, actor: None, reservation: it.id,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use holdfast_ledger::answer::{Answer, Refusal};
 use holdfast_ledger::capacity::ReserveOptions;
 use holdfast_ledger::command::{
-    AdvanceWebhook, Command, Correct, EntryHeader, EpochBounds, Freeze, PublishPlan, Release,
+    AdvanceWebhook, Command, Correct, EntryHeader, EpochBounds, Freeze, LowerHold, PublishPlan, Release,
     RemoveCredential, Renew, Report, ReportUnknown, Request, Reserve, ResolveUnknown, RollBack, Sender,
     SetCredential, SetTenant, SetWebhook, Settle, Start, Unfreeze,
 };
@@ -509,6 +509,10 @@ impl Run {
             "correct" => {
                 let id = self.id(words);
                 Command::Correct(Correct { id, operation: operation(), actual: words.amounts() })
+            }
+            "lower" => {
+                let id = self.id(words);
+                Command::LowerHold(LowerHold { id, operation: operation(), amounts: words.amounts() })
             }
             "release" => Command::Release(Release { id: self.id(words) }),
             "renew" => {

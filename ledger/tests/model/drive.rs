@@ -325,6 +325,7 @@ impl<'s> Run<'s> {
             | Act::Start { id, .. }
             | Act::Settle { id, .. }
             | Act::Correct { id, .. }
+            | Act::Lower { id, .. }
             | Act::Resolve { id, .. }
             | Act::Report { id, .. }
             | Act::Release { id } = step.act

@@ -19,6 +19,8 @@ pub enum Fact {
     Rule(Option<Rule>, bool),
     /// A reservation holds this amount.
     Hold(ReservationId, u64),
+    /// A reservation gives back this part of its hold, and stays open.
+    Lower(ReservationId, u64),
     /// A reservation ends. With its usage and the generation that admitted it.
     End(ReservationId, u64, u64),
     /// The usage of an ended reservation is corrected. With the estimated usage, the real usage, and the generation that
@@ -99,6 +101,7 @@ impl Balance {
                     balance.change_rule(now, rule.clone());
                 }
                 Fact::Hold(id, amount) => balance.hold(*id, i128::from(*amount)),
+                Fact::Lower(id, freed) => balance.lower(*id, i128::from(*freed)),
                 Fact::End(id, used, generation) => {
                     let before = balance.owed();
                     balance.end(*id, i128::from(*used));
@@ -410,6 +413,12 @@ impl Balance {
         if let Some(Rule::Bucket { per_ms, .. }) = self.rule {
             self.level -= amount * i128::from(per_ms);
         }
+    }
+
+    fn lower(&mut self, id: ReservationId, freed: i128) {
+        let Some((epoch, held)) = self.open.get(&id).copied() else { return };
+        self.open.insert(id, (epoch, held - freed));
+        self.account(epoch, (freed, 0), (-freed, 0));
     }
 
     fn end(&mut self, id: ReservationId, used: i128) {

@@ -101,6 +101,7 @@ fn book_and_model_agree() {
         "region: refused",
         "route: refused",
         "reported",
+        "hold lowered",
         "settled as held",
         "slots returned",
         "voided",

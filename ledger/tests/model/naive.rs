@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use holdfast_ledger::answer::{Reason, State, Tier};
 use holdfast_ledger::command::{
-    Command, Correct, Release, Renew, Report, ReportUnknown, Request, Reserve, ResolveUnknown, Settle, Start,
+    Command, Correct, LowerHold, Release, Renew, Report, ReportUnknown, Request, Reserve, ResolveUnknown,
+    Settle, Start,
 };
 use holdfast_ledger::credential::Credential;
 use holdfast_ledger::ids::{CredentialId, LimitId, RouteName, TenantId};
@@ -204,6 +205,7 @@ impl Model {
             Command::Correct(correct) => self.correct(correct),
             Command::Release(release) => self.release(release),
             Command::Renew(renew) => self.renew(renew),
+            Command::LowerHold(lower) => self.lower_hold(lower),
             Command::ReportUnknown(report) => self.report_unknown(report),
             Command::Report(report) => self.report(report),
             Command::ResolveDispute(resolve) => self.resolve_dispute(resolve),
@@ -715,6 +717,34 @@ impl Model {
             return Verdict::Invalid;
         }
         known.receipt.expires_at_ms = known.receipt.expires_at_ms.max(now + renew.extend_ms);
+        known.sketch(now)
+    }
+
+    fn lower_hold(&mut self, lower: &LowerHold) -> Verdict {
+        let now = self.clock_ms;
+        let Some(at) = self.find(lower.id) else { return self.missing(lower.id) };
+        let known = &mut self.reservations[at];
+        let state = known.state_at(now);
+        if known.receipt.operation.as_ref().is_some_and(|bound| *bound != lower.operation) {
+            return Verdict::Conflict(state);
+        }
+        if state != State::Started {
+            return Verdict::WrongState(state);
+        }
+        for (unit, most) in lower.amounts.iter() {
+            if known.receipt.reserved.get(unit) > Some(most) {
+                known.receipt.reserved.set(unit, Some(most));
+            }
+        }
+        for ((key, held), shown) in known.legs.iter_mut().zip(&mut known.receipt.legs) {
+            let Some(most) = lower.amounts.get(self.units[&*key]).filter(|most| *most < *held) else {
+                continue;
+            };
+            self.log.push((now, Happening::Leg(key.clone(), Fact::Lower(lower.id, *held - most))));
+            self.seen.insert("hold lowered");
+            *held = most;
+            shown.amount = most;
+        }
         known.sketch(now)
     }
 

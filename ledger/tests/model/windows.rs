@@ -26,6 +26,10 @@ pub fn check_lineage(facts: &[(u64, Fact)]) -> Result<(), String> {
                 held.insert(*id, i128::from(*amount));
                 moves.push((*when, i128::from(*amount)));
             }
+            Fact::Lower(id, freed) => {
+                held.entry(*id).and_modify(|held| *held -= i128::from(*freed));
+                moves.push((*when, -i128::from(*freed)));
+            }
             Fact::End(id, used, _) => {
                 let back = held.remove(id).unwrap_or(0) - i128::from(*used);
                 moves.push((*when, -back.max(0)));

@@ -85,8 +85,18 @@ struct LimitLabels {
     reason: &'static str,
 }
 
-const COMMANDS: [&str; 9] =
-    ["reserve", "start", "settle", "release", "renew", "report_unknown", "correct", "report", "other"];
+const COMMANDS: [&str; 10] = [
+    "reserve",
+    "start",
+    "settle",
+    "release",
+    "renew",
+    "report_unknown",
+    "correct",
+    "report",
+    "lower_hold",
+    "other",
+];
 const OUTCOMES: [&str; 3] = ["done", "refused", "failed"];
 // Indexes into `OUTCOMES`.
 const DONE: usize = 0;
@@ -112,7 +122,8 @@ impl Kind {
             Command::ReportUnknown(_) => 5,
             Command::Correct(_) => 6,
             Command::Report(_) => 7,
-            _ => 8,
+            Command::LowerHold(_) => 8,
+            _ => 9,
         })
     }
 }

@@ -98,6 +98,45 @@ async fn a_caller_reads_a_gateways_reservation_and_cannot_change_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_those_who_may_settle_a_reservation_lower_its_hold() {
+    let (cluster, [admin, gateway, acme]) = found().await;
+    let beta = hired(&cluster, &admin, "beta-1", tenant("beta")).await;
+    let lower = async |client: &Client, id: ReservationId, amount: u64| {
+        let lowered = client.lower_hold(id, "op".parse().unwrap(), tokens(amount).with(Unit::Slots, 0)).await;
+        lowered.map_err(|error| told(error).0)
+    };
+    let held = async || acme.quota("acme", None).await.unwrap().lines[0].held;
+    let request = || Request::new("acme", "chat").tokens(90);
+
+    let id = gateway.as_gateway().reserve(request()).await.unwrap().detach().id;
+    assert_eq!(lower(&gateway, id, 30).await, Err(ErrorReason::WrongState));
+    gateway.submit(start(id)).await.unwrap();
+    for caller in [acme.clone(), acme.as_gateway(), gateway.for_caller(&"acme".parse().unwrap())] {
+        assert_eq!(lower(&caller, id, 0).await, Err(ErrorReason::Denied));
+    }
+    assert_eq!(lower(&beta, id, 0).await, Err(ErrorReason::NotFound));
+    assert_eq!(held().await, 90);
+
+    for amount in [30, 30, 60] {
+        assert_eq!(lower(&gateway.as_gateway(), id, amount).await, Ok(()));
+        assert_eq!(held().await, 30);
+    }
+    let estimate = Settle { id, operation: "op".parse().unwrap(), actual: Amounts::NONE, estimated: true };
+    let settled = receipt(gateway.submit(Command::Settle(estimate)).await);
+    assert_eq!(settled.reserved, tokens(30).with(Unit::Requests, 1).with(Unit::Slots, 0));
+    assert_eq!(booked(&acme).await, (30, 0));
+
+    // A tenant lowers its own reservation. The answer to a later command brings its receipt up to date.
+    let mut own = acme.reserve(request()).await.unwrap();
+    let id = own.start("op").await.unwrap().id;
+    assert_eq!(lower(&acme, id, 10).await, Ok(()));
+    assert_eq!(held().await, 10);
+    let unknown = own.report_unknown().await.unwrap();
+    assert_eq!(unknown.reserved.get(Unit::Tokens), Some(10));
+    assert_eq!(unknown.hold.legs.iter().map(|leg| leg.amount).collect::<Vec<_>>(), [10, 10]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_report_is_booked_once_and_its_excess_waits_for_an_operator() {
     let (_cluster, [admin, gateway, acme]) = found().await;
     // A tenant's key cannot claim that a gateway has measured it.

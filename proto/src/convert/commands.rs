@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use holdfast_ledger::capacity::{ReserveOptions, Wait};
 use holdfast_ledger::command::{
-    Correct, Release, Renew, Report, ReportUnknown, Request, Reserve, Sender, Settle, Start,
+    Correct, LowerHold, Release, Renew, Report, ReportUnknown, Request, Reserve, Sender, Settle, Start,
 };
 use holdfast_ledger::{Command, OtherNames};
 
@@ -24,6 +24,7 @@ convert! {
     Correct <=> CorrectRequest { id, operation, actual; encode { details: None } }
     Release <=> ReleaseRequest { id }
     Renew <=> RenewRequest { id, extend_ms by nonzero }
+    LowerHold <=> LowerHoldRequest { id, operation, amounts; encode { caller_tenant: None } }
     ReportUnknown <=> ReportUnknownRequest { id, operation }
     Report <=> ReportRequest {
         id, request by decode_reported_request, key as idempotency_key;

@@ -30,7 +30,7 @@ pub struct Changes {
     pub state: State,
     /// See [`Receipt::tier`]. Never changes.
     pub tier: Tier,
-    /// See [`Receipt::reserved`]. Never changes.
+    /// See [`Receipt::reserved`]. It falls if the hold is lowered.
     pub reserved: Amounts,
     /// See [`Receipt::expires_at_ms`].
     pub expires_at_ms: u64,
@@ -56,7 +56,7 @@ impl Changes {
         let Changes {
             state,
             tier: _,
-            reserved: _,
+            reserved,
             expires_at_ms,
             operation,
             started_at_ms,
@@ -67,6 +67,13 @@ impl Changes {
             extras,
         } = self;
         receipt.state = state;
+        let lowered = receipt.reserved.capped_at(&reserved);
+        if lowered != receipt.reserved {
+            receipt.reserved = lowered;
+            for leg in Arc::make_mut(&mut receipt.hold).legs.iter_mut() {
+                leg.amount = leg.amount.min(lowered.get(leg.unit).unwrap_or(leg.amount));
+            }
+        }
         receipt.expires_at_ms = expires_at_ms;
         receipt.operation = operation.or(sent_operation);
         receipt.started_at_ms = started_at_ms;

@@ -79,7 +79,7 @@ pub struct Receipt {
     /// The tier at admission.
     #[prost(enumeration = "Tier", tag = "8")]
     pub tier: i32,
-    /// The reserved amounts: as requested, or less if the request had a minimum.
+    /// The reserved amounts: as requested, or less if the request had a minimum or the hold was lowered.
     #[prost(message, optional, tag = "9")]
     pub reserved: ::core::option::Option<Amounts>,
     /// The accounts that hold it.
@@ -1918,6 +1918,21 @@ pub struct RenewRequest {
     #[prost(uint64, tag = "2")]
     pub extend_ms: u64,
 }
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LowerHoldRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// The operation that was bound at start.
+    #[prost(string, tag = "2")]
+    pub operation: ::prost::alloc::string::String,
+    /// The most that stays held; 0 is allowed. A unit that is absent here, or was not reserved, does not change.
+    #[prost(message, optional, tag = "3")]
+    pub amounts: ::core::option::Option<Amounts>,
+    /// As in `BatchCommand`.
+    #[prost(string, optional, tag = "4")]
+    pub caller_tenant: ::core::option::Option<::prost::alloc::string::String>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReleaseRequest {
     #[prost(string, tag = "1")]
@@ -2320,6 +2335,29 @@ pub mod ledger_client {
             req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Ledger", "Report"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lowers what a STARTED reservation holds, without ending it. It never raises an amount, so it can be repeated. Needs rules
+        /// version 15.
+        pub async fn lower_hold(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LowerHoldRequest>,
+        ) -> std::result::Result<tonic::Response<super::CommandAnswer>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Ledger/LowerHold",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Ledger", "LowerHold"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Returns the reservation with an id.
         pub async fn get_reservation(
             &mut self,
@@ -2345,8 +2383,8 @@ pub mod ledger_client {
                 .insert(GrpcMethod::new("holdfast.v1.Ledger", "GetReservation"));
             self.inner.unary(req, path, codec).await
         }
-        /// The commands above but Report, many in one message. Answers come in any order. If the stream ends before a command is answered, its
-        /// outcome is unknown.
+        /// The commands above but Report and LowerHold, many in one message. Answers come in any order. If the stream ends before a command is
+        /// answered, its outcome is unknown.
         pub async fn batch(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::BatchRequest>,
@@ -2445,6 +2483,14 @@ pub mod ledger_server {
         ) -> std::result::Result<tonic::Response<super::CommandAnswer>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Lowers what a STARTED reservation holds, without ending it. It never raises an amount, so it can be repeated. Needs rules
+        /// version 15.
+        async fn lower_hold(
+            &self,
+            request: tonic::Request<super::LowerHoldRequest>,
+        ) -> std::result::Result<tonic::Response<super::CommandAnswer>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Returns the reservation with an id.
         async fn get_reservation(
             &self,
@@ -2455,8 +2501,8 @@ pub mod ledger_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
-        /// The commands above but Report, many in one message. Answers come in any order. If the stream ends before a command is answered, its
-        /// outcome is unknown.
+        /// The commands above but Report and LowerHold, many in one message. Answers come in any order. If the stream ends before a command is
+        /// answered, its outcome is unknown.
         async fn batch(
             &self,
             request: tonic::Request<tonic::Streaming<super::BatchRequest>>,
@@ -2890,6 +2936,49 @@ pub mod ledger_server {
                     };
                     Box::pin(fut)
                 }
+                "/holdfast.v1.Ledger/LowerHold" => {
+                    #[allow(non_camel_case_types)]
+                    struct LowerHoldSvc<T: Ledger>(pub Arc<T>);
+                    impl<T: Ledger> tonic::server::UnaryService<super::LowerHoldRequest>
+                    for LowerHoldSvc<T> {
+                        type Response = super::CommandAnswer;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LowerHoldRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Ledger>::lower_hold(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LowerHoldSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/holdfast.v1.Ledger/GetReservation" => {
                     #[allow(non_camel_case_types)]
                     struct GetReservationSvc<T: Ledger>(pub Arc<T>);
@@ -3106,7 +3195,8 @@ pub struct FastAnswer {
     pub revision: u64,
     /// Whole with `want_receipt`, and for a reserve with an idempotency key. Otherwise it has `state`, `tier`, `reserved`,
     /// `expires_at_ms`, `operation`, `started_at_ms`, `actual`, `ended_at_ms`, `ended_revision`, `debt` and `extras`. The other fields
-    /// never change after the admission. `operation` is then also absent if START, SETTLE, CORRECT or REPORT_UNKNOWN has named it.
+    /// never change after the admission, but for one case: the amount of a leg falls to `reserved` if the hold is lowered below it.
+    /// `operation` is then also absent if START, SETTLE, CORRECT or REPORT_UNKNOWN has named it.
     #[prost(message, optional, tag = "3")]
     pub receipt: ::core::option::Option<Receipt>,
     #[prost(message, optional, tag = "4")]
@@ -17838,7 +17928,7 @@ pub struct LogCommand {
     pub options: ::core::option::Option<ReserveOptions>,
     #[prost(
         oneof = "log_command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 26, 30, 31, 40, 41, 42, 43, 50, 55, 60, 61, 63, 70, 71, 80, 90, 91, 92"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 25, 26, 30, 31, 40, 41, 42, 43, 50, 55, 60, 61, 63, 70, 71, 80, 90, 91, 92, 93"
     )]
     pub command: ::core::option::Option<log_command::Command>,
 }
@@ -17923,6 +18013,9 @@ pub mod log_command {
         /// Since rules version 12.
         #[prost(message, tag = "92")]
         WriteEntry(super::LogWriteEntry),
+        /// Since rules version 15.
+        #[prost(message, tag = "93")]
+        LowerHold(super::LogLowerHold),
     }
 }
 #[derive(Eq, Hash)]
@@ -17981,6 +18074,16 @@ pub struct LogRenew {
     pub id: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "2")]
     pub extend_ms: u64,
+}
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogLowerHold {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: ::prost::bytes::Bytes,
+    #[prost(string, tag = "2")]
+    pub operation: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub amounts: ::core::option::Option<Amounts>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogReportUnknown {
@@ -19694,6 +19797,8 @@ pub mod methods {
         Method::new("/holdfast.v1.Ledger/ReportUnknown");
     pub const LEDGER_REPORT: Method<super::ReportRequest, super::CommandAnswer> =
         Method::new("/holdfast.v1.Ledger/Report");
+    pub const LEDGER_LOWER_HOLD: Method<super::LowerHoldRequest, super::CommandAnswer> =
+        Method::new("/holdfast.v1.Ledger/LowerHold");
     pub const LEDGER_GET_RESERVATION: Method<super::GetReservationRequest, super::GetReservationResponse> =
         Method::new("/holdfast.v1.Ledger/GetReservation");
     pub const USAGE_LIST_TOP: Method<super::ListTopRequest, super::ListTopResponse> =
@@ -19943,6 +20048,7 @@ crate::unary::messages! {
     ListUsageRequest
     ListWebhooksRequest
     ListWebhooksResponse
+    LowerHoldRequest
     MemberChange
     PersonReport
     PlanStatusRequest

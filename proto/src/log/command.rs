@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_ledger::Command;
 use holdfast_ledger::command::{
-    Correct, PublishPlan, Release, Renew, Report, ReportUnknown, Reserve, Sender, Settle, Start,
+    Correct, LowerHold, PublishPlan, Release, Renew, Report, ReportUnknown, Reserve, Sender, Settle, Start,
     UnreadablePlan,
 };
 use holdfast_ledger::ids::ActorName;
@@ -29,7 +29,7 @@ variants! {
     Command <=> Wire
     wrapped {
         Reserve, Start, Settle, Correct, Release, Renew, ReportUnknown, ResolveUnknown, Report,
-        ResolveDispute,
+        LowerHold, ResolveDispute,
         RollBack, SetTenant, SetTenantLabels, SetAmount, Freeze, Unfreeze, Adjust, Reverse,
         SetWebhook, AdvanceWebhook, SetCredential, SetKey, RemoveCredential,
         RegisterGateway, IssueShard, CloseShard, SetShardKey, ReportTraffic, AddRuns, RetireMember, RecordAct,
@@ -61,6 +61,7 @@ convert! {
     Correct <=> LogCorrect { id, operation, actual }
     Release <=> LogRelease { id }
     Renew <=> LogRenew { id, extend_ms }
+    LowerHold <=> LogLowerHold { id, operation, amounts }
     ReportUnknown <=> LogReportUnknown { id, operation }
     Report <=> LogReport { id, request, key as idempotency_key }
 }

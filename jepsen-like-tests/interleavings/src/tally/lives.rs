@@ -1,7 +1,7 @@
 //! Predicts the effect of each command in each state of a reservation.
 
 use holdfast_ledger::answer::{Answer, Receipt, Refusal, State};
-use holdfast_ledger::command::{Release, Renew, ReportUnknown, Start};
+use holdfast_ledger::command::{LowerHold, Release, Renew, ReportUnknown, Start};
 use holdfast_ledger::{Amounts, ReservationId, Unit};
 
 use super::neighbours::Ceiling;
@@ -245,6 +245,31 @@ impl Tally {
             }
             state => self.expect_wrong_state("renew", id, answer, state),
         }
+    }
+
+    pub(super) fn on_lower_hold(&mut self, lower: &LowerHold, answer: &Answer) {
+        let id = lower.id;
+        if self.judge_absent(id, "lower", answer) {
+            return;
+        }
+        let Some(life) = self.known.get_mut(&id).and_then(|known| known.life.as_mut()) else { return };
+        let state = life.state_at(self.clock_ms);
+        if life.operation.as_deref().is_some_and(|bound| bound != lower.operation.as_str()) {
+            return self.expect_conflict("lower", id, answer);
+        }
+        if state != State::Started {
+            return self.expect_wrong_state("lower", id, answer, state);
+        }
+        for (unit, most) in lower.amounts.iter() {
+            life.amounts.set(unit, life.amounts.get(unit).map(|held| held.min(most)));
+            for leg in life.legs.iter_mut().filter(|leg| leg.unit == unit && leg.amount > most) {
+                if let Some(balance) = self.lineages.balance(leg.lineage_index) {
+                    balance.end(leg.stretch, leg.amount - most, 0);
+                }
+                leg.amount = most;
+            }
+        }
+        self.expect_receipt("lower", id, answer, State::Started);
     }
 
     pub(super) fn on_report_unknown(&mut self, report: &ReportUnknown, answer: &Answer) {

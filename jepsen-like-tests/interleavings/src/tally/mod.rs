@@ -312,6 +312,7 @@ impl Tally {
             Command::Settle(settle) => self.on_settle(settle, answer, revision),
             Command::Release(release) => self.on_release(release, None, answer, revision),
             Command::Renew(renew) => self.on_renew(renew, answer),
+            Command::LowerHold(lower) => self.on_lower_hold(lower, answer),
             Command::ReportUnknown(report) => self.on_report_unknown(report, answer),
             Command::PublishPlan(publish) => self.on_publish(publish, answer),
             Command::SetTenant(set) => self.on_set_tenant(set, answer),

@@ -2,7 +2,8 @@
 //! then decide disputes and lift freezes.
 
 use holdfast_ledger::command::{
-    Command, Correct, Release, Renew, Report, ReportUnknown, Request, Reserve, Sender, Settle, Start,
+    Command, Correct, LowerHold, Release, Renew, Report, ReportUnknown, Request, Reserve, Sender, Settle,
+    Start,
 };
 use holdfast_ledger::dispute::{ResolveDispute, Verdict};
 use holdfast_ledger::labels::SentLabels;
@@ -110,6 +111,10 @@ impl World<'_> {
             let estimated = self.choices.chance(40);
             commands.push(small_reserve(id, &request));
             commands.push(Command::Start(Start { id, operation: operation.clone() }));
+            if is_measured {
+                let amounts = Amounts::NONE.with(Unit::Tokens, 0).with(Unit::Slots, 0);
+                commands.push(Command::LowerHold(LowerHold { id, operation: operation.clone(), amounts }));
+            }
             commands.push(Command::Settle(Settle {
                 id,
                 operation: operation.clone(),

@@ -348,6 +348,7 @@ pub fn words(command: &Command) -> String {
         }
         Command::Release(release) => format!("release {}", release.id),
         Command::Renew(renew) => format!("renew {} for {} ms", renew.id, renew.extend_ms),
+        Command::LowerHold(lower) => format!("lower {} to {:?}", lower.id, lower.amounts),
         Command::ReportUnknown(report) => format!("report {} unknown", report.id),
         Command::PublishPlan(publish) => {
             format!("publish, expecting generation {:?}:\n{}", publish.expected_generation, publish.document)

@@ -151,6 +151,13 @@ impl Book {
         debts
     }
 
+    /// Returns an amount of a leg whose lineage was touched, as a settlement returns an unused amount. The leg stays open.
+    pub(crate) fn return_part_of_leg(&mut self, id: ReservationId, leg: &Leg, amount: u64) {
+        // The part counts as a leg of its own, so that its end leaves the number of open legs as it was.
+        self.derived.sums.hold(self.lineages.tag(leg.lineage), 0);
+        self.end_leg(&Leg { amount, ..*leg }, &Amounts::NONE, id);
+    }
+
     fn end_leg(&mut self, leg: &Leg, actual: &Amounts, id: ReservationId) -> u128 {
         let (row, tag) = self.lineages.get_mut_with_tag(leg.lineage);
         self.derived.sums.give_back(tag, leg.amount);

@@ -28,8 +28,8 @@ use crate::record::ReservationRow;
 /// The number of reservations in one copy-on-write block of 2 KiB. A write after a snapshot copies its whole block.
 const PER_LEAF: usize = 15;
 
-/// The size of the cache for the hashes of *fixed* fields, which are those that never change. With it, an update of a
-/// recent reservation hashes only the other fields.
+/// The size of the cache for the hashes of *fixed* fields, which only [`Reservations::replace_open`] changes. With
+/// it, an update of a recent reservation hashes only the other fields.
 const FIXED_KEPT: usize = 8_192;
 
 /// Reservations by row index, packed.
@@ -146,6 +146,15 @@ impl Reservations {
     pub(crate) fn put(&mut self, row_index: u32, row: &BookReservation) {
         count("reservation");
         self.packer.update(row_index, self.cells.get_mut(row_index), row);
+    }
+
+    /// As [`Reservations::put`], for an open reservation whose fixed fields have changed too.
+    pub(crate) fn replace_open(&mut self, row_index: u32, row: &BookReservation) {
+        count("reservation");
+        let packed = self.cells.get_mut(row_index);
+        let Some(old_hash) = packed.hash() else { panic!("the reservation {} has ended", row.id) };
+        self.packer.sum = self.packer.sum.wrapping_sub(old_hash);
+        *packed = self.packer.pack_new(row_index, row);
     }
 
     /// `row`: the reservation at that row index.

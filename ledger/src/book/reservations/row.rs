@@ -112,11 +112,13 @@ impl<H: Deref<Target = Hold>> BookReservation<H> {
     }
 
     /// The amount that the reservation holds on an account. This is the whole reserved amount of the unit. In the shadow lane it
-    /// is less if a limit would have granted less. In that lane, only reservations with equal amounts share a hold.
+    /// is less if a limit would have granted less. In that lane, only reservations that were granted equal amounts
+    /// share a hold, and `reserved` may have been lowered since.
     fn amount_on(&self, leg: &LegReceipt) -> u64 {
+        let reserved = self.reserved.get(leg.unit).unwrap_or(leg.amount);
         match self.shadow {
-            Some(_) => leg.amount,
-            None => self.reserved.get(leg.unit).unwrap_or(leg.amount),
+            Some(_) => leg.amount.min(reserved),
+            None => reserved,
         }
     }
 

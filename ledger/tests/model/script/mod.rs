@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use holdfast_ledger::answer::{Reason, State};
 use holdfast_ledger::command::{
-    Command, Correct, Freeze, PublishPlan, Release, RemoveCredential, Renew, Report, ReportUnknown, Request,
-    Reserve, ResolveUnknown, RollBack, SetCredential, SetTenant, SetWebhook, Settle, Start, Unfreeze,
+    Command, Correct, Freeze, LowerHold, PublishPlan, Release, RemoveCredential, Renew, Report,
+    ReportUnknown, Request, Reserve, ResolveUnknown, RollBack, SetCredential, SetTenant, SetWebhook, Settle,
+    Start, Unfreeze,
 };
 use holdfast_ledger::credential::{Credential, Holder, SecretHash};
 use holdfast_ledger::dispute::{ResolveDispute, Verdict};
@@ -88,6 +89,11 @@ pub enum Act {
     Renew {
         id: Id,
         extend_ms: u64,
+    },
+    Lower {
+        id: Id,
+        operation: u8,
+        amounts: Amounts,
     },
     Unknown {
         id: Id,
@@ -290,10 +296,15 @@ impl Script {
         writer.play(&script, &first);
         script.steps.push(Step { after_ms: 0, joins: false, restores: false, act: first });
         let mut reversals = ChaCha8Rng::seed_from_u64(!seed);
+        let mut lowerings = ChaCha8Rng::seed_from_u64(!seed ^ (1 << 62));
         for _ in 0..writer.random.random_range(20..120) {
             let step = writer.step();
             writer.play(&script, &step.act);
             script.steps.push(step);
+            if let Some(step) = writer.lowering(&mut lowerings) {
+                writer.play(&script, &step.act);
+                script.steps.push(step);
+            }
             for step in writer.reversals(&mut reversals) {
                 writer.play(&script, &step.act);
                 script.steps.push(step);
@@ -332,6 +343,11 @@ impl Script {
             Act::Correct { id, operation: number, actual } => {
                 Command::Correct(Correct { id: id.ulid(), operation: operation(number), actual: *actual })
             }
+            Act::Lower { id, operation: number, amounts } => Command::LowerHold(LowerHold {
+                id: id.ulid(),
+                operation: operation(number),
+                amounts: *amounts,
+            }),
             Act::Release { id } => Command::Release(Release { id: id.ulid() }),
             Act::Renew { id, extend_ms } => Command::Renew(Renew { id: id.ulid(), extend_ms: *extend_ms }),
             Act::Report { id, subject, used } => Command::Report(Box::new(Report {
@@ -641,6 +657,30 @@ impl Writer {
             Step { after_ms: 0, joins: random.random_bool(0.5), restores: random.random_ratio(1, 4), act }
         };
         (0..count).map(step).collect()
+    }
+
+    /// Sometimes lowers a hold, usually that of a started reservation. An amount may be 0, or more than is held.
+    fn lowering(&self, random: &mut ChaCha8Rng) -> Option<Step> {
+        if !random.random_ratio(1, 12) {
+            return None;
+        }
+        let takes_any_state = random.random_ratio(1, 6);
+        let known: Vec<_> = self
+            .ids
+            .iter()
+            .filter_map(|id| Some((*id, self.model.reservation(id.ulid(), self.now)?)))
+            .filter(|(_, sketch)| takes_any_state || sketch.state == State::Started)
+            .collect();
+        let (id, sketch) = known.get(random.random_range(0..known.len().max(1)))?;
+        let mut amounts = Amounts::NONE;
+        for unit in Unit::ALL {
+            if random.random_bool(0.5) {
+                let most = sketch.reserved.get(unit).unwrap_or(0).saturating_add(1);
+                amounts.set(unit, Some(random.random_range(0..=most)));
+            }
+        }
+        let act = Act::Lower { id: *id, operation: u8::from(random.random_ratio(1, 12)), amounts };
+        Some(Step { after_ms: 0, joins: random.random_bool(0.5), restores: random.random_ratio(1, 4), act })
     }
 
     /// Sometimes decides on the newest dispute. A corrected one may have two bookings, so it is always voided.

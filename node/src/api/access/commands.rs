@@ -242,6 +242,7 @@ fn redirect_or_refuse(
         Command::Settle(settle) => settle.id = UNUSED_ID,
         Command::Correct(correct) => correct.id = UNUSED_ID,
         Command::Renew(renew) => renew.id = UNUSED_ID,
+        Command::LowerHold(lower) => lower.id = UNUSED_ID,
         Command::ReportUnknown(report) => report.id = UNUSED_ID,
         _ => return Err(Failure::from(&Refusal::NotFound).at_revision(revision)),
     }

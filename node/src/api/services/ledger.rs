@@ -6,7 +6,9 @@ use holdfast_ledger::Command;
 use holdfast_ledger::command::Sender;
 use holdfast_ledger::ids::ReservationId;
 use holdfast_proto::convert::answers::encode_answer;
-use holdfast_proto::convert::commands::{decode_correct, decode_report, decode_reserve, decode_settle};
+use holdfast_proto::convert::commands::{
+    decode_correct, decode_report, decode_reserve, decode_sender, decode_settle,
+};
 use holdfast_proto::{Failure, FieldError, v1};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -56,6 +58,19 @@ impl LedgerService {
         let report = decode_report(request.get_ref())?;
         admitted.check_other_names(&report)?;
         let (answer, revision) = self.cx.propose_with_sender(report, by, at).await?;
+        encode_answer(&answer, revision, None)
+    }
+
+    async fn propose_lower_hold(
+        &self,
+        request: Request<v1::LowerHoldRequest>,
+    ) -> Result<v1::CommandAnswer, Failure> {
+        let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
+        let wire = request.get_ref();
+        let claimed = decode_sender(false, wire.caller_tenant.as_deref())?;
+        let by = find_admitted_call(&request)?.sender(claimed);
+        let command = Command::LowerHold(wire.try_into()?);
+        let (answer, revision) = self.cx.propose_with_sender(command, by, at).await?;
         encode_answer(&answer, revision, None)
     }
 }
@@ -133,6 +148,13 @@ impl v1::ledger_server::Ledger for LedgerService {
 
     async fn report(&self, r: Request<v1::ReportRequest>) -> Result<Response<v1::CommandAnswer>, Status> {
         self.cx.answer(self.propose_report(r).await)
+    }
+
+    async fn lower_hold(
+        &self,
+        r: Request<v1::LowerHoldRequest>,
+    ) -> Result<Response<v1::CommandAnswer>, Status> {
+        self.cx.answer(self.propose_lower_hold(r).await)
     }
 
     async fn get_reservation(
