@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use holdfast_proto::convert::answers::{Decided, Done};
 use holdfast_proto::fast::Want;
 use holdfast_proto::ledger::Details;
+use holdfast_proto::ledger::OtherNames;
 use holdfast_proto::ledger::cache::prefetch;
 use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::command::{Release, Sender};
@@ -54,7 +55,7 @@ pub struct Client {
     pub(crate) labels: SentLabels,
     /// See [`Client::with_details`].
     pub(crate) details: Details,
-    /// Extra options for its reserves, such as how long to wait for a limit.
+    /// Extra options for its reserves, such as how long to wait for a limit. Reports and explanations send only their `other_names`.
     pub(crate) reserve_options: Option<Arc<ReserveOptions>>,
 }
 
@@ -250,6 +251,20 @@ impl Client {
 
     pub(crate) fn with_reserve_options(self, reserve_options: Option<Arc<ReserveOptions>>) -> Client {
         Client { reserve_options, ..self }
+    }
+
+    /// For gateways: a handle whose reserves, reports and explanations have these other names of the model.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_other_names(mut self, other_names: &OtherNames) -> Client {
+        if self.other_names() != other_names {
+            Arc::make_mut(self.reserve_options.get_or_insert_default()).other_names = other_names.clone();
+        }
+        self
+    }
+
+    pub(crate) fn other_names(&self) -> &OtherNames {
+        self.reserve_options.as_ref().map_or(OtherNames::none(), |options| &options.other_names)
     }
 
     pub(crate) fn core(&self) -> &Arc<Core> {

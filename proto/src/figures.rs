@@ -151,14 +151,14 @@ pub fn used_up_at_ms(row: &v1::QuotaLine, now_ms: u64) -> Option<u64> {
 pub fn add_price(plan: &Plan, request: &mut Request, prompt: u64) -> bool {
     let model = request.model.as_ref().map_or("", |model| model.as_str());
     let price = plan.prices.as_ref().and_then(|prices| prices.price(model));
-    add_cost(plan, request, price.map(|price| &**price), prompt)
+    let counts_money = plan.limits_for(request).any(|limit| limit.unit == Unit::Micros);
+    counts_money && add_cost(request, price.map(|price| &**price), prompt)
 }
 
-/// As [`add_price`], with a price that the caller has found.
+/// As [`add_price`], for a caller that has found the price, and a limit that counts money.
 #[doc(hidden)]
-pub fn add_cost(plan: &Plan, request: &mut Request, price: Option<&Price>, prompt: u64) -> bool {
-    let counts_money = plan.limits_for(request).any(|limit| limit.unit == Unit::Micros);
-    if !counts_money || request.amounts.get(Unit::Micros).is_some() {
+pub fn add_cost(request: &mut Request, price: Option<&Price>, prompt: u64) -> bool {
+    if request.amounts.get(Unit::Micros).is_some() {
         return false;
     }
     let (Some(tokens), Some(price)) = (request.amounts.get(Unit::Tokens), price) else { return false };

@@ -1,6 +1,7 @@
 //! Operators' calls about single subjects. They override the amount of a limit, set the labels of a tenant, set a key
 //! with options, and explain which limits apply to a request. Changes need rules version 10.
 
+use holdfast_proto::convert::commands::encode_other_names;
 use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::ledger::answer::Refusal;
 use holdfast_proto::ledger::command::SetKey;
@@ -78,7 +79,7 @@ impl Client {
             request: Some((&request.to_reserve(0, 0)?.request).into()),
             labels: encode_labels(&labels.named),
             credential_labels: encode_labels(&labels.of_credential),
-            other_names: Vec::new(),
+            other_names: encode_other_names(self.other_names()),
             stale: self.options.stale,
         };
         self.later_unary(Kind::Read, request, methods::LIMITS_EXPLAIN).await

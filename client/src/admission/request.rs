@@ -4,11 +4,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use holdfast_proto::figures::add_cost;
-use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::ids::ModelName;
 
 use super::engine::RequestKey;
-use super::engine::policy::{Cost, Policy};
+use super::engine::policy::{Cost, NamedRequest, Policy};
 use super::engine::reports::{LostUsage, Reports};
 use super::engine::tools::misplaced_keys::check_model_is_no_key;
 use super::state::LimiterState;
@@ -17,7 +16,7 @@ use crate::{Amounts, CallError, ErrorReason, Failure, FieldError, Request, SentL
 
 /// A request whose names are checked.
 pub(super) struct CheckedRequest {
-    pub(super) request: command::Request,
+    pub(super) request: NamedRequest,
     pub(super) labels: SentLabels,
     pub(super) key: Option<RequestKey>,
     /// The model as the program has named it. The ledger may count it under another name.
@@ -42,7 +41,7 @@ impl CheckedRequest {
             return Err(FieldError::new("id", "is chosen by the limiter; use an idempotency key instead"));
         }
         let labels = stated.merge_labels(&SentLabels::NONE)?;
-        let request = stated.to_reserve(0, 0)?.request;
+        let request = NamedRequest::from(stated.to_reserve(0, 0)?.request);
         if let Some(model) = &request.model {
             check_model_is_no_key(model.as_str())?;
         }
@@ -72,7 +71,7 @@ impl LimiterState {
                 .rename_model(request)
                 .map_err(|ambiguous| FieldError::new("model", ambiguous.to_string()))?;
             match policy.cost(request, model.as_ref(), true) {
-                Cost::Known(price) => _ = add_cost(policy.plan(), request, Some(&price), input),
+                Cost::Known(price) => _ = add_cost(request, Some(&price), input),
                 Cost::Unknown if request.amounts.get(Unit::Micros).is_none() => {
                     self.accounting.traffic.count_unpriced(request, labels);
                     let name = model.as_ref().map_or("a request without a model".to_owned(), |model| {
@@ -85,13 +84,15 @@ impl LimiterState {
                 }
                 Cost::Unknown | Cost::Uncounted => {}
             }
+        } else {
+            policy.add_other_names(request);
         }
         self.check_estimator(request, policy)
     }
 
     /// A route may require a certain way to estimate usage, identified by a digest. Fails if this program has another
     /// one, and only warns if it states none.
-    fn check_estimator(&self, request: &command::Request, policy: &Policy) -> Result<(), CallError> {
+    fn check_estimator(&self, request: &NamedRequest, policy: &Policy) -> Result<(), CallError> {
         let Some(required) = policy.route_for(request).and_then(|route| route.estimator_digest.as_deref())
         else {
             return Ok(());
@@ -138,7 +139,7 @@ impl Bookkeeper for RequestContext {
         let CheckedRequest { request, labels, .. } = &self.checked;
         let id = terms.id.map(|id| id.to_string());
         reports.note_lost(
-            LostUsage { used, id, tenant: None, request: Some(request), labels: Some(labels) },
+            LostUsage { used, id, tenant: None, request: Some(&request.plain), labels: Some(labels) },
             LATE_USAGE,
         );
     }

@@ -9,13 +9,12 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use holdfast_proto::figures::wait_ms;
 use holdfast_proto::ledger::capacity::ReserveOptions;
-use holdfast_proto::ledger::command;
 use holdfast_proto::v1::QuotaLine;
 use tokio::sync::oneshot;
 
 use super::admitted::Admitted;
 use super::engine::link::outage::Outage;
-use super::engine::policy::Policy;
+use super::engine::policy::{NamedRequest, Policy};
 use super::engine::{AdmissionWaiter, AdmitOptions, Execution, Grant, Owner, Refusal, StartError};
 use super::request::{CheckedRequest, RequestContext};
 use super::state::LimiterState;
@@ -169,11 +168,11 @@ impl LimiterState {
 }
 
 /// Selects the quota rows of the limits that apply to a request.
-fn select_applicable_rows(policy: &Policy, request: &command::Request, rows: &[QuotaLine]) -> Vec<QuotaLine> {
+fn select_applicable_rows(policy: &Policy, request: &NamedRequest, rows: &[QuotaLine]) -> Vec<QuotaLine> {
     policy.list_applicable_limits(request, rows).map(|counted| counted.line.clone()).collect()
 }
 
-fn convert_refusal(refusal: Refusal, request: &command::Request, policy: &Policy) -> CallError {
+fn convert_refusal(refusal: Refusal, request: &NamedRequest, policy: &Policy) -> CallError {
     match refusal {
         Refusal::Limit(mut failure) => {
             failure.facts.quota = select_applicable_rows(policy, request, &failure.facts.quota);
@@ -188,7 +187,7 @@ fn convert_refusal(refusal: Refusal, request: &command::Request, policy: &Policy
     }
 }
 
-fn convert_start_error(why: StartError, request: &command::Request, policy: &Policy) -> CallError {
+fn convert_start_error(why: StartError, request: &NamedRequest, policy: &Policy) -> CallError {
     match why {
         StartError::Refused(refusal) => convert_refusal(refusal, request, policy),
         StartError::Name(error) => FieldError::new("operation", error.to_string()).into(),

@@ -8,11 +8,10 @@ use axum::response::{IntoResponse, Response};
 use holdfast_ceiling::Full;
 use holdfast_client::admission::engine::Refusal;
 use holdfast_client::admission::engine::link::outage::{Outage, OutageCause};
-use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::{ErrorReason, Failure, ReservationId};
 use holdfast_proto::json::{RefusedBy, object};
 use holdfast_proto::ledger::answer::{Reason, Rejection};
-use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::{Amounts, Unit};
 use serde_json::{Map, Value};
 
@@ -312,7 +311,11 @@ impl ErrorAnswer {
     }
 
     /// The answer to a refused admission.
-    pub(crate) fn from_refusal(refusal: Refusal, request: &Request, policy: Option<Arc<Policy>>) -> Self {
+    pub(crate) fn from_refusal(
+        refusal: Refusal,
+        request: &NamedRequest,
+        policy: Option<Arc<Policy>>,
+    ) -> Self {
         match refusal {
             Refusal::Limit(failure) => ErrorAnswer::from_limit_refusal(failure, request, policy),
             Refusal::Unavailable(outage) => ErrorAnswer::ledger_unavailable(&outage),
@@ -329,7 +332,7 @@ impl ErrorAnswer {
     }
 
     /// The refusal of a limit. Totals and rates have different codes.
-    fn from_limit_refusal(failure: Failure, request: &Request, policy: Option<Arc<Policy>>) -> Self {
+    fn from_limit_refusal(failure: Failure, request: &NamedRequest, policy: Option<Arc<Policy>>) -> Self {
         let RefusedBy { labels, raise, .. } = RefusedBy::of(&failure, None);
         let retry_after_ms = wait_ms(&failure, request, policy.as_deref());
         let Failure { mut message, facts, .. } = failure;

@@ -2,10 +2,9 @@
 //! ambiguous or an API key. All entry points of the gateway check this before they ask the ledger.
 
 use axum::http::StatusCode;
-use holdfast_client::admission::engine::policy::{AmbiguousModel, Policy};
+use holdfast_client::admission::engine::policy::{AmbiguousModel, NamedRequest, Policy};
 use holdfast_client::admission::engine::tools::misplaced_keys::check_model_is_no_key;
 use holdfast_proto::ledger::SentLabels;
-use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::ModelList;
 use serde_json::Map;
 
@@ -45,14 +44,14 @@ pub(crate) fn refuse_key_as_model(model: &str) -> Result<(), ErrorAnswer> {
         .map_err(|error| ErrorAnswer::invalid(&format!("{} {}", error.field, error.problem)))
 }
 
-/// For a request that somebody else runs: checks that its model is allowed, and gives it the name under which it is counted.
+/// For a request that somebody else runs: checks that its model is allowed, and gives it the names of that model.
 ///
 /// # Errors
 /// The request must not run. Its model is still set to the best name, so that the usage of a request that has already
 /// run can be reported.
 pub(crate) fn check_model(
     policy: &Policy,
-    request: &mut Request,
+    request: &mut NamedRequest,
     labels: &SentLabels,
 ) -> Result<(), ErrorAnswer> {
     let Some(requested) = request.model.clone() else { return Ok(()) };

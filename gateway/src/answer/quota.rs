@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use axum::http::header::HeaderMap;
 use holdfast_client::admission::engine::Grant;
-use holdfast_client::admission::engine::policy::{ApplicableLimit, Policy};
+use holdfast_client::admission::engine::policy::{ApplicableLimit, NamedRequest, Policy};
 use holdfast_client::{Failure, Tier};
 use holdfast_proto::figures::{self, room};
 use holdfast_proto::ledger::answer::Rejection;
-use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::{self, Amounts};
 use holdfast_proto::v1::{QuotaLine, Unit};
 
@@ -17,7 +16,7 @@ use super::{Style, headers};
 use crate::unix_ms;
 
 /// How long the caller of a refused request should wait, ms. `None`: waiting does not help.
-pub(crate) fn wait_ms(failure: &Failure, request: &Request, policy: Option<&Policy>) -> Option<u64> {
+pub(crate) fn wait_ms(failure: &Failure, request: &NamedRequest, policy: Option<&Policy>) -> Option<u64> {
     let counting =
         policy.into_iter().flat_map(|policy| policy.list_applicable_limits(request, &failure.facts.quota));
     let least =
@@ -31,7 +30,7 @@ pub(crate) struct RemainingQuota {
     /// The limits that count the request.
     pub(super) rows: Vec<QuotaRow>,
     /// The request and the plan by which these limits are found. `None` if the plan is not known.
-    by: Option<Box<(Request, Arc<Policy>)>>,
+    by: Option<Box<(NamedRequest, Arc<Policy>)>>,
     pub(super) tier: Option<Tier>,
     /// The limit that refused, and when it resets, ms. The headers of its unit are about this limit.
     refused_by: Option<(String, Option<u64>)>,
@@ -55,7 +54,7 @@ impl QuotaRow {
     fn new(
         ApplicableLimit { limit, line: row }: ApplicableLimit<'_>,
         policy: &Policy,
-        request: &Request,
+        request: &NamedRequest,
     ) -> QuotaRow {
         let bucket = row.limit.and_then(|burst| Some((policy.rate(limit, request, burst)?, burst)));
         let (amount, window_s) = match bucket {
@@ -93,7 +92,7 @@ impl RemainingQuota {
     pub(crate) fn from_admission(
         rows: &[QuotaLine],
         tier: Tier,
-        request: &Request,
+        request: &NamedRequest,
         policy: &Arc<Policy>,
     ) -> Self {
         let by = Some(Box::new((request.clone(), Arc::clone(policy))));
@@ -107,7 +106,7 @@ impl RemainingQuota {
     pub(crate) fn from_refusal(
         rows: &[QuotaLine],
         rejection: Option<&Rejection>,
-        request: &Request,
+        request: &NamedRequest,
         policy: Option<Arc<Policy>>,
     ) -> Self {
         let refused_by = rejection.map(|no| (no.limit.to_string(), no.reset_at_ms));
@@ -173,7 +172,7 @@ impl RemainingQuota {
 
 impl RemainingQuota {
     /// What is left of the caller's quotas after the admission.
-    pub(crate) fn from_grant(grant: &Grant, request: &Request) -> RemainingQuota {
+    pub(crate) fn from_grant(grant: &Grant, request: &NamedRequest) -> RemainingQuota {
         RemainingQuota::from_admission(grant.quota(), grant.tier(), request, &grant.policy)
     }
 

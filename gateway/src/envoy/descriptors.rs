@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::hash::{BuildHasher, RandomState};
 use std::str::FromStr;
 
+use holdfast_client::admission::engine::policy::NamedRequest;
 use holdfast_client::admission::engine::tools::names::replace_names_with_ids;
 use holdfast_client::usage::Details;
 use holdfast_client::{Amounts, ErrorReason, Failure, Labels, SentLabels, Unit};
@@ -27,7 +28,7 @@ use crate::limits::ENVOY_QUESTIONS_MAX;
 #[derive(Debug)]
 pub(super) struct DescribedRequest {
     /// What is reserved. The ledger reserves at least 1 of a unit, even for a question that counts nothing.
-    pub(super) request: Request,
+    pub(super) request: NamedRequest,
     pub(super) labels: SentLabels,
     /// What is booked.
     pub(super) used: Amounts,
@@ -139,7 +140,7 @@ impl DescribedRequest {
         let minimum = Amounts::NONE;
         let hold_ttl_ms = None;
         Ok(DescribedRequest {
-            request: Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms },
+            request: Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms }.into(),
             // The ledger counts one request if the amount of requests is not given.
             used: used.with(Unit::Requests, used.get(Unit::Requests).unwrap_or(0)),
             reported,
@@ -366,7 +367,7 @@ mod tests {
             &[("tenant", "acme"), ("user", "ada"), ("model", "large")],
         ])
         .unwrap();
-        let Request { tenant, user, route, model, .. } = &described.request;
+        let Request { tenant, user, route, model, .. } = &described.request.plain;
         assert_eq!((tenant.as_str(), route.as_str()), ("acme", "search"));
         assert_eq!((user.as_ref().unwrap().as_str(), model.as_ref().unwrap().as_str()), ("ada", "large"));
         assert_eq!(
@@ -375,7 +376,7 @@ mod tests {
         );
 
         let described = read(&[&[("tenant", "acme")]]).unwrap();
-        assert_eq!((described.request.route.as_str(), described.request.user), ("http", None));
+        assert_eq!((described.request.route.as_str(), described.request.user.as_ref()), ("http", None));
     }
 
     #[test]
@@ -418,7 +419,7 @@ mod tests {
         let subject = |user: &str| {
             let mut described = read(&[&[("tenant", "acme"), ("user", user), ("route", "/api")]]).unwrap();
             assert!(described.use_ids() && !described.use_ids());
-            let Request { tenant, user, route, .. } = described.request;
+            let Request { tenant, user, route, .. } = described.request.plain;
             assert_eq!(tenant.as_str(), "acme");
             assert!(is_id(route.as_str()));
             user.unwrap().to_string()

@@ -5,7 +5,6 @@ use holdfast_client::admission::engine::link::outage::Outage;
 use holdfast_client::admission::engine::reports::{Booking, Origin, UsageReport};
 use holdfast_client::admission::engine::tools::names::truncate_hash;
 use holdfast_client::{CallError, Done, ErrorReason, Unit};
-use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::IdempotencyKey;
 use sha2::{Digest, Sha256};
 
@@ -20,7 +19,7 @@ use super::service::DecisionError;
 /// The report is invalid, or it will be booked later.
 pub(super) async fn book(state: &EnvoyState, described: &DescribedRequest) -> Result<Code, DecisionError> {
     let usage = usage(state, described);
-    let request = usage.report.request.clone();
+
     let booked = match state.reports.book_or_wait(usage).await {
         Ok(booked) => booked,
         Err(error) => {
@@ -40,7 +39,7 @@ pub(super) async fn book(state: &EnvoyState, described: &DescribedRequest) -> Re
         && booked.is_new()
     {
         // The size of emergency shards is based on the actual usage.
-        state.shards.record_admission(&request, &policy);
+        state.shards.record_admission(&described.request.clone().with_amounts(described.used), &policy);
     }
     let Booking::Receipt(decided) = booked else { return Ok(Code::OverLimit) };
     let Done::Receipt(receipt) = decided.done else { return Ok(Code::OverLimit) };
@@ -76,7 +75,7 @@ fn set_aside(state: &EnvoyState, described: &DescribedRequest) {
 }
 
 pub(super) fn usage(state: &EnvoyState, described: &DescribedRequest) -> UsageReport {
-    let request = Request { amounts: described.used, ..described.request.clone() };
+    let request = described.request.clone().with_amounts(described.used);
     state.reports.new_report(
         request,
         described.labels.clone(),

@@ -71,7 +71,7 @@ impl EnvoyService {
         let mut described =
             DescribedRequest::read(&self.state.config.envoy, plan, region, &self.questions, request)
                 .map_err(DecisionError::Invalid)?;
-        described.request.user = self.state.config.access.spelling().optional(described.request.user);
+        described.request.user = self.state.config.access.spelling().optional(described.request.user.take());
         described.details =
             self.state.admission.make_details(v1::UsageDetails { trace_id, ..Default::default() });
 

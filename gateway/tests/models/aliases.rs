@@ -126,8 +126,9 @@ async fn a_request_never_runs_past_a_limit_that_its_name_does_not_fit() {
         spare.named("b", &[("smart", "huge"), ("fast", "tiny")]),
     ];
     let gateway = gateway(&world, "a", upstreams).await;
-    let text = refusal(&ask(&gateway, "acme", "fast").await, 400, "ambiguous_model");
-    assert!(text.contains("add \"tiny\" to the models of the limit of-fast"), "{text}");
+    let two_models = gateway.chat("acme", json!({"model": "huge", "models": ["fast"]})).await;
+    let text = refusal(&two_models, 400, "ambiguous_model");
+    assert!(text.contains("add \"huge\" to the models of the limit of-fast"), "{text}");
 
     // With a key, the spare one is asked only when the first is known to fail, and then under its own limit.
     let mut statuses = Vec::new();

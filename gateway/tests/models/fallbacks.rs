@@ -6,12 +6,14 @@ use futures_util::{StreamExt, stream};
 use holdfast_gateway::{GatewayConfig, Upstream};
 use holdfast_proto::ledger::command::Freeze;
 use holdfast_proto::ledger::record::FreezeScope;
+use holdfast_proto::ledger::rules::MODEL_NAMES;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use serde_json::{Value, json};
 
 use crate::client::Answer;
+use crate::cluster::{Cluster, eventually};
 use crate::record::rows;
 use crate::world::{RunningGateway, World};
 
@@ -345,13 +347,49 @@ async fn a_budget_without_room_for_a_second_hold_causes_no_false_alert_and_no_wr
     let answer = ask(&gateway, "acme", json!({"a": "504"})).await;
     assert_eq!(answer.document()["id"], "c", "{}", answer.text);
     assert_eq!(paid(&world, "acme").await, (1, 1));
-    let mut pages = world.ledger.events(0, false, Some("acme"));
-    while let Some(events) = pages.next().await.unwrap() {
-        assert!(events.iter().all(|event| event.kind != "CROSSED"), "{events:?}");
-    }
+    assert_no_alert(&world, "acme").await;
 
     assert_eq!(ask(&gateway, "beta", json!({"a": "504", "c": "500"})).await.status, 502);
     assert_eq!(paid(&world, "beta").await, (1, 100));
     rows(&gateway, "where=kind=estimate&where=marks!=passed_on&tenant=beta", 1).await;
     rows(&gateway, "where=kind=settlement&where=marks=passed_on&tenant=beta", 1).await;
+}
+
+async fn assert_no_alert(world: &World, tenant: &str) {
+    let mut pages = world.ledger.events(0, false, Some(tenant));
+    while let Some(events) = pages.next().await.unwrap() {
+        assert!(events.iter().all(|event| event.kind != "CROSSED"), "{events:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cap_without_a_second_slot_causes_no_false_alert_and_no_wrong_mark() {
+    // The hold of `main` takes 100 of 120 micros, and that of `spare` 10.
+    let plan =
+        PLAN.replace("limit: 100 USD", "limit: 0.00012 USD").replace("output: 10 USD", "output: 0.1 USD");
+    let world = World::new(&plan).await;
+    let gateway = start(&world, &["main", "spare"], |_| {}).await;
+
+    let answer = ask(&gateway, "serial", json!({"a": "504"})).await;
+    assert_eq!(answer.document()["id"], "b", "{}", answer.text);
+    assert_eq!(paid(&world, "serial").await, (1, 1));
+    assert_no_alert(&world, "serial").await;
+
+    assert_eq!(ask(&gateway, "serial-2", json!({"a": "504", "b": "500"})).await.status, 502);
+    assert_eq!(paid(&world, "serial-2").await, (1, 100));
+    rows(&gateway, "where=kind=estimate&where=marks!=passed_on&tenant=serial-2", 1).await;
+    rows(&gateway, "where=kind=settlement&where=marks=passed_on&tenant=serial-2", 1).await;
+    world.audit().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn before_the_upgrade_a_fallback_gets_the_only_slot_too() {
+    let world = World::with(Cluster::found(1, |node| node.rules_version = MODEL_NAMES - 1), PLAN).await;
+    let gateway = start(&world, &["main", "spare"], |_| {}).await;
+    let answer = ask(&gateway, "serial", json!({"a": "504"})).await;
+    assert_eq!(answer.document()["id"], "b", "{}", answer.text);
+    eventually("the early estimate is corrected", async || {
+        (paid(&world, "serial").await == (1, 70)).then_some(())
+    })
+    .await;
 }

@@ -5,6 +5,7 @@ mod aliases;
 mod allowed;
 mod fallbacks;
 mod foreign;
+mod names;
 mod sharing;
 mod spellings;
 mod unknown_usage;

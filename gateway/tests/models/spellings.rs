@@ -6,6 +6,7 @@ use serde_json::json;
 use super::{Provider, answered, ask, gateway, refusal};
 use crate::api::reservations::{new_id, reserve};
 use crate::cluster::{Cluster, eventually};
+use crate::record::rows;
 use crate::world::{World, plan};
 
 const PRICES: &str = "prices:
@@ -45,21 +46,30 @@ async fn all_spellings_share_a_balance_at_every_entry_point_and_none_is_free() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_limit_or_a_route_that_fits_only_a_spelling_keeps_it() {
+async fn a_spelling_has_its_own_limits_and_route_beside_those_of_its_model() {
     let limits = [once("of-big", "big"), once("of-azure", "azure/*"), once("of-alias", "smart")].concat();
     let route = "  - { name: pinned, match: { model: big-2026-01-31 } }\n  - name: all\n";
     let world = World::new(&(plan("", &limits).replace("  - name: all\n", route) + PRICES)).await;
     let provider = Provider::answering(json!({})).await;
     let gateway = gateway(&world, "a", vec![provider.named("a", &[("smart", "own/big")])]).await;
-    for (model, wanted) in [
-        ("big", [200, 429]),
-        ("azure/big", [200, 429]),
-        ("smart", [200, 429]),
-        ("big-2026-01-31", [200, 200]),
-        ("big-2026-02-01", [429, 429]),
-    ] {
-        let first = ask(&gateway, "acme", model).await.status;
-        assert_eq!([first, ask(&gateway, "acme", model).await.status], wanted, "{model}");
+    // What each model adds to the limits on `big`, on `azure/*` and on the alias, and its route.
+    let cases = [
+        ("big", [1, 0, 0], "all"),
+        ("azure/big", [1, 1, 0], "all"),
+        ("smart", [1, 0, 1], "all"),
+        ("big-2026-01-31", [1, 0, 0], "pinned"),
+        ("big-2026-02-01", [1, 0, 0], "all"),
+    ];
+    for (number, (model, wanted, route)) in cases.into_iter().enumerate() {
+        let tenant = format!("tenant-{number}");
+        answered(&ask(&gateway, &tenant, model).await);
+        let mut used = Vec::new();
+        for limit in ["of-big", "of-azure", "of-alias"] {
+            used.push(world.used(&tenant, limit).await);
+        }
+        assert_eq!(used, wanted, "{model}");
+        let row = rows(&gateway, &format!("where=kind=settlement&tenant={tenant}"), 1).await.remove(0);
+        assert_eq!(row["route"], route, "{model}");
     }
 }
 

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::{Provider, gateway};
 use crate::client::{chat, read};
+use crate::cluster::eventually;
 use crate::record::rows;
 use crate::world::{World, plan};
 
@@ -114,4 +115,24 @@ async fn a_degraded_request_counts_under_the_limits_of_the_asked_model() {
         assert_eq!(provider.last().body["model"], "small");
     }
     assert_eq!(statuses, [200, 200, 429, 200, 200, 429]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_degraded_request_of_a_killed_gateway_pays_what_the_sent_body_could_cost() {
+    let degrade = "    degrade: { light: { model: { large: small }, max_tokens: 500 } }\n";
+    let world = World::new(&plan(degrade, LIMITS_AND_PRICES)).await;
+    let gateway = world.gateway("a", |_| {}).await;
+    let stalled = json!({"model": "large", "max_tokens": 1_000, "stream": true, "metadata": {"stand_in_stall_after": 2}});
+    let running = gateway.begin("acme", &[], &chat(stalled)).await;
+    assert_eq!(running.status(), 200);
+    assert_eq!(world.line("acme", None, "money").await.held, 500);
+
+    // Ends the gateway as a crash would.
+    drop(gateway);
+    let config = world.config("a", |_| {});
+    let _next =
+        eventually("the journal is free again", async || world.serve(config.clone(), None).await).await;
+    assert_eq!(world.used("acme", "money").await, 500);
+    assert!(world.used("acme", "tokens").await < 500 + PROMPT_TOKENS_MAX);
+    world.audit().await;
 }

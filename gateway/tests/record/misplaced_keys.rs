@@ -20,6 +20,12 @@ async fn every_entry_point_refuses_a_key_as_the_model() {
     let entries = EntryPoints::start(&world, &world.cluster.configs[0].client.listen, 30_000).await;
     for entry in ENTRY_POINTS {
         assert_eq!(entries.ask(&world, entry, "acme", KEY, 5).await, Outcome::Invalid, "{entry:?}");
+        let with_provider = format!("openai/{KEY}");
+        assert_eq!(
+            entries.ask(&world, entry, "acme", &with_provider, 5).await,
+            Outcome::Invalid,
+            "{entry:?}"
+        );
     }
     let answer = entries.gateway.chat("acme", json!({"models": ["large", KEY]})).await;
     assert_eq!(answer.status, 400, "{}", answer.text);

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::{Client, Key, SentLabels, Unit, v1};
 use holdfast_ledger::command::Request;
 use holdfast_ledger::credential::Holder;
@@ -83,11 +83,21 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let amounts = parse_amounts(&args.amounts)?;
     let minimum = parse_amounts(&args.minimum)?;
     let Args { route, model, region, prompt_tokens, .. } = args;
-    let mut request = Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms: None };
+    let mut request = NamedRequest::from(Request {
+        tenant,
+        user,
+        route,
+        model,
+        region,
+        amounts,
+        minimum,
+        hold_ttl_ms: None,
+    });
     // Members of the first release do not tell their rules version.
     let policy = Policy::for_plan(Arc::new(plan.clone()), client.rules_in_force().await.unwrap_or(0));
     let price_note = add_money(&policy, &mut request, prompt_tokens)?;
-    let answer = client.with_labels(labels_by_source).explain(&request.clone().into()).await;
+    let client = client.with_labels(labels_by_source).with_other_names(&request.other_names);
+    let answer = client.explain(&request.plain.clone().into()).await;
     let mut answer = answer.map_err(|error| calls::failure("explain", error))?;
     if let Some(key) = &key {
         key.correct_explanation(&mut answer);
@@ -96,7 +106,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     }
     warnings.extend(check_missing_units(&answer, &request));
 
-    let wire = v1::Request::from(&request);
+    let wire = v1::Request::from(&request.plain);
     let explained = json::Explained::of(&answer);
     let document = document! { ..explained, tenant: wire.tenant, user: wire.user, currency: plan.currency };
     let money = Money::new(Some(plan));
@@ -144,7 +154,7 @@ async fn resolve_caller(
 
 /// Adds the price of the tokens as a gateway does, unless the request names money itself. Returns a note for people on
 /// how the price was calculated, or an empty text if no price was added.
-fn add_money(policy: &Policy, request: &mut Request, prompt: u64) -> Outcome<String> {
+fn add_money(policy: &Policy, request: &mut NamedRequest, prompt: u64) -> Outcome<String> {
     let tokens = request.amounts.get(Unit::Tokens);
     if prompt > tokens.unwrap_or_default() {
         return Err(Failure::usage(

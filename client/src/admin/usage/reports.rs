@@ -1,6 +1,7 @@
 //! Reports of usage that happened without a reservation, and reversals of usage that did not happen.
 
 use holdfast_proto::convert::answers::Decided;
+use holdfast_proto::convert::commands::encode_other_names;
 use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::ledger::command::{Report, Sender};
 use holdfast_proto::ledger::ids::ActorName;
@@ -49,6 +50,7 @@ impl Client {
             labels: encode_labels(&self.labels.named),
             credential_labels: encode_labels(&self.labels.of_credential),
             details: v1::UsageDetails::of(&self.details),
+            other_names: encode_other_names(self.other_names()),
             ..report.into()
         };
         let answer = self.later_unary(Kind::Repeatable, request, methods::LEDGER_REPORT).await?;

@@ -4,6 +4,7 @@
 //! # Terms
 //!
 //! - *forms* of a model's name: its spellings without provider prefixes, dates and similar endings.
+//! - *other names* of a request: all names of its models besides the counted one.
 //! - models *behind* a name: the providers' models that an alias stands for.
 //! - *record* of an operation: its entry in the journal.
 //! - *receipt* of an operation: its exact usage from an outside source, such as a provider. It is not the ledger's

@@ -142,9 +142,12 @@ impl ClockedBook {
         }
         let rows = match (command.plain(), &answer) {
             _ if !head.want.quota => Vec::new(),
-            (Command::Reserve(reserve), _) => {
-                self.book.quota_of_request_with(&reserve.request, command.labels(), self.now_ms())
-            }
+            (Command::Reserve(reserve), _) => self.book.quota_of_request_named(
+                &reserve.request,
+                command.other_names(),
+                command.labels(),
+                self.now_ms(),
+            ),
             (_, Answer::Reservation(receipt)) => self.book.quota_of_hold(&receipt.hold, self.now_ms()),
             _ => Vec::new(),
         };

@@ -2,6 +2,7 @@
 //! process, so they have no real signature.
 
 use holdfast_proto::certificate::Certificate;
+use holdfast_proto::convert::commands::decode_other_names;
 use holdfast_proto::convert::shards::{decode_amounts, decode_runs, decode_subject};
 use holdfast_proto::ledger::credential::SecretHash;
 use holdfast_proto::ledger::shard::{
@@ -64,7 +65,8 @@ impl ClockedBook {
             ttl_ms: None,
             key: Some(KEY),
         };
-        let answer = self.try_apply(&Command::IssueShard(Box::new(issue)))?;
+        let other_names = decode_other_names("other_names", &shard_request.other_names)?;
+        let answer = self.try_apply(&Command::IssueShard(Box::new(issue)).with_other_names(other_names))?;
         let Answer::Shard(shard) = &answer else { return Err(unexpected_answer_error(&answer)) };
         Certificate::of(shard, "in-memory").ok_or_else(|| unexpected_answer_error(&answer))
     }

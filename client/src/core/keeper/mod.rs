@@ -25,7 +25,7 @@ pub use self::shortages::Place;
 use self::shortages::RecentShortages;
 use self::size::{Size, scale};
 use self::watched::{RequestReason, SubjectState};
-use super::wallet::{ShardId, ShardSubject};
+use super::wallet::{NamedSubject, ShardId, ShardSubject};
 use crate::limits::{SHARD_ASKS_MAX, SHARDS_MAX, SUBJECTS_WATCHED_MAX};
 
 /// Decides which shards a gateway asks for and closes, in rounds of [`SHARD_ROUND_MS`](crate::limits::SHARD_ROUND_MS).
@@ -33,7 +33,7 @@ use crate::limits::{SHARD_ASKS_MAX, SHARDS_MAX, SUBJECTS_WATCHED_MAX};
 pub struct Keeper {
     shards_max: usize,
     plan: ShardPlan,
-    subjects: BTreeMap<ShardSubject, SubjectState>,
+    subjects: BTreeMap<NamedSubject, SubjectState>,
     short: RecentShortages,
     stopped: bool,
 }
@@ -102,7 +102,7 @@ pub enum AskAnswer {
 
 /// The shard that one subject should have.
 struct TargetShard {
-    subject: ShardSubject,
+    named: NamedSubject,
     amounts: Amounts,
     least: Amounts,
 }
@@ -129,7 +129,7 @@ impl Keeper {
         // removes the model, no request matches a subject with a model. The same applies to regions.
         let by_model_changed = before.by_model != self.plan.by_model;
         let by_region_changed = before.by_region != self.plan.by_region;
-        for (subject, state) in &mut self.subjects {
+        for (NamedSubject { subject, .. }, state) in &mut self.subjects {
             if by_model_changed && subject.model.is_some() == before.by_model
                 || by_region_changed && subject.region.is_some() == before.by_region
             {
@@ -157,43 +157,71 @@ impl Keeper {
 
     /// Counts a request that was admitted, by the ledger or from a shard. `amounts` are what it holds.
     pub fn admitted(&mut self, subject: &ShardSubject, amounts: &Amounts, at_ms: u64) {
+        self.count_request(&subject.clone().into(), amounts, at_ms);
+    }
+
+    /// As [`Keeper::admitted`], for a model with other names.
+    pub(crate) fn count_request(&mut self, named: &NamedSubject, amounts: &Amounts, at_ms: u64) {
         if self.stopped {
             return;
         }
-        let Some(caps) = self.plan.routes.get(&subject.route) else { return };
+        let Some(caps) = self.plan.routes.get(&named.subject.route) else { return };
         let ttl_ms = caps.ttl_ms;
-        if let Some(state) = self.subjects.get_mut(subject) {
+        if let Some(state) = self.subjects.get_mut(named) {
             state.traffic.add(amounts, at_ms, ttl_ms);
             return;
         }
         if self.subjects.len() >= SUBJECTS_WATCHED_MAX {
             self.make_room(at_ms);
         }
-        self.subjects.entry(subject.clone()).or_default().traffic.add(amounts, at_ms, ttl_ms);
+        self.subjects.entry(named.clone()).or_default().traffic.add(amounts, at_ms, ttl_ms);
     }
 
     /// Notes how many slots the requests of a subject use at this moment. Its shard gets the largest of these numbers. Without them,
     /// it gets the slots of all requests of a minute.
     pub fn slots_in_use(&mut self, subject: &ShardSubject, slots: u64, at_ms: u64) {
-        if let Some(state) = self.subjects.get_mut(subject) {
+        self.note_slots(&subject.clone().into(), slots, at_ms);
+    }
+
+    /// As [`Keeper::slots_in_use`], for a model with other names.
+    pub(crate) fn note_slots(&mut self, named: &NamedSubject, slots: u64, at_ms: u64) {
+        if let Some(state) = self.subjects.get_mut(named) {
             state.traffic.note_slots(slots, at_ms);
         }
     }
 
     /// Makes room for another gateway: the next round replaces the shard by one with half of `unit`, which does not grow for one `ttl`.
     pub fn give_way(&mut self, subject: &ShardSubject, id: ShardId, unit: Unit, now_ms: u64) {
-        if let (Some(state), Some(caps)) =
-            (self.subjects.get_mut(subject), self.plan.routes.get(&subject.route))
-        {
-            state.give_way(id, unit, now_ms.saturating_add(caps.ttl_ms));
+        let Some(caps) = self.plan.routes.get(&subject.route) else { return };
+        let until_ms = now_ms.saturating_add(caps.ttl_ms);
+        for state in self.list_states(subject) {
+            state.give_way(id, unit, until_ms);
         }
     }
 
     /// Notes that the ledger may have more for a subject now. The next round asks for what is missing.
     pub fn ask_again(&mut self, subject: &ShardSubject) {
-        if let Some(state) = self.subjects.get_mut(subject) {
+        for state in self.list_states(subject) {
             state.ask_again();
         }
+    }
+
+    /// The states of a subject: one for each list of other names.
+    fn list_states<'a>(
+        &'a mut self,
+        subject: &'a ShardSubject,
+    ) -> impl Iterator<Item = &'a mut SubjectState> {
+        // The empty list sorts first.
+        let states = self.subjects.range_mut(NamedSubject::from(subject.clone())..);
+        states.take_while(move |(named, _)| named.subject == *subject).map(|(_, state)| state)
+    }
+
+    /// The other names that a request of this round must have.
+    #[cfg(feature = "admission")]
+    pub(crate) fn find_other_names(&self, shard_request: &Ask) -> holdfast_proto::ledger::OtherNames {
+        let mut states = self.subjects.range(NamedSubject::from(shard_request.subject.clone())..);
+        let owner = states.find(|(_, state)| state.shard_id() == Some(shard_request.id));
+        owner.map(|(named, _)| named.other_names.clone()).unwrap_or_default()
     }
 
     /// Notes that a total or a cap, global or of a tenant, refused a request or crossed the threshold at which requests are
@@ -210,7 +238,7 @@ impl Keeper {
 
     /// Notes that a shard was used while the ledger did not answer. The next round closes it and asks for another one.
     pub fn used(&mut self, subject: &ShardSubject, id: ShardId) {
-        if let Some(state) = self.subjects.get_mut(subject) {
+        for state in self.list_states(subject) {
             state.give_up(id);
         }
     }
@@ -225,7 +253,7 @@ impl Keeper {
         let mut closes = self.close_ended(now_ms);
         let wanted = self.list_target_shards(now_ms);
         for wanted in &wanted {
-            let state = self.subjects.get_mut(&wanted.subject);
+            let state = self.subjects.get_mut(&wanted.named);
             closes.extend(state.and_then(|state| state.close_unfit(&wanted.amounts, now_ms)));
         }
         Round { closes, asks: self.make_shard_requests(&wanted, now_ms, new_id) }
@@ -233,7 +261,7 @@ impl Keeper {
 
     /// Records the answer to a request for a shard.
     pub fn answered(&mut self, shard_request: &Ask, answer: AskAnswer, now_ms: u64) {
-        if let Some(state) = self.subjects.get_mut(&shard_request.subject) {
+        for state in self.list_states(&shard_request.subject) {
             state.record_answer(shard_request, answer, now_ms);
         }
     }
@@ -250,12 +278,12 @@ impl Keeper {
         let mut closes = Vec::new();
         let plan = &self.plan;
         let shortages = &self.short;
-        self.subjects.retain(|subject, state| {
-            let caps = plan.routes.get(&subject.route);
+        self.subjects.retain(|named, state| {
+            let caps = plan.routes.get(&named.subject.route);
             let is_unneeded = caps.is_none_or(|caps| state.traffic.is_idle(2 * caps.ttl_ms, now_ms));
             if state.shard_id().is_some() {
                 let must_close =
-                    is_unneeded || caps.is_some_and(|caps| shortages.has(subject, caps.ttl_ms, now_ms));
+                    is_unneeded || caps.is_some_and(|caps| shortages.has(named, caps.ttl_ms, now_ms));
                 closes.extend(state.close_ended(must_close, now_ms));
             }
             !is_unneeded || state.shard_id().is_some()
@@ -268,8 +296,8 @@ impl Keeper {
         let busiest = self.list_busiest_subjects(now_ms);
         // Each route has its own maximum, so scale the shards route by route. A rank is an index into `busiest`.
         let mut routes: BTreeMap<&RouteName, Vec<usize>> = BTreeMap::new();
-        for (rank, (subject, _)) in busiest.iter().enumerate() {
-            routes.entry(&subject.route).or_default().push(rank);
+        for (rank, (named, _)) in busiest.iter().enumerate() {
+            routes.entry(&named.subject.route).or_default().push(rank);
         }
         let mut targets: Vec<Option<TargetShard>> = busiest.iter().map(|_| None).collect();
         for (route, ranks) in routes {
@@ -278,32 +306,32 @@ impl Keeper {
             let sizes: Vec<Size> = ranks.iter().map(size).collect();
             let scaled = scale(&sizes, &caps.per_gateway_max);
             for ((rank, size), amounts) in ranks.into_iter().zip(sizes).zip(scaled) {
-                let subject = busiest[rank].0.clone();
+                let named = busiest[rank].0.clone();
                 let state = busiest[rank].1;
                 let amounts =
                     amounts.and_then(|amounts| state.lower_to_ceilings(amounts, &size.least, now_ms));
-                targets[rank] = amounts.map(|amounts| TargetShard { subject, amounts, least: size.least });
+                targets[rank] = amounts.map(|amounts| TargetShard { named, amounts, least: size.least });
             }
         }
         targets.into_iter().flatten().collect()
     }
 
     /// The subjects with the most requests in the last `ttl`, up to the maximum number of shards.
-    fn list_busiest_subjects(&self, now_ms: u64) -> Vec<(&ShardSubject, &SubjectState)> {
+    fn list_busiest_subjects(&self, now_ms: u64) -> Vec<(&NamedSubject, &SubjectState)> {
         let mut busy = Vec::new();
-        for (subject, state) in &self.subjects {
-            let Some(caps) = self.plan.routes.get(&subject.route) else { continue };
+        for (named, state) in &self.subjects {
+            let Some(caps) = self.plan.routes.get(&named.subject.route) else { continue };
             // A subject that has a shard keeps it for another `ttl`.
             let idle_ms = if state.shard_id().is_some() { 2 * caps.ttl_ms } else { caps.ttl_ms };
             if !state.traffic.is_idle(idle_ms, now_ms) {
                 let requests = state.traffic.count_recent_requests(now_ms, caps.ttl_ms);
-                busy.push((Reverse(requests), caps.ttl_ms, subject, state));
+                busy.push((Reverse(requests), caps.ttl_ms, named, state));
             }
         }
         busy.sort_by_key(|(requests, ..)| *requests);
         let eligible =
-            busy.into_iter().filter(|(_, ttl_ms, subject, _)| !self.short.has(subject, *ttl_ms, now_ms));
-        eligible.take(self.shards_max).map(|(_, _, subject, state)| (subject, state)).collect()
+            busy.into_iter().filter(|(_, ttl_ms, named, _)| !self.short.has(named, *ttl_ms, now_ms));
+        eligible.take(self.shards_max).map(|(_, _, named, state)| (named, state)).collect()
     }
 
     fn make_shard_requests(
@@ -316,7 +344,7 @@ impl Keeper {
         let mut new_shards_left = self.shards_max.saturating_sub(shards);
         let mut due: Vec<(RequestReason, &TargetShard)> = Vec::new();
         for wanted in wanted {
-            let state = self.subjects.get(&wanted.subject);
+            let state = self.subjects.get(&wanted.named);
             let reason = state.and_then(|state| state.find_request_reason(&wanted.amounts, now_ms));
             due.extend(reason.map(|due| (due, wanted)));
         }
@@ -327,13 +355,13 @@ impl Keeper {
             if shard_requests.len() >= SHARD_ASKS_MAX || due == RequestReason::New && new_shards_left == 0 {
                 continue;
             }
-            let Some(state) = self.subjects.get_mut(&wanted.subject) else { continue };
-            let Some(caps) = self.plan.routes.get(&wanted.subject.route) else { continue };
+            let Some(state) = self.subjects.get_mut(&wanted.named) else { continue };
+            let Some(caps) = self.plan.routes.get(&wanted.named.subject.route) else { continue };
             new_shards_left -= usize::from(due == RequestReason::New);
             let id = state.record_request(&wanted.amounts, now_ms, caps.ttl_ms, &mut new_id);
             let minimum = if state.is_granted() { Amounts::NONE } else { wanted.least };
             let amounts = state.raise_to_granted(wanted.amounts);
-            shard_requests.push(Ask { id, subject: wanted.subject.clone(), amounts, minimum });
+            shard_requests.push(Ask { id, subject: wanted.named.subject.clone(), amounts, minimum });
         }
         shard_requests
     }
@@ -342,13 +370,13 @@ impl Keeper {
     /// very many new ones arrive.
     fn make_room(&mut self, now_ms: u64) {
         let plan = &self.plan;
-        let rank = |subject: &ShardSubject, state: &SubjectState| {
-            let ttl_ms = plan.routes.get(&subject.route).map_or(1, |caps| caps.ttl_ms);
+        let rank = |named: &NamedSubject, state: &SubjectState| {
+            let ttl_ms = plan.routes.get(&named.subject.route).map_or(1, |caps| caps.ttl_ms);
             (state.traffic.count_recent_requests(now_ms, ttl_ms), state.traffic.last_at_ms())
         };
-        let mut ranks: Vec<_> = self.subjects.iter().map(|(subject, state)| rank(subject, state)).collect();
+        let mut ranks: Vec<_> = self.subjects.iter().map(|(named, state)| rank(named, state)).collect();
         let quarter = ranks.len() / 4;
         let (_, cutoff, _) = ranks.select_nth_unstable(quarter);
-        self.subjects.retain(|subject, state| state.shard_id().is_some() || rank(subject, state) > *cutoff);
+        self.subjects.retain(|named, state| state.shard_id().is_some() || rank(named, state) > *cutoff);
     }
 }

@@ -7,7 +7,7 @@ use holdfast_proto::ledger::Amounts;
 use holdfast_proto::ledger::ids::{ModelName, RegionName, RouteName, TenantId};
 use holdfast_proto::ledger::plan::Match;
 
-use crate::core::wallet::ShardSubject;
+use crate::core::wallet::{NamedSubject, ShardSubject};
 use crate::limits::PLACES_SHORT_MAX;
 
 /// Names one balance of a limit. All subjects that have the values that the limit is keyed by share it.
@@ -72,10 +72,11 @@ impl RecentShortages {
     }
 
     /// Whether a limit that applies to the subject has refused in the last `for_ms`.
-    pub(super) fn has(&self, subject: &ShardSubject, for_ms: u64, now_ms: u64) -> bool {
+    pub(super) fn has(&self, named: &NamedSubject, for_ms: u64, now_ms: u64) -> bool {
+        let NamedSubject { subject, other_names } = named;
         let applies = |shortage: &Shortage| {
             now_ms < shortage.at_ms.saturating_add(for_ms)
-                && shortage.matches.matches(&subject.request(Amounts::NONE))
+                && shortage.matches.matches_named(&subject.request(Amounts::NONE), other_names)
         };
         !self.0.is_empty()
             && Place::list_for_subject(subject)

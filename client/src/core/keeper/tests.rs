@@ -357,8 +357,8 @@ fn a_limit_counts_where_it_is_keyed() {
     ] {
         let mut short = RecentShortages::default();
         short.add(balance.clone(), &Default::default(), 0);
-        assert_eq!(short.has(&chat, TTL_MS, TTL_MS - 1), is_short, "{balance:?}");
-        assert!(!short.has(&chat, TTL_MS, TTL_MS), "{balance:?}");
+        assert_eq!(short.has(&chat.clone().into(), TTL_MS, TTL_MS - 1), is_short, "{balance:?}");
+        assert!(!short.has(&chat.clone().into(), TTL_MS, TTL_MS), "{balance:?}");
     }
 }
 
@@ -465,8 +465,11 @@ fn memory_is_bounded_and_the_busiest_are_not_forgotten() {
         }
         assert!(world.keeper.subjects.len() <= SUBJECTS_WATCHED_MAX);
     }
-    assert_eq!(world.keeper.list_busiest_subjects(world.now_ms)[0].0, &subject("busy"));
-    assert!(world.keeper.subjects[&subject("acme")].is_granted(), "who has a shard is never forgotten");
+    assert_eq!(world.keeper.list_busiest_subjects(world.now_ms)[0].0.subject, subject("busy"));
+    assert!(
+        world.keeper.subjects[&subject("acme").into()].is_granted(),
+        "who has a shard is never forgotten"
+    );
     world.now_ms += 2 * TTL_MS;
     world.round();
     assert_eq!(world.keeper.subjects.len(), 0);
@@ -481,9 +484,9 @@ fn balances_that_are_short_are_remembered_up_to_a_limit() {
         short.add(balance(tenant), &Default::default(), tenant);
     }
     let remembered =
-        (0..=last).filter(|tenant| short.has(&subject(&format!("t{tenant}")), u64::MAX, 0)).count();
+        (0..=last).filter(|tenant| short.has(&subject(&format!("t{tenant}")).into(), u64::MAX, 0)).count();
     assert!((PLACES_SHORT_MAX / 4..=PLACES_SHORT_MAX).contains(&remembered), "{remembered}");
-    assert!(short.has(&subject(&format!("t{last}")), 1, last));
+    assert!(short.has(&subject(&format!("t{last}")).into(), 1, last));
 }
 
 /// The ledger refuses to change the units of a shard, and after a refusal the subject would have no shard for a minute.

@@ -21,12 +21,13 @@ pub(super) mod tests;
 use std::collections::{BTreeMap, VecDeque};
 
 use holdfast_proto::ledger::ids::UserId;
-use holdfast_proto::ledger::{Amounts, Unit};
+use holdfast_proto::ledger::{Amounts, OtherNames, Unit};
 
 pub use self::columns::Columns;
 pub use self::figures::{ShardEnd, ShardFigures, ShardState, Violation};
 pub use self::run::{NamedRun, Run, RunId, RunRefusal, RunState, used_amounts};
 use self::shard::Shard;
+pub(crate) use self::terms::NamedSubject;
 pub use self::terms::{Fence, ShardId, ShardSubject, Terms};
 use crate::limits::{RUNS_ENDED_MAX, SHARD_HOLD_MS};
 
@@ -101,6 +102,16 @@ impl Wallet {
     /// `asked_at_ms` is when the gateway sent the call that returned the terms. The ledger issued the shard later than that, so
     /// the shard expires here before it expires there.
     pub fn take(&mut self, terms: Terms, asked_at_ms: u64) -> Result<(), TermsRefusal> {
+        self.take_named(terms, OtherNames::none(), asked_at_ms)
+    }
+
+    /// As [`Wallet::take`], for a shard that was requested with other names of its model.
+    pub(crate) fn take_named(
+        &mut self,
+        terms: Terms,
+        other_names: &OtherNames,
+        asked_at_ms: u64,
+    ) -> Result<(), TermsRefusal> {
         if self.fenced {
             return Err(TermsRefusal::Fenced);
         }
@@ -110,7 +121,7 @@ impl Wallet {
         let id = terms.id;
         let Some(shard) = self.shards.get_mut(&id) else {
             self.by_subject.entry(terms.subject.clone()).or_default().insert(0, id);
-            self.shards.insert(id, Shard::new(terms, asked_at_ms));
+            self.shards.insert(id, Shard::new(terms, other_names.clone(), asked_at_ms));
             return Ok(());
         };
         if shard.closed.is_some() {
@@ -137,12 +148,27 @@ impl Wallet {
         amounts: Amounts,
         now_ms: u64,
     ) -> Result<Run, WalletRefusal> {
+        self.admit_named(subject, OtherNames::none(), user, amounts, now_ms)
+    }
+
+    /// As [`Wallet::admit`], on a shard with these other names of the model.
+    pub(crate) fn admit_named(
+        &mut self,
+        subject: &ShardSubject,
+        other_names: &OtherNames,
+        user: Option<&UserId>,
+        amounts: Amounts,
+        now_ms: u64,
+    ) -> Result<Run, WalletRefusal> {
         if self.fenced {
             return Err(WalletRefusal::Fenced);
         }
         let mut refusal = WalletRefusal::NoShard;
         for id in self.by_subject.get(subject).into_iter().flatten() {
             let Some(shard) = self.shards.get_mut(id) else { continue };
+            if shard.other_names != *other_names {
+                continue;
+            }
             if let Some(why) = shard.find_refusal(user, &amounts, now_ms) {
                 refusal = refusal.max(why);
                 continue;
@@ -256,6 +282,12 @@ impl Wallet {
             let admitted = shard.runs;
             ShardFigures { terms, state, columns, admitted, held, running }
         })
+    }
+
+    /// The other names of a shard's model.
+    #[cfg(feature = "admission")]
+    pub(crate) fn other_names(&self, id: ShardId) -> &OtherNames {
+        self.shards.get(&id).map_or(OtherNames::none(), |shard| &shard.other_names)
     }
 
     /// Checks all shards, and returns the first one whose amounts are inconsistent.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_proto::ledger::ids::UserId;
-use holdfast_proto::ledger::{Amounts, Unit};
+use holdfast_proto::ledger::{Amounts, OtherNames, Unit};
 
 use super::run::{NamedRun, OpenRun, RunEnd, RunRefusal, RunState, used_amounts};
 use super::{Columns, ShardEnd, Terms, WalletRefusal};
@@ -12,6 +12,8 @@ use crate::limits::{RUNS_NAMED_MAX, SHARD_EARLY_MS, SHARD_HOLD_MS};
 #[derive(Clone, Debug)]
 pub(super) struct Shard {
     pub(super) terms: Terms,
+    /// The other names of its subject's model. Its certificate does not have them.
+    pub(super) other_names: OtherNames,
     /// From this time on, nothing is admitted.
     pub(super) ends_at_ms: u64,
     /// When the shard was closed, ms, and its final usage.
@@ -32,9 +34,10 @@ pub(super) struct Shard {
 }
 
 impl Shard {
-    pub(super) fn new(terms: Terms, asked_at_ms: u64) -> Self {
+    pub(super) fn new(terms: Terms, other_names: OtherNames, asked_at_ms: u64) -> Self {
         let mut shard = Shard {
             terms: Terms { allocated: Amounts::NONE, ..terms.clone() },
+            other_names,
             ends_at_ms: 0,
             closed: None,
             columns: [Columns::default(); 4],

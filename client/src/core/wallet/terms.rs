@@ -1,10 +1,23 @@
 //! The terms on which the ledger has granted an emergency shard: whose requests may use it, how large it is, and how
 //! long it lives.
 
-use holdfast_proto::ledger::Amounts;
 use holdfast_proto::ledger::answer::Tier;
 pub use holdfast_proto::ledger::ids::ShardId;
 pub use holdfast_proto::ledger::shard::{Fence, ShardSubject};
+use holdfast_proto::ledger::{Amounts, OtherNames};
+
+/// The subject of a shard, with the other names of its model. Requests share a shard only if both are equal.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct NamedSubject {
+    pub(crate) subject: ShardSubject,
+    pub(crate) other_names: OtherNames,
+}
+
+impl From<ShardSubject> for NamedSubject {
+    fn from(subject: ShardSubject) -> NamedSubject {
+        NamedSubject { subject, other_names: OtherNames::NONE }
+    }
+}
 
 /// The terms of a shard, from its latest certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]

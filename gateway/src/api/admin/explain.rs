@@ -1,6 +1,7 @@
 //! The handler of the admin API that explains whether the ledger would admit a given request, and why. It reserves
 //! nothing.
 
+use holdfast_client::admission::engine::policy::NamedRequest;
 use holdfast_client::{Amounts, Key, SentLabels, Unit, v1};
 use holdfast_proto::documents;
 use holdfast_proto::json::Explained;
@@ -52,7 +53,7 @@ pub(super) async fn post(call: &Call, question: Question) -> Answer<Explanation>
         None => None,
     };
     let (tenant, user) = identify_caller(call, &question, key.as_ref(), &mut labels)?;
-    let mut request = Request {
+    let mut request = NamedRequest::from(Request {
         tenant,
         user,
         route: name("route", &question.route)?,
@@ -61,7 +62,7 @@ pub(super) async fn post(call: &Call, question: Question) -> Answer<Explanation>
         amounts: fields::amounts("amounts", &question.amounts.unwrap_or_default(), &plan)?,
         minimum: Amounts::NONE,
         hold_ttl_ms: None,
-    };
+    });
     let prompt_tokens = question.prompt_tokens.unwrap_or(0);
     if prompt_tokens > request.amounts.get(Unit::Tokens).unwrap_or(0) {
         return Err("prompt_tokens is a part of amounts.tokens, which must be at least as many".into());
@@ -74,10 +75,11 @@ pub(super) async fn post(call: &Call, question: Question) -> Answer<Explanation>
         resolved.price.is_none()
     });
     policy.complete_request(&mut request, prompt_tokens);
-    let is_unpriced = lacks_price && plan.limits_for(&request).any(|limit| limit.unit == Unit::Micros);
+    let is_unpriced = lacks_price && policy.counts_money(&request);
 
     // Ask the ledger what it would decide.
-    let mut answer = call.client.with_labels(labels).explain(&request.clone().into()).await?;
+    let client = call.client.with_labels(labels).with_other_names(&request.other_names);
+    let mut answer = client.explain(&request.plain.clone().into()).await?;
     let mut warning = None;
     if let Some(key) = &key {
         key.correct_explanation(&mut answer);

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::http::HeaderMap;
-use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::{Tier, v1};
-use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ModelName;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -27,7 +26,7 @@ pub(super) struct Degrade {
 }
 
 pub(super) fn headers(
-    request: &Request,
+    request: &NamedRequest,
     rows: &[v1::QuotaLine],
     tier: Tier,
     policy: &Arc<Policy>,

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use holdfast_client::admission::engine::policy::NamedRequest;
 use holdfast_client::{CallError, Decided, Done, ErrorReason, Receipt, SentLabels};
 use holdfast_proto::ledger::ReservationId;
-use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{OperationId, TenantId, UserId};
 use holdfast_proto::ledger::record::Subject;
 use quick_cache::sync::Cache;
@@ -31,7 +31,7 @@ pub(super) struct Ownership {
 }
 
 /// The request of a reservation, and its labels.
-pub(super) type OriginalRequest = Arc<(Request, SentLabels)>;
+pub(super) type OriginalRequest = Arc<(NamedRequest, SentLabels)>;
 
 impl Owners {
     pub(crate) fn new() -> Owners {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use bytes::Bytes;
+use holdfast_client::admission::engine::policy::NamedRequest;
 use holdfast_client::admission::engine::reports::{Booking, Origin, UsageReport};
 use holdfast_client::admission::engine::tools::misplaced_keys::redact_request_model;
 use holdfast_client::{CallError, Done, ErrorReason, State, Tier, v1};
@@ -31,7 +32,14 @@ pub(super) async fn report(call: Call) -> Result<Response, ErrorAnswer> {
         call.api.admission.check_stated_money(&request, &policy);
     }
     let key = call.key(body.key.map(|key| key.0))?;
-    let usage = UsageReport { report: Report { id, request, key }, labels, origin: Origin::Caller, details };
+    let NamedRequest { plain: request, other_names } = request;
+    let usage = UsageReport {
+        report: Report { id, request, key },
+        other_names,
+        labels,
+        origin: Origin::Caller,
+        details,
+    };
     let api = Arc::clone(&call.api);
     let booked = api.tasks.spawn(async move { book(&call, usage).await });
     booked.await.unwrap_or_else(|error| Err(problem::unknown_outcome(&error.to_string())))

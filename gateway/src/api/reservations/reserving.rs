@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use holdfast_client::admission::engine::link::outage::Outage;
+use holdfast_client::admission::engine::policy::NamedRequest;
 use holdfast_client::admission::engine::{
     AdmitOptions, Backing, CallerReserve, OutageFallback, Owner, Refusal,
 };
@@ -39,9 +40,6 @@ pub(super) async fn reserve(PathId(id): PathId, call: Call) -> Result<Response, 
     request.hold_ttl_ms = body.hold_ttl_ms;
     let key = call.key(body.key.map(|key| key.0))?;
     let begin = body.start;
-    if let Some(begin) = begin.as_ref().filter(|begin| begin.usage_deadline_ms.is_some()) {
-        begin.check(call.policy().await?.route_for(&request))?;
-    }
     let operation = begin.as_ref().map(|begin| begin.operation(id)).transpose()?;
     let usage_deadline_ms = begin.as_ref().and_then(|begin| begin.usage_deadline_ms);
     let labels = call.labels(body.labels, body.optional_labels).await?;
@@ -49,6 +47,9 @@ pub(super) async fn reserve(PathId(id): PathId, call: Call) -> Result<Response, 
     let requested_model = request.model.clone();
     if request.model.is_some() {
         check_model(&*call.policy().await?, &mut request, &labels).map_err(from_model_error)?;
+    }
+    if let Some(begin) = begin.as_ref().filter(|begin| begin.usage_deadline_ms.is_some()) {
+        begin.check(call.policy().await?.route_for(&request))?;
     }
     let reserve_request = ReserveRequest { id, request, labels, key, operation, usage_deadline_ms };
 
@@ -138,14 +139,14 @@ impl Call {
         model: Option<Name<ModelName>>,
         region: Option<Name<RegionName>>,
         Amounts(amounts): Amounts,
-    ) -> Result<Request, ErrorAnswer> {
+    ) -> Result<NamedRequest, ErrorAnswer> {
         self.check_not_frozen()?;
         let user = self.api.config.access.spelling().optional(user.map(|name| name.0));
         let (tenant, user) = self.resolve_payer(tenant.map(|name| name.0), user)?;
         let model = model.map(|name| name.0);
         let region = region.map(|name| name.0);
         let minimum = Amounts::default().0;
-        Ok(Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms: None })
+        Ok(Request { tenant, user, route, model, region, amounts, minimum, hold_ttl_ms: None }.into())
     }
 
     /// Combines the labels in the request body with the labels of the caller's API key.
@@ -168,7 +169,7 @@ impl Call {
     }
 
     /// The answer to a request that a limit or a freeze has refused.
-    fn refused_by_limit(&self, failure: Failure, request: &Request) -> ErrorAnswer {
+    fn refused_by_limit(&self, failure: Failure, request: &NamedRequest) -> ErrorAnswer {
         let api = &self.api;
         let policy = api.admission.policy();
         let retry_after_max_ms = api.config.retry_after_max_ms;

@@ -9,6 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_client::admission::engine::policy::ModelNames;
 use holdfast_proto::ledger::ids::ModelName;
 
 use crate::limits::RETRY_WAIT_MS;
@@ -21,8 +22,8 @@ pub(crate) struct Group {
     pub(crate) rank: usize,
     /// The requested name or the fallback's. It may be an alias.
     pub(crate) name: Option<ModelName>,
-    /// The name under which the ledger counts the request.
-    pub(crate) counted: Option<ModelName>,
+    /// The names that the ledger gets. Candidates whose names differ may have other limits, routes and freezes.
+    pub(crate) ledger_names: ModelNames,
 }
 
 impl Group {
@@ -182,7 +183,7 @@ impl Candidates {
         self.left.iter()
     }
 
-    pub(super) fn in_group(&self, group: &Group) -> impl Iterator<Item = &Candidate> {
+    pub(crate) fn in_group(&self, group: &Group) -> impl Iterator<Item = &Candidate> {
         self.iter().filter(move |candidate| candidate.group == *group)
     }
 

@@ -5,12 +5,11 @@
 //! A cancel passes any limit and any freeze, unless it is repeated often. It is counted only where the limits have room.
 
 use axum::http::request::Parts;
-use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::admission::engine::reports::Origin;
 use holdfast_client::admission::engine::{Grant, Refusal};
 use holdfast_client::{Amounts, Failure, SentLabels, Unit, v1};
 use holdfast_proto::ledger::answer::Reason;
-use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::{Level, Limit};
 
 use crate::llm::Form;
@@ -21,7 +20,7 @@ use crate::proxy::services::Services;
 pub(super) async fn admit_despite_debt(
     services: &Services,
     (head, form): (&Parts, Form),
-    (request, labels): (&Request, &SentLabels),
+    (request, labels): (&NamedRequest, &SentLabels),
     refusal: Refusal,
 ) -> Result<Grant, Refusal> {
     let Some(policy) = services.admission.policy() else { return Err(refusal) };
@@ -44,7 +43,7 @@ pub(super) async fn admit_despite_debt(
 async fn count(
     services: &Services,
     policy: &Policy,
-    (request, labels): (&Request, &SentLabels),
+    (request, labels): (&NamedRequest, &SentLabels),
     failure: &Failure,
 ) -> bool {
     let is_debt = (failure.facts.rejection.as_ref()).is_some_and(|rejection| {
@@ -58,11 +57,11 @@ async fn count(
     // needs a limit of its own with room. Otherwise a flood of free requests could use up the shared limit.
     let is_shared = |limit: &Limit| limit.unit == Unit::Requests && limit.scope.level == Level::Global;
     let has_room = requests_left
-        .map_or_else(|| !policy.plan().limits_for(request).any(is_shared), |requests_left| requests_left > 0);
+        .map_or_else(|| !policy.limits_for(request).any(is_shared), |requests_left| requests_left > 0);
     if !is_debt || !has_room {
         return false;
     }
-    let one_request = Request { amounts: Amounts::NONE.with(Unit::Requests, 1), ..request.clone() };
+    let one_request = request.clone().with_amounts(Amounts::NONE.with(Unit::Requests, 1));
     let details = services.admission.make_details(v1::UsageDetails::default());
     let usage =
         services.reports.new_report(one_request, labels.clone(), None, Origin::MeasuredOverrun, details);

@@ -7,7 +7,7 @@ use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::plan::{Rewrite, Route};
 
 use super::RoutedRequest;
-use super::candidates::Group;
+use super::candidates::{Candidate, Group};
 use super::models::is_frozen;
 use super::reserve::{GroupRequest, Hold};
 use super::shorten::takes_bound;
@@ -47,9 +47,7 @@ impl RoutedRequest {
             .candidates
             .in_group(group)
             .filter(|original| group.name.is_some() && original.cheaper.is_none());
-        let cheaper = original
-            .flat_map(|original| self.incoming.policy.list_model_names(original.model()))
-            .find_map(|name| rewrite.model(name))?;
+        let cheaper = self.incoming.policy.find_cheaper_model(rewrite, original.map(Candidate::model))?;
         let serving = self.store.services.upstreams.for_model(
             self.incoming.api,
             cheaper.as_str(),

@@ -1,14 +1,13 @@
-//! The models of a forwarded request: whether its caller may use them, under which name the ledger counts it, and which model each
+//! The models of a forwarded request: whether its caller may use them, which names the ledger gets for them, and which model each
 //! upstream gets.
 //!
-//! The *requested name* is the model name that the caller has sent, which may be an alias. The *counted name* is the
-//! name that the ledger gets.
+//! The *requested name* is the model name that the caller has sent, which may be an alias.
 //!
 //! The body keeps the name that the caller has said until it goes to an upstream. Prices are those of the providers' models.
 
 use std::sync::Arc;
 
-use holdfast_client::admission::engine::policy::AllowedModels;
+use holdfast_client::admission::engine::policy::{AllowedModels, ModelNames};
 use holdfast_proto::ledger::ids::ModelName;
 
 use super::candidates::{Candidate, Group};
@@ -37,7 +36,7 @@ impl Models {
     }
 
     /// The candidates that the caller may use: those of the requested name at `upstreams`, then those of each fallback. Without
-    /// `may_change_model`, all have one counted name, and there is no fallback.
+    /// `may_change_model`, all share one reservation, and there is no fallback.
     ///
     /// # Errors
     /// The requested name has no candidate that the caller may use.
@@ -55,14 +54,15 @@ impl Models {
             incoming.head.uri =
                 query::without_models(&incoming.head.uri, &models_in_query, incoming.model())?;
         }
-        let other_names = self.list_other_names(incoming)?;
+        let further_names = self.list_further_names(incoming)?;
 
-        let mut group = Group { rank: 0, name: incoming.request.model.clone(), counted: None };
+        let mut group =
+            Group { rank: 0, name: incoming.request.model.clone(), ledger_names: ModelNames::default() };
         if !may_change_model {
             let main_model = is_parsed.then(|| incoming.model());
             self.keep_allowed(
                 &mut upstreams,
-                main_model.into_iter().chain(other_names.iter().map(String::as_str)),
+                main_model.into_iter().chain(further_names.iter().map(String::as_str)),
             )?;
             if is_parsed {
                 // If all are frozen, the ledger refuses the request.
@@ -70,7 +70,7 @@ impl Models {
                 {
                     upstreams.retain(|upstream| !is_frozen(services, incoming, upstream, incoming.model()));
                 }
-                group.counted = find_common_name(incoming, &other_names, &mut upstreams)?;
+                group.ledger_names = find_common_names(incoming, &further_names, &mut upstreams)?;
             }
             return Ok(upstreams
                 .into_iter()
@@ -80,14 +80,14 @@ impl Models {
 
         // The model may change: the requested name has rank 0, and its fallbacks follow.
         let mut candidates = Vec::with_capacity(upstreams.len());
-        self.add_candidates(&mut candidates, incoming, &group, &other_names, upstreams)?;
+        self.add_candidates(&mut candidates, incoming, &group, &further_names, upstreams)?;
         for (fallback, rank) in services.config.fallbacks.get(incoming.model()).into_iter().flatten().zip(1..)
         {
             let Ok(name) = fallback.parse() else { continue };
-            let group = Group { rank, name: Some(name), counted: None };
+            let group = Group { rank, name: Some(name), ledger_names: ModelNames::default() };
             let upstreams = services.upstreams.for_model(incoming.api, fallback, incoming.affinity());
             if let Err(why) = upstreams.and_then(|upstreams| {
-                self.add_candidates(&mut candidates, incoming, &group, &other_names, upstreams)
+                self.add_candidates(&mut candidates, incoming, &group, &further_names, upstreams)
             }) {
                 tracing::debug!(fallback, why = why.detail(), "a fallback is left out");
             }
@@ -95,7 +95,7 @@ impl Models {
         Ok(candidates)
     }
 
-    /// Adds the candidates of one name, each with its own counted name.
+    /// Adds the candidates of one name, each with the names of its own model.
     fn add_candidates(
         &self,
         all: &mut Vec<Candidate>,
@@ -108,12 +108,13 @@ impl Models {
         let name = group.name.as_ref().map_or("", ModelName::as_str);
         self.keep_allowed(&mut upstreams, std::iter::once(name).chain(others.iter().map(String::as_str)))?;
         for (at, upstream) in upstreams.into_iter().enumerate() {
-            let counted = match find_counted_name(incoming, name, others, std::slice::from_ref(&upstream)) {
-                Ok(counted) => counted,
-                Err(ambiguous) if at == 0 => return Err(ambiguous),
-                Err(_) => continue,
-            };
-            let candidate = Candidate::new(upstream, Group { counted, ..group.clone() });
+            let ledger_names =
+                match find_ledger_names(incoming, name, others, std::slice::from_ref(&upstream)) {
+                    Ok(names) => names,
+                    Err(ambiguous) if at == 0 => return Err(ambiguous),
+                    Err(_) => continue,
+                };
+            let candidate = Candidate::new(upstream, Group { ledger_names, ..group.clone() });
             if !all.iter().any(|earlier| earlier.is_same_as(&candidate)) {
                 all.push(candidate);
             }
@@ -122,7 +123,7 @@ impl Models {
     }
 
     /// The names that the body and the path have beside the request's model. Empty if the plan does not care about them.
-    fn list_other_names(&self, incoming: &IncomingRequest) -> Result<Vec<String>, ErrorAnswer> {
+    fn list_further_names(&self, incoming: &IncomingRequest) -> Result<Vec<String>, ErrorAnswer> {
         if self.allowed.is_all() && !incoming.policy.distinguishes_models() {
             return Ok(Vec::new());
         }
@@ -180,29 +181,29 @@ pub(super) fn is_frozen(
     services.admission.is_model_frozen(&incoming.request, &incoming.labels, upstream.config.model_for(name))
 }
 
-/// The name for the ledger, if the models behind `name` at these upstreams may answer.
-fn find_counted_name(
+/// The names for the ledger, if the models behind `name` at these upstreams may answer.
+fn find_ledger_names(
     incoming: &IncomingRequest,
     name: &str,
     others: &[String],
     upstreams: &[Arc<Upstream>],
-) -> Result<Option<ModelName>, ErrorAnswer> {
+) -> Result<ModelNames, ErrorAnswer> {
     let at_each = |name| upstreams.iter().map(move |upstream| upstream.config.model_for(name));
     let main_models: Vec<&str> = at_each(name).collect();
     let further_models: Vec<&str> = others.iter().flat_map(|name| at_each(name.as_str())).collect();
-    let counted = incoming.policy.counted_name(&incoming.request, &main_models, &further_models);
-    counted.transpose().map_err(|ambiguous| ErrorAnswer::ambiguous_model(&ambiguous))
+    let names = incoming.policy.name_models(&incoming.request, &main_models, &further_models);
+    names.map_err(|ambiguous| ErrorAnswer::ambiguous_model(&ambiguous))
 }
 
-/// One counted name for all upstreams. If no name fits the limits of all their models, keeps only the first upstream that works, and
+/// The names of one reservation for all upstreams. If their models have different limits, keeps only the first upstream that works, and
 /// those that fit with it.
-fn find_common_name(
+fn find_common_names(
     incoming: &IncomingRequest,
     others: &[String],
     upstreams: &mut Vec<Arc<Upstream>>,
-) -> Result<Option<ModelName>, ErrorAnswer> {
+) -> Result<ModelNames, ErrorAnswer> {
     let name_at =
-        |upstreams: &[Arc<Upstream>]| find_counted_name(incoming, incoming.model(), others, upstreams);
+        |upstreams: &[Arc<Upstream>]| find_ledger_names(incoming, incoming.model(), others, upstreams);
     if let Ok(name) = name_at(upstreams) {
         return Ok(name);
     }

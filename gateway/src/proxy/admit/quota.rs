@@ -7,11 +7,12 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use holdfast_client::admission::engine::operations::RunningOperation;
-use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::admission::engine::{AdmissionWaiter, AdmitOptions, Execution, OutageFallback, Refusal};
 use holdfast_client::core::OperationEnd;
 use holdfast_client::usage::Details;
 use holdfast_client::{Amounts, SentLabels, Unit};
+use holdfast_proto::ledger::OtherNames;
 use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::RouteName;
@@ -31,7 +32,7 @@ pub(crate) struct QuotaRequest {
     services: Arc<Services>,
     policy: Arc<Policy>,
     /// The tenant's own request. Its tenant, user and route decide the order in a line.
-    request: Request,
+    request: NamedRequest,
     route: RouteName,
     estimate: Estimate,
 }
@@ -48,7 +49,7 @@ pub(crate) struct QuotaHold {
 }
 
 /// The name under which quotas count a candidate's model. It is the listed name, unless a limit fits only the provider's spelling.
-/// Otherwise a caller could avoid a quota by adding a date to the name.
+/// Otherwise a caller could get a new balance by adding a date to the name.
 fn find_counted_model(policy: &Policy, candidate: &Candidate) -> String {
     let upstream = &candidate.upstream.config.name;
     let fits_all_limits = |listed: &String| {
@@ -75,8 +76,10 @@ pub(super) fn limits_on(policy: &Policy, candidate: &Candidate) -> Vec<QuotaLimi
         return Vec::new();
     }
     let model = find_counted_model(policy, candidate);
+    let other_names = policy.list_other_names(&model, &[candidate.model()]);
+    let upstream = &candidate.upstream.config.name;
     let limits =
-        policy.extension().upstream_limits(policy.plan(), &candidate.upstream.config.name, Some(&model));
+        policy.extension().upstream_limits_named(policy.plan(), upstream, Some(&model), &other_names);
     limits
         .map(|(limit, settings)| QuotaLimit {
             weights: (limit.unit == Unit::Tokens).then_some(settings.counts),
@@ -174,15 +177,22 @@ impl QuotaRequest {
             .max()
             .unwrap_or(0)
             .max(1);
-        let request = Request {
+        let model = find_counted_model(&self.policy, candidate);
+        let plain = Request {
             route: self.route.clone(),
-            model: find_counted_model(&self.policy, candidate).parse().ok(),
+            model: model.parse().ok(),
             region: None,
             amounts: Amounts::NONE.with(Unit::Tokens, tokens),
             // With a minimum, the ledger cuts an amount that exceeds the limit's burst, instead of refusing it.
             minimum: Amounts::NONE.with(Unit::Tokens, 1),
-            ..self.request.clone()
+            ..self.request.plain.clone()
         };
+        let other_names = if plain.model.is_some() {
+            self.policy.list_other_names(&model, &[candidate.model()])
+        } else {
+            OtherNames::NONE
+        };
+        let request = NamedRequest { plain, other_names };
 
         // Reserve the tokens, and start the reservation.
         let reserve = Arc::new(options);

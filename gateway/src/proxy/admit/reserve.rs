@@ -6,10 +6,9 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::admission::engine::{AdmissionWaiter, AdmitOptions, Grant, OutageFallback, Owner};
 use holdfast_proto::ledger::capacity::ReserveOptions;
-use holdfast_proto::ledger::command;
 use holdfast_proto::ledger::plan::{Price, Route};
 
 use super::candidates::{Candidate, Group};
@@ -30,7 +29,7 @@ use crate::upstream::FreeSlot;
 /// The request as one group of candidates gets it. It has its own copy of the body, which its admission may shorten.
 pub(crate) struct GroupRequest {
     pub(crate) group: Group,
-    pub(crate) request: command::Request,
+    pub(crate) request: NamedRequest,
     pub(crate) parsed: ParsedRequest,
     /// `None` if no limit counts money.
     pub(crate) price: Option<Arc<Price>>,
@@ -52,7 +51,7 @@ impl RoutedRequest {
         let store = &self.store;
         let services = &store.services;
         let IncomingRequest { head, api, request, labels, policy, ids, .. } = &mut self.incoming;
-        let mut request = command::Request { model: first.group.counted.clone(), ..request.clone() };
+        let mut request = NamedRequest::new(request.clone(), first.group.ledger_names.clone());
         shorten::set_min_completion(&mut parsed, head, self.path_min_tokens, policy, &request);
         check_estimator(policy, &request)?;
         let mut price =
@@ -139,6 +138,8 @@ impl RoutedRequest {
         let reserve = ReserveOptions {
             wait: waiter.and_then(|waiter| waiter.next_wait_option()),
             full_rate: !request.minimum.is_empty() && policy.has_full_rate(),
+            // The key has a digest of the content, which no new price or limit changes.
+            key_only: key.is_some() && policy.has_model_names(),
             ..ReserveOptions::default()
         }
         .into_shared();
@@ -165,7 +166,7 @@ impl RoutedRequest {
         }
         Box::pin(admit_despite_debt(services, (head, parsed.form), (request, labels), refusal))
             .await
-            .inspect_err(|refusal| self.refused = Some(Box::new((refusal.clone(), request.clone()))))
+            .inspect_err(|refusal| self.refused = Some(Box::new((refusal.clone(), request.plain.clone()))))
             .map_err(|refusal| shorten::explain_refusal(services, refusal, request, parsed, price.as_deref()))
             .map_err(RefusalOrWait::Refused)
     }
@@ -179,7 +180,7 @@ impl RoutedRequest {
 }
 
 /// A plan may require an estimator. Gateways with another one refuse the request.
-fn check_estimator(policy: &Policy, request: &command::Request) -> Result<(), ErrorAnswer> {
+fn check_estimator(policy: &Policy, request: &NamedRequest) -> Result<(), ErrorAnswer> {
     let wanted = policy.route_for(request).and_then(|route| route.estimator_digest.as_ref());
     match wanted.filter(|wanted| !satisfies_estimator(wanted)) {
         None => Ok(()),

@@ -22,7 +22,7 @@ pub(crate) enum RefusalOrWait {
 
 impl RefusalOrWait {
     /// The unit that is lacking, if the cause may be what an earlier reservation of the same request still holds.
-    /// Settling that reservation may then help.
+    /// Lowering that hold may then help.
     pub(crate) fn find_held_unit(&self) -> Option<Unit> {
         match self {
             RefusalOrWait::Refused(refusal) if refusal.refusal_reason() == Some(Reason::Held) => {

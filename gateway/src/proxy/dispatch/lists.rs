@@ -9,7 +9,7 @@ use axum::http::{Method, StatusCode, Uri};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use holdfast_client::Amounts;
-use holdfast_client::admission::engine::policy::Cost;
+use holdfast_client::admission::engine::policy::{Cost, NamedRequest};
 use holdfast_client::core::OperationEnd;
 use holdfast_proto::ledger::command::Request;
 use serde_json::Value;
@@ -72,7 +72,9 @@ impl Dispatch {
         let route = if model.contains("embed") { "embeddings" } else { "chat.generate" };
         let Ok(route) = route.parse() else { return false };
         let request = Request { route, model: model.parse().ok(), ..self.routed.incoming.request.clone() };
-        self.routed.incoming.policy.cost(&request, request.model.as_ref(), true) == Cost::Unknown
+        let policy = &self.routed.incoming.policy;
+        let request = NamedRequest { plain: request, other_names: policy.list_other_names(model, &[model]) };
+        policy.cost(&request, request.model.as_ref(), true) == Cost::Unknown
     }
 
     /// Asks all upstreams that speak the caller's API, and joins their lists. Those that do not answer are left out.

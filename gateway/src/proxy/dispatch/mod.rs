@@ -9,9 +9,11 @@ mod acquire;
 mod candidates;
 mod errors;
 mod health;
+mod legacy_estimate;
 mod lists;
 mod payer;
 mod send;
+mod sent_body;
 mod settle;
 mod start;
 mod task;
@@ -118,9 +120,9 @@ impl Dispatch {
                 Err(not_admitted) => not_admitted,
             };
             drop(free);
-            // This request's reservation for an earlier model may be in the way. Settle it, and ask again.
+            // This request's reservation for an earlier model may be in the way.
             if let Some(unit) = not_admitted.find_held_unit()
-                && Box::pin(self.settle_payer_early(unit)).await
+                && Box::pin(self.make_room(unit)).await
             {
                 continue;
             }
@@ -148,7 +150,7 @@ impl Dispatch {
         }
         self.error.add_refusal(candidates.is_primary(group), refusal);
         self.attempts.push(v1::UsageAttempt {
-            model: group.counted.as_ref().map(ToString::to_string).unwrap_or_default(),
+            model: group.ledger_names.counted.as_ref().map(ToString::to_string).unwrap_or_default(),
             outcome: if is_frozen { "frozen" } else { "not_admitted" }.to_owned(),
             ..Default::default()
         });

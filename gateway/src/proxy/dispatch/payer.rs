@@ -2,61 +2,35 @@
 //! another model with a new reservation.
 //!
 //! If the attempts at a model have cost nothing, its reservation ends before the next one begins. Otherwise it stays
-//! open as the payer. It becomes free when another model answers, and pays if none does.
+//! open as the payer, and holds only what it may pay. It becomes free when another model answers, and pays if none does.
 
 use std::convert::Infallible;
-use std::sync::Arc;
 
+use holdfast_client::Unit;
 use holdfast_client::admission::engine::Execution;
 use holdfast_client::core::OperationEnd;
-use holdfast_client::usage::Details;
-use holdfast_client::{Amounts, ReservationId, Unit};
-use holdfast_proto::ledger::ids::OperationId;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Dispatch;
+use super::legacy_estimate::EarlyEstimate;
 use super::start::Round;
-use crate::limits::SETTLE_TIMEOUT;
 use crate::proxy::relay::outgoing::UpstreamBody;
 use crate::proxy::relay::reply::{Caller, ReplyTail};
-use crate::proxy::services::Services;
 use crate::proxy::usage::trail::Mark;
 
 pub(super) struct Payer {
-    round: Box<Round>,
-    booking: Booking,
+    pub(super) round: Box<Round>,
+    pub(super) booking: Booking,
     /// Renews the usage deadline of an open reservation.
-    renewal: Option<AbortOnDropHandle<Infallible>>,
+    pub(super) renewal: Option<AbortOnDropHandle<Infallible>>,
+    /// Whether its hold is no more than its charge.
+    is_lowered: bool,
 }
 
 /// What the ledger knows of a round.
 pub(super) enum Booking {
     Open(Execution),
     Estimate(Box<EarlyEstimate>),
-}
-
-/// A payer that was settled as an estimate, to make room for the next reservation.
-pub(super) struct EarlyEstimate {
-    ids: (ReservationId, OperationId),
-    actual: Amounts,
-}
-
-impl EarlyEstimate {
-    /// Replaces the estimate, if the round has ended otherwise. If the ledger is slow, this goes on in the background.
-    pub(super) async fn correct(self, services: &Arc<Services>, ending: OperationEnd, details: Details) {
-        if ending.actual == self.actual {
-            return;
-        }
-        let shared = Arc::clone(services);
-        let task = services.tasks.spawn(async move {
-            let id = self.ids.0;
-            let correction = shared.operations.settle_shared(self.ids, ending, &details, true);
-            if shared.cut.run_until_cancelled(correction).await.is_none() {
-                tracing::warn!(%id, "the gateway stops before it could make this attempt free; refund the reservation");
-            }
-        });
-        drop(tokio::time::timeout(SETTLE_TIMEOUT, task).await);
-    }
 }
 
 /// Ranks what a round without an answer costs, from low to high: nothing, a request without tokens, or an estimate.
@@ -85,7 +59,11 @@ impl Dispatch {
         } else {
             None
         };
-        self.payer = Some(Box::new(Payer { round, booking: Booking::Open(execution), renewal }));
+        self.payer =
+            Some(Box::new(Payer { round, booking: Booking::Open(execution), renewal, is_lowered: false }));
+        if self.routed.incoming.policy.can_lower_holds() {
+            self.lower_payer_hold().await;
+        }
     }
 
     /// Ends the payer without a charge.
@@ -102,28 +80,23 @@ impl Dispatch {
         self.book(&mut round, booking).await;
     }
 
-    /// Settles an open payer as an estimate, if that frees some of the unit that is lacking. Returns whether it did.
-    ///
-    /// It is the last resort: the estimate counts for alerts, and its row is written before anybody knows whether it pays.
-    pub(super) async fn settle_payer_early(&mut self, lacking: Unit) -> bool {
-        let Some(payer) = &mut self.payer else { return false };
-        // Slots always return. In any other unit that the estimate leaves out, the whole hold would become usage.
-        if lacking != Unit::Slots && payer.round.ending.actual.get(lacking).is_none() {
-            return false;
+    /// Frees what the payer holds beyond its charge, unless that is done. Returns whether some of the unit that is lacking
+    /// may be free now.
+    pub(super) async fn make_room(&mut self, lacking: Unit) -> bool {
+        if self.routed.incoming.policy.can_lower_holds() {
+            self.lower_payer_hold().await
+        } else {
+            self.settle_payer_early(lacking).await
         }
-        let Booking::Open(Execution::ByLedger(running)) = &payer.booking else { return false };
-        let Ok(operation) = running.name().parse() else { return false };
-        let ending = OperationEnd::guessed(payer.round.ending.actual);
-        let estimate = Box::new(EarlyEstimate { ids: (running.id(), operation), actual: ending.actual });
-        let mut tally = payer.round.tally.clone();
-        tally.trail.mark(Mark::PassedOn);
-        tally.trail.attempts.clone_from(&self.attempts);
-        payer.renewal = None;
-        if let Booking::Open(execution) = std::mem::replace(&mut payer.booking, Booking::Estimate(estimate)) {
-            let admission = &self.services.admission;
-            execution.end(admission, ending, admission.make_details(tally.details(&ending))).await;
-        }
-        true
+    }
+
+    /// Leaves the payer only what it may pay, and no slot. Returns whether this call has changed its hold.
+    async fn lower_payer_hold(&mut self) -> bool {
+        let Some(payer) = self.payer.as_mut().filter(|payer| !payer.is_lowered) else { return false };
+        let Booking::Open(execution) = &mut payer.booking else { return false };
+        let charge = payer.round.ending.actual.with(Unit::Slots, 0);
+        payer.is_lowered = execution.lower_hold(&self.services.admission, charge).await;
+        payer.is_lowered
     }
 
     /// Ends a request whose last round has no answer.

@@ -40,7 +40,8 @@ impl Dispatch {
         }
         self.take_prices(round, candidate);
         if round.may_use_less_than_held {
-            round.tally.compare_with_hold(&round.parsed);
+            round.tally.below_hold =
+                round.tally.find_below_hold(&round.parsed, round.tally.price.as_deref(), &round.tally.prices);
         }
         let mut relay = self.open_relay(round, candidate);
         let mut result = send_adapted(&mut relay, upstream, caller).await;
@@ -71,25 +72,6 @@ impl Dispatch {
             status: status.into(),
             duration_ms: u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX),
         });
-    }
-
-    /// Takes the models that this candidate has for the request, with their prices.
-    fn take_prices(&self, round: &mut Round, candidate: &Candidate) {
-        let policy = &self.routed.incoming.policy;
-        // A batch has the models of its lines.
-        if round.group.name.is_none() {
-            return;
-        }
-        let Some(before) = round.parsed.model.as_ref() else { return };
-        let model = candidate.model();
-        if model != before.as_str() {
-            round.tally.price = policy.price(model).or(round.tally.price.take());
-            round.parsed.model = model.parse().ok();
-            round.tally.model.clone_from(&round.parsed.model);
-        }
-        let further = self.routed.models.further.iter().map(|name| candidate.upstream.config.model_for(name));
-        round.tally.prices.others =
-            further.filter_map(|model| Some((model.to_owned(), policy.price(model)?))).collect();
     }
 
     fn open_relay<'a>(&'a mut self, round: &'a mut Round, candidate: &Candidate) -> Relay<'a> {

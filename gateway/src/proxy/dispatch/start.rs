@@ -6,12 +6,11 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use holdfast_client::admission::engine::journal::JournalError;
-use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::admission::engine::shards::SlotsInUse;
 use holdfast_client::admission::engine::{Backing, Execution, Grant, KeyClaim, StartError};
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{CallError, Turn};
-use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::plan::{OnUnavailable, Price, Route};
 use holdfast_proto::ledger::record::Lane;
@@ -117,7 +116,7 @@ impl Dispatch {
         // Start the reservation.
         let held = hold.grant.reserved().unwrap_or(request.amounts);
         let begun = begin(&self.services, &self.routed.incoming, &request, hold.grant).await;
-        let (execution, key_claim) = begun.map_err(|refusal| self.skip_refused(&group, refusal)).ok()?;
+        let (mut execution, key_claim) = begun.map_err(|refusal| self.skip_refused(&group, refusal)).ok()?;
 
         // Open the tally of the usage, and mark how the round differs from what the caller has asked for.
         let mut tally = self.open_tally(&request, &parsed, price, &policy);
@@ -141,7 +140,8 @@ impl Dispatch {
             self.routed.incoming.ids.clone(),
         );
         reply.fallback = group.fallback().and_then(|name| name.parse().ok());
-        let may_use_less_than_held = granted.is_some() || is_degraded || !parsed.other_models.is_empty();
+        let has_changed = granted.is_some() || is_degraded;
+        let may_use_less_than_held = has_changed || !parsed.other_models.is_empty();
         let round = Box::new(Round {
             group,
             turn,
@@ -159,6 +159,9 @@ impl Dispatch {
             may_use_less_than_held,
             _slots: slots,
         });
+        if has_changed {
+            Box::pin(self.lower_hold_to_body(&round, &mut execution, &permit.candidate)).await;
+        }
         Some((round, execution, permit))
     }
 
@@ -205,7 +208,7 @@ impl Dispatch {
 
     fn open_tally(
         &self,
-        request: &Request,
+        request: &NamedRequest,
         parsed: &ParsedRequest,
         price: Option<Arc<Price>>,
         policy: &Policy,
@@ -229,7 +232,7 @@ impl Dispatch {
 async fn begin(
     services: &Services,
     incoming: &IncomingRequest,
-    request: &Request,
+    request: &NamedRequest,
     grant: Grant,
 ) -> Result<(Execution, KeyClaim), ErrorAnswer> {
     let trace_id = trace_id(&incoming.head.headers).unwrap_or_default();

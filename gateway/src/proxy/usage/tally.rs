@@ -147,19 +147,24 @@ impl UsageTally {
         OperationEnd::guessed(self.below_hold)
     }
 
-    /// Finds where the request may use less than it holds. Call it when the tally has the prices of the next attempt.
-    pub(crate) fn compare_with_hold(&mut self, parsed: &ParsedRequest) {
+    /// The most that a body may use at these prices, in the units in which that is less than the hold.
+    pub(crate) fn find_below_hold(
+        &self,
+        parsed: &ParsedRequest,
+        price: Option<&Price>,
+        prices: &Prices,
+    ) -> Amounts {
+        let mut below_hold = Amounts::NONE;
         // A batch holds each of its lines at that line's own price.
         if parsed.form == Form::Plain || self.batch.is_some() {
-            return;
+            return below_hold;
         }
-        self.below_hold = Amounts::NONE;
-        let most = parsed.amounts_at(self.price.as_deref(), &self.prices);
-        for (unit, amount) in most.iter() {
+        for (unit, amount) in parsed.amounts_at(price, prices).iter() {
             if self.held.get(unit).is_some_and(|held| amount < held) {
-                self.below_hold.set(unit, Some(amount));
+                below_hold.set(unit, Some(amount));
             }
         }
+        below_hold
     }
 
     /// The usage of a request that the provider has refused.

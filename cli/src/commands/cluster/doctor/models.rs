@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::{Amounts, CallError, Client, v1};
 use holdfast_ledger::command::Request;
 use holdfast_ledger::plan::Plan;
@@ -91,7 +91,7 @@ fn describe_unlisted(policy: &Policy, subjects: &[v1::LimitSubject]) -> BTreeSet
 /// The name under which gateways count the subject's model. `None` if that is the subject's own spelling.
 fn find_counted_name(policy: &Policy, subject: &v1::LimitSubject) -> Option<String> {
     // Only a request can be renamed, so build one. Placeholders fill the fields that the subject lacks.
-    let mut request = Request {
+    let mut request = NamedRequest::from(Request {
         tenant: subject.tenant.as_deref().unwrap_or("any").parse().ok()?,
         user: subject.user().parse().ok(),
         route: subject.route.as_deref().unwrap_or("chat.generate").parse().ok()?,
@@ -100,9 +100,9 @@ fn find_counted_name(policy: &Policy, subject: &v1::LimitSubject) -> Option<Stri
         amounts: Amounts::NONE,
         minimum: Amounts::NONE,
         hold_ttl_ms: None,
-    };
+    });
     policy.rename_model(&mut request).ok()?;
-    request.model.map(|name| name.to_string()).filter(|name| name != subject.model())
+    request.plain.model.map(|name| name.to_string()).filter(|name| name != subject.model())
 }
 
 pub fn check(observed: &Observations, findings: &mut Findings) {

@@ -5,13 +5,13 @@
 
 use std::time::Duration;
 
-use holdfast_proto::ledger::command::{self, Reserve};
+use holdfast_proto::ledger::command::Reserve;
 use tokio::time::Instant;
 use tracing::Span;
 use tracing::field::display;
 
 use super::{Admission, Backing, CallerReserve, Candidate, Owner, Refusal};
-use crate::admission::engine::policy::Policy;
+use crate::admission::engine::policy::{NamedRequest, Policy};
 use crate::admission::engine::tools::spans;
 use crate::reserve::keys::Repetition;
 use crate::reserve::keys::reserve_once;
@@ -83,7 +83,7 @@ impl Admission {
     ) -> Result<Reservation, Refusal> {
         let _permit = self.breaker.enter(Some(&candidate.request.tenant))?;
         let began = Instant::now();
-        let request = key.into_iter().fold(candidate.request.clone().into(), Request::idempotency_key);
+        let request = key.into_iter().fold(candidate.request.plain.clone().into(), Request::idempotency_key);
         let outcome = self.client_for(candidate, deadline).reserve(request).await;
         // The ledger may have made the reservation although no answer came, so release it in the background.
         if let Err(CallError::Unknown(unknown)) = &outcome
@@ -109,11 +109,12 @@ impl Admission {
             .with_quotas()
             .with_deadline(deadline)
             .with_labels(candidate.labels.clone())
-            .with_reserve_options(candidate.options.reserve.cloned());
+            .with_reserve_options(candidate.options.reserve.cloned())
+            .with_other_names(&candidate.request.other_names);
         let reserve = Reserve {
             id: caller.id,
             attempt: 0,
-            request: candidate.request.clone(),
+            request: candidate.request.plain.clone(),
             request_digest: [0; 32],
             key: caller.key.cloned(),
         };
@@ -126,6 +127,7 @@ impl Admission {
             .with_deadline(deadline)
             .with_labels(candidate.labels.clone())
             .with_reserve_options(candidate.options.reserve.cloned())
+            .with_other_names(&candidate.request.other_names)
     }
 
     /// Records the outcome of one reserve in the metrics and the circuit breaker, and converts an error to a `Refusal`.
@@ -155,7 +157,7 @@ impl Admission {
         })
     }
 
-    fn note_refusal(&self, no: &Failure, request: &command::Request, policy: &Policy) {
+    fn note_refusal(&self, no: &Failure, request: &NamedRequest, policy: &Policy) {
         if let Some(rejection) = &no.facts.rejection {
             self.shards.yield_to_refusal(request, rejection, policy);
         }

@@ -2,13 +2,13 @@
 //! ledger, runs on an emergency shard, or runs uncounted. The `Backing` of a grant says which of the three cases
 //! applies.
 
-use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::IdError;
 
 use super::{Admission, AdmitOptions, Backing, Candidate, Grant, KeyClaim, Refusal};
 use crate::admission::engine::journal::JournalError;
 use crate::admission::engine::link::outage::Outage;
 use crate::admission::engine::operations::{OperationStartError, RunningOperation};
+use crate::admission::engine::policy::NamedRequest;
 use crate::admission::engine::reports::runs::OpenRun;
 use crate::admission::engine::shards::{ShardRun, ShardStartError};
 use crate::admission::engine::tools::spans;
@@ -16,7 +16,7 @@ use crate::core::OperationEnd;
 use crate::core::wallet::NamedRun;
 use crate::reserve::keys::RequestKey;
 use crate::usage::Details;
-use crate::{ReservationId, SentLabels, v1};
+use crate::{Amounts, ReservationId, SentLabels, v1};
 
 /// A running request, and what counts its usage.
 pub enum Execution {
@@ -44,7 +44,7 @@ impl Admission {
     pub async fn begin(
         &self,
         mut grant: Grant,
-        request: &Request,
+        request: &NamedRequest,
         labels: &SentLabels,
         trace_id: &str,
     ) -> Result<(Execution, KeyClaim), StartError> {
@@ -57,7 +57,7 @@ impl Admission {
     async fn start(
         &self,
         grant: Grant,
-        request: &Request,
+        request: &NamedRequest,
         labels: &SentLabels,
         trace_id: &str,
     ) -> Result<Execution, StartError> {
@@ -101,7 +101,7 @@ impl Admission {
     async fn begin_without_ledger(
         &self,
         backing: Backing,
-        request: &Request,
+        request: &NamedRequest,
         labels: &SentLabels,
         key: Option<&RequestKey>,
         trace_id: &str,
@@ -138,6 +138,18 @@ impl Execution {
             }
             Execution::ByShard(_) | Execution::Uncounted(_) => std::future::pending().await,
         }
+    }
+
+    /// Lowers the hold to `most`, in the units that this has. If the gateway is lost, the request pays no more than that.
+    /// Returns false if the hold may be unchanged. Call it only if `Policy::can_lower_holds`.
+    pub async fn lower_hold(&mut self, admission: &Admission, most: Amounts) -> bool {
+        match self {
+            Execution::ByLedger(running) => return admission.operations.lower_hold(running, most).await,
+            Execution::ByShard(run) => run.lower_unknown_usage(most).await,
+            Execution::Uncounted(Some(run)) => run.lower_estimate(most),
+            Execution::Uncounted(None) => {}
+        }
+        true
     }
 
     /// Books the usage. Returns the new quota rows, if the ledger has confirmed it.

@@ -30,12 +30,12 @@ pub use self::used_keys::KeyClaim;
 pub use self::waiting::AdmissionWaiter;
 
 use crate::SentLabels;
-use crate::admission::engine::policy::Policy;
+use crate::admission::engine::policy::{NamedRequest, Policy};
 use crate::admission::engine::tools::log_throttle::LogThrottle;
 
 /// A request on its way through the admission.
 struct Candidate<'a> {
-    request: &'a Request,
+    request: &'a NamedRequest,
     labels: &'a SentLabels,
     options: AdmitOptions<'a>,
     policy: Arc<Policy>,
@@ -45,7 +45,7 @@ impl Admission {
     /// Admits a request, or says why not.
     pub async fn admit(
         &self,
-        request: &Request,
+        request: &NamedRequest,
         labels: &SentLabels,
         mut options: AdmitOptions<'_>,
     ) -> Result<Grant, Refusal> {
@@ -62,7 +62,7 @@ impl Admission {
     /// As [`Admission::admit`], if the entry point has no room to ask the ledger.
     pub fn admit_at_ceiling(
         &self,
-        request: &Request,
+        request: &NamedRequest,
         labels: &SentLabels,
         options: AdmitOptions<'_>,
         full: holdfast_ceiling::Full,

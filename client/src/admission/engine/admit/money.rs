@@ -1,10 +1,8 @@
 //! Warns if a request states tokens but no cost, although a limit on money applies to it. That limit then counts
 //! nothing for the request. The request is still admitted and booked unchanged.
 
-use holdfast_proto::ledger::command::Request;
-
 use super::Admission;
-use crate::admission::engine::policy::Policy;
+use crate::admission::engine::policy::{NamedRequest, Policy};
 use crate::core::OperationEnd;
 use crate::{Amounts, TenantId, Unit};
 
@@ -15,7 +13,7 @@ pub(crate) fn lacks_money(amounts: &Amounts) -> bool {
 
 impl Admission {
     /// Checks a request that was admitted or reported.
-    pub fn check_stated_money(&self, request: &Request, policy: &Policy) {
+    pub fn check_stated_money(&self, request: &NamedRequest, policy: &Policy) {
         if lacks_money(&request.amounts) {
             let problem = "requests state tokens but no `micros`, so this limit on money does not count them; state `micros`, or use \
                            `Request::estimate` in Rust";
@@ -27,7 +25,7 @@ impl Admission {
     pub fn check_settled_money(
         &self,
         tenant: &TenantId,
-        request: Option<&Request>,
+        request: Option<&NamedRequest>,
         held: &Amounts,
         end: &OperationEnd,
     ) {
@@ -46,13 +44,16 @@ impl Admission {
     fn warn_of_money(
         &self,
         tenant: &TenantId,
-        request: Option<&Request>,
+        request: Option<&NamedRequest>,
         policy: &Policy,
         problem: &'static str,
     ) {
         let mut of_money = policy.plan().limits.iter().filter(|limit| limit.unit == Unit::Micros);
         let Some(limit) = of_money.find(|limit| {
-            request.is_none_or(|request| limit.applies_to(request) && policy.may_limit_apply(limit, request))
+            request.is_none_or(|request| {
+                limit.applies_to_named(request, &request.other_names)
+                    && policy.may_limit_apply(limit, request)
+            })
         }) else {
             return;
         };

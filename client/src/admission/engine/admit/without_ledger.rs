@@ -2,7 +2,6 @@
 //! the request runs on an emergency shard or uncounted.
 
 use holdfast_proto::ledger::answer;
-use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::Route;
 use holdfast_proto::ledger::record::Lane;
 
@@ -10,10 +9,11 @@ use super::decide::{Decision, Obstacle, decide};
 use super::{Admission, AdmitOptions, Backing, Candidate, OutageFallback, Refusal};
 use crate::FieldError;
 use crate::admission::engine::link::outage::Outage;
+use crate::admission::engine::policy::NamedRequest;
 
 impl Admission {
     /// Whether a request runs uncounted while the ledger does not answer.
-    pub fn passes_in_outage(&self, request: &Request) -> bool {
+    pub fn passes_in_outage(&self, request: &NamedRequest) -> bool {
         let Some(policy) = self.policy() else { return false };
         policy.route_for(request).zip(policy.lane(request)).is_some_and(|(route, lane)| {
             decide(Obstacle::Outage, route.on_unavailable, lane, OutageFallback::default()) == Decision::Pass

@@ -29,7 +29,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::core::{Operation, OperationEnd, OperationStep};
 use crate::usage::Details;
-use crate::{CallError, Client, Command, Reservation};
+use crate::{Amounts, CallError, Client, Command, Reservation};
 
 pub use announced::AnnouncedOperation;
 pub use background::SharedEnd;
@@ -215,6 +215,14 @@ impl Operations {
         if let Err(error) = self.client.submit_brief(renew).await {
             tracing::warn!(%id, %error, "a running operation could not be renewed");
         }
+    }
+
+    /// Lowers the hold of a running operation. Returns whether the ledger has confirmed that.
+    pub(crate) async fn lower_hold(&self, running: &RunningOperation, most: Amounts) -> bool {
+        let id = running.id();
+        let Ok(operation) = running.name().parse() else { return false };
+        let lowered = self.starts.lower_hold(id, operation, most).await;
+        lowered.inspect_err(|error| tracing::debug!(%id, %error, "a hold could not be lowered")).is_ok()
     }
 
     fn track(&self, id: ReservationId, record: Record) -> JournalEntry {

@@ -1,9 +1,8 @@
-//! Chooses the model name that the gateway sends to the ledger. A model can have several names: aliases, names with a
-//! date, and other spellings. The ledger takes only one name for a request, so the chosen name must match all limits on
-//! that model. It is the *counted name*.
+//! Chooses the *counted name* of a request: the name of its model under which the ledger keeps balances and usage.
 //!
-//! For example, `fast` is an alias of `gpt-4o-mini`, and the only limit on a model names `fast`. A request for `gpt-4o-mini`
-//! is then counted as `fast`, so that a caller cannot avoid the limit by using the other name.
+//! It is the name that matches most limits. For example, `fast` is an alias of `gpt-4o-mini`, and the only limit on a model
+//! names `fast`. A request for `gpt-4o-mini` is then counted as `fast`. Before rules version 15 the ledger gets no other name,
+//! so this one must match all limits. The choice must not change, or balances of limits with `+model` would move.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -14,10 +13,10 @@ use holdfast_proto::ledger::plan::{Limit, Plan, PriceBook, pattern_matches, patt
 use holdfast_proto::ledger::record::FreezeScope;
 use holdfast_proto::ledger::rules::LISTED_NAMES;
 
-use super::{ModelSettings, Policy, PriceSource, resolve};
+use super::{ModelNames, ModelSettings, NamedRequest, Policy, PriceSource, resolve};
 
-/// The error if no single name matches all limits on a request's models. The ledger takes only one name, so at least
-/// one limit would not count the request.
+/// The error if a request's models have different limits. Only one of them answers, so a limit would miss the request, or
+/// count it wrongly.
 #[derive(Debug)]
 pub struct AmbiguousModel {
     /// The name that fits the most limits.
@@ -76,22 +75,42 @@ impl Policy {
         self.resolve(model).listed.as_ref().filter(|listed| *listed != model).cloned()
     }
 
-    /// Gives a request the name under which it is counted. Its model is the name that the caller sent, which may be an alias.
+    /// Gives a request the names of its model. That model is the name that the caller sent, which may be an alias.
     ///
     /// # Errors
-    /// No name fits all limits. The request then has the best one.
-    pub fn rename_model(&self, request: &mut Request) -> Result<(), AmbiguousModel> {
+    /// The models behind the name have different limits. The request then has the best name.
+    pub fn rename_model(&self, request: &mut NamedRequest) -> Result<(), AmbiguousModel> {
         let Some(requested) = request.model.clone() else { return Ok(()) };
-        let counted = self.counted_name(request, &self.models_behind(requested.as_str()), &[]).transpose();
+        let models = self.models_behind(requested.as_str());
+        let counted = self.choose_counted_name(request, &models, &[]).transpose();
         request.model = counted.as_ref().map_or_else(|ambiguous| Some(ambiguous.best.clone()), Clone::clone);
+        if let Some(name) = &request.plain.model {
+            request.other_names = self.list_other_names(name.as_str(), &models);
+        }
         counted.map(drop)
     }
 
-    /// The name under which the ledger counts a request. It does not depend on which name the caller sent.
+    /// The names that the ledger gets for a request. They do not depend on which name the caller sent.
     ///
     /// `own`: the providers' models behind the requested name, the preferred one first. `further`: additional models
-    /// that the request body names. Returns `None` if none of them has a valid name.
-    pub fn counted_name(
+    /// that the request body names. They add no other names, or a caller could choose a milder route by listing a model.
+    ///
+    /// # Errors
+    /// The models have different limits.
+    pub fn name_models(
+        &self,
+        request: &Request,
+        own: &[&str],
+        further: &[&str],
+    ) -> Result<ModelNames, AmbiguousModel> {
+        let Some(counted) = self.choose_counted_name(request, own, further).transpose()? else {
+            return Ok(ModelNames::default());
+        };
+        Ok(ModelNames { others: self.list_other_names(counted.as_str(), own), counted: Some(counted) })
+    }
+
+    /// `None` if no model has a valid name.
+    fn choose_counted_name(
         &self,
         request: &Request,
         own: &[&str],
@@ -106,18 +125,41 @@ impl Policy {
         }
         let ranked = self.rank_choices(request, own, further);
         // If several names are equally good, the first one wins.
-        let (_, best) = ranked.iter().min_by_key(|(rank, _)| Reverse(*rank))?;
-        // Look for a limit that another name matches, but the best name does not.
-        let missed =
-            ranked.iter().find_map(|(_, other)| Some((other, other.limits.difference(&best.limits).next()?)));
-        Some(match missed {
-            None => Ok(best.name.clone()),
-            Some((other, limit)) => Err(AmbiguousModel {
-                best: best.name.clone(),
-                other: other.name.clone(),
-                limit: limit.clone(),
-            }),
-        })
+        let (rank, best) = ranked.iter().min_by_key(|(rank, _)| Reverse(*rank))?;
+        let checked = if self.has_model_names() {
+            self.check_same_limits(
+                request,
+                best,
+                own.get(rank.model_index.0).copied(),
+                own.iter().chain(further).copied(),
+            )
+        } else {
+            check_covered(best, &best.limits, ranked.iter().map(|(_, other)| other))
+        };
+        Some(checked.map(|()| best.name.clone()))
+    }
+
+    /// Checks that the model with the best name has the limits of all `models`. `best_model` is `None` if that is a
+    /// further model, whose other names the ledger does not get.
+    fn check_same_limits<'a>(
+        &self,
+        request: &Request,
+        best: &NameChoice,
+        best_model: Option<&str>,
+        models: impl Iterator<Item = &'a str>,
+    ) -> Result<(), AmbiguousModel> {
+        let describe_names = |model: &str| -> Vec<NameChoice> {
+            let known = self.look_up(model);
+            known.names.iter().filter_map(|name| self.describe_choice(request, name.as_str())).collect()
+        };
+        let others: Vec<NameChoice> =
+            models.filter(|model| Some(*model) != best_model).flat_map(describe_names).collect();
+        if others.is_empty() {
+            return Ok(());
+        }
+        let mut covered = best.limits.clone();
+        covered.extend(best_model.into_iter().flat_map(describe_names).flat_map(|choice| choice.limits));
+        check_covered(best, &covered, others.iter())
     }
 
     /// Lists and ranks all names of the requested models and of the additional models in `further`.
@@ -158,9 +200,9 @@ impl Policy {
     /// The names of a provider's model. Its listed name replaces a spelling, unless a limit or a route fits only the spelling.
     fn list_choices(&self, request: &Request, model: &str) -> Vec<NameChoice> {
         let describe = |name: &str| self.describe_choice(request, name);
-        let as_spelt: Vec<NameChoice> = self.list_model_names(model).filter_map(describe).collect();
+        let as_spelt: Vec<NameChoice> = self.list_with_aliases(model).filter_map(describe).collect();
         let Some(listed) = self.listed_name(model) else { return as_spelt };
-        let mut names: Vec<&str> = self.list_model_names(&listed).collect();
+        let mut names: Vec<&str> = self.list_with_aliases(&listed).collect();
         // A model that has the price of an alias is reported under that alias.
         let insert_at = if self.resolve(model).source == PriceSource::Alias { 0 } else { names.len() };
         names.splice(insert_at..insert_at, self.model_settings.aliases_of(model));
@@ -201,6 +243,24 @@ impl Policy {
     }
 }
 
+/// Fails if one of the other names has a limit that is not `covered`.
+fn check_covered<'a>(
+    best: &NameChoice,
+    covered: &BTreeSet<LimitId>,
+    others: impl Iterator<Item = &'a NameChoice>,
+) -> Result<(), AmbiguousModel> {
+    for other in others {
+        if let Some(limit) = other.limits.difference(covered).next() {
+            return Err(AmbiguousModel {
+                best: best.name.clone(),
+                other: other.name.clone(),
+                limit: limit.clone(),
+            });
+        }
+    }
+    Ok(())
+}
+
 /// Whether a key of the book, other than `*`, fits exactly this name.
 fn has_own_price(book: &PriceBook, name: &str) -> bool {
     book.models.contains_key(&*pattern_of(name))
@@ -208,8 +268,8 @@ fn has_own_price(book: &PriceBook, name: &str) -> bool {
 }
 
 /// The scopes that a freeze or an unfreeze acts on: `scope` itself, and a copy for each other name under which its
-/// model may be counted. Gateways send the listed name, unless a limit or a route names another spelling. A program
-/// that calls the ledger directly sends its own spelling.
+/// model may be counted. The copies are for senders without other names: gateways before rules version 15, and programs
+/// that call the ledger directly.
 pub fn list_freeze_scopes(plan: Option<&Plan>, scope: &FreezeScope) -> Vec<FreezeScope> {
     let names = plan.zip(scope.model.as_ref()).map(|(plan, model)| list_counted_names(plan, model.as_str()));
     let models = names.unwrap_or_default().into_iter().filter_map(|name| name.parse().ok());

@@ -2,10 +2,10 @@
 //! model, fewer tokens, or removed fields. The result is for a program that runs the request itself, outside of
 //! Holdfast's gateway.
 
-use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ModelName;
+use holdfast_proto::ledger::plan::Rewrite;
 
-use super::Policy;
+use super::{NamedRequest, Policy};
 use crate::{Degrade, SentLabels, Tier};
 
 /// Fields, each with those that providers refuse without it.
@@ -21,11 +21,26 @@ pub fn list_dependent_fields(field: &str) -> &'static [&'static str] {
 }
 
 impl Policy {
+    /// The model that a rule gives for any name of these providers' models.
+    pub fn find_cheaper_model<'a, 'b>(
+        &self,
+        rewrite: &'a Rewrite,
+        mut models: impl Iterator<Item = &'b str>,
+    ) -> Option<&'a ModelName> {
+        models.find_map(|model| {
+            if self.has_model_names() {
+                self.look_up(model).names.iter().find_map(|name| rewrite.model(name.as_str()))
+            } else {
+                self.list_with_aliases(model).find_map(|name| rewrite.model(name))
+            }
+        })
+    }
+
     /// `requested`: the model as the caller has named it. `tier`: how full the budget is. The cheaper model is left out if
     /// the caller may not use it.
     pub fn degrade(
         &self,
-        request: &Request,
+        request: &NamedRequest,
         labels: &SentLabels,
         requested: Option<&ModelName>,
         tier: Tier,
@@ -35,10 +50,7 @@ impl Policy {
         };
         let provider_models =
             requested.into_iter().flat_map(|requested| self.models_behind(requested.as_str()));
-        let cheaper = provider_models
-            .flat_map(|model| self.list_model_names(model))
-            .find_map(|name| rewrite.model(name))
-            .map(ModelName::as_str);
+        let cheaper = self.find_cheaper_model(rewrite, provider_models).map(ModelName::as_str);
         let allowed = self.allowed_models(request, labels);
         let is_allowed = |name: &&str| {
             self.models_behind(name).iter().all(|model| allowed.find_refusing_list(name, model).is_none())

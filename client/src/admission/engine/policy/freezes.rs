@@ -17,7 +17,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{CredentialCache, LatestPolicy, Policy};
+use super::{CredentialCache, LatestPolicy, ModelNames, NamedRequest, Policy};
 use crate::admission::engine::limits::{
     EVENTS_PAUSE, FREEZES_CHECK, TENANTS_CHANGED_MAX, TENANTS_READ_AT_ONCE,
 };
@@ -59,15 +59,17 @@ impl Freezes {
         if !self.by_tenant.read().contains_key(&request.tenant) {
             return false;
         }
-        let covers =
-            |model| self.find_rejection(&Request { model, ..request.clone() }, labels, policy).is_some();
-        covers(policy.counted_name(request, &[model], &[]).and_then(Result::ok)) && !covers(None)
+        let covers = |names: ModelNames| {
+            self.find_rejection(&NamedRequest::new(request.clone(), names), labels, policy).is_some()
+        };
+        covers(policy.name_models(request, &[model], &[]).unwrap_or_default())
+            && !covers(ModelNames::default())
     }
 
     /// The refusal of a request, if a freeze covers it.
     pub(crate) fn find_rejection(
         &self,
-        request: &Request,
+        request: &NamedRequest,
         labels: &SentLabels,
         policy: &Policy,
     ) -> Option<Rejection> {
@@ -85,7 +87,7 @@ impl Freezes {
         let mut freezes = [&None, &request.user].into_iter().filter_map(|user| by_user.get(user)).flatten();
         let (scope, _) = freezes.find(|(scope, labels)| {
             scope.route == *route
-                && (scope.model.is_none() || scope.model == request.model)
+                && scope.model.as_ref().is_none_or(|frozen| request.all_names().any(|name| name == frozen))
                 && (scope.region.is_none() || scope.region == request.region)
                 && labels.iter().all(has_label)
         })?;

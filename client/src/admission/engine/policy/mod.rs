@@ -10,6 +10,7 @@ mod follow;
 mod freezes;
 mod model_settings;
 mod models;
+mod names;
 mod prices;
 mod records;
 
@@ -22,7 +23,7 @@ use holdfast_proto::ledger::plan::{
     Route, Rule, TenantRecord,
 };
 use holdfast_proto::ledger::record::{Lane, LineageKey};
-use holdfast_proto::ledger::rules::{CAPACITY, RECORD_NEED, REGISTRY, UPSTREAM_ALERTS};
+use holdfast_proto::ledger::rules::{CAPACITY, MODEL_NAMES, RECORD_NEED, REGISTRY, UPSTREAM_ALERTS};
 use holdfast_proto::ledger::shard::ShardSubject;
 use holdfast_proto::ledger::{SentLabels, Unit};
 use holdfast_proto::v1::QuotaLine;
@@ -37,6 +38,8 @@ pub(crate) use self::follow::follow;
 pub(crate) use self::freezes::Freezes;
 pub use self::model_settings::ModelSettings;
 pub use self::models::AllowedModels;
+use self::models::KnownModel;
+pub use self::names::{ModelNames, NamedRequest};
 pub use self::prices::{
     NameForms, PriceSource, ResolvedModel, find_plain_entry, is_free, resolve, strip_date, sum_token_prices,
 };
@@ -53,7 +56,7 @@ pub struct Policy {
     extension: Arc<PlanExtension>,
     /// A cache by model name, since a lookup may compare thousands of price entries. It is valid only for this `plan`
     /// and these `model_settings`.
-    resolved_models: Arc<Cache<String, Arc<ResolvedModel>>>,
+    known_models: Arc<Cache<String, Arc<KnownModel>>>,
     model_settings: Arc<ModelSettings>,
     /// Set if `plan` is an earlier one, because the active plan cannot be read.
     unreadable: Option<UnreadablePlan>,
@@ -80,7 +83,7 @@ pub enum Cost {
     Unknown,
 }
 
-fn empty_cache() -> Arc<Cache<String, Arc<ResolvedModel>>> {
+fn empty_cache() -> Arc<Cache<String, Arc<KnownModel>>> {
     Arc::new(Cache::new(PRICES_CACHED_MAX))
 }
 
@@ -91,7 +94,7 @@ impl Policy {
             generation: 1,
             plan,
             extension: Arc::default(),
-            resolved_models: empty_cache(),
+            known_models: empty_cache(),
             model_settings: Arc::default(),
             unreadable: None,
             records: TenantRecords::default(),
@@ -104,11 +107,7 @@ impl Policy {
         if Arc::ptr_eq(&self.plan, plan) {
             return self;
         }
-        Arc::new(Policy {
-            plan: Arc::clone(plan),
-            resolved_models: empty_cache(),
-            ..Arc::unwrap_or_clone(self)
-        })
+        Arc::new(Policy { plan: Arc::clone(plan), known_models: empty_cache(), ..Arc::unwrap_or_clone(self) })
     }
 
     #[cfg(test)]
@@ -141,13 +140,18 @@ impl Policy {
     }
 
     /// Whether a limit with `wait_max` may count a request.
-    pub fn may_wait(&self, request: &Request) -> bool {
-        self.plan.limits_for(request).any(|limit| self.extension.wait_max_ms(&limit.id).is_some())
+    pub fn may_wait(&self, request: &NamedRequest) -> bool {
+        self.limits_for(request).any(|limit| self.extension.wait_max_ms(&limit.id).is_some())
     }
 
     /// Whether the ledger knows the option `full_rate` of a reserve.
     pub fn has_full_rate(&self) -> bool {
         self.rules_version >= CAPACITY
+    }
+
+    /// Whether the ledger can lower the hold of a running request.
+    pub fn can_lower_holds(&self) -> bool {
+        self.rules_version >= MODEL_NAMES
     }
 
     /// Whether gateways may report outages of upstreams.
@@ -161,12 +165,22 @@ impl Policy {
     }
 
     /// The route that decides about a request.
-    pub fn route_for(&self, request: &Request) -> Option<&Route> {
-        self.plan.route_for(request)
+    pub fn route_for(&self, request: &NamedRequest) -> Option<&Route> {
+        self.plan.route_for_named(request, &request.other_names)
+    }
+
+    /// The limits that may count a request. Only the ledger knows all labels.
+    pub fn limits_for<'a>(&'a self, request: &'a NamedRequest) -> impl Iterator<Item = &'a Limit> {
+        self.plan.limits_for_named(request, &request.other_names)
+    }
+
+    /// Whether a limit may count the money of a request.
+    pub fn counts_money(&self, request: &NamedRequest) -> bool {
+        self.limits_for(request).any(|limit| limit.unit == Unit::Micros)
     }
 
     /// How long a request may run without a renewal, ms.
-    pub(crate) fn usage_deadline_ms(&self, request: &Request) -> u64 {
+    pub(crate) fn usage_deadline_ms(&self, request: &NamedRequest) -> u64 {
         // The route may be missing because the ledger has a newer plan. A minute is safe, since it is shorter than any
         // sensible deadline.
         self.route_for(request).map_or(60_000, |route| route.usage_deadline_ms)
@@ -181,13 +195,13 @@ impl Policy {
     }
 
     /// The lane that decides about a request. `None` if no route matches it.
-    pub fn lane(&self, request: &Request) -> Option<Lane> {
+    pub fn lane(&self, request: &NamedRequest) -> Option<Lane> {
         let route = self.route_for(request)?;
         Some(route.rollout.lane(&route.name, &request.tenant, request.user.as_ref()))
     }
 
     /// Checks the labels of a request as the ledger would, for admissions without it. Only the ledger knows those of the tenant.
-    pub fn check_labels(&self, request: &Request, sent: &SentLabels) -> Result<(), String> {
+    pub fn check_labels(&self, request: &NamedRequest, sent: &SentLabels) -> Result<(), String> {
         let labels = self.plan.accept_labels(sent)?;
         match self.lane(request) {
             Some(Lane::Shadow) => Ok(()),
@@ -204,7 +218,7 @@ impl Policy {
     /// The limits that count a request. `rows` are the ledger's quota rows for this request; global limits and groups have none.
     pub fn list_applicable_limits<'a>(
         &'a self,
-        request: &'a Request,
+        request: &'a NamedRequest,
         rows: &'a [QuotaLine],
     ) -> impl Iterator<Item = ApplicableLimit<'a>> {
         let route = self.route_for(request).map(|route| route.name.as_str());
@@ -216,7 +230,7 @@ impl Policy {
                 && is_unset_or_equal(&row.model, request.model.as_ref().map(|name| name.as_str()))
                 && is_unset_or_equal(&row.region, request.region.as_ref().map(|name| name.as_str()))
         };
-        self.plan.limits_for(request).filter_map(move |limit| {
+        self.limits_for(request).filter_map(move |limit| {
             let row = rows.iter().find(|row| row.limit_id == limit.id.as_str() && matches_request(row))?;
             Some(ApplicableLimit { limit, line: row })
         })
@@ -224,11 +238,11 @@ impl Policy {
 
     /// The lineages that count a request in the enforced lane, each with its unit. A lineage identifies one subject's
     /// balance of one limit over all periods.
-    pub(crate) fn lineages(&self, request: &Request) -> Vec<(Unit, LineageKey)> {
+    pub(crate) fn lineages(&self, request: &NamedRequest) -> Vec<(Unit, LineageKey)> {
         let Some(route) = self.route_for(request) else { return Vec::new() };
         let lineage_of =
             |limit: &Limit| (limit.unit, LineageKey::of(limit, request, &route.name, Lane::Enforced));
-        self.plan.limits_for(request).map(lineage_of).collect()
+        self.limits_for(request).map(lineage_of).collect()
     }
 
     /// The rate of a bucket for the subject of a request: an amount, and the time in which it accrues, ms. `None` for other limits.
@@ -247,8 +261,8 @@ impl Policy {
 
     /// The price of a request's tokens at a provider's model. `has_tokens`: the gateway counts them. If such a request names no model, it has the price
     /// for unknown models.
-    pub fn cost(&self, request: &Request, model: Option<&ModelName>, has_tokens: bool) -> Cost {
-        if !self.plan.limits_for(request).any(|limit| limit.unit == Unit::Micros) {
+    pub fn cost(&self, request: &NamedRequest, model: Option<&ModelName>, has_tokens: bool) -> Cost {
+        if !self.counts_money(request) {
             return Cost::Uncounted;
         }
         match model {

@@ -5,9 +5,18 @@ use std::sync::Arc;
 use holdfast_proto::figures::add_cost;
 use holdfast_proto::ledger::SentLabels;
 use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::plan::{ModelList, Plan, Price};
 
-use super::{ModelSettings, Policy, ResolvedModel, empty_cache, resolve};
+use super::names::list_names;
+use super::{ModelSettings, NamedRequest, Policy, ResolvedModel, empty_cache, resolve};
+
+/// What the policy caches about a provider's model.
+#[derive(Debug)]
+pub(super) struct KnownModel {
+    resolved: Arc<ResolvedModel>,
+    pub(super) names: Vec<ModelName>,
+}
 
 /// The lists of allowed models that bind a caller.
 #[derive(Debug)]
@@ -62,18 +71,24 @@ impl Policy {
     }
 
     /// A provider's model and its aliases.
-    pub fn list_model_names<'a>(&'a self, model: &'a str) -> impl Iterator<Item = &'a str> {
+    pub(super) fn list_with_aliases<'a>(&'a self, model: &'a str) -> impl Iterator<Item = &'a str> {
         std::iter::once(model).chain(self.model_settings.aliases_of(model))
     }
 
     /// What the plan says about a provider's model.
     pub fn resolve(&self, model: &str) -> Arc<ResolvedModel> {
-        if let Some(known) = self.resolved_models.get(model) {
+        Arc::clone(&self.look_up(model).resolved)
+    }
+
+    pub(super) fn look_up(&self, model: &str) -> Arc<KnownModel> {
+        if let Some(known) = self.known_models.get(model) {
             return known;
         }
         let resolved = Arc::new(self.resolve_uncached(model));
-        self.resolved_models.insert(model.to_owned(), Arc::clone(&resolved));
-        resolved
+        let names = list_names(self.plan.prices.as_ref(), &self.model_settings, model, &resolved);
+        let known = Arc::new(KnownModel { resolved, names });
+        self.known_models.insert(model.to_owned(), Arc::clone(&known));
+        known
     }
 
     fn resolve_uncached(&self, model: &str) -> ResolvedModel {
@@ -96,14 +111,14 @@ impl Policy {
             .unwrap_or_default()
     }
 
-    /// Completes a request as a gateway would: sets the model name that the ledger counts, and adds the cost of the
+    /// Completes a request as a gateway would: sets the names of its model, and adds the cost of the
     /// tokens. `prompt` is the number of input tokens. Returns false if no cost was added: the request names money
     /// itself, no limit counts money, or there is no price.
-    pub fn complete_request(&self, request: &mut Request, prompt: u64) -> bool {
+    pub fn complete_request(&self, request: &mut NamedRequest, prompt: u64) -> bool {
         let (_, resolved) = self.resolve_for_hold(request.model.as_ref().map_or("", |model| model.as_str()));
         // If no name matches all limits, the request gets the best one. That is good enough to explain its limits.
         let _ = self.rename_model(request);
-        add_cost(&self.plan, request, resolved.price.as_deref(), prompt)
+        self.counts_money(request) && add_cost(request, resolved.price.as_deref(), prompt)
     }
 
     /// This policy with these settings.
@@ -112,7 +127,7 @@ impl Policy {
             return self;
         }
         let model_settings = Arc::clone(settings);
-        Arc::new(Policy { model_settings, resolved_models: empty_cache(), ..Arc::unwrap_or_clone(self) })
+        Arc::new(Policy { model_settings, known_models: empty_cache(), ..Arc::unwrap_or_clone(self) })
     }
 
     /// What the gateway's configuration says about models.

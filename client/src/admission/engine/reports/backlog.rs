@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use holdfast_ceiling::{Ceiling, Full, Permit};
+use holdfast_proto::convert::commands::{decode_other_names, encode_other_names};
 use holdfast_proto::convert::labels::{decode_sent, encode_labels};
 use holdfast_proto::ledger::command::Report;
 use parking_lot::Mutex;
@@ -187,6 +188,7 @@ impl BacklogItem for UsageReport {
         let report = v1::ReportRequest {
             labels: encode_labels(&self.labels.named),
             credential_labels: encode_labels(&self.labels.of_credential),
+            other_names: encode_other_names(&self.other_names),
             ..(&self.report).into()
         };
         let details = self.details.as_bytes().to_vec();
@@ -198,11 +200,19 @@ impl BacklogItem for UsageReport {
         let wire = stored.report.ok_or("it has no report")?;
         let report = Report::try_from(&wire).map_err(|error| error.to_string())?;
         let labels = decode_sent(&wire.labels, &wire.credential_labels).map_err(|error| error.to_string())?;
+        let other_names =
+            decode_other_names("other_names", &wire.other_names).map_err(|error| error.to_string())?;
         let origins = [Origin::Envoy, Origin::Caller, Origin::MeasuredOverrun, Origin::CallerOverrun];
         let origin = origins.into_iter().find(|origin| *origin as u32 == stored.origin);
         // The usage must be booked, also without its details.
         let details = read_details(&stored.details).unwrap_or(Details::NONE);
-        Ok(UsageReport { report, labels, origin: origin.ok_or("its origin is unknown")?, details })
+        Ok(UsageReport {
+            report,
+            other_names,
+            labels,
+            origin: origin.ok_or("its origin is unknown")?,
+            details,
+        })
     }
 }
 
@@ -211,6 +221,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use std::path::Path;
 
+    use holdfast_proto::ledger::OtherNames;
     use holdfast_proto::ledger::command::Request;
 
     use super::*;
@@ -229,6 +240,7 @@ mod tests {
         };
         UsageReport {
             report: Report { id: ReservationId(1), request, key: None },
+            other_names: OtherNames::NONE,
             labels: SentLabels::NONE,
             origin: Origin::Envoy,
             details: Details::NONE,
@@ -275,6 +287,9 @@ mod tests {
         let labels = SentLabels { named: label("run", "r"), of_credential: label("key", "k") };
         let with_labels = UsageReport { labels, ..usage("a") };
         assert_eq!(UsageReport::decode(&UsageReport::encode(&with_labels)), Ok(with_labels));
+
+        let with_names = UsageReport { other_names: OtherNames::new(["b", "c"]).unwrap(), ..usage("a") };
+        assert_eq!(UsageReport::decode(&UsageReport::encode(&with_names)), Ok(with_names));
 
         let detailed = UsageReport { details: read_details(b"\x0a\x01a").unwrap(), ..usage("a") };
         assert_eq!(UsageReport::encode(&detailed), [&wanted[..], b"\x1a\x03\x0a\x01a"].concat());

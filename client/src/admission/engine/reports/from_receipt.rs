@@ -6,7 +6,7 @@ use std::str::FromStr;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::plan::{LabelSource, pattern_matches};
 
-use crate::admission::engine::policy::Policy;
+use crate::admission::engine::policy::{NamedRequest, Policy};
 use crate::{Amounts, FieldError, Receipt, SentLabels};
 
 /// Builds a request that matches the same route of the plan as the original request did.
@@ -16,7 +16,7 @@ use crate::{Amounts, FieldError, Receipt, SentLabels};
 pub(super) fn rebuild_request(
     receipt: &Receipt,
     policy: &Policy,
-) -> Result<(Request, SentLabels), FieldError> {
+) -> Result<(NamedRequest, SentLabels), FieldError> {
     let subject = &receipt.hold.subject;
     let plan = policy.plan();
     let sent_labels = receipt.hold.labels.filter(|name| plan.source_of(name) != Some(LabelSource::Tenant));
@@ -31,7 +31,7 @@ pub(super) fn rebuild_request(
         minimum: Amounts::NONE,
         hold_ttl_ms: None,
     };
-    let Some(route) = plan.route(&subject.route) else { return Ok((base_request, labels)) };
+    let Some(route) = plan.route(&subject.route) else { return Ok((base_request.into(), labels)) };
     let patterns = &route.matches;
     if !patterns.route.iter().any(|pattern| pattern_matches(pattern, subject.route.as_str())) {
         base_request.route = list_names(&patterns.route).flatten().next().unwrap_or(base_request.route);
@@ -47,11 +47,11 @@ pub(super) fn rebuild_request(
         plan.limits.iter().filter(|limit| limit.applies_to(request) != is_held(&limit.id)).count()
     };
     let on_route =
-        candidates.filter(|request| policy.route_for(request).is_some_and(|taken| taken.name == route.name));
+        candidates.filter(|request| plan.route_for(request).is_some_and(|taken| taken.name == route.name));
     let request = on_route
         .min_by_key(count_differences)
         .ok_or_else(|| FieldError::new("route", "cannot be reached with the names in the receipt"))?;
-    Ok((request, labels))
+    Ok((request.into(), labels))
 }
 
 /// No name, and then each pattern as a name.

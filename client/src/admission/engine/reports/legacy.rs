@@ -130,7 +130,7 @@ impl LegacyReporter {
 
     /// Charges each limit that counts the request. Returns false if this gateway has done that before.
     async fn charge(&self, usage: &UsageReport, mark: u128) -> Result<bool, CallError> {
-        let request = &usage.report.request;
+        let request = &usage.named_request();
         let used = usage.report.used();
         let charges = self.charges(usage);
         let mut latest = self.policy.clone();

@@ -22,6 +22,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::future::join_all;
 use holdfast_ceiling::Full;
 use holdfast_proto::convert::events::amounts_in_words;
+use holdfast_proto::ledger::OtherNames;
 use holdfast_proto::ledger::command::{Report, Request};
 use holdfast_proto::ledger::ids::IdempotencyKey;
 use holdfast_proto::ledger::plan::LabelSource;
@@ -42,7 +43,7 @@ use crate::admission::engine::limits::{
 };
 use crate::admission::engine::link::ledger_breaker::LedgerBreaker;
 use crate::admission::engine::metrics::AdmissionMetrics;
-use crate::admission::engine::policy::LatestPolicy;
+use crate::admission::engine::policy::{LatestPolicy, NamedRequest};
 use crate::admission::engine::tools::log_throttle::LogThrottle;
 
 use self::traffic::Traffic;
@@ -68,20 +69,25 @@ pub enum Origin {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UsageReport {
     pub report: Report,
+    pub other_names: OtherNames,
     pub labels: SentLabels,
     pub origin: Origin,
     pub details: Details,
 }
 
 impl UsageReport {
+    fn named_request(&self) -> NamedRequest {
+        NamedRequest { plain: self.report.request.clone(), other_names: self.other_names.clone() }
+    }
+
     /// The handle that sends this report.
     fn sender(&self, client: &Client) -> Client {
-        let UsageReport { report, labels, origin, details } = self;
+        let UsageReport { report, other_names, labels, origin, details } = self;
         let client = match origin {
             Origin::Envoy | Origin::MeasuredOverrun => client.as_gateway(),
             Origin::Caller | Origin::CallerOverrun => client.for_caller(&report.request.tenant),
         };
-        client.with_labels(labels.clone()).with_details(details.clone())
+        client.with_labels(labels.clone()).with_details(details.clone()).with_other_names(other_names)
     }
 }
 
@@ -152,18 +158,25 @@ impl Reports {
     /// A report under a new id. `request.amounts` is the usage.
     pub fn new_report(
         &self,
-        request: Request,
+        request: NamedRequest,
         labels: SentLabels,
         key: Option<IdempotencyKey>,
         origin: Origin,
         details: Details,
     ) -> UsageReport {
-        let request = Request { minimum: Amounts::NONE, hold_ttl_ms: None, ..request };
-        UsageReport { report: Report { id: self.new_id(), request, key }, labels, origin, details }
+        let NamedRequest { plain, other_names } = request;
+        let request = Request { minimum: Amounts::NONE, hold_ttl_ms: None, ..plain };
+        UsageReport {
+            report: Report { id: self.new_id(), request, key },
+            other_names,
+            labels,
+            origin,
+            details,
+        }
     }
 
     /// A report of what a request holds, as text for [`Reports::book_lost`].
-    pub fn encode_hold_report(&self, request: &Request, labels: SentLabels) -> String {
+    pub fn encode_hold_report(&self, request: &NamedRequest, labels: SentLabels) -> String {
         let usage = self.new_report(request.clone(), labels, None, Origin::MeasuredOverrun, Details::NONE);
         BASE64_STANDARD.encode(usage.encode())
     }
@@ -178,7 +191,7 @@ impl Reports {
         details: Details,
     ) {
         let hold = hold.and_then(|text| UsageReport::decode(&BASE64_STANDARD.decode(text).ok()?).ok());
-        let Some(UsageReport { report: Report { mut request, .. }, labels, origin, .. }) = hold else {
+        let Some(hold) = hold else {
             let lost = LostUsage {
                 used: end.actual,
                 id: Some(id.to_string()),
@@ -189,10 +202,11 @@ impl Reports {
         };
         let used = amounts_in_words(&end.actual, None);
         tracing::warn!(reservation = %id, tenant = tenant.as_str(), used, "a restore has lost this reservation, so its usage is booked as a report");
+        let mut request = hold.named_request();
         request.amounts = end.actual.iter().fold(request.amounts, |all, (unit, used)| all.with(unit, used));
         // Two gateways may follow the same work.
         let key = format!("lost.{id}").parse().ok();
-        self.book_later(self.new_report(request, labels, key, origin, details)).await;
+        self.book_later(self.new_report(request, hold.labels, key, hold.origin, details)).await;
     }
 
     fn new_id(&self) -> ReservationId {

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use holdfast_ceiling::{Ceiling, Permit};
+use holdfast_proto::convert::commands::encode_other_names;
 use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::limits::RUNS_PER_PAGE_MAX;
@@ -23,7 +24,7 @@ use crate::admission::engine::limits::{
 };
 use crate::admission::engine::link::ledger_breaker::LedgerBreaker;
 use crate::admission::engine::metrics::AdmissionMetrics;
-use crate::admission::engine::policy::LatestPolicy;
+use crate::admission::engine::policy::{LatestPolicy, NamedRequest};
 use crate::admission::engine::tools::clock::unix_ms;
 use crate::admission::engine::tools::log_throttle::LogThrottle;
 use crate::core::OperationEnd;
@@ -144,7 +145,7 @@ impl Runs {
     /// Notes a request that an `open` route lets pass. Does not wait for the disk. `None`: the request gets no row.
     pub fn begin(
         self: &Arc<Self>,
-        request: &Request,
+        request: &NamedRequest,
         labels: &SentLabels,
         details: &Details,
     ) -> Option<OpenRun> {
@@ -161,7 +162,7 @@ impl Runs {
     /// As [`Runs::begin`], for a request whose usage is known at once.
     pub fn record_finished_run(
         &self,
-        request: &Request,
+        request: &NamedRequest,
         labels: &SentLabels,
         used: Amounts,
         details: &Details,
@@ -184,17 +185,18 @@ impl Runs {
     pub(crate) fn describe(
         &self,
         id: ReservationId,
-        request: &Request,
+        request: &NamedRequest,
         labels: &SentLabels,
         used: Amounts,
         details: &Details,
     ) -> v1::UsageRun {
         let amounts = OperationEnd::used(used).actual;
-        let request = Request { amounts, minimum: Amounts::NONE, hold_ttl_ms: None, ..request.clone() };
+        let plain = Request { amounts, minimum: Amounts::NONE, hold_ttl_ms: None, ..request.plain.clone() };
         let now_ms = self.client.ledger_ms();
         v1::UsageRun {
             id: id.to_string(),
-            request: Some((&request).into()),
+            request: Some((&plain).into()),
+            other_names: encode_other_names(&request.other_names),
             labels: encode_labels(&labels.all()),
             started_at_ms: now_ms,
             ended_at_ms: now_ms,
@@ -304,6 +306,15 @@ impl Runs {
 }
 
 impl OpenRun {
+    /// Lowers the usage that its row gets if the gateway is killed.
+    pub(crate) fn lower_estimate(&mut self, most: Amounts) {
+        if let Some(request) = &mut self.run.request {
+            request.amounts = Some(OperationEnd::used(self.estimate.capped_at(&most)).actual.into());
+        }
+        let changed = Change::put(Space::OPEN_RUNS, &self.id.0.to_be_bytes(), self.run.encode_to_vec());
+        let _ = self.runs.journal.change_now([changed.ok(), None]);
+    }
+
     /// Gives its row the usage and the details.
     pub fn end(mut self, end: OperationEnd, details: &Details) {
         let mut used = used_amounts(&self.estimate, &end.actual, end.estimated).unwrap_or(end.actual);
@@ -366,8 +377,8 @@ limits: { all: { scope: global, unit: slots, concurrency: 9 } }
         Runs::new("a", &Arc::new(journal), &left, &client, policy, breaker, metrics)
     }
 
-    fn request(tenant: &str) -> Request {
-        Request {
+    fn request(tenant: &str) -> NamedRequest {
+        NamedRequest::from(Request {
             tenant: tenant.parse().unwrap(),
             user: None,
             route: "r".parse().unwrap(),
@@ -376,7 +387,7 @@ limits: { all: { scope: global, unit: slots, concurrency: 9 } }
             amounts: Amounts::NONE.with(Unit::Tokens, 7),
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
-        }
+        })
     }
 
     fn pass(runs: &Runs, tenant: &str) {

@@ -271,8 +271,13 @@ mod tests {
         let request = crate::Request::new("t", "r").tokens(9).to_reserve(0, 0).unwrap().request;
         let report = holdfast_proto::ledger::command::Report { id: ReservationId(1), request, key: None };
         let origin = super::super::Origin::CallerOverrun;
-        let original =
-            UsageReport { report, labels: crate::SentLabels::NONE, origin, details: Details::NONE };
+        let original = UsageReport {
+            report,
+            other_names: Default::default(),
+            labels: crate::SentLabels::NONE,
+            origin,
+            details: Details::NONE,
+        };
         let inner = original.encode();
         let longer = [&golden[..], &[0x4a, inner.len() as u8], &inner, b"\x50\x01"].concat();
         let settlement = Settlement { original: Some(Box::new(original)), is_tentative: true, ..settlement };

@@ -4,7 +4,7 @@
 //!
 //! Only the settlement of a hold that the gateway made for Envoy has the field `report` set.
 
-use holdfast_proto::ledger::command::{Request, Settle, Start};
+use holdfast_proto::ledger::command::{Settle, Start};
 use holdfast_proto::ledger::ids::OperationId;
 use holdfast_proto::ledger::plan::OnUnavailable;
 
@@ -210,11 +210,11 @@ impl Reports {
             return Ok(Progress::Finished);
         }
         let (request, labels) = match original {
-            Some(original) => (original.report.request.clone(), original.labels.clone()),
+            Some(original) => (original.named_request(), original.labels.clone()),
             None => rebuild_request(receipt, &policy)?,
         };
         let key = format!("{LATE_KEY_PREFIX}{}", receipt.id).parse().ok();
-        let mut usage = self.new_report(Request { amounts, ..request }, labels, key, origin, details.clone());
+        let mut usage = self.new_report(request.with_amounts(amounts), labels, key, origin, details.clone());
         self.drop_outdated_labels(&mut usage);
         match self.send(&usage.sender(&self.client), &usage).await {
             Err(error) if is_transient(&error) => Ok(Progress::Waiting),

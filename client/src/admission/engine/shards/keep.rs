@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use holdfast_proto::certificate::Certificate;
+use holdfast_proto::convert::commands::encode_other_names;
+use holdfast_proto::ledger::OtherNames;
 use holdfast_proto::ledger::ids::ShardId;
 use tokio_util::sync::CancellationToken;
 
@@ -169,17 +171,25 @@ impl Shards {
         shard_requests: Vec<Ask>,
         policy: &Policy,
     ) {
-        let wire = |shard_request: &Ask| v1::ShardAsk {
+        let name_lists: Vec<OtherNames> = {
+            let state = self.lock_state();
+            shard_requests.iter().map(|shard_request| state.keeper.find_other_names(shard_request)).collect()
+        };
+        let wire = |(shard_request, other_names): (&Ask, &OtherNames)| v1::ShardAsk {
             id: shard_request.id.to_string(),
             subject: Some((&shard_request.subject).into()),
             amounts: Some(shard_request.amounts.into()),
             minimum: Some(shard_request.minimum.into()),
-            other_names: Vec::new(),
+            other_names: encode_other_names(other_names),
         };
         let asked_at_ms = self.clock.now_ms();
         let answers = self
             .client
-            .issue_shards(&self.name, &registration.secret, shard_requests.iter().map(wire).collect())
+            .issue_shards(
+                &self.name,
+                &registration.secret,
+                shard_requests.iter().zip(&name_lists).map(wire).collect(),
+            )
             .await;
         let now_ms = self.clock.now_ms();
         let answers = match answers {
@@ -201,9 +211,11 @@ impl Shards {
             // The gateway is about to stop. It must not use shards that the journal does not have.
             return;
         }
-        for (shard_request, answer) in shard_requests.iter().zip(answers) {
+        for ((shard_request, other_names), answer) in shard_requests.iter().zip(&name_lists).zip(answers) {
             let answer = match answer {
-                Ok(certificate) => self.accept_certificate(shard_request, &certificate, asked_at_ms, policy),
+                Ok(certificate) => {
+                    self.accept_certificate(shard_request, other_names, &certificate, asked_at_ms, policy)
+                }
                 Err(failure) => self.handle_refusal(registration, shard_request, &failure),
             };
             self.note_granted(&mut registration.sharing, shard_request, answer, policy);
@@ -214,6 +226,7 @@ impl Shards {
     fn accept_certificate(
         &self,
         shard_request: &Ask,
+        other_names: &OtherNames,
         wire: &v1::ShardCertificate,
         asked_at_ms: u64,
         policy: &Policy,
@@ -237,7 +250,7 @@ impl Shards {
             lives_ms,
             per_user_max: emergency.map(|emergency| emergency.per_user_max).unwrap_or_default(),
         };
-        match self.with_wallet(|wallet, _| wallet.take(terms, asked_at_ms)) {
+        match self.with_wallet(|wallet, _| wallet.take_named(terms, other_names, asked_at_ms)) {
             Some(Ok(())) => AskAnswer::Granted { allocated: certificate.amounts, lives_ms },
             Some(Err(refusal)) => {
                 tracing::warn!(

@@ -21,7 +21,6 @@ mod yielding;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{RouteName, ShardId, UserId};
 use holdfast_proto::ledger::plan::{Emergency, OnUnavailable};
 use holdfast_proto::ledger::shard::ShardSubject;
@@ -38,7 +37,7 @@ use crate::admission::engine::journal::Entry;
 use crate::admission::engine::limits::SHARD_ROUTES_MAX;
 use crate::admission::engine::link::ledger_breaker::LedgerBreaker;
 use crate::admission::engine::metrics::AdmissionMetrics;
-use crate::admission::engine::policy::{LatestPolicy, Policy};
+use crate::admission::engine::policy::{LatestPolicy, NamedRequest, Policy};
 use crate::admission::engine::settings::AdmissionSettings;
 use crate::core::keeper::{Keeper, ShardCaps, ShardPlan};
 use crate::core::wallet::{ShardFigures, ShardState, Wallet};
@@ -120,18 +119,19 @@ impl Shards {
     }
 
     /// Counts a request that the ledger admitted, to find the busiest subjects.
-    pub fn record_admission(&self, request: &Request, policy: &Policy) {
+    pub fn record_admission(&self, request: &NamedRequest, policy: &Policy) {
         if find_emergency_settings(request, policy).is_some() {
-            let subject = policy.shard_subject(request);
+            let named = policy.name_shard_subject(request);
+            let route = &named.subject.route;
             let now_ms = self.clock.now_ms();
             let mut state = self.lock_state();
-            if !self.routes.contains(&subject.route) {
-                state.note_route(&subject.route);
+            if !self.routes.contains(route) {
+                state.note_route(route);
             }
-            if !state.keeper.has_route(&subject.route) {
-                state.keeper.add_routes(make_shard_plan([&subject.route], policy));
+            if !state.keeper.has_route(route) {
+                state.keeper.add_routes(make_shard_plan([route], policy));
             }
-            state.keeper.admitted(&subject, &request.amounts_asked(), now_ms);
+            state.keeper.count_request(&named, &request.amounts_asked(), now_ms);
         }
     }
 
@@ -154,22 +154,28 @@ impl Shards {
     /// Says why the request was not admitted.
     pub fn admit(
         self: &Arc<Self>,
-        request: &Request,
+        request: &NamedRequest,
         labels: &SentLabels,
         policy: &Policy,
     ) -> Result<ShardRun, String> {
-        let subject = policy.shard_subject(request);
+        let named = policy.name_shard_subject(request);
         let now_ms = self.clock.now_ms();
         let mut state = self.lock_state();
         let ShardsState { wallet, keeper, .. } = &mut *state;
         let wallet = wallet.as_mut().ok_or("this gateway has no emergency shards yet")?;
-        match wallet.admit(&subject, request.user.as_ref(), request.amounts_asked(), now_ms) {
+        match wallet.admit_named(
+            &named.subject,
+            &named.other_names,
+            request.user.as_ref(),
+            request.amounts_asked(),
+            now_ms,
+        ) {
             Ok(run) => {
-                keeper.used(&subject, run.id.shard);
-                keeper.admitted(&subject, &request.amounts_asked(), now_ms);
+                keeper.used(&named.subject, run.id.shard);
+                keeper.count_request(&named, &request.amounts_asked(), now_ms);
                 drop(state);
                 self.metrics.shard_admissions.inc();
-                Ok(ShardRun::new(Arc::clone(self), run, request.clone(), labels.clone(), subject))
+                Ok(ShardRun::new(Arc::clone(self), run, request.clone(), labels.clone(), named.subject))
             }
             Err(refusal) => {
                 drop(state);
@@ -231,7 +237,10 @@ impl ShardsState {
 }
 
 /// What the plan says about the shards of a request's route. `None` if the request may not use a shard.
-pub(crate) fn find_emergency_settings<'a>(request: &Request, policy: &'a Policy) -> Option<&'a Emergency> {
+pub(crate) fn find_emergency_settings<'a>(
+    request: &NamedRequest,
+    policy: &'a Policy,
+) -> Option<&'a Emergency> {
     let route = policy.route_for(request)?;
     if route.on_unavailable != OnUnavailable::Shard {
         return None;

@@ -4,7 +4,6 @@
 //! without knowing who caused it. A report names its subject, so an absurd amount does not exhaust a shared limit.
 
 use holdfast_ceiling::Full;
-use holdfast_proto::ledger::command::Request;
 
 use super::ShardRun;
 use crate::admission::engine::reports::details::strip_tokens_and_prices;
@@ -57,7 +56,7 @@ impl ShardRun {
         origin: Origin,
         details: &Details,
     ) -> UsageReport {
-        let request = Request { amounts, ..self.request().clone() };
+        let request = self.request().clone().with_amounts(amounts);
         reports.new_report(request, self.labels().clone(), None, origin, strip_tokens_and_prices(details))
     }
 }

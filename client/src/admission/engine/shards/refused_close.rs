@@ -7,7 +7,9 @@ use holdfast_proto::ledger::ids::ShardId;
 use holdfast_proto::ledger::shard::ShardSubject;
 
 use super::Shards;
+use super::share::make_sample_request;
 use crate::admission::engine::limits::SHARD_REPORTS_MAX;
+use crate::admission::engine::policy::Policy;
 use crate::admission::engine::reports::{LostUsage, Origin};
 use crate::{Amounts, Details, Failure, SentLabels, Unit, v1};
 
@@ -36,8 +38,13 @@ impl Shards {
                 let Some(policy) = self.policy.borrow().clone() else { return false };
                 let route = policy.plan().routes.iter().find(|route| route.name.as_str() == shard.route);
                 let missing = subtract(used, add_up([shard.spent.as_ref(), shard.unknown.as_ref()]));
-                self.report_in_parts(shard, missing, route.map_or(Amounts::NONE, |route| route.execution_max))
-                    .await
+                self.report_in_parts(
+                    shard,
+                    missing,
+                    route.map_or(Amounts::NONE, |route| route.execution_max),
+                    &policy,
+                )
+                .await
             }
             None => used,
         };
@@ -57,6 +64,7 @@ impl Shards {
         shard: &v1::ShardEntry,
         mut missing: Amounts,
         part_max: Amounts,
+        policy: &Policy,
     ) -> Amounts {
         let Some(Ok(subject)) = shard.subject.as_ref().map(ShardSubject::try_from) else { return missing };
         let reports = &self.journal.reports;
@@ -72,7 +80,7 @@ impl Shards {
             // After a crash, the next start makes the same reports.
             let key = format!("shard.{}.{number}", shard.id).parse().ok();
             let usage = reports.new_report(
-                subject.request(part),
+                make_sample_request(&subject, policy).with_amounts(part),
                 SentLabels::NONE,
                 key,
                 Origin::MeasuredOverrun,

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use holdfast_ceiling::Permit;
-use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::ShardId;
 use holdfast_proto::ledger::shard::ShardSubject;
 
@@ -12,6 +11,7 @@ use super::Shards;
 use super::close::encode_named_run;
 use super::journal::StoredRun;
 use crate::admission::engine::journal::JournalError;
+use crate::admission::engine::policy::NamedRequest;
 use crate::core::OperationEnd;
 use crate::core::wallet::{NamedRun, Run, RunRefusal};
 use crate::usage::Details;
@@ -22,7 +22,7 @@ use crate::{Amounts, ReservationId, SentLabels, Tier, v1};
 pub struct ShardRun {
     shards: Arc<Shards>,
     run: Run,
-    request: Request,
+    request: NamedRequest,
     /// The shard ignores labels. They are kept for the usage record, and for a report of usage beyond the held amounts.
     labels: SentLabels,
     subject: ShardSubject,
@@ -61,7 +61,7 @@ impl ShardRun {
     pub(super) fn new(
         shards: Arc<Shards>,
         run: Run,
-        request: Request,
+        request: NamedRequest,
         labels: SentLabels,
         subject: ShardSubject,
     ) -> ShardRun {
@@ -82,7 +82,7 @@ impl ShardRun {
         self.run.id.shard
     }
 
-    pub fn request(&self) -> &Request {
+    pub fn request(&self) -> &NamedRequest {
         &self.request
     }
 
@@ -120,6 +120,13 @@ impl ShardRun {
         };
         self.shards.journal.remove_run(id).await;
         Err(ShardStartError::Shard(why))
+    }
+
+    /// Lowers what a started request pays if the gateway is killed. The shard goes on holding all.
+    pub(crate) async fn lower_unknown_usage(&mut self, most: Amounts) {
+        self.record.amounts = Some(self.request.amounts_asked().capped_at(&most).into());
+        // If the journal fails, the gateway stops.
+        let _ = self.shards.journal.write_run_start(self.run.id, &self.record).await;
     }
 
     /// Books the usage of the request on the shard. If it may be more than is held, first call

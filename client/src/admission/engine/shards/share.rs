@@ -3,16 +3,16 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_proto::convert::commands::encode_other_names;
 use holdfast_proto::convert::shards::{decode_amounts, decode_subject};
 use holdfast_proto::ledger::answer::Reason;
-use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{LimitId, ShardId};
 use holdfast_proto::ledger::plan::Shape;
 
 use super::Shards;
 use super::claims::{Claim, Claims, ListedShard, Shortfall};
 use crate::admission::engine::limits::{SHARD_NOTICE_PAUSE_MS, SHARD_NOTICES_MAX};
-use crate::admission::engine::policy::{Policy, is_for_everybody};
+use crate::admission::engine::policy::{NamedRequest, Policy, is_for_everybody};
 use crate::core::keeper::{Ask, AskAnswer};
 use crate::core::wallet::{ShardState, ShardSubject};
 use crate::limits::SHARD_RETRY_MS;
@@ -72,11 +72,11 @@ impl Shards {
         policy: &Policy,
     ) {
         let AskAnswer::Granted { allocated, .. } = answer else { return };
-        let request = make_sample_request(&shard_request.subject);
+        let request = make_sample_request(&shard_request.subject, policy);
         // A small grant from a bucket (a rate limit) is no shortfall. The bucket fills the shard in steps, and other
         // shards take nothing from it meanwhile.
         let has_bucket = |unit| {
-            let limits = policy.plan().limits_for(&request);
+            let limits = policy.limits_for(&request);
             let mut limits = limits.filter(|limit| policy.is_source_of_shards(limit));
             limits.any(|limit| limit.unit == unit && matches!(limit.shape, Shape::Bucket { .. }))
         };
@@ -141,11 +141,11 @@ impl Shards {
         if claims.is_empty() {
             return;
         }
-        self.send_claims(sharing, secret, &claims).await;
+        self.send_claims(sharing, secret, &claims, policy).await;
     }
 
     /// Asks the ledger for the tiny shard of each claim, and forgets the claims that it refuses.
-    async fn send_claims(&self, sharing: &mut SharingState, secret: &str, claims: &[Claim]) {
+    async fn send_claims(&self, sharing: &mut SharingState, secret: &str, claims: &[Claim], policy: &Policy) {
         // The ledger does not accept a request for an amount of 0. But with a minimum of 0, it issues the shard even if
         // nothing is left.
         let make_shard_request = |claim: &Claim| v1::ShardAsk {
@@ -153,7 +153,9 @@ impl Shards {
             subject: Some((&claim.on.subject).into()),
             amounts: Some(Amounts::NONE.with(claim.lack.unit, 1).into()),
             minimum: Some(Amounts::NONE.with(claim.lack.unit, 0).into()),
-            other_names: Vec::new(),
+            other_names: encode_other_names(
+                &policy.name_shard_subject(&make_sample_request(&claim.on.subject, policy)).other_names,
+            ),
         };
         // Without an answer, the claims may exist. They are closed like the others.
         let Ok(answers) = self
@@ -184,7 +186,7 @@ impl Shards {
 fn make_rival_filter<'a>(lack: &Shortfall, policy: &'a Policy) -> impl Fn(&ShardSubject) -> bool + use<'a> {
     let Shortfall { subject, unit, by, .. } = lack.clone();
     // Find the balance that has refused the shard. A lineage identifies one subject's balance of one limit.
-    let mut lineages = policy.lineages(&make_sample_request(&subject)).into_iter();
+    let mut lineages = policy.lineages(&make_sample_request(&subject, policy)).into_iter();
     let lineage = lineages.find(|(limit_unit, key)| *limit_unit == unit && Some(&key.limit) == by.as_ref());
     // The gateway does not know which other tenants are in a group. So unless everybody shares the limit, only shards
     // of the same tenant compete.
@@ -194,20 +196,21 @@ fn make_rival_filter<'a>(lack: &Shortfall, policy: &'a Policy) -> impl Fn(&Shard
         .is_some_and(|limit| !is_for_everybody(limit));
     move |other| match (&lineage, &by) {
         _ if same_tenant_only && other.tenant != subject.tenant => false,
-        (Some(lineage), _) => policy.lineages(&make_sample_request(other)).contains(lineage),
+        (Some(lineage), _) => policy.lineages(&make_sample_request(other, policy)).contains(lineage),
         // No limit has this name, so the cap of a route has refused the shard.
         (None, Some(by)) => policy
-            .route_for(&make_sample_request(other))
+            .route_for(&make_sample_request(other, policy))
             .is_some_and(|route| route.name.as_str() == by.as_str()),
         (None, None) => *other == subject,
     }
 }
 
-/// A request that uses the limits from which a subject's shard is taken.
-fn make_sample_request(subject: &ShardSubject) -> Request {
-    let ShardSubject { tenant, route, model, region } = subject.clone();
-    let none = Amounts::NONE;
-    Request { tenant, user: None, route, model, region, amounts: none, minimum: none, hold_ttl_ms: None }
+/// A request that uses the limits from which a subject's shard is taken. The ledger's list of shards lacks the other names, so
+/// they are those of the counted name.
+pub(super) fn make_sample_request(subject: &ShardSubject, policy: &Policy) -> NamedRequest {
+    let mut request = NamedRequest::from(subject.request(Amounts::NONE));
+    policy.add_other_names(&mut request);
+    request
 }
 
 fn parse_listed_shard(entry: v1::ShardEntry) -> Option<ListedShard> {

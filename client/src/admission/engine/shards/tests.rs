@@ -72,7 +72,7 @@ fn shard_run(shards: &Arc<Shards>, run: Run, amounts: Amounts) -> ShardRun {
     let (tenant, route, minimum) = (subject.tenant.clone(), subject.route.clone(), Amounts::NONE);
     let request =
         Request { tenant, user: None, route, model: None, region: None, amounts, minimum, hold_ttl_ms: None };
-    ShardRun::new(Arc::clone(shards), run, request, crate::SentLabels::NONE, subject)
+    ShardRun::new(Arc::clone(shards), run, request.into(), crate::SentLabels::NONE, subject)
 }
 
 /// Admits a request and brings it to a random state. Returns it if it is still running.

@@ -8,7 +8,7 @@ mod refusals;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::{Amounts, CallError, ErrorReason, Failure, KeyStop, Labels, SentLabels, Unit, v1};
 use holdfast_proto::convert::labels::decode_labels;
 use holdfast_proto::documents;
@@ -415,7 +415,7 @@ impl StandingChecker<'_> {
         let tenant = self.tenant.clone();
         let user = identity.user.clone();
         let region = self.call.api.config.region.parse().ok();
-        let mut request = Request {
+        let mut request = NamedRequest::from(Request {
             tenant,
             user,
             route,
@@ -424,7 +424,7 @@ impl StandingChecker<'_> {
             amounts,
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
-        };
+        });
         // An ambiguous name is a fault of the plan, and says nothing about the subject.
         let _ = self.policy.rename_model(&mut request);
         let named = self.with_required(&identity.labels.named, LabelSource::Caller);
@@ -432,7 +432,8 @@ impl StandingChecker<'_> {
             .call
             .client
             .with_labels(SentLabels { named, ..identity.labels.clone() })
-            .explain(&request.into())
+            .with_other_names(&request.other_names)
+            .explain(&request.plain.into())
             .await?)
     }
 

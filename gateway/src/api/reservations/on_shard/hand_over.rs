@@ -80,9 +80,10 @@ async fn move_to_ledger(
     let id = reservation.id();
     let request = reservation.request().clone();
     let original = Arc::new((request.clone(), reservation.labels().clone()));
-    let reserve = Reserve { id, attempt: 0, request, request_digest: [0; 32], key: None };
+    let reserve = Reserve { id, attempt: 0, request: request.plain, request_digest: [0; 32], key: None };
     let receipt = match client
         .with_labels(reservation.labels().clone())
+        .with_other_names(&request.other_names)
         .reserve_by_id(reserve, reservation.operation())
         .await
     {

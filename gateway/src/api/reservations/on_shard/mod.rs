@@ -13,10 +13,9 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use holdfast_ceiling::{Ceiling, Ceilings, Permit};
-use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::admission::engine::shards::ShardRun;
 use holdfast_client::{ReservationId, SentLabels, TenantId};
-use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{IdempotencyKey, OperationId};
 use holdfast_proto::ledger::limits::ID_AHEAD_MS;
 use parking_lot::{Mutex, MutexGuard};
@@ -63,7 +62,7 @@ impl ShardReservations {
 /// A reserve that this gateway may have to decide without the ledger.
 pub(super) struct ReserveRequest {
     pub(super) id: ReservationId,
-    pub(super) request: Request,
+    pub(super) request: NamedRequest,
     pub(super) labels: SentLabels,
     pub(super) key: Option<IdempotencyKey>,
     /// Set if the reservation is started in the same step.

@@ -5,6 +5,7 @@ use axum::Json;
 use axum::http::HeaderValue;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use holdfast_client::admission::engine::policy::NamedRequest;
 use holdfast_client::admission::engine::reports::{Origin, Reports};
 use holdfast_client::admission::engine::shards::{ShardRun, ShardStartError};
 use holdfast_client::core::OperationEnd;
@@ -16,7 +17,6 @@ use holdfast_client::{
 };
 use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::ledger::answer::Refusal;
-use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{IdempotencyKey, OperationId, ShardId};
 use holdfast_proto::ledger::plan::{Plan, Route};
 use holdfast_proto::ledger::record::Subject;
@@ -29,7 +29,7 @@ use crate::limits::REPLAY_TTL;
 /// A reservation that an emergency shard has admitted.
 pub(crate) struct ShardReservation {
     id: ReservationId,
-    request: Request,
+    request: NamedRequest,
     labels: SentLabels,
     /// The labels in its receipt.
     counted: Labels,
@@ -102,7 +102,7 @@ impl ShardReservation {
         self.id
     }
 
-    pub(crate) fn request(&self) -> &Request {
+    pub(crate) fn request(&self) -> &NamedRequest {
         &self.request
     }
 

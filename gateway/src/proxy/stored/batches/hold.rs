@@ -30,14 +30,16 @@ impl BatchHold {
         check_allowed(lines, upstream, context)?;
         let AdmissionContext { store, policy, request, .. } = context;
 
-        // Find the one model name under which the limits count the batch.
+        // Find the names under which the limits count the batch.
         let provider_name = |name: &String| upstream.config.model_for(name).to_owned();
         let names: Vec<String> =
             lines.models.iter().chain(lines.named.difference(&lines.models)).map(provider_name).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let (first, further) = names.split_at(names.len().min(1));
-        let counted = policy.counted_name(request, first, further).transpose();
-        request.model = counted.map_err(|ambiguous| ErrorAnswer::ambiguous_model(&ambiguous))?;
+        let names = policy.name_models(request, first, further);
+        let names = names.map_err(|ambiguous| ErrorAnswer::ambiguous_model(&ambiguous))?;
+        request.model = names.counted;
+        request.other_names = names.others;
 
         // Add up the most that each line may use and cost, and collect the prices of all models.
         let mut estimate = Estimate::default();

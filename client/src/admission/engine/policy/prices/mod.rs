@@ -128,15 +128,29 @@ fn look_up(book: &PriceBook, settings: &ModelSettings, name: &str) -> ResolvedMo
     ResolvedModel { listed: Some(listed.to_owned()), ..ResolvedModel::with_key(book, listed, source) }
 }
 
-/// The longest entry that is a form of the name. Only a date may lead to a free entry: `llama3` on one's own server is free, but
-/// `together/llama3` is not.
+/// The entries that are forms of a name.
+pub(super) fn list_entries<'a>(book: &'a PriceBook, name: &str) -> Vec<&'a str> {
+    let forms = NameForms::new(name);
+    book.models.keys().map(String::as_str).filter(|key| is_entry_of(book, key, name, &forms)).collect()
+}
+
+/// The longest entry that is a form of the name.
 fn find_entry<'a>(book: &'a PriceBook, name: &str, forms: &NameForms) -> Option<&'a str> {
-    let price_of = |key: &str| &book.models[find_plain_entry(book, key).unwrap_or(key)];
-    let entries = book.models.keys().map(String::as_str);
-    entries
-        .filter(|key| forms.contains(key) && !key.contains(['*', '\\']))
-        .filter(|key| !is_free(price_of(key)) || differs_only_in_date(name, key))
-        .max_by_key(|key| (key.len(), name.contains(key), sum_token_prices(price_of(key))))
+    let entries = book.models.keys().map(String::as_str).filter(|key| is_entry_of(book, key, name, forms));
+    entries.max_by_key(|key| (key.len(), name.contains(key), sum_token_prices(price_of_entry(book, key))))
+}
+
+/// Whether a key is an entry for a form of the name. Only a date may lead to a free entry: `llama3` on one's own server is free, but
+/// `together/llama3` is not.
+fn is_entry_of(book: &PriceBook, key: &str, name: &str, forms: &NameForms) -> bool {
+    forms.contains(key)
+        && !key.contains(['*', '\\'])
+        && (!is_free(price_of_entry(book, key)) || differs_only_in_date(name, key))
+}
+
+/// The price of an entry of the book. For a twin, that of its plain entry.
+fn price_of_entry<'a>(book: &'a PriceBook, key: &str) -> &'a Price {
+    &book.models[find_plain_entry(book, key).unwrap_or(key)]
 }
 
 /// The longest entry that is a prefix of the name, followed by an unknown ending such as `[1m]` or `-thinking`. An

@@ -1,0 +1,73 @@
+//! Fits the prices and the hold of a round to what is really sent. A degraded or shortened body, or another model of an
+//! alias, can use far less than was admitted.
+
+use std::sync::Arc;
+
+use holdfast_client::Amounts;
+use holdfast_client::admission::engine::Execution;
+use holdfast_proto::ledger::plan::Price;
+
+use super::Dispatch;
+use super::start::Round;
+use crate::proxy::admit::candidates::Candidate;
+use crate::proxy::request::prices::Prices;
+
+impl Dispatch {
+    /// Takes the models that this candidate has for the request, with their prices.
+    pub(super) fn take_prices(&self, round: &mut Round, candidate: &Candidate) {
+        // A batch has the models of its lines.
+        if round.group.name.is_none() {
+            return;
+        }
+        let Some(before) = round.parsed.model.as_ref() else { return };
+        let model = candidate.model();
+        if model != before.as_str() {
+            round.tally.price = self.routed.incoming.policy.price(model).or(round.tally.price.take());
+            round.parsed.model = model.parse().ok();
+            round.tally.model.clone_from(&round.parsed.model);
+        }
+        round.tally.prices.others = self.list_further_prices(candidate);
+    }
+
+    fn list_further_prices(&self, candidate: &Candidate) -> Vec<(String, Arc<Price>)> {
+        let policy = &self.routed.incoming.policy;
+        let further = self.routed.models.further.iter().map(|name| candidate.upstream.config.model_for(name));
+        further.filter_map(|model| Some((model.to_owned(), policy.price(model)?))).collect()
+    }
+
+    /// Lowers the hold to the most that the changed body may use, at `first` or at a later candidate of the round. Otherwise
+    /// the request would pay for the original body if this gateway is lost.
+    pub(super) async fn lower_hold_to_body(
+        &self,
+        round: &Round,
+        execution: &mut Execution,
+        first: &Candidate,
+    ) {
+        let policy = &self.routed.incoming.policy;
+        if !policy.can_lower_holds() {
+            return;
+        }
+        let below_hold_at = |candidate: &Candidate| {
+            let price = policy.price(candidate.model()).or_else(|| round.tally.price.clone());
+            let prices = Prices { others: self.list_further_prices(candidate), ..round.tally.prices.clone() };
+            round.tally.find_below_hold(&round.parsed, price.as_deref(), &prices)
+        };
+        let mut most = below_hold_at(first);
+        for candidate in self.routed.candidates.in_group(&round.group) {
+            most = raise_to(most, below_hold_at(candidate));
+        }
+        if !most.is_empty() {
+            // If this fails, only a crash makes the request pay more.
+            execution.lower_hold(&self.services.admission, most).await;
+        }
+    }
+}
+
+/// The larger amounts. An absent unit stands for the whole hold.
+fn raise_to(mut amounts: Amounts, other: Amounts) -> Amounts {
+    let before = amounts;
+    for (unit, amount) in before.iter() {
+        amounts.set(unit, other.get(unit).map(|other| other.max(amount)));
+    }
+    amounts
+}
