@@ -207,9 +207,15 @@ pub fn named_actor() -> Outcome<ActorName> {
 
 /// Reads the active plan.
 pub async fn read_active_plan(client: &Client) -> Outcome<Plan> {
+    Ok(read_active_plan_with_document(client).await?.0)
+}
+
+/// Reads the active plan, and the document that it was parsed from.
+pub async fn read_active_plan_with_document(client: &Client) -> Outcome<(Plan, String)> {
     let answer = client.plan(None).await.map_err(|error| failure("reading the plan", error))?;
-    Plan::parse(&answer.document)
-        .map_err(|_| Failure::failed("this version of the program cannot read the active plan"))
+    let plan = Plan::parse(&answer.document)
+        .map_err(|_| Failure::failed("this version of the program cannot read the active plan"))?;
+    Ok((plan, answer.document))
 }
 
 /// Reads the active plan. `None`: the caller may not read it. That is true of a tenant's members and leads.

@@ -1,7 +1,7 @@
 //! Quantities, factors and tables of a price, and lists of allowed models.
 
 use holdfast_ledger::Labels;
-use holdfast_ledger::plan::{Metered, Plan, Price, TokenClasses};
+use holdfast_ledger::plan::{Metered, Plan, PlanExtension, Price, TokenClasses};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
@@ -121,6 +121,9 @@ fn wrong_prices_are_named() {
         ("when: { a=b: { when: {} } }", "when: is not a known key here"),
         ("input: 1, output: 1, input_max: 0", "input_max: is 0; at least 1"),
         ("input: 1, output: 1, above: { 9: { input_max: 9 } }", "input_max: is not a known key here"),
+        ("input: 1, output: 1, output_max: 0", "output_max: is 0; at least 1"),
+        ("input: 1, output: 1, final: yes", "final: must be true or false"),
+        ("input: 1, output: 1, when: { a=b: { final: true } }", "final: is not a known key here"),
     ] {
         let error = with_price(price).unwrap_err();
         assert!(error.contains(problem), "{price}: {error}");
@@ -173,4 +176,26 @@ fn a_list_of_models_binds_those_that_it_matches() {
     }
     assert!(plan("tier: fre").unwrap_err().contains("did you mean \"free\""));
     assert!(plan("labels: { run: a }").unwrap_err().contains("which is from the caller"));
+}
+
+#[test]
+fn final_and_output_max_need_rules_version_15_and_show_in_a_difference() {
+    let before = with_price("input: 1, output: 1").unwrap();
+    for (key, ending) in [("final: true", ", final"), ("output_max: 64_000", ", output_max 64000")] {
+        let document = format!("{HEAD}prices: {{ models: {{ m: {{ input: 1, output: 1, {key} }} }} }}\n");
+        let after = Plan::parse(&document).unwrap();
+        let extension = PlanExtension::read(&after, &document);
+        let changes = before.diff_extended(&PlanExtension::default(), &after, &extension);
+        assert!(changes[0].to_string().ends_with(ending), "{changes:?}");
+        assert_eq!(after.needs.0.unwrap().rules_version, 15, "{key}");
+    }
+}
+
+#[test]
+fn only_an_exact_name_can_have_a_final_price() {
+    let price = "{ input: 1, output: 1, final: true }";
+    let of_pattern = parse(&format!("prices: {{ models: {{ 'm*': {price} }} }}")).unwrap_err();
+    assert!(of_pattern.contains("applies only to an exact name"), "{of_pattern}");
+    let of_unknown = parse(&format!("prices: {{ models: {{}}, unknown: {price} }}")).unwrap_err();
+    assert!(of_unknown.contains("final: is not a known key here"), "{of_unknown}");
 }

@@ -67,10 +67,11 @@ pub fn read(entries: &Fields<'_>, reader: &mut Reader) -> Vec<Model> {
         draft.model.is_plain = name == key;
         draft.is_text = TEXT_MODES.contains(&mode.as_str());
         draft.mode = mode;
-        draft.model.price.input_max = fields
-            .get("max_input_tokens")
-            .filter(|_| draft.is_text)
-            .and_then(|tokens| parse_whole_number(tokens));
+        if draft.is_text {
+            let read_tokens = |name: &str| fields.get(name).and_then(|tokens| parse_whole_number(tokens));
+            draft.model.price.input_max = read_tokens("max_input_tokens");
+            draft.model.price.output_max = read_tokens("max_output_tokens");
+        }
         read_fields(&mut draft, &fields, variant.as_ref(), reader);
         if let Some(fee) = usual_fees.get(&provider)
             && draft.is_text

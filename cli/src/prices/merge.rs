@@ -35,7 +35,9 @@ pub fn merge_prices(one: &Price, other: &Price) -> Price {
     let items = list_items(&source_tables);
     let combinations = combine_conditions(one.tables.keys().chain(other.tables.keys()));
 
-    let mut merged = Price { input_max: one.input_max.max(other.input_max), ..Price::default() };
+    // Both models must accept the maximum of a completion.
+    let output_max = one.output_max.into_iter().chain(other.output_max).min();
+    let mut merged = Price { input_max: one.input_max.max(other.input_max), output_max, ..Price::default() };
     for options in &combinations {
         let tariffs: Vec<Tariff> = sources
             .iter()

@@ -44,6 +44,7 @@ fn read_model(provider: &str, name: &str, model: &Fields<'_>, reader: &mut Reade
     let limit = nested_fields(model, "limit").unwrap_or_default();
     draft.model.price.input_max =
         ["input", "context"].iter().find_map(|name| parse_whole_number(limit.get(*name)?));
+    draft.model.price.output_max = limit.get("output").and_then(|tokens| parse_whole_number(tokens));
     read_cost(&mut draft, &nested_fields(model, "cost").unwrap_or_default(), &Conditions::new(), reader);
     let modes = nested_fields(model, "experimental")
         .and_then(|more| nested_fields(&more, "modes"))

@@ -75,6 +75,8 @@ pub struct Price {
     pub factors: BTreeMap<Conditions, u32>,
     /// The longest prompt that the model takes, tokens.
     pub input_max: Option<u64>,
+    /// The longest completion that the model takes, tokens.
+    pub output_max: Option<u64>,
 }
 
 /// The condition that an option has a value.

@@ -18,13 +18,17 @@ use super::price::{Item, Price, Rates, SERVICE_TIER, Table};
 pub struct Line {
     /// Its key, in quotes if YAML needs them.
     key: String,
-    /// Its price, in braces.
-    pub price: String,
+    /// The keys of its price with their values, except for the two below.
+    parts: Vec<String>,
+    /// The longest completion that the model takes, tokens.
+    pub output_max: Option<u64>,
+    /// Whether the price has `final`.
+    pub is_final: bool,
 }
 
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.key, self.price)
+        write!(f, "{}: {}", self.key, self.write_price())
     }
 }
 
@@ -38,7 +42,7 @@ pub fn block<'a>(lines: impl Iterator<Item = &'a Line>) -> String {
 /// written before them. Returns `None` if the layout of the document is not supported. The caller checks the result, too.
 pub fn merge_into_plan(document: &str, lines: &BTreeMap<String, Line>, head: &str) -> Option<String> {
     if read_strict(document, Limits::NONE).ok()?.entry("prices").is_some() {
-        let prices = lines.iter().map(|(key, line)| (key.clone(), line.price.clone())).collect();
+        let prices = lines.iter().map(|(key, line)| (key.clone(), line.write_price())).collect();
         return with_entries(document, &["prices", "models"], &prices);
     }
     let newline = if document.contains("\r\n") { "\r\n" } else { "\n" };
@@ -51,17 +55,39 @@ pub fn merge_into_plan(document: &str, lines: &BTreeMap<String, Line>, head: &st
 impl Line {
     /// Writes a model's prices.
     pub fn from_model(model: &Model, currency: &str) -> Line {
-        Line { key: write_key(&model.name), price: write_price(&model.price, currency) }
+        Line::from_price(write_key(&model.name), &model.price, currency)
+    }
+
+    fn from_price(key: String, price: &Price, currency: &str) -> Line {
+        let output_max = price.output_max.filter(is_token_count);
+        Line { key, parts: write_parts(price, currency), output_max, is_final: false }
+    }
+
+    /// Its price, in braces.
+    fn write_price(&self) -> String {
+        let mut parts = self.parts.clone();
+        parts.extend(self.output_max.map(|tokens| format!("output_max: {tokens}")));
+        parts.extend(self.is_final.then(|| "final: true".to_owned()));
+        in_braces(&parts)
     }
 
     /// The same price under another key of the price book.
     pub fn with_key(&self, key: &str) -> Line {
-        Line { key: write_word(key), price: self.price.clone() }
+        Line { key: write_word(key), ..self.clone() }
     }
 }
 
 /// A price, in braces.
 pub fn write_price(price: &Price, currency: &str) -> String {
+    Line::from_price(String::new(), price, currency).write_price()
+}
+
+/// Whether a plan can have this as `input_max` or `output_max`.
+fn is_token_count(tokens: &u64) -> bool {
+    (1..=u64::from(u32::MAX)).contains(tokens)
+}
+
+fn write_parts(price: &Price, currency: &str) -> Vec<String> {
     let mut discounts = Vec::new();
     let mut surcharges = Vec::new();
     let mut when = Vec::new();
@@ -84,9 +110,9 @@ pub fn write_price(price: &Price, currency: &str) -> String {
     parts.extend(
         [("discount", discounts), ("surcharge", surcharges), ("when", when)].iter().filter_map(write_section),
     );
-    let input_max = price.input_max.filter(|tokens| (1..=u32::MAX.into()).contains(tokens));
+    let input_max = price.input_max.filter(is_token_count);
     parts.extend(input_max.map(|tokens| format!("input_max: {tokens}")));
-    in_braces(&parts)
+    parts
 }
 
 fn in_braces(parts: &[String]) -> String {

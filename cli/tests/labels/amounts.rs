@@ -140,3 +140,13 @@ fn a_list_of_many_pages_is_one_table_or_one_document() {
     let cut = company.paste("holdfast --json limit list | head -c 11");
     assert_eq!((cut.stdout.as_str(), cut.stderr.as_str()), ("{\"amounts\":", ""));
 }
+
+#[test]
+fn an_edit_that_may_rename_the_balance_of_a_model_gets_a_warning() {
+    let budget = "  each: { scope: tenant+model, unit: tokens, period: { limit: 900, every: lifetime } }\n";
+    let slots = "  few: { scope: tenant, unit: slots, concurrency: 9, match: { model: smart } }\n";
+    let company = super::Company::start(&super::plan_with(budget));
+    company.write("next.yaml", &super::plan_with(&format!("{budget}{slots}")));
+    let answer = company.run("plan apply next.yaml");
+    super::has(&(answer.stdout + &answer.stderr), "its balance starts again from zero");
+}

@@ -83,3 +83,41 @@ fn the_key_of_a_stopped_person_is_refused_for_that_reason() {
         has(&company.text(&explain), "an operator has");
     }
 }
+
+#[test]
+fn it_checks_the_lists_of_allowed_models_and_says_that_it_knows_no_aliases() {
+    let lists = "tiers: { free: { weight: 2 } }
+allowed_models:
+  of-key: { match: { labels: { project: atlas } }, models: [smart] }
+  of-tier: { match: { tier: free }, models: [] }
+";
+    let company = Company::start(&format!("{PLAN}{lists}"));
+    company.run("key create ci --tenant lab --with project=atlas");
+    let explain =
+        |who: &str, model: &str| format!("explain {who} --route chat --model {model} --amount tokens=5");
+
+    let refused = company.json(&explain("--key ci", "large"));
+    assert_eq!((&refused["admitted"], &refused["refusal"]["reason"]), (&json!(false), &json!("DENIED")));
+    has(refused["refusal"]["message"].as_str().unwrap(), "unless it is an alias of an allowed model");
+    let alias = company.run(&explain("--key ci", "smart"));
+    has(&alias.stdout, "would be admitted");
+    has(&alias.stdout, "knows no aliases");
+    has(&alias.stderr, "unless that is an alias");
+    assert!(company.json("explain --key ci --route chat")["notes"].is_null());
+
+    let of_tenant = explain("--tenant newcomer", "large");
+    assert_eq!(company.json(&of_tenant)["admitted"], true);
+    company.write("record.yaml", "tier: free\n");
+    company.run("tenant set newcomer --file record.yaml");
+    has(&company.text(&of_tenant), "the list of-tier");
+}
+
+#[test]
+fn an_api_key_as_the_model_is_refused_and_not_repeated() {
+    let company = Company::start(PLAN);
+    for key in ["sk-a1b2c3d4e5f6g7h8".to_owned(), format!("sk-{}", "a1b2c3d4".repeat(40))] {
+        let text =
+            company.fails(&format!("explain --tenant lab --route chat --model {key}"), 2, "like an API key");
+        assert!(!text.contains("a1b2"), "{text}");
+    }
+}

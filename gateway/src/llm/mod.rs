@@ -53,8 +53,8 @@ pub(crate) use batches::{
 };
 pub use body::{Body, BodyError};
 pub(crate) use conversation::add_opening;
-pub use cost::bill_of_answer;
 pub(crate) use cost::{ModelResolver, Pricing, RequestExtras, is_priced_option};
+pub use cost::{bill_by_price_list, bill_of_answer};
 pub use estimate::{Estimate, bound_of, estimate, estimator_digest, satisfies_estimator};
 pub use events::{Events, data_of};
 pub(crate) use json::{AbridgedDocument, elements, parse_abridged};
@@ -62,7 +62,7 @@ pub(crate) use media::{Media, MediaAnswer, Medium, Multipart};
 pub use openai::ResponseState;
 pub(crate) use provider_error::{Fault, ProviderError};
 pub(crate) use redact::{redact_forbidden, redacted_event, without_account_ids};
-pub(crate) use rewrite::OVERRIDING_BOUND;
+pub(crate) use rewrite::{OVERRIDING_BOUND, lower_completion};
 pub use rewrite::{ask_for_usage, bound_completion, degrade};
 pub use size::tokens_of_text;
 pub(crate) use spec::{Api, BuiltInPath, ErrorFacts, PathKind, QuotaReset};

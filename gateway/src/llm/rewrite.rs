@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::apis::Form;
 use super::body::{Body, BodyError};
+use super::estimate::bound_of;
 
 /// Makes a request cheaper, as the plan says. Returns the new model if it has changed.
 ///
@@ -55,6 +56,12 @@ pub fn bound_completion(form: Form, body: &mut Body, most: u64) -> Result<(), Bo
         body.set(first, &most);
     }
     Ok(())
+}
+
+/// As [`bound_completion`], but a request without a limit gets none. Returns whether the body has changed.
+pub(crate) fn lower_completion(form: Form, body: &mut Body, most: u64) -> bool {
+    let is_above = matches!(bound_of(form, body), Ok(Some(bound)) if bound > most.max(form.bound_min()));
+    is_above && bound_completion(form, body, most).is_ok()
 }
 
 /// Makes a stream report its usage at the end. Returns true if the caller did not ask for the usage and must not see it.

@@ -11,6 +11,7 @@ mod budgets;
 pub mod edit;
 mod key_file;
 mod labels;
+mod model_edits;
 mod money;
 mod price_edits;
 mod requests;
@@ -156,6 +157,13 @@ impl Review {
         );
         all_warnings.sort_by_key(|warning| warning.line);
         all_warnings
+    }
+
+    /// The side effects of replacing the plan `before` by this one.
+    pub fn list_edit_warnings(&self, before: &Plan) -> Vec<PlanError> {
+        let mut warnings = self.list_dates_left_behind(before);
+        warnings.extend(self.check_counted_names(before));
+        warnings
     }
 
     fn check_estimator(&self, at: usize) -> Option<PlanError> {

@@ -34,7 +34,8 @@ impl Review {
             let typed = value.scalar()?.replace('_', "").parse::<u64>().ok()?;
             // The smallest plausible number at this path. 0 if the value is not checked as money.
             let least = match path[..] {
-                ["prices", .., "input_max"] | ["prices", .., "discount" | "surcharge" | "when", _] => 0,
+                ["prices", .., "input_max" | "output_max"]
+                | ["prices", .., "discount" | "surcharge" | "when", _] => 0,
                 ["prices", ..] => PRICE_MIN,
                 ["limits", id, .., key] if is_money(id) && AMOUNTS.contains(&key) => AMOUNT_MIN,
                 ["tiers" | "tenants", .., "limits", id] | ["tiers" | "tenants", .., "limits", id, _]

@@ -6,6 +6,7 @@ mod clouds;
 pub(crate) mod headers;
 mod health;
 mod keys;
+mod models;
 mod opening;
 mod outages;
 mod quotas;
@@ -49,6 +50,7 @@ use crate::metrics::gen_ai::provider_at;
 
 pub(crate) use answers::collect;
 pub(crate) use health::{FailureCause, Success, is_of_account};
+pub(crate) use models::{RequestedModels, keep_allowed};
 pub(crate) use outages::OutageReporter;
 pub(crate) use quotas::warn_of_unused_limits;
 pub(crate) use selection::{IdSigner, MODELS_PATH, Target, UpstreamAffinity, Upstreams, model_in_path};
@@ -103,6 +105,8 @@ pub(crate) struct AcceptedFields {
     pub(crate) bound: CompletionBound,
     /// Whether a request may have both `max_completion_tokens` and `max_tokens`.
     pub(crate) both_bounds: bool,
+    /// Whether a chat may have `max_tokens`.
+    pub(crate) older_bound: bool,
 }
 
 impl Default for AcceptedFields {
@@ -111,6 +115,7 @@ impl Default for AcceptedFields {
             stream_options: true,
             bound: CompletionBound::MaxCompletionTokens,
             both_bounds: true,
+            older_bound: true,
         }
     }
 }

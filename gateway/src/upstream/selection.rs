@@ -233,7 +233,7 @@ impl Upstreams {
     }
 
     /// The upstreams that support the API of a request. If the request names stored objects, only the upstream that stores them.
-    fn list_supporting(
+    pub(crate) fn list_supporting(
         &self,
         api: &'static Api,
         affinity: UpstreamAffinity,

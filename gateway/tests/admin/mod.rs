@@ -2,6 +2,7 @@
 
 mod changes;
 mod examples;
+mod explain;
 mod forms;
 mod lists;
 mod plans;

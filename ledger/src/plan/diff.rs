@@ -11,8 +11,8 @@ use crate::exact::Exact;
 use crate::ids::{Quoted, is_within_id};
 use crate::plan::{
     Audience, Ceilings, Label, LabelSource, Ladder, Limit, LimitExtension, Match, ModelList, Override,
-    Overrides, Plan, PlanExtension, Price, PriceBook, Rate, Rewrite, Rollout, RolloutBy, Route, Rule, Shape,
-    TOKENS_PER_PRICE, TenantRecord, TokenWeights, UnknownPrice,
+    Overrides, Plan, PlanExtension, Price, PriceBook, PriceExtension, Rate, Rewrite, Rollout, RolloutBy,
+    Route, Rule, Shape, TOKENS_PER_PRICE, TenantRecord, TokenWeights, UnknownPrice,
 };
 use crate::unit::Amounts;
 
@@ -79,7 +79,7 @@ impl Plan {
         let mut things = BTreeMap::new();
         // The empty path stands for the plan itself.
         things.insert(String::new(), self.top_level_facts());
-        things.extend(self.prices.iter().map(|prices| ("prices".to_owned(), price_facts(prices))));
+        things.extend(self.prices.iter().map(|prices| ("prices".to_owned(), price_facts(prices, extension))));
         things
             .extend(self.routes.iter().map(|route| (format!("routes.{:?}", route.name), route_facts(route))));
         things.extend(self.limits.iter().map(|limit| (format!("limits.{}", limit.id), limit_facts(limit))));
@@ -280,12 +280,21 @@ fn put_rewrite(facts: &mut Facts, path: &str, rewrite: &Rewrite) {
     put(facts, &format!("{path}.without"), (!without.is_empty()).then(|| without.join(", ")));
 }
 
-fn price_facts(prices: &PriceBook) -> Facts {
+fn price_facts(prices: &PriceBook, extension: &PlanExtension) -> Facts {
     let PriceBook { models, unknown } = prices;
-    let mut facts: Facts = models
-        .iter()
-        .map(|(model, price)| (format!("models.{}", show_pattern(model)), write_price(price)))
-        .collect();
+    let mut facts = Facts::new();
+    for (model, price) in models {
+        let PriceExtension { is_final, output_max } =
+            extension.prices.get(model).copied().unwrap_or_default();
+        let mut text = write_price(price);
+        if let Some(tokens) = output_max {
+            text.push_str(&format!(", output_max {tokens}"));
+        }
+        if is_final {
+            text.push_str(", final");
+        }
+        facts.insert(format!("models.{}", show_pattern(model)), text);
+    }
     let unknown = match unknown {
         UnknownPrice::Refuse => "refuse".to_owned(),
         UnknownPrice::Ceiling(price) => write_price(price),

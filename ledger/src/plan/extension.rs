@@ -1,5 +1,6 @@
-//! Settings of a plan document that [`Plan`] has no field for: waiting for a limit, and the quotas of upstreams. They
-//! have their own types, because a new field in `Plan` would break other programs that construct one.
+//! Settings of a plan document that [`Plan`] has no field for: waiting for a limit, the quotas of upstreams, and two
+//! keys of a price. They have their own types, because a new field in `Plan` would break other programs that
+//! construct one.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,6 +16,18 @@ use crate::ids::LimitId;
 pub struct PlanExtension {
     /// The limits that have one of these keys.
     pub limits: BTreeMap<LimitId, LimitExtension>,
+    /// The keys of `prices.models` whose price has one of these keys.
+    pub prices: BTreeMap<String, PriceExtension>,
+}
+
+/// What a document says beyond a [`Price`](super::Price).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PriceExtension {
+    /// Whether a request for exactly this name pays this price, whichever model its response names.
+    pub is_final: bool,
+    /// The largest maximum of a completion that the model accepts, tokens.
+    pub output_max: Option<u64>,
 }
 
 /// What a document says beyond a [`Limit`].

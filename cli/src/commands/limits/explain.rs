@@ -5,15 +5,18 @@
 use std::sync::Arc;
 
 use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
-use holdfast_client::{Client, Key, SentLabels, Unit, v1};
+use holdfast_client::admission::engine::tools::misplaced_keys::check_model_is_no_key;
+use holdfast_client::{Client, ErrorReason, Key, SentLabels, Unit, v1};
+use holdfast_gateway::review::if_there;
 use holdfast_ledger::command::Request;
 use holdfast_ledger::credential::Holder;
 use holdfast_ledger::ids::{CredentialId, ModelName, RegionName, RouteName, TenantId, UserId};
 use holdfast_ledger::plan::Plan;
 use holdfast_proto::json;
+use holdfast_proto::v1::explain_response::Decision;
 use holdfast_proto::words::Word;
 
-use crate::calls::{self, read_active_plan};
+use crate::calls::{self, read_active_plan_with_document};
 use crate::commands::access::key;
 use crate::commands::labels::LabelArgs;
 use crate::commands::warnings;
@@ -28,6 +31,9 @@ const EXAMPLES: &str = "Examples:
   holdfast explain --tenant web --user ada --route chat.generate --label run=r1 --amount micros=\"0.25 USD\"
 
 The exit code is 0 also if the request would be refused.";
+
+/// Aliases and upstreams are in the gateways' configuration, which the ledger does not have.
+const NO_ALIASES: &str = "This command knows no aliases and no upstreams. The console and the admin API's `POST /explain` check them too.";
 
 /// Options of `explain`.
 #[derive(Debug, clap::Args)]
@@ -47,8 +53,9 @@ pub struct Args {
     #[arg(long)]
     route: RouteName,
     /// The model of the request
+    // Not a `ModelName`, because clap repeats a wrong value in its error, and this one may be an API key.
     #[arg(long)]
-    model: Option<ModelName>,
+    model: Option<String>,
     /// The region that serves the request
     #[arg(long)]
     region: Option<RegionName>,
@@ -68,9 +75,10 @@ pub struct Args {
 
 /// Shows the limits and the decision.
 pub async fn run(settings: &Settings, args: Args) -> Outcome {
+    let model = args.model.as_deref().map(parse_model).transpose()?;
     let typed_labels = args.labels.read()?;
     let client = calls::client(settings)?;
-    let plan = read_active_plan(&client).await?;
+    let (plan, plan_text) = read_active_plan_with_document(&client).await?;
     let mut warnings = Vec::new();
     let mut labels_by_source = plan.sort_labels(&typed_labels);
     let key = match &args.key {
@@ -82,7 +90,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let parse_amounts = |parts| parse::amounts(parts, plan.currency.as_deref()).map_err(Failure::usage);
     let amounts = parse_amounts(&args.amounts)?;
     let minimum = parse_amounts(&args.minimum)?;
-    let Args { route, model, region, prompt_tokens, .. } = args;
+    let Args { route, region, prompt_tokens, .. } = args;
     let mut request = NamedRequest::from(Request {
         tenant,
         user,
@@ -93,12 +101,18 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         minimum,
         hold_ttl_ms: None,
     });
-    // Members of the first release do not tell their rules version.
-    let policy = Policy::for_plan(Arc::new(plan.clone()), client.rules_in_force().await.unwrap_or(0));
+    let policy = read_policy(&client, &plan, &plan_text, &request).await?;
+    let model_refusal = check_allowed_models(&policy, &request, &labels_by_source);
+    let notes = Vec::from_iter(request.model.is_some().then(|| NO_ALIASES.to_owned()));
     let price_note = add_money(&policy, &mut request, prompt_tokens)?;
     let client = client.with_labels(labels_by_source).with_other_names(&request.other_names);
     let answer = client.explain(&request.plain.clone().into()).await;
     let mut answer = answer.map_err(|error| calls::failure("explain", error))?;
+    if let Some(refusal) = model_refusal {
+        answer.decision = Some(Decision::Refused(refusal.into()));
+        // A dry run does not let such a model pass.
+        answer.shadow = false;
+    }
     if let Some(key) = &key {
         key.correct_explanation(&mut answer);
     } else {
@@ -108,7 +122,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
 
     let wire = v1::Request::from(&request.plain);
     let explained = json::Explained::of(&answer);
-    let document = document! { ..explained, tenant: wire.tenant, user: wire.user, currency: plan.currency };
+    let document = document! { ..explained, tenant: wire.tenant, user: wire.user, currency: plan.currency, notes?: notes };
     let money = Money::new(Some(plan));
     warnings::show(settings, document, &warnings, || {
         let v1::Request { tenant, user, model, region, amounts, .. } = wire;
@@ -119,8 +133,52 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         if request.amounts.iter().next().is_some() {
             head += &format!("asks for {}{price_note}\n", amounts_text(amounts.as_ref(), &money));
         }
-        format!("{head}\n{}", explanation_text(&answer, &money))
+        let mut text = format!("{head}\n{}", explanation_text(&answer, &money));
+        for note in &notes {
+            text += &format!("{note}\n");
+        }
+        text
     })
+}
+
+fn parse_model(text: &str) -> Outcome<ModelName> {
+    check_model_is_no_key(text).map_err(|error| Failure::usage(format!("--model {}", error.problem)))?;
+    text.parse().map_err(|error| Failure::usage(format!("--model {text:?} is wrong: {error}")))
+}
+
+/// The policy for a request. The tenant's tier decides about its models, and a command may have set it.
+async fn read_policy(client: &Client, plan: &Plan, plan_text: &str, request: &Request) -> Outcome<Policy> {
+    // Members of the first release do not tell their rules version.
+    let rules_version = client.rules_in_force().await.unwrap_or(0);
+    let mut policy = Policy::for_document(Arc::new(plan.clone()), plan_text, rules_version);
+    if request.model.is_some() {
+        let answer = if_there(client.tenant(request.tenant.as_str(), None).await);
+        let answer = answer.map_err(|error| calls::failure("explain", error))?;
+        if let Some(entry) = answer.and_then(|answer| answer.tenant) {
+            policy.add_record(&entry);
+        }
+    }
+    Ok(policy)
+}
+
+/// The refusal of a model that a list of the plan lacks. A gateway also accepts an alias of a listed model, so the message says that.
+fn check_allowed_models(
+    policy: &Policy,
+    request: &Request,
+    labels: &SentLabels,
+) -> Option<holdfast_proto::Failure> {
+    let model = request.model.as_ref()?.as_str();
+    let allowed = policy.allowed_models(request, labels);
+    let (list_name, list) = allowed.find_refusing_list(model, model)?;
+    let (exception, models) = if list.models.is_empty() {
+        ("", "no model".to_owned())
+    } else {
+        (", unless it is an alias of an allowed model", list.models.join(", "))
+    };
+    let message = format!(
+        "the model {model:?} is not allowed for this caller{exception}: the list {list_name} of the plan's allowed_models has {models}"
+    );
+    Some(holdfast_proto::Failure::new(ErrorReason::Denied, message))
 }
 
 /// Who makes the request. Adds the labels of its key to `labels`.
@@ -178,7 +236,9 @@ fn check_missing_units(answer: &v1::ExplainResponse, request: &Request) -> Optio
     };
     let warning = match (request.amounts.get(Unit::Tokens), lacks(Unit::Micros), &request.model) {
         (Some(_), true, Some(model)) => {
-            format!("the plan has no price for the model {model:?}, so a gateway refuses the request")
+            format!(
+                "the plan has no price for the model {model:?}, so a gateway refuses the request, unless that is an alias"
+            )
         }
         (Some(_), true, None) => "the tokens have no price without a model; add --model".to_owned(),
         (None, lacks_money, _) if lacks_money || lacks(Unit::Tokens) => {

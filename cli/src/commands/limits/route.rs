@@ -1,5 +1,7 @@
 //! `holdfast route`: freezes and unfreezes a route for a tenant, a user or a label.
 
+use std::collections::BTreeSet;
+
 use holdfast_client::admission::engine::policy::list_freeze_scopes;
 use holdfast_client::{CallError, Client, Labels};
 use holdfast_ledger::command::{Freeze, Unfreeze};
@@ -8,8 +10,8 @@ use holdfast_ledger::record::FreezeScope;
 use holdfast_proto::json;
 
 use crate::calls::{self, named_actor};
-use crate::commands::choices;
 use crate::commands::labels::LabelArgs;
+use crate::commands::{choices, warnings};
 use crate::failure::{Failure, Outcome};
 use crate::settings::Settings;
 
@@ -83,7 +85,25 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
             format!("nothing changed: {subject} was {unchanged_text}\n")
         };
     }
-    settings.output.show(&result, || text)
+    let warning = if is_freeze { None } else { warn_of_frozen_models(&client, &scope).await };
+    warnings::show(settings, &result, warning.as_slice(), || text)
+}
+
+/// A warning if a model was unfrozen, and other names are still frozen for the same callers. One of them may be a name
+/// of that model, such as an alias that only the gateways know.
+async fn warn_of_frozen_models(client: &Client, lifted: &FreezeScope) -> Option<String> {
+    let model = lifted.model.as_ref()?;
+    let quota = client.quota(lifted.tenant.as_str(), lifted.user.as_ref().map(UserId::as_str)).await.ok()?;
+    let scopes = quota.freezes.into_iter().filter_map(|freeze| freeze.scope);
+    let on_route = scopes.filter(|scope| scope.route == lifted.route.as_str());
+    let names: BTreeSet<String> = on_route.filter_map(|scope| Some(format!("{:?}", scope.model?))).collect();
+    if names.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "these models still have a freeze on this route: {}. If one of them is a name of {model:?}, unfreeze it too",
+        Vec::from_iter(names).join(", ")
+    ))
 }
 
 /// Sets or lifts a freeze. Returns whether that has changed anything, and the revision.

@@ -1,6 +1,6 @@
 //! A model has one price, however its name is spelt, and that is the price which an operator sets.
 
-use holdfast_client::admission::engine::policy::{ModelSettings, resolve};
+use holdfast_client::admission::engine::policy::{ModelSettings, PriceList, resolve};
 use holdfast_ledger::Plan;
 
 use super::*;
@@ -191,7 +191,11 @@ fn no_entry_of_the_first_plan_of_release_0_6_0_changes_its_price() {
     assert!(book.models.len() > 250);
     for (key, price) in &book.models {
         let name = key.replace('*', "9");
-        assert_eq!(resolve(&book, &ModelSettings::default(), &name).price.as_ref(), Some(price), "{name}");
+        assert_eq!(
+            resolve(&PriceList::from_book(&book), &ModelSettings::default(), &name).price.as_ref(),
+            Some(price),
+            "{name}"
+        );
     }
 }
 
@@ -202,7 +206,7 @@ fn the_first_plan_has_no_entry_that_repeats_its_plain_name() {
     for (key, price) in &book.models {
         let mut without = book.clone();
         without.models.remove(key);
-        let resolved = resolve(&without, &ModelSettings::default(), key);
+        let resolved = resolve(&PriceList::from_book(&without), &ModelSettings::default(), key);
         assert!(resolved.is_guess || resolved.price.as_ref() != Some(price), "{key}");
     }
 }
@@ -227,6 +231,42 @@ fn an_update_removes_twins_only_when_no_gateway_needs_them() {
 }
 
 #[test]
+fn an_update_brings_output_max_only_after_the_upgrade() {
+    let home = Home::new();
+    home.unpack("0.6.0");
+    let _up = home.start(home.up("sk"));
+    let price = json!({"litellm_provider": "openai", "mode": "chat", "input_cost_per_token": 7e-6, "output_cost_per_token": 9e-6, "max_output_tokens": 4096});
+    let list = home.folder.path().join("list.json");
+    std::fs::write(&list, json!({"own": price}).to_string()).unwrap();
+    let update = || {
+        let result = home.ask(&["prices", "update", "--from", list.to_str().unwrap()]).document();
+        json!([result["changed"], result.to_string().contains("output_max 4096")])
+    };
+    assert_eq!(update(), json!([1, false]));
+    home.ask(&["upgrade", "finish"]).document();
+    assert_eq!(update(), json!([1, true]));
+    assert_eq!(update(), json!([0, false]));
+}
+
+#[test]
+fn an_import_keeps_final_and_a_maximum_that_the_list_lacks() {
+    let home = Home::new();
+    let plan = home.folder.path().join("own-plan.yaml");
+    let head = "schema: admissionBudget.v1\ncurrency: USD\nroutes: [{ name: all }]\nlimits: {}\nprices:\n  models:\n";
+    let entries = "    own: { input: 1 USD, output: 1 USD, output_max: 50 }\n    own-2026-01-31: { input: 1 USD, output: 1 USD, final: true }\n";
+    std::fs::write(&plan, format!("{head}{entries}")).unwrap();
+    let price = json!({"litellm_provider": "openai", "mode": "chat", "input_cost_per_token": 7e-6, "output_cost_per_token": 7e-6});
+    let list = home.folder.path().join("list.json");
+    std::fs::write(&list, json!({"own": price, "own-2026-01-31": price}).to_string()).unwrap();
+    let _up = home.start(home.up("sk"));
+    home.ask(&["prices", "import", list.to_str().unwrap(), "--into", plan.to_str().unwrap()]).document();
+    assert_eq!(
+        std::fs::read_to_string(&plan).unwrap(),
+        format!("{head}{}", entries.replace("1 USD", "7 USD"))
+    );
+}
+
+#[test]
 fn a_freeze_of_one_spelling_stops_all_and_doctor_finds_one_that_does_not() {
     let home = Home::new();
     let _up = home.start(home.up("sk"));
@@ -243,7 +283,8 @@ fn a_freeze_of_one_spelling_stops_all_and_doctor_finds_one_that_does_not() {
     for model in ["gpt-5.4", "gpt-5.4-2026-03-05"] {
         act("freeze", model);
         assert_eq!((statuses(), is_noted()), ([false, false, false, true], false), "{model}");
-        assert_eq!(act("unfreeze", model)["changed"], true);
+        let lifted = act("unfreeze", model);
+        assert!(lifted["changed"] == true && lifted["warnings"].is_null(), "{lifted}");
         assert_eq!(statuses(), [true; 4], "{model}");
     }
     let freeze =
@@ -251,6 +292,7 @@ fn a_freeze_of_one_spelling_stops_all_and_doctor_finds_one_that_does_not() {
     home.ask_admin("POST", "freezes", &freeze);
     assert_eq!(statuses(), [false, false, false, true]);
     // This leaves what an earlier release would have made.
-    act("unfreeze", "gpt-5.4");
+    let lifted = act("unfreeze", "gpt-5.4");
+    assert!(lifted["warnings"].to_string().contains("openai/gpt-5.4"), "{lifted}");
     assert!(is_noted());
 }

@@ -19,6 +19,7 @@ use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::ledger::ids::{ActorName, TenantId, UserId};
 use holdfast_proto::ledger::plan::Plan;
 use holdfast_proto::ledger::rules::NEIGHBOURS;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
 use super::fields::{name, optional_name};
@@ -44,6 +45,8 @@ pub(super) struct Call {
     /// The variable part of the path.
     pub(super) part: Option<String>,
     body: Bytes,
+    /// The policy of each plan that this call has read.
+    policies: Mutex<Vec<Arc<Policy>>>,
     _permit: Permit,
 }
 
@@ -86,7 +89,17 @@ impl Call {
             None => None,
         };
         check_rules(&api).await?;
-        Ok(Call { api, visitor, client, headers: head.headers, query, part, body, _permit })
+        Ok(Call {
+            api,
+            visitor,
+            client,
+            headers: head.headers,
+            query,
+            part,
+            body,
+            policies: Mutex::default(),
+            _permit,
+        })
     }
 
     /// The caller's name for a command. The node replaces it by the name that it has verified.
@@ -188,14 +201,26 @@ impl Call {
         if let Some(policy) =
             self.api.admission.policy().filter(|policy| policy.generation() == head.generation)
         {
-            return Ok(Some((head.generation, policy.shared_plan())));
+            return Ok(Some(self.keep_policy(policy)));
         }
         let Some(answer) = allow_not_found(client.plan(None).await).map_err(convert_call_error)? else {
             return Ok(None);
         };
         let plan = Plan::parse(&answer.document)
             .map_err(|_| unsupported("this gateway cannot read the active plan; upgrade it"))?;
-        Ok(Some((answer.head.unwrap_or_default().generation, Arc::new(plan))))
+        let plan = Arc::new(plan);
+        let generation = answer.head.unwrap_or_default().generation;
+        let earlier =
+            self.api.admission.policy().unwrap_or_else(|| Arc::new(Policy::for_plan(Arc::clone(&plan), 0)));
+        Ok(Some(self.keep_policy(Arc::new(earlier.with_document(generation, plan, &answer.document)))))
+    }
+
+    /// Keeps a policy for [`Call::policy_for`], and returns its generation and its plan.
+    pub(super) fn keep_policy(&self, policy: Arc<Policy>) -> (u64, Arc<Plan>) {
+        let generation = policy.generation();
+        let plan = policy.shared_plan();
+        self.policies.lock().push(policy);
+        (generation, plan)
     }
 
     /// As [`Call::plan`], for an operation that needs one.
@@ -204,12 +229,11 @@ impl Call {
         Ok(self.plan().await?.ok_or_else(none)?.1)
     }
 
-    /// How this gateway treats requests under a plan. Its own copy of the plan may be a moment behind.
+    /// How this gateway treats requests under a plan from [`Call::plan`] or [`Call::keep_policy`].
     pub(super) fn policy_for(&self, plan: &Arc<Plan>) -> Arc<Policy> {
-        match self.api.admission.policy() {
-            Some(policy) => policy.with_plan(plan),
-            None => Arc::new(Policy::for_plan(Arc::clone(plan), 0)),
-        }
+        let kept =
+            self.policies.lock().iter().find(|policy| Arc::ptr_eq(&policy.shared_plan(), plan)).cloned();
+        kept.unwrap_or_else(|| Arc::new(Policy::for_plan(Arc::clone(plan), 0)))
     }
 
     pub(super) async fn currency(&self) -> Result<Option<String>, Problem> {

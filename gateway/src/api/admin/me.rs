@@ -116,7 +116,7 @@ pub(super) async fn get(call: &Call) -> Answer<Me> {
     let visitor = &call.visitor;
     // With the gateway's own copy of the plan, an operator gets an answer also while the cluster has no quorum.
     let in_force = match call.api.admission.policy() {
-        Some(policy) => Some((policy.generation(), policy.shared_plan())),
+        Some(policy) => Some(call.keep_policy(policy)),
         None => call.plan().await?,
     };
     let tenant = visitor.tenant().map(|tenant| tenant.as_str());

@@ -197,8 +197,7 @@ pub(super) async fn diff(call: &Call, Comparison { document, from, to }: Compari
             *value = value.as_deref().map(|value| change_text(path, value, Some(plan)));
         }
     }
-    let warnings =
-        run_blocking(move || Some(Review::of(&document?)?.list_dates_left_behind(&before))).await?;
+    let warnings = run_blocking(move || Some(Review::of(&document?)?.list_edit_warnings(&before))).await?;
     Ok(PlanDiff::of(&diff, effect, &warnings.unwrap_or_default()))
 }
 

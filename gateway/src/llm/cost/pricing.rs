@@ -7,8 +7,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use holdfast_client::admission::engine::policy::{
-    AnsweredModel, ModelSettings, NameForms, ResolvedModel, is_free, make_bill, resolve, strip_date,
-    sum_token_prices,
+    AnsweredModel, ModelSettings, NameForms, PriceList, ResolvedModel, is_free, make_bill, resolve,
+    strip_date, sum_token_prices,
 };
 use holdfast_proto::ledger::plan::{
     Bill, BillItem, Metered, Price, PriceBook, TOKENS_PER_PRICE, TokenClasses,
@@ -31,6 +31,12 @@ pub(crate) trait ModelResolver {
 }
 
 impl ModelResolver for PriceBook {
+    fn resolve(&self, model: &str) -> Arc<ResolvedModel> {
+        PriceList::from_book(self).resolve(model)
+    }
+}
+
+impl ModelResolver for PriceList<'_> {
     fn resolve(&self, model: &str) -> Arc<ResolvedModel> {
         Arc::new(resolve(self, &ModelSettings::default(), model))
     }
@@ -63,6 +69,8 @@ pub(crate) struct Pricing<'a> {
     /// The model of the request, and its price.
     pub(crate) model: &'a str,
     pub(crate) price: &'a Price,
+    /// Whether that price has `final`.
+    pub(crate) is_final: bool,
     /// The other models that the request names.
     pub(crate) others: &'a [(String, Arc<Price>)],
     /// See [`RequestExtras::assumed`].
@@ -82,13 +90,26 @@ pub fn bill_of_answer(
     request: &Body,
     answer: &[u8],
 ) -> Option<Bill> {
+    bill_by_price_list(&PriceList::from_book(book), form, model, request, answer)
+}
+
+/// As [`bill_of_answer`], for prices that may have `final`.
+#[doc(hidden)]
+pub fn bill_by_price_list(
+    book: &PriceList<'_>,
+    form: Form,
+    model: &str,
+    request: &Body,
+    answer: &[u8],
+) -> Option<Bill> {
     let (answer, names) = read_named_answer(form, answer);
     let price_of = |model: &str| book.resolve(model).price.clone();
     let priced = |model: String| price_of(&model).map(|price| (model, price));
     let others: Vec<_> = request.other_models().into_iter().filter_map(priced).collect();
     let assumed = RequestExtras::from_body(request).assumed;
     let price = price_of(model)?;
-    let pricing = Pricing { plan: book, model, price: &price, others: &others, assumed: &assumed };
+    let is_final = book.resolve(model).is_final && others.len() == request.other_models().len();
+    let pricing = Pricing { plan: book, model, price: &price, is_final, others: &others, assumed: &assumed };
     Some(pricing.bill(answer.usage?.classes, &names, false))
 }
 
@@ -130,7 +151,8 @@ impl<'a> Pricing<'a> {
 
         // The main part is billed at the price of the model that has answered. If that model is not certain, the most
         // expensive model of the request counts.
-        let answering = self.price_of(&names.model).filter(|_| !is_cut || self.others.is_empty());
+        let answering =
+            self.price_of_answering(&names.model, &used).filter(|_| !is_cut || self.others.is_empty());
         let is_unknown = answering.is_none() && !is_cut && !self.others.is_empty();
         let main_price = answering.unwrap_or_else(|| self.find_most_expensive(&used));
         let priced_numbers = charges.numbers.iter().filter(|(path, _)| main_price.price.names(path));
@@ -291,12 +313,44 @@ impl<'a> Pricing<'a> {
             return Some(self.price_as_held((self.model, self.price)));
         }
         let resolved = self.plan.resolve(answered);
-        let AnsweredModel { name: model, family, own_price } = AnsweredModel::new(answered, &resolved);
+        let answered = AnsweredModel::new(answered, &resolved);
+        self.find_in_request(&answered).or_else(|| {
+            Some(BilledPrice { price: Cow::Owned(answered.own_price?.clone()), is_guess: resolved.is_guess })
+        })
+    }
+
+    /// The price of the main part of an answer that names this model.
+    fn price_of_answering(&self, answered: &str, used: &Metered) -> Option<BilledPrice<'a>> {
+        if !self.is_final {
+            return self.price_of(answered);
+        }
+        let own = self.price_as_held((self.model, self.price));
+        if self.others.is_empty() {
+            return Some(own);
+        }
+        // A further model may have answered, so the price is not final. But if the answer names none of them, listing
+        // them must not make the request cheaper.
+        let price = self.price_of(answered)?;
+        let is_undercut = self.is_replaced_by(answered) && price.bill(used).cost() < own.bill(used).cost();
+        Some(if is_undercut { own } else { price })
+    }
+
+    /// Whether an answer names a model that is none of the request's, and that has another price in the plan.
+    pub(crate) fn is_replaced_by(&self, answered: &str) -> bool {
+        if answered.is_empty() || answered == self.model {
+            return false;
+        }
+        let resolved = self.plan.resolve(answered);
+        let answered = AnsweredModel::new(answered, &resolved);
+        answered.own_price.is_some_and(|price| price != self.price)
+            && self.find_in_request(&answered).is_none()
+    }
+
+    /// The model of the request that has this name, or else one of the same family.
+    fn find_in_request(&self, answered: &AnsweredModel<'_>) -> Option<BilledPrice<'a>> {
+        let AnsweredModel { name: model, family, .. } = *answered;
         self.find_named(model, |forms| forms.contains(model))
             .or_else(|| self.find_named(model, |forms| family.is_some_and(|pattern| forms.fits(pattern))))
-            .or_else(|| {
-                Some(BilledPrice { price: Cow::Owned(own_price?.clone()), is_guess: resolved.is_guess })
-            })
     }
 
     /// The most expensive model of the request whose name `fits`. A request may name both `m:free` and `m`, and the

@@ -223,8 +223,14 @@ fn a_stream_that_breaks_off_pays_its_searches_and_its_dearest_model() {
     }
     let (book, assumed) = (book(), Default::default());
     let others = [("big".to_owned(), book.models["big"].clone())];
-    let mut pricing =
-        Pricing { plan: &book, model: "small", price: &book.models["small"], others: &[], assumed: &assumed };
+    let mut pricing = Pricing {
+        plan: &book,
+        model: "small",
+        price: &book.models["small"],
+        is_final: false,
+        others: &[],
+        assumed: &assumed,
+    };
     let tokens = seen.usage.unwrap().classes;
     assert_eq!(pricing.bill(tokens, &seen.names, true).cost(), 21_500);
     pricing.others = &others;

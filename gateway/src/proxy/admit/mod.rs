@@ -5,6 +5,7 @@ pub(super) mod candidates;
 mod debt;
 mod degrade;
 pub(super) mod models;
+mod output_max;
 pub(super) mod quota;
 pub(super) mod reserve;
 mod shorten;

@@ -18,7 +18,7 @@ use crate::proxy::receive::azure::deployment_in;
 use crate::proxy::receive::parse::IncomingRequest;
 use crate::proxy::receive::query;
 use crate::proxy::services::Services;
-use crate::upstream::{Upstream, model_in_path};
+use crate::upstream::{RequestedModels, Upstream, keep_allowed, model_in_path};
 
 /// What a request needs to know of its models while it runs.
 pub(crate) struct Models {
@@ -107,13 +107,7 @@ impl Models {
         // Without a model, a stored prompt chooses one.
         let name = group.name.as_ref().map_or("", ModelName::as_str);
         self.keep_allowed(&mut upstreams, std::iter::once(name).chain(others.iter().map(String::as_str)))?;
-        for (at, upstream) in upstreams.into_iter().enumerate() {
-            let ledger_names =
-                match find_ledger_names(incoming, name, others, std::slice::from_ref(&upstream)) {
-                    Ok(names) => names,
-                    Err(ambiguous) if at == 0 => return Err(ambiguous),
-                    Err(_) => continue,
-                };
+        for (upstream, ledger_names) in describe_models(incoming, name, others).name_each(upstreams)? {
             let candidate = Candidate::new(upstream, Group { ledger_names, ..group.clone() });
             if !all.iter().any(|earlier| earlier.is_same_as(&candidate)) {
                 all.push(candidate);
@@ -153,20 +147,7 @@ impl Models {
         upstreams: &mut Vec<Arc<Upstream>>,
         names: impl Iterator<Item = &'a str> + Clone,
     ) -> Result<(), ErrorAnswer> {
-        let mut refusal = None;
-        upstreams.retain(|upstream| {
-            let refusing =
-                |name| Some((name, self.allowed.find_refusing_list(name, upstream.config.model_for(name))?));
-            let found = names.clone().find_map(refusing);
-            refusal = refusal.or(found);
-            found.is_none()
-        });
-        if let Some((name, list)) = refusal
-            && upstreams.is_empty()
-        {
-            return Err(ErrorAnswer::model_not_allowed(name, list));
-        }
-        Ok(())
+        keep_allowed(&self.allowed, upstreams, names)
     }
 }
 
@@ -181,18 +162,12 @@ pub(super) fn is_frozen(
     services.admission.is_model_frozen(&incoming.request, &incoming.labels, upstream.config.model_for(name))
 }
 
-/// The names for the ledger, if the models behind `name` at these upstreams may answer.
-fn find_ledger_names(
-    incoming: &IncomingRequest,
-    name: &str,
-    others: &[String],
-    upstreams: &[Arc<Upstream>],
-) -> Result<ModelNames, ErrorAnswer> {
-    let at_each = |name| upstreams.iter().map(move |upstream| upstream.config.model_for(name));
-    let main_models: Vec<&str> = at_each(name).collect();
-    let further_models: Vec<&str> = others.iter().flat_map(|name| at_each(name.as_str())).collect();
-    let names = incoming.policy.name_models(&incoming.request, &main_models, &further_models);
-    names.map_err(|ambiguous| ErrorAnswer::ambiguous_model(&ambiguous))
+fn describe_models<'a>(
+    incoming: &'a IncomingRequest,
+    name: &'a str,
+    further: &'a [String],
+) -> RequestedModels<'a> {
+    RequestedModels { policy: &incoming.policy, request: &incoming.request, name, further }
 }
 
 /// The names of one reservation for all upstreams. If their models have different limits, keeps only the first upstream that works, and
@@ -202,9 +177,8 @@ fn find_common_names(
     others: &[String],
     upstreams: &mut Vec<Arc<Upstream>>,
 ) -> Result<ModelNames, ErrorAnswer> {
-    let name_at =
-        |upstreams: &[Arc<Upstream>]| find_ledger_names(incoming, incoming.model(), others, upstreams);
-    if let Ok(name) = name_at(upstreams) {
+    let models = describe_models(incoming, incoming.model(), others);
+    if let Ok(name) = models.name_together(upstreams) {
         return Ok(name);
     }
     let works =
@@ -214,9 +188,9 @@ fn find_common_names(
     upstreams.extend((first < rest.len()).then(|| rest.remove(first)));
     for other in rest {
         upstreams.push(other);
-        if name_at(upstreams).is_err() {
+        if models.name_together(upstreams).is_err() {
             upstreams.pop();
         }
     }
-    name_at(upstreams)
+    models.name_together(upstreams)
 }

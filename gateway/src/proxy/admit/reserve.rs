@@ -34,6 +34,8 @@ pub(crate) struct GroupRequest {
     /// `None` if no limit counts money.
     pub(crate) price: Option<Arc<Price>>,
     pub(crate) stored: Option<Box<StoredCall>>,
+    /// Whether the completion's maximum was lowered to what the models of the group accept.
+    pub(crate) is_lowered: bool,
 }
 
 /// An admitted request that is not running yet.
@@ -48,6 +50,7 @@ impl RoutedRequest {
     /// Computes the amounts for the group of `first`. They cover its most expensive candidate.
     pub(crate) async fn estimate(&mut self, first: &Candidate) -> Result<GroupRequest, ErrorAnswer> {
         let mut parsed = self.copy_for(first);
+        let is_lowered = self.lower_to_output_max(&first.group, &mut parsed);
         let store = &self.store;
         let services = &store.services;
         let IncomingRequest { head, api, request, labels, policy, ids, .. } = &mut self.incoming;
@@ -76,7 +79,7 @@ impl RoutedRequest {
         if let Some(upstreams) = upstreams {
             self.candidates.replace(&first.group, upstreams, None);
         }
-        Ok(GroupRequest { group: first.group.clone(), request, parsed, price, stored })
+        Ok(GroupRequest { group: first.group.clone(), request, parsed, price, stored, is_lowered })
     }
 
     /// The parsed request with the models of a group. The last group takes the original.

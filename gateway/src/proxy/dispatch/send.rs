@@ -39,6 +39,7 @@ impl Dispatch {
             });
         }
         self.take_prices(round, candidate);
+        self.fit_completion(round, candidate);
         if round.may_use_less_than_held {
             round.tally.below_hold =
                 round.tally.find_below_hold(&round.parsed, round.tally.price.as_deref(), &round.tally.prices);
@@ -105,7 +106,7 @@ impl Dispatch {
     }
 }
 
-/// Sends the request to one upstream. Repeats it if the upstream refuses a field that only the gateway has added: nothing has
+/// Sends the request to one upstream. Repeats it if the upstream refuses a field that the gateway may change: nothing has
 /// run then, so this is still one attempt.
 async fn send_adapted(relay: &mut Relay<'_>, upstream: &Upstream, mut caller: Caller) -> AttemptResult {
     // Used below to detect an upstream that ignores the limit on the completion.

@@ -1,4 +1,4 @@
-//! Fits the prices and the hold of a round to what is really sent. A degraded or shortened body, or another model of an
+//! Fits the body, the prices and the hold of a round to the model that is sent. A degraded or shortened body, or another model of an
 //! alias, can use far less than was admitted.
 
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use super::Dispatch;
 use super::start::Round;
 use crate::proxy::admit::candidates::Candidate;
 use crate::proxy::request::prices::Prices;
+use crate::proxy::usage::trail::Mark;
 
 impl Dispatch {
     /// Takes the models that this candidate has for the request, with their prices.
@@ -27,6 +28,28 @@ impl Dispatch {
             round.tally.model.clone_from(&round.parsed.model);
         }
         round.tally.prices.others = self.list_further_prices(candidate);
+        // Without a price for each further model, the bill could not tell that the request lists some.
+        round.tally.prices.is_final = round.tally.prices.others.len() == self.routed.models.further.len()
+            && self.routed.incoming.policy.resolve(model).is_final;
+    }
+
+    /// Gives the body the maximum that this candidate accepts, and the attempt the estimate of that body.
+    pub(super) fn fit_completion(&self, round: &mut Round, candidate: &Candidate) {
+        let form = round.parsed.form;
+        if form.bound_fields().is_empty() {
+            return;
+        }
+        round.body.is_for_substitute = self.routed.is_substitute(candidate);
+        let mut completion = round.completion;
+        if let Some(bound) = round.body.fit_bound(form, self.routed.find_output_max(candidate)) {
+            completion = completion.min(bound.saturating_mul(round.parsed.estimate.choices));
+            round.may_use_less_than_held = true;
+            round.tally.trail.mark(Mark::Shortened);
+        } else if !round.is_shortened {
+            round.tally.trail.unmark(Mark::Shortened);
+        }
+        round.parsed.estimate.completion = completion;
+        round.tally.estimate.completion = completion;
     }
 
     fn list_further_prices(&self, candidate: &Candidate) -> Vec<(String, Arc<Price>)> {

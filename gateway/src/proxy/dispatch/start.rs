@@ -39,6 +39,10 @@ pub(super) struct Round {
     /// What the schedulers of the upstreams need.
     pub(super) turn: Turn,
     pub(super) quota: Option<Box<QuotaRequest>>,
+    /// The estimated tokens of the completions, before an attempt lowers them for its model.
+    pub(super) completion: u64,
+    /// Whether all attempts have a lower maximum than the caller has asked for.
+    pub(super) is_shortened: bool,
     pub(super) parsed: ParsedRequest,
     pub(super) body: UpstreamBody,
     pub(super) may_run_twice: bool,
@@ -104,7 +108,7 @@ impl Dispatch {
             return None;
         };
         let FinalBody { body, may_run_twice, granted, is_degraded, quota } = body;
-        let GroupRequest { group, request, parsed, price, mut stored } = hold.own;
+        let GroupRequest { group, request, parsed, price, mut stored, is_lowered } = hold.own;
 
         if let Some(stored) = &mut stored {
             let is_closed = route.is_none_or(|route| route.on_unavailable == OnUnavailable::Closed);
@@ -130,6 +134,9 @@ impl Dispatch {
         }
         if let Some(tokens) = granted {
             remaining_quota.set_granted(tokens);
+        }
+        let is_shortened = granted.is_some() || is_lowered;
+        if is_shortened {
             tally.trail.mark(Mark::Shortened);
         }
 
@@ -146,6 +153,8 @@ impl Dispatch {
             group,
             turn,
             quota,
+            completion: parsed.estimate.completion,
+            is_shortened,
             parsed,
             body,
             may_run_twice,
@@ -193,6 +202,9 @@ impl Dispatch {
     fn make_body(&mut self, hold: &mut Hold, route: Option<&Route>) -> Result<FinalBody, ErrorAnswer> {
         let granted = hold.shorten_to_grant()?;
         let is_degraded = self.routed.degrade(hold, route)?;
+        if is_degraded {
+            hold.own.is_lowered |= self.routed.lower_to_output_max(&hold.own.group, &mut hold.own.parsed);
+        }
         if granted.is_some() || is_degraded {
             hold.own.parsed.estimate_changed_body();
         }

@@ -2,7 +2,8 @@
 //!
 //! Not every provider accepts these fields. Some refuse `stream_options`, and some know only one of the two names for the
 //! completion limit. If a provider refuses a field that only the gateway has added, the gateway retries without the field or with
-//! the other name. It remembers the result for this upstream and model. The caller's own fields stay unchanged.
+//! the other name. It remembers the result for this upstream and model. The caller's own fields stay unchanged, except for
+//! the limit at a *substitute*: a model that the caller has not named.
 //!
 //! Some servers silently ignore the newer name, `max_completion_tokens`. After such a server has exceeded a limit, it
 //! gets the limit under both names.
@@ -15,7 +16,7 @@ use holdfast_https::Pieces;
 
 use crate::config::CompletionBound;
 use crate::limits::REFUSAL_BYTES_MAX;
-use crate::llm::{Body, BodyError, Multipart, ask_for_usage};
+use crate::llm::{Body, BodyError, Form, Multipart, ask_for_usage, lower_completion};
 use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::services::readers;
 use crate::upstream::AcceptedFields;
@@ -33,6 +34,8 @@ pub(crate) struct AddedFields {
     bound: bool,
     /// The limit under its older name, beside the newer one.
     second_bound: bool,
+    /// The caller's `max_tokens`, which the gateway passes on to a substitute.
+    older_bound: bool,
 }
 
 /// The body of a request.
@@ -48,6 +51,12 @@ pub(crate) struct UpstreamBody {
     /// The limit of the completion, if the body has it only as `max_completion_tokens`. A server that does not know
     /// this name would ignore it.
     lone_bound: Option<u64>,
+    /// Whether the body is a chat with `max_tokens`.
+    has_older_bound: bool,
+    /// The body with its own limit, while `body` has a lower one for one attempt.
+    unfitted: Option<Box<Body>>,
+    /// Whether the next attempt goes to a substitute.
+    pub(crate) is_for_substitute: bool,
     /// True if the caller did not ask for the usage of its stream, and must not see it.
     pub(crate) hides_usage: bool,
 }
@@ -69,10 +78,12 @@ impl UpstreamBody {
             bound: parsed.form.bound_fields().contains(&bound)
                 && !parsed.is_bounded
                 && body.raw(bound).is_some(),
-            second_bound: false,
+            ..AddedFields::default()
         };
-        let is_lone =
-            parsed.form.bound_fields().contains(&bound) && matches!(body.read_whole(OLDER_BOUND), Ok(None));
+        let has_two_names = parsed.form.bound_fields().contains(&bound);
+        let older_bound = body.read_whole(OLDER_BOUND);
+        let is_lone = has_two_names && matches!(older_bound, Ok(None));
+        let has_older_bound = has_two_names && matches!(older_bound, Ok(Some(_)));
         let lone_bound = body.read_whole(bound).ok().flatten().filter(|_| is_lone);
         Ok(UpstreamBody {
             body: Some(body),
@@ -80,13 +91,43 @@ impl UpstreamBody {
             upload: parsed.upload.take(),
             added,
             lone_bound,
+            has_older_bound,
+            unfitted: None,
+            is_for_substitute: false,
             hides_usage,
         })
     }
 
+    /// Sets the limit for the next attempt: the body's own, but no more than `output_max`. Returns the limit if it was
+    /// lowered.
+    pub(crate) fn fit_bound(&mut self, form: Form, output_max: Option<u64>) -> Option<u64> {
+        if let Some(unfitted) = self.unfitted.take() {
+            self.replace_body(*unfitted);
+        }
+        let most = output_max?;
+        let mut body = self.body.clone()?;
+        if !lower_completion(form, &mut body, most) {
+            return None;
+        }
+        self.unfitted = self.replace_body(body).map(Box::new);
+        Some(most.max(form.bound_min()))
+    }
+
+    /// Takes a body that differs only in its limit, and returns the previous one.
+    fn replace_body(&mut self, body: Body) -> Option<Body> {
+        if self.lone_bound.is_some() {
+            self.lone_bound = body.read_whole(AcceptedFields::default().bound.field()).ok().flatten();
+        }
+        self.body.replace(body)
+    }
+
     /// The fields that the gateway adds. `ignores_bound`: the upstream has ignored the newer name of the limit.
     pub(crate) fn added_fields(&self, ignores_bound: bool) -> AddedFields {
-        AddedFields { second_bound: ignores_bound && self.lone_bound.is_some(), ..self.added }
+        AddedFields {
+            second_bound: ignores_bound && self.lone_bound.is_some(),
+            older_bound: self.is_for_substitute && self.has_older_bound,
+            ..self.added
+        }
     }
 
     /// The limit of each completion, if the body has it only as `max_completion_tokens`.
@@ -135,6 +176,16 @@ impl UpstreamBody {
         } else if let Some(most) = second_bound {
             body.set(OLDER_BOUND, &most);
         }
+        if self.is_for_substitute
+            && self.has_older_bound
+            && !accepted.older_bound
+            && let Ok(Some(most)) = body.read_whole(OLDER_BOUND)
+        {
+            body.remove(OLDER_BOUND);
+            if matches!(body.read_whole(usual.bound.field()), Ok(None)) {
+                body.set(usual.bound.field(), &most);
+            }
+        }
     }
 }
 
@@ -163,6 +214,16 @@ impl AcceptedFields {
             added.second_bound = false;
             return true;
         }
+        // The error must name the newer field too. A server that does not know that one might ignore the limit.
+        if added.older_bound
+            && self.older_bound
+            && mentions(OLDER_BOUND)
+            && mentions(AcceptedFields::default().bound.field())
+        {
+            self.older_bound = false;
+            added.older_bound = false;
+            return true;
+        }
         if added.bound && mentions(self.bound.field()) {
             self.bound = match self.bound {
                 CompletionBound::MaxTokens => CompletionBound::MaxCompletionTokens,
@@ -181,11 +242,14 @@ mod tests {
     use axum::http::HeaderMap;
 
     use super::*;
-    use crate::llm::Form;
     use crate::llm::bound_completion;
 
-    const NOTHING: AcceptedFields =
-        AcceptedFields { stream_options: false, bound: CompletionBound::MaxTokens, both_bounds: true };
+    const NOTHING: AcceptedFields = AcceptedFields {
+        stream_options: false,
+        bound: CompletionBound::MaxTokens,
+        both_bounds: true,
+        older_bound: true,
+    };
 
     /// The request after a plan has limited its completion to 50 tokens.
     fn outgoing(text: &'static str) -> UpstreamBody {

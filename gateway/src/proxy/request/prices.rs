@@ -21,6 +21,8 @@ const SET_PRICE_OF_SPELLING: &str = "if this name costs more or less than the mo
 pub(crate) struct Prices {
     /// The plan of its admission.
     pub(crate) policy: Option<Arc<Policy>>,
+    /// Whether the price of its own model has `final`.
+    pub(crate) is_final: bool,
     /// The other models that it names.
     pub(crate) others: Vec<(String, Arc<Price>)>,
     /// The options and fees that count if the answer does not say otherwise.
@@ -35,7 +37,14 @@ impl ModelResolver for Prices {
 
 impl Prices {
     pub(crate) fn pricing<'a>(&'a self, model: &'a str, price: &'a Price) -> Pricing<'a> {
-        Pricing { plan: self, model, price, others: &self.others, assumed: &self.assumed }
+        Pricing {
+            plan: self,
+            model,
+            price,
+            is_final: self.is_final,
+            others: &self.others,
+            assumed: &self.assumed,
+        }
     }
 
     /// What a caller can do about the guessed price of a request's model. `None` if its price is no guess.

@@ -1,6 +1,7 @@
 //! The components that all forwarded requests share, such as the access to the ledger, the upstreams and the metrics.
 
 pub(super) mod bodies;
+mod final_advice;
 pub(super) mod idempotency;
 pub(super) mod readers;
 mod refusal_log;
@@ -22,6 +23,7 @@ use holdfast_proto::ledger::ids::RegionName;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
+use self::final_advice::FinalAdvice;
 use self::refusal_log::RefusalLog;
 use self::replays::Replays;
 use crate::config::{ConfigProblem, GatewayConfig};
@@ -56,6 +58,7 @@ pub(crate) struct Services {
     pub(super) upload_memory: Ceiling,
     pub(super) replays: Arc<Replays>,
     pub(super) refusal_log: Arc<RefusalLog>,
+    pub(super) final_advice: Arc<FinalAdvice>,
     /// Cancelled when the gateway takes no new requests. Those that wait for a limit are then sent away.
     pub(crate) draining: CancellationToken,
     /// Cancelled when the grace period of a shutdown is over. Running requests are then cut off.
@@ -93,6 +96,7 @@ impl Services {
             upload_memory: ceilings.add("upload_bytes", config.requests.uploads_bytes_max),
             replays: Arc::new(Replays::new(ceilings)),
             refusal_log: Arc::default(),
+            final_advice: Arc::default(),
             draining: CancellationToken::new(),
             cut: CancellationToken::new(),
             config,

@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Instant;
 
+use holdfast_client::admission::engine::policy::PriceSource;
 use holdfast_client::core::OperationEnd;
 use holdfast_client::usage::{Details, billed};
 use holdfast_client::v1;
@@ -339,6 +340,24 @@ impl UsageTally {
         let listed =
             self.prices.policy.as_ref().zip(model).and_then(|(policy, model)| policy.listed_name(model));
         services.traffic.count_answer(&self.tenant, listed.as_deref().or(model), tokens, micros);
+        self.advise_final(services);
+    }
+
+    /// Tells the operator if the model of the response has replaced the price in the requested name's own entry.
+    fn advise_final(&self, services: &Services) {
+        let Some((model, price)) = self.model.as_ref().zip(self.price.as_deref()) else { return };
+        let Some(policy) = self.prices.policy.as_ref().filter(|policy| policy.has_model_names()) else {
+            return;
+        };
+        let model = model.as_str();
+        if !self.prices.is_final
+            && self.prices.others.is_empty()
+            && self.form != Form::Plain
+            && self.prices.pricing(model, price).is_replaced_by(&self.trail.model)
+            && policy.resolve(model).source == PriceSource::Entry
+        {
+            services.final_advice.log_once(model, &self.trail.model);
+        }
     }
 
     /// The tokens and the micros that the ledger books for unknown usage. If it books no money, the cost of these tokens.

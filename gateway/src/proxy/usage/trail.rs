@@ -52,6 +52,19 @@ pub(crate) enum Mark {
     PassedOn,
 }
 
+impl Mark {
+    fn word(self) -> &'static str {
+        match self {
+            Mark::Fallback => "fallback",
+            Mark::Degraded => "degraded",
+            Mark::Shortened => "shortened",
+            Mark::CallerLeft => "caller_left",
+            Mark::Failed => "failed",
+            Mark::PassedOn => "passed_on",
+        }
+    }
+}
+
 fn is_zero(count: &u32) -> bool {
     *count == 0
 }
@@ -62,17 +75,14 @@ impl Trail {
     }
 
     pub(crate) fn mark(&mut self, mark: Mark) {
-        let word = match mark {
-            Mark::Fallback => "fallback",
-            Mark::Degraded => "degraded",
-            Mark::Shortened => "shortened",
-            Mark::CallerLeft => "caller_left",
-            Mark::Failed => "failed",
-            Mark::PassedOn => "passed_on",
-        };
+        let word = mark.word();
         if !self.marks.iter().any(|known| known == word) {
             self.marks.push(word.to_owned());
         }
+    }
+
+    pub(crate) fn unmark(&mut self, mark: Mark) {
+        self.marks.retain(|known| known != mark.word());
     }
 
     /// Begins an attempt, and forgets the one before.

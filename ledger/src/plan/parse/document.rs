@@ -67,7 +67,7 @@ pub(super) fn read_plan(
     let tier_names = declared_tiers(&fields);
     let declarations = Declarations { currency: currency_text, limits: &declared_limits, tiers: tier_names };
 
-    let prices = fields.get("prices").and_then(|node| read_prices(node, problems, currency_text));
+    let prices = fields.get("prices").and_then(|node| read_prices(node, problems, currency_text, extension));
     let allowed_models = fields
         .get_since(problems, "allowed_models", NEIGHBOURS)
         .map(|node| read_model_lists(node, problems, &labels, &declarations))

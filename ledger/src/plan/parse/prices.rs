@@ -5,19 +5,21 @@ use std::sync::Arc;
 
 use super::matching::check_pattern;
 use super::reader::{Fields, PlanNode, Problems, shorten};
-use super::scalars::{parse_digits, read_amount, read_integer, read_percent_up_to, read_word};
+use super::scalars::{parse_digits, read_amount, read_bool, read_integer, read_percent_up_to, read_word};
 use crate::exact::Exact;
 use crate::limits::{
     FACTOR_PERCENT_MAX, PRICE_CONDITIONS_MAX, PRICE_QUANTITIES_MAX, PRICES_PER_PLAN_MAX,
     SERVICE_TIER_BYTES_MAX, SURCHARGE_PERCENT_MAX,
 };
 use crate::plan::price::{INPUT_MAX, scale_price};
-use crate::plan::{self, Conditions, Price, PriceBook, Rate, TOKENS_PER_PRICE, UnknownPrice};
-use crate::rules::{NEIGHBOURS, ONE_BILL, PRICE_CLASSES};
+use crate::plan::{
+    self, Conditions, PlanExtension, Price, PriceBook, PriceExtension, Rate, TOKENS_PER_PRICE, UnknownPrice,
+};
+use crate::rules::{MODEL_NAMES, NEIGHBOURS, ONE_BILL, PRICE_CLASSES};
 use crate::unit::Unit;
 
 /// The keys of a price: the classes of tokens, then the others.
-const KEYS: [&str; 15] = [
+const KEYS: [&str; 17] = [
     "input",
     "output",
     "cached",
@@ -33,21 +35,25 @@ const KEYS: [&str; 15] = [
     "surcharge",
     "when",
     "input_max",
+    "output_max",
+    "final",
 ];
 
 /// The number of classes in [`KEYS`], and of those that the first rules version has.
 const CLASSES: usize = 8;
 const FIRST_CLASSES: usize = 4;
 
-/// How many of [`KEYS`] a price in `above` may have, and one in `when`.
+/// How many of [`KEYS`] a price in `above` may have, one in `when`, and that of unknown models.
 const KEYS_ABOVE: usize = 10;
 const KEYS_WHEN: usize = 11;
+const KEYS_UNKNOWN: usize = 15;
 
 /// Reads `{models: {pattern: price}, unknown: refuse or a price}`.
 pub(super) fn read_prices(
     node: &PlanNode<'_>,
     problems: &mut Problems,
     currency: Option<&str>,
+    extension: &mut PlanExtension,
 ) -> Option<PriceBook> {
     if currency.is_none() && node.is_map() {
         node.complain(problems, "has prices, but the plan has no \"currency\"");
@@ -55,7 +61,10 @@ pub(super) fn read_prices(
     let fields = node.fields(problems, &["models", "unknown"]);
     let unknown = match fields.get("unknown") {
         None => UnknownPrice::Refuse,
-        Some(node) if node.is_map() => UnknownPrice::Ceiling(Arc::new(read_price(node, problems, currency))),
+        Some(node) if node.is_map() => {
+            let fields = node.fields(problems, &KEYS[..KEYS_UNKNOWN]);
+            UnknownPrice::Ceiling(Arc::new(read_price(&fields, problems, currency)))
+        }
         Some(node) => read_word(node, problems, &["refuse"]).map(|_| UnknownPrice::Refuse)?,
     };
     let mut models = BTreeMap::new();
@@ -72,17 +81,39 @@ pub(super) fn read_prices(
         for (entry, node) in entries {
             if let Err(problem) = check_pattern(&entry.key, problems) {
                 problems.add(entry.line, node.path, problem);
-            } else {
-                models.insert(entry.key.clone(), Arc::new(read_price(&node, problems, currency)));
+                continue;
+            }
+            let fields = node.fields(problems, &KEYS);
+            models.insert(entry.key.clone(), Arc::new(read_price(&fields, problems, currency)));
+            let price_extension = read_extension(&entry.key, &fields, problems);
+            if price_extension != PriceExtension::default() {
+                extension.prices.insert(entry.key.clone(), price_extension);
             }
         }
     }
     Some(PriceBook { models, unknown })
 }
 
+/// Reads `final` and `output_max` of the price under this key of the book.
+fn read_extension(key: &str, fields: &Fields<'_>, problems: &mut Problems) -> PriceExtension {
+    let output_max = fields.get_since(problems, "output_max", MODEL_NAMES);
+    let output_max = output_max.and_then(|node| read_integer(node, problems, 1, u32::MAX.into()));
+    let mut is_final = false;
+    if let Some(node) = fields.get_since(problems, "final", MODEL_NAMES) {
+        is_final = read_bool(node, problems).unwrap_or(false);
+        // Otherwise a caller could choose any name that fits, and pay this price for every model behind it.
+        if is_final && plan::is_pattern(key) {
+            node.complain(
+                problems,
+                "applies only to an exact name, not to a pattern; give each name its own entry",
+            );
+        }
+    }
+    PriceExtension { is_final, output_max }
+}
+
 /// Reads a price. The caller may use the result only if there are no problems.
-fn read_price(node: &PlanNode<'_>, problems: &mut Problems, currency: Option<&str>) -> Price {
-    let fields = node.fields(problems, &KEYS);
+fn read_price(fields: &Fields<'_>, problems: &mut Problems, currency: Option<&str>) -> Price {
     let has_any = |keys: &[&str]| keys.iter().any(|key| fields.get(key).is_some());
     // `input` and `output` may be left out only if the price names no class, and has `per_million`, `each` or `when`.
     if has_any(&KEYS[..CLASSES]) || !has_any(&["per_million", "each", "when"]) {
@@ -90,8 +121,8 @@ fn read_price(node: &PlanNode<'_>, problems: &mut Problems, currency: Option<&st
             fields.require(problems, required);
         }
     }
-    let mut price = read_table(&fields, problems, currency, &Price::default());
-    price.service_tiers = read_service_tiers(&fields, problems);
+    let mut price = read_table(fields, problems, currency, &Price::default());
+    price.service_tiers = read_service_tiers(fields, problems);
     if let Some(node) = fields.get_since(problems, "when", NEIGHBOURS) {
         read_when(node, problems, currency, &mut price);
     }

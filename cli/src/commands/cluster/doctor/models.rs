@@ -40,12 +40,12 @@ pub async fn find_unlisted_model_subjects(settings: &Settings) -> Outcome<Unlist
 }
 
 async fn read(client: &Client) -> Result<UnlistedModelSubjects, CallError> {
-    let plan = if_there(client.plan(None).await)?.and_then(|answer| Plan::parse(&answer.document).ok());
-    let Some(plan) = plan.filter(|plan| plan.prices.is_some()) else {
+    let document = if_there(client.plan(None).await)?.map(|answer| answer.document).unwrap_or_default();
+    let Some(plan) = Plan::parse(&document).ok().filter(|plan| plan.prices.is_some()) else {
         return Ok(UnlistedModelSubjects::default());
     };
     // Use the newest rules version even if it is not active yet, so that an operator can act before `upgrade finish`.
-    let policy = Policy::for_plan(Arc::new(plan), RULES_VERSION_MAX);
+    let policy = Policy::for_document(Arc::new(plan), &document, RULES_VERSION_MAX);
     let mut amounts = Vec::new();
     for limit in policy.plan().limits.iter().filter(|limit| limit.scope.model) {
         let filter = v1::LimitSubject { limit: limit.id.to_string(), ..Default::default() };
@@ -120,10 +120,13 @@ pub fn check(observed: &Observations, findings: &mut Findings) {
         Ok(subjects) => subjects,
         Err(failure) => return findings.add(Unchecked, &failure.problem, "See the check `quorum`."),
     };
-    for (subjects, what) in [(freezes, "freezes"), (amounts, "amounts")] {
+    for (subjects, what, effect) in [
+        (freezes, "freezes", "do not stop its other spellings"),
+        (amounts, "amounts", "do not apply at gateways from rules version 14 on"),
+    ] {
         if !subjects.is_empty() {
             let text = format!(
-                "These {what} name only a spelling of a model, so they do not apply at gateways from rules version 14 on: {}.",
+                "These {what} name only a spelling of a model, so they {effect}: {}.",
                 format_first_names(subjects)
             );
             findings.add(Warning, text, OF_SPELLINGS);

@@ -121,9 +121,8 @@ fn check(settings: &Settings, file: &Path) -> Outcome {
 fn remarks(document: &str, replaced: Option<&Plan>) -> (Map<String, Value>, String) {
     let review = Review::of(document);
     let mut warnings = review.as_ref().map(Review::warnings).unwrap_or_default();
-    warnings.extend(
-        review.iter().zip(replaced).flat_map(|(review, before)| review.list_dates_left_behind(before)),
-    );
+    warnings
+        .extend(review.iter().zip(replaced).flat_map(|(review, before)| review.list_edit_warnings(before)));
     let notes = notes::notes(document);
     // Scripts for earlier releases look for money without a currency in the notes.
     let missing_currency = review.iter().flat_map(Review::without_currency);

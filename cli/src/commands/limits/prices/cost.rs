@@ -3,10 +3,10 @@
 use std::io::BufRead;
 use std::path::PathBuf;
 
-use holdfast_client::admission::engine::policy::{ModelSettings, resolve};
-use holdfast_gateway::llm::{Body, Form, bill_of_answer};
+use holdfast_client::admission::engine::policy::{ModelSettings, PriceList, resolve};
+use holdfast_gateway::llm::{Body, Form, bill_by_price_list};
 use holdfast_ledger::Plan;
-use holdfast_ledger::plan::{Bill, BillItem, PriceBook};
+use holdfast_ledger::plan::{Bill, BillItem, PlanExtension};
 use holdfast_proto::money::decimal;
 use holdfast_proto::usage::GUESSED_PRICE;
 use serde::Deserialize;
@@ -37,11 +37,13 @@ struct Call {
 
 /// Runs the command.
 pub fn run(settings: &Settings, args: &Cost) -> Outcome {
-    let plan =
-        Plan::parse(&read_document(&args.plan)?).map_err(|problems| wrong_document(&args.plan, &problems))?;
+    let text = read_document(&args.plan)?;
+    let plan = Plan::parse(&text).map_err(|problems| wrong_document(&args.plan, &problems))?;
     let (Some(book), Some(currency)) = (&plan.prices, &plan.currency) else {
         return Err(Failure::failed(format!("{} has no prices", args.plan.display())));
     };
+    let extension = PlanExtension::read(&plan, &text);
+    let book = PriceList::new(book, &extension);
     for (index, line) in std::io::stdin().lock().lines().enumerate() {
         let line_failure =
             |problem: String| Failure::failed(format!("line {} of standard input: {problem}", index + 1));
@@ -50,7 +52,7 @@ pub fn run(settings: &Settings, args: &Cost) -> Outcome {
         if line.is_empty() {
             continue;
         }
-        let bill = calculate_bill(book, line).map_err(line_failure)?;
+        let bill = calculate_bill(&book, line).map_err(line_failure)?;
         let item =
             |item: &BillItem| json!({"name": item.name, "quantity": item.quantity, "price": item.price});
         let micros = bill.cost();
@@ -73,14 +75,14 @@ pub fn run(settings: &Settings, args: &Cost) -> Outcome {
     Ok(())
 }
 
-fn calculate_bill(book: &PriceBook, line: &str) -> Result<Bill, String> {
+fn calculate_bill(book: &PriceList<'_>, line: &str) -> Result<Bill, String> {
     let format_hint = r#"write {"model": "NAME", "answer": {"usage": …}}"#;
     let call: Call = serde_json::from_str(line).map_err(|error| format!("{error}; {format_hint}"))?;
     if resolve(book, &ModelSettings::default(), &call.model).price.is_none() {
         return Err(format!("the plan has no price for the model {:?}", call.model));
     }
     let request = call.request.map_or_else(|| Body::parse(b"{}"), Ok).map_err(|error| error.to_string())?;
-    let bill = bill_of_answer(
+    let bill = bill_by_price_list(
         book,
         call.form.unwrap_or(Form::Chat),
         &call.model,

@@ -4,10 +4,12 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_client::admission::engine::policy::{ModelSettings, find_plain_entry, resolve, strip_date};
-use holdfast_ledger::plan::{Price, PriceBook};
+use holdfast_client::admission::engine::policy::{
+    ModelSettings, PriceList, find_plain_entry, resolve, strip_date,
+};
+use holdfast_ledger::plan::Price;
 
-use super::ChosenPrices;
+use super::{ChosenPrices, Target};
 
 /// Whether a plan still needs an entry for each dated name.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -19,14 +21,20 @@ pub(super) enum DatedEntries {
 }
 
 impl ChosenPrices {
-    /// Leaves out the dated entries that a plan with the prices `active` does not need, and notes them as `obsolete`.
-    pub(super) fn trim_dated_entries(&mut self, active: Option<&PriceBook>, wanted: DatedEntries) {
+    /// Leaves out the dated entries that the target does not need, and notes them as `obsolete`.
+    pub(super) fn trim_dated_entries(&mut self, target: Option<&Target>, wanted: DatedEntries) {
+        let active = target.and_then(|target| target.plan.prices.as_ref());
+        let extension = target.map(|target| target.extension.clone()).unwrap_or_default();
         self.complete_plain_entries();
         // The prices that the plan would have after the import. Each removal is tried on this copy.
         let mut merged = active.cloned().unwrap_or_default();
         merged.models.extend(self.book.models.clone());
         let mut obsolete = BTreeSet::new();
         for (dated, price) in self.book.models.clone() {
+            // Only the exact name has a final price, so neither the plain entry nor a pattern can replace it.
+            if extension.prices.get(&dated).is_some_and(|keys| keys.is_final) {
+                continue;
+            }
             let Some((plain, plain_price)) =
                 strip_date(&dated).and_then(|plain| self.book.models.get_key_value(plain))
             else {
@@ -37,7 +45,8 @@ impl ChosenPrices {
             // Gateways may mistake a dated entry with its own price for a copy of the plain entry. Such a price is
             // stored under a pattern (`NAME*`), which never counts as a copy.
             let needs_pattern = merged.models.contains_key(&pattern)
-                || (!repeats_plain && find_plain_entry(&merged, &dated).is_some());
+                || (!repeats_plain
+                    && find_plain_entry(&PriceList::new(&merged, &extension), &dated).is_some());
             // The entry that must give the dated name its price once its own entry is gone.
             let successor = if needs_pattern { pattern.clone() } else { plain.clone() };
             if needs_pattern {
@@ -48,7 +57,9 @@ impl ChosenPrices {
             if wanted == DatedEntries::OwnPrices && (needs_pattern || repeats_plain) {
                 merged.models.remove(&dated);
                 // Keep the entry if, without it, another pattern in the plan would match the dated name.
-                if resolve(&merged, &ModelSettings::default(), &dated).key == Some(successor) {
+                let resolved =
+                    resolve(&PriceList::new(&merged, &extension), &ModelSettings::default(), &dated);
+                if resolved.key == Some(successor) {
                     obsolete.insert(dated);
                 } else {
                     merged.models.insert(dated, price);
@@ -74,7 +85,9 @@ impl ChosenPrices {
                 && !has_options(plain_price)
             {
                 *plain_price = price;
-                self.lines.insert(plain.to_owned(), self.lines[&dated].with_key(plain));
+                let mut line = self.lines[&dated].with_key(plain);
+                line.output_max = self.lines[plain].output_max.or(line.output_max);
+                self.lines.insert(plain.to_owned(), line);
             }
         }
     }

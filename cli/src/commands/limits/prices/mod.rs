@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use holdfast_gateway::review::edit::without_entries;
 use holdfast_ledger::Plan;
 use holdfast_ledger::limits::{PLAN_BYTES_MAX, PRICES_PER_PLAN_MAX};
-use holdfast_ledger::plan::{PriceBook, pattern_of};
+use holdfast_ledger::plan::{PlanExtension, PriceBook, pattern_of};
 use serde_json::json;
 
 use self::dated::DatedEntries;
@@ -89,10 +89,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     let list = read_text(&args.file, LIST_BYTES_MAX)?;
     let mut chosen =
         args.selection.choose((&args.file.display().to_string(), &list), target.as_ref(), &[])?;
-    chosen.trim_dated_entries(
-        target.as_ref().and_then(|target| target.plan.prices.as_ref()),
-        DatedEntries::OwnPrices,
-    );
+    chosen.trim_dated_entries(target.as_ref(), DatedEntries::OwnPrices);
     if !settings.output.is_json() {
         eprint!("{}", chosen.notes.text());
     }
@@ -259,6 +256,7 @@ struct Target {
     path: PathBuf,
     document: String,
     plan: Plan,
+    extension: PlanExtension,
 }
 
 impl Target {
@@ -271,7 +269,8 @@ impl Target {
 
     fn parse(path: &Path, document: String) -> Outcome<Target> {
         let plan = Plan::parse(&document).map_err(|_| wrong_document(path, &problems(&document)))?;
-        Ok(Target { path: path.to_owned(), document, plan })
+        let extension = PlanExtension::read(&plan, &document);
+        Ok(Target { path: path.to_owned(), document, plan, extension })
     }
 
     /// How many models in the plan are not among `models`.
@@ -290,7 +289,13 @@ impl Target {
         // edit is accepted only if its text parses to that plan.
         let mut expected_plan = self.plan.clone();
         let expected_prices = expected_plan.prices.get_or_insert_default();
-        lines.retain(|name, _| expected_prices.models.get(name) != book.models.get(name));
+        lines.retain(|name, line| {
+            // No list has `final`, and some lack a model's maximum.
+            let before = self.extension.prices.get(name).copied().unwrap_or_default();
+            line.is_final = before.is_final;
+            line.output_max = line.output_max.or(before.output_max);
+            line.output_max != before.output_max || expected_prices.models.get(name) != book.models.get(name)
+        });
         if lines.is_empty() && obsolete.is_empty() {
             return Ok((self.document.clone(), 0));
         }

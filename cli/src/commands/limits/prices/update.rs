@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_ledger::rules::LISTED_NAMES;
+use holdfast_ledger::rules::{LISTED_NAMES, MODEL_NAMES};
 use holdfast_proto::v1::plan_ref::Plan as Ref;
 use holdfast_proto::{json, v1};
 use http_body_util::{BodyExt, Full, Limited};
@@ -51,11 +51,17 @@ pub async fn run(settings: &Settings, args: Update) -> Outcome {
 
     let list = read_list(settings, &args.from).await?;
     let mut chosen = args.selection.choose((&args.from, &list), Some(&target), &PROVIDERS)?;
+    let rules_version = client.rules_in_force().await.unwrap_or(0);
+    if rules_version < MODEL_NAMES {
+        for line in chosen.lines.values_mut() {
+            line.output_max = None;
+        }
+    }
     // Before the rules version `LISTED_NAMES`, there may be gateways that do not find the price of `gpt-4o` under
     // `gpt-4o-2024-08-06`. They need an entry for each dated name.
-    let has_old_gateways = !client.rules_in_force().await.is_ok_and(|active| active >= LISTED_NAMES);
+    let has_old_gateways = rules_version < LISTED_NAMES;
     let dated = if has_old_gateways { DatedEntries::All } else { DatedEntries::OwnPrices };
-    chosen.trim_dated_entries(target.plan.prices.as_ref(), dated);
+    chosen.trim_dated_entries(Some(&target), dated);
     if args.dry_run && !settings.output.is_json() {
         eprint!("{}", chosen.notes.text());
     }

@@ -10,6 +10,7 @@ use holdfast_config::{Layer, Table};
 use holdfast_gateway::GatewayConfig;
 use holdfast_ledger::command::SetCredential;
 use holdfast_ledger::credential::{Credential, Holder, SecretHash};
+use holdfast_ledger::rules::MODEL_NAMES;
 use holdfast_node::config::{AccessMode, NodeConfig};
 use holdfast_node::storage::{Identity, RealDisk};
 
@@ -117,7 +118,13 @@ pub async fn prepare_ledger(endpoint: &str, admin: &str, directory: &Directory) 
     let client =
         Client::builder([endpoint]).token(admin).deadline(LEDGER_WAIT).connect_lazy().map_err(failed)?;
     if client.plans().await.map_err(failed)?.plans.is_empty() {
-        client.publish_plan(PLAN, None, false, "up").await.map_err(failed)?;
+        let mut published = client.publish_plan(PLAN, None, false, "up").await;
+        // An earlier release may have made the directory. A new cluster has its rules version only after its first
+        // command, so it cannot be asked in advance.
+        if published.is_err() && client.rules_in_force().await.is_ok_and(|active| active < MODEL_NAMES) {
+            published = client.publish_plan(&remove_output_max(PLAN), None, false, "up").await;
+        }
+        published.map_err(failed)?;
     }
     // Check that the key exists before trying its secret, because an unknown secret would log a failed sign-in.
     if client.credential(GATEWAY).await.is_err()
@@ -134,4 +141,27 @@ pub async fn prepare_ledger(endpoint: &str, admin: &str, directory: &Directory) 
         client.set_credential(&SetCredential { id, credential, actor }).await.map_err(failed)?;
     }
     Ok(client)
+}
+
+/// The first plan for rules versions that do not know `output_max`.
+fn remove_output_max(plan: &str) -> String {
+    let mut parts = plan.split(", output_max: ");
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    text.extend(parts.map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit())));
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn the_first_plan_has_the_same_prices_under_earlier_rules() {
+        let plan = holdfast_ledger::Plan::parse(PLAN).unwrap();
+        let earlier = holdfast_ledger::Plan::parse(&remove_output_max(PLAN)).unwrap();
+        assert!(plan == earlier);
+        assert_eq!(plan.needs.0.unwrap().rules_version, MODEL_NAMES);
+        assert!(earlier.needs.0.unwrap().rules_version < MODEL_NAMES);
+    }
 }

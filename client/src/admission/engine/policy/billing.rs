@@ -47,7 +47,7 @@ impl Policy {
         let forms = NameForms::new(requested);
         let is_same_model = forms.contains(name) || family.is_some_and(|pattern| forms.fits(pattern));
         if let Some(price) = request_model.price.as_deref()
-            && (is_same_model || own_price.is_none())
+            && (request_model.is_final || is_same_model || own_price.is_none())
         {
             return Some(make_bill(price, request_model.is_guess && !is_free(price), used));
         }

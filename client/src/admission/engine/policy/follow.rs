@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
 use holdfast_proto::ledger::plan::Plan;
-use holdfast_proto::ledger::plan::PlanExtension;
 use holdfast_proto::people::PERSON_EVENT;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -306,13 +305,11 @@ async fn read_plan(
                        document: &str,
                        unreadable: Option<UnreadablePlan>,
                        records: TenantRecords| {
-        let extension = Arc::new(PlanExtension::read(&plan, document));
         Policy {
             generation,
-            extension,
             unreadable,
             records,
-            ..Policy::for_plan(Arc::new(plan), rules_version)
+            ..Policy::for_document(Arc::new(plan), document, rules_version)
         }
     };
     let generation = published.head.as_ref().map_or(0, |head| head.generation);

@@ -41,7 +41,8 @@ pub use self::models::AllowedModels;
 use self::models::KnownModel;
 pub use self::names::{ModelNames, NamedRequest};
 pub use self::prices::{
-    NameForms, PriceSource, ResolvedModel, find_plain_entry, is_free, resolve, strip_date, sum_token_prices,
+    NameForms, PriceList, PriceSource, ResolvedModel, find_plain_entry, is_free, resolve, strip_date,
+    sum_token_prices,
 };
 use self::records::TenantRecords;
 use crate::admission::engine::limits::PRICES_CACHED_MAX;
@@ -88,7 +89,8 @@ fn empty_cache() -> Arc<Cache<String, Arc<KnownModel>>> {
 }
 
 impl Policy {
-    /// The policy of a plan alone, for programs that follow no ledger. It has no aliases, and no records that commands have set.
+    /// The policy of a plan alone, for programs that follow no ledger. It has no aliases, no records that commands have set,
+    /// and no [`PlanExtension`].
     pub fn for_plan(plan: Arc<Plan>, rules_version: u32) -> Policy {
         Policy {
             generation: 1,
@@ -102,19 +104,24 @@ impl Policy {
         }
     }
 
-    /// This policy with a plan that may be newer.
-    pub fn with_plan(self: Arc<Self>, plan: &Arc<Plan>) -> Arc<Policy> {
-        if Arc::ptr_eq(&self.plan, plan) {
-            return self;
-        }
-        Arc::new(Policy { plan: Arc::clone(plan), known_models: empty_cache(), ..Arc::unwrap_or_clone(self) })
+    /// As [`Policy::for_plan`], with all keys of the document that `plan` was parsed from.
+    pub fn for_document(plan: Arc<Plan>, document: &str, rules_version: u32) -> Policy {
+        let extension = Arc::new(PlanExtension::read(&plan, document));
+        Policy { extension, ..Policy::for_plan(plan, rules_version) }
+    }
+
+    /// This policy with another generation of the plan, which was parsed from `document`.
+    pub fn with_document(&self, generation: u64, plan: Arc<Plan>, document: &str) -> Policy {
+        let extension = Arc::new(PlanExtension::read(&plan, document));
+        Policy { generation, plan, extension, known_models: empty_cache(), ..self.clone() }
     }
 
     #[cfg(test)]
     #[allow(clippy::unwrap_used)]
     pub fn from_plan_text(plan: &str, has_record: bool) -> Policy {
-        Policy::for_plan(
+        Policy::for_document(
             Arc::new(Plan::parse(plan).unwrap()),
+            plan,
             if has_record { RECORD_NEED.rules_version } else { 0 },
         )
     }
@@ -134,7 +141,7 @@ impl Policy {
         self.rules_version >= RECORD_NEED.rules_version
     }
 
-    /// What the document of the plan says about waiting and about upstreams.
+    /// What the document of the plan says beyond the plan.
     pub fn extension(&self) -> &PlanExtension {
         &self.extension
     }

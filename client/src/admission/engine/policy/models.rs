@@ -9,7 +9,7 @@ use holdfast_proto::ledger::ids::ModelName;
 use holdfast_proto::ledger::plan::{ModelList, Plan, Price};
 
 use super::names::list_names;
-use super::{ModelSettings, NamedRequest, Policy, ResolvedModel, empty_cache, resolve};
+use super::{ModelSettings, NamedRequest, Policy, PriceList, ResolvedModel, empty_cache, resolve};
 
 /// What the policy caches about a provider's model.
 #[derive(Debug)]
@@ -85,14 +85,18 @@ impl Policy {
             return known;
         }
         let resolved = Arc::new(self.resolve_uncached(model));
-        let names = list_names(self.plan.prices.as_ref(), &self.model_settings, model, &resolved);
+        let names = list_names(self.price_list(), &self.model_settings, model, &resolved);
         let known = Arc::new(KnownModel { resolved, names });
         self.known_models.insert(model.to_owned(), Arc::clone(&known));
         known
     }
 
+    fn price_list(&self) -> Option<PriceList<'_>> {
+        self.plan.prices.as_ref().map(|book| PriceList::new(book, &self.extension))
+    }
+
     fn resolve_uncached(&self, model: &str) -> ResolvedModel {
-        self.plan.prices.as_ref().map(|book| resolve(book, &self.model_settings, model)).unwrap_or_default()
+        self.price_list().map(|book| resolve(&book, &self.model_settings, model)).unwrap_or_default()
     }
 
     /// The price of a provider's model, if the plan has one.

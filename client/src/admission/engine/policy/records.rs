@@ -8,6 +8,7 @@ use std::sync::Arc;
 use holdfast_proto::ledger::ids::TenantId;
 use holdfast_proto::ledger::plan::TenantRecord;
 
+use super::Policy;
 use crate::v1;
 
 /// With a million tenants, a part has a thousand. Copying it takes less than 0.1 ms.
@@ -55,6 +56,13 @@ impl TenantRecords {
             Some(record) => part.insert(tenant, Arc::new(record)),
             None => part.remove(&tenant),
         };
+    }
+}
+
+impl Policy {
+    /// Adds a tenant's record to a policy that follows no ledger.
+    pub fn add_record(&mut self, entry: &v1::TenantEntry) {
+        self.records.set(entry);
     }
 }
 

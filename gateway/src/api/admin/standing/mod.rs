@@ -8,7 +8,7 @@ mod refusals;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
+use holdfast_client::admission::engine::policy::Policy;
 use holdfast_client::{Amounts, CallError, ErrorReason, Failure, KeyStop, Labels, SentLabels, Unit, v1};
 use holdfast_proto::convert::labels::decode_labels;
 use holdfast_proto::documents;
@@ -24,6 +24,7 @@ use holdfast_proto::people::PERSON_FROZEN;
 use self::refusals::RecentRows;
 use super::balances::Balance;
 use super::call::Call;
+use super::explain::prediction::{Trial, find_refusal};
 use super::fields::name;
 use super::problem::{Answer, Problem};
 use crate::answer::{EXPIRED, FROZEN};
@@ -415,7 +416,7 @@ impl StandingChecker<'_> {
         let tenant = self.tenant.clone();
         let user = identity.user.clone();
         let region = self.call.api.config.region.parse().ok();
-        let mut request = NamedRequest::from(Request {
+        let request = Request {
             tenant,
             user,
             route,
@@ -424,17 +425,12 @@ impl StandingChecker<'_> {
             amounts,
             minimum: Amounts::NONE,
             hold_ttl_ms: None,
-        });
-        // An ambiguous name is a fault of the plan, and says nothing about the subject.
-        let _ = self.policy.rename_model(&mut request);
+        };
         let named = self.with_required(&identity.labels.named, LabelSource::Caller);
-        Ok(self
-            .call
-            .client
-            .with_labels(SentLabels { named, ..identity.labels.clone() })
-            .with_other_names(&request.other_names)
-            .explain(&request.plain.into())
-            .await?)
+        let labels = SentLabels { named, ..identity.labels.clone() };
+        let trial = Trial { call: self.call, policy: self.policy, labels, prompt_tokens: 0 };
+        // The model is only an example. If it is ambiguous or has no upstream, that says nothing about the subject.
+        Ok(trial.predict(request).await?.answer)
     }
 
     fn make_block(&self, answer: &v1::ExplainResponse, Failure { message, facts, .. }: Failure) -> Block {
@@ -478,12 +474,4 @@ impl StandingChecker<'_> {
         limit.scope.level == Level::User
             || limit.scope.level == Level::Tenant && limit.labels.iter().any(divides)
     }
-}
-
-/// `None`: the request would pass. A dry run (the shadow lane) refuses nothing.
-fn find_refusal(answer: &v1::ExplainResponse) -> Option<Failure> {
-    if answer.shadow {
-        return None;
-    }
-    holdfast_proto::json::explained_refusal(answer)
 }

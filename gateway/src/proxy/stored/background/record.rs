@@ -44,6 +44,9 @@ pub(super) struct Record {
     is_bounded: bool,
     /// The price when the request was admitted.
     price: Option<StoredPrice>,
+    /// Whether that price has `final`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_final: bool,
     /// Whether a limit counts money.
     counts_money: bool,
     /// The request's details for the usage record.
@@ -93,6 +96,7 @@ impl Record {
             completion: tally.estimate.completion,
             is_bounded: tally.is_bounded,
             price: tally.price.as_deref().map(StoredPrice::from_price),
+            is_final: tally.prices.is_final,
             counts_money: tally.counts_money,
             facts: tally.trail.clone(),
             options: tally.prices.assumed.options.clone(),
@@ -145,6 +149,7 @@ impl Record {
             first_token: None,
             used: None,
             prices: Prices {
+                is_final: self.is_final,
                 assumed: Metered { options: self.options.clone(), ..Metered::default() },
                 others: self
                     .others
@@ -184,6 +189,7 @@ mod tests {
             completion: 4_096,
             is_bounded: false,
             price: Some(price),
+            is_final: false,
             counts_money: true,
             facts: Trail::default(),
             options: BTreeMap::new(),
@@ -214,7 +220,8 @@ mod tests {
     fn the_next_start_charges_unknown_usage_for_the_request_that_was_sent() {
         let upstream =
             Upstream::new(0, &config::Upstream { name: "openai".into(), ..Default::default() }).unwrap();
-        let degraded = Record { tokens_below_hold: Some(60), micros_below_hold: Some(7), ..record() };
+        let degraded =
+            Record { is_final: true, tokens_below_hold: Some(60), micros_below_hold: Some(7), ..record() };
         let stored = degraded.to_bytes();
         assert!(stored.ends_with(br#","tokens_below_hold":60,"micros_below_hold":7}"#));
         let (mut tally, location) = Record::read(&stored).unwrap().restore(&upstream).unwrap();

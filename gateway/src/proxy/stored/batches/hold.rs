@@ -36,6 +36,8 @@ impl BatchHold {
             lines.models.iter().chain(lines.named.difference(&lines.models)).map(provider_name).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let (first, further) = names.split_at(names.len().min(1));
+        // Without a price for each model, the bill could not tell that the batch has several.
+        let has_all_prices = names.iter().all(|model| policy.price(model).is_some());
         let names = policy.name_models(request, first, further);
         let names = names.map_err(|ambiguous| ErrorAnswer::ambiguous_model(&ambiguous))?;
         request.model = names.counted;
@@ -73,7 +75,9 @@ impl BatchHold {
         }
 
         // Write the results into the request.
-        others.remove(batch_request.model.as_ref().map_or("", |model| model.as_str()));
+        let main_model = batch_request.model.as_ref().map_or("", |model| model.as_str());
+        others.remove(main_model);
+        batch_request.prices.is_final = has_all_prices && policy.resolve(main_model).is_final;
         batch_request.estimate = estimate;
         batch_request.prices.others = others.into_iter().collect();
         let requests = lines.len() as u64;

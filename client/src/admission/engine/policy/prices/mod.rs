@@ -4,15 +4,17 @@
 //! Each key of the price book is an *entry* (an exact name) or a *pattern* (ending in `*`).
 
 mod forms;
+mod list;
 #[cfg(test)]
 mod tests;
 mod twins;
 
 use std::sync::Arc;
 
-use holdfast_proto::ledger::plan::{Price, PriceBook, UnknownPrice, pattern_matches, pattern_of};
+use holdfast_proto::ledger::plan::{Price, UnknownPrice, is_pattern, pattern_matches, pattern_of};
 
 pub use self::forms::{NameForms, strip_date};
+pub use self::list::PriceList;
 pub use self::twins::find_plain_entry;
 use super::ModelSettings;
 
@@ -33,6 +35,10 @@ pub struct ResolvedModel {
     pub source: PriceSource,
     /// Whether the provider may well charge another price.
     pub is_guess: bool,
+    /// Whether the price is that of the name's own entry, and holds whichever model a response names.
+    pub is_final: bool,
+    /// The largest maximum of a completion that the model accepts, tokens.
+    pub output_max: Option<u64>,
 }
 
 /// Where the price of a name comes from, in the order of precedence.
@@ -59,14 +65,14 @@ impl ResolvedModel {
         self.price.as_deref().map_or(0, sum_token_prices)
     }
 
-    fn with_key(book: &PriceBook, key: &str, source: PriceSource) -> ResolvedModel {
+    fn with_key(book: &PriceList<'_>, key: &str, source: PriceSource) -> ResolvedModel {
         let price = book.models.get(key).cloned();
         ResolvedModel { price, key: Some(key.to_owned()), source, ..ResolvedModel::default() }
     }
 }
 
 /// Finds the price of a provider's model.
-pub fn resolve(book: &PriceBook, settings: &ModelSettings, name: &str) -> ResolvedModel {
+pub fn resolve(book: &PriceList<'_>, settings: &ModelSettings, name: &str) -> ResolvedModel {
     let direct = look_up(book, settings, name);
     let aliases = settings.aliases_of(name).map(|alias| look_up(book, settings, alias));
     let priced_aliases =
@@ -99,11 +105,17 @@ pub fn resolve(book: &PriceBook, settings: &ModelSettings, name: &str) -> Resolv
     if resolved.source == PriceSource::Spelling && book.price(name).is_none() {
         resolved.refused_price = resolved.price.take();
     }
+    let own_key = pattern_of(name);
+    resolved.is_final = resolved.source == PriceSource::Entry && book.extension_of(&own_key).is_final;
+    // A twin may have another maximum than its plain entry, and a reseller's pattern may have none.
+    let keys = [Some(&*own_key), resolved.listed.as_deref(), resolved.key.as_deref()];
+    let output_max = keys.into_iter().flatten().find_map(|key| book.extension_of(key).output_max);
+    resolved.output_max = output_max;
     resolved
 }
 
 /// The price of a name by the book alone, without aliases.
-fn look_up(book: &PriceBook, settings: &ModelSettings, name: &str) -> ResolvedModel {
+fn look_up(book: &PriceList<'_>, settings: &ModelSettings, name: &str) -> ResolvedModel {
     let own_key = pattern_of(name);
     if book.models.contains_key(&*own_key) {
         let plain = find_plain_entry(book, name);
@@ -129,33 +141,33 @@ fn look_up(book: &PriceBook, settings: &ModelSettings, name: &str) -> ResolvedMo
 }
 
 /// The entries that are forms of a name.
-pub(super) fn list_entries<'a>(book: &'a PriceBook, name: &str) -> Vec<&'a str> {
+pub(super) fn list_entries<'a>(book: &'a PriceList<'_>, name: &str) -> Vec<&'a str> {
     let forms = NameForms::new(name);
     book.models.keys().map(String::as_str).filter(|key| is_entry_of(book, key, name, &forms)).collect()
 }
 
 /// The longest entry that is a form of the name.
-fn find_entry<'a>(book: &'a PriceBook, name: &str, forms: &NameForms) -> Option<&'a str> {
+fn find_entry<'a>(book: &'a PriceList<'_>, name: &str, forms: &NameForms) -> Option<&'a str> {
     let entries = book.models.keys().map(String::as_str).filter(|key| is_entry_of(book, key, name, forms));
     entries.max_by_key(|key| (key.len(), name.contains(key), sum_token_prices(price_of_entry(book, key))))
 }
 
 /// Whether a key is an entry for a form of the name. Only a date may lead to a free entry: `llama3` on one's own server is free, but
 /// `together/llama3` is not.
-fn is_entry_of(book: &PriceBook, key: &str, name: &str, forms: &NameForms) -> bool {
+fn is_entry_of(book: &PriceList<'_>, key: &str, name: &str, forms: &NameForms) -> bool {
     forms.contains(key)
         && !key.contains(['*', '\\'])
         && (!is_free(price_of_entry(book, key)) || differs_only_in_date(name, key))
 }
 
 /// The price of an entry of the book. For a twin, that of its plain entry.
-fn price_of_entry<'a>(book: &'a PriceBook, key: &str) -> &'a Price {
+fn price_of_entry<'a>(book: &'a PriceList<'_>, key: &str) -> &'a Price {
     &book.models[find_plain_entry(book, key).unwrap_or(key)]
 }
 
 /// The longest entry that is a prefix of the name, followed by an unknown ending such as `[1m]` or `-thinking`. An
 /// ending like `-5` or `.1` does not count: it names a new version, which has its own price.
-fn find_base_entry(book: &PriceBook, name: &str) -> Option<ResolvedModel> {
+fn find_base_entry(book: &PriceList<'_>, name: &str) -> Option<ResolvedModel> {
     let is_ending = |rest: &str| match rest.as_bytes() {
         [b'-' | b'.', next, ..] => !next.is_ascii_digit(),
         [first, ..] => !first.is_ascii_alphanumeric(),
@@ -168,7 +180,7 @@ fn find_base_entry(book: &PriceBook, name: &str) -> Option<ResolvedModel> {
 
 /// The longest pattern that fits the name, or else a form of it. `entry` is the entry of the model, if it has one.
 fn find_pattern<'a>(
-    book: &'a PriceBook,
+    book: &'a PriceList<'_>,
     settings: &ModelSettings,
     name: &str,
     forms: &NameForms,
@@ -188,7 +200,7 @@ fn find_pattern<'a>(
         .max_by_key(|pattern| (pattern_matches(pattern, name), pattern.len()))
 }
 
-fn resolve_default_price(book: &PriceBook) -> ResolvedModel {
+fn resolve_default_price(book: &PriceList<'_>) -> ResolvedModel {
     match &book.unknown {
         _ if book.models.contains_key(ANY_MODEL) => {
             ResolvedModel::with_key(book, ANY_MODEL, PriceSource::Default)
@@ -203,12 +215,6 @@ fn resolve_default_price(book: &PriceBook) -> ResolvedModel {
 /// Whether a name is the entry with a date. Vertex AI writes the date of a dated entry after `@`.
 fn differs_only_in_date(name: &str, entry: &str) -> bool {
     strip_date(name).is_some_and(|plain| plain == entry || strip_date(entry) == Some(plain))
-}
-
-/// Whether a key of the book ends in a wildcard. `\*` is a `*` of the name itself.
-fn is_pattern(key: &str) -> bool {
-    key.strip_suffix('*')
-        .is_some_and(|stem| stem.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 0)
 }
 
 /// Whether a request without options costs nothing but the fees of its tools.

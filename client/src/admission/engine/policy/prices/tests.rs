@@ -1,11 +1,12 @@
 #![allow(clippy::unwrap_used)]
 
-use holdfast_proto::ledger::plan::Plan;
+use holdfast_proto::ledger::plan::{Metered, Plan, PriceBook, TokenClasses};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::PriceSource::{Alias, Default as Others, Entry, Pattern, Spelling, Undated};
 use super::*;
+use crate::admission::engine::policy::Policy;
 
 const SHIPPED: &str = include_str!("pairs-0.6.0.yaml");
 
@@ -43,7 +44,7 @@ fn sample() -> PriceBook {
 }
 
 fn input(book: &PriceBook, name: &str) -> Option<u64> {
-    resolve(book, &ModelSettings::default(), name).price.map(|price| price.input)
+    resolve(&PriceList::from_book(book), &ModelSettings::default(), name).price.map(|price| price.input)
 }
 
 #[test]
@@ -90,7 +91,7 @@ fn the_first_source_that_fits_gives_the_price() {
         ("llama3.1:latest", "llama3.1", 8, Spelling, true),
         ("ft:gpt-4o:acme::9b3x", "ft:gpt-4o", 9, Spelling, true),
     ] {
-        let resolved = resolve(&sample(), &settings, name);
+        let resolved = resolve(&PriceList::from_book(&sample()), &settings, name);
         let found = (resolved.listed.as_deref().unwrap_or(""), resolved.price.unwrap().input);
         assert_eq!(
             (found, resolved.source, resolved.is_guess),
@@ -119,7 +120,7 @@ fn the_name_of_another_model_is_no_spelling() {
         "gpt-4o-mini:x/o1-pro",
         "",
     ] {
-        let resolved = resolve(&sample(), &ModelSettings::default(), name);
+        let resolved = resolve(&PriceList::from_book(&sample()), &ModelSettings::default(), name);
         assert_eq!((resolved.listed, resolved.source, resolved.is_guess), (None, Others, true), "{name}");
     }
 }
@@ -200,4 +201,60 @@ fn a_freeze_also_covers_a_spelling_that_has_its_own_limit() {
     let scopes = super::super::list_freeze_scopes(Some(&plan), &scope);
     let models = Vec::from_iter(scopes.iter().map(|scope| scope.model.as_ref().unwrap().as_str()));
     assert_eq!(models, ["vendor/big", "big", "big-20250929"]);
+}
+
+#[test]
+fn an_unknown_ending_costs_at_least_as_much_as_its_model_unless_a_pattern_has_its_price() {
+    for (unknown, any_model, wanted) in [
+        (1, None, (5, true)),
+        (9, None, (9, true)),
+        (0, Some(1), (1, false)),
+        (0, Some(9), (9, false)),
+        (0, Some(0), (0, false)),
+    ] {
+        let mut models = vec![("gpt-4o", 5)];
+        models.extend(any_model.map(|price| ("*", price)));
+        let book = book(unknown, &models);
+        let resolved = resolve(&PriceList::from_book(&book), &ModelSettings::default(), "gpt-4o-thinking");
+        assert_eq!((resolved.price.unwrap().input, resolved.is_guess), wanted, "{unknown} {any_model:?}");
+    }
+}
+
+const EXTENDED: &str = "
+schema: admissionBudget.v1
+currency: USD
+routes: [{ name: all }]
+limits: {}
+prices:
+  unknown: { input: 9 USD, output: 9 USD }
+  models:
+    big: { input: 5 USD, output: 5 USD, output_max: 100 }
+    big-2026-01-01: { input: 5 USD, output: 5 USD, output_max: 50 }
+    big-2026-02-02: { input: 5 USD, output: 5 USD, final: true }
+    reserved: { input: 1 USD, output: 1 USD, final: true }
+    'azure/*': { input: 6 USD, output: 6 USD }
+";
+
+#[test]
+fn only_the_exact_name_has_a_final_price() {
+    let policy = Policy::from_plan_text(EXTENDED, true);
+    let used =
+        Metered { tokens: TokenClasses { input: 10, ..TokenClasses::default() }, ..Metered::default() };
+    for (requested, micros) in [("reserved", 10), ("reserved-2026-01-01", 50), ("vendor/reserved", 50)] {
+        assert_eq!(policy.bill(requested, "big", &used).unwrap().cost(), micros, "{requested}");
+    }
+}
+
+#[test]
+fn a_final_entry_is_no_twin_and_another_maximum_makes_no_difference() {
+    let policy = Policy::from_plan_text(EXTENDED, true);
+    for (name, listed, output_max) in [
+        ("big-2026-01-01", "big", Some(50)),
+        ("big-2026-02-02", "big-2026-02-02", None),
+        ("big-2026-03-03", "big", Some(100)),
+        ("azure/big", "big", Some(100)),
+    ] {
+        let resolved = policy.resolve(name);
+        assert_eq!((resolved.listed.as_deref(), resolved.output_max), (Some(listed), output_max), "{name}");
+    }
 }

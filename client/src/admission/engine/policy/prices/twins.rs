@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 
 use holdfast_proto::ledger::plan::{Plan, PriceBook};
 
+use super::PriceList;
 use super::forms::strip_date;
 
 /// The pairs of plain and dated entries in the first plan of release 0.6.0. If the two entries of a pair differ in a
@@ -20,8 +21,8 @@ static SHIPPED_PAIRS: LazyLock<PriceBook> = LazyLock::new(|| {
 /// The key of the plain entry, if the entry `key` is a twin.
 ///
 /// A twin equals its plain entry, or is still as release 0.6.0 shipped it while its plain entry has changed. An entry beside the
-/// pattern `key*` is no twin, since that pattern says that the date has its own price.
-pub fn find_plain_entry<'a>(book: &PriceBook, key: &'a str) -> Option<&'a str> {
+/// pattern `key*` is no twin, since that pattern says that the date has its own price. Neither is an entry with `final`.
+pub fn find_plain_entry<'a>(book: &PriceList<'_>, key: &'a str) -> Option<&'a str> {
     let plain = strip_date(key)?;
     let dated_price = book.models.get(key)?;
     let plain_price = book.models.get(plain)?;
@@ -29,6 +30,6 @@ pub fn find_plain_entry<'a>(book: &PriceBook, key: &'a str) -> Option<&'a str> {
         let shipped = &SHIPPED_PAIRS.models;
         shipped.get(key) == Some(dated_price) && shipped.get(plain).is_some_and(|price| price != plain_price)
     };
-    let is_twin = dated_price == plain_price || is_left_over();
+    let is_twin = (dated_price == plain_price || is_left_over()) && !book.extension_of(key).is_final;
     (is_twin && !book.models.contains_key(&format!("{key}*"))).then_some(plain)
 }

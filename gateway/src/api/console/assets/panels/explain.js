@@ -19,6 +19,9 @@ import { raiseButton } from "./standing.js";
 /** The route of chats, unless the gateway's configuration names another. */
 const USUAL_ROUTE = "chat.generate";
 
+/** The reasons of refusals of the key or the model. A price would not help against them. */
+const BEFORE_PRICE = ["UNAUTHENTICATED", "DENIED", "NOT_FOUND"];
+
 /** The labels that a question may state. The ledger knows those of the tenant. */
 const askedLabels = () => [...labelNames("credential"), ...labelNames("caller")];
 
@@ -89,7 +92,8 @@ function earlierRefusal(limit, explained) {
  * @param {string | null} refusedBy The limit of the refusal that is being checked.
  */
 function verdict({ admitted, lane, refusal, limits, skipped, unpriced, warning }, model, refusedBy) {
-  if (unpriced) return callout("bad", h("b", {}, "It would be refused."), row(h("span", {}, name(model), " has no price."), setPriceButton(model)));
+  if (unpriced && !BEFORE_PRICE.includes(refusal?.reason ?? ""))
+    return callout("bad", h("b", {}, "It would be refused."), row(h("span", {}, name(model), " has no price."), setPriceButton(model)));
   const shadow = lane === "shadow" && h("span", {}, "This is the decision of the shadow lane, which refuses nothing.");
   const isForEver = me.plan?.limits.some(({ id, resets }) => id === refusal?.limit && !resets);
   const until = refusal?.reset_at

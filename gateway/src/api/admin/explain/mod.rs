@@ -1,18 +1,22 @@
-//! The handler of the admin API that explains whether the ledger would admit a given request, and why. It reserves
+//! The handler of the admin API that explains whether this gateway would admit a given request, and why. It reserves
 //! nothing.
 
-use holdfast_client::admission::engine::policy::NamedRequest;
+pub(super) mod prediction;
+
 use holdfast_client::{Amounts, Key, SentLabels, Unit, v1};
 use holdfast_proto::documents;
 use holdfast_proto::json::Explained;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{CredentialId, TenantId, UserId};
+use holdfast_proto::v1::explain_response::Decision;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use self::prediction::{Prediction, Trial};
 use super::call::Call;
 use super::fields::{self, LabelValues, Name, Quantities, name, optional_name};
 use super::problem::{Answer, Problem};
+use crate::answer::refuse_key_as_model;
 
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // `..name: T` puts the fields of the document `T` into the same JSON object.
@@ -44,6 +48,7 @@ pub(super) struct Question {
 }
 
 pub(super) async fn post(call: &Call, question: Question) -> Answer<Explanation> {
+    refuse_key_as_model(question.model.as_deref().unwrap_or_default())?;
     let plan = call.require_plan().await?;
 
     // Build the request that the question describes.
@@ -53,7 +58,7 @@ pub(super) async fn post(call: &Call, question: Question) -> Answer<Explanation>
         None => None,
     };
     let (tenant, user) = identify_caller(call, &question, key.as_ref(), &mut labels)?;
-    let mut request = NamedRequest::from(Request {
+    let request = Request {
         tenant,
         user,
         route: name("route", &question.route)?,
@@ -62,24 +67,21 @@ pub(super) async fn post(call: &Call, question: Question) -> Answer<Explanation>
         amounts: fields::amounts("amounts", &question.amounts.unwrap_or_default(), &plan)?,
         minimum: Amounts::NONE,
         hold_ttl_ms: None,
-    });
+    };
     let prompt_tokens = question.prompt_tokens.unwrap_or(0);
     if prompt_tokens > request.amounts.get(Unit::Tokens).unwrap_or(0) {
         return Err("prompt_tokens is a part of amounts.tokens, which must be at least as many".into());
     }
 
-    // Add the cost, as for a real request. The price is checked first, because `complete_request` may rename the model.
+    // A request meets the check of its key first, then that of its model, and then the ledger. An earlier refusal replaces a later one.
     let policy = call.policy_for(&plan);
-    let lacks_price = request.model.as_ref().is_some_and(|requested| {
-        let (_name, resolved) = policy.resolve_for_hold(requested.as_str());
-        resolved.price.is_none()
-    });
-    policy.complete_request(&mut request, prompt_tokens);
-    let is_unpriced = lacks_price && policy.counts_money(&request);
-
-    // Ask the ledger what it would decide.
-    let client = call.client.with_labels(labels).with_other_names(&request.other_names);
-    let mut answer = client.explain(&request.plain.clone().into()).await?;
+    let trial = Trial { call, policy: &policy, labels, prompt_tokens };
+    let Prediction { mut answer, model_refusal, is_unpriced } = trial.predict(request.clone()).await?;
+    if let Some(refusal) = model_refusal {
+        answer.decision = Some(Decision::Refused(refusal.into()));
+        // A dry run does not let such a model pass.
+        answer.shadow = false;
+    }
     let mut warning = None;
     if let Some(key) = &key {
         key.correct_explanation(&mut answer);

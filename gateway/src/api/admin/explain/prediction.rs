@@ -1,0 +1,184 @@
+//! Predicts what this gateway would do with a request. On a route that it forwards, the request is treated as by the proxy. On
+//! other routes it is treated as by the JSON API and Envoy's service, whose callers run the request themselves.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use holdfast_client::admission::engine::policy::{ModelNames, NamedRequest, Policy};
+use holdfast_client::{ErrorReason, Failure, SentLabels, Unit, v1};
+use holdfast_proto::figures::add_cost;
+use holdfast_proto::json::explained_refusal;
+use holdfast_proto::ledger::command::Request;
+
+use crate::answer::{ErrorAnswer, check_model, format_for_message};
+use crate::api::admin::call::Call;
+use crate::api::admin::problem::Problem;
+use crate::llm::{DEFAULT_API, vertex};
+use crate::upstream::{RequestedModels, Upstream, UpstreamAffinity, keep_allowed};
+
+/// A request that is not made.
+pub(in crate::api::admin) struct Trial<'a> {
+    pub(in crate::api::admin) call: &'a Call,
+    pub(in crate::api::admin) policy: &'a Policy,
+    pub(in crate::api::admin) labels: SentLabels,
+    /// How many of the request's tokens are input.
+    pub(in crate::api::admin) prompt_tokens: u64,
+}
+
+pub(in crate::api::admin) struct Prediction {
+    /// What the ledger would decide.
+    pub(in crate::api::admin) answer: v1::ExplainResponse,
+    /// Set if the gateway would refuse the model, and not ask the ledger.
+    pub(super) model_refusal: Option<Failure>,
+    /// A limit counts money, and the model has no price.
+    pub(super) is_unpriced: bool,
+}
+
+/// What the proxy does with a model on a route.
+enum Forwarding {
+    /// It has no path for the route, or no upstream supports the API of such a path.
+    NoRoute,
+    NoUpstream,
+    Refused(ErrorAnswer),
+    /// The upstreams that may answer, each with the names of its model.
+    Candidates(Vec<(Arc<Upstream>, ModelNames)>),
+}
+
+impl Trial<'_> {
+    /// `request` has the model that the caller would send. The ledger is asked also if the model is refused: it checks that the
+    /// visitor may see this subject, and lists the limits.
+    pub(in crate::api::admin) async fn predict(&self, request: Request) -> Result<Prediction, Problem> {
+        let Some(model) = request.model.clone() else { return self.predict_unforwarded(request).await };
+        let region = request.region.clone().or_else(|| self.call.api.config.region_name());
+        let forwarded = Request { region, ..request.clone() };
+        match self.find_candidates(&forwarded, model.as_str()) {
+            Forwarding::NoRoute => self.predict_unforwarded(request).await,
+            Forwarding::NoUpstream => {
+                let prediction = self.predict_unforwarded(request).await?;
+                let refusal = describe_missing_model(model.as_str(), &prediction);
+                Ok(Prediction { model_refusal: Some(refusal), ..prediction })
+            }
+            Forwarding::Refused(error) => {
+                let prediction = self.predict_unforwarded(forwarded).await?;
+                Ok(Prediction { model_refusal: Some(convert_refusal(&error)), ..prediction })
+            }
+            Forwarding::Candidates(candidates) => {
+                self.predict_forwarded(forwarded, model.as_str(), candidates).await
+            }
+        }
+    }
+
+    /// A route may have paths of several APIs. The first path on which the caller can use the model counts.
+    fn find_candidates(&self, request: &Request, name: &str) -> Forwarding {
+        let upstreams = Arc::clone(&self.call.api.upstreams.borrow());
+        let allowed = self.policy.allowed_models(request, &self.labels);
+        let models = RequestedModels { policy: self.policy, request, name, further: &[] };
+        let mut is_forwarded = false;
+        let mut refusal = None;
+        for rule in self.call.api.config.forwarded() {
+            if !rule.is_for_models() || rule.route != request.route.as_str() {
+                continue;
+            }
+            let api = rule.api().unwrap_or(DEFAULT_API);
+            let affinity = UpstreamAffinity { fits_hosted: vertex::serves(&rule.path), ..Default::default() };
+            is_forwarded |= upstreams.list_supporting(api, affinity).next().is_some();
+            let Ok(mut serving) = upstreams.for_model(api, name, affinity) else { continue };
+            match keep_allowed(&allowed, &mut serving, std::iter::once(name))
+                .and_then(|()| models.name_each(serving))
+            {
+                Ok(candidates) => return Forwarding::Candidates(candidates),
+                Err(error) => refusal = refusal.or(Some(error)),
+            }
+        }
+        match refusal {
+            Some(error) => Forwarding::Refused(error),
+            None if is_forwarded => Forwarding::NoUpstream,
+            None => Forwarding::NoRoute,
+        }
+    }
+
+    /// Asks for one group of candidates after the other, until one is not frozen. Weights are ignored, since they choose by the
+    /// conversation.
+    async fn predict_forwarded(
+        &self,
+        request: Request,
+        name: &str,
+        mut candidates: Vec<(Arc<Upstream>, ModelNames)>,
+    ) -> Result<Prediction, Problem> {
+        let tokens = request.amounts.get(Unit::Tokens).unwrap_or(0).max(1);
+        candidates
+            .sort_by_cached_key(|(upstream, _)| upstream.is_resting(upstream.config.model_for(name), tokens));
+        while let Some(names) = candidates.first().map(|(_, names)| names.clone()) {
+            // One reservation covers the most expensive model of its group.
+            let price = candidates
+                .iter()
+                .filter(|(_, other)| *other == names)
+                .map(|(upstream, _)| self.policy.resolve(upstream.config.model_for(name)))
+                .max_by_key(|resolved| (resolved.price.is_none(), resolved.price_sum()))
+                .and_then(|resolved| resolved.price.clone());
+            candidates.retain(|(_, other)| *other != names);
+
+            let mut named = NamedRequest::new(request.clone(), names);
+            let counts_money = self.policy.counts_money(&named);
+            if counts_money {
+                add_cost(&mut named, price.as_deref(), self.prompt_tokens);
+            }
+            let is_unpriced = counts_money && price.is_none();
+            let answer = self.ask_ledger(named).await?;
+            let is_frozen =
+                find_refusal(&answer).is_some_and(|refusal| refusal.reason == ErrorReason::RejectedFrozen);
+            if is_unpriced || !is_frozen || candidates.is_empty() {
+                return Ok(Prediction { answer, model_refusal: None, is_unpriced });
+            }
+        }
+        Err(ErrorAnswer::failed().into())
+    }
+
+    async fn predict_unforwarded(&self, request: Request) -> Result<Prediction, Problem> {
+        let mut request = NamedRequest::from(request);
+        // Both checks need the caller's name of the model, which `complete_request` may replace.
+        let checked = check_model(self.policy, &mut request.clone(), &self.labels);
+        let lacks_price = request.model.as_ref().is_some_and(|requested| {
+            let (_name, resolved) = self.policy.resolve_for_hold(requested.as_str());
+            resolved.price.is_none()
+        });
+        self.policy.complete_request(&mut request, self.prompt_tokens);
+        let is_unpriced = lacks_price && self.policy.counts_money(&request);
+        let model_refusal = checked.err().as_ref().map(convert_refusal);
+        Ok(Prediction { answer: self.ask_ledger(request).await?, model_refusal, is_unpriced })
+    }
+
+    async fn ask_ledger(&self, request: NamedRequest) -> Result<v1::ExplainResponse, Problem> {
+        let client = self.call.client.with_labels(self.labels.clone()).with_other_names(&request.other_names);
+        Ok(client.explain(&request.plain.into()).await?)
+    }
+}
+
+/// `None`: the request would pass. A dry run (the shadow lane) refuses nothing.
+pub(in crate::api::admin) fn find_refusal(answer: &v1::ExplainResponse) -> Option<Failure> {
+    if answer.shadow {
+        return None;
+    }
+    explained_refusal(answer)
+}
+
+fn convert_refusal(error: &ErrorAnswer) -> Failure {
+    let is_denied = error.status() == StatusCode::FORBIDDEN;
+    Failure::new(
+        if is_denied { ErrorReason::Denied } else { ErrorReason::Invalid },
+        error.detail().to_owned(),
+    )
+}
+
+/// The same route may also be used by programs that call providers themselves. `unforwarded` is what they would get.
+fn describe_missing_model(model: &str, unforwarded: &Prediction) -> Failure {
+    let refusal = unforwarded.model_refusal.clone().or_else(|| find_refusal(&unforwarded.answer));
+    let outcome =
+        refusal.map_or_else(|| "admitted".to_owned(), |refusal| format!("refused: {}", refusal.message));
+    let message = format!(
+        "this gateway does not forward the request, since none of its upstreams has the model {:?} on this route. If your own program \
+         or gateway calls the provider, and only reserves here, the request would be {outcome}",
+        format_for_message(model)
+    );
+    Failure::new(ErrorReason::NotFound, message)
+}
