@@ -13,51 +13,6 @@ pub struct KnownFault {
 
 pub const KNOWN: &[KnownFault] = &[
     KnownFault {
-        signature: "stop_holds/model_under_another_name",
-        description: "a freeze misses a model that is counted under another of its names",
-        features: &[Aliases, ModelFreezes, ModelLimits],
-    },
-    KnownFault {
-        signature: "sent_request/route_under_another_name",
-        description: "a route misses a model that is counted under its alias",
-        features: &[Aliases, ModelLimits, ReservationMax, LargeMaximum],
-    },
-    KnownFault {
-        signature: "explain_agrees/model_not_allowed",
-        description: "explain ignores allowed models",
-        features: &[AllowedModels],
-    },
-    KnownFault {
-        signature: "explain_agrees/model_not_found",
-        description: "explain does not know which models the upstreams have",
-        features: &[Upstreams, Reloads],
-    },
-    KnownFault {
-        signature: "explain_agrees/ambiguous_model",
-        description: "explain ignores that two names of a model have different limits",
-        features: &[Aliases, ModelLimits, PlanChanges],
-    },
-    KnownFault {
-        signature: "explain_agrees/served_by_other_model",
-        description: "explain does not know that an alias goes on to its next model if the first is frozen",
-        features: &[Aliases, Upstreams, ModelFreezes],
-    },
-    KnownFault {
-        signature: "one_run/conflict_by_price_or_name",
-        description: "an identical retry gets 422 if its price or its counted name has changed",
-        features: &[MoneyBudgets, IdempotencyKeys, PriceChanges],
-    },
-    KnownFault {
-        signature: "attempt_list/estimate_passed_on",
-        description: "an early estimate that pays is marked as passed on",
-        features: &[Caps, Fallbacks, ModelDown],
-    },
-    KnownFault {
-        signature: "true_alert/corrected_estimate",
-        description: "an early estimate raises an alert, and is then corrected to zero",
-        features: &[MoneyBudgets, Caps, Fallbacks, ModelDown],
-    },
-    KnownFault {
         signature: "stop_holds/after_waiting",
         description: "a waiting request survives a removal, and at a quota also a freeze",
         features: &[Waiting, Job, Removals],

@@ -1,10 +1,10 @@
 //! The situations that a long run must reach. Without them, a checker could pass only because it had nothing to judge.
 
-use crate::case::acts::{Act, Fault, Trigger};
-use crate::case::names::Model;
+use crate::case::acts::{Act, Fault, Frozen, PlanEdit, Trigger};
+use crate::case::names::{FRESH, Model, is_alias};
 use crate::case::requests::{Behaviour, Entry};
-use crate::case::setup::{LimitKind, Unit};
-use crate::history::{DoneAct, Reply};
+use crate::case::setup::{Limit, LimitKind, Unit};
+use crate::history::{Attempt, DoneAct, Reply};
 use crate::oracle::evidence::Evidence;
 use crate::oracle::trace::Trace;
 
@@ -30,9 +30,7 @@ const OF_CALLS: &[(&str, CallTest)] = &[
     ("an answer exceeds its hold", |evidence, trace| {
         trace.sum_bill(Unit::Tokens) > evidence.bound_hold(trace, Unit::Tokens) as i64
     }),
-    ("an alias is answered", |_, trace| {
-        Model::find(&trace.request.model).is_none() && trace.find_delivered().is_some()
-    }),
+    ("an alias is answered", |_, trace| is_alias(&trace.request.model) && trace.find_delivered().is_some()),
     ("a cloud's spelling is answered", |_, trace| {
         let is_spelled = Model::ALL.iter().any(|model| model.spellings()[2] == trace.request.model);
         is_spelled && trace.find_delivered().is_some()
@@ -71,7 +69,79 @@ const OF_CALLS: &[(&str, CallTest)] = &[
             .any(|two| (&two[0].upstream, &two[0].model) == (&two[1].upstream, &two[1].model))
     }),
     ("a fallback answers", |_, trace| trace.has_mark("fallback") && trace.find_delivered().is_some()),
-    ("an early estimate is corrected", |_, trace| trace.has_row("correction")),
+    ("a fallback answers after an attempt that may have run", |_, trace| {
+        trace.has_mark("fallback") && trace.find_delivered().is_some() && trace.attempts[0].may_have_run()
+    }),
+    ("a failover changes the spelling", |_, trace| {
+        let is_respelled = |two: &[&Attempt]| {
+            two[0].model != two[1].model && Model::find(&two[0].model) == Model::find(&two[1].model)
+        };
+        trace.attempts.windows(2).any(is_respelled) && trace.count_reservations() > 1
+    }),
+    ("a limit counts under another name", |evidence, trace| {
+        is_limited_by_other_name(evidence, trace, |limit| limit.upstream.is_none())
+    }),
+    ("a quota counts under another name", |evidence, trace| {
+        is_limited_by_other_name(evidence, trace, |limit| limit.upstream.is_some())
+    }),
+    ("a program is counted under another name", |evidence, trace| {
+        trace.request.entry.is_program() && is_limited_by_other_name(evidence, trace, |_| true)
+    }),
+    ("a freeze refuses under another name", |evidence, trace| {
+        let has_other_name = |done: &DoneAct| {
+            matches!(&done.act, Act::Freeze(Frozen { model: Some(name), .. })
+                if *name != trace.request.model && evidence.may_name(trace, name))
+        };
+        trace.is_frozen() && evidence.history.acts.iter().any(has_other_name)
+    }),
+    ("a new limit counts a model", |evidence, trace| {
+        trace.find_delivered().is_some_and(|answer| {
+            list_known_acts(evidence, trace).any(|act| {
+                matches!(act, Act::Publish(PlanEdit::AddLimit(limit)) if evidence.is_meant_for(limit, trace, answer))
+            })
+        })
+    }),
+    ("a spelling is answered at its new price", |evidence, trace| {
+        trace.find_delivered().is_some_and(|answer| {
+            list_known_acts(evidence, trace)
+                .any(|act| matches!(act, Act::Publish(PlanEdit::AddPrice(name, _)) if *name == answer.model))
+        })
+    }),
+    ("a new alias is answered", |_, trace| trace.request.model == FRESH && trace.find_delivered().is_some()),
+    ("a new alias brings a limit", |evidence, trace| {
+        is_limited_by_other_name(evidence, trace, |limit| limit.model.as_deref() == Some(FRESH))
+    }),
+    ("a repeat meets a new price", |evidence, trace| {
+        let calls = evidence.list_calls_of(trace.call.request);
+        evidence.history.acts.iter().any(|done| {
+            matches!(done.act, Act::Publish(PlanEdit::SetPrice(..) | PlanEdit::AddPrice(..)))
+                && done.known_by_ms() < trace.call.sent_ms
+                && calls.iter().any(|first| first.call.sent_ms < done.began_ms && !first.attempts.is_empty())
+        })
+    }),
+    ("an answer pays the price of its date", |evidence, trace| {
+        let setup = evidence.first_setup();
+        let pays_date =
+            |answer: &Attempt| setup.find_answer_price(&answer.model) != setup.find_price(&answer.model);
+        !trace.request.entry.is_program() && trace.find_delivered().is_some_and(pays_date)
+    }),
+    ("an answer pays a final price", |evidence, trace| {
+        let final_name = evidence.first_setup().final_model.map(Model::name);
+        let is_final = |answer: &Attempt| final_name == Some(answer.model.as_str());
+        !trace.request.entry.is_program() && trace.find_delivered().is_some_and(is_final)
+    }),
+    ("a maximum is lowered to the model's", |evidence, trace| {
+        trace.find_delivered().is_some_and(|answer| {
+            answer.max_tokens < trace.request.max_tokens
+                && answer.max_tokens == evidence.first_setup().find_stated_max(&answer.model)
+        })
+    }),
+    ("a provider rejects a maximum", |evidence, trace| {
+        trace.attempts.iter().any(|attempt| {
+            attempt.is_rejected()
+                && evidence.first_setup().exceeds_output_max(&attempt.model, attempt.max_tokens)
+        })
+    }),
     ("a failure is free", |_, trace| {
         !trace.attempts.is_empty() && trace.error().is_some() && trace.sum_bill(Unit::Tokens) == 0
     }),
@@ -149,6 +219,27 @@ fn has_waited(evidence: &Evidence<'_>, trace: &Trace<'_>) -> bool {
 fn is_refused_by(evidence: &Evidence<'_>, trace: &Trace<'_>, is_kind: fn(LimitKind) -> bool) -> bool {
     let id = trace.error().and_then(|error| error.limit.as_ref());
     evidence.timeline.last_setup().limits.iter().any(|limit| Some(&limit.id) == id && is_kind(limit.kind))
+}
+
+/// Whether one of the chosen limits has to count the call's answer, by a name that the caller has not sent.
+fn is_limited_by_other_name(
+    evidence: &Evidence<'_>,
+    trace: &Trace<'_>,
+    is_chosen: fn(&Limit) -> bool,
+) -> bool {
+    let Some(answer) = trace.find_delivered() else { return false };
+    evidence.list_limits(trace).into_iter().any(|limit| {
+        is_chosen(limit)
+            && limit.model.as_ref().is_some_and(|name| *name != trace.request.model)
+            && evidence.is_meant_for(limit, trace, answer)
+            && evidence.find_exemption(limit, trace, answer).is_none()
+    })
+}
+
+/// The acts that all gateways knew when the call was sent.
+fn list_known_acts<'a>(evidence: &Evidence<'a>, trace: &Trace<'_>) -> impl Iterator<Item = &'a Act> {
+    let sent_ms = trace.call.sent_ms;
+    evidence.history.acts.iter().filter(move |done| done.known_by_ms() < sent_ms).map(|done| &done.act)
 }
 
 fn has_act(evidence: &Evidence<'_>, test: fn(&DoneAct) -> bool) -> bool {

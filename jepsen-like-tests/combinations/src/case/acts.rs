@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::names::{Caller, Model};
+use super::names::{Caller, FRESH, Model};
 use super::setup::{Limit, Price, Setup};
 
 /// The event of a wave that starts an act or a fault. If it never comes, an act follows the wave, and a fault is left out.
@@ -40,13 +40,15 @@ pub enum Act {
     Publish(PlanEdit),
     /// Reloads both gateways without this upstream.
     RemoveUpstream(String),
+    /// Reloads both gateways with the alias [`FRESH`].
+    AddAlias,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Frozen {
     pub tenant: String,
     pub user: Option<String>,
-    /// A model or an alias.
+    /// A spelling or an alias.
     pub model: Option<String>,
 }
 
@@ -59,8 +61,13 @@ impl Frozen {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PlanEdit {
     SetPrice(Model, Price),
+    /// Gives a dated name, or a cloud's name, its own entry.
+    AddPrice(String, Price),
     AddLimit(Limit),
-    Allow { key: String, names: Vec<String> },
+    Allow {
+        key: String,
+        names: Vec<String>,
+    },
     EndDryRun,
 }
 
@@ -88,15 +95,25 @@ impl Setup {
         let mut next = self.clone();
         match act {
             Act::Publish(PlanEdit::SetPrice(model, price)) => _ = next.prices.insert(*model, *price),
+            Act::Publish(PlanEdit::AddPrice(spelling, price)) => {
+                _ = next.spelling_prices.insert(spelling.clone(), *price)
+            }
             Act::Publish(PlanEdit::AddLimit(limit)) => next.limits.push(limit.clone()),
             Act::Publish(PlanEdit::Allow { key, names }) => {
                 _ = next.allowed.insert(key.clone(), names.clone())
             }
             Act::Publish(PlanEdit::EndDryRun) => next.routes.is_dry_run = false,
             Act::RemoveUpstream(name) => next.remove_upstream(name),
+            Act::AddAlias => next.add_alias(),
             _ => return None,
         }
         Some(next)
+    }
+
+    fn add_alias(&mut self) {
+        for upstream in self.upstreams.iter_mut().filter(|upstream| upstream.models.contains(&Model::Large)) {
+            upstream.aliases.insert(FRESH.to_owned(), Model::Large);
+        }
     }
 
     /// A gateway refuses fallbacks from or to a name that no upstream has, so these go too.

@@ -31,11 +31,11 @@ impl Setup {
 
         // A cloud's spelling has a price only in a plan that also prices unknown models.
         lines.push("prices:\n  unknown: { input: 1 USD, output: 1 USD }\n  models:".to_owned());
-        for (model, Price { input, cached, output }) in &self.prices {
-            lines.push(format!(
-                "    {}: {{ input: {input}, cached: {cached}, output: {output} }}",
-                model.name()
-            ));
+        for (model, price) in &self.prices {
+            lines.push(self.write_price_entry(model.name(), *price));
+        }
+        for (spelling, price) in &self.spelling_prices {
+            lines.push(self.write_price_entry(spelling, *price));
         }
         if !self.allowed.is_empty() {
             lines.push("allowed_models:".to_owned());
@@ -44,6 +44,17 @@ impl Setup {
             lines.push(format!("  {key}: {}", json!({"match": {"labels": {"key": key}}, "models": names})));
         }
         lines.join("\n") + "\n"
+    }
+
+    fn write_price_entry(&self, name: &str, price: Price) -> String {
+        let mut entry = json!(price);
+        if self.final_model.is_some_and(|model| model.name() == name) {
+            entry["final"] = true.into();
+        }
+        if let Some(output_max) = self.find_stated_max(name) {
+            entry["output_max"] = output_max.into();
+        }
+        format!("    {name:?}: {entry}")
     }
 
     fn describe_route(&self, name: &str) -> Value {
@@ -83,11 +94,7 @@ impl Setup {
             url: find_url(&upstream.name),
             dialect: Dialect::Both,
             models: upstream.models.iter().flat_map(|model| model.spellings()).map(str::to_owned).collect(),
-            aliases: upstream
-                .aliases
-                .iter()
-                .map(|(alias, model)| (alias.clone(), model.name().into()))
-                .collect(),
+            aliases: upstream.list_aliases().map(|(alias, name)| (alias.to_owned(), name.into())).collect(),
             weight: upstream.weight,
             api_key_file: key_file.to_owned(),
             first_byte_ms: self.first_byte_ms,

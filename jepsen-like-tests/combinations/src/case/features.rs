@@ -27,12 +27,15 @@ pub enum Feature {
     DryRun,
     Shards,
     OpenRoutes,
+    FinalPrices,
+    OutputMax,
     // The configuration.
     Upstreams,
     Weights,
     Aliases,
     Fallbacks,
     Spellings,
+    SpelledAliases,
     Retries,
     // The callers.
     Messages,
@@ -60,6 +63,8 @@ pub enum Feature {
     PriceChanges,
     PlanChanges,
     Reloads,
+    NewPrices,
+    NewAliases,
     // The faults.
     CutOff,
     Outage,
@@ -85,6 +90,11 @@ const THEMES: [&[Feature]; 4] = {
             PlanChanges,
             PriceChanges,
             IdempotencyKeys,
+            SpelledAliases,
+            NewPrices,
+            NewAliases,
+            FinalPrices,
+            ProviderErrors,
         ],
         &[
             Waiting,
@@ -112,6 +122,7 @@ const THEMES: [&[Feature]; 4] = {
             LargeMaximum,
             Streams,
             HangUps,
+            OutputMax,
         ],
         &[
             Shards,

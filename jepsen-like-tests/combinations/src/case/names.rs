@@ -58,6 +58,11 @@ impl Model {
         self.spellings()[0]
     }
 
+    /// The name in a provider's answer to a request for the plain name.
+    pub fn dated_name(self) -> &'static str {
+        self.spellings()[1]
+    }
+
     /// The name with the price, the dated name, and the name at a cloud or a reseller.
     pub fn spellings(self) -> [&'static str; 3] {
         match self {
@@ -77,7 +82,19 @@ impl Model {
     }
 }
 
+/// A spelling, and what remains of it without a prefix, a date or a version. The longest comes first.
+pub fn list_forms(spelling: &str) -> Vec<&'static str> {
+    let Some(model) = Model::find(spelling) else { return Vec::new() };
+    model.spellings().into_iter().rev().filter(|form| spelling.contains(form)).collect()
+}
+
+pub fn is_alias(name: &str) -> bool {
+    Model::find(name).is_none()
+}
+
 /// An alias of the large model. A later upstream may map it to another model.
 pub const SMART: &str = "smart";
 /// An alias of the medium model.
 pub const FAST: &str = "fast";
+/// An alias of the large model that only a reload adds.
+pub const FRESH: &str = "fresh";

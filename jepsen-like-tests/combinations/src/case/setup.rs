@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::names::{Caller, Model};
+use super::names::{Caller, Model, list_forms};
 
 /// What a gateway holds for a completion without a maximum.
 pub const COMPLETION_TOKENS: u64 = 100;
@@ -15,7 +15,20 @@ pub const TOTAL: &str = "total";
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Setup {
     pub limits: Vec<Limit>,
+    /// The entries of the plain names.
     pub prices: BTreeMap<Model, Price>,
+    /// The entries of other spellings.
+    #[serde(default)]
+    pub spelling_prices: BTreeMap<String, Price>,
+    /// The model whose plain entry says `final: true`.
+    #[serde(default)]
+    pub final_model: Option<Model>,
+    /// The providers reject a larger maximum for the completion.
+    #[serde(default)]
+    pub output_max: BTreeMap<Model, u64>,
+    /// Whether the price entries have the key `output_max`.
+    #[serde(default)]
+    pub states_output_max: bool,
     /// The names that an API key may use. A key without an entry may use all.
     pub allowed: BTreeMap<String, Vec<String>>,
     pub routes: Routes,
@@ -61,6 +74,16 @@ pub struct Price {
     pub output: u64,
 }
 
+impl Price {
+    pub fn scale(self, percent: u64) -> Price {
+        Price {
+            input: self.input * percent / 100,
+            cached: self.cached * percent / 100,
+            output: self.output * percent / 100,
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limit {
     pub id: String,
@@ -69,7 +92,7 @@ pub struct Limit {
     pub kind: LimitKind,
     /// The amount of a budget, the burst of a rate, or the slots of a cap.
     pub amount: u64,
-    /// The limit counts only this model or alias.
+    /// The limit counts only the models that have this name.
     pub model: Option<String>,
     /// The limit is a quota of this upstream.
     pub upstream: Option<String>,
@@ -128,9 +151,19 @@ pub struct Upstream {
     /// It takes all spellings of these.
     pub models: BTreeSet<Model>,
     pub aliases: BTreeMap<String, Model>,
+    /// Its aliases lead to this one of [`Model::spellings`].
+    #[serde(default)]
+    pub alias_spelling: usize,
     pub weight: u32,
     pub retries: bool,
     pub finishes_abandoned_streams: bool,
+}
+
+impl Upstream {
+    /// Each alias, with the name that the provider gets for it.
+    pub fn list_aliases(&self) -> impl Iterator<Item = (&str, &'static str)> {
+        self.aliases.iter().map(|(alias, model)| (alias.as_str(), model.spellings()[self.alias_spelling]))
+    }
 }
 
 /// One model at one upstream that can serve a name.
@@ -148,7 +181,8 @@ impl Setup {
     pub fn list_candidates(&self, name: &str) -> Vec<Candidate> {
         let mut candidates = Vec::new();
         for upstream in &self.upstreams {
-            let by_alias = upstream.aliases.get(name).map(|model| (*model, model.name()));
+            let by_alias =
+                upstream.aliases.get(name).map(|model| (*model, model.spellings()[upstream.alias_spelling]));
             let served = Model::find(name).filter(|model| upstream.models.contains(model));
             if let Some((model, sent_name)) = by_alias.or(served.map(|model| (model, name))) {
                 candidates.push(Candidate {
@@ -178,7 +212,76 @@ impl Setup {
         names.contains(&candidate.requested_name) || names.contains(&candidate.sent_name)
     }
 
-    pub fn limits_an_alias(&self) -> bool {
-        self.limits.iter().filter_map(|limit| limit.model.as_deref()).any(|name| Model::find(name).is_none())
+    /// The names of the model that a provider gets as `sent_name`: that name, the price entries that are its forms, and the
+    /// aliases of these.
+    pub fn list_names<'a>(&'a self, sent_name: &'a str) -> BTreeSet<&'a str> {
+        let mut names: BTreeSet<&str> = BTreeSet::from([sent_name]);
+        for form in list_forms(sent_name) {
+            if self.find_entry(form).is_some() {
+                names.insert(form);
+            }
+        }
+        for (alias, target) in self.upstreams.iter().flat_map(Upstream::list_aliases) {
+            if names.contains(target) {
+                names.insert(alias);
+            }
+        }
+        names
+    }
+
+    fn find_entry(&self, spelling: &str) -> Option<Price> {
+        let model = Model::find(spelling)?;
+        let entry = if spelling == model.name() {
+            self.prices.get(&model)
+        } else {
+            self.spelling_prices.get(spelling)
+        };
+        entry.copied()
+    }
+
+    /// The price of the longest form that has an entry.
+    pub fn find_price(&self, sent_name: &str) -> Option<Price> {
+        list_forms(sent_name).into_iter().find_map(|form| self.find_entry(form))
+    }
+
+    /// The price of a provider's answer. For a plain name it names the date, whose own price then counts, unless the plain
+    /// entry is final.
+    pub fn find_answer_price(&self, sent_name: &str) -> Option<Price> {
+        let model = Model::find(sent_name)?;
+        let pays_date = sent_name == model.name() && self.final_model != Some(model);
+        self.find_price(if pays_date { model.dated_name() } else { sent_name })
+    }
+
+    /// The `output_max` that the plan states for a model.
+    pub fn find_stated_max(&self, sent_name: &str) -> Option<u64> {
+        if !self.states_output_max {
+            return None;
+        }
+        self.output_max.get(&Model::find(sent_name)?).copied()
+    }
+
+    /// Whether a provider rejects this maximum.
+    pub fn exceeds_output_max(&self, sent_name: &str, max_tokens: Option<u64>) -> bool {
+        let output_max = Model::find(sent_name).and_then(|model| self.output_max.get(&model));
+        output_max.is_some_and(|output_max| max_tokens > Some(*output_max))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::case::Case;
+    use crate::case::features::Feature;
+    use crate::case::names::SMART;
+
+    #[test]
+    fn a_model_has_its_own_name_the_entries_of_its_forms_and_their_aliases() {
+        let mut setup = Case::generate(1, [Feature::Aliases].into()).setup;
+        let [plain, dated, cloud] = Model::Small.spellings();
+        assert_eq!(setup.list_names(cloud), BTreeSet::from([cloud, plain]));
+        setup.spelling_prices.insert(dated.to_owned(), setup.prices[&Model::Small].scale(60));
+        assert_eq!(setup.list_names(cloud), BTreeSet::from([cloud, dated, plain]));
+        assert_eq!(setup.list_names(plain), BTreeSet::from([plain]));
+        assert_eq!(setup.list_names("openai/gpt-5"), BTreeSet::from(["openai/gpt-5", "gpt-5", SMART]));
     }
 }

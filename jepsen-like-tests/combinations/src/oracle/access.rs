@@ -6,7 +6,7 @@ use super::exceptions;
 use super::timeline::{Span, Stop};
 use super::trace::Trace;
 use crate::case::acts::{Act, Frozen};
-use crate::case::names::Model;
+use crate::case::names::{Model, is_alias};
 use crate::history::Attempt;
 
 /// After a freeze or a removal, no call reaches a provider. That includes calls that were waiting.
@@ -34,14 +34,16 @@ pub fn check_stops(evidence: &Evidence<'_>, verdict: &mut Verdict) {
                 }
                 continue;
             }
-            let is_freeze = matches!(stop.done.act, Act::Freeze(_));
-            let exception = (is_freeze && evidence.may_be_dry_run(trace)).then_some(exceptions::DRY_RUN);
+            let exception = match &stop.done.act {
+                Act::Freeze(_) if evidence.may_be_dry_run(trace) => Some(exceptions::DRY_RUN),
+                Act::Freeze(Frozen { model: Some(name), .. }) if is_alias(name) && trace.is_by_limiter() => {
+                    Some(exceptions::LIMITER_KNOWS_NO_ALIAS)
+                }
+                _ => None,
+            };
             let has_waited =
                 trace.call.sent_ms <= stop.done.known_by_ms() && *turn.start() > trace.call.sent_ms;
             let kind = match &stop.done.act {
-                Act::Freeze(Frozen { model: Some(name), .. }) if involves_alias(evidence, name) => {
-                    "model_under_another_name"
-                }
                 _ if has_waited => "after_waiting",
                 Act::Freeze(Frozen { model: Some(_), .. }) => "frozen_model",
                 Act::Freeze(_) => "frozen_caller",
@@ -58,12 +60,7 @@ fn is_stopped(evidence: &Evidence<'_>, stop: &Stop<'_>, trace: &Trace<'_>, attem
     let caller = &trace.request.caller;
     match &stop.done.act {
         Act::Freeze(frozen) => {
-            let names_model = |name: &String| {
-                // A `Limiter` knows no aliases.
-                (Model::find(name).is_some() || !trace.is_by_limiter())
-                    && Model::find(&attempt.model)
-                        .is_some_and(|model| evidence.surely_names(trace, name, model))
-            };
+            let names_model = |name: &String| evidence.surely_names(trace, name, &attempt.model);
             frozen.names(caller) && frozen.model.as_ref().is_none_or(names_model)
         }
         Act::RemoveKey(key) => *key == caller.key && !trace.is_by_limiter(),
@@ -72,7 +69,7 @@ fn is_stopped(evidence: &Evidence<'_>, stop: &Stop<'_>, trace: &Trace<'_>, attem
     }
 }
 
-/// The ledger enforces a freeze at once. Keys, and freezes of a model that the ledger is not told of, are up to the gateway.
+/// The ledger enforces a freeze at once. Keys, and freezes of the cheaper model of a degraded request, are up to the gateway.
 fn needs_gateway_to_know(
     evidence: &Evidence<'_>,
     stop: &Stop<'_>,
@@ -80,14 +77,9 @@ fn needs_gateway_to_know(
     attempt: &Attempt,
 ) -> bool {
     let Act::Freeze(frozen) = &stop.done.act else { return true };
-    let is_other_model = evidence.is_degraded(trace, attempt) || evidence.has_one_name_for_all(trace);
     trace.ran_without_ledger()
         || evidence.may_have_lost_open_run(trace)
-        || (frozen.model.is_some() && is_other_model)
-}
-
-fn involves_alias(evidence: &Evidence<'_>, frozen_name: &str) -> bool {
-    Model::find(frozen_name).is_none() || evidence.timeline.last_setup().limits_an_alias()
+        || (frozen.model.is_some() && evidence.is_degraded(trace, attempt))
 }
 
 /// Each attempt has a model that the request may have, at an upstream that serves it.
@@ -117,7 +109,7 @@ fn is_permitted(evidence: &Evidence<'_>, trace: &Trace<'_>, attempt: &Attempt, s
     })
 }
 
-/// No attempt asks for more than the caller or its route allows, or has the caller's secret.
+/// No attempt asks for more than the caller, its route or a substituted model allows, or has the caller's secret.
 pub fn check_sent_requests(evidence: &Evidence<'_>, verdict: &mut Verdict) {
     for trace in &evidence.traces {
         for attempt in &trace.attempts {
@@ -136,15 +128,21 @@ pub fn check_sent_requests(evidence: &Evidence<'_>, verdict: &mut Verdict) {
                     format!("the maximum was {:?}", attempt.max_tokens),
                 );
             }
+            // The caller has chosen the maximum for the name that it sent, and cannot know that of another model.
+            if attempt.model != trace.request.model
+                && let Some(output_max) = evidence.first_setup().find_stated_max(&attempt.model)
+                && attempt.max_tokens > Some(output_max)
+            {
+                let detail = format!("{} allows {output_max} tokens, and got {sent_max}", attempt.model);
+                verdict.report_call("above_models_maximum", trace, detail);
+            }
             let Some(route_max) = evidence.first_setup().routes.large_tokens_max else { continue };
             let tokens = attempt.usage.prompt + attempt.max_tokens.unwrap_or_default();
             if attempt.is_of(Model::Large) && tokens > route_max {
                 let exception = evidence.may_be_dry_run(trace).then_some(exceptions::DRY_RUN);
-                let limits_alias = evidence.list_setups(trace).iter().any(|setup| setup.limits_an_alias());
-                let kind = if limits_alias { "route_under_another_name" } else { "above_route_maximum" };
                 verdict.report_unless(
                     exception,
-                    kind,
+                    "above_route_maximum",
                     trace,
                     format!("{tokens} tokens were asked for, and the route allows {route_max}"),
                 );

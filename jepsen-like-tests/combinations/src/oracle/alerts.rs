@@ -15,10 +15,11 @@ pub fn check_alerts(evidence: &Evidence<'_>, verdict: &mut Verdict) {
             let threshold = (u64::from(alert.percent.unwrap_or_default()) * amount.start() / 100) as i64;
             let spent = *evidence.sum_rows(limit, &alert.subject, |row| row.kind != "reversal").end();
             if spent < threshold {
-                let with_estimates =
-                    *evidence.sum_rows(limit, &alert.subject, |row| row.count(limit.unit) > 0).end();
-                let kind = if with_estimates >= threshold { "corrected_estimate" } else { "not_reached" };
-                verdict.report(kind, None, format!("{alert:?} needs {threshold}, and {spent} were spent"));
+                verdict.report(
+                    "not_reached",
+                    None,
+                    format!("{alert:?} needs {threshold}, and {spent} were spent"),
+                );
             }
         }
         // A lower amount causes no alert by itself, so only the largest amount counts.

@@ -5,9 +5,8 @@ use std::ops::RangeInclusive;
 use super::evidence::Evidence;
 use super::trace::Trace;
 use crate::case::acts::Act;
-use crate::case::names::Model;
 use crate::case::requests::{Entry, PROGRAM_MICROS_PER_TOKEN, Usage};
-use crate::case::setup::{COMPLETION_TOKENS, Limit, LimitKind, OnUnavailable, Price, TOTAL, Unit};
+use crate::case::setup::{COMPLETION_TOKENS, Limit, LimitKind, OnUnavailable, Price, Setup, TOTAL, Unit};
 
 /// A budget degrades requests from this level on.
 pub const DEGRADE_PERCENT: u64 = 80;
@@ -18,8 +17,41 @@ pub fn compute_micros(price: Price, usage: Usage) -> u64 {
 }
 
 impl Evidence<'_> {
-    /// The tokens or the cost of some usage, under the prices that the call may have met.
-    pub fn measure(&self, trace: &Trace<'_>, unit: Unit, model: Model, usage: Usage) -> RangeInclusive<u64> {
+    /// The tokens or the cost of some usage of a provider's model, at the price of its hold or of its answer.
+    pub fn measure(
+        &self,
+        trace: &Trace<'_>,
+        unit: Unit,
+        sent_name: &str,
+        usage: Usage,
+    ) -> RangeInclusive<u64> {
+        let held = self.measure_at(trace, unit, usage, |setup| setup.find_price(sent_name));
+        let due = self.measure_due(trace, unit, sent_name, usage);
+        *held.start().min(due.start())..=*held.end().max(due.end())
+    }
+
+    /// What a whole answer with this usage has to pay. A program states the model itself.
+    pub fn measure_due(
+        &self,
+        trace: &Trace<'_>,
+        unit: Unit,
+        sent_name: &str,
+        usage: Usage,
+    ) -> RangeInclusive<u64> {
+        let is_program = trace.request.entry.is_program();
+        self.measure_at(trace, unit, usage, |setup| {
+            if is_program { setup.find_price(sent_name) } else { setup.find_answer_price(sent_name) }
+        })
+    }
+
+    /// The least and the most under the setups that the call may have met.
+    fn measure_at(
+        &self,
+        trace: &Trace<'_>,
+        unit: Unit,
+        usage: Usage,
+        find_price: impl Fn(&Setup) -> Option<Price>,
+    ) -> RangeInclusive<u64> {
         let measure = |price: Price| match unit {
             Unit::Requests | Unit::Slots => 1,
             Unit::Tokens => usage.total(),
@@ -27,7 +59,7 @@ impl Evidence<'_> {
             Unit::Micros => compute_micros(price, usage),
         };
         let amounts: Vec<u64> =
-            self.list_setups(trace).iter().map(|setup| measure(setup.prices[&model])).collect();
+            self.list_setups(trace).into_iter().filter_map(find_price).map(measure).collect();
         amounts.iter().copied().min().unwrap_or_default()..=amounts.iter().copied().max().unwrap_or_default()
     }
 
@@ -36,8 +68,8 @@ impl Evidence<'_> {
         let prompt = *trace.request.bound_prompt_estimate().end();
         let usage =
             Usage { prompt, cached: 0, completion: trace.request.max_tokens.unwrap_or(COMPLETION_TOKENS) };
-        let models = self.list_candidates(trace).into_iter().map(|(_, candidate)| candidate.model);
-        models.map(|model| *self.measure(trace, unit, model, usage).end()).max().unwrap_or_default()
+        let names = self.list_candidates(trace).into_iter().map(|(_, candidate)| candidate.sent_name);
+        names.map(|name| *self.measure(trace, unit, &name, usage).end()).max().unwrap_or_default()
     }
 
     /// The smallest and the largest amount that a limit has had for any subject, with boosts.

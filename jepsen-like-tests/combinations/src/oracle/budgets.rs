@@ -6,10 +6,9 @@ use std::ops::RangeInclusive;
 use super::Verdict;
 use super::evidence::{Evidence, find_call};
 use super::exceptions::Exception;
-use super::trace::Trace;
-use crate::case::acts::{Act, PlanEdit};
-use crate::case::names::{Caller, Model};
-use crate::case::setup::{Limit, LimitKind, Scope};
+use super::trace::{Role, Trace};
+use crate::case::names::{Caller, Model, is_alias};
+use crate::case::setup::{Candidate, Limit, LimitKind, Scope};
 use crate::history::{Row, Subject};
 
 /// Whether a budget has counted a row.
@@ -64,16 +63,25 @@ impl Evidence<'_> {
             return if row.kind == "shard_run" || row.kind == "shard" { Counted::No } else { Counted::Maybe };
         }
         let Some(name) = &limit.model else { return Counted::Yes };
-        let models = self.find_models(&row.model);
-        if models.is_disjoint(&self.find_models(name)) {
+        let Some(trace) = trace else { return Counted::Maybe };
+        let reserved = self.list_reserved(trace, row);
+        let named = self.find_models(name);
+        if !reserved.iter().any(|candidate| named.contains(&candidate.model)) {
             return Counted::No;
         }
-        let is_sure = trace.is_some_and(|trace| {
-            self.list_setups(trace).iter().all(|setup| setup.limits.contains(limit))
-                && models.iter().all(|model| self.surely_names(trace, name, *model))
-                && (row.model == *name || !(trace.is_by_limiter() || self.may_be_ambiguous(trace)))
-        });
+        let is_sure = self.list_setups(trace).iter().all(|setup| setup.limits.contains(limit))
+            && reserved.iter().all(|candidate| self.surely_names(trace, name, &candidate.sent_name))
+            && !(trace.is_by_limiter() && is_alias(name));
         if is_sure { Counted::Yes } else { Counted::Maybe }
+    }
+
+    /// The candidates for which a row's reservation may have been made. With an idempotency key, one is made for all.
+    fn list_reserved(&self, trace: &Trace<'_>, row: &Row) -> Vec<Candidate> {
+        let models = self.find_models(&row.model);
+        let candidates = self.list_candidates(trace).into_iter().filter(|(role, candidate)| {
+            *role != Role::Cheaper && (trace.request.has_key() || models.contains(&candidate.model))
+        });
+        candidates.map(|(_, candidate)| candidate).collect()
     }
 }
 
@@ -116,24 +124,25 @@ pub fn check_answered_usage(evidence: &Evidence<'_>, verdict: &mut Verdict) {
         let refunds = evidence.history.rest.rows.iter().filter(|row| row.kind == "reversal");
         let refunded: u64 = refunds.map(|row| row.count(limit.unit).unsigned_abs()).sum();
         let allowed = evidence.bound_amount(limit).end() + refunded;
-        let models = if limit.scope == Scope::Model { Model::ALL.map(Some).to_vec() } else { vec![None] };
-        for (caller, model) in
-            Caller::list().iter().flat_map(|caller| models.iter().map(move |model| (caller, *model)))
+        let mut balance_names: BTreeSet<Option<&str>> = BTreeSet::new();
+        for spelling in Model::ALL.into_iter().flat_map(Model::spellings) {
+            balance_names.insert((limit.scope == Scope::Model).then(|| evidence.find_balance_name(spelling)));
+        }
+        for (caller, balance_name) in
+            Caller::list().iter().flat_map(|caller| balance_names.iter().map(move |name| (caller, *name)))
         {
             let sharing =
                 evidence.traces.iter().filter(|trace| limit.scope.joins(caller, &trace.request.caller));
             let answers: Vec<(u64, Option<Exception>)> =
-                sharing.filter_map(|trace| measure_answer(evidence, limit, model, trace)).collect();
+                sharing.filter_map(|trace| measure_answer(evidence, limit, balance_name, trace)).collect();
             if answers.iter().map(|(amount, _)| amount).sum::<u64>() <= allowed {
                 continue;
             }
             let counted: u64 =
                 answers.iter().filter(|(_, exemption)| exemption.is_none()).map(|(amount, _)| amount).sum();
             if counted > allowed {
-                let kind =
-                    if model.is_some() && may_rename_models(evidence) { "model_renamed" } else { "exceeded" };
                 verdict.report(
-                    kind,
+                    "exceeded",
                     None,
                     format!("{} allows {caller:?} {allowed}, and answers used {counted}", limit.id),
                 );
@@ -144,26 +153,18 @@ pub fn check_answered_usage(evidence: &Evidence<'_>, verdict: &mut Verdict) {
     }
 }
 
-/// What a call's answer has used of a budget, and why the budget need not count it. `model` narrows a budget for each model.
+/// What a call's answer has used of a budget, and why the budget need not count it. `balance_name` narrows a budget with `+model`.
 fn measure_answer(
     evidence: &Evidence<'_>,
     limit: &Limit,
-    model: Option<Model>,
+    balance_name: Option<&str>,
     trace: &Trace<'_>,
 ) -> Option<(u64, Option<Exception>)> {
     let attempt = trace.find_delivered()?;
-    let is_of_model = model.is_none_or(|model| attempt.is_of(model));
+    let is_of_model = balance_name.is_none_or(|name| evidence.find_balance_name(&attempt.model) == name);
     if trace.request.max_tokens.is_none() || !is_of_model || !evidence.is_meant_for(limit, trace, attempt) {
         return None;
     }
-    let amount = evidence.measure(trace, limit.unit, Model::find(&attempt.model)?, attempt.usage);
+    let amount = evidence.measure(trace, limit.unit, &attempt.model, attempt.usage);
     Some((*amount.start(), evidence.find_exemption(limit, trace, attempt)))
-}
-
-/// Whether a model may be counted under two names: a limit on its alias was added, or a `Limiter` does not know that alias.
-fn may_rename_models(evidence: &Evidence<'_>) -> bool {
-    let adds_limit =
-        evidence.history.acts.iter().any(|done| matches!(done.act, Act::Publish(PlanEdit::AddLimit(_))));
-    let has_limiter = evidence.traces.iter().any(Trace::is_by_limiter);
-    evidence.timeline.last_setup().limits_an_alias() && (adds_limit || has_limiter)
 }

@@ -26,10 +26,7 @@ pub fn check_denials(evidence: &Evidence<'_>, verdict: &mut Verdict) {
                 setups.iter().any(|setup| setup.list_candidates(&trace.request.model).is_empty())
             }
             "invalid_request" => may_exceed_route(evidence, trace),
-            "ambiguous_model" if evidence.may_be_ambiguous(trace) => {
-                verdict.excuse(exceptions::AMBIGUOUS_MODEL);
-                true
-            }
+            // Only a body that lists further models can be ambiguous, and no case has one.
             "ambiguous_model" => false,
             _ => true,
         };
@@ -74,11 +71,7 @@ pub fn check_explanations(evidence: &Evidence<'_>, verdict: &mut Verdict) {
             && explained.admits_smaller
             && explained.admits_larger
         {
-            let kind = match error.code.as_str() {
-                _ if trace.is_frozen() && evidence.may_be_ambiguous(trace) => "ambiguous_model",
-                _ if trace.is_frozen() => "frozen",
-                code => code,
-            };
+            let kind = if trace.is_frozen() { "frozen" } else { error.code.as_str() };
             verdict.report_call(kind, trace, format!("explain admits it, and it gets: {}", error.message));
         }
         let has_rate = evidence.list_limits(trace).iter().any(|limit| {
@@ -87,12 +80,7 @@ pub fn check_explanations(evidence: &Evidence<'_>, verdict: &mut Verdict) {
                 && evidence.may_be_full(limit, trace)
         });
         if !explained.admits_smaller && !explained.admits_larger && !trace.attempts.is_empty() && !has_rate {
-            let kind = if evidence.find_models(&trace.request.model).len() > 1 {
-                "served_by_other_model"
-            } else {
-                "served"
-            };
-            verdict.report_call(kind, trace, "explain refuses it, and it is served".to_owned());
+            verdict.report_call("served", trace, "explain refuses it, and it is served".to_owned());
         }
     }
 }

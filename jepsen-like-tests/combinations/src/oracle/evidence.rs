@@ -1,12 +1,10 @@
 //! A history, sorted by calls, with the questions that several checkers ask.
 
-use std::collections::BTreeSet;
-
 use super::exceptions::{self, Exception};
 use super::timeline::{Span, Timeline};
 use super::trace::{Role, Trace};
 use crate::case::acts::{Act, Fault};
-use crate::case::names::{Model, REQUEST_LABEL};
+use crate::case::names::{REQUEST_LABEL, is_alias};
 use crate::case::requests::Entry;
 use crate::case::setup::{Candidate, Limit, OnUnavailable, Scope, Setup};
 use crate::history::{Attempt, Call, History, Reply, Row};
@@ -66,21 +64,6 @@ impl<'a> Evidence<'a> {
         trace.has_mark("degraded") && self.list_roles(trace, attempt).contains(&Role::Cheaper)
     }
 
-    /// All models that a name has stood for. A reload only takes some away.
-    pub fn find_models(&self, name: &str) -> BTreeSet<Model> {
-        self.first_setup().find_models(name)
-    }
-
-    /// Whether the name stood for this model under each setup that the call may have met.
-    pub fn surely_names(&self, trace: &Trace<'_>, name: &str, model: Model) -> bool {
-        self.list_setups(trace).iter().all(|setup| setup.find_models(name).contains(&model))
-    }
-
-    pub fn may_name(&self, trace: &Trace<'_>, name: &str) -> bool {
-        let named = self.find_models(name);
-        self.list_candidates(trace).iter().any(|(_, candidate)| named.contains(&candidate.model))
-    }
-
     pub fn may_be_dry_run(&self, trace: &Trace<'_>) -> bool {
         self.list_setups(trace).iter().any(|setup| setup.routes.is_dry_run)
     }
@@ -103,12 +86,9 @@ impl<'a> Evidence<'a> {
 
     /// Whether the limit or quota is meant for this attempt, under each setup that the call may have met.
     pub fn is_meant_for(&self, limit: &Limit, trace: &Trace<'_>, attempt: &Attempt) -> bool {
-        let names_model = |name: &String| {
-            Model::find(&attempt.model).is_some_and(|model| self.surely_names(trace, name, model))
-        };
         self.list_setups(trace).iter().all(|setup| setup.limits.contains(limit))
             && limit.upstream.as_ref().is_none_or(|upstream| *upstream == attempt.upstream)
-            && limit.model.as_ref().is_none_or(names_model)
+            && limit.model.as_ref().is_none_or(|name| self.surely_names(trace, name, &attempt.model))
     }
 
     /// Why a limit that is meant for an attempt need not count it.
@@ -118,34 +98,25 @@ impl<'a> Evidence<'a> {
             let has_outage = faults.iter().any(|done| !matches!(done.fault, Fault::KillGateway { .. }));
             return (has_outage || self.may_meet_slow_ledger(trace)).then_some(exceptions::QUOTA_IN_OUTAGE);
         }
-        let depends_on_model = limit.model.is_some() || limit.scope == Scope::Model;
-        let names_alias = limit.model.as_deref().is_some_and(|name| Model::find(name).is_none());
+        let is_per_model = limit.scope == Scope::Model;
+        let depends_on_model = limit.model.is_some() || is_per_model;
+        let needs_alias =
+            limit.model.as_deref().is_some_and(is_alias) || (is_per_model && self.limits_alias_of(attempt));
         if self.may_be_dry_run(trace) {
             Some(exceptions::DRY_RUN)
         } else if trace.has_row("open_run") || self.may_have_lost_open_run(trace) {
             Some(exceptions::OPEN_ROUTE)
         } else if trace.has_row("shard_run") && limit.scope.is_below_tenant() {
             Some(exceptions::SHARD_SKIPS_USERS)
-        } else if names_alias && trace.is_by_limiter() {
+        } else if needs_alias && trace.is_by_limiter() {
             Some(exceptions::LIMITER_KNOWS_NO_ALIAS)
         } else if depends_on_model && self.is_degraded(trace, attempt) {
             Some(exceptions::DEGRADED_AFTER_RESERVING)
-        } else if depends_on_model && self.has_one_name_for_all(trace) {
-            Some(exceptions::ONE_NAME_FOR_A_KEY)
+        } else if is_per_model && (self.shares_reservation(trace) || self.may_be_renamed(trace, attempt)) {
+            Some(exceptions::ONE_COUNTED_NAME)
         } else {
             None
         }
-    }
-
-    /// Whether the call has an idempotency key, and asks for an alias of several models.
-    pub fn has_one_name_for_all(&self, trace: &Trace<'_>) -> bool {
-        trace.request.has_key() && self.find_models(&trace.request.model).len() > 1
-    }
-
-    /// Whether limits name two names among the call's models.
-    pub fn may_be_ambiguous(&self, trace: &Trace<'_>) -> bool {
-        let limits = self.list_limits(trace).into_iter().filter(|limit| limit.upstream.is_none());
-        limits.filter_map(|limit| limit.model.as_ref()).collect::<BTreeSet<_>>().len() > 1
     }
 
     pub fn may_wait(&self, trace: &Trace<'_>) -> bool {

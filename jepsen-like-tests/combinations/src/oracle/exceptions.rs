@@ -81,28 +81,23 @@ pub const QUOTA_IN_OUTAGE: Exception = Exception {
     words: "requests that run while the ledger is unreachable",
 };
 
-pub const AMBIGUOUS_MODEL: Exception = Exception {
-    name: "ambiguous_model",
+/// An edit can change that name, and the models of an alias share it if a request has an idempotency key.
+pub const ONE_COUNTED_NAME: Exception = Exception {
+    name: "one_counted_name",
     page: "guides/upstreams.md",
-    words: "have different limits, the caller gets 400 `ambiguous_model`",
-};
-
-pub const ONE_NAME_FOR_A_KEY: Exception = Exception {
-    name: "one_name_for_a_key",
-    page: "guides/upstreams.md",
-    words: "has one reservation and one counted name for all models of an alias",
+    words: "limits with `+model`, use [only one of the names]",
 };
 
 pub const LIMITER_KNOWS_NO_ALIAS: Exception = Exception {
     name: "limiter_knows_no_alias",
-    page: "guides/prices.md",
-    words: "A program that calls the nodes directly is counted under the name that it sends.",
+    page: "guides/upstreams.md",
+    words: "Only gateways with your `aliases` know these.",
 };
 
 pub const DEGRADED_AFTER_RESERVING: Exception = Exception {
     name: "degraded_after_reserving",
     page: "reference/plan.md",
-    words: "The gateway changes a request only after reserving for it.",
+    words: "A degraded request counts under the limits of the asked model.",
 };
 
 pub const OPEN_BREAKER: Exception = Exception {
@@ -123,7 +118,7 @@ pub const SLOW_LEDGER: Exception = Exception {
     words: "A request waits at most `ledger.deadline_ms` for the ledger.",
 };
 
-pub const ALL: [Exception; 19] = [
+pub const ALL: [Exception; 18] = [
     KILLED_GATEWAY,
     UNREAD_FAILURE,
     REJECTED_REQUEST,
@@ -136,8 +131,7 @@ pub const ALL: [Exception; 19] = [
     STALE_IN_OUTAGE,
     KEY_IN_OUTAGE,
     QUOTA_IN_OUTAGE,
-    AMBIGUOUS_MODEL,
-    ONE_NAME_FOR_A_KEY,
+    ONE_COUNTED_NAME,
     LIMITER_KNOWS_NO_ALIAS,
     DEGRADED_AFTER_RESERVING,
     OPEN_BREAKER,

@@ -7,7 +7,7 @@ use super::exceptions;
 use super::trace::{Role, Trace};
 use crate::case::names::Model;
 use crate::case::requests::Behaviour;
-use crate::case::setup::{Candidate, Limit};
+use crate::case::setup::{Candidate, Limit, Setup};
 
 const PROVIDER_CODES: [&str; 3] = ["upstream_failed", "upstream_timeout", "upstream_overloaded"];
 /// An upstream's circuit breaker opens after this many failures.
@@ -24,20 +24,28 @@ pub fn check_failover(evidence: &Evidence<'_>, verdict: &mut Verdict) {
         // During a change, the gateway may have had other candidates.
         let [setup] = evidence.list_setups(trace)[..] else { continue };
         for (role, candidate) in trace.list_candidates(setup) {
+            if trace.request.has_key() && has_other_limits(setup, trace, &candidate) {
+                continue;
+            }
             let is_open = role != Role::Cheaper && setup.allows(&trace.request.caller, &candidate);
             if !is_open || was_tried(trace, &candidate) || may_be_refused(evidence, trace, &candidate) {
                 continue;
             }
-            let exception = if evidence.has_one_name_for_all(trace) {
-                Some(exceptions::ONE_NAME_FOR_A_KEY)
-            } else {
-                evidence.may_be_ambiguous(trace).then_some(exceptions::AMBIGUOUS_MODEL)
-            };
             let detail =
                 format!("{} at {} had room, and was not tried", candidate.sent_name, candidate.upstream);
-            verdict.report_unless(exception, "untried", trace, detail);
+            verdict.report_call("untried", trace, detail);
         }
     }
+}
+
+/// Whether the candidate's model has other limits than a model that was tried. One reservation then need not cover both.
+fn has_other_limits(setup: &Setup, trace: &Trace<'_>, candidate: &Candidate) -> bool {
+    let limits = setup.limits.iter().filter(|limit| limit.upstream.is_none());
+    let own_names = setup.list_names(&candidate.sent_name);
+    limits.filter_map(|limit| limit.model.as_deref()).any(|name| {
+        let differs = |tried: &str| setup.list_names(tried).contains(name) != own_names.contains(name);
+        trace.list_sent_names().into_iter().any(differs)
+    })
 }
 
 /// A provider's 400 also speaks for the model's other upstreams.

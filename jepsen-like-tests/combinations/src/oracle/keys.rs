@@ -3,10 +3,7 @@
 use super::Verdict;
 use super::evidence::Evidence;
 use super::exceptions;
-use super::timeline::overlap;
 use super::trace::Trace;
-use crate::case::acts::{Act, Frozen};
-
 use crate::history::Reply;
 
 /// A gateway waits this long for a settlement before it replies anyway.
@@ -19,11 +16,7 @@ pub fn check_keys(evidence: &Evidence<'_>, verdict: &mut Verdict) {
             calls.into_iter().filter(|other| other.call.trace_id != trace.call.trace_id).collect();
         check_single_run(evidence, trace, &others, verdict);
         if trace.has_code("idempotency_key_reused") {
-            // The health of the upstreams decides under which of an alias's models a gateway counts the request.
-            let may_differ =
-                has_setup_changed(evidence, trace, &others) || evidence.has_one_name_for_all(trace);
-            let kind = if may_differ { "conflict_by_price_or_name" } else { "conflict" };
-            verdict.report_call(kind, trace, "an identical retry got 422".to_owned());
+            verdict.report_call("conflict", trace, "an identical retry got 422".to_owned());
         }
         let is_blocked = trace.error().is_some_and(|error| error.status == 409);
         let is_calm = !trace.is_disturbed && others.iter().all(|other| other.slack_ms < SETTLE_WAIT_MS);
@@ -67,18 +60,4 @@ fn leaves_key_free(other: &Trace<'_>, trace: &Trace<'_>) -> bool {
     let has_failed = matches!(other.call.reply, Reply::Error(_)) && !other.is_disturbed;
     other.call.sent_ms >= trace.call.ended_ms
         || (is_free && has_failed && other.call.ended_ms <= trace.call.sent_ms)
-}
-
-/// Whether a price or the models behind a name may have changed between the calls.
-fn has_setup_changed(evidence: &Evidence<'_>, trace: &Trace<'_>, others: &[&Trace<'_>]) -> bool {
-    let first_ms = others.iter().map(|other| other.call.sent_ms).fold(trace.call.sent_ms, u64::min);
-    let mut acts = evidence.history.acts.iter();
-    acts.any(|done| {
-        let changes_models = match &done.act {
-            Act::Publish(_) | Act::RemoveUpstream(_) => true,
-            Act::Freeze(Frozen { model, .. }) | Act::Unfreeze(Frozen { model, .. }) => model.is_some(),
-            _ => false,
-        };
-        changes_models && overlap(&(done.began_ms..=done.known_by_ms()), &(first_ms..=trace.call.ended_ms))
-    })
 }

@@ -14,6 +14,7 @@ pub mod exceptions;
 mod failover;
 mod keys;
 mod money;
+mod names;
 #[cfg(test)]
 mod planted;
 mod refusals;

@@ -4,7 +4,6 @@ use super::Verdict;
 use super::evidence::Evidence;
 use super::exceptions::{self, Exception};
 use super::trace::Trace;
-use crate::case::names::Model;
 use crate::case::requests::{Entry, Usage};
 use crate::case::setup::{COMPLETION_TOKENS, Unit};
 use crate::history::{Attempt, Reply};
@@ -30,9 +29,8 @@ pub fn check_answers(evidence: &Evidence<'_>, verdict: &mut Verdict) {
 }
 
 fn compare_bill(evidence: &Evidence<'_>, trace: &Trace<'_>, attempt: &Attempt) -> Option<String> {
-    let model = Model::find(&attempt.model)?;
     UNITS.into_iter().find_map(|unit| {
-        let due = evidence.measure(trace, unit, model, attempt.usage);
+        let due = evidence.measure_due(trace, unit, &attempt.model, attempt.usage);
         let billed = trace.sum_bill(unit);
         let is_right = u64::try_from(billed).is_ok_and(|billed| due.contains(&billed));
         (!is_right).then(|| {
@@ -59,19 +57,41 @@ pub fn check_free_failures(evidence: &Evidence<'_>, verdict: &mut Verdict) {
 
 /// Why the call may cost what it held, whatever the providers' book says.
 fn find_reason_for_hold(evidence: &Evidence<'_>, trace: &Trace<'_>) -> Option<Exception> {
-    let is_within = |holds: u64| {
-        UNITS.iter().all(|unit| trace.sum_bill(*unit) <= (holds * evidence.bound_hold(trace, *unit)) as i64)
-    };
     let has_no_reply = matches!(trace.call.reply, Reply::Lost | Reply::HungUp);
-    // The hold of an earlier model may be open beside that of its fallback.
-    if has_no_reply && evidence.timeline.was_killed(trace.call.gateway, &trace.span) && is_within(2) {
+    let was_killed = has_no_reply && evidence.timeline.was_killed(trace.call.gateway, &trace.span);
+    if was_killed
+        && UNITS.iter().all(|unit| trace.sum_bill(*unit) <= bound_open_holds(evidence, trace, *unit) as i64)
+    {
         return Some(exceptions::KILLED_GATEWAY);
     }
     let recorded = trace.list_recorded_attempts().into_iter().enumerate();
     let mut abandoned = recorded.filter(|(_, attempt)| trace.is_abandoned(attempt, evidence.first_setup()));
     let is_unread =
         abandoned.any(|(index, _)| !trace.attempts.get(index).is_some_and(|attempt| attempt.may_have_run()));
-    (is_unread && is_within(1)).then_some(exceptions::UNREAD_FAILURE)
+    let is_within_hold =
+        UNITS.iter().all(|unit| trace.sum_bill(*unit) <= evidence.bound_hold(trace, *unit) as i64);
+    (is_unread && is_within_hold).then_some(exceptions::UNREAD_FAILURE)
+}
+
+/// The most that a killed gateway leaves open for a call: the hold of an earlier model, and that of its fallback. Each is for the
+/// body that was sent. Only a reservation whose body has not left yet may still hold all that the caller asked for.
+fn bound_open_holds(evidence: &Evidence<'_>, trace: &Trace<'_>, unit: Unit) -> u64 {
+    let whole = evidence.bound_hold(trace, unit);
+    if trace.ran_without_ledger() || evidence.may_meet_slow_ledger(trace) {
+        return 2 * whole;
+    }
+    if evidence.shares_reservation(trace) {
+        return whole;
+    }
+    let mut holds: Vec<u64> = Vec::new();
+    for name in trace.list_sent_names() {
+        let attempts = trace.attempts.iter().filter(|attempt| attempt.model == name);
+        holds.extend(attempts.map(|attempt| bound_cost(evidence, trace, attempt, unit)).max());
+    }
+    let unsent = (trace.count_reservations() as usize).saturating_sub(holds.len());
+    holds.extend(std::iter::repeat_n(whole, unsent));
+    holds.sort_unstable();
+    holds.iter().rev().take(2).sum()
 }
 
 /// A call without a whole answer pays something if an attempt may have run, but no more than one such attempt could cost.
@@ -117,7 +137,7 @@ fn bound_cost(evidence: &Evidence<'_>, trace: &Trace<'_>, attempt: &Attempt, uni
     // Without a maximum, the gateway books its hold, or an estimate of the text. The mock's tokens have up to 6 bytes.
     let completion = attempt.max_tokens.unwrap_or(COMPLETION_TOKENS.max(2 * attempt.usage.completion));
     let usage = Usage { prompt: *trace.request.bound_prompt_estimate().end(), cached: 0, completion };
-    Model::find(&attempt.model).map_or(0, |model| *evidence.measure(trace, unit, model, usage).end())
+    *evidence.measure(trace, unit, &attempt.model, usage).end()
 }
 
 /// What a program has settled is booked once, as stated.

@@ -5,11 +5,13 @@ use std::collections::BTreeSet;
 
 use super::evidence::Evidence;
 use super::{CHECKERS, judge};
-use crate::case::acts::{Act, Frozen};
-use crate::case::names::Model;
+use crate::case::acts::{Act, Fault, Frozen, PlanEdit, Trigger};
+use crate::case::names::{FRESH, Model};
 use crate::case::requests::{Behaviour, Request};
 use crate::case::setup::{Limit, LimitKind, Scope, TOTAL, Unit};
-use crate::history::{Attempt, DoneAct, ErrorReply, Event, Explained, History, Reply, Row};
+use crate::history::{
+    Attempt, Balance, DoneAct, DoneFault, ErrorReply, Event, Explained, History, Reply, Row, Subject,
+};
 use crate::known::is_known;
 
 /// A copy of a history, and the call at which to plant. A plant returns `None` if the call does not suit it.
@@ -26,6 +28,17 @@ const PLANTS: &[(&str, Plant)] = &[
     ("answer_billed/wrong_bill", |site| {
         site.answer_row().cloned().map(|row| site.history.rest.rows.push(row))
     }),
+    // The answer names a date with its own price, and has paid the plain one.
+    ("answer_billed/wrong_bill", |site| site.add_dated_price()),
+    // The answer has paid the date's price, although the plain entry is final.
+    ("answer_billed/wrong_bill", |site| {
+        let setup = &mut site.history.case.setup;
+        let paid = setup.prices[&Model::Large];
+        setup.spelling_prices.insert(Model::Large.dated_name().to_owned(), paid);
+        setup.prices.insert(Model::Large, paid.scale(200));
+        setup.final_model = Some(Model::Large);
+        Some(())
+    }),
     ("answer_billed/wrong_header", |site| match site.reply() {
         Reply::Answer(answer) => answer.micros.as_mut().map(|micros| *micros += 1),
         _ => None,
@@ -33,6 +46,7 @@ const PLANTS: &[(&str, Plant)] = &[
     ("failure_free/charged", |site| site.error().map(drop).and(site.row().map(|row| row.tokens += 1))),
     ("estimate_bounded/free", |site| site.estimate_row().map(|row| row.tokens = 0)),
     ("estimate_bounded/too_much", |site| site.estimate_row().map(|row| row.tokens += 2_000)),
+    ("estimate_bounded/too_much", |site| site.kill_after_shortening()),
     ("program_billed/wrong_bill", |site| match site.reply() {
         Reply::Settled(settlement) if settlement.micros.is_some() => site.row().map(|row| row.tokens += 1),
         _ => None,
@@ -46,12 +60,26 @@ const PLANTS: &[(&str, Plant)] = &[
     ("budget_sum/differs", |site| {
         site.history.rest.balances.get_mut(site.call).map(|balance| balance.used += 1)
     }),
+    ("budget_sum/differs", |site| site.add_unused_budget_on_alias()),
+    ("attempt_list/shared_reservation", |site| {
+        let trace_id = site.history.calls[site.call].trace_id.clone();
+        let later = site.history.attempts.iter_mut().filter(|attempt| attempt.trace_id == trace_id).nth(1)?;
+        Model::find(&later.model)?.dated_name().clone_into(&mut later.model);
+        Some(())
+    }),
+    ("attempt_list/payer_passed_on", |site| {
+        site.estimate_row().map(|row| row.marks = "passed_on".to_owned())
+    }),
     ("attempt_list/differs", |site| {
         site.row()?.attempts.first_mut().map(|attempt| attempt.upstream = "four".to_owned())
     }),
     ("attempt_list/payer_passed_on", |site| site.answer_row().map(|row| row.marks = "passed_on".to_owned())),
     ("stop_holds/frozen_caller", |site| site.freeze_first(None)),
-    ("stop_holds/frozen_model", |site| site.freeze_first(Some(Model::Small))),
+    ("stop_holds/frozen_model", |site| site.freeze_first(Some(Model::Small.name()))),
+    ("stop_holds/frozen_model", |site| {
+        site.act_first(Act::AddAlias)?;
+        site.freeze_first(Some(FRESH))
+    }),
     ("stop_holds/removed_key", |site| {
         let key = site.request().caller.key.clone();
         site.act_first(Act::RemoveKey(key))
@@ -68,6 +96,7 @@ const PLANTS: &[(&str, Plant)] = &[
         site.history.case.setup.routes.large_tokens_max = Some(30);
         Some(())
     }),
+    ("sent_request/above_models_maximum", |site| site.state_output_max(|sent| sent - 1)),
     ("one_run/ran_twice", |site| {
         site.error().filter(|error| error.status == 409)?;
         let trace_id = site.history.calls[site.call].trace_id.clone();
@@ -82,12 +111,33 @@ const PLANTS: &[(&str, Plant)] = &[
     }),
     ("one_run/conflict", |site| site.error().map(|error| error.code = "idempotency_key_reused".to_owned())),
     ("budget_kept/exceeded", |site| site.add_limit(LimitKind::Budget, Unit::Tokens, 100)),
+    ("budget_kept/exceeded", |site| {
+        site.add_limit(LimitKind::Budget, Unit::Tokens, 100)?;
+        site.name_last_limit(FRESH)?;
+        site.act_first(Act::AddAlias)
+    }),
+    // A date with its own price stays under the quota of its plain name.
+    ("capacity_kept/quota", |site| {
+        site.add_limit(LimitKind::Cap, Unit::Slots, 1)?;
+        site.name_last_limit(Model::Large.name())?;
+        site.history.case.setup.limits.last_mut()?.upstream = Some("one".to_owned());
+        for attempt in site.history.attempts.iter_mut().filter(|attempt| attempt.is_of(Model::Large)) {
+            Model::Large.dated_name().clone_into(&mut attempt.model);
+        }
+        site.add_dated_price()
+    }),
     ("capacity_kept/cap", |site| site.add_limit(LimitKind::Cap, Unit::Slots, 1)),
     ("capacity_kept/rate", |site| site.add_limit(LimitKind::Rate { per_second: 1 }, Unit::Requests, 1)),
     ("true_refusal/had_room", |site| site.refuse(429, "insufficient_quota", Some(TOTAL))),
     ("true_refusal/other_limit", |site| site.refuse(429, "insufficient_quota", Some("unknown"))),
     ("true_refusal/quota_had_room", |site| site.refuse(503, "upstream_busy", None)),
     ("true_refusal/shortened", |site| site.attempt().map(|attempt| attempt.max_tokens = Some(1))),
+    ("true_refusal/unmarked", |site| {
+        site.attempt()?.max_tokens = Some(20);
+        site.request_mut().model = FRESH.to_owned();
+        site.state_output_max(|sent| sent)
+    }),
+    ("true_denial/ambiguous_model", |site| site.refuse(400, "ambiguous_model", None)),
     ("true_denial/no_outage", |site| site.refuse(503, "limiter_unavailable", None)),
     ("true_denial/invalid_api_key", |site| site.refuse(401, "invalid_api_key", None)),
     ("true_denial/model_not_allowed", |site| site.refuse(403, "model_not_allowed", None)),
@@ -138,6 +188,10 @@ impl Site {
         &self.history.case.requests[self.history.calls[self.call].request]
     }
 
+    fn request_mut(&mut self) -> &mut Request {
+        &mut self.history.case.requests[self.history.calls[self.call].request]
+    }
+
     fn reply(&mut self) -> &mut Reply {
         &mut self.history.calls[self.call].reply
     }
@@ -173,13 +227,9 @@ impl Site {
         Some(())
     }
 
-    fn freeze_first(&mut self, model: Option<Model>) -> Option<()> {
+    fn freeze_first(&mut self, model: Option<&str>) -> Option<()> {
         let tenant = self.request().caller.tenant.clone();
-        self.act_first(Act::Freeze(Frozen {
-            tenant,
-            user: None,
-            model: model.map(|model| model.name().to_owned()),
-        }))
+        self.act_first(Act::Freeze(Frozen { tenant, user: None, model: model.map(str::to_owned) }))
     }
 
     /// Lets an act be known before the first request.
@@ -204,6 +254,50 @@ impl Site {
             wait_max_ms: None,
         };
         self.history.case.setup.limits.push(limit);
+        Some(())
+    }
+
+    fn name_last_limit(&mut self, name: &str) -> Option<()> {
+        self.history.case.setup.limits.last_mut().map(|limit| limit.model = Some(name.to_owned()))
+    }
+
+    /// Adds a budget on an alias of the large model, whose balance has counted nothing.
+    fn add_unused_budget_on_alias(&mut self) -> Option<()> {
+        self.add_limit(LimitKind::Budget, Unit::Tokens, 1_000_000)?;
+        self.name_last_limit(FRESH)?;
+        let subject =
+            Subject { limit: "planted".to_owned(), tenant: None, user: None, key: None, model: None };
+        self.history.rest.balances.push(Balance { subject, used: 0, disputed: 0, held: 0 });
+        self.act_first(Act::AddAlias)
+    }
+
+    fn add_dated_price(&mut self) -> Option<()> {
+        let price = self.history.case.setup.prices[&Model::Large].scale(60);
+        self.act_first(Act::Publish(PlanEdit::AddPrice(Model::Large.dated_name().to_owned(), price)))
+    }
+
+    /// Lets the plan state an `output_max` for the model of the call's last attempt. `choose` gets that attempt's maximum.
+    fn state_output_max(&mut self, choose: fn(u64) -> u64) -> Option<()> {
+        let trace_id = &self.history.calls[self.call].trace_id;
+        let last = self.history.attempts.iter().rfind(|attempt| attempt.trace_id == *trace_id)?;
+        let setup = &mut self.history.case.setup;
+        setup.output_max.insert(Model::find(&last.model)?, choose(last.max_tokens?));
+        setup.states_output_max = true;
+        Some(())
+    }
+
+    /// Lets a killed gateway charge the whole hold for a request that it had shortened.
+    fn kill_after_shortening(&mut self) -> Option<()> {
+        self.estimate_row()?;
+        self.attempt()?.max_tokens = Some(1);
+        *self.reply() = Reply::Lost;
+        let call = &self.history.calls[self.call];
+        self.history.faults.push(DoneFault {
+            fault: Fault::KillGateway { gateway: call.gateway },
+            trigger: Trigger::AttemptRuns,
+            began_ms: call.ended_ms,
+            recovered_ms: call.ended_ms,
+        });
         Some(())
     }
 

@@ -1,4 +1,5 @@
-//! A limit refuses, degrades or shortens a request only if it may have been full.
+//! A limit refuses, degrades or shortens a request only if it may have been full. Otherwise, only the `output_max` of a
+//! substituted model shortens it.
 
 use super::Verdict;
 use super::evidence::Evidence;
@@ -76,7 +77,16 @@ fn check_changes(
         may_degrade && routes.degrade.as_ref().is_some_and(|degrade| degrade.max_tokens == Some(sent_max));
     let is_shortened = (1..=sent_max).contains(&routes.min_tokens)
         && limits.iter().any(|limit| limit.kind != LimitKind::Cap && evidence.may_be_full(limit, trace));
-    if !is_degraded && !is_shortened {
+    let is_substituted = attempt.model != trace.request.model || evidence.is_degraded(trace, attempt);
+    let is_fitted =
+        is_substituted && evidence.first_setup().find_stated_max(&attempt.model) == Some(sent_max);
+    if is_fitted {
+        let is_answer = trace.find_delivered().is_some_and(|answer| answer.id == attempt.id);
+        if is_answer && !trace.is_disturbed && !trace.has_mark("shortened") {
+            let detail = format!("the maximum was lowered to {sent_max}, and no row says so");
+            verdict.report_call("unmarked", trace, detail);
+        }
+    } else if !is_degraded && !is_shortened {
         verdict.report_unless(
             exception,
             "shortened",

@@ -47,16 +47,17 @@ pub fn check_owners(evidence: &Evidence<'_>, verdict: &mut Verdict) {
     }
 }
 
-/// The rows list the attempts of the providers' book, and the row that pays is not marked as passed on.
+/// The rows list the attempts of the providers' book, and no row with usage is marked as passed on.
 pub fn check_attempts(evidence: &Evidence<'_>, verdict: &mut Verdict) {
     for trace in evidence.traces.iter().filter(|trace| !trace.request.entry.is_program()) {
         for row in trace.rows.iter().filter(|row| row.has_usage() && row.has_mark("passed_on")) {
-            let booking = trace.rows.iter().filter(|other| other.id == row.id);
-            if booking.map(|row| row.tokens).sum::<i64>() != 0 {
-                let kind = if row.kind == "estimate" { "estimate_passed_on" } else { "payer_passed_on" };
-                verdict.report_call(kind, trace, format!("the paying row {} is marked passed_on", row.id));
-            }
+            verdict.report_call(
+                "payer_passed_on",
+                trace,
+                format!("the row {} has usage, and is marked passed_on", row.id),
+            );
         }
+        check_reservations(evidence, trace, verdict);
         if !lists_attempts(evidence, trace) {
             let exception = evidence
                 .timeline
@@ -69,6 +70,24 @@ pub fn check_attempts(evidence: &Evidence<'_>, verdict: &mut Verdict) {
             );
             verdict.report_unless(exception, "differs", trace, detail);
         }
+    }
+}
+
+/// Each model, and each spelling of a model, has its own names. So it needs its own reservation, unless the call has an
+/// idempotency key.
+fn check_reservations(evidence: &Evidence<'_>, trace: &Trace<'_>, verdict: &mut Verdict) {
+    let may_lack_rows = trace.is_disturbed || trace.ran_without_ledger() || evidence.may_be_dry_run(trace);
+    if trace.request.has_key() || may_lack_rows {
+        return;
+    }
+    let names = trace.list_sent_names();
+    let reservations = trace.count_reservations();
+    if names.len() > 1 && reservations < names.len() as u64 {
+        verdict.report_call(
+            "shared_reservation",
+            trace,
+            format!("{names:?} ran on {reservations} reservations"),
+        );
     }
 }
 

@@ -93,6 +93,11 @@ impl<'a> Trace<'a> {
         self.rows.iter().map(|row| &row.id).collect::<BTreeSet<_>>().len() as u64
     }
 
+    /// The names that providers have got.
+    pub fn list_sent_names(&self) -> BTreeSet<&'a str> {
+        self.attempts.iter().copied().map(|attempt| attempt.model.as_str()).collect()
+    }
+
     pub fn has_row(&self, kind: &str) -> bool {
         self.rows.iter().any(|row| row.kind == kind)
     }

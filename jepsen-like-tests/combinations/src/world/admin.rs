@@ -55,7 +55,7 @@ impl World {
         let id = self.clock.make_id().to_string();
         match act {
             Act::Publish(_) => return self.ledger.publish(&setup.write_plan()).await.map(Some),
-            Act::RemoveUpstream(_) => self.gateways.reload(&setup, &self.providers).await,
+            Act::RemoveUpstream(_) | Act::AddAlias => self.gateways.reload(&setup, &self.providers).await,
             Act::Freeze(frozen) => self.change_freezes("freezes", frozen).await?,
             Act::Unfreeze(frozen) => self.change_freezes("freezes/lift", frozen).await?,
             Act::RemoveKey(key) => {
@@ -129,14 +129,18 @@ impl World {
             Act::FreezePerson(user) | Act::RemovePerson(user) => {
                 self.wait_until_denied(|caller| caller.user == *user).await && self.wait_for_freezes().await?
             }
-            Act::SetAmount { .. } | Act::Boost { .. } | Act::Refund | Act::RemoveUpstream(_) => true,
+            Act::SetAmount { .. }
+            | Act::Boost { .. }
+            | Act::Refund
+            | Act::RemoveUpstream(_)
+            | Act::AddAlias => true,
         })
     }
 
     async fn wait_for_freezes(&self) -> Result<bool, String> {
         let search = async || self.ledger.client.search_freezes(v1::SearchFreezesRequest::default()).await;
         let count = self.ledger.repeat("list the freezes", search).await?.freezes.len() as u64;
-        let setup = &self.case.setup;
+        let setup = self.setup.lock().clone();
         if setup.routes.on_unavailable != OnUnavailable::Closed || setup.routes.degrade.is_some() {
             return Ok(self.wait_for_metric("freezes", FREEZE_KNOWN_WITHIN, |known| known == count).await);
         }

@@ -106,6 +106,12 @@ impl Book {
         let earlier = attempts.iter().filter(is_of_request).count();
         let of_model =
             if Model::find(model) == Some(Model::Large) { request.large_model_failure } else { None };
+        let is_too_long = upstream != OWN_PROVIDER && self.case.setup.exceeds_output_max(model, max_tokens);
+        let behaviour = if is_too_long {
+            Behaviour::Fail(400)
+        } else {
+            of_model.or(request.behaviours.get(earlier).copied()).unwrap_or(Behaviour::Answer)
+        };
         let completion = request.usage.completion.min(max_tokens.unwrap_or(u64::MAX));
         let attempt = Attempt {
             id: attempts.len(),
@@ -114,7 +120,7 @@ impl Book {
             model: model.to_owned(),
             max_tokens,
             has_callers_secret: false,
-            behaviour: of_model.or(request.behaviours.get(earlier).copied()).unwrap_or(Behaviour::Answer),
+            behaviour,
             usage: Usage { completion, ..request.usage },
             arrived_ms: self.clock.now_ms(),
             ended_ms: None,

@@ -8,7 +8,7 @@ use super::{Sources, pick};
 use crate::case::acts::{Act, Fault, Frozen, PlanEdit, Trigger};
 use crate::case::features::Feature;
 use crate::case::names::{Model, TENANTS};
-use crate::case::setup::{Limit, LimitKind, Price, Scope, Setup};
+use crate::case::setup::{Limit, LimitKind, Scope, Setup};
 use crate::case::{Scheduled, WAVES};
 
 pub fn make_acts(sources: &Sources<'_>, setup: &Setup) -> Vec<Scheduled<Act>> {
@@ -28,6 +28,15 @@ fn schedule<T>(sources: &Sources<'_>, random: &mut ChaCha8Rng, first_wave: usize
         trigger = Trigger::SomebodyWaits;
     }
     Scheduled { wave, trigger, what }
+}
+
+/// A new price comes between two calls with one idempotency key, if the case has such calls.
+fn schedule_price(sources: &Sources<'_>, random: &mut ChaCha8Rng, edit: PlanEdit) -> Scheduled<Act> {
+    let mut act = schedule(sources, random, 0, Act::Publish(edit));
+    if sources.has(Feature::IdempotencyKeys) {
+        act.trigger = Trigger::RepeatIsDue;
+    }
+    act
 }
 
 fn add_freezes(sources: &Sources<'_>, acts: &mut Vec<Scheduled<Act>>) {
@@ -86,17 +95,20 @@ fn add_setup_changes(sources: &Sources<'_>, setup: &Setup, acts: &mut Vec<Schedu
     if let Some(mut random) = sources.open(Feature::PriceChanges) {
         let model = pick(&mut random, &[Model::Large, Model::Large, Model::Medium]);
         let percent = pick(&mut random, &[50, 130, 200]);
-        let Price { input, cached, output } = setup.prices[&model];
-        let price = Price {
-            input: input * percent / 100,
-            cached: cached * percent / 100,
-            output: output * percent / 100,
-        };
-        let mut act = schedule(sources, &mut random, 0, Act::Publish(PlanEdit::SetPrice(model, price)));
-        if sources.has(Feature::IdempotencyKeys) {
-            act.trigger = Trigger::RepeatIsDue;
-        }
-        acts.push(act);
+        let edit = PlanEdit::SetPrice(model, setup.prices[&model].scale(percent));
+        acts.push(schedule_price(sources, &mut random, edit));
+    }
+    for item in 0..2 {
+        let Some(mut random) = sources.open_for(Feature::NewPrices, item) else { continue };
+        let model = pick(&mut random, &[Model::Large, Model::Large, Model::Medium, Model::Small]);
+        // A date at the plain entry's price stays the same model in reports.
+        let (spelling, percent) = pick(&mut random, &[(1, 60), (1, 60), (1, 100), (2, 120), (2, 120)]);
+        let price = setup.prices[&model].scale(percent);
+        let edit = PlanEdit::AddPrice(model.spellings()[spelling].to_owned(), price);
+        acts.push(schedule_price(sources, &mut random, edit));
+    }
+    if let Some(mut random) = sources.open(Feature::NewAliases) {
+        acts.push(schedule(sources, &mut random, 0, Act::AddAlias));
     }
     if let Some(mut random) = sources.open(Feature::PlanChanges) {
         let limit = pick_model_limit(sources, &mut random, "added");

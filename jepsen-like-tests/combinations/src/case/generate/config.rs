@@ -38,6 +38,11 @@ pub fn add_config(sources: &Sources<'_>, setup: &mut Setup) {
                 upstream.aliases.insert(SMART.to_owned(), Model::Small);
             }
         }
+        if let Some(mut random) = sources.open_for(Feature::SpelledAliases, index)
+            && index > 0
+        {
+            upstream.alias_spelling = random.random_range(1..=2);
+        }
         upstream.retries = sources.open_for_some(Feature::Retries, index, 0.6).is_some();
         upstream.finishes_abandoned_streams = sources.open_for_some(Feature::HangUps, index, 0.5).is_some();
     }
@@ -63,6 +68,7 @@ fn make_upstream(name: &str, models: BTreeSet<Model>) -> Upstream {
         name: name.to_owned(),
         models,
         aliases: BTreeMap::new(),
+        alias_spelling: 0,
         weight: 0,
         retries: false,
         finishes_abandoned_streams: false,

@@ -12,7 +12,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::Case;
 use super::features::{Feature, make_source};
-use super::names::{Caller, FAST, Model, SMART};
+use super::names::{Caller, FAST, FRESH, Model, SMART};
 use super::setup::Setup;
 
 impl Case {
@@ -61,14 +61,19 @@ impl Sources<'_> {
         if random.random_bool(0.6) && self.has(Feature::Job) { Caller::job() } else { caller }
     }
 
-    /// A model or an alias, as an operator writes it in a limit or a freeze.
+    /// A name of a model, as an operator writes it in a limit, a quota or a freeze.
     fn pick_name(&self, random: &mut ChaCha8Rng) -> String {
-        let model = pick(random, &[Model::Large, Model::Large, Model::Medium]);
+        let model = pick(random, &[Model::Large, Model::Large, Model::Large, Model::Medium, Model::Small]);
         let prefers_alias = random.random_bool(0.5);
-        match find_alias(model) {
-            Some(alias) if prefers_alias && self.has(Feature::Aliases) => alias.to_owned(),
-            _ => model.name().to_owned(),
-        }
+        let prefers_new_alias = random.random_bool(0.15);
+        let spelling = pick(random, &[0, 0, 0, 0, 1, 2]);
+        let name = match find_alias(model) {
+            Some(SMART) if prefers_new_alias && self.has(Feature::NewAliases) => FRESH,
+            Some(alias) if prefers_alias && self.has(Feature::Aliases) => alias,
+            _ if self.has(Feature::Spellings) => model.spellings()[spelling],
+            _ => model.name(),
+        };
+        name.to_owned()
     }
 }
 

@@ -5,7 +5,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::{Sources, pick};
 use crate::case::features::Feature;
-use crate::case::names::{Caller, FAST, Model, SMART};
+use crate::case::names::{Caller, FAST, FRESH, Model, SMART};
 use crate::case::setup::{Degrade, Limit, LimitKind, OnUnavailable, Price, Scope, Setup, TOTAL, Unit};
 
 /// What a token costs on average, over all models.
@@ -20,6 +20,7 @@ pub fn add_plan(sources: &Sources<'_>, setup: &mut Setup) {
     ]
     .into();
     setup.limits.push(make_limit(TOTAL, Scope::Global, Unit::Tokens, LimitKind::Budget, 1_000_000));
+    add_price_keys(sources, setup);
     add_budgets(sources, setup);
     add_capacity(sources, setup);
     add_waiting(sources, setup);
@@ -28,6 +29,26 @@ pub fn add_plan(sources: &Sources<'_>, setup: &mut Setup) {
     if let Some(mut random) = sources.open(Feature::AllowedModels) {
         let key = pick(&mut random, &Caller::list()).key;
         setup.allowed.insert(key, pick_allowed_names(sources, &mut random));
+    }
+}
+
+fn add_price_keys(sources: &Sources<'_>, setup: &mut Setup) {
+    if let Some(mut random) = sources.open(Feature::FinalPrices) {
+        // Answers for both models name a date with another price, and only one of them pays it.
+        let models = [Model::Large, Model::Medium];
+        for model in models {
+            setup.spelling_prices.insert(model.dated_name().to_owned(), setup.prices[&model].scale(60));
+        }
+        setup.final_model = Some(pick(&mut random, &models));
+    }
+    if let Some(mut random) = sources.open(Feature::OutputMax) {
+        setup.output_max = [
+            (Model::Large, 1_000),
+            (Model::Medium, random.random_range(110..140)),
+            (Model::Small, random.random_range(80..110)),
+        ]
+        .into();
+        setup.states_output_max = random.random_bool(0.85);
     }
 }
 
@@ -46,6 +67,11 @@ fn add_budgets(sources: &Sources<'_>, setup: &mut Setup) {
     }
     if let Some(mut random) = sources.open(Feature::ModelLimits) {
         setup.limits.push(pick_model_limit(sources, &mut random, "model"));
+    }
+    // The model comes under this limit with the reload that adds its alias.
+    if let Some(mut random) = sources.open_for_some(Feature::NewAliases, 0, 0.6) {
+        let limit = pick_model_limit(sources, &mut random, "of-new-alias");
+        setup.limits.push(Limit { model: Some(FRESH.to_owned()), ..limit });
     }
 }
 
@@ -93,7 +119,7 @@ fn add_capacity(sources: &Sources<'_>, setup: &mut Setup) {
         } else {
             make_limit(&id, Scope::Global, Unit::Slots, LimitKind::Cap, random.random_range(1..=3))
         };
-        let model = random.random_bool(0.4).then(|| Model::Large.name().to_owned());
+        let model = random.random_bool(0.4).then(|| sources.pick_name(&mut random));
         setup.limits.push(Limit { model, upstream: Some(upstream.name.clone()), ..limit });
     }
 }

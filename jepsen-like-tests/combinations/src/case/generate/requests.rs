@@ -5,7 +5,7 @@ use rand::RngExt;
 use super::{Sources, find_alias, pick};
 use crate::case::WAVES;
 use crate::case::features::{Feature, make_source};
-use crate::case::names::{Caller, Model};
+use crate::case::names::{Caller, FRESH, Model, is_alias};
 use crate::case::requests::{Behaviour, Entry, HangUp, Repeat, Request, Usage};
 
 const REQUESTS_PER_WAVE: usize = 12;
@@ -64,6 +64,10 @@ fn choose_name(sources: &Sources<'_>, number: usize, request: &mut Request) {
     if sources.open_for_some(Feature::Aliases, number, 0.4).is_some() {
         request.model = find_alias(model).unwrap_or(model.name()).to_owned();
     }
+    let is_late = number >= REQUESTS_PER_WAVE;
+    if model == Model::Large && is_late && sources.open_for_some(Feature::NewAliases, number, 0.2).is_some() {
+        FRESH.clone_into(&mut request.model);
+    }
 }
 
 fn vary(sources: &Sources<'_>, number: usize, request: &mut Request) {
@@ -92,7 +96,9 @@ fn vary(sources: &Sources<'_>, number: usize, request: &mut Request) {
     }
     if request.entry.is_program() {
         // A program calls its provider itself, so it has no aliases. Some programs find nothing to do, and release their hold.
-        request.model = make_chat(sources.seed, number).model;
+        if is_alias(&request.model) {
+            request.model = make_chat(sources.seed, number).model;
+        }
         if applies(Feature::ProviderErrors, 0.2) {
             request.behaviours.push(Behaviour::Fail(503));
         }
