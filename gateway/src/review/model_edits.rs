@@ -1,5 +1,5 @@
 //! Warns of an edit that may change the name under which a model is counted. That name depends on the models that limits and
-//! routes match, and a budget with `+model` keeps its balances under it.
+//! routes match, and on the entries of the prices. A budget with `+model` keeps its balances under it.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use holdfast_proto::ledger::plan::{Limit, Plan, PlanError};
 
 use super::{Review, format_first_names};
 
-/// One model or pattern in the `match` of a limit or a route.
+/// One model or pattern in the `match` of a limit or a route, or in the prices.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct MatchedModel<'a> {
     model: &'a str,
@@ -22,6 +22,8 @@ fn list_matched_models(plan: &Plan) -> BTreeSet<MatchedModel<'_>> {
     for (section, owner, matches) in limits.chain(routes) {
         all.extend(matches.model.iter().map(|model| MatchedModel { model, section, owner }));
     }
+    let priced = plan.prices.iter().flat_map(|book| book.models.keys());
+    all.extend(priced.map(|model| MatchedModel { model, section: "prices", owner: "" }));
     all
 }
 
@@ -30,7 +32,7 @@ fn is_budget_per_model(limit: &Limit) -> bool {
 }
 
 impl Review {
-    /// A warning for each budget with `+model`, if a `match` has other models than in the plan `before`. A budget that is new has
+    /// A warning for each budget with `+model`, if a `match` or the prices have other models than in the plan `before`. A budget that is new has
     /// no balance to lose.
     pub(super) fn check_counted_names(&self, before: &Plan) -> Vec<PlanError> {
         let old = list_matched_models(before);
@@ -41,8 +43,8 @@ impl Review {
             return Vec::new();
         }
         let problem = format!(
-            "has a balance for each model, and this edit adds or removes {} in a `match`. A model may then be counted under another of \
-             its names: its balance starts again from zero, and amounts that were set stay with the old name. After the next requests, \
+            "has a balance for each model, and this edit adds or removes {} in a `match` or in the prices. A model may then be counted \
+             under another of its names: its balance starts again from zero, and amounts that were set stay with the old name. After the next requests, \
              check the names in `holdfast quota`, and set the amounts of `holdfast limit list` again for each new name",
             format_first_names(&edited)
         );
@@ -73,6 +75,7 @@ limits:
     #[test]
     fn a_model_that_enters_or_leaves_a_match_is_named() {
         for edited in [
+            format!("{PLAN}currency: USD\nprices: {{ models: {{ smart: {{ input: 1, output: 1 }} }} }}\n"),
             PLAN.replace("[big, tiny]", "[big, tiny, smart]"),
             PLAN.replace("routes:\n", "routes:\n  - { name: own, match: { model: smart } }\n"),
             format!(

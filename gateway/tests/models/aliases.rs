@@ -98,7 +98,7 @@ async fn a_price_and_a_limit_on_either_name_bind_both() {
 #[tokio::test(flavor = "multi_thread")]
 async fn all_names_of_a_model_share_its_balance() {
     let each = "  each: { scope: tenant+model, unit: requests, period: { limit: 2, every: day } }\n";
-    let world = World::new(&priced(&plan("", each), &[("big", 3), ("tiny", 1)])).await;
+    let world = World::new(&priced(&plan("", each), &[("big", 3), ("tiny", 1), ("\"*\"", 9)])).await;
     let provider = Provider::answering(json!({})).await;
     let gateway =
         gateway(&world, "a", vec![provider.named("a", &[("smart", "big"), ("clever", "big")])]).await;
@@ -106,6 +106,8 @@ async fn all_names_of_a_model_share_its_balance() {
         assert_eq!(ask(&gateway, "acme", model).await.status, status, "{model}");
     }
     assert_eq!(gateway.chat("acme", json!({"model": "tiny", "models": ["big"]})).await.status, 429);
+    let with_invented_model = gateway.chat("acme", json!({"model": "big", "models": ["invented"]})).await;
+    assert_eq!(with_invented_model.status, 429, "a name without an entry gives no new balance");
 }
 
 #[tokio::test(flavor = "multi_thread")]

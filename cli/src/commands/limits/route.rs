@@ -89,10 +89,9 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     warnings::show(settings, &result, warning.as_slice(), || text)
 }
 
-/// A warning if a model was unfrozen, and other names are still frozen for the same callers. One of them may be a name
-/// of that model, such as an alias that only the gateways know.
+/// A warning if models are still frozen for the same callers after an unfreeze. One of them may be a name
+/// of the unfrozen model, such as an alias that only the gateways know.
 async fn warn_of_frozen_models(client: &Client, lifted: &FreezeScope) -> Option<String> {
-    let model = lifted.model.as_ref()?;
     let quota = client.quota(lifted.tenant.as_str(), lifted.user.as_ref().map(UserId::as_str)).await.ok()?;
     let scopes = quota.freezes.into_iter().filter_map(|freeze| freeze.scope);
     let on_route = scopes.filter(|scope| scope.route == lifted.route.as_str());
@@ -101,7 +100,7 @@ async fn warn_of_frozen_models(client: &Client, lifted: &FreezeScope) -> Option<
         return None;
     }
     Some(format!(
-        "these models still have a freeze on this route: {}. If one of them is a name of {model:?}, unfreeze it too",
+        "these models still have a freeze on this route: {}. A freeze holds for all names of its model; lift it with --model",
         Vec::from_iter(names).join(", ")
     ))
 }

@@ -249,6 +249,26 @@ fn an_update_brings_output_max_only_after_the_upgrade() {
 }
 
 #[test]
+fn an_update_warns_that_a_new_entry_may_rename_a_balance() {
+    let home = Home::new();
+    let _up = home.start(home.up("sk"));
+    let plan = home.folder.path().join("own-plan.yaml");
+    let each = "each: { scope: tenant+model, unit: requests, period: { limit: 9, every: day } }";
+    std::fs::write(
+        &plan,
+        format!("schema: admissionBudget.v1\ncurrency: USD\nroutes: [{{ name: all }}]\nlimits:\n  {each}\n"),
+    )
+    .unwrap();
+    home.ask(&["plan", "apply", plan.to_str().unwrap(), "--force"]).document();
+    let price = json!({"litellm_provider": "openai", "mode": "chat", "input_cost_per_token": 7e-6, "output_cost_per_token": 9e-6});
+    let list = home.folder.path().join("list.json");
+    std::fs::write(&list, json!({"own": price}).to_string()).unwrap();
+    let update = || home.ask(&["prices", "update", "--from", list.to_str().unwrap()]).document();
+    assert!(update()["warnings"].to_string().contains("starts again from zero"));
+    assert!(update()["warnings"].is_null());
+}
+
+#[test]
 fn an_import_keeps_final_and_a_maximum_that_the_list_lacks() {
     let home = Home::new();
     let plan = home.folder.path().join("own-plan.yaml");

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use holdfast_gateway::review::Review;
 use holdfast_ledger::rules::{LISTED_NAMES, MODEL_NAMES};
 use holdfast_proto::v1::plan_ref::Plan as Ref;
 use holdfast_proto::{json, v1};
@@ -83,8 +84,12 @@ pub async fn run(settings: &Settings, args: Update) -> Outcome {
         generation_before
     };
 
+    let warnings =
+        Review::of(&merged).map(|review| review.list_edit_warnings(&target.plan)).unwrap_or_default();
+    let warning_lines: Vec<String> = warnings.iter().map(ToString::to_string).collect();
+    crate::commands::warnings::write(settings, &warning_lines);
     let notes = chosen.notes.document();
-    let document = document! { ..json::Differences::of(&diff), changed, added: &added, removed: &chosen.obsolete, applied, generation, notes };
+    let document = document! { ..json::Differences::of(&diff), changed, added: &added, removed: &chosen.obsolete, applied, generation, notes, warnings?: json::Findings::of(&warnings).0 };
     settings.output.show(&document, || {
         // Hundreds of new or removed entries would hide the few prices that have changed.
         let is_summed_up = |name: &str| added.contains(&name) || chosen.obsolete.contains(name);

@@ -52,6 +52,9 @@ struct NameChoice {
 /// How good a `NameChoice` is. A greater rank is better. The fields are compared in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct NameRank {
+    /// False for a further model that the plan does not list, if a limit has a balance for each model. Otherwise a caller could
+    /// get a new balance with each name that it invents.
+    is_eligible: bool,
     limit_count: usize,
     /// An earlier route of the plan is better. No route is worst.
     route_index: Option<Reverse<usize>>,
@@ -184,7 +187,10 @@ impl Policy {
                 let price_rank = if costs_more { price_of(model) } else { 0 };
                 let is_priced =
                     price_book.is_some_and(|price_book| has_own_price(price_book, choice.name.as_str()));
+                let is_eligible = !(is_further && choice.has_balance_per_model && self.has_model_names())
+                    || self.is_known_name(choice.name.as_str());
                 let rank = NameRank {
+                    is_eligible,
                     limit_count: choice.limits.len(),
                     route_index: choice.route.map(Reverse),
                     price_rank,
@@ -195,6 +201,12 @@ impl Policy {
             }
         }
         ranked
+    }
+
+    /// Whether a name is an alias, or has an entry in the prices.
+    fn is_known_name(&self, name: &str) -> bool {
+        self.model_settings.is_alias(name)
+            || self.plan.prices.as_ref().is_some_and(|book| book.models.contains_key(&*pattern_of(name)))
     }
 
     /// The names of a provider's model. Its listed name replaces a spelling, unless a limit or a route fits only the spelling.

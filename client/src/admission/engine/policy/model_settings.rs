@@ -47,6 +47,10 @@ impl ModelSettings {
         !self.models_by_alias.is_empty()
     }
 
+    pub(super) fn is_alias(&self, name: &str) -> bool {
+        self.models_by_alias.contains_key(name)
+    }
+
     pub(super) fn aliases_of(&self, model: &str) -> impl Iterator<Item = &str> {
         self.aliases_by_model.get(model).into_iter().flatten().map(String::as_str)
     }

@@ -171,6 +171,8 @@ prices:
     claude-sonnet-4-6: { input: 3, output: 15 }
     us.anthropic.claude-sonnet-4-6: { input: 4, output: 16 }
     llama3: { input: 0, output: 0 }
+    claude-opus-4: { input: 15, output: 75 }
+    claude-opus-4-0: { input: 15, output: 75 }
 limits:
   by-alias: { scope: tenant, unit: slots, concurrency: 9, match: { model: [writer] } }
   by-entry: { scope: tenant, unit: slots, concurrency: 9, match: { model: [claude-sonnet-4-6] } }
@@ -204,6 +206,8 @@ limits:
             ("claude-sonnet-4-6", &["writer"]),
             ("vendor/claude-sonnet-4-6:fast", &["claude-sonnet-4-6", "writer"]),
             ("claude-sonnet-4-7", &[]),
+            ("claude-opus-4-0", &["claude-opus-4"]),
+            ("claude-opus-4-20250514", &["claude-opus-4", "claude-opus-4-0"]),
             // A hosted copy of a free model is another model.
             ("vendor/llama3", &[]),
         ] {

@@ -106,7 +106,11 @@ pub fn resolve(book: &PriceList<'_>, settings: &ModelSettings, name: &str) -> Re
         resolved.refused_price = resolved.price.take();
     }
     let own_key = pattern_of(name);
-    resolved.is_final = resolved.source == PriceSource::Entry && book.extension_of(&own_key).is_final;
+    // Azure ignores the case of a deployment's name.
+    let is_own_entry = |key: &&str| key.eq_ignore_ascii_case(&own_key);
+    let own_entry = resolved.key.as_deref().filter(is_own_entry);
+    resolved.is_final =
+        resolved.price.is_some() && own_entry.is_some_and(|key| book.extension_of(key).is_final);
     // A twin may have another maximum than its plain entry, and a reseller's pattern may have none.
     let keys = [Some(&*own_key), resolved.listed.as_deref(), resolved.key.as_deref()];
     let output_max = keys.into_iter().flatten().find_map(|key| book.extension_of(key).output_max);
@@ -140,10 +144,19 @@ fn look_up(book: &PriceList<'_>, settings: &ModelSettings, name: &str) -> Resolv
     ResolvedModel { listed: Some(listed.to_owned()), ..ResolvedModel::with_key(book, listed, source) }
 }
 
-/// The entries that are forms of a name.
+/// The entries that are forms of a name. `NAME-4` and `NAME-4-0` are the same version, so each brings the other.
 pub(super) fn list_entries<'a>(book: &'a PriceList<'_>, name: &str) -> Vec<&'a str> {
     let forms = NameForms::new(name);
-    book.models.keys().map(String::as_str).filter(|key| is_entry_of(book, key, name, &forms)).collect()
+    let keys = || book.models.keys().map(String::as_str);
+    let mut entries: Vec<&str> = keys().filter(|key| is_entry_of(book, key, name, &forms)).collect();
+    let adds_zero = |long: &str, short: &str| {
+        long.strip_suffix("-0") == Some(short) && short.ends_with(|last: char| last.is_ascii_digit())
+    };
+    let is_same_version =
+        |key: &&str| entries.iter().any(|entry| adds_zero(key, entry) || adds_zero(entry, key));
+    let same_versions: Vec<&str> = keys().filter(is_same_version).collect();
+    entries.extend(same_versions);
+    entries
 }
 
 /// The longest entry that is a form of the name.

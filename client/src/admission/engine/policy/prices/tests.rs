@@ -240,7 +240,9 @@ fn only_the_exact_name_has_a_final_price() {
     let policy = Policy::from_plan_text(EXTENDED, true);
     let used =
         Metered { tokens: TokenClasses { input: 10, ..TokenClasses::default() }, ..Metered::default() };
-    for (requested, micros) in [("reserved", 10), ("reserved-2026-01-01", 50), ("vendor/reserved", 50)] {
+    for (requested, micros) in
+        [("reserved", 10), ("Reserved", 10), ("reserved-2026-01-01", 50), ("vendor/reserved", 50)]
+    {
         assert_eq!(policy.bill(requested, "big", &used).unwrap().cost(), micros, "{requested}");
     }
 }
