@@ -57,6 +57,8 @@ pub struct Client {
     pub(crate) details: Details,
     /// Extra options for its reserves, such as how long to wait for a limit. Reports and explanations send only their `other_names`.
     pub(crate) reserve_options: Option<Arc<ReserveOptions>>,
+    /// See [`Client::with_rate_tokens`].
+    pub(crate) rate_tokens: Option<u64>,
 }
 
 /// The state that the handles of a client share. The background task holds only the [`Core`], so the task ends when the last
@@ -124,6 +126,7 @@ impl Client {
             labels: SentLabels::NONE,
             details: Details::NONE,
             reserve_options: None,
+            rate_tokens: None,
         }
     }
 
@@ -261,6 +264,13 @@ impl Client {
             Arc::make_mut(self.reserve_options.get_or_insert_default()).other_names = other_names.clone();
         }
         self
+    }
+
+    /// For gateways: a handle whose settlements say what the rates of their reservation book. Needs rules version 15.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_rate_tokens(self, rate_tokens: Option<u64>) -> Client {
+        Client { rate_tokens, ..self }
     }
 
     pub(crate) fn other_names(&self) -> &OtherNames {
@@ -546,7 +556,11 @@ impl Core {
         // Only settlements and corrections carry details for the usage record.
         let takes_details = matches!(*command, Command::Settle(_) | Command::Correct(_));
         let details = if takes_details { selection.details.clone() } else { Details::NONE };
-        let options = if matches!(*command, Command::Reserve(_)) { selection.options.clone() } else { None };
+        let options = match *command {
+            Command::Reserve(_) => selection.options.clone(),
+            Command::Settle(_) => ReserveOptions::for_settlement(selection.rate_tokens),
+            _ => None,
+        };
         let queued = member.peer.submit(Submission {
             command,
             want,

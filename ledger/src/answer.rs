@@ -231,6 +231,8 @@ pub struct Hold {
     /// The same amounts as `legs`, but with the indexes of the accounts in the book's tables; empty outside of a book.
     /// The field is here so that a reservation and its receipts share one `Arc`.
     pub(crate) indexed_legs: SmallVec<[Leg; 8]>,
+    /// The row indexes of the lineages that hold the reserve's `rate_tokens`; empty outside of a book.
+    pub(crate) rate_lineages: Box<[u32]>,
 }
 
 impl Hold {
@@ -242,6 +244,7 @@ impl Hold {
             named: Named::default(),
             legs,
             indexed_legs: SmallVec::new(),
+            rate_lineages: Box::default(),
         }
     }
 
@@ -257,7 +260,7 @@ impl Hold {
     }
 }
 
-/// Compares what receipts show; `named` and `indexed_legs` do not count.
+/// Compares what receipts show; the private fields do not count.
 impl PartialEq for Hold {
     fn eq(&self, other: &Hold) -> bool {
         self.subject == other.subject && self.labels == other.labels && self.legs == other.legs
@@ -275,7 +278,7 @@ pub struct LegReceipt {
     pub level: Level,
     /// Its unit.
     pub unit: Unit,
-    /// The amount held at admission.
+    /// The amount held at admission. On a rate, it can differ from the reserved `tokens`.
     pub amount: u64,
     /// The account's generation.
     pub generation: u64,

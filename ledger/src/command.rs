@@ -118,7 +118,7 @@ impl Command {
         }
     }
 
-    /// The command with these options in place of its own. They count for a reserve.
+    /// The command with these options in place of its own. They count for a reserve, and `rate_tokens` also for a settlement.
     #[inline]
     #[must_use]
     pub fn with_options(self, options: Option<Arc<ReserveOptions>>) -> Command {

@@ -462,6 +462,13 @@ pub const DETAILS_BYTES_MAX: usize = 2_048;
 /// The largest `wait_max` of a limit: 10 minutes, after which the SDKs of providers give up.
 pub const WAIT_MS_MAX: u64 = 600_000;
 
+/// The longest `per` of a [rate](crate::plan::Limit::is_rate), ms.
+pub const RATE_PER_MS_MAX: u64 = 60_000;
+
+/// The longest usage deadline of an attempt that holds slots at an upstream, ms. All tenants share these slots, so they
+/// must return soon after their gateway is lost.
+pub const ATTEMPT_DEADLINE_MS: u64 = 15_000;
+
 /// The largest weight of a class of tokens in `counts`.
 pub const TOKEN_WEIGHT_MAX: u64 = 1_000;
 

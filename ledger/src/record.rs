@@ -431,6 +431,8 @@ pub struct ReservationRow {
     pub reserved: Amounts,
     /// The accounts that hold it.
     pub legs: Arc<[Leg]>,
+    /// The row indexes of the lineages that hold the reserve's `rate_tokens`.
+    pub rate_lineages: Box<[u32]>,
     /// Book time of admission, ms.
     pub reserved_at_ms: u64,
     /// The revision that admitted it.

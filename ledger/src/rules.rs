@@ -32,7 +32,8 @@
 //! |   | an expired shard returns its slots before it is lost; the plan key `wait_max`; limits of upstreams;
 //! |   | events about outages of upstreams; webhooks in plain text |
 //! | 15 | a limit, route or freeze matches the other names of a model too; a gateway's retry is known by its key alone;
-//! |   | the hold of a started reservation can be lowered; the plan keys `final` and `output_max` |
+//! |   | the hold of a started reservation can be lowered; the plan keys `final` and `output_max`;
+//! |   | rates hold and book `rate_tokens`, may have `counts`, and their debt makes no event; a short deadline for attempts with slots |
 
 use std::borrow::Cow;
 use std::fmt;
@@ -123,6 +124,7 @@ pub const CAPACITY: u32 = 14;
 pub const UPSTREAM_ALERTS: u32 = 14;
 
 /// The version that brought `other_names`, `key_only`, the command `LowerHold`, and `final` and `output_max` of a price.
+/// It also brought `rate_tokens`, `counts` of a rate, and the deadline of attempts with slots.
 pub const MODEL_NAMES: u32 = 15;
 
 /// What every use of the usage record needs.

@@ -28,11 +28,28 @@ fn each_key_needs_the_new_rules_and_shows_in_a_diff() {
 }
 
 #[test]
+fn only_a_fast_bucket_of_tokens_is_a_rate_and_its_counts_need_rules_15() {
+    let (plan, extension) = read(&format!("{BUCKET}, counts: {{ cached: 0 }}")).unwrap();
+    assert!(plan.limits[0].is_rate());
+    assert_eq!(extension.limits[&plan.limits[0].id].counts.to_string(), "{ cached: 0 }");
+    assert_eq!(plan.needs.0.unwrap().rules_version, 15);
+    for limit in [
+        BUCKET.replace("1m", "61s"),
+        BUCKET.replace("tokens", "requests"),
+        BUCKET.replace("bucket: { amount: 9, per", "period: { limit: 9, every"),
+        format!("{BUCKET}, match: {{ upstream: b }}"),
+    ] {
+        assert!(!read(&limit).unwrap().0.limits[0].is_rate(), "{limit}");
+    }
+}
+
+#[test]
 fn what_cannot_work_is_named() {
     let at_upstream = format!("{BUCKET}, match: {{ upstream: b }}");
     for (limit, wanted) in [
         (format!("{BUCKET}, wait_max: 11m"), "wait_max"),
-        (format!("{BUCKET}, counts: {{ cached: 0 }}"), "match.upstream"),
+        (format!("{BUCKET}, counts: {{ cached: 0 }}").replace("1m", "61s"), "per is at most 1m"),
+        (format!("{BUCKET}, counts: {{ cached: 0 }}").replace("tokens", "requests"), "match.upstream"),
         (format!("{at_upstream}, counts: {{ outptu: 5 }}"), "output"),
         (format!("{at_upstream}, counts: {{ output: max }}"), "or max_tokens"),
         (format!("{at_upstream}, counts: {{ input: max_tokens }}"), "whole number"),

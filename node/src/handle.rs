@@ -107,7 +107,10 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         let lines = &self.inner.proposer.refuser().lines;
         if lines.need_answers(commands, &applied.answers) {
             let now_ms = self.now_ms();
-            self.replica().read(|book| lines.note_answers(book, commands, &mut applied.answers, now_ms));
+            let first_revision = applied.first_revision;
+            self.replica().read(|book| {
+                lines.note_answers(book, commands, &mut applied.answers, first_revision, now_ms)
+            });
         }
         Ok(applied)
     }

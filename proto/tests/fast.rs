@@ -86,9 +86,14 @@ fn generated(head: &Head, command: &Command) -> v1::FastCommand {
         Wire::Start(v1::StartRequest { id: _, operation }) => {
             v1::FastCommand { operation, ..of(Kind::Start) }
         }
-        Wire::Settle(v1::SettleRequest { id: _, operation, actual, estimated, details: _ }) => {
-            v1::FastCommand { operation, actual, estimated, ..of(Kind::Settle) }
-        }
+        Wire::Settle(v1::SettleRequest {
+            id: _,
+            operation,
+            actual,
+            estimated,
+            details: _,
+            rate_tokens: _,
+        }) => v1::FastCommand { operation, actual, estimated, ..of(Kind::Settle) },
         Wire::Correct(v1::CorrectRequest { id: _, operation, actual, details: _ }) => {
             v1::FastCommand { operation, actual, ..of(Kind::Correct) }
         }
@@ -174,7 +179,14 @@ fn by_generated_code(wire: v1::FastCommand) -> Option<Command> {
             options: None,
         }),
         Kind::Start => Wire::Start(v1::StartRequest { id, operation }),
-        Kind::Settle => Wire::Settle(v1::SettleRequest { id, operation, actual, estimated, details: None }),
+        Kind::Settle => Wire::Settle(v1::SettleRequest {
+            id,
+            operation,
+            actual,
+            estimated,
+            details: None,
+            rate_tokens: None,
+        }),
         Kind::Release => Wire::Release(v1::ReleaseRequest { id }),
         Kind::Correct => Wire::Correct(v1::CorrectRequest { id, operation, actual, details: None }),
         Kind::Renew => Wire::Renew(v1::RenewRequest { id, extend_ms }),
@@ -390,6 +402,7 @@ fn the_options_of_a_reserve_arrive_and_the_log_has_no_wait() {
         ReserveOptions { upstream: "azure".parse().ok(), ..waiting() },
         ReserveOptions { other_names: OtherNames::new(["smart", "é 1"]).unwrap(), ..waiting() },
         ReserveOptions { key_only: true, ..waiting() },
+        ReserveOptions { rate_tokens: Some(0), ..waiting() },
     ] {
         let head = Head { options: options.clone().into_shared(), ..Head::default() };
         let mut bytes = Vec::new();
@@ -400,5 +413,52 @@ fn the_options_of_a_reserve_arrive_and_the_log_has_no_wait() {
         let entry = encode_entry(1, &[], [&command.clone().with_options(head.options)]);
         let logged = command.clone().with_options(ReserveOptions { wait: None, ..options }.into_shared());
         assert_eq!(decode_entry(entry, 1, 1).unwrap().1, [logged]);
+    }
+}
+
+#[test]
+fn a_settlement_takes_only_rate_tokens_from_its_options() {
+    use holdfast_ledger::capacity::ReserveOptions;
+
+    let operation = "op".parse().unwrap();
+    let settle =
+        Command::Settle(Settle { id: ReservationId(1), operation, actual: Amounts::NONE, estimated: false });
+    let options = v1::ReserveOptions { rate_tokens: Some(0), wait_ms: 5, ..Default::default() };
+    let sent = v1::FastCommand { options: Some(options), ..generated(&Head::default(), &settle) };
+    let wanted = ReserveOptions::for_settlement(Some(0));
+    assert_eq!(read_command(&sent.encode_to_vec()).unwrap().head.options, wanted);
+
+    let Wire::Settle(wire) = batched(&settle) else { panic!() };
+    let wire = Wire::Settle(v1::SettleRequest { rate_tokens: Some(0), ..wire });
+    assert_eq!(Command::try_from(&wire).unwrap(), settle.with_options(wanted));
+}
+
+#[test]
+fn a_leg_above_the_reserved_tokens_is_lowered_only_with_them() {
+    use holdfast_ledger::Unit;
+    use holdfast_ledger::answer::LegReceipt;
+    use holdfast_proto::fast::Changes;
+
+    let mut random = Random::new(1);
+    let amounts = |tokens, micros| Amounts::NONE.with(Unit::Tokens, tokens).with(Unit::Micros, micros);
+    let mut receipt = Receipt { reserved: amounts(100, 100), ..random.receipt() };
+    let leg = LegReceipt { unit: Unit::Tokens, amount: 500, ..random.leg_receipt() };
+    std::sync::Arc::make_mut(&mut receipt.hold).legs = Box::new([leg]);
+    for (reserved, held) in [(amounts(100, 5), 500), (amounts(70, 5), 70)] {
+        let changes = Changes {
+            state: State::Started,
+            tier: receipt.tier,
+            reserved,
+            expires_at_ms: 1,
+            operation: None,
+            started_at_ms: None,
+            actual: None,
+            ended_at_ms: None,
+            ended_revision: None,
+            debt: Amounts::NONE,
+            extras: None,
+        };
+        changes.apply(&mut receipt, None);
+        assert_eq!((receipt.reserved, receipt.hold.legs[0].amount), (reserved, held));
     }
 }

@@ -549,3 +549,27 @@ fn other_names_in_runs_and_rows() {
         b"\x9a\x02\x01a"
     );
 }
+
+#[test]
+fn rate_tokens() {
+    use holdfast_ledger::capacity::ReserveOptions;
+    use holdfast_proto::v1;
+    use prost::Message;
+
+    let options = ReserveOptions { rate_tokens: Some(300), ..Default::default() };
+    let reserve = Reserve { id: ID, attempt: 2, request: request(), request_digest: [0xab; 32], key: None };
+    check(
+        Command::Reserve(reserve).with_options(options.into_shared()).sent_by(Some(&Sender::Gateway)),
+        "08011a750a6a0a100123456789abcdef001122334455667710021a320a0461636d65120275311a046368617422056c617267652a02657532110a04080110010a05080210d8040a02080438b0ea012220abababababababababababababababababababababababababababababababab800101ba010338ac02",
+    );
+    let actual = Amounts::NONE.with(Unit::Tokens, 200);
+    let settle = Settle { id: ID, operation: "op-1".parse().unwrap(), actual, estimated: false };
+    check(
+        Command::Settle(settle).with_options(ReserveOptions::for_settlement(Some(0))),
+        "08011a281a210a100123456789abcdef001122334455667712046f702d311a070a05080210c801ba01023800",
+    );
+    assert_eq!(
+        v1::StoredReservation { rate_lineages: vec![0, 7], ..Default::default() }.encode_to_vec(),
+        b"\xa2\x02\x02\x00\x07"
+    );
+}

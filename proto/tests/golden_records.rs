@@ -249,6 +249,7 @@ fn reservation() {
         })),
         extras: None,
         named: Default::default(),
+        rate_lineages: Box::default(),
     };
     check(
         Record::Reservation(3, row),
@@ -296,6 +297,7 @@ fn reservation_with_extras() {
             ..Extras::default()
         })),
         named: Default::default(),
+        rate_lineages: Box::default(),
     };
     check(
         Record::Reservation(3, row),

@@ -60,7 +60,7 @@ impl ReserveLayer {
         client: &Client,
         make_request: impl Fn(&request::Parts) -> Option<Request> + Send + Sync + 'static,
     ) -> ReserveLayer {
-        ReserveLayer::from_source(Source::Client(client.with_quotas()), Arc::new(make_request))
+        ReserveLayer::from_source(Source::Client(Arc::new(client.with_quotas())), Arc::new(make_request))
     }
 
     /// As [`ReserveLayer::new`], with the journal and the emergency shards of a [`Limiter`](crate::Limiter).

@@ -1,5 +1,7 @@
 //! Lets the `tower` layer admit requests through either a plain `Client` or a `Limiter`.
 
+use std::sync::Arc;
+
 use holdfast_proto::figures::wait_ms;
 use tonic::codegen::http::{HeaderMap, Response};
 
@@ -9,7 +11,7 @@ use crate::{CallError, Client, Request};
 
 #[derive(Clone, Debug)]
 pub(super) enum Source {
-    Client(Client),
+    Client(Arc<Client>),
     #[cfg(feature = "admission")]
     Limiter(crate::Limiter),
 }

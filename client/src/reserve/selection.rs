@@ -32,6 +32,8 @@ pub(crate) struct AnswerSelection<T> {
     pub(crate) details: Details,
     /// For a reserve: its options.
     pub(crate) options: Option<Arc<ReserveOptions>>,
+    /// For a settlement: what its rates book.
+    pub(crate) rate_tokens: Option<u64>,
     /// Reads an answer about the reservation. `None` if the answer lacks something.
     take: fn(FastAnswer, ReservationId) -> Option<T>,
 }
@@ -46,6 +48,7 @@ impl AnswerSelection<Decided> {
             labels: SentLabels::NONE,
             details: Details::NONE,
             options: None,
+            rate_tokens: None,
             take: FastAnswer::into_decided,
         }
     }
@@ -61,6 +64,7 @@ impl AnswerSelection<FastAnswer> {
             labels: SentLabels::NONE,
             details: Details::NONE,
             options: None,
+            rate_tokens: None,
             take: |answer, _| Some(answer),
         }
     }
@@ -76,6 +80,7 @@ impl AnswerSelection<Brief> {
             labels: SentLabels::NONE,
             details: Details::NONE,
             options: None,
+            rate_tokens: None,
             take: |answer, id| Some(Brief::new(id, answer)),
         }
     }
@@ -90,6 +95,7 @@ impl<T> AnswerSelection<T> {
             labels,
             details: client.details.clone(),
             options: client.reserve_options.clone(),
+            rate_tokens: client.rate_tokens,
             ..self
         }
     }

@@ -55,7 +55,10 @@ fn batched(command: v1::FastCommand) -> (v1::BatchCommand, String) {
             idempotency_key,
         }),
         Kind::Start => Wire::Start(v1::StartRequest { id, operation }),
-        Kind::Settle => Wire::Settle(v1::SettleRequest { id, operation, actual, estimated, details: None }),
+        Kind::Settle => {
+            let rate_tokens = command.options.and_then(|options| options.rate_tokens);
+            Wire::Settle(v1::SettleRequest { id, operation, actual, estimated, details: None, rate_tokens })
+        }
         Kind::Release => Wire::Release(v1::ReleaseRequest { id }),
         Kind::Correct => Wire::Correct(v1::CorrectRequest { id, operation, actual, details: None }),
         Kind::Renew => Wire::Renew(v1::RenewRequest { id, extend_ms }),

@@ -51,7 +51,9 @@ impl Book {
         if self.reversals.contains_key(&row.id) {
             return Err(Refusal::Reversal(Obstacle::Final(state)));
         }
-        let legs = self.touch_legs(&row)?;
+        let mut legs = self.touch_legs(&row)?;
+        // The rate legs have booked another number, which a correction does not have.
+        row.hold.remove_rate_legs(&mut legs);
         let breach = self.find_breach(&row, &actual, Some(&before));
         let disputed = row.excess();
         let debt = self.correct_with_excess(&mut row, &legs, &before, &actual);

@@ -144,7 +144,7 @@ impl Book {
         self.check_legs(path)?;
         let unopened = self.touch_path(path, &issue.amounts)?;
         // A subject that is frozen or in debt gets no shard.
-        self.judge_path(path, &Amounts::NONE, &unopened)?;
+        self.judge_path(path, &Amounts::NONE, None, &unopened)?;
         // `has` is what the shard has already, and `more` below is what this command adds.
         let has = known.map_or(Amounts::NONE, |row_index| self.shards.get(row_index).amounts);
         if let Some(row_index) = known {
@@ -279,8 +279,9 @@ impl Book {
             }
             // This amount only selects the lineages that count the unit.
             let one = Amounts::NONE.with(unit, 1);
-            for request in
-                self.list_lineage_requests(path, &one, unopened).filter(|request| request.amount.is_some())
+            for request in self
+                .list_lineage_requests(path, &one, None, unopened)
+                .filter(|request| request.amount.is_some())
             {
                 let (most, reason) = match &terms.emergency {
                     Some(emergency) => request.lineage.max_shard_amount(emergency.share_percent),

@@ -6,7 +6,7 @@ use crate::apply::CommandOutcome;
 use crate::book::Book;
 use crate::exact::Exact;
 use crate::ids::{OperationId, ReservationId};
-use crate::unit::Amounts;
+use crate::unit::{Amounts, Unit};
 
 /// See [`Command::LowerHold`](crate::Command::LowerHold).
 #[doc(hidden)]
@@ -34,7 +34,12 @@ impl Book {
         }
         let legs_before = self.touch_legs(&row)?;
         self.derived.sums.remove_reservation(&row);
-        // The amounts of the legs follow from `reserved`.
+        // The amounts of the legs follow from `reserved` and `rate_tokens`.
+        if let Some(tokens) = lowered.get(Unit::Tokens)
+            && Some(tokens) < row.reserved.get(Unit::Tokens)
+        {
+            row.rate_tokens = row.rate_tokens.min(tokens);
+        }
         row.reserved = lowered;
         self.derived.sums.add_reservation(&row);
         for (before, after) in legs_before.iter().zip(row.held_legs()) {

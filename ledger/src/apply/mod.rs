@@ -85,7 +85,7 @@ table::commands! {
     /// RESERVED → STARTED, binding an operation id.
     Start(Start) { apply: book.apply_start(it), needs: None, actor: None, reservation: it.id, cost: 0 }
     /// End a started reservation with its actual amounts.
-    Settle(Settle) { apply: book.apply_settle(it), needs: None, actor: None, reservation: it.id }
+    Settle(Settle) { apply: book.apply_settle(it, None), needs: None, actor: None, reservation: it.id }
     /// End a reservation that was not started, or leave a tombstone for an id that the book does not know.
     Release(Release) { apply: book.apply_release(it, None), needs: None, actor: None, reservation: it.id }
     /// Replace the usage of an estimated settlement by that of the operation's receipt, once.

@@ -70,10 +70,10 @@ impl Book {
         let unopened = self.touch_path(path, &amounts)?;
         // If there is no room for new accounts, the enforced lane refuses the report. The shadow lane accepts it, but
         // books it on no limit.
-        let (legs, shadow) = match (self.check_new_accounts(&unopened), path.lane) {
-            (Ok(()), Lane::Enforced) => (self.hold_path(path, &amounts, unopened), None),
+        let (mut legs, shadow) = match (self.check_new_accounts(&unopened), path.lane) {
+            (Ok(()), Lane::Enforced) => (self.hold_path(path, &amounts, None, unopened), None),
             (Ok(()), Lane::Shadow) => (
-                self.hold_path(path, &amounts, unopened),
+                self.hold_path(path, &amounts, None, unopened),
                 Some(ShadowDecision::Admitted { tier: Tier::Normal }),
             ),
             (Err(refusal), Lane::Enforced) => return Err(refusal),
@@ -83,6 +83,7 @@ impl Book {
         let admission = Admission {
             requested: amounts,
             amounts,
+            rate_tokens: None,
             tier: Tier::Normal,
             legs: legs.clone(),
             shadow,
@@ -100,6 +101,6 @@ impl Book {
         row.operation = Some(operation);
         row.started_at_ms = self.header.clock_ms;
         let row_index = self.store_new_reservation(&row);
-        Ok(self.book_usage(row_index, &mut row, &legs, used))
+        Ok(self.book_usage(row_index, &mut row, &mut legs, used, None))
     }
 }

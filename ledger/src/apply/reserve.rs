@@ -10,7 +10,7 @@ use crate::apply::{CommandOutcome, invalid};
 use crate::book::judge;
 use crate::book::{
     Book, BookReservation, Ceiling, CountChange, IdRow, Legs, LineageRequest, MissingEpochBounds, Path,
-    PathLeg, RowKind, amounts_at_full_rate, can_share,
+    PathLeg, RowKind, amounts_at_full_rate, can_share, cut_rate_tokens,
 };
 use crate::capacity::ReserveOptions;
 use crate::command::{Request, Reserve};
@@ -33,6 +33,8 @@ pub(super) type NewLineages = SmallVec<[(usize, Box<Lineage>); 2]>;
 pub(super) struct Admission {
     pub(super) requested: Amounts,
     pub(super) amounts: Amounts,
+    /// What the legs on rates hold; `None`: they hold `tokens`, or there are none.
+    pub(super) rate_tokens: Option<u64>,
     pub(super) tier: Tier,
     pub(super) legs: Legs,
     pub(super) shadow: Option<Arc<ShadowDecision>>,
@@ -51,7 +53,7 @@ impl Book {
         options: &ReserveOptions,
         by_gateway: bool,
     ) -> Result<CommandOutcome, Refusal> {
-        check_key_only(options, by_gateway)?;
+        check_gateway_options(options, by_gateway)?;
         // The labels that the caller names are part of the request's digest. So the same id with other labels is a
         // conflict.
         let labelled;
@@ -191,13 +193,23 @@ impl Book {
         self.check_accounts_under_old_rules(Lane::Enforced)?;
         self.check_legs(path)?;
         let unopened = self.touch_path(path, &requested)?;
-        let granted = self.grant(path, &requested, &reserve.request, options, &unopened);
+        let rate_tokens = self.find_rate_tokens(path, &reserve.request, options, &unopened);
+        let granted = self.grant(path, &requested, rate_tokens, &reserve.request, options, &unopened);
         let (amounts, tier) =
             granted.inspect_err(|_| self.note_refusal(path, &reserve.request.amounts_least()))?;
         self.check_new_accounts(&unopened)?;
-        let legs = self.hold_path(path, &amounts, unopened);
-        let admission =
-            Admission { requested, amounts, tier, legs, shadow: None, hold_ttl_ms, grace_ms, by_gateway };
+        let legs = self.hold_path(path, &amounts, rate_tokens, unopened);
+        let admission = Admission {
+            requested,
+            amounts,
+            rate_tokens,
+            tier,
+            legs,
+            shadow: None,
+            hold_ttl_ms,
+            grace_ms,
+            by_gateway,
+        };
         Ok(self.book_reservation(path, reserve, admission))
     }
 
@@ -227,9 +239,18 @@ impl Book {
         reserve: &Reserve,
         admission: Admission,
     ) -> BookReservation {
-        let Admission { requested, amounts, tier, legs, shadow, hold_ttl_ms, grace_ms, by_gateway } =
-            admission;
-        let hold = self.share_hold(path, &legs);
+        let Admission {
+            requested,
+            amounts,
+            rate_tokens,
+            tier,
+            legs,
+            shadow,
+            hold_ttl_ms,
+            grace_ms,
+            by_gateway,
+        } = admission;
+        let hold = self.share_hold(path, &legs, rate_tokens.is_some());
         let now_ms = self.header.clock_ms;
         BookReservation {
             id: reserve.id,
@@ -239,6 +260,7 @@ impl Book {
             tier,
             state: State::Reserved,
             reserved: amounts,
+            rate_tokens: rate_tokens.unwrap_or(0),
             reserved_at_ms: now_ms,
             reserved_revision: self.header.revision,
             expires_at_ms: now_ms.saturating_add(hold_ttl_ms),
@@ -314,29 +336,48 @@ impl Book {
         }
     }
 
+    /// The path's legs that have a lineage, each with that lineage.
+    fn list_lineages<'a>(
+        &'a self,
+        path: &'a Path,
+        unopened: &'a NewLineages,
+    ) -> impl Iterator<Item = (&'a PathLeg, &'a Lineage)> + Clone {
+        path.legs.iter().enumerate().filter_map(move |(leg_index, leg)| {
+            let lineage: &Lineage = match leg.row_index() {
+                Some(row_index) => self.lineages.get(row_index),
+                None => &unopened.iter().find(|(known, _)| *known == leg_index)?.1,
+            };
+            Some((leg, lineage))
+        })
+    }
+
+    /// What the path's rates hold, if they have an amount of their own.
+    #[inline]
+    pub(super) fn find_rate_tokens(
+        &self,
+        path: &Path,
+        request: &Request,
+        options: &ReserveOptions,
+        unopened: &NewLineages,
+    ) -> Option<u64> {
+        let rates = self.list_lineages(path, unopened).filter(|(leg, _)| leg.is_rate);
+        cut_rate_tokens(request, options, rates.map(|(_, lineage)| lineage))
+    }
+
     /// The path's lineages with the amount that is requested of each.
     pub(super) fn list_lineage_requests<'a>(
         &'a self,
         path: &'a Path,
         amounts: &'a Amounts,
+        rate_tokens: Option<u64>,
         unopened: &'a NewLineages,
     ) -> impl Iterator<Item = LineageRequest<'a>> + Clone {
-        path.legs.iter().enumerate().filter_map(move |(leg_index, leg)| {
-            let amount = amounts.get(leg.unit);
-            match leg.row_index() {
-                Some(row_index) => {
-                    let lineage = self.lineages.get(row_index);
-                    Some(LineageRequest {
-                        lineage,
-                        amount,
-                        held_before: self.held_on_earlier_accounts(row_index, lineage),
-                    })
-                }
-                None => {
-                    let (_, lineage) = unopened.iter().find(|(known, _)| *known == leg_index)?;
-                    Some(LineageRequest { lineage, amount, held_before: 0 })
-                }
-            }
+        self.list_lineages(path, unopened).map(move |(leg, lineage)| LineageRequest {
+            lineage,
+            amount: leg.select_amount(amounts, rate_tokens),
+            held_before: leg
+                .row_index()
+                .map_or(0, |row_index| self.held_on_earlier_accounts(row_index, lineage)),
         })
     }
 
@@ -345,55 +386,37 @@ impl Book {
         &self,
         path: &Path,
         requested: &Amounts,
+        rate_tokens: Option<u64>,
         request: &Request,
         options: &ReserveOptions,
         unopened: &NewLineages,
     ) -> Result<(Amounts, Tier), Refusal> {
         if request.minimum.is_empty() {
-            return Ok((*requested, self.judge_path(path, requested, unopened)?));
+            return Ok((*requested, self.judge_path(path, requested, rate_tokens, unopened)?));
         }
+        // A rate that holds `rate_tokens` holds the same whatever is granted, so it never reduces the grant.
+        let reducing = self
+            .list_lineages(path, unopened)
+            .filter(|(leg, _)| !leg.is_rate || rate_tokens.is_none())
+            .map(|(_, lineage)| lineage);
         // With this option, a momentary shortage of a rate limit does not reduce the grant.
         if options.full_rate {
-            let granted = amounts_at_full_rate(
-                request,
-                self.list_lineage_requests(path, requested, unopened)
-                    .map(|lineage_request| lineage_request.lineage),
-            );
-            return Ok((granted, self.judge_path(path, &granted, unopened)?));
+            let granted = amounts_at_full_rate(request, reducing);
+            return Ok((granted, self.judge_path(path, &granted, rate_tokens, unopened)?));
         }
-        self.judge_path(path, &request.amounts_least(), unopened)?;
-        let granted = self.most_that_fits(path, requested, &request.minimum, unopened);
-        Ok((granted, self.judge_path(path, &granted, unopened)?))
-    }
-
-    /// For each unit with a minimum, the smallest amount available on any of its limits, up to the requested amount. The caller
-    /// has checked that the minimum fits.
-    fn most_that_fits(
-        &self,
-        path: &Path,
-        requested: &Amounts,
-        minimum: &Amounts,
-        unopened: &NewLineages,
-    ) -> Amounts {
-        let mut granted = *requested;
-        for lineage_request in self.list_lineage_requests(path, minimum, unopened) {
-            let (Some(_), Some(wanted)) = (lineage_request.amount, granted.get(lineage_request.lineage.unit))
-            else {
-                continue;
-            };
-            granted
-                .set(lineage_request.lineage.unit, Some(lineage_request.lineage.clamp_to_available(wanted)));
-        }
-        granted
+        self.judge_path(path, &request.amounts_least(), rate_tokens, unopened)?;
+        let granted = most_that_fits(requested, &request.minimum, reducing);
+        Ok((granted, self.judge_path(path, &granted, rate_tokens, unopened)?))
     }
 
     pub(super) fn judge_path(
         &self,
         path: &Path,
         amounts: &Amounts,
+        rate_tokens: Option<u64>,
         unopened: &NewLineages,
     ) -> Result<Tier, Refusal> {
-        let lineage_requests = self.list_lineage_requests(path, amounts, unopened);
+        let lineage_requests = self.list_lineage_requests(path, amounts, rate_tokens, unopened);
         let freeze = self.find_freeze_for_path(path);
         judge(lineage_requests, freeze, self.header.clock_ms, self.header.generation, &self.calendars)
     }
@@ -456,9 +479,15 @@ impl Book {
 
     /// Returns the hold for a new reservation. To save memory, it reuses the hold of the path's last reservation if
     /// possible. Otherwise the path remembers the new hold.
-    fn share_hold(&mut self, path: &mut Path, legs: &[Leg]) -> Arc<Hold> {
+    fn share_hold(&mut self, path: &mut Path, legs: &[Leg], has_rate_legs: bool) -> Arc<Hold> {
         let in_shadow = path.lane == Lane::Shadow;
-        if let Some(same) = path.last.as_ref().filter(|known| can_share(known, in_shadow, legs)) {
+        let mut rate_lineages = SmallVec::<[u32; 4]>::new();
+        if has_rate_legs {
+            rate_lineages.extend(path.legs.iter().filter(|leg| leg.is_rate).filter_map(PathLeg::row_index));
+        }
+        if let Some(same) =
+            path.last.as_ref().filter(|known| can_share(known, in_shadow, legs, &rate_lineages))
+        {
             return Arc::clone(same);
         }
         let mut named = if self.is_recording() {
@@ -472,16 +501,26 @@ impl Book {
         if !path.other_names.is_empty() && path.upstream.is_none() && legs.iter().any(is_keyed_by_model) {
             named = named.with_other_names(&path.other_names);
         }
-        let hold = self.find_or_make_hold(&path.subject, &path.labels, named, path.lane, legs);
+        let hold =
+            self.find_or_make_hold(&path.subject, &path.labels, named, path.lane, legs, &rate_lineages);
         Arc::clone(path.last.insert(hold))
     }
 
     /// Holds the amounts on the path's lineages. The caller has checked that they fit.
-    pub(super) fn hold_path(&mut self, path: &mut Path, amounts: &Amounts, unopened: NewLineages) -> Legs {
+    pub(super) fn hold_path(
+        &mut self,
+        path: &mut Path,
+        amounts: &Amounts,
+        rate_tokens: Option<u64>,
+        unopened: NewLineages,
+    ) -> Legs {
         self.open_legs(path, unopened);
         let mut legs = Legs::new();
         for leg in &path.legs {
-            let (Some(row_index), Some(amount)) = (leg.row_index(), amounts.get(leg.unit)) else { continue };
+            let (Some(row_index), Some(amount)) = (leg.row_index(), leg.select_amount(amounts, rate_tokens))
+            else {
+                continue;
+            };
             self.cancel_drop(row_index);
             let (row, tag) = self.lineages.get_mut_with_tag(row_index);
             row.hold(amount);
@@ -506,6 +545,21 @@ impl Book {
     }
 }
 
+/// For each unit with a minimum, the smallest amount available on any of the lineages, up to the requested amount. The caller
+/// has checked that the minimum fits.
+fn most_that_fits<'a>(
+    requested: &Amounts,
+    minimum: &Amounts,
+    lineages: impl Iterator<Item = &'a Lineage>,
+) -> Amounts {
+    let mut granted = *requested;
+    for lineage in lineages.filter(|lineage| minimum.get(lineage.unit).is_some()) {
+        let fitting = granted.get(lineage.unit).map(|wanted| lineage.clamp_to_available(wanted));
+        granted.set(lineage.unit, fitting);
+    }
+    granted
+}
+
 /// The extras of a receipt: the gateway's mark, the idempotency key, and the requested amounts of units of which less was granted.
 fn build_extras(
     reserve: &Reserve,
@@ -523,10 +577,15 @@ fn build_extras(
     Some(Arc::new(Extras { asked: cut, key: reserve.key.clone(), by_gateway, ..Extras::default() }))
 }
 
-/// Refuses `key_only` from all but a gateway. Nobody else could tell whether the receipt is for the same request.
-pub(crate) fn check_key_only(options: &ReserveOptions, by_gateway: bool) -> Result<(), Refusal> {
+/// Refuses `key_only` and `rate_tokens` from all but a gateway. Nobody else could tell whether the receipt is for the same
+/// request, and a caller could pass its rates with a small number.
+pub(crate) fn check_gateway_options(options: &ReserveOptions, by_gateway: bool) -> Result<(), Refusal> {
+    const PROBLEM: &str = "can be set only by a gateway, for a request that it runs itself";
     if options.key_only && !by_gateway {
-        return Err(invalid("key_only", "can be set only by a gateway, for a request that it runs itself"));
+        return Err(invalid("key_only", PROBLEM));
+    }
+    if options.rate_tokens.is_some() && !by_gateway {
+        return Err(invalid("rate_tokens", PROBLEM));
     }
     Ok(())
 }

@@ -39,10 +39,10 @@ impl Book {
             actor: resolve.actor.clone(),
             reason: resolve.reason.clone(),
         };
-        let legs = self.touch_legs(&row)?;
+        let mut legs = self.touch_legs(&row)?;
         self.push_event(event);
         row.extras_mut().resolved_by = Some(resolve.actor.clone());
-        Ok(self.book_usage(row_index, &mut row, &legs, actual))
+        Ok(self.book_usage(row_index, &mut row, &mut legs, actual, None))
     }
 }
 

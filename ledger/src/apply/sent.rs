@@ -3,6 +3,7 @@
 
 use crate::answer::Refusal;
 use crate::apply::CommandOutcome;
+use crate::apply::reserve::check_gateway_options;
 use crate::book::{Book, IdRow};
 use crate::capacity::ReserveOptions;
 use crate::command::{Command, Sender};
@@ -33,6 +34,11 @@ impl Book {
             }
             (Some(Sender::Caller(tenant)), Command::Release(release)) => {
                 self.apply_release(release, Some(tenant))
+            }
+            (_, Command::Settle(settle)) => {
+                // A gateway's settlement has no sender.
+                check_gateway_options(options, !matches!(by, Some(Sender::Caller(_))))?;
+                self.apply_settle(settle, options.rate_tokens)
             }
             (_, Command::IssueShard(issue)) => {
                 self.apply_issue_shard(issue, &options.other_names).map(CommandOutcome::from)

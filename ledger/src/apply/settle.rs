@@ -5,7 +5,7 @@
 
 use crate::answer::{Estimate, Refusal, State};
 use crate::apply::{CommandOutcome, invalid};
-use crate::book::{Book, BookReservation, Breach, RowKind, keep_largest_debt};
+use crate::book::{Book, BookReservation, Breach, Legs, RowKind, keep_largest_debt};
 use crate::command::Settle;
 use crate::dispute::Excess;
 use crate::event::EventKind;
@@ -19,7 +19,12 @@ use crate::rules::NEIGHBOURS;
 use crate::unit::{Amounts, Unit};
 
 impl Book {
-    pub(super) fn apply_settle(&mut self, settle: &Settle) -> Result<CommandOutcome, Refusal> {
+    /// `rate_tokens`: what the rate legs book. Only those of the first settlement count, so a repeat may lack them.
+    pub(super) fn apply_settle(
+        &mut self,
+        settle: &Settle,
+        rate_tokens: Option<u64>,
+    ) -> Result<CommandOutcome, Refusal> {
         let (row_index, mut row) = self.require_reservation(settle.id)?;
         self.check_operation(&row, &settle.operation)?;
         let state = self.current_state(&row);
@@ -41,26 +46,29 @@ impl Book {
             // Under earlier rules, an estimate does not end unknown usage.
             return Err(Refusal::WrongState { state });
         }
-        let legs = self.touch_legs(&row)?;
+        let mut legs = self.touch_legs(&row)?;
         if settle.estimated {
             row.extras_mut().estimate = Some(Estimate::default());
         }
-        Ok(self.book_usage(row_index, &mut row, &legs, actual))
+        Ok(self.book_usage(row_index, &mut row, &mut legs, actual, rate_tokens))
     }
 
-    /// Ends a reservation with its usage. `legs`: those that it holds, whose lineages were touched.
+    /// Ends a reservation with its usage. `legs`: those that it holds, whose lineages were touched. The rate legs
+    /// are removed from it.
     #[inline]
     pub(crate) fn book_usage(
         &mut self,
         row_index: u32,
         row: &mut BookReservation,
-        legs: &[Leg],
+        legs: &mut Legs,
         actual: Amounts,
+        rate_tokens: Option<u64>,
     ) -> CommandOutcome {
         let id = row.id;
+        let rate_debt = self.end_rate_legs(row, legs, &actual, rate_tokens);
         let breach = self.find_breach(row, &actual, None);
         let excess = self.find_excess(row, &actual, &row.reserved);
-        let debts = if excess == Excess::NONE {
+        let mut debts = if excess == Excess::NONE {
             self.end_legs(id, legs, &actual)
         } else {
             row.extras_mut().disputed = Some(Box::new(excess));
@@ -70,6 +78,9 @@ impl Book {
             self.book_as_disputed(row, &excess);
             debts
         };
+        if let Some(debt) = rate_debt {
+            keep_largest_debt(&mut debts, Unit::Tokens, debt.into());
+        }
         let applied = self.end_reservation(row_index, row, state_after_settlement(&debts), actual, debts);
         if let Some(breach) = breach {
             self.freeze_after_breach(row, &breach, &actual);

@@ -32,9 +32,9 @@ impl Book {
             Some(_) => Err(ShadowDecision::Undecided(Undecided::ReservationMax)),
             None => self.hold_in_shadow(path, &requested, &reserve.request, options),
         };
-        let (decision, legs) = match held {
-            Ok((tier, legs)) => (ShadowDecision::Admitted { tier }, legs),
-            Err(decision) => (decision, Legs::new()),
+        let (decision, legs, rate_tokens) = match held {
+            Ok((tier, legs, rate_tokens)) => (ShadowDecision::Admitted { tier }, legs, rate_tokens),
+            Err(decision) => (decision, Legs::new(), None),
         };
         self.count_shadow(&path.subject, &decision);
         // Gateways act on the tier, and the shadow lane must not change what they do.
@@ -42,32 +42,43 @@ impl Book {
         let shadow = Some(Arc::new(decision));
         // The caller is granted all that it requested, even if less is held in the shadow lane.
         let amounts = requested;
-        let admission =
-            Admission { requested, amounts, tier, legs, shadow, hold_ttl_ms, grace_ms, by_gateway };
+        let admission = Admission {
+            requested,
+            amounts,
+            rate_tokens,
+            tier,
+            legs,
+            shadow,
+            hold_ttl_ms,
+            grace_ms,
+            by_gateway,
+        };
         Ok(self.book_reservation(path, reserve, admission))
     }
 
+    /// Returns the tier, the legs, and what the rate legs among them hold.
     fn hold_in_shadow(
         &mut self,
         path: &mut Path,
         requested: &Amounts,
         request: &Request,
         options: &ReserveOptions,
-    ) -> Result<(Tier, Legs), ShadowDecision> {
+    ) -> Result<(Tier, Legs, Option<u64>), ShadowDecision> {
         let is_full = |_| ShadowDecision::Undecided(Undecided::AccountsMax);
         self.check_accounts_under_old_rules(Lane::Shadow).map_err(is_full)?;
         self.check_legs(path).map_err(|_| ShadowDecision::Undecided(Undecided::LegsMax))?;
         let unopened = self
             .touch_path(path, requested)
             .map_err(|_| ShadowDecision::Undecided(Undecided::EpochBounds))?;
+        let rate_tokens = self.find_rate_tokens(path, request, options, &unopened);
         let (amounts, tier) =
-            self.grant(path, requested, request, options, &unopened).map_err(|refusal| {
+            self.grant(path, requested, rate_tokens, request, options, &unopened).map_err(|refusal| {
                 refusal
                     .rejection()
                     .cloned()
                     .map_or(ShadowDecision::Undecided(Undecided::AccountsMax), ShadowDecision::Rejected)
             })?;
         self.check_new_accounts(&unopened).map_err(is_full)?;
-        Ok((tier, self.hold_path(path, &amounts, unopened)))
+        Ok((tier, self.hold_path(path, &amounts, rate_tokens, unopened), rate_tokens))
     }
 }

@@ -5,6 +5,10 @@ use crate::answer::{Refusal, State};
 use crate::apply::CommandOutcome;
 use crate::book::{Book, BookReservation};
 use crate::command::Start;
+use crate::limits::ATTEMPT_DEADLINE_MS;
+use crate::plan::Level;
+use crate::rules::MODEL_NAMES;
+use crate::unit::Unit;
 
 impl Book {
     pub(super) fn apply_start(&mut self, start: &Start) -> Result<CommandOutcome, Refusal> {
@@ -38,10 +42,21 @@ impl Book {
 
     fn bind_operation(&self, row: &mut BookReservation, start: &Start) {
         let now_ms = self.header.clock_ms;
-        let deadline_ms = self.find_admitted_route(row).map_or(0, |route| route.usage_deadline_ms);
+        let mut deadline_ms = self.find_admitted_route(row).map_or(0, |route| route.usage_deadline_ms);
+        if self.has_attempt_deadline(row) {
+            deadline_ms = deadline_ms.min(ATTEMPT_DEADLINE_MS);
+        }
         row.operation = Some(start.operation.clone());
         row.started_at_ms = now_ms;
         row.expires_at_ms = now_ms.saturating_add(deadline_ms);
         row.state = State::Started;
+    }
+
+    /// Whether [`ATTEMPT_DEADLINE_MS`] bounds the usage deadline of a reservation.
+    pub(super) fn has_attempt_deadline(&self, row: &BookReservation) -> bool {
+        // All limits of upstreams are global, so the legs rule out most other reservations before their names are read.
+        self.header.rules_version >= MODEL_NAMES
+            && row.hold.legs.iter().any(|leg| leg.unit == Unit::Slots && leg.level == Level::Global)
+            && row.hold.named.upstream().is_some()
     }
 }

@@ -41,7 +41,7 @@ macro_rules! commands {
                 labels: SentLabels,
                 /// What the sender knows of the request, for the row of the usage record.
                 details: Details,
-                /// What a reserve says beside its request.
+                /// What a reserve or a settlement says beside its content.
                 options: Option<std::sync::Arc<ReserveOptions>>,
                 /// The command.
                 command: Box<Command>,

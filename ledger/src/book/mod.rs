@@ -122,6 +122,7 @@ pub(crate) use plans::generations::has_matching_scope;
 pub(crate) use plans::versions::Version;
 pub(crate) use reservations::judge::{LineageRequest, amounts_at_full_rate, judge, tier_after_using};
 pub(crate) use reservations::paths::{Path, PathLeg};
+pub(crate) use reservations::rates::cut_rate_tokens;
 pub(crate) use reservations::row::{BookReservation, Legs, can_share};
 pub(crate) use reservations::shadow::CountChange;
 pub(crate) use store::bytes::RowBytes;

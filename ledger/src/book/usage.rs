@@ -131,7 +131,7 @@ impl Book {
         // the user level is taken, where nothing is ever disputed.
         let mut levels = [Level::User; Unit::ALL.len()];
         for (leg, leg_receipt) in
-            row.each_leg().zip(&row.hold.legs).filter(|(_, leg_receipt)| leg_receipt.unit != Unit::Slots)
+            row.each_leg_but_rates().filter(|(_, leg_receipt)| leg_receipt.unit != Unit::Slots)
         {
             let owner = self.leg_owner(&leg);
             if owner == Level::Tenant {

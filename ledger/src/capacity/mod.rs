@@ -1,5 +1,6 @@
 //! The options of a reserve command. A caller can choose to wait for a full limit instead of being refused. A gateway
 //! can reserve on the quota of an upstream for one attempt to call it, and list the other names of the model.
+//! It can also give the request's rates an amount of their own.
 
 mod line;
 
@@ -11,7 +12,7 @@ use crate::plan::OtherNames;
 use crate::rules::{CAPACITY, MODEL_NAMES, Need, needs_version};
 
 /// What a reserve says beside its request. It is no part of the request's digest. A report and the issue of a shard can
-/// have only `other_names`.
+/// have only `other_names`, and a settlement only `rate_tokens`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReserveOptions {
     /// Set if the caller would wait for a full limit. Only the leader reads this; it is not written to the log.
@@ -27,6 +28,9 @@ pub struct ReserveOptions {
     /// receipt, whatever the digest. A digest has the amounts and the counted name, so a new price would make a retry a conflict.
     /// The gateway must compare the two requests itself.
     pub key_only: bool,
+    /// Only for a gateway. The request's [rates](crate::plan::Limit::is_rate) hold this amount in place of its `tokens`, cut to
+    /// their smallest burst, and at least 1. With a settlement, they book it. It has no effect on a request without `tokens`.
+    pub rate_tokens: Option<u64>,
 }
 
 /// A caller's wish to wait in line.
@@ -47,8 +51,16 @@ impl ReserveOptions {
             full_rate: false,
             other_names: OtherNames::NONE,
             key_only: false,
+            rate_tokens: None,
         };
         &NONE
+    }
+
+    /// The options of a settlement, in the form that a command carries.
+    #[doc(hidden)]
+    #[inline]
+    pub fn for_settlement(rate_tokens: Option<u64>) -> Option<Arc<ReserveOptions>> {
+        rate_tokens.is_some().then(|| Arc::new(ReserveOptions { rate_tokens, ..ReserveOptions::default() }))
     }
 
     /// The form that a command carries.
@@ -58,13 +70,20 @@ impl ReserveOptions {
 
     /// Whether any option is set that affects the replicated state.
     pub fn matter_to_book(&self) -> bool {
-        self.upstream.is_some() || self.full_rate || self.key_only || !self.other_names.is_empty()
+        self.upstream.is_some()
+            || self.full_rate
+            || self.key_only
+            || self.rate_tokens.is_some()
+            || !self.other_names.is_empty()
     }
 
     /// The version requirement of the newest option that is set.
     pub(crate) fn need(&self) -> Option<Need> {
         if self.key_only {
             return needs_version(MODEL_NAMES, "a reserve with `key_only`");
+        }
+        if self.rate_tokens.is_some() {
+            return needs_version(MODEL_NAMES, "a command with `rate_tokens`");
         }
         if self.other_names.is_empty() && self.matter_to_book() {
             return needs_version(CAPACITY, "a reserve with `upstream` or `full_rate`");

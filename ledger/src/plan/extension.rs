@@ -7,8 +7,10 @@ use std::fmt;
 
 use super::matching::part_matches;
 use super::other_names::OtherNames;
-use super::{CLASSES, Limit, Plan, TokenClasses};
+use super::{CLASSES, Limit, Plan, Shape, TokenClasses};
 use crate::ids::LimitId;
+use crate::limits::RATE_PER_MS_MAX;
+use crate::unit::Unit;
 
 /// What a document says beyond its [`Plan`]. See [`PlanExtension::read`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,7 +40,7 @@ pub struct LimitExtension {
     pub wait_max_ms: Option<u64>,
     /// Patterns for the upstreams whose quota the limit describes. Empty for other limits.
     pub upstreams: Vec<String>,
-    /// How these upstreams count tokens.
+    /// How these upstreams count tokens, or how a [rate](Limit::is_rate) does.
     pub counts: TokenWeights,
 }
 
@@ -124,5 +126,18 @@ impl Limit {
     /// Whether it describes a provider's quota. It then counts attempts at upstreams, and no request of a tenant.
     pub fn is_upstream_limit(&self) -> bool {
         self.matches.route == [NO_ROUTE]
+    }
+
+    /// Whether it is a *rate*: a bucket of tokens whose `per` is at most a minute, and that is no limit of an upstream.
+    #[doc(hidden)]
+    pub fn is_rate(&self) -> bool {
+        self.unit == Unit::Tokens && self.shape.is_fast_bucket() && !self.is_upstream_limit()
+    }
+}
+
+impl Shape {
+    /// Whether it is a bucket whose `per` is short enough for a rate.
+    pub(super) fn is_fast_bucket(&self) -> bool {
+        matches!(self, Shape::Bucket { per_ms } if *per_ms <= RATE_PER_MS_MAX)
     }
 }

@@ -411,7 +411,7 @@ impl Run {
     }
 
     /// `from=gateway`, `from=operator`, or `from=TENANT` for a caller, names the sender. `upstream=NAME`, `rate=full` and `only=key` are options
-    /// of a reserve. `names=A,B` are the other names of the model.
+    /// of a reserve. `names=A,B` are the other names of the model. `rate_tokens=N` goes with a reserve or a settlement.
     fn command(&mut self, words: &Words, document: &[String]) -> Command {
         let sender = words.option("from").map(|name| match name {
             "gateway" => Sender::Gateway,
@@ -425,6 +425,7 @@ impl Run {
             other_names: OtherNames::new(words.option("names").into_iter().flat_map(|list| list.split(',')))
                 .unwrap(),
             key_only: words.option("only") == Some("key"),
+            rate_tokens: words.option("rate_tokens").map(|amount| amount.parse().unwrap()),
         };
         labels::command(words).unwrap_or_else(|| {
             self.plain_command(words, document)

@@ -26,7 +26,7 @@ impl Writer {
     fn new(limits: &str) -> Writer {
         let head = "schema: admissionBudget.v1\nroutes: [{ name: r0, usage_deadline: 1d }]\nlimits:\n";
         let documents = vec![format!("{head}{limits}")];
-        let script = Script { documents, shape: 0, scale: Scale::Small, steps: Vec::new() };
+        let script = Script { documents, shape: 0, scale: Scale::Small, has_rates: false, steps: Vec::new() };
         let mut writer = Writer { script, now: BEGIN_MS, last: BEGIN_MS };
         writer.act(Act::Publish { variant: 0, expected: None, force: false });
         writer

@@ -32,9 +32,20 @@ impl Model {
         let excess = |(key, _): &(Key, u64)| self.excess(&known, key, used, before);
         let excess: Vec<u64> = known.legs.iter().map(excess).collect();
         let mut debt = Amounts::NONE;
-        for ((key, _), more) in known.legs.iter().zip(excess) {
+        for ((key, held), more) in known.legs.iter().zip(excess) {
             let unit = self.units[key];
-            let (was, is) = (before.and_then(|before| before.get(unit)), used.get(unit).unwrap_or(0));
+            let (was, mut is) = (before.and_then(|before| before.get(unit)), used.get(unit).unwrap_or(0));
+            if known.rates.contains(key) {
+                if before.is_some() {
+                    self.seen.insert("rates: skipped by a correction");
+                    continue;
+                }
+                is = self.rate_tokens.unwrap_or(is.min(*held));
+                self.meet([
+                    ("rates: booked their number", self.rate_tokens.is_some()),
+                    ("rates: booked without a number", self.rate_tokens.is_none()),
+                ]);
+            }
             let (old, new) = self.dispute(known.id, key, was.unwrap_or(0).saturating_sub(is), more);
             let fact = match was {
                 Some(was) => Fact::Correct(known.id, was - old, is - new, known.receipt.generation),
@@ -115,7 +126,7 @@ impl Model {
             let more = before.is_none_or(|before| before.get(unit).is_none_or(|before| used > before));
             more && known.route.execution_max.get(unit).is_some_and(|cap| used > cap)
         });
-        let past_debt = known.legs.iter().any(|(key, held)| {
+        let past_debt = known.legs.iter().filter(|(key, _)| !known.rates.contains(key)).any(|(key, held)| {
             let unit = self.units[key];
             let booked = i128::from(before.map_or(*held, |before| before.get(unit).unwrap_or(0)));
             let over = i128::from(used.get(unit).unwrap_or(0)) - booked;
@@ -132,10 +143,10 @@ impl Model {
     fn excess(&self, known: &Reservation, on: &Key, used: Amounts, before: Option<Amounts>) -> u64 {
         let is_shared = match on.level() {
             Level::Global => true,
-            Level::Tenant => known.request.user.is_some() && !known.receipt.resolved,
+            Level::Tenant => known.request.user.is_some() && !known.receipt.resolved && !known.by_gateway,
             Level::User => false,
         };
-        if !is_shared || known.receipt.shadow.is_some() {
+        if !is_shared || known.receipt.shadow.is_some() || known.rates.contains(on) {
             return 0;
         }
         let unit: Unit = self.units[on];
@@ -143,7 +154,9 @@ impl Model {
         let cap = known.route.execution_max.get(unit);
         let mut rooms =
             vec![cap.map(|cap| (i128::from(cap) - booked).max(0)), self.is_frozen(known).then_some(0)];
-        for (key, _) in known.legs.iter().filter(|(key, _)| self.units[key] == unit) {
+        for (key, _) in
+            known.legs.iter().filter(|(key, _)| self.units[key] == unit && !known.rates.contains(key))
+        {
             rooms.push(self.room_until_breach(known, key));
             let balance = self.balance(key, self.clock_ms);
             let has_no_bound = key.level() > on.level() && known.route.debt_max.get(unit).is_none();

@@ -19,6 +19,7 @@ mod met;
 mod naive;
 mod plans;
 mod publish;
+mod rates;
 mod reverse;
 mod rows;
 mod script;
@@ -200,6 +201,21 @@ fn book_and_model_agree_on_labels() {
         "values: too many",
     ];
     run_seeds(Script::with_labels, &wanted);
+}
+
+#[test]
+fn book_and_model_agree_on_rates() {
+    let wanted = [
+        "rates: booked their number",
+        "rates: booked without a number",
+        "rates: cut to the burst",
+        "rates: hold less than the tokens",
+        "rates: hold more than the tokens",
+        "rates: in shadow",
+        "rates: lowered",
+        "rates: skipped by a correction",
+    ];
+    run_seeds(Script::with_rates, &wanted);
 }
 
 /// The shadow lane never changes the enforced one, whatever is admitted, owed or breached in shadow.

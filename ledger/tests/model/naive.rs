@@ -6,7 +6,7 @@ use std::sync::Arc;
 use holdfast_ledger::answer::{Reason, State, Tier};
 use holdfast_ledger::command::{
     Command, Correct, LowerHold, Release, Renew, Report, ReportUnknown, Request, Reserve, ResolveUnknown,
-    Settle, Start,
+    Sender, Settle, Start,
 };
 use holdfast_ledger::credential::Credential;
 use holdfast_ledger::ids::{CredentialId, LimitId, RouteName, TenantId};
@@ -57,6 +57,10 @@ pub struct Model {
     pub sent: SentLabels,
     /// The other names of its model.
     pub other_names: OtherNames,
+    /// Its `rate_tokens`.
+    pub rate_tokens: Option<u64>,
+    /// Whether a gateway runs its request.
+    by_gateway: bool,
     /// The departments that commands have set.
     pub departments: BTreeMap<TenantId, String>,
     /// The values that may be live, each with the time of its last use.
@@ -192,7 +196,11 @@ impl Model {
         self.revision += 1;
         self.sent = command.labels().clone();
         self.other_names = command.other_names().clone();
+        self.rate_tokens = command.options().rate_tokens;
+        self.by_gateway = matches!(command, Command::Sent { by: Some(Sender::Gateway), .. });
         let verdict = self.decide(command);
+        // The timer work of the next entry must not find the number.
+        self.rate_tokens = None;
         self.seen.extend(words_for(&verdict));
         verdict
     }
@@ -209,7 +217,7 @@ impl Model {
             Command::ReportUnknown(report) => self.report_unknown(report),
             Command::Report(report) => self.report(report),
             Command::ResolveDispute(resolve) => self.resolve_dispute(resolve),
-            Command::Sent { by: None, command, .. } => self.decide(command),
+            Command::Sent { by: None | Some(Sender::Gateway), command, .. } => self.decide(command),
             Command::Sent { .. } | Command::SetKey(_) => unreachable!("golden scripts have senders and keys"),
             Command::AddRuns(_) => unreachable!("tests/usage_rows.rs has runs"),
             Command::SetAmount(set) => self.set_amount(set),
@@ -404,8 +412,18 @@ impl Model {
     fn hold(&mut self, plan: &Plan, route: &Route, reserve: &Reserve, granted: Amounts) -> Reservation {
         let (now, mut tier) = (self.clock_ms, Tier::Normal);
         let (mut legs, mut keys) = (Vec::new(), Vec::new());
-        for (limit, key) in self.lineages_of(plan, route, &reserve.request) {
-            let Some(amount) = granted.get(limit.unit) else { continue };
+        let mut rates = Vec::new();
+        for (limit, key, amount) in self.list_needs(plan, route, &reserve.request, granted) {
+            let Some(amount) = amount else { continue };
+            if self.takes_rate_tokens(limit) {
+                rates.push(key.clone());
+                self.meet([
+                    ("rates: cut to the burst", Some(amount) < self.rate_tokens),
+                    ("rates: hold less than the tokens", Some(amount) < granted.get(Unit::Tokens)),
+                    ("rates: hold more than the tokens", Some(amount) > granted.get(Unit::Tokens)),
+                    ("rates: in shadow", key.lane == Lane::Shadow),
+                ]);
+            }
             self.units.insert(key.clone(), limit.unit);
             self.begin_values(&key);
             self.log.push((now, Happening::Leg(key.clone(), Fact::Hold(reserve.id, amount))));
@@ -435,6 +453,8 @@ impl Model {
             route: route.clone(),
             grace_ms: plan.expiring_grace_ms,
             legs: keys,
+            rates,
+            by_gateway: self.by_gateway,
             receipt: Sketch {
                 state: State::Reserved,
                 generation: self.generation(),
@@ -477,7 +497,8 @@ impl Model {
         let (mut granted, mut cut) = (requested, Amounts::NONE);
         for (limit, key) in self.lineages_of(plan, route, request) {
             let balance = self.balance(&key, self.clock_ms);
-            let bounded = !matches!(balance.rule, Some(Rule::Unlimited { .. }));
+            let bounded =
+                !matches!(balance.rule, Some(Rule::Unlimited { .. })) && !self.takes_rate_tokens(limit);
             let over = i128::from(granted.get(limit.unit).unwrap_or(0)) - balance.available;
             if request.minimum.get(limit.unit).is_some() && bounded && over > 0 {
                 granted.set(limit.unit, u64::try_from(balance.available).ok());
@@ -514,10 +535,9 @@ impl Model {
             });
         }
         let (mut hits, mut needs, mut hint) = (Vec::new(), Vec::new(), false);
-        for (limit, key) in self.lineages_of(plan, route, request) {
+        for (limit, key, amount) in self.list_needs(plan, route, request, requested) {
             let balance = self.balance(&key, now);
             // A limit in debt suspends the subject, also for requests of other units.
-            let amount = requested.get(limit.unit);
             if amount.is_none() && balance.debt == 0 {
                 continue;
             }
@@ -731,17 +751,19 @@ impl Model {
         if state != State::Started {
             return Verdict::WrongState(state);
         }
+        let mut lowered = Amounts::NONE;
         for (unit, most) in lower.amounts.iter() {
             if known.receipt.reserved.get(unit) > Some(most) {
                 known.receipt.reserved.set(unit, Some(most));
+                lowered.set(unit, Some(most));
             }
         }
         for ((key, held), shown) in known.legs.iter_mut().zip(&mut known.receipt.legs) {
-            let Some(most) = lower.amounts.get(self.units[&*key]).filter(|most| *most < *held) else {
+            let Some(most) = lowered.get(self.units[&*key]).filter(|most| *most < *held) else {
                 continue;
             };
             self.log.push((now, Happening::Leg(key.clone(), Fact::Lower(lower.id, *held - most))));
-            self.seen.insert("hold lowered");
+            self.seen.insert(if known.rates.contains(key) { "rates: lowered" } else { "hold lowered" });
             *held = most;
             shown.amount = most;
         }

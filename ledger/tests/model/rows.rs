@@ -30,6 +30,9 @@ pub struct Reservation {
     pub route: Route,
     pub grace_ms: u64,
     pub legs: Vec<(Key, u64)>,
+    /// The lineages that hold `rate_tokens`.
+    pub rates: Vec<Key>,
+    pub by_gateway: bool,
     /// Has the stored state. `state_at` computes the state at an instant.
     pub receipt: Sketch,
     pub forget_at_ms: Option<u64>,

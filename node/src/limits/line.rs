@@ -29,6 +29,10 @@ pub(crate) const FORECAST_PLACES_PER_MS: u64 = 8;
 pub(crate) const PACE_WINDOW_MS: u64 = 4_000;
 pub(crate) const PACE_CALLS_MIN: u32 = 16;
 
+/// One settlement corrects its tenant's share by at most what the bucket refills in this time. So one wrong usage figure
+/// cannot keep a tenant at the end of a line for long.
+pub(crate) const CORRECTION_REFILL_MS: u64 = 60_000;
+
 /// The most limits for which the metrics count finished waits. The counters of limits from earlier plans are kept until
 /// this number is exceeded, and then all counters are cleared.
 pub(crate) const LIMITS_COUNTED_MAX: usize = 4 * holdfast_ledger::limits::LIMITS_PER_PLAN_MAX;

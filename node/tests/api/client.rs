@@ -63,6 +63,7 @@ pub fn settle(id: &str, operation: &str, tokens: u64) -> v1::SettleRequest {
         actual: Some(tokens_of(tokens)),
         estimated: false,
         details: None,
+        rate_tokens: None,
     }
 }
 

@@ -14,6 +14,7 @@ mod lifecycle;
 mod limits;
 mod neighbours;
 mod other_names;
+mod rates;
 mod refusals;
 mod stopping;
 mod streams;

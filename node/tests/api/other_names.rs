@@ -34,7 +34,7 @@ async fn found(rules_version: u32) -> Cluster {
     cluster
 }
 
-fn signed<T>(secret: &str, message: T) -> Request<T> {
+pub fn signed<T>(secret: &str, message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert("authorization", format!("Bearer {secret}").parse().unwrap());
     request
@@ -70,7 +70,7 @@ fn keyed_reserve(tokens: u64) -> v1::ReserveRequest {
 }
 
 /// Sends a reserve on the batched stream, with `by_gateway`.
-async fn send_as_gateway(
+pub async fn send_as_gateway(
     cluster: &Cluster,
     secret: &str,
     reserve: v1::ReserveRequest,

@@ -17,10 +17,10 @@ use crate::usage::optional_details;
 use crate::v1;
 use crate::v1::batch_command::Command as Wire;
 
-// The `decode_` functions below read the labels, the details and the other names. The client crate adds them and the sender.
+// The `decode_` functions below read the labels, the details and the options. The client crate adds them and the sender.
 convert! {
     Start <=> StartRequest { id, operation }
-    Settle <=> SettleRequest { id, operation, actual, estimated; encode { details: None } }
+    Settle <=> SettleRequest { id, operation, actual, estimated; encode { details: None, rate_tokens: None } }
     Correct <=> CorrectRequest { id, operation, actual; encode { details: None } }
     Release <=> ReleaseRequest { id }
     Renew <=> RenewRequest { id, extend_ms by nonzero }
@@ -124,7 +124,8 @@ impl TryFrom<&Wire> for Command {
 }
 
 impl From<&ReserveOptions> for v1::ReserveOptions {
-    fn from(ReserveOptions { wait, upstream, full_rate, other_names, key_only }: &ReserveOptions) -> Self {
+    fn from(options: &ReserveOptions) -> Self {
+        let ReserveOptions { wait, upstream, full_rate, other_names, key_only, rate_tokens } = options;
         let Wait { left_ms, place } = wait.unwrap_or_default();
         v1::ReserveOptions {
             wait_ms: left_ms,
@@ -133,6 +134,7 @@ impl From<&ReserveOptions> for v1::ReserveOptions {
             full_rate: *full_rate,
             other_names: encode_other_names(other_names),
             key_only: *key_only,
+            rate_tokens: *rate_tokens,
         }
     }
 }
@@ -148,6 +150,7 @@ pub(crate) fn decode_options(
         full_rate: wire.full_rate,
         other_names: decode_other_names("options.other_names", &wire.other_names)?,
         key_only: wire.key_only,
+        rate_tokens: wire.rate_tokens,
     };
     Ok(options.into_shared())
 }
@@ -159,9 +162,11 @@ pub fn decode_reserve(wire: &v1::ReserveRequest) -> Result<Command, FieldError> 
         .with_labels(decode_sent(&wire.labels, &wire.credential_labels)?))
 }
 
-/// Decodes a settlement with its details.
+/// Decodes a settlement with its details and its `rate_tokens`.
 pub fn decode_settle(wire: &v1::SettleRequest) -> Result<Command, FieldError> {
-    Ok(Command::Settle(wire.try_into()?).with_details(optional_details(wire.details.as_ref())?))
+    Ok(Command::Settle(wire.try_into()?)
+        .with_options(ReserveOptions::for_settlement(wire.rate_tokens))
+        .with_details(optional_details(wire.details.as_ref())?))
 }
 
 /// Decodes a correction with its details.

@@ -43,7 +43,7 @@ pub struct Head {
     pub labels: SentLabels,
     /// For a settlement or a correction: its details.
     pub details: Details,
-    /// For a reserve: its options.
+    /// For a reserve: its options. For a settlement: only `rate_tokens`.
     pub options: Option<Arc<ReserveOptions>>,
 }
 
@@ -313,6 +313,10 @@ pub fn read_command(bytes: &[u8]) -> Result<DecodedCommand, FieldError> {
             Ok(options) => head.options = options,
             Err(error) => return Ok(DecodedCommand { head, command: Err(error.inside("reserve")) }),
         }
+    }
+    if let (Some(options), kind::SETTLE) = (raw.options, raw.kind) {
+        let options = v1::ReserveOptions::decode(options).map_err(|_| MalformedMessage)?;
+        head.options = ReserveOptions::for_settlement(options.rate_tokens);
     }
 
     let command = decode_by_kind(&raw, &mut head);

@@ -69,8 +69,10 @@ impl Changes {
         receipt.state = state;
         let lowered = receipt.reserved.capped_at(&reserved);
         if lowered != receipt.reserved {
-            receipt.reserved = lowered;
-            for leg in Arc::make_mut(&mut receipt.hold).legs.iter_mut() {
+            let before = std::mem::replace(&mut receipt.reserved, lowered);
+            // A leg on a rate may hold more than the reserved `tokens`. It keeps that amount until they are lowered.
+            let legs = Arc::make_mut(&mut receipt.hold).legs.iter_mut();
+            for leg in legs.filter(|leg| lowered.get(leg.unit) != before.get(leg.unit)) {
                 leg.amount = leg.amount.min(lowered.get(leg.unit).unwrap_or(leg.amount));
             }
         }

@@ -633,6 +633,10 @@ pub struct ReserveOptions {
     /// differs. Only with `by_gateway`. Since rules version 15.
     #[prost(bool, tag = "6")]
     pub key_only: bool,
+    /// What the request's rates hold in place of `tokens`, cut to their smallest burst, and at least 1. A rate is a bucket of tokens
+    /// whose `per` is at most a minute, and that is no limit of an upstream. Only with `by_gateway`. Since rules version 15.
+    #[prost(uint64, optional, tag = "7")]
+    pub rate_tokens: ::core::option::Option<u64>,
 }
 /// The units that limits count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -1894,6 +1898,10 @@ pub struct SettleRequest {
     /// For the usage record. If the call is repeated, those of the first one count.
     #[prost(message, optional, tag = "5")]
     pub details: ::core::option::Option<UsageDetails>,
+    /// What the rates book, if the reserve had `rate_tokens`. Absent: the smaller of `tokens` and their hold. If the call is repeated,
+    /// the first one counts. Only for gateways and operators. Since rules version 15.
+    #[prost(uint64, optional, tag = "6")]
+    pub rate_tokens: ::core::option::Option<u64>,
 }
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3176,7 +3184,7 @@ pub struct FastCommand {
     /// SETTLE, CORRECT
     #[prost(message, optional, tag = "19")]
     pub details: ::core::option::Option<UsageDetails>,
-    /// RESERVE
+    /// RESERVE. SETTLE: only `rate_tokens`, as in `SettleRequest`.
     #[prost(message, optional, tag = "20")]
     pub options: ::core::option::Option<ReserveOptions>,
 }
@@ -3195,7 +3203,7 @@ pub struct FastAnswer {
     pub revision: u64,
     /// Whole with `want_receipt`, and for a reserve with an idempotency key. Otherwise it has `state`, `tier`, `reserved`,
     /// `expires_at_ms`, `operation`, `started_at_ms`, `actual`, `ended_at_ms`, `ended_revision`, `debt` and `extras`. The other fields
-    /// never change after the admission, but for one case: the amount of a leg falls to `reserved` if the hold is lowered below it.
+    /// never change after the admission, but for one case: if `reserved` falls in a unit, no leg of that unit keeps more.
     /// `operation` is then also absent if START, SETTLE, CORRECT or REPORT_UNKNOWN has named it.
     #[prost(message, optional, tag = "3")]
     pub receipt: ::core::option::Option<Receipt>,
@@ -17923,7 +17931,8 @@ pub struct LogCommand {
     /// The operator who sends a report. Without effect before rules version 11.
     #[prost(string, optional, tag = "22")]
     pub operator: ::core::option::Option<::prost::alloc::string::String>,
-    /// Since rules version 14. Never with `wait_ms` or `place`. A report and the issue of a shard have only `other_names`.
+    /// Since rules version 14. Never with `wait_ms` or `place`. A report and the issue of a shard have only `other_names`,
+    /// and a settlement only `rate_tokens`.
     #[prost(message, optional, tag = "23")]
     pub options: ::core::option::Option<ReserveOptions>,
     #[prost(
@@ -18914,6 +18923,9 @@ pub struct StoredReservation {
     /// Since rules version 15. Only if a limit of the reservation is keyed by the model.
     #[prost(string, repeated, tag = "35")]
     pub other_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Since rules version 15. The slots of the lineages whose legs hold the reserve's `rate_tokens`.
+    #[prost(uint32, repeated, tag = "36")]
+    pub rate_lineages: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredLeg {

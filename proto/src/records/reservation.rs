@@ -8,7 +8,7 @@ use std::sync::Arc;
 use holdfast_ledger::Amounts;
 use holdfast_ledger::record::{Leg, ReservationEnd, ReservationRow};
 use holdfast_ledger::usage::Named;
-use prost::encoding::message;
+use prost::encoding::{message, uint32};
 
 use crate::convert::commands::decode_other_names;
 use crate::convert::labels::put_labels;
@@ -33,6 +33,7 @@ convert! {
             upstream: named.upstream().map(str::to_owned),
             other_names: named.other_names().map(str::to_owned).collect(),
             legs: legs.iter().copied().map(Into::into).collect(),
+            rate_lineages: rate_lineages.to_vec(),
         }
         decode {
             subject: Arc::new(decode_subject(tenant, user, route)?),
@@ -43,6 +44,7 @@ convert! {
             .at_upstream(optional_name("upstream", upstream.as_deref())?.as_ref())
             .with_other_names(&decode_other_names("other_names", other_names)?),
             legs: legs.iter().copied().map(Into::into).collect(),
+            rate_lineages: rate_lineages.as_slice().into(),
         }
     }
     ReservationEnd <=> StoredEnd { at_ms, revision, forget_at_ms, actual, debt }
@@ -94,6 +96,7 @@ pub(super) fn put(out: &mut Vec<u8>, index: u32, row: &ReservationRow) {
     for name in row.named.other_names() {
         put_bytes(out, 35, name.as_bytes());
     }
+    uint32::encode_packed(36, &row.rate_lineages, out);
 }
 
 fn put_leg(out: &mut Vec<u8>, leg: &Leg) {

@@ -714,6 +714,7 @@ impl Random {
             }),
             extras: self.maybe(|random| Arc::new(random.extras())),
             named: holdfast_ledger::usage::Named::default().with_other_names(&self.other_names()),
+            rate_lineages: self.list(2, |random| random.0.random::<u32>()).into(),
         }
     }
 

@@ -232,6 +232,25 @@ impl FairQueue {
         true
     }
 
+    /// Corrects a tenant's charge for a request that has left the queue. `difference`: its real cost minus the charged one.
+    #[doc(hidden)]
+    pub fn correct_charge(&mut self, id: &TenantId, weight: u32, difference: i128) {
+        let cost = u64::try_from(difference.unsigned_abs()).unwrap_or(u64::MAX);
+        let share = compute_share(cost, weight.clamp(1, WEIGHT_MAX));
+        let tenant = self.tenants.entry(id.clone()).or_default();
+        self.ahead.remove(&(tenant.charged, id.clone()));
+        tenant.charged = if difference < 0 {
+            tenant.charged.saturating_sub(share).max(tenant.waits_since)
+        } else if tenant.due.is_some() {
+            tenant.charged.saturating_add(share)
+        } else {
+            // Its next arrival raises the charge to the clock, which must not cancel the correction.
+            tenant.charged.max(self.clock).saturating_add(share)
+        };
+        self.update_due_request(id);
+        self.forget_idle_tenants();
+    }
+
     /// Removes a request, whether it waits or has a slot, and charges nothing for it. Returns false if it is not known.
     pub fn cancel(&mut self, ticket: Ticket) -> bool {
         let Some(id) = self.waiting.remove(&ticket) else { return self.finish(ticket, 0) };

@@ -302,3 +302,57 @@ fn the_users_of_a_tenant_take_turns() {
         assert_eq!(run_next(&mut queue, 1), tickets[at]);
     }
 }
+
+#[test]
+fn a_late_correction_counts_also_for_a_tenant_that_does_not_wait() {
+    let mut queue = FairQueue::new(1, 1_000);
+    for _ in 0..100 {
+        queue.arrive(turn("busy", 1, 0, 10)).unwrap();
+    }
+    for _ in 0..10 {
+        run_next(&mut queue, 10);
+    }
+    for (tenant, difference, overtaken) in [("owes", 50, 6), ("overpaid", -50, 1)] {
+        let turn = turn(tenant, 1, 0, 10);
+        queue.correct_charge(&turn.tenant, 1, difference);
+        let ticket = queue.arrive(turn).unwrap();
+        assert_eq!((0..).take_while(|_| run_next(&mut queue, 10) != ticket).count(), overtaken, "{tenant}");
+    }
+}
+
+/// Checks the bound of client/FAIRNESS.md for wrong estimates that are corrected after their request has left the queue.
+#[test]
+fn late_corrections_keep_real_usage_within_the_bound() {
+    const COST_MAX: u64 = 100;
+    const RUNNING_MAX: usize = 4;
+    for seed in 0..20 {
+        let random = &mut ChaCha8Rng::seed_from_u64(seed);
+        // The estimates of one tenant are far too small, and those of another too large.
+        let turns = [("tiny", 1), ("middle", COST_MAX / 2), ("huge", COST_MAX)]
+            .map(|(tenant, estimate)| turn(tenant, random.random_range(1..4), 0, estimate));
+        let mut queue = FairQueue::new(1, 1_000);
+        let mut waiting = BTreeMap::new();
+        for at in [0, 0, 1, 1, 2, 2] {
+            waiting.insert(queue.arrive(turns[at].clone()).unwrap(), at);
+        }
+        let mut running = Vec::new();
+        let mut used = [0; 3];
+        for _ in 0..5_000 {
+            let ticket = queue.start_next().unwrap();
+            let at = waiting.remove(&ticket).unwrap();
+            waiting.insert(queue.arrive(turns[at].clone()).unwrap(), at);
+            assert!(queue.finish(ticket, turns[at].cost));
+            let actual = random.random_range(1..=COST_MAX);
+            used[at] += actual;
+            running.push((at, actual));
+            if running.len() == RUNNING_MAX {
+                let (at, actual) = running.swap_remove(random.random_range(0..RUNNING_MAX));
+                let Turn { tenant, weight, cost, .. } = &turns[at];
+                queue.correct_charge(tenant, *weight, i128::from(actual) - i128::from(*cost));
+            }
+        }
+        let shares = [0, 1, 2].map(|at| used[at] / u64::from(turns[at].weight));
+        let error = shares.iter().max().unwrap() - shares.iter().min().unwrap();
+        assert!(error <= (2 + 6 * RUNNING_MAX as u64) * COST_MAX, "seed {seed}: {shares:?}");
+    }
+}

@@ -106,9 +106,12 @@ impl NextMessage {
                         reserve.labels = encode_labels(&head.labels.named);
                         reserve.credential_labels = encode_labels(&head.labels.of_credential);
                     }
-                    v1::batch_command::Command::Settle(v1::SettleRequest { details, .. })
-                    | v1::batch_command::Command::Correct(v1::CorrectRequest { details, .. }) => {
-                        *details = v1::UsageDetails::of(&head.details)
+                    v1::batch_command::Command::Settle(settle) => {
+                        settle.details = v1::UsageDetails::of(&head.details);
+                        settle.rate_tokens = head.options.as_ref().and_then(|options| options.rate_tokens);
+                    }
+                    v1::batch_command::Command::Correct(correct) => {
+                        correct.details = v1::UsageDetails::of(&head.details);
                     }
                     _ => {}
                 }

@@ -272,12 +272,14 @@ impl Tally {
         let indexes = self.find_lineages(subject, lane, amounts);
         self.judge_values(&indexes, ValuesVerdict::Accepted);
         let mut legs = Vec::with_capacity(indexes.len());
+        let rate_hold = self.predict_rate_hold(indexes.iter().copied());
         for index in indexes {
             self.begin_values(index);
             let unit = self.unit_at(index);
-            let amount = amounts.get(unit).unwrap_or(0);
+            let is_rate = self.takes_rate_tokens(index);
+            let amount = if is_rate { rate_hold } else { amounts.get(unit) }.unwrap_or(0);
             let Some(balance) = self.lineages.balance(index) else { continue };
-            legs.push(Leg::new(index, unit, amount, balance.stretch()));
+            legs.push(Leg { is_rate, ..Leg::new(index, unit, amount, balance.stretch()) });
             balance.hold(amount);
         }
         legs

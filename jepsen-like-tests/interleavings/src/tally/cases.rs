@@ -42,6 +42,8 @@ pub struct Cases {
     pub other_name_matched: u64,
     /// Reserves with `key_only` that got the receipt of a request with other content.
     pub known_by_key: u64,
+    /// Admissions whose rates held `rate_tokens`.
+    pub rates_held: u64,
 }
 
 impl Cases {
@@ -62,6 +64,7 @@ impl Cases {
         self.model_beside_frozen += other.model_beside_frozen;
         self.other_name_matched += other.other_name_matched;
         self.known_by_key += other.known_by_key;
+        self.rates_held += other.rates_held;
         self.model_in_shards += other.model_in_shards;
     }
 }
@@ -86,6 +89,7 @@ impl Tally {
         let cases = &mut self.cases;
         cases.other_name_matched += u64::from(is_matched_by_other_name);
         cases.money_free += u64::from(legs.iter().any(|leg| leg.unit == Unit::Micros && leg.amount == 0));
+        cases.rates_held += u64::from(legs.iter().any(|leg| leg.is_rate));
         cases.model_absent += u64::from(is_model_absent);
         cases.unmatched += u64::from(is_unmatched);
         cases.model_beside_frozen += u64::from(is_other_model_frozen);

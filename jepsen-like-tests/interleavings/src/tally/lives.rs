@@ -96,8 +96,12 @@ impl Tally {
         let mut in_debt = false;
         for (at, leg) in life.legs.iter_mut().enumerate().filter(|(_, leg)| !leg.has_returned) {
             leg.unbooked = excess.get(at).copied().unwrap_or(0);
-            leg.spent =
-                if leg.unit == Unit::Slots { 0 } else { actual.get(leg.unit).unwrap_or(0) - leg.unbooked };
+            let used = actual.get(leg.unit).unwrap_or(0);
+            leg.spent = match leg.unit {
+                Unit::Slots => 0,
+                _ if leg.is_rate => self.options.rate_tokens.unwrap_or(used.min(leg.amount)),
+                _ => used - leg.unbooked,
+            };
             if let Some(balance) = self.lineages.balance(leg.lineage_index) {
                 balance.end(leg.stretch, leg.amount, leg.spent);
                 in_debt |= balance.debt > 0;
@@ -261,7 +265,10 @@ impl Tally {
             return self.expect_wrong_state("lower", id, answer, state);
         }
         for (unit, most) in lower.amounts.iter() {
-            life.amounts.set(unit, life.amounts.get(unit).map(|held| held.min(most)));
+            if life.amounts.get(unit) <= Some(most) {
+                continue;
+            }
+            life.amounts.set(unit, Some(most));
             for leg in life.legs.iter_mut().filter(|leg| leg.unit == unit && leg.amount > most) {
                 if let Some(balance) = self.lineages.balance(leg.lineage_index) {
                     balance.end(leg.stretch, leg.amount - most, 0);

@@ -13,6 +13,7 @@ mod lineages;
 mod lives;
 mod neighbours;
 mod news;
+mod rates;
 mod refusals;
 mod settlements;
 mod shadow;
@@ -154,11 +155,23 @@ struct Leg {
     unbooked: u64,
     /// The part of the usage that reversals have taken back here.
     reversed: u64,
+    /// Whether it holds `rate_tokens`.
+    is_rate: bool,
 }
 
 impl Leg {
     fn new(lineage_index: LineageIndex, unit: Unit, amount: u64, stretch: u32) -> Leg {
-        Leg { lineage_index, unit, amount, stretch, has_returned: false, spent: 0, unbooked: 0, reversed: 0 }
+        Leg {
+            lineage_index,
+            unit,
+            amount,
+            stretch,
+            has_returned: false,
+            spent: 0,
+            unbooked: 0,
+            reversed: 0,
+            is_rate: false,
+        }
     }
 }
 
@@ -277,6 +290,8 @@ impl Tally {
             self.sent = command.labels().clone();
             self.options = command.options().clone();
             self.observe(command, answer, revision);
+            // Timer work and previews must not find the number.
+            self.options.rate_tokens = None;
             self.predict_events(if self.generation == generation {
                 ChangeCause::Booked
             } else {

@@ -156,6 +156,7 @@ impl Tally {
     pub(super) fn predict_events(&mut self, cause: ChangeCause) {
         let owed = &mut self.events.owed;
         for (index, row) in self.lineages.iter_mut() {
+            let is_rate = row.is_rate();
             let thresholds = &mut row.announced;
             let touched =
                 std::mem::take(&mut row.touched) || (cause == ChangeCause::Woken && thresholds.woken);
@@ -176,8 +177,8 @@ impl Tally {
                 }
             }
 
-            // Expect an event if a debt has begun or ended.
-            let in_debt = balance.debt > 0;
+            // Expect an event if a debt has begun or ended. The debt of a rate makes none.
+            let in_debt = balance.debt > 0 && !is_rate;
             if in_debt != std::mem::replace(&mut thresholds.in_debt, in_debt) {
                 let event = match (in_debt, forgiven) {
                     (true, _) => EventContent::Indebted(index),

@@ -37,9 +37,16 @@ impl Tally {
         lane: Lane,
         amounts: &'a Amounts,
     ) -> impl Iterator<Item = (LineageIndex, Option<u64>)> + 'a {
-        self.lineages.of_request(lane, subject).filter_map(|(index, row)| {
-            let limit = self.plan.as_ref()?.limit(row.limit).filter(|limit| limit.takes(subject))?;
-            Some((index, amounts.get(limit.unit)))
+        let list_units = move || {
+            self.lineages.of_request(lane, subject).filter_map(move |(index, row)| {
+                let limit = self.plan.as_ref()?.limit(row.limit).filter(|limit| limit.takes(subject))?;
+                Some((index, limit.unit))
+            })
+        };
+        let rate_hold = self.predict_rate_hold(list_units().map(|(index, _)| index));
+        list_units().map(move |(index, unit)| {
+            let amount = amounts.get(unit);
+            (index, if self.takes_rate_tokens(index) { amount.and(rate_hold) } else { amount })
         })
     }
 
@@ -113,6 +120,7 @@ impl Tally {
             let unit = self.unit_at(index);
             if let Some(most) = granted.get(unit)
                 && !balance.is_unlimited()
+                && !self.takes_rate_tokens(index)
             {
                 let available = u64::try_from(balance.available()).unwrap_or(u64::MAX);
                 granted.set(unit, Some(most.min(available)));

@@ -164,6 +164,10 @@ impl Tally {
         let mut in_debt = false;
         let mut taken_back = Vec::new();
         for (at, leg) in life.legs.iter_mut().enumerate() {
+            if leg.is_rate {
+                taken_back.push(0);
+                continue;
+            }
             let before = before.get(leg.unit).unwrap_or(0);
             let actual = actual.get(leg.unit).unwrap_or(0);
             // Less usage first takes back what the leg has never booked.

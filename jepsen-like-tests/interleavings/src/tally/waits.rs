@@ -2,7 +2,6 @@
 //!
 //! The refusals that the tally expects are pairs of a lineage's index and a reason.
 
-use holdfast_ledger::Amounts;
 use holdfast_ledger::answer::{Reason, Refusal, Rejection};
 use holdfast_ledger::command::Reserve;
 use holdfast_ledger::plan::Level;
@@ -34,8 +33,10 @@ impl Tally {
         self.count_refusal(refusals);
         self.count_labelled_refusal(refusals);
         let least = reserve.request.amounts_least();
+        let subject = self.subject_of(&reserve.request).unwrap_or_default();
+        let needs: Vec<_> = self.list_requested_amounts(&subject, lane, &least).collect();
         let mistake = self
-            .check_named_limit(rejection, refusals, &least)
+            .check_named_limit(rejection, refusals, &needs)
             .or_else(|| self.check_wait(reserve, rejection, refusals, lane));
         if let Some(mistake) = mistake {
             let id = reserve.id;
@@ -76,7 +77,7 @@ impl Tally {
         &self,
         rejection: &Rejection,
         refusals: &[(LineageIndex, Reason)],
-        least: &Amounts,
+        needs: &[(LineageIndex, Option<u64>)],
     ) -> Option<String> {
         let &(index, reason) = refusals.iter().min_by_key(|one| self.rank(one))?;
         let row = self.lineages.at(index);
@@ -98,7 +99,8 @@ impl Tally {
             (_, Reason::NeverFits, reset) | (Shape::Slots, _, reset) => reset.is_none(),
             (Shape::Total, _, reset) => reset == balance.epoch_end_ms,
             (Shape::Bucket, _, reset) => {
-                let fits_at = |at_ms| balance.fits_at(least.get(rejection.unit), at_ms);
+                let need = needs.iter().find(|(other, _)| *other == index).and_then(|(_, need)| *need);
+                let fits_at = |at_ms| balance.fits_at(need, at_ms);
                 match reset {
                     Some(at_ms) => fits_at(at_ms) && !fits_at(at_ms - 1),
                     None => !fits_at(self.clock_ms + FULL_MS),

@@ -67,7 +67,7 @@ pub struct Envelope {
     pub by: Option<Sender>,
     /// The labels of its reserves and reports.
     pub labels: SentLabels,
-    /// The options of its reserves.
+    /// The options of its reserves. If they have `rate_tokens`, its settlements have some too.
     pub options: ReserveOptions,
 }
 
@@ -78,10 +78,15 @@ impl Envelope {
 
     /// A command as the ledger gets it.
     pub fn around(&self, command: holdfast_ledger::Command) -> holdfast_ledger::Command {
-        use holdfast_ledger::Command::{Report, Reserve};
+        use holdfast_ledger::Command::{Report, Reserve, Settle};
         let labels =
             if matches!(command, Reserve(_) | Report(_)) { self.labels.clone() } else { SentLabels::NONE };
-        let options = if matches!(command, Reserve(_)) { self.options.clone().into_shared() } else { None };
+        let options = match command {
+            Reserve(_) => self.options.clone().into_shared(),
+            // The usage may be more or less than the hold.
+            Settle(_) => ReserveOptions::for_settlement(self.options.rate_tokens.map(|held| held * 3 % 500)),
+            _ => None,
+        };
         command.sent_by(self.by.as_ref()).with_labels(labels).with_options(options)
     }
 }

@@ -314,7 +314,8 @@ pub fn words(command: &Command) -> String {
             let names: String =
                 options.other_names.iter().map(|name| format!(", also named {name}")).collect();
             let key_only = if options.key_only { ", by its key alone" } else { "" };
-            format!("{}{names}{key_only}", words(&command.clone().with_options(None)))
+            let rates = options.rate_tokens.map_or(String::new(), |tokens| format!(", {tokens} on rates"));
+            format!("{}{names}{key_only}{rates}", words(&command.clone().with_options(None)))
         }
         Command::Sent { by, labels, command, .. } if !labels.is_empty() => {
             let plain = words(&command.as_ref().clone().sent_by(by.as_ref()));

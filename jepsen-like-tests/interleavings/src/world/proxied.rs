@@ -157,8 +157,8 @@ impl Proxied {
     }
 }
 
-/// The options of a gateway's reserve: half of the models have another name, and half of the keys count alone. They follow from the
-/// random bits of the id, so they need no further choices.
+/// The options of a gateway's reserve: half of the models have another name, half of the keys count alone, and most
+/// requests have `rate_tokens`. They follow from the random bits of the id, so they need no further choices.
 fn choose_options(reserve: &Reserve) -> ReserveOptions {
     let bits = usize::from(reserve.id.0 as u16);
     let other_name = reserve.request.model.as_ref().and(MODELS.get(bits / 2 % (2 * MODELS.len())));
@@ -166,6 +166,7 @@ fn choose_options(reserve: &Reserve) -> ReserveOptions {
         other_names: OtherNames::new(other_name)
             .unwrap_or_else(|error| panic!("a list of the harness {error}")),
         key_only: reserve.key.is_some() && bits.is_multiple_of(2),
+        rate_tokens: (bits % 7 < 5).then_some(bits as u64 % 700),
         ..ReserveOptions::default()
     }
 }

@@ -10,7 +10,9 @@ use crate::book::{Book, BookReservation, CountChange, Legs};
 use crate::event::{Effect, EventKind};
 use crate::exact::{Exact, ExactSum};
 use crate::ids::{IdempotencyKey, ReservationId, TenantId};
-use crate::record::{ClosedAccount, Leg, Lineage};
+use crate::plan::Limit;
+use crate::record::{ClosedAccount, Leg, LimitKind, Lineage};
+use crate::rules::MODEL_NAMES;
 use crate::unit::{Amounts, Unit};
 use crate::usage::Content;
 
@@ -94,22 +96,25 @@ impl Book {
         }
         if !self.derived.sink.events.is_empty() {
             for kind in std::mem::take(&mut self.derived.sink.events) {
-                if !self.is_debt_of_upstream(&kind) {
+                if !self.is_normal_debt(lineage, &kind) {
                     self.push_event(kind);
                 }
             }
         }
     }
 
-    /// Whether the event is about debt on a limit that describes a provider's quota. Such debt is normal, since a
-    /// response may count for more tokens than were held.
-    fn is_debt_of_upstream(&self, event: &EventKind) -> bool {
+    /// Whether an event of the lineage at this row index is about debt on a provider's quota or on a rate. Such debt is
+    /// normal, since a response may count for more tokens than were held.
+    fn is_normal_debt(&self, row_index: u32, event: &EventKind) -> bool {
         let (EventKind::Indebted { lineage, .. } | EventKind::Repaid { lineage }) = event else {
             return false;
         };
-        self.plan()
-            .and_then(|active| active.plan.limit(&lineage.limit))
-            .is_some_and(|limit| limit.is_upstream_limit())
+        let limit = self.plan().and_then(|active| active.plan.limit(&lineage.limit));
+        let row = self.lineages.get(row_index);
+        // A bucket of tokens that has left the plan may have been a rate.
+        let is_rate =
+            row.unit == Unit::Tokens && row.kind == LimitKind::Bucket && limit.is_none_or(Limit::is_rate);
+        limit.is_some_and(Limit::is_upstream_limit) || (is_rate && self.header.rules_version >= MODEL_NAMES)
     }
 
     /// The amounts that open reservations of the current epoch hold on earlier accounts of a lineage.

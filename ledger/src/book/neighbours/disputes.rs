@@ -251,7 +251,7 @@ impl Book {
 
     /// The accounts of a reservation that have a part of the excess.
     fn disputed_legs(&self, row: &BookReservation, excess: &Excess) -> Vec<DisputedLeg> {
-        let legs = row.each_leg().zip(&row.hold.legs).map(|(leg, leg_receipt)| DisputedLeg {
+        let legs = row.each_leg_but_rates().map(|(leg, leg_receipt)| DisputedLeg {
             lineage: leg.lineage,
             account: leg.account,
             amount: excess.on(self.leg_owner(&leg), leg_receipt.unit).into(),

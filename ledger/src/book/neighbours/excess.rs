@@ -68,7 +68,7 @@ impl Book {
         if let Some((unit, _)) = over_cap {
             return Some(Breach { unit, leg: None, freezes: true });
         }
-        let breaches = row.each_leg().zip(&row.hold.legs).filter_map(|(leg, of)| {
+        let breaches = row.each_leg_but_rates().filter_map(|(leg, of)| {
             let booked = before.map_or(Some(leg.amount), |before| before.get(of.unit)).unwrap_or(0);
             let over = actual.get(of.unit)?.checked_sub(booked).filter(|over| *over > 0)?;
             let lineage = self.lineages.get(leg.lineage);
@@ -111,7 +111,7 @@ impl Book {
         Excess::from_fn(|level, unit| {
             let used = actual.get(unit).unwrap_or(0);
             let booked = booked.get(unit).unwrap_or(0);
-            let legs = || row.each_leg().zip(&row.hold.legs).filter(move |(_, of)| of.unit == unit);
+            let legs = || row.each_leg_but_rates().filter(move |(_, of)| of.unit == unit);
             let is_shared = level == Level::Global || is_tenant_shared;
             if used <= booked || !is_shared || !legs().any(|(leg, _)| self.leg_owner(&leg) == level) {
                 return 0;

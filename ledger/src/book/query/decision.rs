@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use crate::answer::{Refusal, State, Tier};
-use crate::apply::reserve::{check_form, check_key_only, no_plan_refusal};
+use crate::apply::reserve::{check_form, check_gateway_options, no_plan_refusal};
 use crate::book::plans::generations::resolve_amount_source;
-use crate::book::{Book, IdRow, LineageRequest, Path, amounts_at_full_rate, judge};
+use crate::book::{Book, IdRow, LineageRequest, Path, amounts_at_full_rate, cut_rate_tokens, judge};
 use crate::capacity::ReserveOptions;
 use crate::command::{Command, Request, Reserve, Sender};
 use crate::labels::{ExplainedLimit, Explanation, LineageId, SentLabels};
@@ -22,6 +22,8 @@ pub(super) struct ProjectedLineage {
     pub(super) amount: Option<u64>,
     /// What open reservations of the running period hold on the lineage's earlier accounts.
     pub(super) held_before: u128,
+    /// Whether `amount` follows from the reserve's `rate_tokens`.
+    pub(super) is_rate_leg: bool,
 }
 
 impl ProjectedLineage {
@@ -95,7 +97,7 @@ impl Book {
     /// `Err`: the request is refused before any balance is checked. `Ok`: the result as in `preview_news`.
     fn try_preview(&self, sent: SentReserve<'_>, now_ms: u64) -> Result<Option<(Refusal, bool)>, Refusal> {
         let SentReserve { reserve, labels, options, by_gateway } = sent;
-        check_key_only(options, by_gateway)?;
+        check_gateway_options(options, by_gateway)?;
         if let Some(found) = self.find_by_id_or_key(reserve) {
             if self.find_retried_by_key(found, reserve, options).is_some() {
                 return Ok(None);
@@ -129,7 +131,7 @@ impl Book {
     ) -> Result<Option<(Path, Vec<ProjectedLineage>)>, Refusal> {
         let request = &sent.reserve.request;
         let other_names = &sent.options.other_names;
-        check_key_only(sent.options, sent.by_gateway)?;
+        check_gateway_options(sent.options, sent.by_gateway)?;
         self.check_id_is_fresh_at(sent.reserve.id, now_ms)?;
         let plan = &self.plan().ok_or_else(no_plan_refusal)?.plan;
         let path = match &sent.options.upstream {
@@ -146,10 +148,11 @@ impl Book {
             return check_form(request, &plan.routes[path.route]).map(|_| None);
         }
         self.check_before_balances(plan, &path, request)?;
-        let mut projected = self.project_path(plan, &path, request, now_ms)?;
+        let mut projected = self.project_path(plan, &path, request, sent.options, now_ms)?;
         if sent.options.full_rate {
-            let amounts = amounts_at_full_rate(request, projected.iter().map(|balance| &balance.lineage));
-            for balance in projected.iter_mut() {
+            let reducing = projected.iter().filter(|balance| !balance.is_rate_leg);
+            let amounts = amounts_at_full_rate(request, reducing.map(|balance| &balance.lineage));
+            for balance in projected.iter_mut().filter(|balance| !balance.is_rate_leg) {
                 balance.amount = amounts.get(balance.lineage.unit);
             }
         }
@@ -168,17 +171,26 @@ impl Book {
         plan: &Plan,
         path: &Path,
         request: &Request,
+        options: &ReserveOptions,
         now_ms: u64,
     ) -> Result<Vec<ProjectedLineage>, Refusal> {
-        let amounts = request.amounts_least();
-        let mut projected = Vec::with_capacity(path.legs.len());
+        let mut lineages = Vec::with_capacity(path.legs.len());
         for leg in &path.legs {
             let key = Arc::new(path.lineage_names(&plan.limits[leg.limit]).to_key());
             if let Some((lineage, held_before)) = self.project(&key, leg.unit, now_ms)? {
-                projected.push(ProjectedLineage { lineage, amount: amounts.get(leg.unit), held_before });
+                lineages.push((leg, lineage, held_before));
             }
         }
-        Ok(projected)
+        let rates = lineages.iter().filter(|(leg, ..)| leg.is_rate).map(|(_, lineage, _)| lineage);
+        let rate_tokens = cut_rate_tokens(request, options, rates);
+        let amounts = request.amounts_least();
+        let projected = lineages.into_iter().map(|(leg, lineage, held_before)| ProjectedLineage {
+            lineage,
+            amount: leg.select_amount(&amounts, rate_tokens),
+            held_before,
+            is_rate_leg: leg.is_rate && rate_tokens.is_some(),
+        });
+        Ok(projected.collect())
     }
 
     pub(super) fn judge_projected(
@@ -222,7 +234,7 @@ impl Book {
         let now_ms = at_ms.max(self.header.clock_ms);
         let plan = &self.plan().ok_or_else(no_plan_refusal)?.plan;
         let path = Path::from_request(&self.generations, request, other_names, labels)?;
-        let mut projected = self.project_path(plan, &path, request, now_ms)?;
+        let mut projected = self.project_path(plan, &path, request, ReserveOptions::none(), now_ms)?;
         let decision = self.check_before_balances(plan, &path, request).and_then(|()| {
             let tier = self.judge_projected(&path, &projected, now_ms)?;
             let mut requested = projected.iter().filter(|balance| balance.amount.is_some());

@@ -1,18 +1,19 @@
 //! Computes a request's *demand* for the lines of limits with `wait_max`: what it needs of each such lineage, and what
-//! the lineage has now.
+//! the lineage has now. After a settlement, the lines also learn how far the usage was from the hold.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
 
 use super::decision::{ProjectedLineage, SentReserve};
-use crate::answer::{Reason, Refusal, Rejection};
+use crate::answer::{Reason, Receipt, Refusal, Rejection};
 use crate::book::Book;
 use crate::book::reservations::judge::{build_refusal, find_refusal_reason, max_single_amount};
+use crate::book::reservations::rates::compute_rate_usage;
 use crate::capacity::{BalanceDemand, Demand};
 use crate::command::Command;
 use crate::exact::Exact;
 use crate::ids::TenantId;
-use crate::plan::Plan;
+use crate::labels::LineageId;
 use crate::record::{LimitKind, Lineage};
 
 impl ProjectedLineage {
@@ -68,10 +69,15 @@ impl Book {
             }
             let signed = |amount: u128| i128::try_from(amount).unwrap_or(i128::MAX);
             let refusal = self.judge_projected(&path, std::slice::from_ref(projection), now_ms).err();
+            let wanted = if projection.is_rate_leg {
+                projection.amount
+            } else {
+                request.amounts_asked().get(lineage.unit)
+            };
             balances.push(BalanceDemand {
                 key: Arc::clone(&lineage.key),
                 wait_max_ms,
-                cost: request.amounts_asked().get(lineage.unit).unwrap_or(0).min(attainable),
+                cost: wanted.unwrap_or(0).min(attainable),
                 available: signed(lineage.current.columns.available).minus(signed(lineage.debt)),
                 held: projection.held(),
                 refill: lineage.bucket().map(|bucket| (bucket.amount, bucket.per_ms)),
@@ -83,7 +89,7 @@ impl Book {
         // The narrowest scope comes first. The sort is stable, so equal scopes stay ordered by the limit's id.
         balances.sort_by_key(|balance| Reverse(balance.key.refusal_order().0));
         let plan = &active.published.plan;
-        let weight = self.find_tenant_weight(plan, &request.tenant);
+        let weight = self.find_tenant_weight(&request.tenant);
         (!balances.is_empty()).then(|| Demand {
             weight,
             priority: plan.routes[path.route].priority,
@@ -91,8 +97,35 @@ impl Book {
         })
     }
 
+    /// The buckets on which a settlement has used more or less than it held, each with its usage minus its hold. `receipt`
+    /// is this book's answer to the settlement, and `rate_tokens` are those that were sent with it.
+    #[doc(hidden)]
+    pub fn list_usage_differences<'a>(
+        &'a self,
+        receipt: &'a Receipt,
+        rate_tokens: Option<u64>,
+    ) -> impl Iterator<Item = (&'a Arc<LineageId>, i128)> {
+        let actual = receipt.actual.unwrap_or_default();
+        receipt.hold.indexed_legs.iter().zip(&receipt.hold.legs).filter_map(move |(indexed, leg)| {
+            let used = if receipt.hold.is_rate_leg(indexed) {
+                compute_rate_usage(leg.amount, &actual, rate_tokens)
+            } else {
+                actual.get(leg.unit)?
+            };
+            if used == leg.amount {
+                return None;
+            }
+            // If the reservation is forgotten by now, the row index may belong to another lineage.
+            let lineage = self.lineages.find(indexed.lineage)?;
+            let is_its_bucket = lineage.kind == LimitKind::Bucket && lineage.key.limit == leg.limit;
+            is_its_bucket.then(|| (&lineage.key, i128::from(used).minus(leg.amount.into())))
+        })
+    }
+
     /// The weight of the tenant's tier in a line, or 1 if the plan sets none.
-    fn find_tenant_weight(&self, plan: &Plan, tenant: &TenantId) -> u32 {
+    #[doc(hidden)]
+    pub fn find_tenant_weight(&self, tenant: &TenantId) -> u32 {
+        let Some(plan) = self.plan().map(|published| &published.plan) else { return 1 };
         let record = self.tenant(tenant).and_then(|version| version.record.as_deref());
         let tier = plan.tier_of(plan.record_for(tenant, record));
         tier.and_then(|tier| plan.weights.get(tier)).copied().unwrap_or(1)

@@ -69,19 +69,26 @@ impl Book {
         named: Named,
         lane: Lane,
         legs: &[Leg],
+        rate_lineages: &[u32],
     ) -> Arc<Hold> {
         self.derived.holds.is_next_listed = true;
         let row_index = self.derived.holds.index.find(hash_subject(subject, labels, &named), |_| true);
         // The reservation at that row index keeps its lineages in the book, so equal legs are on the same accounts.
         let existing_hold =
             row_index.map(|row_index| self.reservations.hold(row_index)).filter(|existing_hold| {
-                can_share(existing_hold, lane == Lane::Shadow, legs)
+                can_share(existing_hold, lane == Lane::Shadow, legs, rate_lineages)
                     && (&existing_hold.subject, &existing_hold.labels, &existing_hold.named)
                         == (subject, labels, &named)
             });
         match existing_hold {
             Some(existing_hold) => Arc::clone(existing_hold),
-            None => Arc::new(self.build_hold(subject, labels, named, Legs::from_slice(legs))),
+            None => Arc::new(self.build_hold(
+                subject,
+                labels,
+                named,
+                Legs::from_slice(legs),
+                rate_lineages.into(),
+            )),
         }
     }
 }

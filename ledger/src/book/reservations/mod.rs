@@ -7,6 +7,7 @@ pub(super) mod keys;
 mod operation_text;
 pub(super) mod packed;
 pub(super) mod paths;
+pub(super) mod rates;
 pub(super) mod row;
 pub(super) mod shadow;
 pub(super) mod sums;

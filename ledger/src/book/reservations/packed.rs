@@ -19,8 +19,8 @@ use crate::unit::{Amounts, Unit};
 /// The most bytes that are stored inline. Longer encodings go to the heap. With this size, 15 reservations need 2 KiB.
 const BYTES_INSIDE: usize = 102;
 
-/// No packed reservation is longer: flags, hash, digest and an id; 10 numbers and 3 amounts; operation and key.
-const BYTES_MAX: usize = (2 + 16 + 32 + 16) + (10 * 10 + 3 * 41) + 2 * (2 + NAME_BYTES_MAX);
+/// No packed reservation is longer: flags, hash, digest and an id; 11 numbers and 3 amounts; operation and key.
+const BYTES_MAX: usize = (2 + 16 + 32 + 16) + (11 * 10 + 3 * 41) + 2 * (2 + NAME_BYTES_MAX);
 
 /// The buffer in which a reservation is packed. It is kept, because clearing a new one takes time.
 #[derive(Debug)]
@@ -267,6 +267,11 @@ impl Packed {
         out.write_difference(row.expires_at_ms, row.reserved_at_ms);
         out.write_number(row.grace_ms);
 
+        // This field needs no flag, because the hold says whether it is present.
+        if !row.hold.rate_lineages.is_empty() {
+            out.write_number(row.rate_tokens);
+        }
+
         // The optional fields. A time of 0 means that the step has not happened.
         if row.started_at_ms != 0 {
             out.write_difference(row.started_at_ms, row.reserved_at_ms);
@@ -354,6 +359,7 @@ impl Packed {
         let reserved_revision = reader.read_number();
         let expires_at_ms = reader.read_difference(reserved_at_ms);
         let grace_ms = reader.read_number();
+        let rate_tokens = if self.hold.rate_lineages.is_empty() { 0 } else { reader.read_number() };
 
         // The optional fields. A time of 0 means that the step has not happened.
         let started_at_ms = if has(STARTED) { reader.read_difference(reserved_at_ms) } else { 0 };
@@ -396,6 +402,7 @@ impl Packed {
             tier: TIERS[((flags >> TIER_SHIFT) & TIER_MASK) as usize],
             state: STATES[(flags & STATE_MASK) as usize],
             reserved,
+            rate_tokens,
             reserved_at_ms,
             reserved_revision,
             expires_at_ms,
@@ -428,6 +435,7 @@ mod tests {
             tier: Tier::DegradedHeavy,
             state: State::Reserved,
             reserved: Amounts::NONE.with(Unit::Requests, 1).with(Unit::Tokens, 4_000).with(Unit::Slots, 1),
+            rate_tokens: 0,
             reserved_at_ms: 1_800_000_000_020,
             reserved_revision: 1 << 40,
             expires_at_ms: 1_800_000_060_020,
@@ -454,6 +462,8 @@ mod tests {
         let is_inside = |packed: Packed| matches!(packed.bytes, Bytes::Inside { .. });
         let mut row = plain();
         row.reserved.set(Unit::Micros, Some(3_000_000));
+        Arc::make_mut(&mut row.hold).rate_lineages = Box::new([4]);
+        row.rate_tokens = 200_000;
         assert!(is_inside(check(&row)));
         row.state = State::Started;
         row.operation = Some(format!("gateway-1/{}", row.id).parse().unwrap());

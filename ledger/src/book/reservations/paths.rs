@@ -33,9 +33,21 @@ pub(crate) struct PathLeg {
     /// index has been reused since.
     pub(crate) found: Option<(u32, u32)>,
     pub(crate) unit: Unit,
+    /// See [`Limit::is_rate`].
+    pub(crate) is_rate: bool,
 }
 
 impl PathLeg {
+    fn new(index: usize, limit: &Limit) -> PathLeg {
+        PathLeg { limit: index, found: None, unit: limit.unit, is_rate: limit.is_rate() }
+    }
+
+    /// What the leg needs of a request. `rate_tokens`: what the request's rates hold, if they have an amount of their own.
+    #[inline]
+    pub(crate) fn select_amount(&self, amounts: &Amounts, rate_tokens: Option<u64>) -> Option<u64> {
+        if self.is_rate && rate_tokens.is_some() { rate_tokens } else { amounts.get(self.unit) }
+    }
+
     /// The index of the lineage's row; `None`: the book does not have it.
     pub(crate) fn row_index(&self) -> Option<u32> {
         self.found.map(|(row_index, _)| row_index)
@@ -99,8 +111,7 @@ impl Path {
         let tier = generations.tier_to_match(plan, &request.tenant);
         let applies = |limit: &Limit| limit.applies_with_named(request, other_names, &labels, tier);
         let limits = plan.limits.iter().enumerate().filter(|(_, limit)| applies(limit));
-        let legs: SmallVec<[PathLeg; 8]> =
-            limits.map(|(index, limit)| PathLeg { limit: index, found: None, unit: limit.unit }).collect();
+        let legs: SmallVec<[PathLeg; 8]> = limits.map(|(index, limit)| PathLeg::new(index, limit)).collect();
         let model = request.model.clone();
         let region = request.region.clone();
         let dimensions = if legs.iter().any(|leg| plan.limits[leg.limit].has_dimensions()) {
@@ -159,7 +170,7 @@ impl Path {
         );
         let legs = limits.filter_map(|(limit, _)| {
             let index = plan.limits.binary_search_by(|known| known.id.cmp(&limit.id)).ok()?;
-            Some(PathLeg { limit: index, found: None, unit: limit.unit })
+            Some(PathLeg::new(index, limit))
         });
         Ok(Path {
             edition: 0,

@@ -39,6 +39,8 @@ pub(crate) struct BookReservation<H = Arc<Hold>> {
     pub(crate) tier: Tier,
     pub(crate) state: State,
     pub(crate) reserved: Amounts,
+    /// What each of the hold's `rate_lineages` holds; 0 if there are none.
+    pub(crate) rate_tokens: u64,
     pub(crate) reserved_at_ms: u64,
     pub(crate) reserved_revision: u64,
     pub(crate) expires_at_ms: u64,
@@ -55,9 +57,12 @@ pub(crate) struct BookReservation<H = Arc<Hold>> {
     pub(crate) extras: Option<Arc<Extras>>,
 }
 
-/// Whether a reservation with these legs can share a hold: if it is on the same accounts. In the shadow lane, the amounts must also
-/// be the same.
-pub(crate) fn can_share(hold: &Hold, in_shadow: bool, legs: &[Leg]) -> bool {
+/// Whether a reservation with these legs can share a hold: if it is on the same accounts, and the same ones hold
+/// `rate_tokens`. In the shadow lane, the amounts must also be the same.
+pub(crate) fn can_share(hold: &Hold, in_shadow: bool, legs: &[Leg], rate_lineages: &[u32]) -> bool {
+    if !hold.rate_lineages.iter().eq(rate_lineages) {
+        return false;
+    }
     let account = |leg: &Leg| (leg.lineage, leg.account);
     if in_shadow {
         hold.indexed_legs.as_slice() == legs
@@ -108,13 +113,17 @@ impl<H: Deref<Target = Hold>> BookReservation<H> {
     /// As [`BookReservation::legs`], without a list.
     pub(crate) fn each_leg(&self) -> impl ExactSizeIterator<Item = Leg> {
         let legs = self.hold.legs.iter().zip(&self.hold.indexed_legs);
-        legs.map(|(leg, indexed)| Leg { amount: self.amount_on(leg), ..*indexed })
+        legs.map(|(leg, indexed)| Leg { amount: self.amount_on(leg, indexed), ..*indexed })
     }
 
     /// The amount that the reservation holds on an account. This is the whole reserved amount of the unit. In the shadow lane it
     /// is less if a limit would have granted less. In that lane, only reservations that were granted equal amounts
-    /// share a hold, and `reserved` may have been lowered since.
-    fn amount_on(&self, leg: &LegReceipt) -> u64 {
+    /// share a hold, and `reserved` may have been lowered since. A rate leg has its own amount in both lanes.
+    #[inline]
+    fn amount_on(&self, leg: &LegReceipt, indexed: &Leg) -> u64 {
+        if self.hold.is_rate_leg(indexed) {
+            return self.rate_tokens;
+        }
         let reserved = self.reserved.get(leg.unit).unwrap_or(leg.amount);
         match self.shadow {
             Some(_) => leg.amount.min(reserved),
@@ -134,6 +143,7 @@ impl<H: Deref<Target = Hold>> BookReservation<H> {
             state: self.state,
             reserved: self.reserved,
             legs: self.each_leg().collect(),
+            rate_lineages: self.hold.rate_lineages.clone(),
             reserved_at_ms: self.reserved_at_ms,
             reserved_revision: self.reserved_revision,
             expires_at_ms: self.expires_at_ms,
@@ -151,6 +161,7 @@ impl<H: Deref<Target = Hold>> BookReservation<H> {
 impl BookReservation {
     /// Builds a reservation from its record and a shared hold.
     pub(crate) fn from_record(record: ReservationRow, hold: Arc<Hold>) -> BookReservation {
+        let rate_tokens = record.legs.iter().find(|leg| hold.is_rate_leg(leg)).map_or(0, |leg| leg.amount);
         BookReservation {
             id: record.id,
             request_digest: record.request_digest,
@@ -159,6 +170,7 @@ impl BookReservation {
             tier: record.tier,
             state: record.state,
             reserved: record.reserved,
+            rate_tokens,
             reserved_at_ms: record.reserved_at_ms,
             reserved_revision: record.reserved_revision,
             expires_at_ms: record.expires_at_ms,
@@ -174,10 +186,11 @@ impl BookReservation {
 
     /// The hold with the amounts of this reservation, as receipts show it.
     fn own_hold(&self) -> Arc<Hold> {
-        if self.hold.legs.iter().all(|leg| leg.amount == self.amount_on(leg)) {
+        let pairs = || self.hold.legs.iter().zip(self.each_leg());
+        if pairs().all(|(shared, own)| shared.amount == own.amount) {
             return Arc::clone(&self.hold);
         }
-        let legs = self.hold.legs.iter().map(|leg| LegReceipt { amount: self.amount_on(leg), ..leg.clone() });
+        let legs = pairs().map(|(shared, own)| LegReceipt { amount: own.amount, ..shared.clone() });
         let subject = Arc::clone(&self.hold.subject);
         let labels = self.hold.labels.clone();
         Arc::new(Hold {
@@ -186,6 +199,7 @@ impl BookReservation {
             named: self.hold.named.clone(),
             legs: legs.collect(),
             indexed_legs: self.legs(),
+            rate_lineages: self.hold.rate_lineages.clone(),
         })
     }
 
@@ -322,9 +336,17 @@ impl Book {
         labels: &Labels,
         named: Named,
         indexed_legs: Legs,
+        rate_lineages: Box<[u32]>,
     ) -> Hold {
         let legs = indexed_legs.iter().map(|leg| self.leg_receipt(leg)).collect();
-        Hold { subject: Arc::clone(subject), labels: labels.clone(), named, legs, indexed_legs }
+        Hold {
+            subject: Arc::clone(subject),
+            labels: labels.clone(),
+            named,
+            legs,
+            indexed_legs,
+            rate_lineages,
+        }
     }
 
     pub(crate) fn build_receipt(&self, row_index: u32) -> Arc<Receipt> {
@@ -345,6 +367,9 @@ const FIXED_EXTRAS: u8 = 16;
 
 /// Tag of the model and the region.
 const NAMED: u8 = 30;
+
+/// Tag before each lineage that holds `rate_tokens`.
+const RATE_LINEAGE: u8 = 31;
 
 /// The tag before the boolean flags of a reservation. Without flags, an optional text is at that position, so the tag
 /// must differ from its first byte.
@@ -445,6 +470,10 @@ impl Row for BookReservation {
         if !self.hold.named.0.is_empty() {
             out.put_u8(NAMED);
             out.put_text(self.hold.named.0.as_text());
+        }
+        for lineage in self.hold.rate_lineages.iter() {
+            out.put_u8(RATE_LINEAGE);
+            out.put_u32(*lineage);
         }
         if let Some(decision) = &self.shadow {
             write_decision(decision, out);

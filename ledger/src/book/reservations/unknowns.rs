@@ -134,12 +134,12 @@ impl Book {
     }
 
     fn settle_as_held(&mut self, row_index: u32, mut row: BookReservation) -> Result<(), MissingEpochBounds> {
-        let legs = self.touch_legs(&row)?;
+        let mut legs = self.touch_legs(&row)?;
         let actual = row.reserved.with(Unit::Slots, 0);
         let extras = row.extras_mut();
         extras.estimate = Some(Estimate::default());
         extras.settled_as_held = true;
-        self.book_usage(row_index, &mut row, &legs, actual);
+        self.book_usage(row_index, &mut row, &mut legs, actual, None);
         Ok(())
     }
 

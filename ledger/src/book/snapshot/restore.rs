@@ -217,7 +217,14 @@ impl BookRestorer {
         }
         let book = &mut self.book;
         let lane = if row.shadow.is_some() { Lane::Shadow } else { Lane::Enforced };
-        let hold = book.find_or_make_hold(&row.subject, &row.labels, row.named.clone(), lane, &row.legs);
+        let hold = book.find_or_make_hold(
+            &row.subject,
+            &row.labels,
+            row.named.clone(),
+            lane,
+            &row.legs,
+            &row.rate_lineages,
+        );
         let row = BookReservation::from_record(row, hold);
         if row.ended.is_none() {
             for leg in row.held_legs().iter() {

@@ -1,13 +1,13 @@
 //! The keys `wait_max` and `counts` of a limit, and the rules for a limit with `match.upstream`.
 //!
 //! A limit with `match.upstream` describes a provider's quota. `counts` gives the weight of each class of tokens in
-//! that quota. `wait_max` lets requests wait for a full limit.
+//! that quota, or in a rate. `wait_max` lets requests wait for a full limit.
 
 use super::reader::{Fields, PlanNode, Problems};
 use super::scalars::{read_duration_ms, read_integer};
 use crate::limits::{TOKEN_WEIGHT_MAX, WAIT_MS_MAX};
 use crate::plan::{CLASSES, Limit, LimitExtension, Scope, Shape, TokenWeights};
-use crate::rules::CAPACITY;
+use crate::rules::{CAPACITY, MODEL_NAMES};
 use crate::unit::Unit;
 
 pub(super) fn read_extension(
@@ -15,12 +15,18 @@ pub(super) fn read_extension(
     problems: &mut Problems,
     upstreams: Vec<String>,
     unit: Option<Unit>,
+    shape: Option<&Shape>,
 ) -> LimitExtension {
     let wait_max = fields.get_since(problems, "wait_max", CAPACITY);
     let wait_max_ms = wait_max.and_then(|node| read_duration_ms(node, problems, 1, WAIT_MS_MAX));
-    let counts = fields.get_since(problems, "counts", CAPACITY).map(|node| {
-        if upstreams.is_empty() || unit.is_some_and(|unit| unit != Unit::Tokens) {
-            node.complain(problems, "applies only to a limit on tokens with match.upstream");
+    let counts_since = if upstreams.is_empty() { MODEL_NAMES } else { CAPACITY };
+    let counts = fields.get_since(problems, "counts", counts_since).map(|node| {
+        let is_quota_or_rate = !upstreams.is_empty() || shape.is_none_or(Shape::is_fast_bucket);
+        if !is_quota_or_rate || unit.is_some_and(|unit| unit != Unit::Tokens) {
+            node.complain(
+                problems,
+                "applies only to a limit on tokens with match.upstream, or to a bucket of tokens whose per is at most 1m",
+            );
         }
         read_weights(node, problems)
     });

@@ -83,9 +83,9 @@ fn read_limit(
     if unit == Some(Unit::Micros) && currency.is_none() {
         node.complain(problems, "counts money (micros), but the plan has no \"currency\"");
     }
-    let extension = read_extension(&fields, problems, upstreams, unit);
     let rule = read_rule(&fields, problems, unit, currency, zones);
     let shape = rule.as_ref().map(|(shape, _)| shape);
+    let extension = read_extension(&fields, problems, upstreams, unit, shape);
     let ladder = read_ladder(&fields, problems, shape);
     let overdraft_max = match (fields.get("overdraft_max"), unit) {
         (Some(node), Some(unit)) => Some(read_amount(node, problems, unit, currency)?),

@@ -38,8 +38,8 @@ impl Model {
         }
         let totals = self.totals_of(&known);
         let cost = |unit| {
-            let tenants =
-                known.legs.iter().find(|(key, _)| key.level() == Level::Tenant && self.units[key] == unit);
+            let mut billed = known.legs.iter().filter(|(key, _)| !known.rates.contains(key));
+            let tenants = billed.find(|(key, _)| key.level() == Level::Tenant && self.units[key] == unit);
             tenants.map_or(used.get(unit).unwrap_or(0), |(key, _)| self.spent_on(key, known.id))
         };
         let taken = |unit| earlier.iter().filter_map(|part| part.returned.get(unit)).sum::<u64>();

@@ -2,6 +2,7 @@
 
 mod labelled;
 mod priced;
+mod rates;
 
 use std::sync::Arc;
 
@@ -42,7 +43,17 @@ pub struct Script {
     pub documents: Vec<String>,
     pub shape: u64,
     pub scale: Scale,
+    /// Whether a gateway sends its reserves and settlements, with `rate_tokens`.
+    pub has_rates: bool,
     pub steps: Vec<Step>,
+}
+
+/// What a generated script has beyond the usual commands.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Variety {
+    Plain,
+    Labels,
+    Rates,
 }
 
 /// One command with its time stamp.
@@ -253,15 +264,22 @@ impl Caller {
 impl Script {
     /// Generates the script of a seed.
     pub fn generate(seed: u64) -> Script {
-        Script::write(seed, false)
+        Script::write(seed, Variety::Plain)
     }
 
     /// The same with labels.
     pub fn with_labels(seed: u64) -> Script {
-        Script::write(seed, true)
+        Script::write(seed, Variety::Labels)
     }
 
-    fn write(seed: u64, has_labels: bool) -> Script {
+    /// The same with `rate_tokens`.
+    pub fn with_rates(seed: u64) -> Script {
+        Script::write(seed, Variety::Rates)
+    }
+
+    fn write(seed: u64, variety: Variety) -> Script {
+        let has_labels = variety == Variety::Labels;
+        let has_rates = variety == Variety::Rates;
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let scale = if random.random_ratio(1, 8) { Scale::Edge } else { Scale::Small };
         let shape = random.random_range(0..1 << 40);
@@ -272,10 +290,11 @@ impl Script {
         let document = |variant| {
             let text = document(shape, variant, scale).replace("name: r0,", ends);
             let text = if has_labels { labelled::add_to(&text, shape, variant, scale) } else { text };
+            let text = if has_rates { rates::add_to(&text, shape, variant, scale) } else { text };
             if (seed + u64::from(variant)).is_multiple_of(2) { with_notify(&text) } else { text }
         };
         let documents = (0..VARIANTS).map(document).collect();
-        let mut script = Script { documents, shape, scale, steps: Vec::new() };
+        let mut script = Script { documents, shape, scale, has_rates, steps: Vec::new() };
         let model = Model::default();
         let mut writer = Writer {
             random,
@@ -467,7 +486,8 @@ impl Script {
             }
             _ => OtherNames::NONE,
         };
-        Some(command.with_labels(labels).with_other_names(other_names))
+        let command = command.with_labels(labels).with_other_names(other_names);
+        Some(if self.has_rates { rates::send_as_gateway(command, act) } else { command })
     }
 }
 

@@ -117,17 +117,23 @@ impl AdmittedCall {
         self.tenant.clone().map(Sender::Caller).or(claimed)
     }
 
-    /// Refuses other names of a model from all but gateways and operators. Another name can select an earlier route, with
-    /// milder terms and without the freezes of the model's own route. A tenant's key is refused also if access is open.
-    pub(super) fn check_other_names(&self, command: &Command) -> Result<(), FieldError> {
-        if command.other_names().is_empty() {
+    /// Refuses `other_names` and `rate_tokens` from all but gateways and operators. Another name can select an earlier
+    /// route, with milder terms and without the freezes of the model's own route. A small `rate_tokens` would pass the
+    /// rates. A tenant's key is refused also if access is open.
+    pub(super) fn check_options(&self, command: &Command) -> Result<(), FieldError> {
+        let options = command.options();
+        let field = if !options.other_names.is_empty() {
+            "other_names"
+        } else if options.rate_tokens.is_some() {
+            "rate_tokens"
+        } else {
             return Ok(());
-        }
+        };
         let has_role = self.caller.as_ref().is_none_or(|caller| caller.role.includes(Role::Gateway));
         if has_role && self.tenant.is_none() {
             return Ok(());
         }
-        Err(FieldError::new("other_names", "can be sent only by gateways and operators"))
+        Err(FieldError::new(field, "can be sent only by gateways and operators"))
     }
 }
 

@@ -36,7 +36,7 @@ impl LedgerService {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
         let admitted = find_admitted_call(&request)?;
         let command = decode(&request.into_inner().into())?;
-        admitted.check_other_names(&command)?;
+        admitted.check_options(&command)?;
         let (answer, revision) = self.cx.propose_with_sender(command, admitted.sender(None), at).await?;
         encode_answer(&answer, revision, None)
     }
@@ -56,7 +56,7 @@ impl LedgerService {
             request.get_ref().by_gateway.then_some(Sender::Gateway).or(operator.map(Sender::Operator));
         let by = admitted.sender(claimed);
         let report = decode_report(request.get_ref())?;
-        admitted.check_other_names(&report)?;
+        admitted.check_options(&report)?;
         let (answer, revision) = self.cx.propose_with_sender(report, by, at).await?;
         encode_answer(&answer, revision, None)
     }

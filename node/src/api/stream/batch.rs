@@ -260,7 +260,7 @@ impl<W: Wire> Batch<W> {
         command: &mut Command,
         credential_failure: Option<&Failure>,
     ) -> Result<Option<OriginalId>, Failure> {
-        self.admitted.check_other_names(command)?;
+        self.admitted.check_options(command)?;
         self.cx.normalize_user_names(command)?;
         match (self.caller(), credential_failure) {
             (_, Some(failure)) => Err(failure.clone()),

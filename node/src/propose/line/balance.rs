@@ -11,7 +11,9 @@ use holdfast_fair::{FairQueue, Ticket, Turn};
 use holdfast_ledger::capacity::BalanceDemand;
 use holdfast_ledger::ids::{TenantId, UserId};
 
-use crate::limits::line::{FORECAST_MS_MIN, FORECAST_PLACES_PER_MS, PACE_CALLS_MIN, PACE_WINDOW_MS};
+use crate::limits::line::{
+    CORRECTION_REFILL_MS, FORECAST_MS_MIN, FORECAST_PLACES_PER_MS, PACE_CALLS_MIN, PACE_WINDOW_MS,
+};
 
 type Owner = (TenantId, Option<UserId>);
 
@@ -27,6 +29,8 @@ pub(super) struct BalanceLine {
     called: i128,
     pace: Pace,
     next_forecast_ms: u64,
+    /// The balance's [`BalanceDemand::refill`] when a place last asked.
+    refill: Option<(u64, u64)>,
 }
 
 struct Entry {
@@ -70,6 +74,7 @@ impl BalanceLine {
             called: 0,
             pace: Pace { since_ms: now_ms, calls: 0, cost: 0 },
             next_forecast_ms: 0,
+            refill: None,
         }
     }
 
@@ -96,6 +101,13 @@ impl BalanceLine {
         }
     }
 
+    /// Corrects a tenant's fair share of a bucket. `difference`: the usage of one request minus its hold.
+    pub(super) fn correct_share(&mut self, tenant: &TenantId, weight: u32, difference: i128) {
+        let Some((amount, per_ms)) = self.refill else { return };
+        let most = i128::from(amount) * i128::from(CORRECTION_REFILL_MS) / i128::from(per_ms.max(1));
+        self.order.correct_charge(tenant, weight, difference.clamp(-most, most));
+    }
+
     /// Sets the cost of a place. Returns its previous cost.
     fn set_cost(&mut self, ticket: Ticket, cost: u64) -> u64 {
         let Some(entry) = self.entries.get_mut(&ticket) else { return 0 };
@@ -114,6 +126,7 @@ impl BalanceLine {
     /// Calls the first places, as long as they fit. Returns whether the place that asks may go on.
     pub(super) fn advance(&mut self, asking: Ticket, balance: &BalanceDemand, now_ms: u64) -> bool {
         // The limit may have been lowered.
+        self.refill = balance.refill;
         self.set_cost(asking, balance.cost);
         while let Some(cost) = self.order.peek().map(|first| self.entries[&first].cost)
             && self.set_aside + i128::from(cost) <= balance.available

@@ -19,7 +19,7 @@ use holdfast_ceiling::limits::SHARE_PERCENT;
 use holdfast_ceiling::{Ceiling, Ceilings};
 use holdfast_ledger::capacity::LineRefusal;
 use holdfast_ledger::ids::LimitId;
-use holdfast_ledger::{Answer, Book, Command, Refusal};
+use holdfast_ledger::{Answer, Book, Command, Receipt, Refusal};
 use parking_lot::Mutex;
 
 use self::places::{Places, ReserveAttempt, WaitEnd};
@@ -73,15 +73,23 @@ impl Lines {
         self.has_places.load(Ordering::Acquire) || commands.iter().zip(answers).any(begins_to_wait)
     }
 
-    /// Ends the places of reserves that the book has answered. A refused one that can wait keeps or gets a place.
+    /// Ends the places of reserves that the book has answered. A refused one that can wait keeps or gets a place. A
+    /// settlement corrects its tenant's shares. `first_revision`: that of the first command.
     pub(crate) fn note_answers(
         &self,
         book: &Book,
         commands: &[Command],
         answers: &mut [Answer],
+        first_revision: u64,
         now_ms: u64,
     ) {
-        for (command, answer) in commands.iter().zip(answers) {
+        for ((command, answer), revision) in commands.iter().zip(answers).zip(first_revision..) {
+            // A repeated settlement gets the receipt of the first one, which has an earlier revision.
+            if let (Command::Settle(_), Answer::Reservation(receipt)) = (command.plain(), &*answer)
+                && receipt.ended_revision == Some(revision)
+            {
+                self.correct_shares(book, receipt, command.options().rate_tokens);
+            }
             let Some(attempt) = ReserveAttempt::from_command(command) else { continue };
             let Answer::Refused(refusal) = answer else {
                 self.change(now_ms, |places| places.end(&attempt, WaitEnd::Admitted));
@@ -105,6 +113,17 @@ impl Lines {
                     }));
                 }
                 None => self.change(now_ms, |places| places.end(&attempt, WaitEnd::Refused)),
+            }
+        }
+    }
+
+    /// A line has charged the tenant for what the request held. This makes the shares follow what it has used.
+    fn correct_shares(&self, book: &Book, receipt: &Receipt, rate_tokens: Option<u64>) {
+        let tenant = &receipt.hold.subject.tenant;
+        let mut places = self.places.lock();
+        for (balance, difference) in book.list_usage_differences(receipt, rate_tokens) {
+            if let Some(line) = places.find_line(balance) {
+                line.correct_share(tenant, book.find_tenant_weight(tenant), difference);
             }
         }
     }

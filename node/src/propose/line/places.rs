@@ -122,6 +122,10 @@ impl Places {
         self.places.is_empty()
     }
 
+    pub(super) fn find_line(&mut self, balance: &Arc<LineageId>) -> Option<&mut BalanceLine> {
+        self.lines.get_mut(balance)
+    }
+
     /// Whether a command may meet a line.
     pub(super) fn may_stop(&self, command: &Command) -> bool {
         let Command::Reserve(reserve) = command.plain() else { return false };

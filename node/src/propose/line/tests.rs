@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use holdfast_ledger::answer::Reason;
-use holdfast_ledger::capacity::{ReserveOptions, Wait, Waiting};
-use holdfast_ledger::command::{EntryHeader, PublishPlan, Release, Request, Reserve};
-use holdfast_ledger::rules::CAPACITY;
+use holdfast_ledger::capacity::{BalanceDemand, ReserveOptions, Wait, Waiting};
+use holdfast_ledger::command::{EntryHeader, PublishPlan, Release, Request, Reserve, Sender, Settle, Start};
+use holdfast_ledger::rules::MODEL_NAMES;
 use holdfast_ledger::{Amounts, Plan, ReservationId, Unit};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -28,11 +28,13 @@ struct Leader {
 struct Caller {
     tenant: &'static str,
     tokens: u64,
+    /// If set, a gateway sends the reserve.
+    rate_tokens: Option<u64>,
     wait: Option<Wait>,
 }
 
 fn caller(tenant: &'static str, tokens: u64, left_ms: u64) -> Caller {
-    Caller { tenant, tokens, wait: (left_ms > 0).then_some(Wait { left_ms, place: None }) }
+    Caller { tenant, tokens, rate_tokens: None, wait: (left_ms > 0).then_some(Wait { left_ms, place: None }) }
 }
 
 fn waiting(answer: &Answer) -> Option<Waiting> {
@@ -63,12 +65,12 @@ impl Leader {
             term: 1,
             stamp_ms: self.now_ms,
             epoch_bounds: Vec::new(),
-            rules_version: Some(CAPACITY),
+            rules_version: Some(MODEL_NAMES),
         };
         let commands = std::slice::from_ref(command);
         let mut answers = self.book.apply_entry(&header, commands);
         if self.lines.need_answers(commands, &answers) {
-            self.lines.note_answers(&self.book, commands, &mut answers, self.now_ms);
+            self.lines.note_answers(&self.book, commands, &mut answers, self.book.revision(), self.now_ms);
         }
         answers.remove(0)
     }
@@ -92,8 +94,13 @@ impl Leader {
             request,
             key: None,
         };
-        Command::Reserve(reserve)
-            .with_options(ReserveOptions { wait: caller.wait, ..ReserveOptions::default() }.into_shared())
+        let options = ReserveOptions {
+            wait: caller.wait,
+            rate_tokens: caller.rate_tokens,
+            ..ReserveOptions::default()
+        };
+        let sender = caller.rate_tokens.map(|_| Sender::Gateway);
+        Command::Reserve(reserve).with_options(options.into_shared()).sent_by(sender.as_ref())
     }
 
     fn ask(&mut self, caller: &mut Caller) -> Answer {
@@ -109,6 +116,40 @@ impl Leader {
 
     fn admits(&mut self, caller: &mut Caller) -> bool {
         matches!(self.ask(caller), Answer::Reservation(_))
+    }
+
+    /// Starts a reservation, and settles it twice. With `rate_tokens`, the usage is that number and not `tokens`.
+    fn settle(&mut self, caller: &Caller, id: ReservationId, used: u64) {
+        self.apply(&Command::Start(Start { id, operation: "op".parse().unwrap() }));
+        let tokens = if caller.rate_tokens.is_some() { caller.tokens } else { used };
+        let actual = Amounts::NONE.with(Unit::Tokens, tokens);
+        let settle =
+            Command::Settle(Settle { id, operation: "op".parse().unwrap(), actual, estimated: false })
+                .with_options(ReserveOptions::for_settlement(caller.rate_tokens.and(Some(used))));
+        for _ in 0..2 {
+            assert!(matches!(self.apply(&settle), Answer::Reservation(_)));
+        }
+    }
+
+    /// Each caller sends one request after the other for 60 s. Each request runs for 50 ms and uses `used`, whatever it
+    /// holds. Returns the number of requests of each tenant.
+    fn serve_and_settle(&mut self, mut callers: Vec<Caller>, used: u64) -> BTreeMap<&'static str, u64> {
+        let mut due = BTreeSet::from_iter((0..callers.len()).map(|at| (self.now_ms, at, None)));
+        let mut served = BTreeMap::new();
+        while let Some((now_ms, at, running)) =
+            due.pop_first().filter(|(now_ms, ..)| *now_ms < START_MS + 60_000)
+        {
+            self.now_ms = now_ms;
+            if let Some(id) = running {
+                self.settle(&callers[at], id, used);
+                *served.entry(callers[at].tenant).or_default() += 1;
+            }
+            match self.ask(&mut callers[at]) {
+                Answer::Reservation(receipt) => due.insert((now_ms + 50, at, Some(receipt.id))),
+                refused => due.insert((now_ms + waiting(&refused).unwrap().pause_ms, at, None)),
+            };
+        }
+        served
     }
 
     /// Each caller sends one request after the other for 30 s. Returns the tokens that each tenant has got after the first 5 s.
@@ -155,6 +196,64 @@ fn tenants_share_a_rate_by_weight_whatever_their_sizes_and_numbers() {
                 assert!(error <= 2 * (size / weight + other_size / other_weight), "seed {seed}: {served:?}");
             }
         }
+    }
+}
+
+#[test]
+fn equal_tenants_get_equal_usage_although_one_holds_next_to_nothing() {
+    for seed in 0..4_u64 {
+        let mut random = ChaCha8Rng::seed_from_u64(seed);
+        let used = random.random_range(80..150);
+        let workers = random.random_range(4..9);
+        let hold = |tenant, held| {
+            if seed.is_multiple_of(2) {
+                caller(tenant, held, 600_000)
+            } else {
+                Caller { rate_tokens: Some(held), ..caller(tenant, 5_000, 600_000) }
+            }
+        };
+        let callers = [vec![hold("tiny", 1); workers], vec![hold("exact", used); workers]].concat();
+        let served = Leader::new(RATE).serve_and_settle(callers, used);
+        let all = served["tiny"] + served["exact"];
+        assert!(all * used > 50_000, "seed {seed}: {served:?}");
+        assert!(served["tiny"].abs_diff(served["exact"]) <= all / 5, "seed {seed}: {served:?}");
+    }
+}
+
+#[test]
+fn one_settlement_corrects_a_share_by_at_most_a_minutes_refill() {
+    let mut leader = Leader::new(RATE);
+    assert!(leader.admits(&mut caller("other", 1_000, 0)));
+    let command = leader.command(&caller("other", 1_000, 600_000));
+    let balance = leader.book.demand(&command, START_MS).unwrap().balances.remove(0);
+    let turn = |tenant: &str| holdfast_fair::Turn {
+        tenant: tenant.parse().unwrap(),
+        weight: 1,
+        priority: 0,
+        cost: 1_000,
+    };
+
+    let mut line = balance::BalanceLine::new(START_MS);
+    let wrong = line.join(turn("wrong"), None).unwrap();
+    for _ in 0..200 {
+        line.join(turn("other"), None).unwrap();
+    }
+    assert!(!line.advance(wrong, &balance, START_MS));
+    line.correct_share(&turn("wrong").tenant, 1, 2_000_000_000);
+    let mut is_called_with = |available| {
+        line.advance(wrong, &BalanceDemand { available, ..balance.clone() }, START_MS);
+        line.is_called(wrong)
+    };
+    assert!(!is_called_with(60_000) && is_called_with(61_000));
+}
+
+#[test]
+fn a_line_sets_aside_what_the_rate_would_hold() {
+    let mut leader = Leader::new(RATE);
+    for (rate_tokens, cost) in [(0, 1), (300, 300), (9_000, 1_000)] {
+        let command =
+            leader.command(&Caller { rate_tokens: Some(rate_tokens), ..caller("acme", 5_000, 9_000) });
+        assert_eq!(leader.book.demand(&command, START_MS).unwrap().balances[0].cost, cost);
     }
 }
 

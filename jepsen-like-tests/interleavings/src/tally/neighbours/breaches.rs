@@ -73,7 +73,9 @@ impl Tally {
         // Check the debt and the disputed part on each leg that has used more than it had.
         // With a minimum, a leg in the shadow lane may hold less than the caller was granted.
         let on_leg = |leg: &Leg| estimate.map_or(leg.amount, |_| booked(leg.unit));
-        for (at, leg) in life.legs.iter().enumerate().filter(|(_, leg)| used(leg.unit) > on_leg(leg)) {
+        for (at, leg) in
+            life.legs.iter().enumerate().filter(|(_, leg)| !leg.is_rate && used(leg.unit) > on_leg(leg))
+        {
             let row = self.lineages.at(leg.lineage_index);
             let booked = on_leg(leg);
             let over = used(leg.unit) - on_leg(leg);
@@ -120,7 +122,7 @@ impl Tally {
         }
         let execution_max = route.execution_max.get(shared.unit);
         let debt_max = route.debt_max.get(shared.unit);
-        let legs = || life.legs.iter().filter(|leg| leg.unit == shared.unit);
+        let legs = || life.legs.iter().filter(|leg| !leg.is_rate && leg.unit == shared.unit);
         let by_execution = execution_max.map(|most| i128::from(most.saturating_sub(booked)));
         let by_debt = legs().filter_map(|leg| self.room_until_breach(leg, route));
         let level = self.lineages.at(shared.lineage_index).level();
