@@ -357,6 +357,24 @@ pub(crate) const ON_SHARDS_MAX: usize = 100_000;
 /// Further models that one request may name, such as those to fall back to. Each needs a search of the price book.
 pub(crate) const MODELS_PER_REQUEST_MAX: usize = 32;
 
+/// Requests of one user that may hold their likely amount on rates and quotas, at one gateway. An agent runs a few subagents at once.
+pub(crate) const LIKELY_PER_USER_MAX: usize = 8;
+
+/// The same for one tenant.
+pub(crate) const LIKELY_PER_TENANT_MAX: usize = 32;
+
+/// The tenths of a prompt that are likely to be cached, if it contains an earlier answer of the model.
+pub(crate) const LIKELY_CACHED_TENTHS: u64 = 9;
+
+/// The most tokens that a document or a sound is likely to have. Its estimate follows its bytes, which are mostly pictures and fonts.
+pub(crate) const LIKELY_FILE_TOKENS_MAX: u64 = 4_096;
+
+/// Tokens that are assumed for a conversation that the provider has stored, if a request may not hold its likely amount.
+pub(crate) const STORED_CONVERSATION_TOKENS: u64 = 65_536;
+
+/// The most tokens that a request books on a rate or a quota, if its route has no `execution_max`. Few models take more.
+pub(crate) const USED_TOKENS_MAX: u64 = 2_000_000;
+
 /// Kinds of usage without a price that get a line in the log. Further ones are only counted and marked.
 pub(crate) const UNPRICED_LOGGED_MAX: usize = 1_024;
 

@@ -16,7 +16,7 @@ use holdfast_proto::ledger::{Amounts, Unit};
 use serde_json::{Map, Value};
 
 use super::problem::{Facts, Problem, RefusingLimit, WhyRefused};
-use super::quota::wait_ms;
+use super::quota::compute_wait_ms;
 use super::{RemainingQuota, Style};
 use crate::limits::RETRY_WORTHWHILE;
 use crate::llm::{Api, BodyError, ErrorFacts, Form, data_of};
@@ -207,6 +207,11 @@ impl ErrorAnswer {
         self
     }
 
+    /// The time after which another try may succeed, ms. `None` if waiting does not help, or the time is not known.
+    pub(crate) fn retry_after_ms(&self) -> Option<u64> {
+        self.retry_after_ms
+    }
+
     /// Tells the client not to try again by itself.
     #[must_use]
     pub fn without_retry(mut self) -> Self {
@@ -317,7 +322,7 @@ impl ErrorAnswer {
         policy: Option<Arc<Policy>>,
     ) -> Self {
         match refusal {
-            Refusal::Limit(failure) => ErrorAnswer::from_limit_refusal(failure, request, policy),
+            Refusal::Limit(failure) => ErrorAnswer::from_limit_refusal(failure, request, policy, false),
             Refusal::Unavailable(outage) => ErrorAnswer::ledger_unavailable(&outage),
             Refusal::Busy(failure) => match ErrorAnswer::limiter_busy(&failure) {
                 // After a 503, routers in front of the gateway would try another way to the provider.
@@ -331,10 +336,15 @@ impl ErrorAnswer {
         }
     }
 
-    /// The refusal of a limit. Totals and rates have different codes.
-    fn from_limit_refusal(failure: Failure, request: &NamedRequest, policy: Option<Arc<Policy>>) -> Self {
+    /// The refusal of a limit. Totals and rates have different codes. `has_rate_tokens`: the reserve had a separate amount for rates.
+    pub(crate) fn from_limit_refusal(
+        failure: Failure,
+        request: &NamedRequest,
+        policy: Option<Arc<Policy>>,
+        has_rate_tokens: bool,
+    ) -> Self {
         let RefusedBy { labels, raise, .. } = RefusedBy::of(&failure, None);
-        let retry_after_ms = wait_ms(&failure, request, policy.as_deref());
+        let retry_after_ms = compute_wait_ms(&failure, request, policy.as_deref(), has_rate_tokens);
         let Failure { mut message, facts, .. } = failure;
         let refused_by = facts.rejection.as_ref().filter(|rejection| !is_freeze(rejection));
         if refused_by.is_none() && facts.rejection.is_some() {
@@ -354,7 +364,8 @@ impl ErrorAnswer {
             Some(ms) if is_held && u128::from(ms) < RETRY_WORTHWHILE.as_millis() => RetryAdvice::Retry,
             Some(_) => RetryAdvice::Unspecified,
         };
-        let remaining_quota = RemainingQuota::from_refusal(&facts.quota, refused_by, request, policy);
+        let mut remaining_quota = RemainingQuota::from_refusal(&facts.quota, refused_by, request, policy);
+        remaining_quota.has_rate_tokens = has_rate_tokens;
         let limit = refused_by.map(|rejection| RefusingLimit::of(rejection, labels, raise));
         answer.refusal = Some(Box::new(LimitRefusal { rejection: facts.rejection, remaining_quota, limit }));
         answer

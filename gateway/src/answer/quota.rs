@@ -17,8 +17,20 @@ use crate::unix_ms;
 
 /// How long the caller of a refused request should wait, ms. `None`: waiting does not help.
 pub(crate) fn wait_ms(failure: &Failure, request: &NamedRequest, policy: Option<&Policy>) -> Option<u64> {
-    let counting =
-        policy.into_iter().flat_map(|policy| policy.list_applicable_limits(request, &failure.facts.quota));
+    compute_wait_ms(failure, request, policy, false)
+}
+
+/// `has_rate_tokens`: rates were asked for another amount than the request's, so their rows say nothing about that.
+pub(super) fn compute_wait_ms(
+    failure: &Failure,
+    request: &NamedRequest,
+    policy: Option<&Policy>,
+    has_rate_tokens: bool,
+) -> Option<u64> {
+    let counting = policy
+        .into_iter()
+        .flat_map(|policy| policy.list_applicable_limits(request, &failure.facts.quota))
+        .filter(|counted| !(has_rate_tokens && counted.limit.is_rate()));
     let least =
         request.minimum.iter().fold(request.amounts_asked(), |all, (unit, least)| all.with(unit, least));
     figures::wait_ms(failure, counting.map(|counted| counted.line), least)
@@ -37,6 +49,8 @@ pub(crate) struct RemainingQuota {
     now_ms: u64,
     /// Tokens that each completion may have, if less was granted than asked for.
     pub(super) granted: Option<u64>,
+    /// Whether rates were asked for another amount than the request's tokens.
+    pub(super) has_rate_tokens: bool,
     style: Style,
 }
 
@@ -135,18 +149,25 @@ impl RemainingQuota {
         }
     }
 
-    /// The smallest remaining amounts of tokens and money over all limits. Empty if `refused_by` is not one of these limits.
+    /// The smallest remaining amounts of tokens and money over all limits that hold the request's estimate. Empty if `refused_by` is
+    /// not one of the caller's limits.
     pub(crate) fn remaining(&self, refused_by: &str) -> Amounts {
         let mut remaining = Amounts::NONE;
         if self.rows.iter().any(|row| row.quota.limit_id == refused_by) {
             for (unit, ledger_unit) in
                 [(Unit::Tokens, ledger::Unit::Tokens), (Unit::Micros, ledger::Unit::Micros)]
             {
-                let of_unit = self.rows.iter().filter(|row| row.quota.unit() == unit);
+                let of_unit =
+                    self.rows.iter().filter(|row| row.quota.unit() == unit && self.holds_estimate(row));
                 remaining.set(ledger_unit, of_unit.filter_map(|row| row.quota.remaining).min());
             }
         }
         remaining
+    }
+
+    fn holds_estimate(&self, row: &QuotaRow) -> bool {
+        let Some((request, policy)) = self.by.as_deref() else { return true };
+        !self.has_rate_tokens || policy.rates_for(request).all(|rate| rate.id.as_str() != row.quota.limit_id)
     }
 
     /// The limit that the headers of a unit describe: the limit that refused, or else the limit closest to being used up.

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 use super::json::AbridgedDocument;
+use crate::limits::LIKELY_FILE_TOKENS_MAX;
 
 /// Bytes of text that count as one token. Common tokenizers have more bytes per token, in prose of any script and in code. So
 /// most estimates are higher than the real count.
@@ -77,11 +78,14 @@ pub(super) struct Size {
     media: u64,
     /// The bytes of an encoded file whose type is not known yet. The object around it may say.
     untyped_bytes: u64,
+    /// The part of its tokens by which documents and sounds exceed their likely size.
+    pub(super) file_excess_tokens: u64,
 }
 
 impl Size {
     /// In a prompt that is a list of tokens, a number is one token. Elsewhere in a prompt it takes about one.
-    pub(super) const NUMBER: Size = Size { text_bytes: TEXT_BYTES_PER_TOKEN, media: 0, untyped_bytes: 0 };
+    pub(super) const NUMBER: Size =
+        Size { text_bytes: TEXT_BYTES_PER_TOKEN, media: 0, untyped_bytes: 0, file_excess_tokens: 0 };
 
     /// A string of a prompt, in the field `name`. Only fields that may have something else than text need more than its length.
     pub(super) fn from_string<'a>(
@@ -99,6 +103,7 @@ impl Size {
         self.text_bytes = self.text_bytes.saturating_add(other.text_bytes);
         self.media = self.media.saturating_add(other.media);
         self.untyped_bytes = self.untyped_bytes.saturating_add(other.untyped_bytes);
+        self.file_excess_tokens = self.file_excess_tokens.saturating_add(other.file_excess_tokens);
     }
 
     pub(super) fn tokens(self) -> u64 {
@@ -124,7 +129,7 @@ impl Size {
     fn file(text: &str) -> Size {
         let url = text.strip_prefix("data:").and_then(|rest| rest.split_once(";base64,"));
         let encoded = url.map_or(text, |(_, encoded)| encoded);
-        let file = Size { text_bytes: 0, media: 1, untyped_bytes: encoded.len() as u64 / 4 * 3 };
+        let file = Size { media: 1, untyped_bytes: encoded.len() as u64 / 4 * 3, ..Size::default() };
         // "%PDF-" in Base64.
         let media_type =
             if encoded.starts_with("JVBERi") { Some("application/pdf") } else { url.map(|(kind, _)| kind) };
@@ -139,7 +144,9 @@ impl Size {
             Some("audio" | "video") => bytes / SOUND_BYTES_PER_TOKEN,
             _ => bytes / DOCUMENT_BYTES_PER_TOKEN,
         };
-        self.add(Size::text((tokens.min(FILE_TOKENS_MAX) * TEXT_BYTES_PER_TOKEN) as usize));
+        let tokens = tokens.min(FILE_TOKENS_MAX);
+        let file_excess_tokens = (MEDIA_TOKENS + tokens).saturating_sub(LIKELY_FILE_TOKENS_MAX);
+        self.add(Size { text_bytes: tokens * TEXT_BYTES_PER_TOKEN, file_excess_tokens, ..Size::default() });
         self
     }
 }

@@ -128,6 +128,10 @@ pub(crate) struct FormSpec {
     pub(crate) stored_ids: fn(&Body) -> Option<&'static IdFields>,
     /// Fields whose text the model reads.
     pub(super) prompt_fields: &'static [&'static str],
+    /// Whether the prompt contains something that the model has written.
+    pub(super) has_earlier_answer: fn(&Body) -> bool,
+    /// Whether the provider puts a stored conversation before the prompt.
+    pub(super) continues_stored: fn(&Body) -> bool,
     /// See [`Form::bound_fields`]. Advice names the last one.
     pub(super) bound_fields: &'static [&'static str],
     /// See [`Form::bound_min`].
@@ -208,6 +212,8 @@ impl FormSpec {
             is_stored: false,
             stored_ids: |_| None,
             prompt_fields: &[],
+            has_earlier_answer: |_| false,
+            continues_stored: |_| false,
             bound_fields: &[],
             bound_min: 0,
             needs_bound: false,

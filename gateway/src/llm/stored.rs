@@ -26,7 +26,7 @@ const UNREAD: [&str; 10] = [
 ];
 
 /// Fields of a request that let the provider put stored content into the prompt.
-const STORED_PROMPTS: [&str; 2] = ["previous_response_id", "conversation"];
+pub(super) const STORED_PROMPTS: [&str; 2] = ["previous_response_id", "conversation"];
 
 /// An item of the input with an id and with none of these is one that the provider looks up.
 const ITEM_CONTENTS: [&str; 5] = ["content", "encrypted_content", "output", "arguments", "input"];

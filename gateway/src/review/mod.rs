@@ -141,8 +141,9 @@ impl Review {
             all_warnings.extend(self.check_emergency_shards(at));
         }
         for limit in &self.plan.limits {
+            all_warnings.extend(self.check_token_weights(limit));
             if limit.is_upstream_limit() {
-                all_warnings.extend(self.check_token_weights(limit));
+                all_warnings.extend(self.check_small_burst(limit));
                 continue;
             }
             all_warnings.extend(self.check_unused_limit(limit));

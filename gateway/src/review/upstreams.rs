@@ -1,32 +1,64 @@
-//! Checks the limits in a plan that describe a provider's own rate limits. It warns if two such limits apply to the
-//! same request, but count its tokens differently.
+//! Checks the limits in a plan that weigh tokens: the quotas of providers, and rates.
 
-use holdfast_proto::ledger::plan::{Limit, PlanError, pattern_matches};
+use holdfast_proto::ledger::plan::{Limit, PlanError, Rule, TokenWeights, pattern_matches};
 use holdfast_proto::ledger::unit::Unit;
 
 use super::Review;
 
+/// The tokens of a long prompt.
+const BURST_TOKENS_LEAST: u64 = 200_000;
+
 impl Review {
-    /// A reservation has one amount of tokens, so two limits on one attempt cannot weigh them differently.
+    /// A reservation has one amount for all its quotas or rates, so two of them cannot weigh tokens differently.
     pub(super) fn check_token_weights(&self, limit: &Limit) -> Option<PlanError> {
-        if limit.unit != Unit::Tokens {
-            return None;
-        }
-        let settings = self.extension.limits.get(&limit.id)?;
-        let (other, _) = self.extension.limits.range(..limit.id.clone()).find(|(id, other_settings)| {
-            let counts_same_models = |other: &Limit| {
-                other.is_upstream_limit()
-                    && other.unit == Unit::Tokens
-                    && overlap(&other.matches.model, &limit.matches.model)
-            };
-            other_settings.counts != settings.counts
-                && overlap(&other_settings.upstreams, &settings.upstreams)
-                && self.plan.limit(id).is_some_and(counts_same_models)
+        let weights = self.find_weights(limit);
+        let other = self.plan.limits.iter().find(|other| {
+            other.id < limit.id && self.share_amount(limit, other) && self.find_weights(other) != weights
         })?;
         let problem = format!(
-            "counts tokens differently from {other}, so both get the larger amount. Give them the same `counts`"
+            "counts tokens differently from {}, so both get the larger amount. Give them the same `counts`",
+            other.id
         );
         Some(self.make_limit_error(limit, &[], problem))
+    }
+
+    /// An attempt holds at most the burst, so larger requests can overrun the provider's quota.
+    pub(super) fn check_small_burst(&self, limit: &Limit) -> Option<PlanError> {
+        let Rule::Bucket { amount, burst, .. } = limit.rule else { return None };
+        let least = amount.min(BURST_TOKENS_LEAST);
+        if limit.unit != Unit::Tokens || burst >= least {
+            return None;
+        }
+        let problem = format!(
+            "is only {burst} tokens. A larger request holds no more than that, so long prompts can exceed the provider's quota. \
+             Remove `burst`, or raise it to {least}"
+        );
+        Some(self.make_limit_error(limit, &["bucket", "burst"], problem))
+    }
+
+    fn find_weights(&self, limit: &Limit) -> TokenWeights {
+        self.extension.limits.get(&limit.id).map(|extension| extension.counts).unwrap_or_default()
+    }
+
+    fn list_upstreams(&self, limit: &Limit) -> &[String] {
+        self.extension.limits.get(&limit.id).map_or(&[], |extension| extension.upstreams.as_slice())
+    }
+
+    /// Whether the gateway computes one amount of tokens for both limits, for some request.
+    fn share_amount(&self, one: &Limit, other: &Limit) -> bool {
+        let is_token_quota = |limit: &Limit| limit.is_upstream_limit() && limit.unit == Unit::Tokens;
+        let have_same_callers = if is_token_quota(one) && is_token_quota(other) {
+            overlap(self.list_upstreams(one), self.list_upstreams(other))
+        } else {
+            // The gateway does not know all labels, so they do not keep two rates apart.
+            one.is_rate()
+                && other.is_rate()
+                && overlap(&one.matches.route, &other.matches.route)
+                && overlap(&one.matches.region, &other.matches.region)
+                && overlap(&one.audience.tenant, &other.audience.tenant)
+                && overlap(&one.audience.tier, &other.audience.tier)
+        };
+        have_same_callers && overlap(&one.matches.model, &other.matches.model)
     }
 }
 

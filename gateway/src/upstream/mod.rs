@@ -55,7 +55,7 @@ pub(crate) use outages::OutageReporter;
 pub(crate) use quotas::warn_of_unused_limits;
 pub(crate) use selection::{IdSigner, MODELS_PATH, Target, UpstreamAffinity, Upstreams, model_in_path};
 pub(crate) use sharing::{Assignment, UpstreamState, order_by_weight};
-pub(crate) use slots::{FreeSlot, no_slot_error};
+pub(crate) use slots::{FreeSlot, busy_error, no_slot_error};
 
 /// An upstream that requests can be sent to.
 pub(crate) struct Upstream {

@@ -46,6 +46,15 @@ impl Upstream {
 
 /// The answer if a request got no slot.
 pub(crate) fn no_slot_error(why: &str) -> ErrorAnswer {
+    busy_error(why, Some(0))
+}
+
+/// The answer if an upstream has no room. `wait_ms` is the time until it has, or `None` if waiting does not help.
+pub(crate) fn busy_error(why: &str, wait_ms: Option<u64>) -> ErrorAnswer {
     let detail = format!("the upstream is busy: {why}; nothing was charged");
-    ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "upstream_busy", detail).with_retry_after(1_000)
+    let error = ErrorAnswer::new(StatusCode::SERVICE_UNAVAILABLE, "upstream_busy", detail);
+    match wait_ms {
+        Some(wait_ms) => error.with_retry_after(wait_ms.max(1_000)),
+        None => error,
+    }
 }

@@ -1,6 +1,9 @@
 //! Requests wait for limits, and keep to the quotas of providers.
 
+mod guide;
 mod providers;
+mod quotas;
+mod rates;
 mod waiting;
 
 use serde_json::{Value, json};

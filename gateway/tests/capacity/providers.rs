@@ -15,7 +15,7 @@ fn quota(upstream: &str, rule: &str) -> String {
     format!("  {upstream}: {{ scope: global, match: {{ upstream: {upstream} }}, {rule} }}\n")
 }
 
-fn name_upstreams(config: &mut GatewayConfig, names: &[&str]) {
+pub(super) fn name_upstreams(config: &mut GatewayConfig, names: &[&str]) {
     let mock = std::mem::take(&mut config.upstream);
     config.upstreams = names.iter().map(|name| Upstream { name: (*name).into(), ..mock.clone() }).collect();
 }
@@ -94,7 +94,7 @@ async fn a_quota_books_what_its_provider_counts() {
     };
     assert_eq!(booked("weighs", json!({"stand_in_tokens": 3})).await, 15);
     assert_eq!(booked("weighs", json!({"stand_in_status": 400})).await, 15);
-    assert_eq!(booked("weighs", json!({"stand_in_status": 429})).await, 115);
+    assert_eq!(booked("weighs", json!({"stand_in_status": 429})).await, 515);
     assert_eq!(booked("bounds", json!({"stand_in_tokens": 3})).await, 100);
     assert_eq!(booked("down", json!({})).await, 0);
     world.cluster.stop(0);

@@ -118,7 +118,7 @@ async fn a_stopping_gateway_sends_waiting_requests_away() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rate_shortens_only_an_answer_that_could_never_fit() {
+async fn a_daily_bucket_shortens_only_an_answer_that_could_never_fit() {
     let rate = "  rate: { scope: tenant, unit: tokens, bucket: { amount: 1000, per: 1d } }\n";
     let world = World::new(&plan("    min_tokens: 10\n", rate)).await;
     let gateway = world.gateway("a", |_| {}).await;

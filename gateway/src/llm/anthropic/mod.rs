@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 
 use super::Form;
 use super::batches::{BatchApi, BatchRequests};
+use super::prompt::has_assistant_message;
 use super::spec::PathKind::Objects;
 use super::spec::{Api, BuiltInPath, ErrorFacts, FormSpec, QuotaReset};
 use super::stored::{IdFields, Reference};
@@ -80,6 +81,8 @@ static BATCHES: BatchApi = BatchApi {
 pub(super) static MESSAGES: FormSpec = FormSpec {
     operation: Some("chat"),
     prompt_fields: &["messages", "system", "tools", "output_config", "output_format"],
+    has_earlier_answer: |body| has_assistant_message(body, "messages"),
+    continues_stored: |body| body.has_outlined_member("thread", "previous_message_id", |id| id != "null"),
     bound_fields: &["max_tokens"],
     needs_bound: true,
     stored_ids: |body| {

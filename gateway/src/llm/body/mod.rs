@@ -180,6 +180,18 @@ impl Body {
         }
     }
 
+    /// As [`Body::size_of`], but never reads the field again. `None` if it has no outline.
+    pub(super) fn outlined_size_of(&self, field: &str) -> Option<Size> {
+        self.outline(field).map(|outline| outline.size)
+    }
+
+    /// Whether an object, or an object in a list, has a member with this name and a wanted JSON text. It never reads the field again,
+    /// so it finds nothing in a field without an outline.
+    pub(super) fn has_outlined_member(&self, field: &str, name: &str, is_wanted: fn(&str) -> bool) -> bool {
+        let Some((text, outline)) = self.raw(field).zip(self.outline(field)) else { return false };
+        outline.values_of(text, name).is_some_and(|mut values| values.any(is_wanted))
+    }
+
     fn outline(&self, field: &str) -> Option<&Outline> {
         self.0.get(field)?.outline.as_deref()
     }

@@ -10,10 +10,12 @@ use serde_json::{Map, Value, json};
 
 use super::Form;
 use super::batches::{BatchApi, BatchRequests};
+use super::body::Body;
 use super::media::Medium::{Images, Moderation, Rerank, Speech, Transcript};
+use super::prompt::has_assistant_message;
 use super::spec::PathKind::{Media, Objects};
 use super::spec::{Api, BuiltInPath, ErrorFacts, FormSpec, QuotaReset};
-use super::stored::{IdFields, Reference};
+use super::stored::{IdFields, Reference, STORED_PROMPTS};
 use prompts::Prompts;
 
 pub use answers::ResponseState;
@@ -99,6 +101,7 @@ static BATCHES: BatchApi = BatchApi {
 pub(super) static CHAT: FormSpec = FormSpec {
     operation: Some("chat"),
     prompt_fields: &["messages", "tools", "functions", "response_format"],
+    has_earlier_answer: |body| has_assistant_message(body, "messages"),
     bound_fields: &["max_completion_tokens", "max_tokens"],
     later_field: Some("deferred"),
     stored_ids: |body| body.raw("audio").map(|_| &AUDIO_IDS),
@@ -121,6 +124,8 @@ pub(super) static RESPONSES: FormSpec = FormSpec {
     operation: Some("chat"),
     is_stored: true,
     prompt_fields: &["input", "instructions", "tools", "text"],
+    has_earlier_answer: has_output_item,
+    continues_stored: |body| STORED_PROMPTS.iter().any(|field| body.raw(field).is_some()),
     bound_fields: &["max_output_tokens"],
     bound_min: 16,
     ..FormSpec::new(&API, read_answer)
@@ -154,6 +159,13 @@ static QUOTA_HEADERS: [(v1::Unit, [HeaderName; 3]); 2] = [
         ],
     ),
 ];
+
+/// Whether the input of a response repeats an earlier output. An agent's turn may have only reasoning and calls of tools.
+fn has_output_item(body: &Body) -> bool {
+    has_assistant_message(body, "input")
+        || body
+            .has_outlined_member("input", "type", |kind| kind == "\"reasoning\"" || kind.ends_with("_call\""))
+}
 
 fn error(facts: &ErrorFacts<'_>) -> Map<String, Value> {
     let kind = match (facts.code, facts.unit) {

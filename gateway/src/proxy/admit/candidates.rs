@@ -44,11 +44,21 @@ pub(crate) struct Candidate {
     has_retried: bool,
     /// Whether the quota of its provider has refused the request.
     was_full: bool,
+    /// The wait that this quota has last named, ms.
+    pub(crate) quota_wait_ms: Option<u64>,
 }
 
 impl Candidate {
     pub(super) fn new(upstream: Arc<Upstream>, group: Group) -> Candidate {
-        Candidate { upstream, group, cheaper: None, is_preferred: false, has_retried: false, was_full: false }
+        Candidate {
+            upstream,
+            group,
+            cheaper: None,
+            is_preferred: false,
+            has_retried: false,
+            was_full: false,
+            quota_wait_ms: None,
+        }
     }
 
     /// The name in the body, before the upstream's aliases apply. Empty if the request names no model.

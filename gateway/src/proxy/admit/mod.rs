@@ -4,9 +4,11 @@
 pub(super) mod candidates;
 mod debt;
 mod degrade;
+pub(super) mod likely;
 pub(super) mod models;
 mod output_max;
 pub(super) mod quota;
+mod rates;
 pub(super) mod reserve;
 mod shorten;
 pub(super) mod waiting;
@@ -26,6 +28,7 @@ use super::receive::free_paths::costs_nothing;
 use super::receive::labels;
 use super::receive::parse::{IncomingRequest, RawRequest};
 use super::request::parsed::ParsedRequest;
+use super::services::likely_permits::LikelyPermit;
 use super::services::readers;
 use super::stored::Store;
 use crate::answer::ErrorAnswer;
@@ -43,6 +46,8 @@ pub(super) struct RoutedRequest {
     /// The deadline for waiting when a limit has no room. Each admission begins with a copy. `None` if the request
     /// never waits.
     pub(super) waiter: Option<AdmissionWaiter>,
+    /// Set while the request holds its likely amount on a rate or a quota. One permit serves for both.
+    pub(super) likely_permit: Option<LikelyPermit>,
     path_kind: Option<PathKind>,
     path_min_tokens: u64,
     /// Set if the last admission was refused. That is counted only if it ends the request.
@@ -120,6 +125,7 @@ fn read_on_this_thread(
         incoming,
         models,
         candidates: Candidates::new(candidates, keys),
+        likely_permit: None,
         path_kind: rule.kind(),
         path_min_tokens: rule.min_tokens,
         refused: None,

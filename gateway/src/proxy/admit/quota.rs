@@ -16,16 +16,18 @@ use holdfast_proto::ledger::OtherNames;
 use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::RouteName;
+use holdfast_proto::ledger::limits::ATTEMPT_DEADLINE_MS;
 use holdfast_proto::ledger::plan::TokenWeights;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::candidates::Candidate;
+use super::likely::{TokenForecast, TokenHold};
 use super::reserve::{GroupRequest, Hold};
 use super::waiting::{Pause, RefusalOrWait};
-use crate::llm::Estimate;
 use crate::proxy::services::Services;
+use crate::proxy::services::likely_permits::LikelyPermit;
 use crate::proxy::usage::tally::UsageTally;
-use crate::upstream::no_slot_error;
+use crate::upstream::{busy_error, no_slot_error};
 
 /// What the attempts under one reservation ask of their upstreams.
 pub(crate) struct QuotaRequest {
@@ -34,16 +36,16 @@ pub(crate) struct QuotaRequest {
     /// The tenant's own request. Its tenant, user and route decide the order in a line.
     request: NamedRequest,
     route: RouteName,
-    estimate: Estimate,
+    forecast: TokenForecast,
+    /// Its attempt ends before its usage is known, so nothing would correct a likely amount.
+    is_background: bool,
 }
 
 /// The reservation of one attempt. It is settled when it is dropped.
 pub(crate) struct QuotaHold {
     services: Arc<Services>,
     running: Option<Box<RunningOperation>>,
-    weights: Vec<TokenWeights>,
-    held_tokens: u64,
-    max_tokens: u64,
+    tokens: TokenHold,
     ending: OperationEnd,
     _renewal: AbortOnDropHandle<Infallible>,
 }
@@ -68,6 +70,7 @@ pub(super) struct QuotaLimit {
     /// `None` if the limit does not count tokens.
     weights: Option<TokenWeights>,
     has_line: bool,
+    counts_slots: bool,
 }
 
 /// The limits of the plan on a candidate.
@@ -84,6 +87,7 @@ pub(super) fn limits_on(policy: &Policy, candidate: &Candidate) -> Vec<QuotaLimi
         .map(|(limit, settings)| QuotaLimit {
             weights: (limit.unit == Unit::Tokens).then_some(settings.counts),
             has_line: settings.wait_max_ms.is_some(),
+            counts_slots: limit.unit == Unit::Slots,
         })
         .collect()
 }
@@ -102,7 +106,8 @@ impl QuotaRequest {
             policy: Arc::clone(policy),
             request: request.clone(),
             route: policy.route_for(request)?.name.clone(),
-            estimate: parsed.estimate,
+            forecast: TokenForecast::new(parsed, services.config.requests.completion_tokens),
+            is_background: parsed.is_background,
         }))
     }
 
@@ -116,29 +121,35 @@ impl QuotaRequest {
         limits_on(&self.policy, candidate).iter().any(|limit| limit.has_line)
     }
 
+    /// Takes a permit for the likely amount, if one is free and a quota of these candidates would hold that amount.
+    pub(crate) fn try_take_permit<'a>(
+        &self,
+        mut candidates: impl Iterator<Item = &'a Candidate>,
+    ) -> Option<LikelyPermit> {
+        let counts_tokens = |candidate: &Candidate| {
+            limits_on(&self.policy, candidate).iter().any(|limit| limit.weights.is_some())
+        };
+        if self.is_background || !candidates.any(counts_tokens) {
+            return None;
+        }
+        self.services.likely_permits.try_take(&self.request)
+    }
+
     /// Asks the ledger once for room in the provider's quota. Returns `None` if the attempt runs uncounted, because the
     /// ledger has admitted the request and is now unreachable. `is_last_resort` means that no other upstream has room,
-    /// so the traffic reports count a refusal.
+    /// so the traffic reports count a refusal. With a `permit`, the attempt holds only its likely amount.
     pub(crate) async fn reserve(
         &self,
         candidate: &Candidate,
+        permit: Option<&LikelyPermit>,
         waiter: &mut Option<AdmissionWaiter>,
         is_last_resort: bool,
     ) -> Result<Option<Box<QuotaHold>>, RefusalOrWait> {
         let Ok(upstream) = candidate.upstream.config.name.parse() else { return Ok(None) };
         let wait = waiter.and_then(|waiter| waiter.next_wait_option());
-        let refusal = match self
-            .ask(
-                candidate,
-                ReserveOptions {
-                    wait,
-                    upstream: Some(upstream),
-                    full_rate: true,
-                    ..ReserveOptions::default()
-                },
-            )
-            .await
-        {
+        let options =
+            ReserveOptions { wait, upstream: Some(upstream), full_rate: true, ..ReserveOptions::default() };
+        let refusal = match self.ask(candidate, permit.is_some(), options).await {
             Ok(hold) => return Ok(hold),
             Err(refusal) => refusal,
         };
@@ -148,35 +159,30 @@ impl QuotaRequest {
         if is_last_resort {
             self.services.admission.count_refusal(&refusal, &self.request, SentLabels::none());
         }
-        let why = match &refusal {
+        let error = match &refusal {
             // The attempt runs uncounted, unless it already waits in a line. `Invalid` can mean that a new plan has
             // just removed the route.
             Refusal::Unavailable(_) | Refusal::Invalid(_) if wait.is_none_or(|wait| wait.place.is_none()) => {
                 return Ok(None);
             }
             Refusal::Limit(failure) if let Some(rejection) = &failure.facts.rejection => {
-                format!("its quota {} is used up for now", rejection.limit)
+                let why = format!("its quota {} is used up for now", rejection.limit);
+                busy_error(&why, failure.facts.retry_after_ms)
             }
-            _ => "its quota could not be reserved".to_owned(),
+            _ => no_slot_error("its quota could not be reserved"),
         };
-        Err(RefusalOrWait::Refused(no_slot_error(&why)))
+        Err(RefusalOrWait::Refused(error))
     }
 
     async fn ask(
         &self,
         candidate: &Candidate,
+        has_permit: bool,
         options: ReserveOptions,
     ) -> Result<Option<Box<QuotaHold>>, Refusal> {
-        // Limits may weigh the classes of tokens differently. Ask for the largest weighted amount, and at least for 1.
         let weights =
             Vec::from_iter(limits_on(&self.policy, candidate).iter().filter_map(|limit| limit.weights));
-        let largest_usage = self.estimate.classes(self.estimate.completion);
-        let tokens = weights
-            .iter()
-            .map(|weights| weights.at_most_one().weigh(largest_usage, 0))
-            .max()
-            .unwrap_or(0)
-            .max(1);
+        let tokens = self.forecast.compute_hold(&weights, has_permit);
         let model = find_counted_model(&self.policy, candidate);
         let plain = Request {
             route: self.route.clone(),
@@ -206,6 +212,9 @@ impl QuotaRequest {
         let admission = &self.services.admission;
         let grant = admission.admit(&request, SentLabels::none(), options).await?;
         let held_tokens = grant.reserved().and_then(|held| held.get(Unit::Tokens)).unwrap_or(tokens);
+        // The ledger gives slots back soon after the last renewal, so that a lost gateway does not block the provider.
+        let has_short_deadline = grant.policy.has_rate_tokens()
+            && limits_on(&grant.policy, candidate).iter().any(|limit| limit.counts_slots);
         // If the start fails, the quota has had room all the same.
         let Ok((Execution::ByLedger(running), _)) =
             admission.begin(grant, &self.request, SentLabels::none(), "").await
@@ -214,13 +223,11 @@ impl QuotaRequest {
         };
         Ok(Some(Box::new(QuotaHold {
             services: Arc::clone(&self.services),
-            _renewal: self.services.spawn_renewal(&running),
+            _renewal: self
+                .services
+                .spawn_renewal(&running, has_short_deadline.then_some(ATTEMPT_DEADLINE_MS)),
             running: Some(running),
-            weights,
-            held_tokens,
-            // Without this cap, a caller could put the quota into any debt by naming a huge `max_tokens`, which costs
-            // the caller nothing.
-            max_tokens: self.estimate.completion.min(held_tokens),
+            tokens: self.forecast.make_hold(weights, held_tokens, self.policy.route_for(&self.request)),
             ending: OperationEnd::unused(),
         })))
     }
@@ -229,16 +236,11 @@ impl QuotaRequest {
 impl QuotaHold {
     /// Settles an attempt that has reached the provider. `ending`: what the tenant pays for it.
     pub(crate) fn settle(mut self, ending: &OperationEnd, tally: &UsageTally) {
-        let tokens = match &tally.used {
-            // The provider has not said what it counts.
-            _ if ending.estimated || *ending == OperationEnd::unused() => self.held_tokens,
-            Some((used, _)) => {
-                self.weights.iter().map(|weights| weights.weigh(*used, self.max_tokens)).max().unwrap_or(0)
-            }
-            // The provider has rejected the request. If that booked tokens, invalid requests could drain the quota for
-            // free.
-            None => 0,
-        };
+        // A failure such as a 429 is free for the tenant, but the provider may have counted it. A request that the provider
+        // rejects books no tokens, or invalid requests could drain the quota for free.
+        let used =
+            if *ending == OperationEnd::unused() { None } else { self.tokens.compute_used(ending, tally) };
+        let tokens = used.unwrap_or(self.tokens.held_tokens());
         self.ending = OperationEnd::used(Amounts::NONE.with(Unit::Tokens, tokens));
     }
 }

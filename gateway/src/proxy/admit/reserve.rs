@@ -13,7 +13,9 @@ use holdfast_proto::ledger::plan::{Price, Route};
 
 use super::candidates::{Candidate, Group};
 use super::debt::admit_despite_debt;
+use super::likely::TokenHold;
 use super::quota::limits_on;
+use super::rates::RateRequest;
 use super::waiting::{Pause, RefusalOrWait};
 use super::{RoutedRequest, shorten};
 use crate::answer::ErrorAnswer;
@@ -36,12 +38,16 @@ pub(crate) struct GroupRequest {
     pub(crate) stored: Option<Box<StoredCall>>,
     /// Whether the completion's maximum was lowered to what the models of the group accept.
     pub(crate) is_lowered: bool,
+    /// `None` if no rate gets an amount of its own.
+    pub(crate) rates: Option<Box<RateRequest>>,
 }
 
 /// An admitted request that is not running yet.
 pub(crate) struct Hold {
     pub(crate) own: GroupRequest,
     pub(crate) grant: Grant,
+    /// Set if its rates hold an amount of their own.
+    pub(crate) rate_hold: Option<Box<TokenHold>>,
     /// A slot at the first upstream, if the request has got one before its admission.
     pub(crate) free: Option<FreeSlot>,
 }
@@ -79,7 +85,8 @@ impl RoutedRequest {
         if let Some(upstreams) = upstreams {
             self.candidates.replace(&first.group, upstreams, None);
         }
-        Ok(GroupRequest { group: first.group.clone(), request, parsed, price, stored, is_lowered })
+        let rates = RateRequest::new(policy, &request, &parsed, &services.config.requests);
+        Ok(GroupRequest { group: first.group.clone(), request, parsed, price, stored, is_lowered, rates })
     }
 
     /// The parsed request with the models of a group. The last group takes the original.
@@ -127,15 +134,21 @@ impl RoutedRequest {
         FreeSlot::try_take(&first.upstream, first.model(), group_request.parsed.estimate.total().max(1))
     }
 
-    /// Asks once for the amounts. With `at_once`, the ledger starts the reservation too.
+    /// Asks once for the amounts. With `at_once`, the ledger starts the reservation too. Also returns what the rates hold.
     pub(crate) async fn reserve(
         &mut self,
         group_request: &GroupRequest,
         at_once: bool,
         waiter: &mut Option<AdmissionWaiter>,
-    ) -> Result<Grant, RefusalOrWait> {
+    ) -> Result<(Grant, Option<Box<TokenHold>>), RefusalOrWait> {
         let services = &self.store.services;
-        let GroupRequest { request, parsed, price, stored, .. } = group_request;
+        let GroupRequest { request, parsed, stored, rates, .. } = group_request;
+        // A new permit is kept only if the ledger admits the request, so waiting requests use none up.
+        let needs_permit = rates.is_some() && self.likely_permit.is_none();
+        let new_permit = if needs_permit { services.likely_permits.try_take(request) } else { None };
+        let has_permit = new_permit.is_some() || self.likely_permit.is_some();
+        let rate_amount = rates.as_ref().map(|rates| rates.compute_amount(has_permit));
+
         let IncomingRequest { head, labels, key, policy, .. } = &self.incoming;
         let key = key.map(Key::for_admission);
         let reserve = ReserveOptions {
@@ -143,6 +156,7 @@ impl RoutedRequest {
             full_rate: !request.minimum.is_empty() && policy.has_full_rate(),
             // The key has a digest of the content, which no new price or limit changes.
             key_only: key.is_some() && policy.has_model_names(),
+            rate_tokens: rate_amount.map(|amount| amount.tokens),
             ..ReserveOptions::default()
         }
         .into_shared();
@@ -159,7 +173,14 @@ impl RoutedRequest {
 
         self.refused = None;
         let refusal = match services.admission.admit(request, labels, options).await {
-            Ok(grant) => return Ok(grant),
+            Ok(grant) => {
+                let asked = rates.as_ref().zip(rate_amount);
+                let rate_hold = asked.and_then(|(rates, amount)| rates.find_hold(request, &grant, amount));
+                if rate_hold.is_some() && new_permit.is_some() {
+                    self.likely_permit = new_permit;
+                }
+                return Ok((grant, rate_hold));
+            }
             Err(refusal) => refusal,
         };
 
@@ -169,8 +190,9 @@ impl RoutedRequest {
         }
         Box::pin(admit_despite_debt(services, (head, parsed.form), (request, labels), refusal))
             .await
+            .map(|grant| (grant, None))
             .inspect_err(|refusal| self.refused = Some(Box::new((refusal.clone(), request.plain.clone()))))
-            .map_err(|refusal| shorten::explain_refusal(services, refusal, request, parsed, price.as_deref()))
+            .map_err(|refusal| shorten::explain_refusal(services, refusal, group_request, rate_amount))
             .map_err(RefusalOrWait::Refused)
     }
 

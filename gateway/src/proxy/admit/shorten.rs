@@ -6,9 +6,10 @@ use axum::http::request::Parts;
 use holdfast_client::admission::engine::Refusal;
 use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::{Amounts, Unit};
-use holdfast_proto::ledger::plan::Price;
+use holdfast_proto::ledger::answer::{Reason, Rejection};
 use holdfast_proto::money::short_decimal;
 
+use super::rates::RateAmount;
 use super::reserve::{GroupRequest, Hold};
 use crate::answer::{Agent, ErrorAnswer};
 use crate::limits::AGENT_TOKENS_MIN;
@@ -52,15 +53,24 @@ impl Hold {
 }
 
 /// The answer to a refused admission. If a smaller request could be admitted, it says how large this one is.
-pub(crate) fn explain_refusal(
+pub(super) fn explain_refusal(
     services: &Services,
     refusal: Refusal,
-    request: &NamedRequest,
-    parsed: &ParsedRequest,
-    price: Option<&Price>,
+    group_request: &GroupRequest,
+    rate_amount: Option<RateAmount>,
 ) -> ErrorAnswer {
+    let GroupRequest { request, parsed, price, .. } = group_request;
+    let price = price.as_deref();
     let policy = services.admission.policy();
-    let mut error = ErrorAnswer::from_refusal(refusal, request, policy.clone());
+    let Refusal::Limit(failure) = refusal else { return ErrorAnswer::from_refusal(refusal, request, policy) };
+    let help_of_rate = match (&failure.facts.rejection, &policy, rate_amount) {
+        (Some(rejection), Some(policy), Some(amount)) => rate_help(rejection, policy, amount),
+        _ => None,
+    };
+    let mut error = ErrorAnswer::from_limit_refusal(failure, request, policy.clone(), rate_amount.is_some());
+    if let Some(help) = help_of_rate {
+        return error.with_help(&help);
+    }
     let Some(remaining) = error.remaining() else { return error };
     let of_money = policy.filter(|_| error.unit() == Some(Unit::Micros));
     if let Some(help) = of_money.and_then(|policy| money_help(request, remaining, &policy)) {
@@ -70,6 +80,23 @@ pub(crate) fn explain_refusal(
         }
     }
     error.with_help(&parsed.size_help(remaining, price))
+}
+
+/// What a rate was asked for, as text for the caller. `None` if no rate has refused. A lower maximum would rarely change that amount.
+fn rate_help(rejection: &Rejection, policy: &Policy, amount: RateAmount) -> Option<String> {
+    if !policy.limit(&rejection.limit)?.is_rate() {
+        return None;
+    }
+    let tokens = amount.tokens;
+    Some(match rejection.reason {
+        Reason::Frozen => return None,
+        // The ledger cuts the amount to the burst, so the burst is 0.
+        Reason::NeverFits => "this rate is 0, so no request fits it".to_owned(),
+        _ if amount.is_raised => format!(
+            "the request counts with its whole estimate of {tokens} tokens, since many requests of its user or tenant are running"
+        ),
+        _ => format!("the request is likely to need {tokens} tokens of this rate"),
+    })
 }
 
 /// What a refused request may cost and what is left, as text for the caller. `None` if the plan has no currency.

@@ -21,6 +21,14 @@ pub(crate) enum RefusalOrWait {
 }
 
 impl RefusalOrWait {
+    /// The time after which a refused request may fit, ms.
+    pub(crate) fn retry_after_ms(&self) -> Option<u64> {
+        match self {
+            RefusalOrWait::Refused(refusal) => refusal.retry_after_ms(),
+            RefusalOrWait::Waiting(_) => None,
+        }
+    }
+
     /// The unit that is lacking, if the cause may be what an earlier reservation of the same request still holds.
     /// Lowering that hold may then help.
     pub(crate) fn find_held_unit(&self) -> Option<Unit> {

@@ -75,6 +75,11 @@ impl Dispatch {
         caller: &mut Caller,
     ) -> Option<CandidateWithQuota> {
         let group = first.group.clone();
+        // This is decided once for the whole wait. A place in a line belongs to one amount, so another amount would lose its turn.
+        if self.routed.likely_permit.is_none() {
+            let candidates = std::iter::once(&first).chain(self.routed.candidates.in_group(&group));
+            self.routed.likely_permit = quota.try_take_permit(candidates);
+        }
         if !self.routed.candidates.has_spare(&group) {
             return self.wait_for_room(vec![first], quota, caller).await;
         }
@@ -82,15 +87,16 @@ impl Dispatch {
         let mut next = Some(first);
         let found = loop {
             // The next spare is another model of an alias, and needs its own admission.
-            let Some(candidate) = next else { break None };
+            let Some(mut candidate) = next else { break None };
             if !quota.counts_at(&candidate) {
                 break Some((candidate, None));
             }
             // Ask without waiting (`None`), and do not count a refusal in the traffic reports (`false`).
-            match quota.reserve(&candidate, &mut None, false).await {
+            match quota.reserve(&candidate, self.routed.likely_permit.as_ref(), &mut None, false).await {
                 Ok(hold) => break Some((candidate, hold)),
-                Err(_) => full.push(candidate),
+                Err(refusal) => candidate.quota_wait_ms = refusal.retry_after_ms(),
             }
+            full.push(candidate);
             if !self.routed.candidates.has_spare(&group) {
                 return self.wait_for_room(full, quota, caller).await;
             }
@@ -115,34 +121,47 @@ impl Dispatch {
         let mut wait = None;
 
         let (chosen_index, hold) = loop {
-            let pause = match quota.reserve(&full[queued_index], &mut waiter, true).await {
+            let permit = self.routed.likely_permit.as_ref();
+            let pause = match quota.reserve(&full[queued_index], permit, &mut waiter, true).await {
                 Ok(hold) => break (queued_index, hold),
                 Err(RefusalOrWait::Waiting(pause)) => pause,
                 Err(RefusalOrWait::Refused(error)) => {
-                    for candidate in &full {
-                        self.note_busy(candidate, error.clone(), began);
-                    }
+                    full[queued_index].quota_wait_ms = error.retry_after_ms();
+                    self.note_full(&full, &error, began);
                     return None;
                 }
             };
-            // Change to the other candidate only with a real reservation. While the ledger is unreachable, it would run
-            // uncounted.
-            if let Some(other_index) = other_indexes.next()
-                && let Ok(Some(hold)) = quota.reserve(&full[other_index], &mut None, false).await
-            {
-                // Tell the ledger that the request leaves the queue. Otherwise it would keep capacity free for the
-                // request until its place expires.
-                if let Some(waiter) = &mut waiter {
-                    waiter.give_up();
+            if let Some(other_index) = other_indexes.next() {
+                let other = quota.reserve(&full[other_index], permit, &mut None, false).await;
+                match other {
+                    Ok(Some(hold)) => {
+                        // Tell the ledger that the request leaves the queue. Otherwise it would keep capacity free for the
+                        // request until its place expires.
+                        if let Some(waiter) = &mut waiter {
+                            waiter.give_up();
+                        }
+                        drop(quota.reserve(&full[queued_index], permit, &mut waiter, false).await);
+                        break (other_index, Some(hold));
+                    }
+                    // The ledger is unreachable, so the request would run uncounted at the other candidate.
+                    Ok(None) => {}
+                    Err(refusal) => full[other_index].quota_wait_ms = refusal.retry_after_ms(),
                 }
-                drop(quota.reserve(&full[queued_index], &mut waiter, false).await);
-                break (other_index, Some(hold));
             }
             self.pause(pause, &mut wait, Some(caller)).await?;
         };
         let candidate = full.remove(chosen_index);
         self.routed.candidates.postpone_full(&candidate.group, full);
         Some((candidate, hold))
+    }
+
+    /// Notes that the quotas of these candidates have refused for good. Each keeps its own wait.
+    fn note_full(&mut self, full: &[Candidate], error: &ErrorAnswer, began: Instant) {
+        for candidate in full {
+            let error =
+                candidate.quota_wait_ms.into_iter().fold(error.clone(), ErrorAnswer::with_retry_after);
+            self.note_busy(candidate, error, began);
+        }
     }
 
     fn note_busy(&mut self, candidate: &Candidate, error: ErrorAnswer, began: Instant) {

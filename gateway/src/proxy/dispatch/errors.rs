@@ -51,6 +51,8 @@ struct RankedError {
 pub(super) struct ErrorChoice {
     best: Option<Box<RankedError>>,
     has_failure: bool,
+    /// The shortest wait that a busy candidate has named, ms.
+    busy_wait_ms: Option<u64>,
 }
 
 impl ErrorChoice {
@@ -68,6 +70,7 @@ impl ErrorChoice {
     }
 
     pub(super) fn add_busy(&mut self, is_primary: bool, error: ErrorAnswer) {
+        self.busy_wait_ms = self.busy_wait_ms.into_iter().chain(error.retry_after_ms()).min();
         self.add(RankedError {
             rank: Rank { is_primary, stage: Stage::Slot },
             kind: ErrorKind::Transient,
@@ -94,16 +97,27 @@ impl ErrorChoice {
         is_better
     }
 
+    /// A retry can succeed as soon as any of the busy candidates has room.
+    fn take_best(&mut self) -> Option<ErrorReply> {
+        let RankedError { rank, reply, .. } = *self.best.take()?;
+        Some(match (rank.stage, reply, self.busy_wait_ms) {
+            (Stage::Slot, ErrorReply::Own(error), Some(wait_ms)) => {
+                ErrorReply::Own(error.with_retry_after(wait_ms))
+            }
+            (_, reply, _) => reply,
+        })
+    }
+
     /// The error of a request that was never sent.
     pub(super) fn take_own_error(&mut self) -> ErrorAnswer {
-        match self.best.take().map(|best| best.reply) {
+        match self.take_best() {
             Some(ErrorReply::Own(error)) => error,
             _ => no_slot_error("no other one is left"),
         }
     }
 
     pub(super) fn reply_to(&mut self, caller: Caller) -> ReplyTail {
-        match self.best.take().map(|best| best.reply) {
+        match self.take_best() {
             Some(ErrorReply::Own(error)) => ReplyTail::Error(caller, error),
             Some(ErrorReply::OfProvider { status, headers, body }) => {
                 ReplyTail::Whole { caller, status, headers, body }

@@ -116,7 +116,7 @@ impl Dispatch {
         loop {
             let free = self.routed.take_free_slot(&own, first);
             let not_admitted = match self.routed.reserve(&own, free.is_some(), &mut waiter).await {
-                Ok(grant) => return Ok(Some(Box::new(Hold { own, grant, free }))),
+                Ok((grant, rate_hold)) => return Ok(Some(Box::new(Hold { own, grant, rate_hold, free }))),
                 Err(not_admitted) => not_admitted,
             };
             drop(free);

@@ -55,7 +55,7 @@ impl Dispatch {
         self.release_payer().await;
         round.body = UpstreamBody::default();
         let renewal = if let Execution::ByLedger(running) = &execution {
-            Some(self.services.spawn_renewal(running))
+            Some(self.services.spawn_renewal(running, None))
         } else {
             None
         };

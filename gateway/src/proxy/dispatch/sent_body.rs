@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use holdfast_client::Amounts;
 use holdfast_client::admission::engine::Execution;
+use holdfast_client::{Amounts, Unit};
 use holdfast_proto::ledger::plan::Price;
 
 use super::Dispatch;
@@ -62,7 +62,7 @@ impl Dispatch {
     /// the request would pay for the original body if this gateway is lost.
     pub(super) async fn lower_hold_to_body(
         &self,
-        round: &Round,
+        round: &mut Round,
         execution: &mut Execution,
         first: &Candidate,
     ) {
@@ -78,6 +78,9 @@ impl Dispatch {
         let mut most = below_hold_at(first);
         for candidate in self.routed.candidates.in_group(&round.group) {
             most = raise_to(most, below_hold_at(candidate));
+        }
+        if let Some((rate_hold, tokens)) = round.rate_hold.as_mut().zip(most.get(Unit::Tokens)) {
+            rate_hold.lower_to(tokens);
         }
         if !most.is_empty() {
             // If this fails, only a crash makes the request pay more.

@@ -123,6 +123,8 @@ impl Dispatch {
         round.reply.advice_on_guess.take_if(|_| !round.tally.is_by_guess(&round.ending));
         // Settles before the last part goes to the caller, so that a quota call right after the answer includes this request.
         self.book(&mut round, booking).await;
+        // The caller may send its next request as soon as it has the last part.
+        self.routed.likely_permit = None;
         last.deliver(&round.reply, &self.services.replays, &round.turn.tenant).await;
     }
 
@@ -132,7 +134,12 @@ impl Dispatch {
         let details = round.tally.end(&self.services, &round.ending, round.error.take());
         std::mem::take(&mut round.key_claim).end(&round.ending);
         let quota = match booking {
-            Booking::Open(execution) => execution.end(&self.services.admission, round.ending, details).await,
+            Booking::Open(mut execution) => {
+                if let Some(rate_hold) = &round.rate_hold {
+                    execution.set_rate_tokens(rate_hold.compute_used(&round.ending, &round.tally));
+                }
+                execution.end(&self.services.admission, round.ending, details).await
+            }
             Booking::Estimate(estimate) => {
                 Box::pin(estimate.correct(&self.services, round.ending, details)).await;
                 None

@@ -20,6 +20,7 @@ use super::acquire::{AttemptNeeds, AttemptPermit};
 use crate::answer::{ErrorAnswer, RemainingQuota, Style};
 use crate::limits::RENEW_PAUSE_MIN;
 use crate::proxy::admit::candidates::Group;
+use crate::proxy::admit::likely::TokenHold;
 use crate::proxy::admit::quota::QuotaRequest;
 use crate::proxy::admit::reserve::{GroupRequest, Hold};
 use crate::proxy::receive::parse::IncomingRequest;
@@ -39,6 +40,8 @@ pub(super) struct Round {
     /// What the schedulers of the upstreams need.
     pub(super) turn: Turn,
     pub(super) quota: Option<Box<QuotaRequest>>,
+    /// Set if its rates hold an amount of their own.
+    pub(super) rate_hold: Option<Box<TokenHold>>,
     /// The estimated tokens of the completions, before an attempt lowers them for its model.
     pub(super) completion: u64,
     /// Whether all attempts have a lower maximum than the caller has asked for.
@@ -108,7 +111,7 @@ impl Dispatch {
             return None;
         };
         let FinalBody { body, may_run_twice, granted, is_degraded, quota } = body;
-        let GroupRequest { group, request, parsed, price, mut stored, is_lowered } = hold.own;
+        let GroupRequest { group, request, parsed, price, mut stored, is_lowered, .. } = hold.own;
 
         if let Some(stored) = &mut stored {
             let is_closed = route.is_none_or(|route| route.on_unavailable == OnUnavailable::Closed);
@@ -149,10 +152,11 @@ impl Dispatch {
         reply.fallback = group.fallback().and_then(|name| name.parse().ok());
         let has_changed = granted.is_some() || is_degraded;
         let may_use_less_than_held = has_changed || !parsed.other_models.is_empty();
-        let round = Box::new(Round {
+        let mut round = Box::new(Round {
             group,
             turn,
             quota,
+            rate_hold: hold.rate_hold,
             completion: parsed.estimate.completion,
             is_shortened,
             parsed,
@@ -169,7 +173,7 @@ impl Dispatch {
             _slots: slots,
         });
         if has_changed {
-            Box::pin(self.lower_hold_to_body(&round, &mut execution, &permit.candidate)).await;
+            Box::pin(self.lower_hold_to_body(&mut round, &mut execution, &permit.candidate)).await;
         }
         Some((round, execution, permit))
     }

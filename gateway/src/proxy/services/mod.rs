@@ -3,6 +3,7 @@
 pub(super) mod bodies;
 mod final_advice;
 pub(super) mod idempotency;
+pub(super) mod likely_permits;
 pub(super) mod readers;
 mod refusal_log;
 pub(super) mod replays;
@@ -24,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use self::final_advice::FinalAdvice;
+use self::likely_permits::LikelyPermits;
 use self::refusal_log::RefusalLog;
 use self::replays::Replays;
 use crate::config::{ConfigProblem, GatewayConfig};
@@ -59,6 +61,7 @@ pub(crate) struct Services {
     pub(super) replays: Arc<Replays>,
     pub(super) refusal_log: Arc<RefusalLog>,
     pub(super) final_advice: Arc<FinalAdvice>,
+    pub(super) likely_permits: Arc<LikelyPermits>,
     /// Cancelled when the gateway takes no new requests. Those that wait for a limit are then sent away.
     pub(crate) draining: CancellationToken,
     /// Cancelled when the grace period of a shutdown is over. Running requests are then cut off.
@@ -97,16 +100,21 @@ impl Services {
             replays: Arc::new(Replays::new(ceilings)),
             refusal_log: Arc::default(),
             final_advice: Arc::default(),
+            likely_permits: Arc::default(),
             draining: CancellationToken::new(),
             cut: CancellationToken::new(),
             config,
         }
     }
 
-    /// Renews the usage deadline of an operation until the handle is dropped.
-    pub(super) fn spawn_renewal(&self, running: &RunningOperation) -> AbortOnDropHandle<Infallible> {
+    /// Renews the usage deadline of an operation until the handle is dropped. The ledger has set it to `deadline_ms_max` at most.
+    pub(super) fn spawn_renewal(
+        &self,
+        running: &RunningOperation,
+        deadline_ms_max: Option<u64>,
+    ) -> AbortOnDropHandle<Infallible> {
         let id = running.id();
-        let deadline_ms = running.usage_deadline_ms();
+        let deadline_ms = running.usage_deadline_ms().min(deadline_ms_max.unwrap_or(u64::MAX));
         let operations = Arc::clone(&self.operations);
         AbortOnDropHandle::new(tokio::spawn(async move { operations.renew(id, deadline_ms).await }))
     }

@@ -54,6 +54,8 @@ pub(crate) struct UsageTally {
     pub(crate) first_token: Option<Instant>,
     /// The tokens and the bill, as reported or as seen.
     pub(crate) used: Option<(TokenClasses, Bill)>,
+    /// Whether the prompt in `used` is the estimate, because the provider has reported no usage.
+    pub(crate) is_prompt_guessed: bool,
     pub(crate) prices: Prices,
     /// Whether the cost that the provider reports replaces the plan's prices (`use_reported_cost`).
     pub(crate) uses_reported_cost: bool,
@@ -91,6 +93,7 @@ impl UsageTally {
             began: Instant::now(),
             first_token: None,
             used: None,
+            is_prompt_guessed: false,
             prices: parsed.prices.clone(),
             uses_reported_cost: false,
             trail: Trail::default(),
@@ -215,6 +218,7 @@ impl UsageTally {
         let mut amounts = Amounts::NONE.with(Unit::Tokens, tokens);
         amounts.set(Unit::Micros, self.counts_money.then(|| bill.cost()));
         self.used = Some((classes, bill));
+        self.is_prompt_guessed = false;
         amounts
     }
 
@@ -228,6 +232,11 @@ impl UsageTally {
             booked => booked.is_some(),
         };
         self.used.as_ref().filter(is_booked)
+    }
+
+    /// The recorded tokens, if `end` was computed from them.
+    pub(crate) fn tokens_of(&self, end: &OperationEnd) -> Option<TokenClasses> {
+        self.bill_of(end).map(|(tokens, _)| *tokens)
     }
 
     /// What the caller is told of the cost, such as `0.003000 USD`. `None`: the model has no price, or the usage is not known.
@@ -257,7 +266,9 @@ impl UsageTally {
         let completion = completion.min(self.completion_max());
         let classes = self.estimate.classes(completion);
         let total = self.estimate.prompt.saturating_add(completion);
-        self.record_usage(Usage { total, classes }, names, true)
+        let amounts = self.record_usage(Usage { total, classes }, names, true);
+        self.is_prompt_guessed = true;
+        amounts
     }
 
     /// Counts the request when it has ended, and returns its details. `error`: the gateway's code or the provider's status, if it

@@ -152,6 +152,14 @@ impl Execution {
         true
     }
 
+    /// Sets the amount that its end books on rates. Call it only if its reserve had `rate_tokens`. Shards and uncounted requests
+    /// ignore it.
+    pub fn set_rate_tokens(&mut self, rate_tokens: Option<u64>) {
+        if let Execution::ByLedger(running) = self {
+            running.set_rate_tokens(rate_tokens);
+        }
+    }
+
     /// Books the usage. Returns the new quota rows, if the ledger has confirmed it.
     pub async fn end(
         self,

@@ -64,6 +64,11 @@ impl RunningOperation {
         self.usage_deadline_ms
     }
 
+    /// Sets the amount that its settlement books on rates.
+    pub(crate) fn set_rate_tokens(&mut self, rate_tokens: Option<u64>) {
+        self.entry.record.rate_tokens = rate_tokens;
+    }
+
     /// `step`: the step after the answer to its start.
     fn check_started(self: Box<Self>, step: OperationStep) -> Result<Box<Self>, OperationStartError> {
         match step {
@@ -235,6 +240,12 @@ impl Operations {
         if details.is_empty() { self.client.clone() } else { self.client.with_details(details.clone()) }
     }
 
+    /// The client that settles an operation as its record says.
+    fn client_for_record(&self, record: &Record) -> Client {
+        let client = self.client_with_details(&record.details);
+        if record.rate_tokens.is_some() { client.with_rate_tokens(record.rate_tokens) } else { client }
+    }
+
     /// Executes the steps of the `Operation` state machine that write to the journal or call the ledger. Returns the
     /// first step of another kind, with the quota rows of the settlement, if there was one.
     async fn drive(
@@ -255,8 +266,7 @@ impl Operations {
                     entry.record.ended = Some(StoredEnd::from(end));
                     let written = self.journal.begin_put(entry.id, &entry.record).await;
                     // The disk is usually faster than the ledger. In this order, the task wakes only once.
-                    let mut answer =
-                        self.client_with_details(&entry.record.details).submit_brief(*settle).await;
+                    let mut answer = self.client_for_record(&entry.record).submit_brief(*settle).await;
                     written?.wait().await?;
                     if let Ok(brief) = &mut answer {
                         quota = std::mem::take(&mut brief.quota);

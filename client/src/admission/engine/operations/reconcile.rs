@@ -100,7 +100,7 @@ impl Operations {
         let ended = record.ended.map(Into::into);
         let mut reconcile = Reconcile::new(id, operation, ended, self.receipts.comes_late());
         let mut step = reconcile.begin();
-        let mut client = self.client_with_details(&record.details);
+        let mut client = self.client_for_record(record);
         let mut ledger_lacks_start = false;
         loop {
             step = match step {
@@ -114,6 +114,7 @@ impl Operations {
                 }
                 ReconcileStep::AskReceipt => {
                     // The stored tokens and prices describe the estimate, so they must not be booked with the receipt.
+                    record.rate_tokens = None;
                     client = self.client_with_details(&strip_tokens_and_prices(&record.details));
                     reconcile.on_receipt(self.receipts.receipt(&record.operation).await)
                 }

@@ -19,6 +19,9 @@ const BACKGROUND_VERSION: u8 = 2;
 /// The record version for ended operations with details. It is written only under rules version 10.
 const DETAILS_VERSION: u8 = 3;
 
+/// The record version for ended operations with an amount for rates. It is written only under rules version 15.
+const RATE_VERSION: u8 = 4;
+
 /// Far larger than any record. Without this limit, a damaged length could cause a huge allocation, which aborts the process.
 const BYTES_MAX: usize = 4_096;
 
@@ -35,6 +38,8 @@ pub(super) struct Record {
     pub(super) background: Option<Vec<u8>>,
     /// Facts such as tokens and prices, which are sent with the settlement for the ledger's usage record.
     pub(super) details: Details,
+    /// The amount that the settlement books on rates.
+    pub(super) rate_tokens: Option<u64>,
     /// Whether it may end only with exact usage from an outside source (a receipt). This is not stored, so after a
     /// restart the gateway settles by an estimate.
     pub(super) waits_for_receipt: bool,
@@ -88,24 +93,30 @@ fn config() -> Configuration<LittleEndian, Fixint, Limit<BYTES_MAX>> {
 }
 
 impl Record {
-    /// Encodes the version, then the fields as bincode, then the data needed to resume a background operation, or the details.
+    /// Encodes the version, then the fields as bincode, then the data needed to resume a background operation, or the details. The amount
+    /// for rates comes before the details.
     pub(super) fn encode(&self) -> Result<Vec<u8>, String> {
+        let rate_tokens = self.ended.and(self.rate_tokens);
         let (version, rest) = match (self.ended, &self.background) {
             (None, Some(background)) => (BACKGROUND_VERSION, background.as_slice()),
+            _ if rate_tokens.is_some() => (RATE_VERSION, self.details.as_bytes()),
             (Some(_), _) if !self.details.is_empty() => (DETAILS_VERSION, self.details.as_bytes()),
             _ => (VERSION, &[][..]),
         };
         let fields = (version, &self.operation, self.began_ms, self.ended);
         let mut bytes = bincode::encode_to_vec(fields, config()).map_err(|error| error.to_string())?;
+        if let Some(rate_tokens) = rate_tokens {
+            bytes.extend(rate_tokens.to_le_bytes());
+        }
         bytes.extend(rest);
         Ok(bytes)
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
         let (version, rest) = bytes.split_first().ok_or("is empty")?;
-        if !(VERSION..=DETAILS_VERSION).contains(version) {
+        if !(VERSION..=RATE_VERSION).contains(version) {
             return Err(format!(
-                "has format {version}; this gateway reads only formats {VERSION} to {DETAILS_VERSION}"
+                "has format {version}; this gateway reads only formats {VERSION} to {RATE_VERSION}"
             ));
         }
         let read = bincode::decode_from_slice::<Fields, _>(rest, config());
@@ -115,6 +126,14 @@ impl Record {
             (BACKGROUND_VERSION, after) => record.background = Some(after.to_vec()),
             // The usage must be booked, also without its details.
             (DETAILS_VERSION, after) => record.details = read_details(after).unwrap_or(Details::NONE),
+            (RATE_VERSION, after) => {
+                let (rate_tokens, details) =
+                    after.split_first_chunk::<8>().ok_or("lacks its amount for rates")?;
+                record.rate_tokens = Some(u64::from_le_bytes(*rate_tokens));
+                if !details.is_empty() {
+                    record.details = read_details(details).unwrap_or(Details::NONE);
+                }
+            }
             (_, []) => {}
             _ => return Err("has bytes after its end".to_owned()),
         }
@@ -142,6 +161,14 @@ mod tests {
         let bytes = detailed.encode().unwrap();
         assert_eq!(bytes, [&[3], &wanted[1..], b"\x0a\x01a"].concat());
         assert_eq!(Record::decode(&bytes).unwrap(), detailed);
+
+        let rated = Record { rate_tokens: Some(259), ..detailed };
+        let bytes = rated.encode().unwrap();
+        assert_eq!(bytes, [&[4], &wanted[1..], &[3, 1, 0, 0, 0, 0, 0, 0], b"\x0a\x01a"].concat());
+        assert_eq!(Record::decode(&bytes).unwrap(), rated);
+        let without_details = Record::decode(&bytes[..wanted.len() + 8]).unwrap();
+        assert_eq!(without_details, Record { rate_tokens: Some(259), ..record.clone() });
+        assert!(Record::decode(&bytes[..wanted.len() + 7]).is_err());
 
         // A background operation. After it has ended, earlier releases can read its record again.
         let running = Record { ended: None, background: Some(b"xyz".to_vec()), ..record.clone() };

@@ -161,6 +161,11 @@ impl Policy {
         self.rules_version >= MODEL_NAMES
     }
 
+    /// Whether the ledger takes `rate_tokens`, and gives an attempt that holds slots a short usage deadline.
+    pub fn has_rate_tokens(&self) -> bool {
+        self.rules_version >= MODEL_NAMES
+    }
+
     /// Whether gateways may report outages of upstreams.
     pub fn has_upstream_alerts(&self) -> bool {
         self.rules_version >= UPSTREAM_ALERTS
@@ -179,6 +184,15 @@ impl Policy {
     /// The limits that may count a request. Only the ledger knows all labels.
     pub fn limits_for<'a>(&'a self, request: &'a NamedRequest) -> impl Iterator<Item = &'a Limit> {
         self.plan.limits_for_named(request, &request.other_names)
+    }
+
+    /// The rates that may count a request. Only the ledger knows all labels.
+    pub fn rates_for<'a>(&'a self, request: &'a NamedRequest) -> impl Iterator<Item = &'a Limit> {
+        self.plan.limits.iter().filter(move |limit| {
+            limit.is_rate()
+                && limit.applies_to_named(request, &request.other_names)
+                && self.may_limit_apply(limit, request)
+        })
     }
 
     /// Whether a limit may count the money of a request.

@@ -148,6 +148,7 @@ impl Record {
             began: Instant::now().checked_sub(age).unwrap_or_else(Instant::now),
             first_token: None,
             used: None,
+            is_prompt_guessed: false,
             prices: Prices {
                 is_final: self.is_final,
                 assumed: Metered { options: self.options.clone(), ..Metered::default() },
