@@ -3,7 +3,7 @@
 use crate::case::acts::{Act, Fault, Frozen, PlanEdit, Trigger};
 use crate::case::names::{FRESH, Model, is_alias};
 use crate::case::requests::{Behaviour, Entry};
-use crate::case::setup::{Limit, LimitKind, Unit};
+use crate::case::setup::{Limit, LimitKind, OutputWeight, Unit};
 use crate::history::{Attempt, DoneAct, Reply};
 use crate::oracle::evidence::Evidence;
 use crate::oracle::trace::Trace;
@@ -44,6 +44,39 @@ const OF_CALLS: &[(&str, CallTest)] = &[
     ("a budget refuses", |evidence, trace| is_refused_by(evidence, trace, |kind| kind == LimitKind::Budget)),
     ("a rate refuses", |evidence, trace| {
         is_refused_by(evidence, trace, |kind| matches!(kind, LimitKind::Rate { .. }))
+    }),
+    ("a rate with counts refuses", |evidence, trace| {
+        let id = trace.error().and_then(|error| error.limit.as_ref());
+        evidence.first_setup().limits.iter().any(|limit| Some(&limit.id) == id && limit.counts.is_some())
+    }),
+    ("a rate leaves out cached tokens", |evidence, trace| {
+        is_weighed_by(evidence, trace, |limit, answer| {
+            limit.upstream.is_none() && skips_cache(limit) && answer.usage.cached > 0
+        })
+    }),
+    ("a quota leaves out cached tokens", |evidence, trace| {
+        is_weighed_by(evidence, trace, |limit, answer| {
+            limit.upstream.is_some() && skips_cache(limit) && answer.usage.cached > 0
+        })
+    }),
+    ("a conversation is held as cached", |evidence, trace| {
+        trace.request.has_earlier_answer && is_weighed_by(evidence, trace, |limit, _| skips_cache(limit))
+    }),
+    ("a maximum counts as output", |evidence, trace| {
+        is_weighed_by(evidence, trace, |limit, answer| {
+            answer.max_tokens.is_some()
+                && limit.counts.is_some_and(|counts| counts.output == OutputWeight::MaxTokens)
+        })
+    }),
+    ("a maximum above a rate's burst is answered", |evidence, trace| {
+        is_weighed_by(evidence, trace, |limit, answer| {
+            limit.upstream.is_none() && answer.max_tokens > Some(limit.amount)
+        })
+    }),
+    ("an answer exceeds its likely amount", |evidence, trace| {
+        is_weighed_by(evidence, trace, |limit, answer| {
+            evidence.measure_charge(limit, trace, answer).settled > evidence.bound_weighed_hold(limit, trace)
+        })
     }),
     ("a cap refuses", |evidence, trace| is_refused_by(evidence, trace, |kind| kind == LimitKind::Cap)),
     ("a quota refuses", |_, trace| trace.has_code("upstream_busy")),
@@ -219,6 +252,25 @@ fn has_waited(evidence: &Evidence<'_>, trace: &Trace<'_>) -> bool {
 fn is_refused_by(evidence: &Evidence<'_>, trace: &Trace<'_>, is_kind: fn(LimitKind) -> bool) -> bool {
     let id = trace.error().and_then(|error| error.limit.as_ref());
     evidence.timeline.last_setup().limits.iter().any(|limit| Some(&limit.id) == id && is_kind(limit.kind))
+}
+
+/// Whether a rate or a quota has weighed the call's answer, and the two pass the test.
+fn is_weighed_by(
+    evidence: &Evidence<'_>,
+    trace: &Trace<'_>,
+    test: impl Fn(&Limit, &Attempt) -> bool,
+) -> bool {
+    let Some(answer) = trace.find_delivered() else { return false };
+    evidence.list_limits(trace).into_iter().any(|limit| {
+        evidence.is_surely_weighed(limit, trace)
+            && evidence.is_meant_for(limit, trace, answer)
+            && evidence.find_exemption(limit, trace, answer).is_none()
+            && test(limit, answer)
+    })
+}
+
+fn skips_cache(limit: &Limit) -> bool {
+    limit.counts.is_some_and(|counts| counts.cached == 0)
 }
 
 /// Whether one of the chosen limits has to count the call's answer, by a name that the caller has not sent.

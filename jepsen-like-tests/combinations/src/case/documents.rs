@@ -6,7 +6,9 @@ use holdfast_gateway::{Dialect, GatewayConfig};
 use serde_json::{Value, json};
 
 use super::names::{Model, REQUEST_LABEL};
-use super::setup::{COMPLETION_TOKENS, Limit, LimitKind, OnUnavailable, Price, Setup, Upstream};
+use super::setup::{
+    COMPLETION_TOKENS, Limit, LimitKind, OnUnavailable, OutputWeight, Price, Setup, Upstream,
+};
 
 /// The period of all budgets. It is counted from 1970.
 pub const BUDGET_DAYS: u64 = 366;
@@ -134,6 +136,13 @@ fn describe_limit(limit: &Limit) -> Value {
     }
     if let Some(wait_max_ms) = limit.wait_max_ms {
         entry["wait_max"] = wait_max_ms.into();
+    }
+    if let Some(counts) = limit.counts {
+        let output = match counts.output {
+            OutputWeight::Factor(factor) => json!(factor),
+            OutputWeight::MaxTokens => json!("max_tokens"),
+        };
+        entry["counts"] = json!({"cached": counts.cached, "output": output});
     }
     entry
 }

@@ -29,6 +29,7 @@ pub enum Feature {
     OpenRoutes,
     FinalPrices,
     OutputMax,
+    Counts,
     // The configuration.
     Upstreams,
     Weights,
@@ -49,7 +50,9 @@ pub enum Feature {
     HttpApi,
     Limiter,
     Job,
+    EarlierAnswers,
     // The providers.
+    CachedPrompts,
     ProviderErrors,
     LostAnswers,
     MissingUsage,
@@ -109,6 +112,10 @@ const THEMES: [&[Feature]; 4] = {
             Upstreams,
             Reloads,
             KilledLeader,
+            Rates,
+            Counts,
+            EarlierAnswers,
+            CachedPrompts,
         ],
         &[
             Fallbacks,

@@ -27,6 +27,9 @@ pub struct Request {
     pub model: String,
     pub max_tokens: Option<u64>,
     pub streams: bool,
+    /// Whether the body continues a conversation, and so contains an answer of the model.
+    #[serde(default)]
+    pub has_earlier_answer: bool,
     /// What the provider counts if no maximum cuts the answer.
     pub usage: Usage,
     /// How long each attempt takes before its first byte.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::names::{Caller, Model, list_forms};
 
-/// What a gateway holds for a completion without a maximum.
+/// What a gateway holds for a completion without a maximum. It takes no longer completion as likely.
 pub const COMPLETION_TOKENS: u64 = 100;
 
 /// The id of a budget that counts all tokens, and that no case comes near to filling.
@@ -15,6 +15,9 @@ pub const TOTAL: &str = "total";
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Setup {
     pub limits: Vec<Limit>,
+    /// False in a history from before rules version 15, in which rates and quotas held the same tokens as budgets.
+    #[serde(default)]
+    pub has_likely_amounts: bool,
     /// The entries of the plain names.
     pub prices: BTreeMap<Model, Price>,
     /// The entries of other spellings.
@@ -97,6 +100,34 @@ pub struct Limit {
     /// The limit is a quota of this upstream.
     pub upstream: Option<String>,
     pub wait_max_ms: Option<u64>,
+    #[serde(default)]
+    pub counts: Option<Counts>,
+}
+
+impl Limit {
+    pub fn is_token_bucket(&self) -> bool {
+        self.unit == Unit::Tokens && matches!(self.kind, LimitKind::Rate { .. })
+    }
+}
+
+/// The weights of tokens in a rate or a quota. Input that is not cached counts once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Counts {
+    pub cached: u64,
+    pub output: OutputWeight,
+}
+
+impl Default for Counts {
+    fn default() -> Counts {
+        Counts { cached: 1, output: OutputWeight::Factor(1) }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OutputWeight {
+    Factor(u64),
+    /// The maximum of the completion counts, used or not.
+    MaxTokens,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

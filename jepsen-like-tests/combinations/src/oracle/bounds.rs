@@ -63,7 +63,7 @@ impl Evidence<'_> {
         amounts.iter().copied().min().unwrap_or_default()..=amounts.iter().copied().max().unwrap_or_default()
     }
 
-    /// The most that one reservation of the call holds.
+    /// The most that one reservation of the call holds of a limit that does not weigh it.
     pub fn bound_hold(&self, trace: &Trace<'_>, unit: Unit) -> u64 {
         let prompt = *trace.request.bound_prompt_estimate().end();
         let usage =
@@ -117,7 +117,7 @@ impl Evidence<'_> {
     }
 
     /// The most that was used, held and asked for on the call's balance during the call.
-    fn bound_level(&self, limit: &Limit, trace: &Trace<'_>) -> u64 {
+    pub fn bound_level(&self, limit: &Limit, trace: &Trace<'_>) -> u64 {
         let now_ms = trace.call.sent_ms;
         let rivals = self.list_rivals(limit, trace);
         let sum_since = |since_ms: u64| -> u64 {
@@ -155,6 +155,12 @@ impl Evidence<'_> {
         };
         // After a failure, an open call may also ask for a reservation that it does not get.
         let is_asking = is_open && (admitted == 0 || trace.find_delivered().is_none());
-        bill.max((admitted + u64::from(is_asking)) * self.bound_hold(trace, limit.unit))
+        let holds = admitted + u64::from(is_asking);
+        let bound_plain = || bill.max(holds * self.bound_hold(trace, limit.unit));
+        if !self.is_weighed(limit, trace) {
+            return bound_plain();
+        }
+        let weighed = holds * self.bound_weighed_hold(limit, trace) + self.bound_overrun(limit, trace);
+        if self.is_surely_weighed(limit, trace) { weighed } else { weighed.max(bound_plain()) }
     }
 }

@@ -3,6 +3,7 @@
 use super::Verdict;
 use super::evidence::Evidence;
 use super::exceptions::Exception;
+use super::rates::Charge;
 use super::trace::Trace;
 use crate::case::names::Caller;
 use crate::case::setup::{Limit, LimitKind, Unit};
@@ -13,7 +14,15 @@ use crate::history::Attempt;
 struct Load<'a> {
     trace: &'a Trace<'a>,
     attempt: &'a Attempt,
+    charge: Charge,
     exemption: Option<Exception>,
+}
+
+impl Load<'_> {
+    /// The least that it has taken from a bucket by this time, or by any later one.
+    fn measure_at(&self, at_ms: u64) -> u64 {
+        if *self.trace.span.end() < at_ms { self.charge.settled } else { self.charge.running }
+    }
 }
 
 pub fn check_caps_and_rates(evidence: &Evidence<'_>, verdict: &mut Verdict) {
@@ -47,13 +56,20 @@ fn list_loads<'a>(evidence: &'a Evidence<'a>, limit: &Limit, caller: &Caller) ->
     let counts_each_attempt = limit.upstream.is_some() && limit.unit == Unit::Requests;
     let mut loads = Vec::new();
     for trace in evidence.traces.iter().filter(|trace| limit.scope.joins(caller, &trace.request.caller)) {
-        if limit.unit == Unit::Tokens && trace.request.max_tokens.is_none() {
-            continue;
-        }
         let attempts =
             if counts_each_attempt { trace.attempts.clone() } else { Vec::from_iter(trace.find_delivered()) };
         for attempt in attempts.into_iter().filter(|attempt| evidence.is_meant_for(limit, trace, attempt)) {
-            loads.push(Load { trace, attempt, exemption: evidence.find_exemption(limit, trace, attempt) });
+            let charge = if limit.unit == Unit::Tokens {
+                evidence.measure_charge(limit, trace, attempt)
+            } else {
+                Charge::fixed(1)
+            };
+            loads.push(Load {
+                trace,
+                attempt,
+                charge,
+                exemption: evidence.find_exemption(limit, trace, attempt),
+            });
         }
     }
     loads
@@ -78,6 +94,7 @@ fn find_excess_at(limit: &Limit, at_ms: u64, loads: &[Load<'_>]) -> Option<Strin
 }
 
 /// Calls that were sent and served within an interval can use the burst, the refill, and what earlier calls have given back.
+/// Only a call that may still run when the last one is admitted can use more than it holds.
 fn find_excess_since(
     evidence: &Evidence<'_>,
     limit: &Limit,
@@ -92,9 +109,9 @@ fn find_excess_since(
     let later = || loads.iter().filter(|load| load.trace.call.sent_ms >= from_ms);
     later().find_map(|last| {
         let until_ms = last.attempt.arrived_ms;
-        let served = later().filter(|load| load.attempt.arrived_ms <= until_ms);
-        let used: u64 =
-            served.map(|load| if limit.unit == Unit::Tokens { load.attempt.usage.total() } else { 1 }).sum();
+        let served: Vec<&Load<'_>> = later().filter(|load| load.attempt.arrived_ms <= until_ms).collect();
+        let last_sent_ms = served.iter().map(|load| load.trace.call.sent_ms).max().unwrap_or_default();
+        let used: u64 = served.iter().map(|load| load.measure_at(last_sent_ms)).sum();
         let allowed = limit.amount + returned + (per_second * (until_ms - from_ms + 1)).div_ceil(1_000);
         (used > allowed).then(|| {
             format!("{} allows {allowed} from {from_ms} to {until_ms} ms, and {used} were served", limit.id)

@@ -63,10 +63,15 @@ pub fn may_exceed_route(evidence: &Evidence<'_>, trace: &Trace<'_>) -> bool {
 }
 
 /// When nothing else runs, `explain` and the request agree. It knows no quotas, and a rate may refill between the two.
+/// It is asked about plain tokens, which a rate with `counts` does not hold.
 pub fn check_explanations(evidence: &Evidence<'_>, verdict: &mut Verdict) {
     for trace in &evidence.traces {
         let Some(explained) = trace.call.explained else { continue };
-        let refusal = trace.error().filter(|error| error.status < 500);
+        let has_counts = |id: &String| {
+            evidence.list_limits(trace).iter().any(|limit| limit.id == *id && limit.counts.is_some())
+        };
+        let refusal =
+            trace.error().filter(|error| error.status < 500 && !error.limit.as_ref().is_some_and(has_counts));
         if let Some(error) = refusal
             && explained.admits_smaller
             && explained.admits_larger

@@ -17,6 +17,7 @@ mod money;
 mod names;
 #[cfg(test)]
 mod planted;
+mod rates;
 mod refusals;
 mod replies;
 mod rest;

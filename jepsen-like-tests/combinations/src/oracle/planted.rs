@@ -8,7 +8,7 @@ use super::{CHECKERS, judge};
 use crate::case::acts::{Act, Fault, Frozen, PlanEdit, Trigger};
 use crate::case::names::{FRESH, Model};
 use crate::case::requests::{Behaviour, Request};
-use crate::case::setup::{Limit, LimitKind, Scope, TOTAL, Unit};
+use crate::case::setup::{Counts, Limit, LimitKind, OutputWeight, Scope, TOTAL, Unit};
 use crate::history::{
     Attempt, Balance, DoneAct, DoneFault, ErrorReply, Event, Explained, History, Reply, Row, Subject,
 };
@@ -21,6 +21,9 @@ struct Site {
 }
 
 type Plant = fn(&mut Site) -> Option<()>;
+
+/// More than the plain tokens of all answers in a stored history.
+const PLANTED_BURST: u64 = 20_000;
 
 const PLANTS: &[(&str, Plant)] = &[
     ("answer_billed/wrong_bill", |site| site.answer_row().map(|row| row.tokens -= 1)),
@@ -128,6 +131,40 @@ const PLANTS: &[(&str, Plant)] = &[
     }),
     ("capacity_kept/cap", |site| site.add_limit(LimitKind::Cap, Unit::Slots, 1)),
     ("capacity_kept/rate", |site| site.add_limit(LimitKind::Rate { per_second: 1 }, Unit::Requests, 1)),
+    // The answers fit into the rate only if their weight is forgotten.
+    ("capacity_kept/rate", |site| {
+        site.add_token_rate(Counts { cached: 1, output: OutputWeight::Factor(200) })
+    }),
+    // An answer has used far more than it held, and later requests have not waited for that debt.
+    ("capacity_kept/rate", |site| {
+        site.attempt()?.usage.completion = 2 * PLANTED_BURST;
+        site.add_token_rate(Counts::default())
+    }),
+    // The quota has counted the real answers, and not their maximum.
+    ("capacity_kept/quota", |site| {
+        for attempt in &mut site.history.attempts {
+            attempt.max_tokens = Some(PLANTED_BURST / 4);
+        }
+        site.add_token_rate(Counts { cached: 1, output: OutputWeight::MaxTokens })?;
+        site.history.case.setup.limits.last_mut().map(|limit| limit.upstream = Some("one".to_owned()))
+    }),
+    // Only the worst case of this request would have filled the rate.
+    ("true_refusal/had_room", |site| {
+        site.add_token_rate(Counts::default())?;
+        site.request_mut().max_tokens = Some(2 * PLANTED_BURST);
+        site.refuse(429, "rate_limit_exceeded", Some("planted"))
+    }),
+    ("true_refusal/never_fits", |site| {
+        site.add_token_rate(Counts::default())?;
+        site.refuse(429, "rate_limit_exceeded", Some("planted"))?;
+        site.error().map(|error| error.reason = Some("never fits".to_owned()))
+    }),
+    // A full rate has shortened an answer.
+    ("true_refusal/shortened", |site| {
+        site.add_token_rate(Counts { cached: 1, output: OutputWeight::Factor(1_000) })?;
+        site.history.case.setup.routes.min_tokens = 1;
+        site.attempt().map(|attempt| attempt.max_tokens = Some(1))
+    }),
     ("true_refusal/had_room", |site| site.refuse(429, "insufficient_quota", Some(TOTAL))),
     ("true_refusal/other_limit", |site| site.refuse(429, "insufficient_quota", Some("unknown"))),
     ("true_refusal/quota_had_room", |site| site.refuse(503, "upstream_busy", None)),
@@ -168,6 +205,10 @@ const PLANTS: &[(&str, Plant)] = &[
     ("explain_agrees/insufficient_quota", |site| site.refuse(429, "insufficient_quota", Some(TOTAL))),
     ("reply_form/undocumented", |site| site.refuse(500, "internal", None)),
     ("reply_form/charged_and_retried", |site| site.error().map(|error| error.should_retry = None)),
+    ("reply_form/hasty_retry", |site| {
+        site.refuse(503, "upstream_busy", None)?;
+        site.error().map(|error| error.retry_after_ms = Some(200))
+    }),
     ("reply_form/false_answer", |site| site.attempt().map(|attempt| attempt.behaviour = Behaviour::Cut)),
     ("reply_form/silent_cut", |site| {
         *site.reply() = Reply::BrokeOff { attempt: None, has_error_event: false };
@@ -252,9 +293,17 @@ impl Site {
             model: None,
             upstream: None,
             wait_max_ms: None,
+            counts: None,
         };
         self.history.case.setup.limits.push(limit);
         Some(())
+    }
+
+    /// Adds a rate of tokens that hardly refills.
+    fn add_token_rate(&mut self, counts: Counts) -> Option<()> {
+        self.add_limit(LimitKind::Rate { per_second: 1 }, Unit::Tokens, PLANTED_BURST)?;
+        self.history.case.setup.has_likely_amounts = true;
+        self.history.case.setup.limits.last_mut().map(|limit| limit.counts = Some(counts))
     }
 
     fn name_last_limit(&mut self, name: &str) -> Option<()> {
@@ -341,6 +390,19 @@ fn each_planted_error_is_reported_and_the_stored_histories_are_not() {
         }
     }
     assert!(missed.is_empty(), "{missed:?}");
+}
+
+#[test]
+fn cached_tokens_exceed_a_rate_only_if_it_counts_them() {
+    for (cached, is_reported) in [(0, false), (1, true)] {
+        let mut site = Site { history: load_histories().swap_remove(0), call: 0 };
+        for attempt in &mut site.history.attempts {
+            attempt.usage.prompt += PLANTED_BURST;
+            attempt.usage.cached += PLANTED_BURST;
+        }
+        site.add_token_rate(Counts { cached, ..Counts::default() }).unwrap();
+        assert_eq!(list_signatures(&site.history).contains("capacity_kept/rate"), is_reported);
+    }
 }
 
 #[test]

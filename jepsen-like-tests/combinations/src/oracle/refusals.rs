@@ -1,5 +1,5 @@
 //! A limit refuses, degrades or shortens a request only if it may have been full. Otherwise, only the `output_max` of a
-//! substituted model shortens it.
+//! substituted model shortens it. A rate that weighs a request never shortens it, and is never too small for it.
 
 use super::Verdict;
 use super::evidence::Evidence;
@@ -20,6 +20,16 @@ pub fn check_refusals(evidence: &Evidence<'_>, verdict: &mut Verdict) {
                     trace,
                     format!("{:?} does not cover the request", error.limit),
                 ),
+                Some(limit)
+                    if error.reason.as_deref() == Some("never fits")
+                        && evidence.is_surely_weighed(limit, trace) =>
+                {
+                    verdict.report_call(
+                        "never_fits",
+                        trace,
+                        format!("{} is a rate: {}", limit.id, error.message),
+                    );
+                }
                 Some(limit) if !evidence.may_be_full(limit, trace) => {
                     let exception =
                         evidence.may_be_in_shards(limit).then_some(exceptions::SHARDS_HOLD_CAPACITY);
@@ -75,8 +85,12 @@ fn check_changes(
     };
     let is_degraded =
         may_degrade && routes.degrade.as_ref().is_some_and(|degrade| degrade.max_tokens == Some(sent_max));
-    let is_shortened = (1..=sent_max).contains(&routes.min_tokens)
-        && limits.iter().any(|limit| limit.kind != LimitKind::Cap && evidence.may_be_full(limit, trace));
+    let may_shorten = |limit: &Limit| {
+        limit.kind != LimitKind::Cap
+            && !evidence.is_surely_weighed(limit, trace)
+            && evidence.may_be_full(limit, trace)
+    };
+    let is_shortened = (1..=sent_max).contains(&routes.min_tokens) && limits.iter().copied().any(may_shorten);
     let is_substituted = attempt.model != trace.request.model || evidence.is_degraded(trace, attempt);
     let is_fitted =
         is_substituted && evidence.first_setup().find_stated_max(&attempt.model) == Some(sent_max);

@@ -29,6 +29,8 @@ const DOCUMENTED: [(u16, &str); 16] = [
 
 /// No running request of a case takes this long, so such a wait is for the end of a budget's period.
 const LONG_WAIT_MS: u64 = 60_000;
+/// The shortest wait that `upstream_busy` advises.
+const BUSY_WAIT_MS_MIN: u64 = 1_000;
 
 pub fn check_replies(evidence: &Evidence<'_>, verdict: &mut Verdict) {
     for trace in &evidence.traces {
@@ -74,6 +76,9 @@ fn check_error(evidence: &Evidence<'_>, trace: &Trace<'_>, error: &ErrorReply, v
     }
     if trace.request.entry.is_program() {
         return;
+    }
+    if error.code == "upstream_busy" && error.retry_after_ms.is_some_and(|ms| ms < BUSY_WAIT_MS_MIN) {
+        verdict.report_call("hasty_retry", trace, format!("{error:?}"));
     }
     let advises_short_wait = error.message.contains("wait until they end");
     let advises_wait = advises_short_wait || error.message.contains("; wait, or");

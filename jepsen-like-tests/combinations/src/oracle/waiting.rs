@@ -53,7 +53,9 @@ fn may_move_too_slowly(evidence: &Evidence<'_>, limit: &Limit, trace: &Trace<'_>
         .filter(|rival| *rival.span.end() >= trace.call.sent_ms);
     let demand: u64 = open.map(|rival| evidence.bound_demand(limit, rival, true)).sum();
     let left_ms = wait_max_ms.saturating_sub(trace.call.ended_ms - trace.call.sent_ms);
-    demand * 1_000 > per_second * left_ms
+    // Calls that have ended may have left a debt.
+    let shortfall = evidence.bound_level(limit, trace).saturating_sub(limit.amount);
+    demand.max(shortfall) * 1_000 > per_second * left_ms
 }
 
 /// A request that has waited never runs on a shard or an open route.

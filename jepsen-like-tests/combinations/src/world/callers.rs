@@ -163,12 +163,18 @@ impl World {
 /// Returns the path and the body. No two requests have the same prompt.
 fn write_body(number: usize, request: &Request) -> (&'static str, Value) {
     let prompt = format!("{number:.<width$}", width = (request.usage.prompt * BYTES_PER_TOKEN) as usize);
-    let messages = json!([{"role": "user", "content": prompt}]);
+    let question = json!({"role": "user", "content": prompt});
+    let messages = if request.has_earlier_answer {
+        json!([{"role": "user", "content": "Hi"}, {"role": "assistant", "content": "Hi"}, question])
+    } else {
+        json!([question])
+    };
+    let input = if request.has_earlier_answer { messages.clone() } else { json!(prompt) };
     let (path, mut body, bound) = match request.entry {
         Entry::Messages => ("/v1/messages", json!({"messages": messages}), "max_tokens"),
-        Entry::Responses => ("/v1/responses", json!({"input": prompt}), "max_output_tokens"),
+        Entry::Responses => ("/v1/responses", json!({"input": input}), "max_output_tokens"),
         Entry::Background => {
-            ("/v1/responses", json!({"input": prompt, "background": true}), "max_output_tokens")
+            ("/v1/responses", json!({"input": input, "background": true}), "max_output_tokens")
         }
         _ => ("/v1/chat/completions", json!({"messages": messages}), "max_tokens"),
     };

@@ -6,7 +6,9 @@ use rand_chacha::ChaCha8Rng;
 use super::{Sources, pick};
 use crate::case::features::Feature;
 use crate::case::names::{Caller, FAST, FRESH, Model, SMART};
-use crate::case::setup::{Degrade, Limit, LimitKind, OnUnavailable, Price, Scope, Setup, TOTAL, Unit};
+use crate::case::setup::{
+    Counts, Degrade, Limit, LimitKind, OnUnavailable, OutputWeight, Price, Scope, Setup, TOTAL, Unit,
+};
 
 /// What a token costs on average, over all models.
 const MICROS_PER_TOKEN: u64 = 15;
@@ -23,6 +25,7 @@ pub fn add_plan(sources: &Sources<'_>, setup: &mut Setup) {
     add_price_keys(sources, setup);
     add_budgets(sources, setup);
     add_capacity(sources, setup);
+    add_counts(sources, setup);
     add_waiting(sources, setup);
     add_routes(sources, setup);
     make_room_for_shards(sources, setup);
@@ -53,7 +56,17 @@ fn add_price_keys(sources: &Sources<'_>, setup: &mut Setup) {
 }
 
 fn make_limit(id: &str, scope: Scope, unit: Unit, kind: LimitKind, amount: u64) -> Limit {
-    Limit { id: id.to_owned(), scope, unit, kind, amount, model: None, upstream: None, wait_max_ms: None }
+    Limit {
+        id: id.to_owned(),
+        scope,
+        unit,
+        kind,
+        amount,
+        model: None,
+        upstream: None,
+        wait_max_ms: None,
+        counts: None,
+    }
 }
 
 fn add_budgets(sources: &Sources<'_>, setup: &mut Setup) {
@@ -134,6 +147,25 @@ fn pick_rate(random: &mut ChaCha8Rng, id: &str, scope: Scope) -> Limit {
     }
 }
 
+/// Lets most rates and quotas of tokens count as a provider does.
+fn add_counts(sources: &Sources<'_>, setup: &mut Setup) {
+    let choices = [
+        Counts { cached: 0, output: OutputWeight::Factor(1) },
+        Counts { cached: 0, output: OutputWeight::Factor(3) },
+        Counts { cached: 1, output: OutputWeight::MaxTokens },
+    ];
+    for limit in setup.limits.iter_mut().filter(|limit| limit.is_token_bucket()) {
+        if let Some(mut random) = sources.open_for_some(Feature::Counts, derive_item(limit), 0.85) {
+            limit.counts = Some(pick(&mut random, &choices));
+        }
+    }
+}
+
+/// A choice for a limit goes by its id, so that it does not depend on which other limits exist.
+fn derive_item(limit: &Limit) -> usize {
+    limit.id.bytes().map(usize::from).sum()
+}
+
 /// Lets requests wait for most rates and caps, and for some budgets. If none of them has a line then, it adds a cap with one.
 fn add_waiting(sources: &Sources<'_>, setup: &mut Setup) {
     let Some(mut random) = sources.open(Feature::Waiting) else { return };
@@ -141,9 +173,7 @@ fn add_waiting(sources: &Sources<'_>, setup: &mut Setup) {
     let own_cap = make_limit("line", Scope::Tenant, Unit::Slots, LimitKind::Cap, random.random_range(1..=3));
     for limit in &mut setup.limits {
         let share = if limit.kind == LimitKind::Budget { 0.3 } else { 0.85 };
-        // The choice goes by the id, so that it does not depend on which other limits exist.
-        let item = limit.id.bytes().map(usize::from).sum();
-        if sources.open_for_some(Feature::Waiting, item, share).is_some() {
+        if sources.open_for_some(Feature::Waiting, derive_item(limit), share).is_some() {
             limit.wait_max_ms = Some(wait_max_ms);
         }
     }

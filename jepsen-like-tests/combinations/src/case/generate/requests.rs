@@ -47,6 +47,7 @@ fn make_chat(seed: u64, number: usize) -> Request {
             .into(),
         max_tokens: Some(random.random_range(32..160)),
         streams: false,
+        has_earlier_answer: false,
         usage: Usage { prompt, cached, completion: random.random_range(16..70) },
         delay_ms: random.random_range(20..300),
         behaviours: Vec::new(),
@@ -94,6 +95,10 @@ fn vary(sources: &Sources<'_>, number: usize, request: &mut Request) {
         request.delay_ms += 200;
         request.after_ms *= 2;
     }
+    if applies(Feature::CachedPrompts, 0.4) {
+        request.usage.prompt *= 3;
+        request.usage.cached = request.usage.prompt * 97 / 100;
+    }
     if request.entry.is_program() {
         // A program calls its provider itself, so it has no aliases. Some programs find nothing to do, and release their hold.
         if is_alias(&request.model) {
@@ -106,6 +111,7 @@ fn vary(sources: &Sources<'_>, number: usize, request: &mut Request) {
     }
 
     request.streams = request.entry != Entry::Background && applies(Feature::Streams, 0.5);
+    request.has_earlier_answer = applies(Feature::EarlierAnswers, 0.5);
     if applies(Feature::LargeMaximum, 0.15) {
         request.max_tokens = Some(1_500);
     }
