@@ -70,8 +70,7 @@ class Provider(ThreadingHTTPServer):
             return retry_after_s
 
 
-class Completion(BaseHTTPRequestHandler):
-    server: Provider
+class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
 
@@ -81,9 +80,26 @@ class Completion(BaseHTTPRequestHandler):
         except ConnectionError:
             pass  # Callers leave at the end of a scene.
 
+    def read_json(self) -> Any:
+        return json.loads(self.rfile.read(int(self.headers["Content-Length"] or 0)))
+
+    def send_json(self, document: object) -> None:
+        content = json.dumps(document).encode()
+        self.send_header("Content-Type", "application/json")
+        self.send_header("Content-Length", str(len(content)))
+        self.end_headers()
+        self.wfile.write(content)
+
+    def log_message(self, format: str, *args: Any) -> None:
+        pass
+
+
+class Completion(Handler):
+    server: Provider
+
     def do_POST(self) -> None:
         try:
-            body = json.loads(self.rfile.read(int(self.headers["Content-Length"] or 0)))
+            body = self.read_json()
             prompt_tokens = sum(len(message["content"]) for message in body["messages"]) // BYTES_PER_TOKEN
             max_tokens = int(body.get("max_completion_tokens") or body["max_tokens"])
         except (ValueError, LookupError, TypeError):
@@ -100,13 +116,3 @@ class Completion(BaseHTTPRequestHandler):
         usage = {"prompt_tokens": prompt_tokens, "completion_tokens": tokens, "total_tokens": prompt_tokens + tokens}
         self.send_response(200)
         self.send_json({"object": "chat.completion", "model": body.get("model"), "choices": [choice], "usage": usage})
-
-    def send_json(self, document: object) -> None:
-        content = json.dumps(document).encode()
-        self.send_header("Content-Type", "application/json")
-        self.send_header("Content-Length", str(len(content)))
-        self.end_headers()
-        self.wfile.write(content)
-
-    def log_message(self, format: str, *args: Any) -> None:
-        pass

@@ -1,4 +1,4 @@
-"""The two loads of bench-capacity, and their figures."""
+"""The scenes with small and quick requests, and their figures."""
 
 import asyncio
 import dataclasses
@@ -7,10 +7,10 @@ import math
 import random
 import sys
 import time
-from collections.abc import Callable, Coroutine, Iterable, Iterator
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
 from typing import Any
 
-from callers import WAIT_S_MAX, Callers
+from callers import WAIT_S_MAX, Callers, Outcomes
 from quota_provider import ANSWER_S, Provider, SlotQuota, TokenQuota
 
 TOKENS_PER_S = 10_000
@@ -66,12 +66,6 @@ class Deployment:
     def add_tenant(self, tenant: str, request_tokens: int) -> None:
         self.tenants[tenant] = Callers(self.gateway_addresses, self.create_key(tenant), request_tokens)
 
-    async def show_progress(self) -> None:
-        for passed_s in itertools.count(PROGRESS_S, PROGRESS_S):
-            await asyncio.sleep(PROGRESS_S)
-            served = (f"{name} {len(callers.waits_s)} of {callers.sent}" for name, callers in self.tenants.items())
-            print(f"{passed_s:4} s: served {', '.join(served)}", file=sys.stderr)
-
     async def kill_leader_after(self, after_s: float) -> None:
         await asyncio.sleep(after_s)
         await asyncio.to_thread(self.kill_leader)
@@ -88,6 +82,13 @@ class Deployment:
             "provider_refused_percent": round(100 * refused / max(1, len(arrivals)), 2),
             "tenants": tenants,
         }
+
+
+async def show_progress(tenants: Mapping[str, Outcomes], prefix: str = "") -> None:
+    for passed_s in itertools.count(PROGRESS_S, PROGRESS_S):
+        await asyncio.sleep(PROGRESS_S)
+        served = (f"{name} {len(outcomes.waits_s)} of {outcomes.sent}" for name, outcomes in tenants.items())
+        print(f"{passed_s:4} s: {prefix}served {', '.join(served)}", file=sys.stderr)
 
 
 async def send_at(callers: Callers, times: Iterable[float], began: float) -> None:
@@ -110,7 +111,7 @@ async def run_quota(deployment: Deployment, seconds: int) -> Figures:
     began = time.monotonic()
     # The flood goes on until the others have their answers, or their last requests would have no competition.
     flood = send_at(deployment.tenants[FLOOD.tenant], FLOOD.send_times(math.inf), began)
-    endless = [asyncio.create_task(flood), asyncio.create_task(deployment.show_progress())]
+    endless = [asyncio.create_task(flood), asyncio.create_task(show_progress(deployment.tenants))]
     awaited = [deployment.kill_leader_after(KILL_AT * seconds), asyncio.sleep(seconds)]
     for demand in MODEST:
         times = [at_s for at_s in demand.send_times(seconds) if not PAUSE_FROM <= at_s / seconds < PAUSE_UNTIL]
@@ -127,7 +128,7 @@ async def run_slots(deployment: Deployment, seconds: int) -> Figures:
     start = time.monotonic() + SLOT_WARM_UP_S
     end = start + seconds
     endless = [asyncio.create_task(send_in_sequence(deployment.tenants["job"])) for _ in range(SLOT_CALLERS)]
-    endless.append(asyncio.create_task(deployment.show_progress()))
+    endless.append(asyncio.create_task(show_progress(deployment.tenants)))
     await asyncio.sleep(SLOT_WARM_UP_S + seconds)
     for task in endless:
         task.cancel()

@@ -1,11 +1,11 @@
 // Claude Code gets the gateway's address and a key. Nothing tells it of runs: it names its session in a header by itself.
 import assert from "node:assert/strict";
-import { readdirSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 
-import { assertEndAndRaise, home, key, run, startProvider } from "./agents.mjs";
+import { assertEndAndRaise, holdfast, home, key, run, startProvider } from "./agents.mjs";
 
 // npm has installed the program in a package for this platform.
 const PACKAGES = fileURLToPath(new URL("node_modules/@anthropic-ai", import.meta.url));
@@ -14,6 +14,15 @@ const CLAUDE = join(PACKAGES, readdirSync(PACKAGES).find((name) => name.startsWi
 const SETTINGS = JSON.stringify({ env: { CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC: "1" } });
 const NOTE = join(home, "note.txt");
 const SUMMARY = "The note was read, and it was about a kingfisher.";
+// The test runs in scripts/compat.d.
+const GUIDE = "../../docs/guides/capacity.md";
+const SESSIONS = 4;
+
+// The quota is for a model that only the last test uses. By then, the gateway has long known it.
+const [quota] = readFileSync(GUIDE, "utf8").match(/^ {2}anthropic-tokens:.*\n(?: {4}.*\n)*/m);
+const plan = join(home, "plan.yaml");
+writeFileSync(plan, holdfast("plan", "get").replace(/^limits:\n/m, (line) => line + quota));
+holdfast("plan", "apply", plan);
 
 /** The model reads the note if it is told to, repeats what a tool returns, and summarizes if it is asked to. */
 function answer({ model, messages }, usage) {
@@ -36,9 +45,9 @@ function answer({ model, messages }, usage) {
 }
 
 /** One turn, in a new session or in this one. Returns the exit status, the result, and how often a request was repeated. */
-async function turn(session, prompt = "Go on.", gateway = process.env.GATEWAY) {
+async function turn(session, prompt = "Go on.", gateway = process.env.GATEWAY, more = {}) {
   const options = ["--settings", SETTINGS, "--output-format", "stream-json", "--verbose", ...(session ? ["--resume", session] : [])];
-  const variables = { ANTHROPIC_BASE_URL: gateway, ANTHROPIC_AUTH_TOKEN: key };
+  const variables = { ANTHROPIC_BASE_URL: gateway, ANTHROPIC_AUTH_TOKEN: key, ...more };
   const { status, events, output } = await run(CLAUDE, [...options, "--print", prompt], variables);
   const result = events.find((event) => event.type === "result");
   assert.ok(result, `Claude Code gave no result: ${output}`);
@@ -73,4 +82,31 @@ test("a turn outlasts four rate limits of the provider", async () => {
   provider.refuse = (response) => left-- > 0 && !!response.writeHead(429, { "retry-after": "0" }).end(limited);
   const { status, text } = await turn();
   assert.deepEqual([status, text, provider.requests.length], [0, "Done.", 1]);
+});
+
+test("sessions run at once under the guide's quota for Anthropic, and none holds its maximum there", async () => {
+  // The first test has left too little for a whole maximum.
+  holdfast("limit", "set", "run-cap", "20 USD", "--tenant", "agents");
+  // The provider answers when it has a request of each session. If a session ends before that, it has failed.
+  const provider = await startProvider(answer);
+  let open;
+  let release;
+  const released = new Promise((resolve) => (release = resolve));
+  provider.pause = () => {
+    if (provider.requests.length === SESSIONS) {
+      open = JSON.parse(holdfast("reservations", "--json")).reservations;
+      release();
+    }
+    return released;
+  };
+  const model = { ANTHROPIC_MODEL: "claude-sonnet-4-6", CLAUDE_CODE_MAX_OUTPUT_TOKENS: "128000" };
+  const start = () => turn(undefined, "Say hi.", process.env.GATEWAY, model).finally(release);
+  const turns = await Promise.all(Array.from({ length: SESSIONS }, start));
+
+  for (const { status, text, retries } of turns) assert.deepEqual([status, text, retries], [0, "Done.", 0]);
+  assert.ok(open, "the sessions did not run at once");
+  const holds = open.flatMap(({ legs }) => legs).filter(({ limit }) => limit === "anthropic-tokens");
+  assert.equal(holds.length, SESSIONS);
+  const maximum = provider.requests[0].body.max_tokens;
+  for (const { amount } of holds) assert.ok(amount < maximum, `${amount} tokens are held for a maximum of ${maximum}`);
 });

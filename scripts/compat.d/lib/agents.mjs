@@ -22,12 +22,12 @@ const TURNS_MAX = 4;
 /**
  * @typedef {{ max_tokens?: number, max_output_tokens?: number }} Body
  * @typedef {{ input_tokens: number, output_tokens: number }} Usage
- * @typedef {{ requests: { body: Body, usage: Usage }[], micros: number, promptTokens: number, refuse?: (response: import("node:http").ServerResponse) => boolean }} Provider
+ * @typedef {{ requests: { body: Body, usage: Usage }[], micros: number, promptTokens: number, refuse?: (response: import("node:http").ServerResponse) => boolean, pause?: () => Promise<void> }} Provider
  * @typedef {{ status: number, text: string, session: string, retries: number }} Turn
  */
 
 /** @param {string[]} words */
-const holdfast = (...words) => execFileSync(HOLDFAST_BIN, words, { encoding: "utf8" });
+export const holdfast = (...words) => execFileSync(HOLDFAST_BIN, words, { encoding: "utf8" });
 export const key = holdfast("key", "create", "agent", "--tenant", "agents", "--user", "grace").trim();
 // Outside of the repository, since agents read files in the folders above their own.
 export const home = mkdtempSync(join(tmpdir(), "holdfast-agent-"));
@@ -52,7 +52,7 @@ export async function run(program, words, variables) {
 
 /**
  * Starts the provider. `eventsOf(body, usage)` gives the events of an answer. `promptTokens` counts for the next request only.
- * `refuse` may answer first, and says whether it has.
+ * `refuse` may answer first, and says whether it has. An answer waits for `pause`.
  * @param {(body: Body, usage: Usage) => { type: string }[]} eventsOf
  */
 export async function startProvider(eventsOf) {
@@ -66,6 +66,7 @@ export async function startProvider(eventsOf) {
     provider.requests.push({ body, usage });
     provider.micros += usage.input_tokens * INPUT_MICROS + usage.output_tokens * OUTPUT_MICROS;
     provider.promptTokens = PROMPT_TOKENS;
+    await provider.pause?.();
     response.writeHead(200, { "content-type": "text/event-stream" });
     response.end(eventsOf(body, usage).map((event) => `event: ${event.type}\ndata: ${JSON.stringify(event)}\n\n`).join(""));
   });
