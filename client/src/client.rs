@@ -266,7 +266,8 @@ impl Client {
         self
     }
 
-    /// For gateways: a handle whose settlements say what the rates of their reservation book. Needs rules version 15.
+    /// For gateways: a handle whose settlements say what the rates of their reservation book, and whose explanations say
+    /// what the rates would hold. Needs rules version 15.
     #[doc(hidden)]
     #[must_use]
     pub fn with_rate_tokens(self, rate_tokens: Option<u64>) -> Client {

@@ -25,7 +25,7 @@
 //! | `http` | the HTTP port: connections, access, and the router that joins two entry points |
 //! | `proxy`, `api`, `envoy` | the entry points, each with its own state: forwarded requests, the gateway's own paths, Envoy's calls |
 //! | `identity`, `upstream` | who calls; the servers that requests go to |
-//! | `answer`, `registry` | errors and quota headers; stored work that all gateways know |
+//! | `answer`, `forecast`, `registry` | errors and quota headers; the likely tokens of a request; stored work that all gateways know |
 //! | `config`, `metrics`, `review` | what operators set, what they see, and what cannot work in their plans |
 //! | [`llm`] | the providers' APIs, without I/O |
 //! | `spans` | the stages of a request, for the access log and for traces |
@@ -78,6 +78,8 @@ mod answer;
 mod api;
 mod config;
 mod envoy;
+#[doc(hidden)]
+pub mod forecast;
 mod http;
 mod identity;
 mod lazy_timeout;

@@ -12,7 +12,7 @@ const FLOORS: Floors = Floors {
         &["spans"],
         &["llm"],
         &["config", "metrics", "review"],
-        &["answer", "registry"],
+        &["answer", "forecast", "registry"],
         &["identity", "upstream"],
         &["proxy", "api", "envoy"],
         &["http"],

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{Company, PLAN, has};
+use super::{Company, PLAN, has, plan_with};
 
 #[test]
 fn it_names_each_limit_its_source_and_the_decision_that_a_reserve_gets() {
@@ -120,4 +120,21 @@ fn an_api_key_as_the_model_is_refused_and_not_repeated() {
             company.fails(&format!("explain --tenant lab --route chat --model {key}"), 2, "like an API key");
         assert!(!text.contains("a1b2"), "{text}");
     }
+}
+
+#[test]
+fn it_warns_if_a_rate_would_decide_otherwise_through_a_gateway() {
+    let rate = "  team-tokens: { scope: tenant, unit: tokens, bucket: { amount: 200000, per: 1m, burst: 200000 } }\n";
+    let company = Company::start(&plan_with(rate));
+    let explain = |tokens: u64, prompt: u64| {
+        company.run(&format!("explain --tenant lab --route chat --model large --amount tokens={tokens} --prompt-tokens {prompt}"))
+    };
+    for (prompt, held) in [(1_000, 5_096), (200_000, 200_000)] {
+        let large = explain(328_000, prompt);
+        has(&large.stdout, "would be refused (REJECTED_NEVER_FITS)");
+        has(&large.stderr, &format!("would hold {held} tokens on the rates, and would be admitted"));
+    }
+    let small = explain(100_000, 1_000);
+    has(&small.stdout, "would be admitted");
+    assert!(!small.stderr.contains("on the rates"), "{}", small.stderr);
 }

@@ -80,6 +80,7 @@ impl Client {
             labels: encode_labels(&labels.named),
             credential_labels: encode_labels(&labels.of_credential),
             other_names: encode_other_names(self.other_names()),
+            rate_tokens: self.rate_tokens,
             stale: self.options.stale,
         };
         self.later_unary(Kind::Read, request, methods::LIMITS_EXPLAIN).await

@@ -7,6 +7,7 @@ use holdfast_proto::ledger::unit::Unit;
 use super::labels::has_audience_of;
 use super::requests::Example;
 use super::{Review, format_first_names};
+use crate::limits::USED_TOKENS_MAX;
 
 impl Review {
     /// Warns if nothing protects this shared limit. The ledger keeps implausible usage away from shared limits
@@ -54,11 +55,18 @@ impl Review {
             1 => ("route", "the route"),
             _ => ("routes", "these routes"),
         };
-        let problem = format!(
+        let mut problem = format!(
             "is shared, and nothing protects it on {routes} {}: one wrong number of one {who} can close it for {whom}. Give \
-             {these} execution_max or debt_max in {unit}, or add a {who} limit on {unit}",
+             {these} execution_max or debt_max in {unit}, or add a {who} limit on {unit}. Usage beyond either maximum freezes \
+             the caller, so leave room for the largest request",
             format_first_names(&names)
         );
+        if limit.is_rate() {
+            problem.push_str(&format!(
+                ". A request that the gateway forwards books at most {USED_TOKENS_MAX} tokens on this rate, and only execution_max \
+                 lowers that"
+            ));
+        }
         Some(self.make_limit_error(limit, &[], problem))
     }
 

@@ -31,7 +31,11 @@ struct Site {
 impl Site {
     /// `route`: more lines of the plan's only route.
     async fn new(route: &str) -> Site {
-        let world = World::new(&plan(route, LIMITS)).await;
+        Site::with_plan(&plan(route, LIMITS)).await
+    }
+
+    async fn with_plan(plan: &str) -> Site {
+        let world = World::new(plan).await;
         world.set_key("ops", OPERATOR, Holder::Operator).await;
         for (key, tenant) in [("ci", "acme"), ("app", "acme"), ("few", "narrow")] {
             let holder = Holder::Tenant { tenant: tenant.parse().unwrap(), user: None };
@@ -151,5 +155,30 @@ async fn an_api_key_as_the_model_is_refused_and_not_repeated() {
             "{}",
             answer.text
         );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rate_below_the_maximum_of_a_request_is_asked_for_the_likely_amount() {
+    for (burst, is_admitted, asked) in [(9_000, true, 4_106), (0, false, 1)] {
+        let rate =
+            format!("  rate: {{ scope: tenant, unit: tokens, bucket: {{ amount: {burst}, per: 1m }} }}\n");
+        let site = Site::with_plan(&plan("", &format!("{rate}{LIMITS}"))).await;
+        let question = json!({
+            "key": "app", "route": "chat.generate", "model": "big", "amounts": {"tokens": 20_010}, "prompt_tokens": 10,
+        });
+        let explained = with(200, &site.post(OPERATOR, "/api/admin/explain", question).await);
+        let body = chat(json!({"model": "big", "max_tokens": 20_000}));
+        let answer = site.post("hf_app_secret", "/v1/chat/completions", body).await;
+        assert_eq!(answer.status == 200, is_admitted, "{}", answer.text);
+        assert_eq!(explained["admitted"], is_admitted, "{explained}");
+        assert!(
+            explained["limits"].as_array().unwrap().iter().any(|limit| limit["asked"] == asked),
+            "{explained}"
+        );
+        if !is_admitted {
+            assert_eq!(explained["refusal"]["limit"], "rate");
+            assert!(answer.text.contains("rate"), "{}", answer.text);
+        }
     }
 }

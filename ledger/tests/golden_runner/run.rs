@@ -227,7 +227,13 @@ impl Run {
             }
             "explain" => match self.described(text, |book, command, now_ms| {
                 let Command::Reserve(reserve) = command.plain() else { unreachable!() };
-                book.explain_named(&reserve.request, command.other_names(), command.labels(), now_ms)
+                book.explain_named(
+                    &reserve.request,
+                    command.other_names(),
+                    command.options().rate_tokens,
+                    command.labels(),
+                    now_ms,
+                )
             }) {
                 Ok(found) => labels::explanation(&found),
                 Err(refusal) => vec![show::refusal(&refusal)],

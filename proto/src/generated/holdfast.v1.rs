@@ -6699,6 +6699,9 @@ pub struct ExplainRequest {
     /// As in `ReserveOptions`, but every caller may send them, since an explanation changes nothing.
     #[prost(string, repeated, tag = "5")]
     pub other_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// As in `ReserveOptions`, and also from every caller. Needs rules version 15.
+    #[prost(uint64, optional, tag = "6")]
+    pub rate_tokens: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExplainResponse {

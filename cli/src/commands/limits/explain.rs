@@ -7,6 +7,7 @@ use std::sync::Arc;
 use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::admission::engine::tools::misplaced_keys::check_model_is_no_key;
 use holdfast_client::{Client, ErrorReason, Key, SentLabels, Unit, v1};
+use holdfast_gateway::forecast::predict_default_rate_tokens;
 use holdfast_gateway::review::if_there;
 use holdfast_ledger::command::Request;
 use holdfast_ledger::credential::Holder;
@@ -108,6 +109,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let client = client.with_labels(labels_by_source).with_other_names(&request.other_names);
     let answer = client.explain(&request.plain.clone().into()).await;
     let mut answer = answer.map_err(|error| calls::failure("explain", error))?;
+    let ledger_decision = answer.decision.clone();
     if let Some(refusal) = model_refusal {
         answer.decision = Some(Decision::Refused(refusal.into()));
         // A dry run does not let such a model pass.
@@ -119,6 +121,10 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
         warnings.extend(answer.person_warning.take());
     }
     warnings.extend(check_missing_units(&answer, &request));
+    // Rates do not matter in a dry run, or if the key or the model is refused.
+    if !answer.shadow && answer.decision == ledger_decision {
+        warnings.extend(check_forwarded(&client, &policy, &request, prompt_tokens, &answer).await?);
+    }
 
     let wire = v1::Request::from(&request.plain);
     let explained = json::Explained::of(&answer);
@@ -226,6 +232,38 @@ fn add_money(policy: &Policy, request: &mut NamedRequest, prompt: u64) -> Outcom
         0 => " (all tokens at the price of output; --prompt-tokens says how many are input)".to_owned(),
         _ => format!(" ({prompt} tokens at the price of input, the others at that of output)"),
     })
+}
+
+/// A warning if the request would get another decision through a gateway, where it holds only its likely amount on rates.
+async fn check_forwarded(
+    client: &Client,
+    policy: &Policy,
+    request: &NamedRequest,
+    prompt: u64,
+    plain: &v1::ExplainResponse,
+) -> Outcome<Option<String>> {
+    let Some(likely) = predict_default_rate_tokens(policy, request, prompt) else { return Ok(None) };
+    let client = client.clone().with_rate_tokens(Some(likely));
+    let answer = client.explain(&request.plain.clone().into()).await;
+    let answer = answer.map_err(|error| calls::failure("explain", error))?;
+    let find_cause = |answer: &v1::ExplainResponse| {
+        let refusal = json::explained_refusal(answer)?;
+        Some((refusal.reason, refusal.facts.rejection.as_ref().map(|rejected| rejected.limit.clone())))
+    };
+    if find_cause(&answer) == find_cause(plain) {
+        return Ok(None);
+    }
+    // The ledger cuts the amount to the smallest burst.
+    let is_rate =
+        |line: &v1::QuotaLine| policy.rates_for(request).any(|rate| rate.id.as_str() == line.limit_id);
+    let rate = answer.limits.iter().find(|limit| limit.quota.as_ref().is_some_and(is_rate));
+    let held = rate.and_then(|rate| rate.asked).unwrap_or(likely);
+    let outcome = json::explained_refusal(&answer)
+        .map_or_else(|| "admitted".to_owned(), |refusal| format!("refused: {}", refusal.message));
+    Ok(Some(format!(
+        "this decision is for a program that reserves by itself. Through Holdfast's gateway with its default settings, the request \
+         would hold {held} tokens on the rates, and would be {outcome}"
+    )))
 }
 
 /// A warning about units that limits count and the request does not name. A gateway's request has them, and may get another decision.

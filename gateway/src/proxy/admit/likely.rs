@@ -7,21 +7,11 @@ use holdfast_client::Unit;
 use holdfast_client::core::OperationEnd;
 use holdfast_proto::ledger::plan::{Route, TokenClasses, TokenWeights};
 
-use crate::limits::{LIKELY_CACHED_TENTHS, STORED_CONVERSATION_TOKENS, USED_TOKENS_MAX};
-use crate::llm::{Estimate, PromptTraits};
+use crate::forecast::{TokenForecast, weigh_largest};
+use crate::limits::USED_TOKENS_MAX;
+use crate::llm::PromptTraits;
 use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::usage::tally::UsageTally;
-
-/// What a request may use, before the `counts` of any limit apply.
-#[derive(Clone, Copy)]
-pub(super) struct TokenForecast {
-    likely: TokenClasses,
-    /// The whole estimate, with an allowance for a stored conversation.
-    whole: TokenClasses,
-    /// The maximum of the completions. 0 if the body has none.
-    max_tokens: u64,
-    streams: bool,
-}
 
 /// What a request holds on its rates, or an attempt on its quotas.
 pub(crate) struct TokenHold {
@@ -32,42 +22,18 @@ pub(crate) struct TokenHold {
     streams: bool,
 }
 
-/// A reservation has one amount for all these limits, so the largest applies.
-fn weigh_largest(weights: &[TokenWeights], tokens: TokenClasses, max_tokens: u64) -> u64 {
-    weights.iter().map(|weights| weights.weigh(tokens, max_tokens)).max().unwrap_or(0)
-}
-
 impl TokenForecast {
     /// `usual_completion` is the setting `requests.completion_tokens`.
     pub(super) fn new(parsed: &ParsedRequest, usual_completion: u64) -> TokenForecast {
-        let Estimate { prompt, completion, choices } = parsed.estimate;
-        // The estimate of a medium is its expected usage already.
-        let (traits, likely_completion) = match (&parsed.body, &parsed.media) {
-            (Some(body), None) => (
-                PromptTraits::from_body(parsed.form, body),
-                completion.min(usual_completion.saturating_mul(choices)),
-            ),
-            _ => (PromptTraits::default(), completion),
+        let (traits, usual_completion) = match (&parsed.body, &parsed.media) {
+            (Some(body), None) => (PromptTraits::from_body(parsed.form, body), Some(usual_completion)),
+            _ => (PromptTraits::default(), None),
         };
-        let likely_prompt = prompt.saturating_sub(traits.file_excess_tokens);
-        let cached = if traits.has_earlier_answer { likely_prompt / 10 * LIKELY_CACHED_TENTHS } else { 0 };
-        let stored = if traits.continues_stored { STORED_CONVERSATION_TOKENS } else { 0 };
-        let none = TokenClasses::default();
-        TokenForecast {
-            likely: TokenClasses { input: likely_prompt - cached, cached, output: likely_completion, ..none },
-            whole: TokenClasses { input: prompt.saturating_add(stored), output: completion, ..none },
-            max_tokens: if parsed.is_bounded || parsed.is_bounded_after_change { completion } else { 0 },
-            streams: parsed.streams,
-        }
-    }
-
-    /// The amount to reserve on limits with these weights, at least 1. `has_permit`: the request has a `LikelyPermit`.
-    pub(super) fn compute_hold(&self, weights: &[TokenWeights], has_permit: bool) -> u64 {
-        let likely = weigh_largest(weights, self.likely, self.max_tokens).max(1);
-        if has_permit {
-            return likely;
-        }
-        weights.iter().map(|weights| weights.at_most_one().weigh(self.whole, 0)).fold(likely, u64::max)
+        let is_bounded = parsed.is_bounded || parsed.is_bounded_after_change;
+        let mut forecast =
+            TokenForecast::from_estimate(parsed.estimate, traits, usual_completion, is_bounded);
+        forecast.streams = parsed.streams;
+        forecast
     }
 
     /// `held_tokens` is what the ledger has granted: it cuts an amount to the limit's burst.

@@ -21,9 +21,10 @@ use holdfast_proto::ledger::plan::TokenWeights;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::candidates::Candidate;
-use super::likely::{TokenForecast, TokenHold};
+use super::likely::TokenHold;
 use super::reserve::{GroupRequest, Hold};
 use super::waiting::{Pause, RefusalOrWait};
+use crate::forecast::TokenForecast;
 use crate::proxy::services::Services;
 use crate::proxy::services::likely_permits::LikelyPermit;
 use crate::proxy::usage::tally::UsageTally;

@@ -5,8 +5,9 @@ use holdfast_client::admission::engine::Grant;
 use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_proto::ledger::plan::{Level, Rule, TokenWeights};
 
-use super::likely::{TokenForecast, TokenHold};
+use super::likely::TokenHold;
 use crate::config::Requests;
+use crate::forecast::{TokenForecast, find_rate_weights};
 use crate::llm::Form;
 use crate::proxy::request::parsed::ParsedRequest;
 
@@ -33,17 +34,10 @@ impl RateRequest {
         settings: &Requests,
     ) -> Option<Box<RateRequest>> {
         // Any gateway may settle a batch or a background response, and would not know the weights.
-        if !policy.has_rate_tokens() || parsed.form == Form::Plain || parsed.is_background {
+        if parsed.form == Form::Plain || parsed.is_background {
             return None;
         }
-        let limits = &policy.extension().limits;
-        let mut weights = Vec::new();
-        for rate in policy.rates_for(request) {
-            weights.push(limits.get(&rate.id).map(|extension| extension.counts).unwrap_or_default());
-        }
-        if weights.is_empty() {
-            return None;
-        }
+        let weights = find_rate_weights(policy, request)?;
         Some(Box::new(RateRequest {
             weights,
             forecast: TokenForecast::new(parsed, settings.completion_tokens),

@@ -6,6 +6,7 @@ use super::exceptions;
 use super::trace::{Role, Trace};
 use crate::case::acts::Act;
 use crate::case::names::Model;
+use crate::case::requests::Entry;
 use crate::case::setup::{LimitKind, Setup, Unit};
 
 pub fn check_denials(evidence: &Evidence<'_>, verdict: &mut Verdict) {
@@ -63,15 +64,20 @@ pub fn may_exceed_route(evidence: &Evidence<'_>, trace: &Trace<'_>) -> bool {
 }
 
 /// When nothing else runs, `explain` and the request agree. It knows no quotas, and a rate may refill between the two.
-/// It is asked about plain tokens, which a rate with `counts` does not hold.
+/// It predicts the first turn of a forwarded chat. A rate may hold more if it has `counts`, or if the request holds plain tokens.
 pub fn check_explanations(evidence: &Evidence<'_>, verdict: &mut Verdict) {
     for trace in &evidence.traces {
         let Some(explained) = trace.call.explained else { continue };
-        let has_counts = |id: &String| {
-            evidence.list_limits(trace).iter().any(|limit| limit.id == *id && limit.counts.is_some())
+        let holds_plain = trace.request.entry == Entry::Background || trace.request.entry.is_program();
+        let may_hold_more = |id: &String| {
+            evidence.list_limits(trace).iter().any(|limit| {
+                let is_rate = limit.unit == Unit::Tokens && matches!(limit.kind, LimitKind::Rate { .. });
+                limit.id == *id && (limit.counts.is_some() || (is_rate && holds_plain))
+            })
         };
-        let refusal =
-            trace.error().filter(|error| error.status < 500 && !error.limit.as_ref().is_some_and(has_counts));
+        let refusal = trace
+            .error()
+            .filter(|error| error.status < 500 && !error.limit.as_ref().is_some_and(may_hold_more));
         if let Some(error) = refusal
             && explained.admits_smaller
             && explained.admits_larger

@@ -213,28 +213,31 @@ impl Book {
         labels: &SentLabels,
         at_ms: u64,
     ) -> Result<Explanation, Refusal> {
-        self.explain_named(request, OtherNames::none(), labels, at_ms)
+        self.explain_named(request, OtherNames::none(), None, labels, at_ms)
     }
 
-    /// As [`Book::explain`], for a model with other names.
+    /// As [`Book::explain`], for a model with other names, and with the [`ReserveOptions::rate_tokens`] of a gateway.
     ///
     /// # Errors
-    /// Also if the names need a later rules version, or the request has no model.
+    /// Also if the names or the number need a later rules version, or the request has names and no model.
     pub fn explain_named(
         &self,
         request: &Request,
         other_names: &OtherNames,
+        rate_tokens: Option<u64>,
         labels: &SentLabels,
         at_ms: u64,
     ) -> Result<Explanation, Refusal> {
         let in_force = self.header.rules_version;
-        if let Some(need) = other_names.need().filter(|need| need.rules_version > in_force) {
+        let options =
+            ReserveOptions { other_names: other_names.clone(), rate_tokens, ..ReserveOptions::default() };
+        if let Some(need) = options.need().filter(|need| need.rules_version > in_force) {
             return Err(Refusal::NeedsRules { need, in_force });
         }
         let now_ms = at_ms.max(self.header.clock_ms);
         let plan = &self.plan().ok_or_else(no_plan_refusal)?.plan;
         let path = Path::from_request(&self.generations, request, other_names, labels)?;
-        let mut projected = self.project_path(plan, &path, request, ReserveOptions::none(), now_ms)?;
+        let mut projected = self.project_path(plan, &path, request, &options, now_ms)?;
         let decision = self.check_before_balances(plan, &path, request).and_then(|()| {
             let tier = self.judge_projected(&path, &projected, now_ms)?;
             let mut requested = projected.iter().filter(|balance| balance.amount.is_some());

@@ -221,7 +221,7 @@ impl LimitsService {
             let revision = book.revision();
             let at_ms = now_ms.max(book.clock_ms());
             let generation = book.generation();
-            match book.explain_named(&described, &other_names, &labels, now_ms) {
+            match book.explain_named(&described, &other_names, wire.rate_tokens, &labels, now_ms) {
                 // A caller sees a limit that tenants share only if it leads their group, or sees all tenants.
                 Ok(mut explanation) => {
                     explanation.limits.retain(|limit| {

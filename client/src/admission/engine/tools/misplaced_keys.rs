@@ -11,7 +11,7 @@ const REDACTED: &str = "redacted";
 
 /// Routers put the provider before the model, so a key may also follow a `/`.
 fn contains_key(model: &str) -> bool {
-    is_key(model) || model.split('/').any(is_key)
+    is_key(model) || (model.contains('/') && model.split('/').any(is_key))
 }
 
 /// Checks a model of a request that has not run yet.

@@ -13,7 +13,8 @@ use holdfast_proto::ledger::command::Request;
 use crate::answer::{ErrorAnswer, check_model, format_for_message};
 use crate::api::admin::call::Call;
 use crate::api::admin::problem::Problem;
-use crate::llm::{DEFAULT_API, vertex};
+use crate::forecast::predict_rate_tokens;
+use crate::llm::{DEFAULT_API, Form, vertex};
 use crate::upstream::{RequestedModels, Upstream, UpstreamAffinity, keep_allowed};
 
 /// A request that is not made.
@@ -40,8 +41,8 @@ enum Forwarding {
     NoRoute,
     NoUpstream,
     Refused(ErrorAnswer),
-    /// The upstreams that may answer, each with the names of its model.
-    Candidates(Vec<(Arc<Upstream>, ModelNames)>),
+    /// The upstreams that may answer, each with the names of its model, and the form of the path.
+    Candidates(Vec<(Arc<Upstream>, ModelNames)>, Form),
 }
 
 impl Trial<'_> {
@@ -62,8 +63,8 @@ impl Trial<'_> {
                 let prediction = self.predict_unforwarded(forwarded).await?;
                 Ok(Prediction { model_refusal: Some(convert_refusal(&error)), ..prediction })
             }
-            Forwarding::Candidates(candidates) => {
-                self.predict_forwarded(forwarded, model.as_str(), candidates).await
+            Forwarding::Candidates(candidates, form) => {
+                self.predict_forwarded(forwarded, model.as_str(), candidates, form).await
             }
         }
     }
@@ -86,7 +87,7 @@ impl Trial<'_> {
             match keep_allowed(&allowed, &mut serving, std::iter::once(name))
                 .and_then(|()| models.name_each(serving))
             {
-                Ok(candidates) => return Forwarding::Candidates(candidates),
+                Ok(candidates) => return Forwarding::Candidates(candidates, rule.form),
                 Err(error) => refusal = refusal.or(Some(error)),
             }
         }
@@ -104,7 +105,11 @@ impl Trial<'_> {
         request: Request,
         name: &str,
         mut candidates: Vec<(Arc<Upstream>, ModelNames)>,
+        form: Form,
     ) -> Result<Prediction, Problem> {
+        // Embeddings and media have no completion that may be shorter than its maximum.
+        let usual_completion =
+            (!form.bound_fields().is_empty()).then_some(self.call.api.config.requests.completion_tokens);
         let tokens = request.amounts.get(Unit::Tokens).unwrap_or(0).max(1);
         candidates
             .sort_by_cached_key(|(upstream, _)| upstream.is_resting(upstream.config.model_for(name), tokens));
@@ -124,7 +129,8 @@ impl Trial<'_> {
                 add_cost(&mut named, price.as_deref(), self.prompt_tokens);
             }
             let is_unpriced = counts_money && price.is_none();
-            let answer = self.ask_ledger(named).await?;
+            let rate_tokens = predict_rate_tokens(self.policy, &named, self.prompt_tokens, usual_completion);
+            let answer = self.ask_ledger(named, rate_tokens).await?;
             let is_frozen =
                 find_refusal(&answer).is_some_and(|refusal| refusal.reason == ErrorReason::RejectedFrozen);
             if is_unpriced || !is_frozen || candidates.is_empty() {
@@ -145,12 +151,16 @@ impl Trial<'_> {
         self.policy.complete_request(&mut request, self.prompt_tokens);
         let is_unpriced = lacks_price && self.policy.counts_money(&request);
         let model_refusal = checked.err().as_ref().map(convert_refusal);
-        Ok(Prediction { answer: self.ask_ledger(request).await?, model_refusal, is_unpriced })
+        Ok(Prediction { answer: self.ask_ledger(request, None).await?, model_refusal, is_unpriced })
     }
 
-    async fn ask_ledger(&self, request: NamedRequest) -> Result<v1::ExplainResponse, Problem> {
+    async fn ask_ledger(
+        &self,
+        request: NamedRequest,
+        rate_tokens: Option<u64>,
+    ) -> Result<v1::ExplainResponse, Problem> {
         let client = self.call.client.with_labels(self.labels.clone()).with_other_names(&request.other_names);
-        Ok(client.explain(&request.plain.into()).await?)
+        Ok(client.with_rate_tokens(rate_tokens).explain(&request.plain.into()).await?)
     }
 }
 

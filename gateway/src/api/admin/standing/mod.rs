@@ -375,7 +375,7 @@ impl StandingChecker<'_> {
         {
             let least = Amounts::NONE.with(Unit::Tokens, 1).with(Unit::Micros, 1);
             answer = self
-                .explain_amounts(identity, model.clone(), least.with(budget.unit, rest.saturating_add(1)))
+                .explain_amounts(identity, model.clone(), least.with(budget.unit, rest.saturating_add(1)), 0)
                 .await?;
         }
         let block = find_refusal(&answer).map(|refusal| self.make_block(&answer, refusal));
@@ -402,7 +402,7 @@ impl StandingChecker<'_> {
     ) -> Result<v1::ExplainResponse, Problem> {
         let micros = self.cost(model.as_ref().map_or("", ModelName::as_str), tokens).unwrap_or(0).max(1);
         let amounts = Amounts::NONE.with(Unit::Tokens, tokens.0 + tokens.1).with(Unit::Micros, micros);
-        self.explain_amounts(identity, model, amounts).await
+        self.explain_amounts(identity, model, amounts, tokens.0).await
     }
 
     async fn explain_amounts(
@@ -410,6 +410,7 @@ impl StandingChecker<'_> {
         identity: &RequestIdentity,
         model: Option<ModelName>,
         amounts: Amounts,
+        prompt_tokens: u64,
     ) -> Result<v1::ExplainResponse, Problem> {
         let chat = self.call.api.config.forwarded().into_iter().find(|rule| rule.form != Form::Plain);
         let route = name("the route", chat.as_ref().map_or("chat.generate", |rule| &rule.route))?;
@@ -428,7 +429,7 @@ impl StandingChecker<'_> {
         };
         let named = self.with_required(&identity.labels.named, LabelSource::Caller);
         let labels = SentLabels { named, ..identity.labels.clone() };
-        let trial = Trial { call: self.call, policy: self.policy, labels, prompt_tokens: 0 };
+        let trial = Trial { call: self.call, policy: self.policy, labels, prompt_tokens };
         // The model is only an example. If it is ambiguous or has no upstream, that says nothing about the subject.
         Ok(trial.predict(request).await?.answer)
     }
