@@ -85,18 +85,8 @@ struct LimitLabels {
     reason: &'static str,
 }
 
-const COMMANDS: [&str; 10] = [
-    "reserve",
-    "start",
-    "settle",
-    "release",
-    "renew",
-    "report_unknown",
-    "correct",
-    "report",
-    "lower_hold",
-    "other",
-];
+const COMMANDS: [&str; 9] =
+    ["reserve", "start", "settle", "release", "renew", "report_unknown", "correct", "report", "other"];
 const OUTCOMES: [&str; 3] = ["done", "refused", "failed"];
 // Indexes into `OUTCOMES`.
 const DONE: usize = 0;
@@ -122,8 +112,7 @@ impl Kind {
             Command::ReportUnknown(_) => 5,
             Command::Correct(_) => 6,
             Command::Report(_) => 7,
-            Command::LowerHold(_) => 8,
-            _ => 9,
+            _ => 8,
         })
     }
 }
