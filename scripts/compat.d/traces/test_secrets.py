@@ -16,8 +16,8 @@ def test_a_key_as_the_model_or_in_the_path_reaches_no_log_and_no_span(start, col
     keys = [tenants.Tenant(f"pasted-{log_format}").key, *FOREIGN_KEYS]
     replies = [gateway.chat(model="sk-learn-helper-large")]
     for key in keys:
-        # The second name has a price, so it gets as far as an attempt.
-        replies += [gateway.chat(model=key), gateway.chat(model=f"local/{key}", orders={"stand_in_status": 500})]
+        # The second name has a price, and no part of it begins as a key does. So it gets as far as an attempt.
+        replies += [gateway.chat(model=key), gateway.chat(model=f"local/my-{key}", orders={"stand_in_status": 500})]
         assert [reply.status for reply in replies[-2:]] == [400, 502]
         replies += [gateway.ask(f"/{key}/v1/models"), gateway.ask(f"/v1/models/{key}")]
     gateway.stop()
