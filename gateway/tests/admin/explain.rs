@@ -7,8 +7,8 @@ use holdfast_proto::ledger::record::FreezeScope;
 use serde_json::{Value, json};
 
 use super::OPERATOR;
-use crate::api::reservations::with;
-use crate::client::{Answer, chat};
+use crate::api::reservations::{new_id, with};
+use crate::client::{Answer, chat, read};
 use crate::world::{RunningGateway, World, plan};
 
 const LIMITS: &str = "  money: { scope: tenant, unit: micros, period: { limit: 100 EUR, every: lifetime } }
@@ -180,5 +180,28 @@ async fn a_rate_below_the_maximum_of_a_request_is_asked_for_the_likely_amount() 
             assert_eq!(explained["refusal"]["limit"], "rate");
             assert!(answer.text.contains("rate"), "{}", answer.text);
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_warning_tells_if_a_program_would_get_another_decision() {
+    let rate = "  rate: { scope: tenant, unit: tokens, bucket: { amount: 9_000, per: 1m } }\n";
+    let site = Site::with_plan(&plan("", &format!("{rate}{LIMITS}"))).await;
+    for (tokens, fits) in [(20_000, false), (8_000, true)] {
+        let amounts = json!({"tokens": tokens});
+        let question = json!({"key": "app", "route": "chat.generate", "model": "big", "amounts": amounts});
+        let explained = with(200, &site.post(OPERATOR, "/api/admin/explain", question).await);
+        assert_eq!(explained["admitted"], true, "{explained}");
+        let warning = explained["warning"].as_str();
+        assert_eq!(warning.is_none(), fits, "{explained}");
+        let wanted = "by itself would hold 20000 tokens on the rates, and would be refused: ";
+        assert!(warning.is_none_or(|warning| warning.contains(wanted)), "{explained}");
+
+        let body =
+            json!({"route": "chat.generate", "model": "big", "amounts": {"tokens": tokens, "micros": 1}});
+        let path = format!("/v1/reservations/{}", new_id(&site.world));
+        let headers = [("authorization", "Bearer hf_app_secret")];
+        let answer = read(site.gateway.send("PUT", &path, &headers, body.to_string()).await).await;
+        assert_eq!(answer.status == 200, fits, "{}", answer.text);
     }
 }

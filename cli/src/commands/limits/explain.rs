@@ -7,7 +7,7 @@ use std::sync::Arc;
 use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::admission::engine::tools::misplaced_keys::check_model_is_no_key;
 use holdfast_client::{Client, ErrorReason, Key, SentLabels, Unit, v1};
-use holdfast_gateway::forecast::predict_default_rate_tokens;
+use holdfast_gateway::forecast::{Reserver, describe_other_decision, predict_default_rate_tokens};
 use holdfast_gateway::review::if_there;
 use holdfast_ledger::command::Request;
 use holdfast_ledger::credential::Holder;
@@ -246,24 +246,7 @@ async fn check_forwarded(
     let client = client.clone().with_rate_tokens(Some(likely));
     let answer = client.explain(&request.plain.clone().into()).await;
     let answer = answer.map_err(|error| calls::failure("explain", error))?;
-    let find_cause = |answer: &v1::ExplainResponse| {
-        let refusal = json::explained_refusal(answer)?;
-        Some((refusal.reason, refusal.facts.rejection.as_ref().map(|rejected| rejected.limit.clone())))
-    };
-    if find_cause(&answer) == find_cause(plain) {
-        return Ok(None);
-    }
-    // The ledger cuts the amount to the smallest burst.
-    let is_rate =
-        |line: &v1::QuotaLine| policy.rates_for(request).any(|rate| rate.id.as_str() == line.limit_id);
-    let rate = answer.limits.iter().find(|limit| limit.quota.as_ref().is_some_and(is_rate));
-    let held = rate.and_then(|rate| rate.asked).unwrap_or(likely);
-    let outcome = json::explained_refusal(&answer)
-        .map_or_else(|| "admitted".to_owned(), |refusal| format!("refused: {}", refusal.message));
-    Ok(Some(format!(
-        "this decision is for a program that reserves by itself. Through Holdfast's gateway with its default settings, the request \
-         would hold {held} tokens on the rates, and would be {outcome}"
-    )))
+    Ok(describe_other_decision(policy, request, plain, Reserver::Gateway, &answer))
 }
 
 /// A warning about units that limits count and the request does not name. A gateway's request has them, and may get another decision.

@@ -28,7 +28,7 @@ documents! {
         currency: Option<String> = currency,
         /// A limit counts money, and the model has no price. This gateway forwards no such request
         unpriced: bool = is_unpriced,
-        /// The question names no key, and its user is a frozen or removed person
+        /// The question names no key, and its user is a frozen or removed person. Or a program that reserves by itself would get another decision. Each warning has its own line
         warning: Option<String> = warning,
     }
 }
@@ -76,18 +76,28 @@ pub(super) async fn post(call: &Call, question: Question) -> Answer<Explanation>
     // A request meets the check of its key first, then that of its model, and then the ledger. An earlier refusal replaces a later one.
     let policy = call.policy_for(&plan);
     let trial = Trial { call, policy: &policy, labels, prompt_tokens };
-    let Prediction { mut answer, model_refusal, is_unpriced } = trial.predict(request.clone()).await?;
+    let Prediction { mut answer, model_refusal, is_unpriced, likely_request } =
+        trial.predict(request.clone()).await?;
+    let ledger_decision = answer.decision.clone();
     if let Some(refusal) = model_refusal {
         answer.decision = Some(Decision::Refused(refusal.into()));
         // A dry run does not let such a model pass.
         answer.shadow = false;
     }
-    let mut warning = None;
+    let mut warnings = Vec::new();
     if let Some(key) = &key {
         key.correct_explanation(&mut answer);
     } else {
-        warning = answer.person_warning.take();
+        warnings.extend(answer.person_warning.take());
     }
+    // Rates do not matter in a dry run, or if the key or the model is refused.
+    if let Some(likely_request) = &likely_request
+        && !answer.shadow
+        && answer.decision == ledger_decision
+    {
+        warnings.extend(trial.check_program(likely_request, &answer).await?);
+    }
+    let warning = (!warnings.is_empty()).then(|| warnings.join("\n"));
     Ok(Explanation::of(&answer, &request, plan.currency.clone(), is_unpriced, warning))
 }
 

@@ -13,7 +13,7 @@ use holdfast_proto::ledger::command::Request;
 use crate::answer::{ErrorAnswer, check_model, format_for_message};
 use crate::api::admin::call::Call;
 use crate::api::admin::problem::Problem;
-use crate::forecast::predict_rate_tokens;
+use crate::forecast::{Reserver, describe_other_decision, predict_rate_tokens};
 use crate::llm::{DEFAULT_API, Form, vertex};
 use crate::upstream::{RequestedModels, Upstream, UpstreamAffinity, keep_allowed};
 
@@ -33,6 +33,8 @@ pub(in crate::api::admin) struct Prediction {
     pub(super) model_refusal: Option<Failure>,
     /// A limit counts money, and the model has no price.
     pub(super) is_unpriced: bool,
+    /// The request as the ledger got it, if its rates were asked for the likely amount.
+    pub(super) likely_request: Option<NamedRequest>,
 }
 
 /// What the proxy does with a model on a route.
@@ -130,11 +132,12 @@ impl Trial<'_> {
             }
             let is_unpriced = counts_money && price.is_none();
             let rate_tokens = predict_rate_tokens(self.policy, &named, self.prompt_tokens, usual_completion);
-            let answer = self.ask_ledger(named, rate_tokens).await?;
+            let answer = self.ask_ledger(named.clone(), rate_tokens).await?;
             let is_frozen =
                 find_refusal(&answer).is_some_and(|refusal| refusal.reason == ErrorReason::RejectedFrozen);
             if is_unpriced || !is_frozen || candidates.is_empty() {
-                return Ok(Prediction { answer, model_refusal: None, is_unpriced });
+                let likely_request = rate_tokens.and(Some(named));
+                return Ok(Prediction { answer, model_refusal: None, is_unpriced, likely_request });
             }
         }
         Err(ErrorAnswer::failed().into())
@@ -151,7 +154,18 @@ impl Trial<'_> {
         self.policy.complete_request(&mut request, self.prompt_tokens);
         let is_unpriced = lacks_price && self.policy.counts_money(&request);
         let model_refusal = checked.err().as_ref().map(convert_refusal);
-        Ok(Prediction { answer: self.ask_ledger(request, None).await?, model_refusal, is_unpriced })
+        let answer = self.ask_ledger(request, None).await?;
+        Ok(Prediction { answer, model_refusal, is_unpriced, likely_request: None })
+    }
+
+    /// A warning if a program, which holds plain tokens on rates, would get another decision than `forwarded`.
+    pub(super) async fn check_program(
+        &self,
+        request: &NamedRequest,
+        forwarded: &v1::ExplainResponse,
+    ) -> Result<Option<String>, Problem> {
+        let plain = self.ask_ledger(request.clone(), None).await?;
+        Ok(describe_other_decision(self.policy, request, forwarded, Reserver::Program, &plain))
     }
 
     async fn ask_ledger(

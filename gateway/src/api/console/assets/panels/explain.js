@@ -103,14 +103,15 @@ function verdict({ admitted, lane, refusal, limits, skipped, unpriced, warning }
   const unasked = open.length > 0 && h("span", {}, `Not checked, because the question lacks their label: ${open.join(", ")}.`);
   const refuser = limits.find(({ limit }) => limit === (refusal?.limit ?? refusedBy));
   const earlier = refusedBy && refuser?.quota?.limit !== null && earlierRefusal(refusedBy, refuser);
-  const stopped = warning && h("span", {}, sentence(warning));
+  const warnings = (warning?.split("\n") ?? []).map((line) => h("span", {}, sentence(inMoney(line))));
   const said = admitted
-    ? callout(earlier || warning ? "warn" : "good", earlier || h("b", {}, "It would pass."), stopped, unasked, shadow)
+    ? callout(earlier || warning ? "warn" : "good", earlier || h("b", {}, "It would pass."), ...warnings, unasked, shadow)
     : callout(
         "bad",
         h("b", {}, refusal?.limit ? `It would be refused by ${refusal.limit}.` : "It would be refused."),
         refusal && h("span", {}, sentence(inMoney(refusal.message))),
         until,
+        ...warnings,
         shadow,
         refusal?.limit && !refuser?.quota?.frozen && raiseRow(refuser),
       );
