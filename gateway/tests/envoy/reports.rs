@@ -2,6 +2,7 @@
 
 use futures_util::future::join_all;
 use holdfast_gateway::{EnvoyCount, EnvoyUnit, GatewayConfig};
+use holdfast_proto::ledger::rules::MODEL_NAMES;
 
 use crate::cluster::{Cluster, eventually};
 use crate::envoy::client::{Code, EnvoyClient, Said, request, told};
@@ -142,4 +143,32 @@ async fn token_limits_hold() {
     // The limits of money and requests are not charged with tokens.
     assert_eq!(used().await, (2, 1200));
     world.audit().await;
+}
+
+/// The second cluster is what a restore leaves. Its rules know only one name of a model.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_report_with_other_names_is_booked_under_earlier_rules() {
+    // The regional name has its own price, so `big` is its other name.
+    let limits = "  tokens: { scope: tenant, unit: tokens, period: { limit: 1000, every: lifetime } }
+  of-big: { scope: tenant, unit: tokens, match: { model: big }, period: { limit: 1000, every: lifetime } }
+prices:
+  models:
+    big: { input: 3 EUR, output: 3 EUR }
+    eu.big: { input: 4 EUR, output: 4 EUR }
+";
+    let plan = plan("", limits);
+    let mut world = World::new(&plan).await;
+    let envoy = EnvoyClient::new(&world, count_tokens).await;
+    world.cluster.stop(0);
+    envoy.count(&[&[("tenant", "acme"), ("usage", "tokens"), ("model", "eu.big")]], 70).await;
+    envoy.stop().await;
+
+    let restored = World::with(Cluster::found(1, |node| node.rules_version = MODEL_NAMES - 1), &plan).await;
+    let [old_dir, new_dir] = [&world, &restored].map(|world| world.config("a", |_| {}).data_dir);
+    std::fs::create_dir_all(&new_dir).unwrap();
+    std::fs::rename(old_dir.join("journal"), new_dir.join("journal")).unwrap();
+    let envoy = EnvoyClient::new(&restored, count_tokens).await;
+    eventually("the report is booked", async || (restored.used("acme", "tokens").await == 70).then_some(()))
+        .await;
+    assert_eq!(envoy.metric("holdfast_gateway_reports_lost_total").await, 0);
 }

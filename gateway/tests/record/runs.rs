@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use holdfast_gateway::GatewayConfig;
+use holdfast_proto::ledger::rules::MODEL_NAMES;
 use serde_json::json;
 
 use super::{PRICED, TRACE_ID, TRACEPARENT, assert_has, hundred_tokens, rows, sum};
 use crate::admission::shards::{POOL, ROUTE, cut_off_soon, warm};
 use crate::api::on_shards::{self, started};
 use crate::api::reservations::{new_id, post, reserve, with};
-use crate::client::chat;
-use crate::cluster::eventually;
+use crate::client::{chat, read};
+use crate::cluster::{Cluster, eventually};
 use crate::world::{RunningGateway, World, plan};
 
 /// Kills a gateway once its journal has this text. Returns the journal.
@@ -143,4 +144,48 @@ async fn requests_of_an_open_route_arrive_once_also_from_an_old_journal() {
     eventually("no run waits", async || is_sent(gateway.get("/metrics", &[]).await.text)).await;
     assert_eq!(sum(&gateway, "tenant=acme", "micros").await, 490 * PASSED as u64);
     assert_eq!(world.used("acme", "money").await, 0, "no limit counts them");
+}
+
+/// The second cluster is what a restore leaves: it has earlier rules, and lacks the reservation.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_journal_is_emptied_into_a_ledger_with_earlier_rules() {
+    // The regional name has its own price, so `big` is its other name.
+    let limits =
+        "  rate: { scope: tenant, unit: tokens, match: { model: big }, bucket: { amount: 90_000, per: 1m } }
+prices:
+  models:
+    big: { input: 3 EUR, output: 3 EUR }
+    eu.big: { input: 4 EUR, output: 4 EUR }
+";
+    let plan = plan("    on_unavailable: open\n", limits);
+    let mut world = World::new(&plan).await;
+    let config = world.config("a", |config| {
+        cut_off_soon(config);
+        config.ledger.deadline_ms = 5_000;
+    });
+    let gateway = start(&world, &config).await;
+    let slow = json!({"model": "big", "max_tokens": 40, "stream": true, "metadata": {"stand_in_tokens_per_s": 10, "stand_in_tokens": 40}});
+    let slow = gateway.begin("acme", &[], &chat(slow)).await;
+    world.cluster.stop(0);
+    assert!(read(slow).await.is_whole);
+    let journal = config.data_dir.join("journal");
+    let has_end =
+        || fs::read(journal.join("entries.log")).unwrap().windows(8).any(|bytes| bytes == b"chatcmpl");
+    eventually("the journal has the end", async || has_end().then_some(())).await;
+    with(200, &gateway.chat("the-last", json!({"model": "eu.big", "max_tokens": 1})).await);
+    kill(gateway, &config, "the-last").await;
+
+    let restored = World::with(Cluster::found(1, |node| node.rules_version = MODEL_NAMES - 1), &plan).await;
+    let config = restored.config("a", |_| {});
+    fs::create_dir_all(&config.data_dir).unwrap();
+    fs::rename(journal, config.data_dir.join("journal")).unwrap();
+    let gateway = start(&restored, &config).await;
+    assert_has(&rows(&gateway, "kind=open_run&tenant=the-last", 1).await[0], json!({"requests": 1}));
+    // The journal does not know the tenant of an operation, so only an operator can book its usage.
+    eventually("the operation has ended, and its usage is counted as lost", async || {
+        let metrics = gateway.get("/metrics", &[]).await.text;
+        let has = |line: &str| metrics.contains(&format!("\nholdfast_gateway_{line}\n"));
+        (has("journal_operations 0") && has("reports_lost_total 1")).then_some(())
+    })
+    .await;
 }

@@ -16,6 +16,7 @@ use super::background::is_forgotten;
 use super::record::Record;
 use crate::admission::engine::limits::{RECONCILE_AT_ONCE_MAX, RECONCILE_INTERVAL, UNKNOWN_RETRY_MAX};
 use crate::admission::engine::reports::details::strip_tokens_and_prices;
+use crate::admission::engine::reports::is_unsupported;
 use crate::admission::engine::tools::clock::unix_ms;
 use crate::core::{OperationEnd, Reconcile, ReconcileStep, Reconciled};
 use crate::{CallError, Command, State};
@@ -106,7 +107,12 @@ impl Operations {
             step = match step {
                 ReconcileStep::Submit(command) => {
                     let is_settlement = matches!(*command, Command::Settle(_));
-                    let answer = client.submit(*command).await;
+                    let mut answer = client.submit((*command).clone()).await;
+                    // A restore can bring back rules that have no `rate_tokens`.
+                    if is_unsupported(&answer) && record.rate_tokens.take().is_some() {
+                        client = client.with_rate_tokens(None);
+                        answer = client.submit(*command).await;
+                    }
                     if is_settlement {
                         ledger_lacks_start = answer.as_ref().is_err_and(has_no_start);
                     }

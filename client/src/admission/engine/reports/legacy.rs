@@ -88,9 +88,7 @@ impl LegacyReporter {
         let booked = self.reserve_or_charge(client, usage).await;
         let mut with_ids = usage.clone();
         // Before rules version 4, the ledger takes only ids as names. Envoy cannot be told so.
-        let is_unsupported =
-            booked.as_ref().is_err_and(|error| error.reason() == Some(ErrorReason::Unsupported));
-        if is_unsupported
+        if super::is_unsupported(&booked)
             && usage.origin == Origin::Envoy
             && replace_names_with_ids(&mut with_ids.report.request)
         {

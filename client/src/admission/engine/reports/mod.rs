@@ -16,6 +16,7 @@ mod settlements;
 mod settling;
 pub mod traffic;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -242,7 +243,15 @@ impl Reports {
         if usage.report.key.is_some() && self.earlier.has_charged(usage) {
             return Ok(Booking::Charged { revision: 0, is_new: false });
         }
-        let booked = match client.report(&usage.report).await {
+        let mut answer = client.report(&usage.report).await;
+        let mut client = Cow::Borrowed(client);
+        // A restore can bring back rules that have no `other_names`.
+        if is_unsupported(&answer) && !usage.other_names.is_empty() {
+            client = Cow::Owned(client.into_owned().with_other_names(OtherNames::none()));
+            answer = client.report(&usage.report).await;
+        }
+        let client: &Client = &client;
+        let booked = match answer {
             Ok(decided) => Ok(Booking::Receipt(decided)),
             Err(error) => match error.reason() {
                 Some(ErrorReason::Unsupported) => Box::pin(self.earlier.imitate(client, usage)).await,
@@ -394,6 +403,11 @@ impl Reports {
         let found = self.client.history(v1::ReadHistoryRequest { of, ..Default::default() }).await;
         found.is_ok_and(|found| !found.entries.is_empty())
     }
+}
+
+/// Whether the ledger has refused a call because its active rules lack something in it.
+pub(super) fn is_unsupported<T>(answer: &Result<T, CallError>) -> bool {
+    answer.as_ref().is_err_and(|error| error.reason() == Some(ErrorReason::Unsupported))
 }
 
 /// Whether a later attempt may succeed.

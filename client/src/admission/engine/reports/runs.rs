@@ -18,6 +18,7 @@ use prost::Message;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::is_unsupported;
 use crate::admission::engine::journal::{Change, Entry, Journal, Space};
 use crate::admission::engine::limits::{
     RECONCILE_INTERVAL, REPORT_DEADLINE, REPORT_PAUSE, RUNS_PAGE_BYTES, RUNS_WAITING_MAX,
@@ -235,11 +236,19 @@ impl Runs {
     async fn send_all(&self) {
         let mut singles_left = self.sending.lock().await;
         while self.breaker.is_reachable() && self.has_record() {
-            let Some(page) = self.next_page(if *singles_left > 0 { 1 } else { RUNS_PER_PAGE_MAX }).await
+            let Some(mut page) = self.next_page(if *singles_left > 0 { 1 } else { RUNS_PER_PAGE_MAX }).await
             else {
                 return;
             };
-            match self.client.add_runs(page.clone()).await.map_err(CallError::without_access) {
+            let mut answer = self.client.add_runs(page.clone()).await;
+            // A restore can bring back rules that have no `other_names`.
+            if is_unsupported(&answer) && page.runs.iter().any(|run| !run.other_names.is_empty()) {
+                for run in &mut page.runs {
+                    run.other_names.clear();
+                }
+                answer = self.client.add_runs(page.clone()).await;
+            }
+            match answer.map_err(CallError::without_access) {
                 Ok(_) => {}
                 Err(error) if error.reason() != Some(ErrorReason::Invalid) => {
                     tracing::debug!(%error, "the ledger did not take requests that ran without it; the gateway tries again");
