@@ -17,3 +17,5 @@ mod silent_leader;
 mod streams;
 mod support;
 mod surface;
+#[cfg(feature = "test-util")]
+mod waiting;

@@ -176,6 +176,12 @@ pub(crate) const SHARE_EXCESS_MAX: f64 = 8.0;
 /// The wait before a retry if the upstream names none, ms. It is random, so that failed requests do not return together.
 pub(crate) const RETRY_WAIT_MS: std::ops::Range<u64> = 250..500;
 
+/// While a request waits for one upstream, it asks for the full ones without a line this often.
+pub(crate) const FULL_QUOTA_PAUSE: Duration = Duration::from_secs(1);
+
+/// How often a request gives up its reservation to wait for quotas again. Each time it uses a name of its idempotency key.
+pub(crate) const WAITS_AGAIN_MAX: u32 = 3;
+
 /// How often the gateway reads the files with API keys.
 pub(crate) const KEY_FILE_ROUND: Duration = Duration::from_secs(1);
 

@@ -65,7 +65,6 @@ impl RunningGateway {
     }
 
     /// Gives a gateway that is ready the upstreams of this configuration.
-    #[allow(dead_code, reason = "only the combinations reload")]
     pub fn reload(&self, config: &GatewayConfig) {
         self.reloader.lock().as_mut().unwrap().reload(config).unwrap();
     }

@@ -124,7 +124,7 @@ pub const CAPACITY: u32 = 14;
 pub const UPSTREAM_ALERTS: u32 = 14;
 
 /// The version that brought `other_names`, `key_only`, the command `LowerHold`, and `final` and `output_max` of a price.
-/// It also brought `rate_tokens`, `counts` of a rate, and the deadline of attempts with slots.
+/// It also brought `rate_tokens`, `counts` of a rate, the deadline of attempts with slots, and the column `waited_ms`.
 pub const MODEL_NAMES: u32 = 15;
 
 /// What every use of the usage record needs.

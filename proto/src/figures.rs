@@ -9,6 +9,7 @@ use holdfast_ledger::plan::{
 use holdfast_ledger::rules::TRAFFIC_REPORTS;
 use holdfast_ledger::unit::{Amounts, Unit};
 
+use crate::failure::describe_spent_limit;
 use crate::words::Word;
 use crate::{Failure, v1};
 
@@ -24,20 +25,57 @@ pub fn wait_ms<'a>(
     mut rows: impl Iterator<Item = &'a v1::QuotaLine>,
     requested: Amounts,
 ) -> Option<u64> {
-    // Whether an enforced limit would refuse the request even if everything that is held or lent to gateways came back.
-    let is_spent = |row: &v1::QuotaLine| {
-        let needed = Unit::of_number(row.unit).and_then(|unit| requested.get(unit)).unwrap_or(1);
-        let at_best = row.remaining.map(|left| left.saturating_add(row.held).saturating_add(row.in_shards));
-        !row.shadow && at_best.is_some_and(|at_best| at_best < needed)
-    };
     let refused_by_holds =
         failure.facts.rejection.as_ref().filter(|rejection| rejection.reason == Reason::Held);
-    let waits_only_for_holds = refused_by_holds
-        .is_some_and(|rejection| !rows.any(|row| row.limit_id != rejection.limit.as_str() && is_spent(row)));
+    let waits_only_for_holds = refused_by_holds.is_some_and(|rejection| {
+        !rows.any(|row| row.limit_id != rejection.limit.as_str() && is_spent(row, requested))
+    });
     if waits_only_for_holds {
         return Some(failure.facts.retry_after_ms.unwrap_or(u64::MAX).min(HELD_WAIT_MS_MAX));
     }
     failure.facts.retry_after_ms
+}
+
+/// Whether an enforced limit would refuse the request even if everything that is held or lent to gateways came back.
+fn is_spent(row: &v1::QuotaLine, requested: Amounts) -> bool {
+    let needed = Unit::of_number(row.unit).and_then(|unit| requested.get(unit)).unwrap_or(1);
+    let at_best = row.remaining.map(|left| left.saturating_add(row.held).saturating_add(row.in_shards));
+    !row.shadow && at_best.is_some_and(|at_best| at_best < needed)
+}
+
+/// A better message for a refusal, if another limit is spent and stays in the way for longer. The ledger names only the
+/// first limit that refuses. `rows` are those that count the request.
+#[doc(hidden)]
+pub fn explain_spent_limit<'a>(
+    failure: &Failure,
+    rows: impl Iterator<Item = &'a v1::QuotaLine>,
+    requested: Amounts,
+) -> Option<String> {
+    let rejection = failure.facts.rejection.as_ref()?;
+    let (own_rows, other_rows): (Vec<&v1::QuotaLine>, Vec<&v1::QuotaLine>) =
+        rows.partition(|row| row.limit_id == rejection.limit.as_str());
+    let reset_or_never = |reset_at_ms: Option<u64>| reset_at_ms.unwrap_or(u64::MAX);
+    let spent_rows = other_rows.into_iter().filter(|row| is_spent(row, requested));
+    let spent = spent_rows.max_by_key(|row| reset_or_never(row.reset_at_ms))?;
+    let own_reset_at_ms = own_rows.first().and_then(|row| row.reset_at_ms).or(rejection.reset_at_ms);
+    let lasts_longer = match rejection.reason {
+        Reason::Held => true,
+        Reason::Spent | Reason::Debt => reset_or_never(spent.reset_at_ms) > reset_or_never(own_reset_at_ms),
+        Reason::Frozen | Reason::NeverFits => false,
+    };
+    if !lasts_longer {
+        return None;
+    }
+    describe_spent_limit(spent, rejection)
+}
+
+/// Corrects the message and the wait of a refusal by its quota rows. All of these rows must count the request.
+#[doc(hidden)]
+pub fn correct_advice(failure: &mut Failure, requested: Amounts) {
+    if let Some(message) = explain_spent_limit(failure, failure.facts.quota.iter(), requested) {
+        failure.message = message;
+    }
+    failure.facts.retry_after_ms = wait_ms(failure, failure.facts.quota.iter(), requested);
 }
 
 /// What the quota rows of one subject are sorted by.

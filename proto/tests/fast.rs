@@ -417,6 +417,46 @@ fn the_options_of_a_reserve_arrive_and_the_log_has_no_wait() {
 }
 
 #[test]
+fn a_next_attempt_arrives_by_both_codecs_and_changes_no_byte_of_the_log() {
+    use holdfast_ledger::OtherNames;
+    use holdfast_ledger::capacity::{ReserveOptions, UpstreamAttempt};
+    use holdfast_proto::log::encode_entry;
+
+    let request = Some(v1::Request { tenant: "acme".into(), route: "chat".into(), ..Default::default() });
+    let wire =
+        v1::ReserveRequest { id: ReservationId(1).to_string(), attempt: 1, request, ..Default::default() };
+    let command = Command::Reserve((&wire).try_into().unwrap());
+    let full = UpstreamAttempt {
+        upstream: "azure".parse().unwrap(),
+        route: "chat".parse().unwrap(),
+        model: Some("big".parse().unwrap()),
+        other_names: OtherNames::new(["smart"]).unwrap(),
+        tokens: 300,
+    };
+    let bare = UpstreamAttempt { model: None, other_names: OtherNames::NONE, tokens: 0, ..full.clone() };
+    // Only with `rate_tokens` does the log have options at all.
+    for (attempt, rate_tokens) in [(full, Some(7)), (bare, None)] {
+        let logged = ReserveOptions { rate_tokens, ..ReserveOptions::default() };
+        let options = ReserveOptions { next_attempt: Some(Box::new(attempt)), ..logged.clone() };
+
+        let head = Head { options: options.clone().into_shared(), ..Head::default() };
+        let mut bytes = Vec::new();
+        put_command(&mut bytes, &head, by_ref(&command));
+        let sent = v1::FastRequest::decode(&bytes[..]).unwrap().commands.remove(0);
+        assert_eq!(read_command(&sent.encode_to_vec()).unwrap().head, head);
+
+        let bytes = v1::ReserveRequest { options: Some((&options).into()), ..wire.clone() }.encode_to_vec();
+        let read =
+            Command::try_from(&Wire::Reserve(v1::ReserveRequest::decode(&bytes[..]).unwrap())).unwrap();
+        assert_eq!(read.options(), &options);
+
+        let without = command.clone().with_options(logged.into_shared());
+        assert_eq!(encode_entry(1, &[], [&read]), encode_entry(1, &[], [&without]));
+        assert_eq!(v1::LogCommand::from(&read), v1::LogCommand::from(&without));
+    }
+}
+
+#[test]
 fn a_settlement_takes_only_rate_tokens_from_its_options() {
     use holdfast_ledger::capacity::ReserveOptions;
 

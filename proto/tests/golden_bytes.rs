@@ -573,3 +573,13 @@ fn rate_tokens() {
         b"\xa2\x02\x02\x00\x07"
     );
 }
+
+#[test]
+fn waited_ms_in_details() {
+    use holdfast_proto::{usage, v1};
+
+    let encode =
+        |waited_ms| usage::details(v1::UsageDetails { status: 200, waited_ms, ..Default::default() });
+    assert_eq!(encode(0).as_bytes(), b"\x20\xc8\x01");
+    assert_eq!(encode(300).as_bytes(), b"\x20\xc8\x01\x90\x02\xac\x02");
+}

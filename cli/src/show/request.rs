@@ -14,7 +14,7 @@ use crate::output::{Rows, group_digits};
 
 /// The columns that describe the request as a whole. Each is shown once, with its value from the newest row that has
 /// one.
-const FACTS: [&str; 20] = [
+const FACTS: [&str; 21] = [
     "id",
     "tenant",
     "user",
@@ -28,6 +28,7 @@ const FACTS: [&str; 20] = [
     "asked_model",
     "status",
     "marks",
+    "waited_ms",
     "trace_id",
     "gateway",
     "shard",

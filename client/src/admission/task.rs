@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use holdfast_proto::figures::wait_ms;
+use holdfast_proto::figures::correct_advice;
 use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::v1::QuotaLine;
 use tokio::sync::oneshot;
@@ -114,6 +114,7 @@ impl LimiterState {
                 may_start: true,
                 owner: Owner::Process { key: key.as_ref() },
                 reserve: reserve.as_ref(),
+                waiter: Some(&waiter),
                 ..AdmitOptions::default()
             };
             let refusal = match self.admission.admit(request, labels, options).await {
@@ -176,8 +177,7 @@ fn convert_refusal(refusal: Refusal, request: &NamedRequest, policy: &Policy) ->
     match refusal {
         Refusal::Limit(mut failure) => {
             failure.facts.quota = select_applicable_rows(policy, request, &failure.facts.quota);
-            failure.facts.retry_after_ms =
-                wait_ms(&failure, failure.facts.quota.iter(), request.amounts_least());
+            correct_advice(&mut failure, request.amounts_least());
             CallError::Rejected(failure)
         }
         Refusal::Repeated(repetition) => repetition.into(),

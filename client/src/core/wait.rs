@@ -29,6 +29,24 @@ impl Waiter {
         Waiter { ends_at_ms, place: None }
     }
 
+    /// The place, once the request has one.
+    #[doc(hidden)]
+    pub fn place(&self) -> Option<ReservationId> {
+        self.place.map(|place| place.id)
+    }
+
+    /// Notes that the reserve `id` was admitted with a next attempt. The place stays, so that this attempt can name it.
+    #[doc(hidden)]
+    pub fn keep_place(&mut self, id: ReservationId) {
+        self.place.get_or_insert(PlaceInLine { id, until_ms: 0 });
+    }
+
+    /// Forgets the place. A further wait begins at the end of the line.
+    #[doc(hidden)]
+    pub fn leave_line(&mut self) {
+        self.place = None;
+    }
+
     /// Makes the next attempt the last one, which gives up the place.
     pub fn give_up(&mut self) {
         self.ends_at_ms = 0;
@@ -36,8 +54,7 @@ impl Waiter {
 
     /// What the next reserve carries. `None`: it is one that does not wait.
     pub fn ask(&self, now_ms: u64) -> Option<Wait> {
-        let wait =
-            Wait { left_ms: self.ends_at_ms.saturating_sub(now_ms), place: self.place.map(|place| place.id) };
+        let wait = Wait { left_ms: self.ends_at_ms.saturating_sub(now_ms), place: self.place() };
         (wait != Wait::default()).then_some(wait)
     }
 

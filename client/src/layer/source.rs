@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_proto::figures::wait_ms;
+use holdfast_proto::figures::correct_advice;
 use tonic::codegen::http::{HeaderMap, Response};
 
 use super::answer;
@@ -28,7 +28,7 @@ impl Source {
                 let least = request.minimum_amounts();
                 let mut admitted = admit_with_client(client, request).await;
                 if let Err(CallError::Rejected(failure)) = &mut admitted {
-                    failure.facts.retry_after_ms = wait_ms(failure, failure.facts.quota.iter(), least);
+                    correct_advice(failure, least);
                 }
                 admitted
             }

@@ -2,6 +2,7 @@
 //! `Limiter`.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -32,7 +33,7 @@ pub(crate) async fn admit_with_client(
     let attempt = |name: Option<String>| {
         reserve_and_start(client, name.into_iter().fold(request.clone(), Request::idempotency_key))
     };
-    let reservation = reserve_once(request.key().as_ref(), attempt).await?;
+    let reservation = reserve_once(request.key().as_ref(), &AtomicU32::new(0), attempt).await?;
     let receipt = reservation.receipt();
     let terms =
         Terms { id: Some(receipt.id), tier: receipt.tier, reserved: receipt.reserved, ..Terms::default() };

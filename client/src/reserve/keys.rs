@@ -3,6 +3,8 @@
 //! The ledger remembers a key even if its reservation was released. So each further attempt sends the ledger another
 //! name, which is derived from the key.
 
+use std::sync::atomic::{AtomicU32, Ordering};
+
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use ring::digest::{SHA256, digest};
 
@@ -63,18 +65,21 @@ impl RequestKey {
     }
 }
 
-/// Calls `reserve` with one name of the key after the other, until it makes a new reservation.
+/// Calls `reserve` with one name of the key after the other, until it makes a new reservation. It begins with
+/// `next_attempt`, and counts the names that are used up there.
 pub(crate) async fn reserve_once<E: From<Repetition>, F: Future<Output = Result<Reservation, E>>>(
     key: Option<&RequestKey>,
+    next_attempt: &AtomicU32,
     reserve: impl Fn(Option<String>) -> F,
 ) -> Result<Reservation, E> {
-    for attempt in 0..KEY_TRIES_MAX {
+    for attempt in next_attempt.load(Ordering::Relaxed)..KEY_TRIES_MAX {
         let reservation = reserve(key.map(|key| key.name(attempt))).await?;
         if reservation.is_new() {
             return Ok(reservation);
         }
         // Whoever sent the earlier request ends its reservation.
         check_no_effect(&reservation.detach(), key.and_then(RequestKey::content))?;
+        next_attempt.store(attempt + 1, Ordering::Relaxed);
     }
     Err(Repetition::TooManyAttempts.into())
 }

@@ -16,10 +16,10 @@ use holdfast_proto::ledger::{Amounts, Unit};
 use serde_json::{Map, Value};
 
 use super::problem::{Facts, Problem, RefusingLimit, WhyRefused};
-use super::quota::compute_wait_ms;
+use super::quota::compute_advice;
 use super::{RemainingQuota, Style};
 use crate::limits::RETRY_WORTHWHILE;
-use crate::llm::{Api, BodyError, ErrorFacts, Form, data_of};
+use crate::llm::{Api, BodyError, ErrorFacts, Form, Prospect, data_of};
 
 /// The detail of the answer to an expired credential.
 pub(crate) const EXPIRED: &str = "the credential has expired; ask for a new one";
@@ -344,8 +344,10 @@ impl ErrorAnswer {
         has_rate_tokens: bool,
     ) -> Self {
         let RefusedBy { labels, raise, .. } = RefusedBy::of(&failure, None);
-        let retry_after_ms = compute_wait_ms(&failure, request, policy.as_deref(), has_rate_tokens);
-        let Failure { mut message, facts, .. } = failure;
+        let advice = compute_advice(&failure, request, policy.as_deref(), has_rate_tokens);
+        let retry_after_ms = advice.wait_ms;
+        let Failure { message, facts, .. } = failure;
+        let mut message = advice.message.unwrap_or(message);
         let refused_by = facts.rejection.as_ref().filter(|rejection| !is_freeze(rejection));
         if refused_by.is_none() && facts.rejection.is_some() {
             message = FROZEN.to_owned();
@@ -411,6 +413,17 @@ impl ErrorAnswer {
     pub(crate) fn event(&self, api: &Api, form: Form, before: &[u8]) -> String {
         let before = data_of(before).and_then(|data| crate::llm::parse_abridged(&data));
         (api.error_event)((api.error_body)(self.object(api)), form, &before.unwrap_or_default())
+    }
+
+    /// This error as all events of a stream that has had only keep-alives.
+    pub(crate) fn to_only_events(&self, api: &Api, form: Form) -> String {
+        let prospect = match (self.retry_advice(), self.retry_after_ms) {
+            (RetryAdvice::DoNotRetry, _) => Prospect::Final,
+            (_, Some(wait_ms)) => Prospect::RetryAfter { wait_ms },
+            (RetryAdvice::Retry, None) => Prospect::Retry,
+            (RetryAdvice::Unspecified, None) => Prospect::from_status(self.status.as_u16()),
+        };
+        (api.only_events)((api.error_body)(self.object(api)), form, prospect)
     }
 
     /// Why the ledger has refused the request.

@@ -17,23 +17,36 @@ use crate::unix_ms;
 
 /// How long the caller of a refused request should wait, ms. `None`: waiting does not help.
 pub(crate) fn wait_ms(failure: &Failure, request: &NamedRequest, policy: Option<&Policy>) -> Option<u64> {
-    compute_wait_ms(failure, request, policy, false)
+    compute_advice(failure, request, policy, false).wait_ms
+}
+
+/// What the caller's quota rows add to a refusal.
+pub(super) struct Advice {
+    /// `None`: waiting does not help.
+    pub(super) wait_ms: Option<u64>,
+    /// Replaces the ledger's message, if another limit is spent.
+    pub(super) message: Option<String>,
 }
 
 /// `has_rate_tokens`: rates were asked for another amount than the request's, so their rows say nothing about that.
-pub(super) fn compute_wait_ms(
+pub(super) fn compute_advice(
     failure: &Failure,
     request: &NamedRequest,
     policy: Option<&Policy>,
     has_rate_tokens: bool,
-) -> Option<u64> {
-    let counting = policy
+) -> Advice {
+    let rows: Vec<&QuotaLine> = policy
         .into_iter()
         .flat_map(|policy| policy.list_applicable_limits(request, &failure.facts.quota))
-        .filter(|counted| !(has_rate_tokens && counted.limit.is_rate()));
+        .filter(|counted| !(has_rate_tokens && counted.limit.is_rate()))
+        .map(|counted| counted.line)
+        .collect();
     let least =
         request.minimum.iter().fold(request.amounts_asked(), |all, (unit, least)| all.with(unit, least));
-    figures::wait_ms(failure, counting.map(|counted| counted.line), least)
+    Advice {
+        wait_ms: figures::wait_ms(failure, rows.iter().copied(), least),
+        message: figures::explain_spent_limit(failure, rows.iter().copied(), least),
+    }
 }
 
 /// What is left of the limits that count a request.

@@ -50,7 +50,7 @@ impl Paths {
         let rule = self.direct.iter().find(|rule| rule.path == request.uri().path());
         match rule {
             Some(rule) if request.method() == http::Method::POST => {
-                let proxy = self.proxy.get();
+                let proxy = self.proxy.clone();
                 let rule = Arc::clone(rule);
                 async move { proxy::forward(proxy, &rule, request).await }.boxed()
             }
@@ -84,7 +84,7 @@ fn router(
         let is_usual = proxy::rewrite_to_usual_path(&mut request, &rules);
         let path = request.uri().path();
         if let Some(rule) = proxy::stored_rule(request.method(), path, &rules) {
-            return proxy::forward(proxy.get(), &rule, request).await;
+            return proxy::forward(proxy, &rule, request).await;
         }
         if is_usual && rules.iter().any(|rule| rule.covers(path)) {
             let mut inner_router = inner_router;
@@ -135,7 +135,7 @@ fn make_forwarding_route(rule: PathRule) -> axum::routing::MethodRouter<CurrentP
     let methods = methods(&rule);
     let rule = Arc::new(rule);
     let forward = move |State(proxy): State<CurrentProxy>, request: Request| async move {
-        proxy::forward(proxy.get(), &rule, request).await
+        proxy::forward(proxy, &rule, request).await
     };
     on(methods, forward)
 }

@@ -20,7 +20,7 @@ use holdfast_client::admission::engine::link::outage::Outage;
 use holdfast_client::admission::engine::policy::CredentialCache;
 use holdfast_client::v1::{CredentialEntry, HolderRole};
 use holdfast_client::{CallError, Client, ErrorReason, Labels};
-use holdfast_oidc::{Verifier, is_token};
+use holdfast_oidc::{Person, Verifier, is_token};
 use holdfast_proto::access::Role;
 use holdfast_proto::ledger::credential::KeyOptions;
 use holdfast_proto::ledger::ids::{ActorName, IdError, TenantId, UserId};
@@ -104,6 +104,19 @@ impl Caller {
     }
 }
 
+/// A caller, and what is needed to check it again.
+pub(crate) struct Identity {
+    pub(crate) caller: Arc<Caller>,
+    /// What its token says.
+    token: Option<Arc<Person>>,
+}
+
+impl Identity {
+    fn without_token(caller: Arc<Caller>) -> Identity {
+        Identity { caller, token: None }
+    }
+}
+
 /// Credentials of the ledger. The gateway asks for each one when it is first used, and remembers the answer for a while.
 pub(crate) struct Credentials {
     client: Client,
@@ -183,21 +196,49 @@ impl Credentials {
         headers: &HeaderMap,
         peer: Option<&Peer>,
     ) -> Result<Arc<Caller>, ErrorAnswer> {
+        Ok(self.identify(headers, peer).await?.caller)
+    }
+
+    /// As [`Credentials::caller`], for a request that may be checked again.
+    pub(crate) async fn identify(
+        &self,
+        headers: &HeaderMap,
+        peer: Option<&Peer>,
+    ) -> Result<Identity, ErrorAnswer> {
         if let Some(secret) = self.secret(headers) {
             return match self.verifier_of(secret) {
-                Some(_) => Box::pin(self.visitor_by_headers(secret, headers)).await?.payer(),
-                None => self.identify_by_secret(secret).await,
+                Some(_) => Box::pin(self.visitor_by_headers(secret, headers)).await?.into_payer(),
+                None => self.identify_by_secret(secret).await.map(Identity::without_token),
             };
         }
         if self.dev_identity {
-            return identify_by_headers(headers, self.spelling);
+            return identify_by_headers(headers, self.spelling).map(Identity::without_token);
         }
         // A browser also shows its user's certificate for requests of other sites. Such requests name their origin.
         match peer {
-            Some(peer) if !headers.contains_key(ORIGIN) => self.identify_by_certificate(peer),
+            Some(peer) if !headers.contains_key(ORIGIN) => {
+                self.identify_by_certificate(peer).map(Identity::without_token)
+            }
             _ => Err(ErrorAnswer::unauthenticated(
                 "the request has no credential; send `Authorization: Bearer …` or `api-key: …`",
             )),
+        }
+    }
+
+    /// The caller of a request that has waited, by what the ledger says now. A token that has expired meanwhile still counts,
+    /// because clients renew their tokens only between requests.
+    pub(crate) async fn identify_again(
+        &self,
+        headers: &HeaderMap,
+        earlier: &Identity,
+    ) -> Result<Arc<Caller>, ErrorAnswer> {
+        match &earlier.token {
+            Some(person) => {
+                Ok(self.visitor_by_verified_token(Arc::clone(person)).await?.into_payer()?.caller)
+            }
+            None if self.secret(headers).is_some() => self.caller(headers, None).await,
+            // The ledger knows nothing of certificates and of the headers of dev mode.
+            None => Ok(Arc::clone(&earlier.caller)),
         }
     }
 

@@ -11,7 +11,7 @@ use holdfast_proto::access::{May, Rights, Role};
 use holdfast_proto::ledger::ids::{TenantId, UserId};
 use holdfast_tls::Peer;
 
-use super::{Caller, Credentials};
+use super::{Caller, Credentials, Identity};
 use crate::answer::ErrorAnswer;
 
 /// Somebody who has proved who they are. It has no `Debug`, since it holds the secret.
@@ -61,6 +61,14 @@ impl Credentials {
             }
             _ => self.visitor_by_secret(secret).await,
         }
+    }
+
+    /// The holder of a token that was verified before. The ledger cannot check this visitor.
+    pub(super) async fn visitor_by_verified_token(
+        &self,
+        person: Arc<Person>,
+    ) -> Result<Visitor, ErrorAnswer> {
+        Ok(Visitor::from_person(self.apply_person_record(person).await?, Proof::Local))
     }
 
     /// The holder of a key, a token or a session.
@@ -122,9 +130,11 @@ impl Visitor {
     }
 
     /// Who pays for a forwarded request.
-    pub(super) fn payer(self) -> Result<Arc<Caller>, ErrorAnswer> {
+    pub(super) fn into_payer(self) -> Result<Identity, ErrorAnswer> {
         let detail = "the token gives no tenant (oidc.rules), so nobody could pay for this request";
-        self.tenant_caller.ok_or_else(|| ErrorAnswer::new(StatusCode::FORBIDDEN, "no_tenant", detail))
+        let caller =
+            self.tenant_caller.ok_or_else(|| ErrorAnswer::new(StatusCode::FORBIDDEN, "no_tenant", detail))?;
+        Ok(Identity { caller, token: self.person })
     }
 
     /// The visitor in their platform role if the route admits that role, else as a member of their tenant.

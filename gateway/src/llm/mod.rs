@@ -67,7 +67,7 @@ pub(crate) use redact::{redact_forbidden, redacted_event, without_account_ids};
 pub(crate) use rewrite::{OVERRIDING_BOUND, lower_completion};
 pub use rewrite::{ask_for_usage, bound_completion, degrade};
 pub use size::tokens_of_text;
-pub(crate) use spec::{Api, BuiltInPath, ErrorFacts, PathKind, QuotaReset};
+pub(crate) use spec::{Api, BuiltInPath, ErrorFacts, PathKind, Prospect, QuotaReset};
 pub(crate) use stored::IdFields;
 pub use stream::Seen;
 pub use usage::Usage;

@@ -56,6 +56,8 @@ pub(crate) struct Api {
     pub(crate) error_body: fn(Map<String, Value>) -> Value,
     /// The event that ends a stream with such a body. Also gets the form of the request, and the data of the event before, or null.
     pub(crate) error_event: fn(Value, Form, &Value) -> String,
+    /// All events of a stream that ends with such a body after nothing but keep-alives.
+    pub(crate) only_events: fn(Value, Form, Prospect) -> String,
     /// The path and query that list all models at once. `None`: the caller's own path and query are used.
     pub(crate) all_models: Option<&'static str>,
     /// The body that lists these models.
@@ -242,5 +244,24 @@ impl Form {
     /// A field that makes the provider answer at once and process the request later. The gateway cannot track that work.
     pub fn later_field(self) -> Option<&'static str> {
         self.spec().later_field
+    }
+}
+
+/// Whether another try of a failed request may succeed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Prospect {
+    Final,
+    /// The wait is not known.
+    Retry,
+    RetryAfter {
+        wait_ms: u64,
+    },
+}
+
+impl Prospect {
+    /// What the official SDKs conclude from a status alone.
+    pub(crate) fn from_status(status: u16) -> Prospect {
+        let is_transient = matches!(status, 408 | 409 | 429 | 500..);
+        if is_transient { Prospect::Retry } else { Prospect::Final }
     }
 }

@@ -23,8 +23,6 @@ mod state;
 mod stored;
 mod usage;
 
-use std::sync::Arc;
-
 use axum::extract::Request;
 use axum::http::HeaderValue;
 use axum::http::header::USER_AGENT;
@@ -48,10 +46,11 @@ pub(crate) use stored::background::{adopt, resume};
 pub(crate) use stored::batches::complete_lists;
 
 /// Answers a request to a forwarded path.
-pub(crate) async fn forward(proxy: Arc<Proxy>, rule: &PathRule, request: Request) -> Response {
+pub(crate) async fn forward(current: CurrentProxy, rule: &PathRule, request: Request) -> Response {
+    let proxy = current.get();
     let api = rule.api().unwrap_or_else(|| Api::from_headers(request.headers()));
     let agent = request.headers().get(USER_AGENT).cloned();
-    match Box::pin(handle(&proxy, rule, api, request)).await {
+    match Box::pin(handle(&proxy, current, rule, api, request)).await {
         Ok(response) => stream::with_comments(response, &proxy.services.config.requests),
         Err(error) => {
             proxy.services.metrics.count(error.code());
@@ -66,6 +65,7 @@ pub(crate) async fn forward(proxy: Arc<Proxy>, rule: &PathRule, request: Request
 /// The seven steps of docs/guides/gateway.md. This function takes the first one, and [`begin`] the others.
 async fn handle(
     Proxy { services, store }: &Proxy,
+    current: CurrentProxy,
     rule: &PathRule,
     api: &'static Api,
     request: Request,
@@ -77,5 +77,5 @@ async fn handle(
     let sender = identify(services, rule, &mut head).await?;
     let raw = receive_body(services, store, rule, api, sender, (head, body)).await?;
     drop(receiving);
-    Ok(begin(store, rule, raw).await?.response(services, api).await)
+    Ok(begin(store, current, rule, raw).await?.response(services, api).await)
 }

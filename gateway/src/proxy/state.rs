@@ -1,5 +1,5 @@
 //! The shared state of the proxy, which forwards requests to providers. A reload of the configuration replaces this
-//! state for new requests. Running requests keep the old state.
+//! state for new and waiting requests. Running requests keep the old state.
 
 use std::sync::Arc;
 
@@ -45,7 +45,7 @@ impl CurrentProxy {
 }
 
 /// The state of the proxy. A reload makes a copy with other upstreams, which shares everything else. A request keeps the one that it
-/// began with.
+/// was admitted with.
 pub(crate) struct Proxy {
     pub(crate) services: Arc<Services>,
     pub(crate) store: Arc<Store>,

@@ -8,6 +8,7 @@ mod late_usage;
 mod neighbours;
 mod outages;
 mod reachability;
+mod refusals;
 mod restarts;
 pub mod shards;
 mod sharing;

@@ -1,6 +1,12 @@
 //! Requests wait for limits, and keep to the quotas of providers.
 
+mod changes;
+mod failover;
 mod guide;
+mod legacy_wait;
+mod lines;
+mod one_wait;
+mod order;
 mod providers;
 mod quotas;
 mod rates;

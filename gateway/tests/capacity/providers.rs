@@ -4,16 +4,10 @@ use futures_util::future::join_all;
 use holdfast_gateway::{GatewayConfig, Upstream};
 use serde_json::{Value, json};
 
-use super::endless;
+use super::lines::{CALLS, ONE_SLOT, ONE_SLOT_WITH_LINE, occupy, quota, until_waiting};
 use crate::cluster::eventually;
 use crate::record::rows;
 use crate::world::{World, plan};
-
-const CALLS: &str = "  calls: { scope: tenant, unit: requests, period: { limit: 1000, every: lifetime } }\n";
-
-fn quota(upstream: &str, rule: &str) -> String {
-    format!("  {upstream}: {{ scope: global, match: {{ upstream: {upstream} }}, {rule} }}\n")
-}
 
 pub(super) fn name_upstreams(config: &mut GatewayConfig, names: &[&str]) {
     let mock = std::mem::take(&mut config.upstream);
@@ -49,15 +43,14 @@ async fn a_full_quota_spills_over_then_falls_back_and_costs_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_wait_at_one_provider_and_take_another_that_becomes_free() {
-    let slot = "unit: slots, concurrency: { limit: 1 }";
-    let limits = quota("a", &format!("{slot}, wait_max: 1m")) + &quota("b", slot) + CALLS;
+    let limits = quota("a", ONE_SLOT_WITH_LINE) + &quota("b", ONE_SLOT) + CALLS;
     let world = World::new(&plan("", &limits)).await;
     let gateways = world.gateways(|config| name_upstreams(config, &["a", "b"])).await;
-    let _at_a = gateways.begin("other", &[], &endless()).await;
-    let at_b = gateways.begin("other", &[], &endless()).await;
+    let _at_a = occupy(&gateways, "large").await;
+    let at_b = occupy(&gateways, "large").await;
     let free_b = async {
-        eventually("all wait", async || (world.line("acme", None, "calls").await.held == 4).then_some(()))
-            .await;
+        until_waiting(&world, "a", 4).await;
+        assert_eq!(world.line("acme", None, "calls").await.held, 0);
         drop(at_b);
     };
     tokio::join!(join_all((0..4).map(|_| gateways.chat("acme", json!({"max_tokens": 1})))), free_b);

@@ -7,28 +7,13 @@ use holdfast_client::{CallError, Request, ReservationId};
 use serde_json::json;
 
 use super::endless;
+use super::lines::{SLOT, until_asked_again};
 use crate::client::{chat, read};
-use crate::cluster::eventually;
-use crate::world::{RunningGateway, World, plan};
+use crate::world::{World, plan};
 
-const SLOT: &str = "  slot: { scope: tenant, unit: slots, concurrency: { limit: 1 }, wait_max: 1m }\n";
 const RATE: &str =
     "  rate: { scope: tenant, unit: requests, bucket: { amount: 40, per: 1s, burst: 2 }, wait_max: 1m }\n";
 const MINUTE: Duration = Duration::from_secs(60);
-
-/// Waits until the gateway has asked the ledger so often.
-async fn until_asks(gateway: &RunningGateway, count: u64) {
-    eventually("the request waits", async || {
-        let page = gateway.get("/metrics", &[]).await.text;
-        let asks: u64 = page
-            .lines()
-            .find_map(|line| line.strip_prefix("holdfast_gateway_admission_seconds_count "))?
-            .parse()
-            .ok()?;
-        (asks >= count).then_some(())
-    })
-    .await;
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_job_loses_no_request_at_two_gateways_a_limiter_and_a_client() {
@@ -93,7 +78,7 @@ async fn a_waiting_stream_is_kept_alive_and_outlasts_an_outage_without_passing()
     let gateway = world.gateway("a", |config| config.requests.stream_head_ms = 50).await;
     let mut running = world.ledger.reserve(Request::new("acme", "chat")).await.unwrap();
     let stream = gateway.begin("acme", &[], &chat(json!({"stream": true, "max_tokens": 1}))).await;
-    until_asks(&gateway, 2).await;
+    until_asked_again(&gateway, 2).await;
     world.cluster.stop(0);
     let mut reading = Box::pin(read(stream));
     assert!(

@@ -4,6 +4,7 @@ mod details;
 mod misplaced_keys;
 mod reading;
 mod runs;
+mod waiting;
 
 use serde_json::{Value, json};
 

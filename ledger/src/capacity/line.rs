@@ -7,14 +7,14 @@ use crate::answer::Refusal;
 use crate::ids::ReservationId;
 use crate::labels::LineageId;
 
-/// What a request wants of the limits that have `wait_max`.
+/// What a request wants of the limits that have `wait_max`, and of the quotas of its upstream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Demand {
     /// The weight of its tenant.
     pub weight: u32,
     /// The priority of its route.
     pub priority: u32,
-    /// The narrowest comes first.
+    /// The narrowest comes first, and the quotas come last.
     pub balances: Vec<BalanceDemand>,
 }
 
@@ -23,8 +23,12 @@ pub struct Demand {
 pub struct BalanceDemand {
     /// The balance.
     pub key: Arc<LineageId>,
-    /// The `wait_max` of its limit.
+    /// The `wait_max` of its limit. 0: the request cannot wait for this balance.
     pub wait_max_ms: u64,
+    /// False for a period budget. What it lacks may stay held for hours, so nobody waits behind a request that does not fit it.
+    pub keeps_order: bool,
+    /// Whether it belongs to a limit of an upstream.
+    pub is_quota: bool,
     /// The whole amount, but no more than the balance can give.
     pub cost: u64,
     /// Negative in debt.
@@ -46,6 +50,10 @@ pub struct LineRefusal {
     pub refusal: Refusal,
     /// Whether the balance has enough, but other requests come first.
     pub is_behind_others: bool,
+    /// Whether the limit is a quota of the reserve's next attempt.
+    pub is_by_quota: bool,
+    /// For a final refusal: a guess at the time until the line would let the request pass, ms.
+    pub turn_in_ms: Option<u64>,
     /// `None`: the refusal is final.
     pub waiting: Option<Waiting>,
 }

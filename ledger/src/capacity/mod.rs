@@ -2,10 +2,12 @@
 //! can reserve on the quota of an upstream for one attempt to call it, and list the other names of the model.
 //! It can also give the request's rates an amount of their own.
 
+mod attempt;
 mod line;
 
 use std::sync::Arc;
 
+pub use self::attempt::UpstreamAttempt;
 pub use self::line::{BalanceDemand, Demand, LineRefusal, Waiting};
 use crate::ids::{ReservationId, UpstreamName};
 use crate::plan::OtherNames;
@@ -31,6 +33,9 @@ pub struct ReserveOptions {
     /// Only for a gateway. The request's [rates](crate::plan::Limit::is_rate) hold this amount in place of its `tokens`, cut to
     /// their smallest burst, and at least 1. With a settlement, they book it. It has no effect on a request without `tokens`.
     pub rate_tokens: Option<u64>,
+    /// Only for a gateway. The attempt that will follow the admission. The request also waits for the quotas of this attempt.
+    /// Only the leader reads this; it is not written to the log.
+    pub next_attempt: Option<Box<UpstreamAttempt>>,
 }
 
 /// A caller's wish to wait in line.
@@ -38,7 +43,8 @@ pub struct ReserveOptions {
 pub struct Wait {
     /// How much longer the caller would wait.
     pub left_ms: u64,
-    /// The caller's place in the line: the id of its first reserve. `None` until the caller was told to wait.
+    /// The caller's place in the line: the id of its first reserve. `None` until the caller was told to wait, or was admitted
+    /// with a [`ReserveOptions::next_attempt`].
     pub place: Option<ReservationId>,
 }
 
@@ -52,6 +58,7 @@ impl ReserveOptions {
             other_names: OtherNames::NONE,
             key_only: false,
             rate_tokens: None,
+            next_attempt: None,
         };
         &NONE
     }

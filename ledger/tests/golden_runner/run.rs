@@ -432,6 +432,7 @@ impl Run {
                 .unwrap(),
             key_only: words.option("only") == Some("key"),
             rate_tokens: words.option("rate_tokens").map(|amount| amount.parse().unwrap()),
+            next_attempt: None,
         };
         labels::command(words).unwrap_or_else(|| {
             self.plain_command(words, document)

@@ -19,6 +19,9 @@ pub(crate) const ATTEMPTS_BEFORE_RETURN: u64 = 8;
 /// A request loses its place if its next attempt is this much overdue.
 pub(crate) const LAPSE_MS: u64 = 1_000;
 
+/// A new leader lets no place of its predecessor pass for this time. By then all of them have asked, so their order is known.
+pub(crate) const REBUILD_MS: u64 = PAUSE_MS_MAX;
+
 /// The least time between two forecasts, which estimate when each place of a line gets its turn. A long line waits 1 ms
 /// for every [`FORECAST_PLACES_PER_MS`] places.
 pub(crate) const FORECAST_MS_MIN: u64 = 20;

@@ -13,6 +13,7 @@ mod labels;
 mod lifecycle;
 mod limits;
 mod neighbours;
+mod next_attempt;
 mod other_names;
 mod rates;
 mod refusals;

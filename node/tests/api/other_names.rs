@@ -18,17 +18,22 @@ routes:
 limits:
   team: { scope: tenant, unit: tokens, period: { limit: 5000, every: lifetime } }
 ";
-const GATEWAY: &str = "hf_edge_secret";
-const APP: &str = "hf_app_secret";
+pub const GATEWAY: &str = "hf_edge_secret";
+pub const APP: &str = "hf_app_secret";
 
 /// A closed cluster with the keys of a gateway and of the tenant acme.
 async fn found(rules_version: u32) -> Cluster {
+    found_with_plan(rules_version, PLAN).await
+}
+
+/// As [`found`], with another plan.
+pub async fn found_with_plan(rules_version: u32, plan: &str) -> Cluster {
     let cluster = Cluster::found(1, |config| {
         closed(config);
         config.rules_version = rules_version;
     });
     let admin = with(&cluster, ADMIN).await;
-    eventually("the node leads", async || admin.publish_plan(PLAN, None, false, "ops").await.ok()).await;
+    eventually("the node leads", async || admin.publish_plan(plan, None, false, "ops").await.ok()).await;
     admin.set_credential(&set("edge", Holder::Gateway)).await.unwrap();
     admin.set_credential(&set("app", tenant("acme"))).await.unwrap();
     cluster

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use holdfast_ledger::capacity::{ReserveOptions, Wait};
+use holdfast_ledger::capacity::{ReserveOptions, UpstreamAttempt, Wait};
 use holdfast_ledger::command::{
     Correct, LowerHold, Release, Renew, Report, ReportUnknown, Request, Reserve, Sender, Settle, Start,
 };
@@ -125,7 +125,8 @@ impl TryFrom<&Wire> for Command {
 
 impl From<&ReserveOptions> for v1::ReserveOptions {
     fn from(options: &ReserveOptions) -> Self {
-        let ReserveOptions { wait, upstream, full_rate, other_names, key_only, rate_tokens } = options;
+        let ReserveOptions { wait, upstream, full_rate, other_names, key_only, rate_tokens, next_attempt } =
+            options;
         let Wait { left_ms, place } = wait.unwrap_or_default();
         v1::ReserveOptions {
             wait_ms: left_ms,
@@ -135,8 +136,29 @@ impl From<&ReserveOptions> for v1::ReserveOptions {
             other_names: encode_other_names(other_names),
             key_only: *key_only,
             rate_tokens: *rate_tokens,
+            next_attempt: next_attempt.as_deref().map(encode_attempt),
         }
     }
+}
+
+fn encode_attempt(attempt: &UpstreamAttempt) -> v1::UpstreamAttempt {
+    v1::UpstreamAttempt {
+        upstream: attempt.upstream.to_string(),
+        route: attempt.route.to_string(),
+        model: attempt.model.as_ref().map(ToString::to_string),
+        other_names: encode_other_names(&attempt.other_names),
+        tokens: attempt.tokens,
+    }
+}
+
+fn decode_attempt(wire: &v1::UpstreamAttempt) -> Result<Box<UpstreamAttempt>, FieldError> {
+    Ok(Box::new(UpstreamAttempt {
+        upstream: name("options.next_attempt.upstream", &wire.upstream)?,
+        route: name("options.next_attempt.route", &wire.route)?,
+        model: optional_name("options.next_attempt.model", wire.model.as_deref())?,
+        other_names: decode_other_names("options.next_attempt.other_names", &wire.other_names)?,
+        tokens: wire.tokens,
+    }))
 }
 
 pub(crate) fn decode_options(
@@ -151,6 +173,7 @@ pub(crate) fn decode_options(
         other_names: decode_other_names("options.other_names", &wire.other_names)?,
         key_only: wire.key_only,
         rate_tokens: wire.rate_tokens,
+        next_attempt: wire.next_attempt.as_ref().map(decode_attempt).transpose()?,
     };
     Ok(options.into_shared())
 }

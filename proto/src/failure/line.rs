@@ -2,6 +2,7 @@
 //! whether to ask again, and with which place in the line. A client that does not know this metadata sees an ordinary
 //! refusal.
 
+use holdfast_ledger::answer::Reason;
 use holdfast_ledger::capacity::{LineRefusal, Waiting};
 
 use super::Failure;
@@ -9,15 +10,23 @@ use super::Failure;
 const LINE: &str = "line";
 const WAITING: &str = "waiting";
 const PLACE: &str = "place";
+const NEXT_ATTEMPT: &str = "next_attempt";
 
 /// The least wait after a final refusal. The balance alone may promise less, but others are waiting for it.
 const RETRY_MS_MIN: u64 = 1_000;
 
 impl Failure {
-    pub(super) fn from_line(LineRefusal { refusal, is_behind_others, waiting }: &LineRefusal) -> Failure {
+    pub(super) fn from_line(line: &LineRefusal) -> Failure {
+        let LineRefusal { refusal, is_behind_others, is_by_quota, turn_in_ms, waiting } = line;
         let mut failure = Failure::from(refusal);
-        let Some(rejection) = &mut failure.facts.rejection else { return failure };
-        let final_ms = rejection.retry_after_ms.unwrap_or(0).max(RETRY_MS_MIN);
+        if *is_by_quota {
+            failure = failure.with_metadata(NEXT_ATTEMPT, true);
+        }
+        let rejection = failure.facts.rejection.as_mut();
+        let Some(rejection) = rejection.filter(|rejection| rejection.reason != Reason::NeverFits) else {
+            return failure;
+        };
+        let final_ms = rejection.retry_after_ms.max(*turn_in_ms).unwrap_or(0).max(RETRY_MS_MIN);
         rejection.retry_after_ms = Some(waiting.map_or(final_ms, |waiting| waiting.pause_ms));
         failure.facts.retry_after_ms = rejection.retry_after_ms;
         if *is_behind_others {
@@ -43,6 +52,12 @@ impl Failure {
             place: self.facts.metadata.get(PLACE)?.parse().ok()?,
             pause_ms: self.facts.retry_after_ms?,
         })
+    }
+
+    /// Whether a quota of the reserve's next attempt has stopped it, and no limit of its tenant.
+    #[doc(hidden)]
+    pub fn is_by_quota(&self) -> bool {
+        self.facts.metadata.contains_key(NEXT_ATTEMPT)
     }
 
     /// Whether the limit had enough, but other requests were waiting for it.

@@ -16,6 +16,8 @@ use crate::limits::MESSAGE_TEXT_BYTES_MAX;
 use crate::reasons::ErrorReason;
 use crate::v1;
 
+pub(crate) use refusal::describe_spent_limit;
+
 /// Why a call failed. The facts are boxed, so that a failure is cheap to move.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {

@@ -15,6 +15,8 @@ use crate::field::FieldError;
 use crate::json::instant;
 use crate::limits::MESSAGE_TEXT_BYTES_MAX;
 use crate::reasons::ErrorReason;
+use crate::v1;
+use crate::words::Word;
 
 impl From<&Refusal> for Failure {
     fn from(refusal: &Refusal) -> Self {
@@ -167,6 +169,39 @@ fn describe_rejection(Rejection { limit, unit, reason, .. }: &Rejection, whose: 
     )
 }
 
+fn describe_level(level: Level) -> &'static str {
+    match level {
+        Level::Global => "all tenants",
+        Level::Tenant => "the tenant",
+        Level::User => "the user",
+    }
+}
+
+fn advise(rejection: &Rejection) -> &'static str {
+    match (rejection.reason, rejection.retry_after_ms) {
+        (Reason::NeverFits, _) => "send a smaller request, or ask an operator to raise the limit",
+        (Reason::Held, _) => "wait until they end",
+        (_, Some(_)) => "wait, or ask an operator to raise the limit",
+        (_, None) => "ask an operator to raise the limit",
+    }
+}
+
+/// A message that names the spent limit of `row` first, and then the limit of the rejection. `None` if the row is malformed.
+pub(crate) fn describe_spent_limit(row: &v1::QuotaLine, rejection: &Rejection) -> Option<String> {
+    // The wait of a rejection is for all limits of the request, so it holds for this one too.
+    let spent = Rejection {
+        limit: row.limit_id.parse().ok()?,
+        level: Level::of_number(row.level)?,
+        unit: Unit::of_number(row.unit)?,
+        reason: Reason::Spent,
+        ..rejection.clone()
+    };
+    let whose =
+        if row.labels.is_empty() { describe_level(spent.level) } else { "the labels of this request" };
+    let problem = describe_rejection(&spent, whose);
+    Some(format!("{problem}; {}; the limit {} has also refused the request", advise(&spent), rejection.limit))
+}
+
 /// A rejection with the subject's labels, and with the shell command that raises the limit. `lineage` names the limit
 /// and the subject.
 fn build_rejection_with_labels(rejection: &Rejection, lineage: &LineageId) -> Failure {
@@ -200,25 +235,14 @@ fn build_destructive_plan_failure(losses: &[LimitLoss]) -> Failure {
 
 impl From<&Rejection> for Failure {
     fn from(rejection: &Rejection) -> Self {
-        let Rejection { level, reason, retry_after_ms, .. } = rejection;
-        let whose = match level {
-            Level::Global => "all tenants",
-            Level::Tenant => "the tenant",
-            Level::User => "the user",
-        };
-        let advice = match (reason, retry_after_ms) {
-            (Reason::NeverFits, _) => "send a smaller request, or ask an operator to raise the limit",
-            (Reason::Held, _) => "wait until they end",
-            (_, Some(_)) => "wait, or ask an operator to raise the limit",
-            (_, None) => "ask an operator to raise the limit",
-        };
+        let Rejection { level, reason, .. } = rejection;
         let message = match reason {
             // No limit is to blame, although the facts name one.
             Reason::Frozen => {
                 "requests of this tenant or user are frozen on this route until an operator lifts the freeze"
                     .to_owned()
             }
-            _ => format!("{}; {advice}", describe_rejection(rejection, whose)),
+            _ => format!("{}; {}", describe_rejection(rejection, describe_level(*level)), advise(rejection)),
         };
         let mut failure = Failure::new(error_reason(*reason), message);
         failure.facts.retry_after_ms = rejection.retry_after_ms;

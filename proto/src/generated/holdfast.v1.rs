@@ -551,6 +551,9 @@ pub struct UsageDetails {
     /// At most 8 words for what has happened to the request, such as `fallback`.
     #[prost(string, repeated, tag = "33")]
     pub marks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How long the request has waited in the lines of limits so far. Send it only from rules version 15 on.
+    #[prost(uint64, tag = "34")]
+    pub waited_ms: u64,
 }
 /// One try to get an answer. It never has a provider's message.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -637,6 +640,30 @@ pub struct ReserveOptions {
     /// whose `per` is at most a minute, and that is no limit of an upstream. Only with `by_gateway`. Since rules version 15.
     #[prost(uint64, optional, tag = "7")]
     pub rate_tokens: ::core::option::Option<u64>,
+    /// The attempt that will follow the admission. The reserve then also waits for the limits of that upstream. After the admission,
+    /// their amounts stay set aside for a second, for the attempt whose reserve names the same `place`. If the reserve was never told
+    /// to wait, its own id is the place. It has an effect only with `by_gateway`. Since rules version 15.
+    #[prost(message, optional, tag = "8")]
+    pub next_attempt: ::core::option::Option<UpstreamAttempt>,
+}
+/// What an attempt asks of the limits of its upstream.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpstreamAttempt {
+    /// Its name in the gateway's configuration.
+    #[prost(string, tag = "1")]
+    pub upstream: ::prost::alloc::string::String,
+    /// The name of the request's route in the plan.
+    #[prost(string, tag = "2")]
+    pub route: ::prost::alloc::string::String,
+    /// The provider's model.
+    #[prost(string, optional, tag = "3")]
+    pub model: ::core::option::Option<::prost::alloc::string::String>,
+    /// The other names of that model.
+    #[prost(string, repeated, tag = "4")]
+    pub other_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The tokens to hold.
+    #[prost(uint64, tag = "5")]
+    pub tokens: u64,
 }
 /// The units that limits count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

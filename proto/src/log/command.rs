@@ -88,9 +88,9 @@ impl From<&Command> for v1::LogCommand {
             details: Bytes::copy_from_slice(command.details()),
             // Store only the options that affect the ledger's state. Those for waiting in the leader's queue are
             // cleared.
-            options: Some(command.options())
-                .filter(|options| options.matter_to_book())
-                .map(|options| v1::ReserveOptions { wait_ms: 0, place: None, ..options.into() }),
+            options: Some(command.options()).filter(|options| options.matter_to_book()).map(|options| {
+                v1::ReserveOptions { wait_ms: 0, place: None, next_attempt: None, ..options.into() }
+            }),
         }
     }
 }

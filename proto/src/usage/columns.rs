@@ -341,6 +341,7 @@ pub const COLUMNS: &[Column] = &[
     plain_column("attempts", Json, |row| detail(row, attempts)),
     plain_column(MARKS, Text, |row| detail(row, marks)),
     plain_column("duration_ms", Number, duration),
+    plain_column("waited_ms", Number, |row| detail(row, |details| number(details.waited_ms))),
 ];
 
 /// A column or a label.

@@ -35,6 +35,7 @@ fn texts(wire: &mut v1::UsageDetails) -> impl Iterator<Item = (&'static str, &mu
         asked_model,
         attempts,
         marks,
+        waited_ms: _,
     } = wire;
     [
         ("gateway", gateway),

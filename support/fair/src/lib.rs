@@ -124,6 +124,18 @@ impl FairQueue {
 
     /// As [`FairQueue::arrive`]. Within one tenant and priority, users take turns.
     pub fn arrive_as(&mut self, turn: Turn, user: Option<UserId>) -> Result<Ticket, QueueFull> {
+        self.arrive_ranked(turn, user, 0)
+    }
+
+    /// As [`FairQueue::arrive_as`]. Of one user's requests with the same priority, the lowest `rank` starts first. It has no
+    /// effect on other users.
+    #[doc(hidden)]
+    pub fn arrive_ranked(
+        &mut self,
+        turn: Turn,
+        user: Option<UserId>,
+        rank: u128,
+    ) -> Result<Ticket, QueueFull> {
         let room = self.queue_max.saturating_sub(self.waiting.len());
         let its_own = self.tenants.get(&turn.tenant).map_or(0, |tenant| tenant.line.len());
         if its_own >= room {
@@ -138,7 +150,12 @@ impl FairQueue {
             tenant.waits_since = self.clock;
         }
         tenant.weight = turn.weight.clamp(1, WEIGHT_MAX);
-        tenant.line.push(ticket, PriorityAndCost { priority: turn.priority, cost: turn.cost.max(1) }, user);
+        tenant.line.push(
+            ticket,
+            PriorityAndCost { priority: turn.priority, cost: turn.cost.max(1) },
+            user,
+            rank,
+        );
         self.waiting.insert(ticket, turn.tenant.clone());
         self.update_due_request(&turn.tenant);
         Ok(ticket)

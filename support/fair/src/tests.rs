@@ -304,6 +304,64 @@ fn the_users_of_a_tenant_take_turns() {
 }
 
 #[test]
+fn a_users_requests_start_by_rank_and_then_by_age() {
+    let mut queue = FairQueue::new(1, 100);
+    let tickets = [5, 3, 9, 3, 1, 0]
+        .map(|rank| queue.arrive_ranked(turn("acme", 1, 0, 1), "ann".parse().ok(), rank).unwrap());
+    queue.cancel(tickets[5]);
+    for at in [4, 1, 3, 0, 2] {
+        assert_eq!(queue.peek(), Some(tickets[at]));
+        assert_eq!(run_next(&mut queue, 1), tickets[at]);
+    }
+    assert_eq!(queue.peek(), None);
+}
+
+#[test]
+fn ever_lower_ranks_take_no_turn_from_another_user_or_tenant() {
+    for (tenant, user) in [("acme", "ann"), ("other", "job")] {
+        let mut queue = FairQueue::new(1, 1_000);
+        let arrive_job = |queue: &mut FairQueue, rank| {
+            queue.arrive_ranked(turn("acme", 1, 0, 1), "job".parse().ok(), rank).unwrap()
+        };
+        arrive_job(&mut queue, 100);
+        let honest: Vec<_> = (1_000..1_030)
+            .map(|rank| queue.arrive_ranked(turn(tenant, 1, 0, 1), user.parse().ok(), rank).unwrap())
+            .collect();
+        for (ticket, rank) in honest.into_iter().zip((0..100).rev()) {
+            arrive_job(&mut queue, rank);
+            let started = [run_next(&mut queue, 1), run_next(&mut queue, 1)];
+            assert!(started.contains(&ticket), "{tenant} {user} {rank}");
+        }
+    }
+}
+
+#[test]
+fn ever_lower_ranks_do_not_starve_a_lower_priority() {
+    let mut queue = FairQueue::new(1, 1_000);
+    queue.arrive_ranked(turn("acme", 1, 1, 1), "job".parse().ok(), 100).unwrap();
+    let low = queue.arrive_as(turn("acme", 1, 0, 1), "ann".parse().ok()).unwrap();
+    let mut started = (0..2 * limits::PRIORITY_LEAD_MAX).map(|_| {
+        queue.arrive_ranked(turn("acme", 1, 1, 1), "job".parse().ok(), 0).unwrap();
+        run_next(&mut queue, 1)
+    });
+    assert!(started.any(|ticket| ticket == low));
+}
+
+#[test]
+fn a_low_priority_keeps_its_turns_and_uses_them_by_rank() {
+    let mut queue = FairQueue::new(1, 1_000);
+    let low =
+        [9, 8].map(|rank| queue.arrive_ranked(turn("acme", 1, 0, 1), "ann".parse().ok(), rank).unwrap());
+    for _ in 0..30 {
+        queue.arrive_ranked(turn("acme", 1, 1, 1), "job".parse().ok(), 0).unwrap();
+    }
+    for ticket in [low[1], low[0]] {
+        let started: Vec<_> = (0..limits::PRIORITY_LEAD_MAX).map(|_| run_next(&mut queue, 1)).collect();
+        assert_eq!(started.last(), Some(&ticket));
+    }
+}
+
+#[test]
 fn a_late_correction_counts_also_for_a_tenant_that_does_not_wait() {
     let mut queue = FairQueue::new(1, 1_000);
     for _ in 0..100 {

@@ -60,7 +60,8 @@ pub(super) static API: Api = Api {
     quota_reset: QuotaReset::Instant,
     error,
     error_body: |error| json!({ "type": "error", "error": error }),
-    error_event: |body, _, _| format!("event: error\ndata: {body}\n\n"),
+    error_event: |body, _, _| build_error_event(&body),
+    only_events: |body, _, _| build_error_event(&body),
     // Without this limit, the list is split into pages of 20 models.
     all_models: Some("/v1/models?limit=1000"),
     models_body,
@@ -143,4 +144,8 @@ fn error(&ErrorFacts { status, code, message, unit, .. }: &ErrorFacts<'_>) -> Ma
 fn models_body(models: Vec<Value>) -> Value {
     let id = |model: Option<&Value>| model.map_or(Value::Null, |model| model["id"].clone());
     json!({"first_id": id(models.first()), "last_id": id(models.last()), "has_more": false, "data": models})
+}
+
+fn build_error_event(body: &Value) -> String {
+    format!("event: error\ndata: {body}\n\n")
 }

@@ -1,6 +1,7 @@
 //! OpenAI's API, as many providers offer it: chats, completions, responses, embeddings, media and batches.
 
 mod answers;
+mod failed_response;
 mod prompts;
 
 use axum::http::HeaderName;
@@ -82,6 +83,7 @@ pub(super) static API: Api = Api {
     error,
     error_body: |error| json!({ "error": error }),
     error_event,
+    only_events: failed_response::build_only_events,
     all_models: None,
     models_body: |models| json!({"object": "list", "data": models}),
     unlisted_model: || json!({"object": "model", "created": 0, "owned_by": "system"}),

@@ -1,15 +1,17 @@
 //! The ordered list of candidates for a request. A candidate is *resting* if its upstream keeps failing or has asked
 //! for a wait. These rules decide the order, the most important one first:
 //!
-//! 1. The upstream that has encrypted the request's reasoning is first.
-//! 2. Resting candidates are last. They are still tried.
-//! 3. The requested name comes before its fallbacks.
-//! 4. Within a name, the weights decide, and else the order of the configuration.
+//! 1. A candidate that the request was admitted for, because its quota has room, is first.
+//! 2. The upstream that has encrypted the request's reasoning is next.
+//! 3. Resting candidates are last. They are still tried.
+//! 4. The requested name comes before its fallbacks.
+//! 5. Within a name, the weights decide, and else the order of the configuration.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_client::admission::engine::policy::ModelNames;
+use holdfast_client::v1;
 use holdfast_proto::ledger::ids::ModelName;
 
 use crate::limits::RETRY_WAIT_MS;
@@ -43,7 +45,9 @@ pub(crate) struct Candidate {
     pub(crate) is_preferred: bool,
     has_retried: bool,
     /// Whether the quota of its provider has refused the request.
-    was_full: bool,
+    pub(crate) was_full: bool,
+    /// See the first rule of the order.
+    pub(crate) is_called: bool,
     /// The wait that this quota has last named, ms.
     pub(crate) quota_wait_ms: Option<u64>,
 }
@@ -57,6 +61,7 @@ impl Candidate {
             is_preferred: false,
             has_retried: false,
             was_full: false,
+            is_called: false,
             quota_wait_ms: None,
         }
     }
@@ -75,7 +80,7 @@ impl Candidate {
         self.upstream.config.retry_wait_ms_max > 0 && !self.has_retried
     }
 
-    pub(super) fn is_same_as(&self, other: &Candidate) -> bool {
+    pub(crate) fn is_same_as(&self, other: &Candidate) -> bool {
         self.upstream.index == other.upstream.index && self.model() == other.model()
     }
 }
@@ -145,7 +150,9 @@ impl Candidates {
     /// The candidate to try next. One that has begun to rest is postponed.
     pub(crate) fn choose_next(&mut self) -> Option<&Candidate> {
         let keys = self.keys;
-        self.left.sort_by_cached_key(|candidate| (keys.is_foreign(candidate), keys.is_resting(candidate)));
+        self.left.sort_by_cached_key(|candidate| {
+            (!candidate.is_called, keys.is_foreign(candidate), keys.is_resting(candidate))
+        });
         let next = self.left.first()?;
         self.assignment = keys.conversation.map(|_| Assignment::new(&next.upstream));
         Some(next)
@@ -169,14 +176,45 @@ impl Candidates {
     /// Puts candidates whose quota is full behind the others of their name.
     pub(crate) fn postpone_full(&mut self, group: &Group, full: Vec<Candidate>) {
         let at = self.left.iter().take_while(|other| other.group.rank == group.rank).count();
-        self.left.splice(at..at, full.into_iter().map(|candidate| Candidate { was_full: true, ..candidate }));
+        self.left.splice(
+            at..at,
+            full.into_iter().map(|candidate| Candidate { was_full: true, is_called: false, ..candidate }),
+        );
+    }
+
+    /// The working candidates of one name.
+    pub(crate) fn list_working(&self, rank: usize) -> impl Iterator<Item = &Candidate> {
+        self.iter().filter(move |candidate| candidate.group.rank == rank && !self.keys.is_resting(candidate))
+    }
+
+    pub(crate) fn find_mut(&mut self, wanted: &Candidate) -> Option<&mut Candidate> {
+        self.left.iter_mut().find(|candidate| candidate.is_same_as(wanted))
+    }
+
+    pub(crate) fn remove(&mut self, unwanted: &Candidate) {
+        self.left.retain(|candidate| !candidate.is_same_as(unwanted));
+    }
+
+    /// Makes a new list go on where the `earlier` one of the same request has stopped. The candidates of `attempts` are left out,
+    /// unless they are due for a retry.
+    pub(super) fn continue_from(&mut self, earlier: &Candidates, attempts: &[v1::UsageAttempt]) {
+        self.left.retain_mut(|candidate| match earlier.iter().find(|old| old.is_same_as(candidate)) {
+            Some(old) => {
+                candidate.has_retried = old.has_retried;
+                candidate.was_full = old.was_full;
+                true
+            }
+            None => !attempts.iter().any(|attempt| {
+                attempt.upstream == candidate.upstream.config.name && attempt.model == candidate.model()
+            }),
+        });
     }
 
     pub(crate) fn take_all(&mut self) -> Vec<Candidate> {
         std::mem::take(&mut self.left)
     }
 
-    /// Stops counting the request as load of an upstream, while it waits for its tenant's limit.
+    /// Stops counting the request as load of an upstream, while it waits for a limit.
     pub(crate) fn unassign(&mut self) {
         self.assignment = None;
     }
@@ -230,7 +268,7 @@ impl Candidates {
         let wait = retry_after
             .unwrap_or_else(|| Duration::from_millis(rand::random_range(RETRY_WAIT_MS)).min(longest_wait));
         (failed.may_retry() && wait <= longest_wait && !failed.upstream.is_failing()).then(|| {
-            self.left.insert(0, Candidate { has_retried: true, ..failed });
+            self.left.insert(0, Candidate { has_retried: true, is_called: false, ..failed });
             wait
         })
     }

@@ -48,6 +48,11 @@ impl RoutedRequest {
             .in_group(group)
             .filter(|original| group.name.is_some() && original.cheaper.is_none());
         let cheaper = self.incoming.policy.find_cheaper_model(rewrite, original.map(Candidate::model))?;
+        Some((cheaper, self.list_upstreams_of_cheaper(cheaper)?))
+    }
+
+    /// The upstreams at which the caller may use a cheaper model. `None` if there is none.
+    pub(super) fn list_upstreams_of_cheaper(&self, cheaper: &ModelName) -> Option<Vec<Arc<Upstream>>> {
         let serving = self.store.services.upstreams.for_model(
             self.incoming.api,
             cheaper.as_str(),
@@ -66,6 +71,6 @@ impl RoutedRequest {
         };
         upstreams
             .retain(|upstream| !is_frozen(&self.store.services, &self.incoming, upstream, cheaper.as_str()));
-        (!upstreams.is_empty()).then_some((cheaper, upstreams))
+        (!upstreams.is_empty()).then_some(upstreams)
     }
 }

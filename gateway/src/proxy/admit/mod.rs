@@ -9,12 +9,14 @@ pub(super) mod models;
 mod output_max;
 pub(super) mod quota;
 mod rates;
+mod refresh;
 pub(super) mod reserve;
 mod shorten;
 pub(super) mod waiting;
 
 use std::sync::Arc;
 
+use axum::http::Uri;
 use holdfast_client::SentLabels;
 use holdfast_client::admission::engine::{AdmissionWaiter, Refusal};
 use holdfast_proto::ledger::command;
@@ -29,7 +31,7 @@ use super::receive::labels;
 use super::receive::parse::{IncomingRequest, RawRequest};
 use super::request::parsed::ParsedRequest;
 use super::services::likely_permits::LikelyPermit;
-use super::services::readers;
+use super::services::{Services, readers};
 use super::stored::Store;
 use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
@@ -43,13 +45,17 @@ pub(super) struct RoutedRequest {
     pub(super) incoming: IncomingRequest,
     pub(super) models: Models,
     pub(super) candidates: Candidates,
-    /// The deadline for waiting when a limit has no room. Each admission begins with a copy. `None` if the request
-    /// never waits.
+    /// `None` if the request never waits.
     pub(super) waiter: Option<AdmissionWaiter>,
+    /// The address before an admission has changed it. Set only for a request about batches that may wait.
+    first_uri: Option<Uri>,
     /// Set while the request holds its likely amount on a rate or a quota. One permit serves for both.
     pub(super) likely_permit: Option<LikelyPermit>,
     path_kind: Option<PathKind>,
     path_min_tokens: u64,
+    runs_anywhere: bool,
+    /// Whether the request costs nothing, and so must not bring new values of labels.
+    is_free: bool,
     /// Set if the last admission was refused. That is counted only if it ends the request.
     refused: Option<Box<(Refusal, command::Request)>>,
 }
@@ -88,6 +94,38 @@ fn read_on_this_thread(
     let services = &store.services;
     let mut incoming = raw.parse(services, store, rule)?;
 
+    let runs_anywhere = runs_anywhere(rule);
+    let (models, candidates) = choose_candidates(services, &mut incoming, runs_anywhere)?;
+    let is_free = rule.admission_form() == Form::Plain && costs_nothing(services, &incoming.head, rule);
+    if is_free {
+        incoming.labels =
+            labels::without_new_values(std::mem::take(&mut incoming.labels), incoming.policy.plan());
+    }
+    let waiter = read_waiter(services, &incoming)?;
+    let path_kind = rule.kind();
+    Ok(RoutedRequest {
+        store: Arc::clone(store),
+        first_uri: (waiter.is_some() && path_kind.and_then(PathKind::objects).is_some())
+            .then(|| incoming.head.uri.clone()),
+        waiter,
+        incoming,
+        models,
+        candidates,
+        likely_permit: None,
+        path_kind,
+        path_min_tokens: rule.min_tokens,
+        runs_anywhere,
+        is_free,
+        refused: None,
+    })
+}
+
+/// The models that the caller may use, and the candidates in their order.
+fn choose_candidates(
+    services: &Services,
+    incoming: &mut IncomingRequest,
+    runs_anywhere: bool,
+) -> Result<(Models, Candidates), ErrorAnswer> {
     // Find the upstreams that can take the request.
     let target = Target {
         api: incoming.api,
@@ -100,36 +138,21 @@ fn read_on_this_thread(
     let upstreams = services.upstreams.for_request(&services.config, target)?;
 
     // List the candidates, and the keys that decide their order.
-    let is_load_balanced = services.upstreams.have_weights() && runs_anywhere(rule);
+    let is_load_balanced = services.upstreams.have_weights() && runs_anywhere;
     let keys = OrderKeys {
         sealed_at: incoming.affinity().sealed_at,
         conversation: is_load_balanced
             .then(|| conversation_of(&incoming.request, &incoming.labels, &incoming.parsed)),
         // Another model needs another reservation, but an `Idempotency-Key` stands for only one.
-        may_change_model: runs_anywhere(rule) && incoming.parsed.upload.is_none() && incoming.key.is_none(),
+        may_change_model: runs_anywhere && incoming.parsed.upload.is_none() && incoming.key.is_none(),
         tokens: incoming.parsed.estimate.total().max(1),
     };
-    let models = Models::new(&incoming);
+    let models = Models::new(incoming);
     let candidates =
-        models.list_candidates(services, &mut incoming, upstreams, keys.may_change_model).inspect_err(
+        models.list_candidates(services, incoming, upstreams, keys.may_change_model).inspect_err(
             |error| services.refusal_log.log_refusal(&incoming.request.tenant, incoming.model(), error),
         )?;
-
-    if rule.admission_form() == Form::Plain && costs_nothing(services, &incoming.head, rule) {
-        incoming.labels =
-            labels::without_new_values(std::mem::take(&mut incoming.labels), incoming.policy.plan());
-    }
-    Ok(RoutedRequest {
-        store: Arc::clone(store),
-        waiter: read_waiter(services, &incoming)?,
-        incoming,
-        models,
-        candidates: Candidates::new(candidates, keys),
-        likely_permit: None,
-        path_kind: rule.kind(),
-        path_min_tokens: rule.min_tokens,
-        refused: None,
-    })
+    Ok((models, Candidates::new(candidates, keys)))
 }
 
 /// Whether any upstream of its model can answer a request to this path. Batches and files belong to one upstream.

@@ -8,23 +8,25 @@ use std::sync::Arc;
 
 use holdfast_client::admission::engine::operations::RunningOperation;
 use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
-use holdfast_client::admission::engine::{AdmissionWaiter, AdmitOptions, Execution, OutageFallback, Refusal};
+use holdfast_client::admission::engine::{
+    AdmissionWaiter, AdmitOptions, Execution, OutageFallback, Refusal, StartError,
+};
 use holdfast_client::core::OperationEnd;
 use holdfast_client::usage::Details;
 use holdfast_client::{Amounts, SentLabels, Unit};
 use holdfast_proto::ledger::OtherNames;
-use holdfast_proto::ledger::capacity::ReserveOptions;
-use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::capacity::{ReserveOptions, UpstreamAttempt, Wait};
 use holdfast_proto::ledger::ids::RouteName;
 use holdfast_proto::ledger::limits::ATTEMPT_DEADLINE_MS;
 use holdfast_proto::ledger::plan::TokenWeights;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::RoutedRequest;
 use super::candidates::Candidate;
 use super::likely::TokenHold;
-use super::reserve::{GroupRequest, Hold};
-use super::waiting::{Pause, RefusalOrWait};
+use crate::answer::ErrorAnswer;
 use crate::forecast::TokenForecast;
+use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::services::Services;
 use crate::proxy::services::likely_permits::LikelyPermit;
 use crate::proxy::usage::tally::UsageTally;
@@ -93,13 +95,27 @@ pub(super) fn limits_on(policy: &Policy, candidate: &Candidate) -> Vec<QuotaLimi
         .collect()
 }
 
+/// The answer if the quotas of a candidate have refused it for good.
+pub(crate) fn explain_quota_refusal(refusal: &Refusal) -> ErrorAnswer {
+    match refusal {
+        Refusal::Limit(failure) if let Some(rejection) = &failure.facts.rejection => {
+            let why = format!("its quota {} is used up for now", rejection.limit);
+            busy_error(&why, failure.facts.retry_after_ms)
+        }
+        _ => no_slot_error("its quota could not be reserved"),
+    }
+}
+
 impl QuotaRequest {
-    /// `None` if no quota counts the request. Call it when the body and its estimate are final.
-    pub(crate) fn new(services: &Arc<Services>, hold: &Hold) -> Option<Box<QuotaRequest>> {
-        let policy = &hold.grant.policy;
-        let GroupRequest { request, parsed, .. } = &hold.own;
+    /// `None` if no quota counts the request.
+    pub(crate) fn new(
+        services: &Arc<Services>,
+        policy: &Arc<Policy>,
+        request: &NamedRequest,
+        parsed: &ParsedRequest,
+    ) -> Option<Box<QuotaRequest>> {
         let has_quotas = policy.extension().limits.values().any(|limit| !limit.upstreams.is_empty());
-        if !has_quotas || hold.grant.backing.id().is_none() || parsed.body.is_none() {
+        if !has_quotas || parsed.body.is_none() {
             return None;
         }
         Some(Box::new(QuotaRequest {
@@ -120,107 +136,106 @@ impl QuotaRequest {
 
     pub(crate) fn may_wait_at(&self, candidate: &Candidate) -> bool {
         limits_on(&self.policy, candidate).iter().any(|limit| limit.has_line)
+            && !candidate.upstream.has_key_of(&self.request.tenant)
     }
 
-    /// Takes a permit for the likely amount, if one is free and a quota of these candidates would hold that amount.
-    pub(crate) fn try_take_permit<'a>(
-        &self,
-        mut candidates: impl Iterator<Item = &'a Candidate>,
-    ) -> Option<LikelyPermit> {
-        let counts_tokens = |candidate: &Candidate| {
-            limits_on(&self.policy, candidate).iter().any(|limit| limit.weights.is_some())
-        };
-        if self.is_background || !candidates.any(counts_tokens) {
+    /// Takes a permit for the likely amount, if one is free and a quota of this candidate would hold that amount.
+    pub(crate) fn try_take_permit(&self, candidate: &Candidate) -> Option<LikelyPermit> {
+        if self.is_background || self.list_weights(candidate).is_empty() {
             return None;
         }
         self.services.likely_permits.try_take(&self.request)
     }
 
+    fn list_weights(&self, candidate: &Candidate) -> Vec<TokenWeights> {
+        limits_on(&self.policy, candidate).iter().filter_map(|limit| limit.weights).collect()
+    }
+
+    /// With a permit, the attempt holds only its likely amount. `None` if the ledger cannot take the upstream's name.
+    pub(super) fn describe_attempt(
+        &self,
+        candidate: &Candidate,
+        has_permit: bool,
+    ) -> Option<UpstreamAttempt> {
+        let counted = find_counted_model(&self.policy, candidate);
+        let model = counted.parse().ok();
+        let other_names = if model.is_some() {
+            self.policy.list_other_names(&counted, &[candidate.model()])
+        } else {
+            OtherNames::NONE
+        };
+        Some(UpstreamAttempt {
+            upstream: candidate.upstream.config.name.parse().ok()?,
+            route: self.route.clone(),
+            model,
+            other_names,
+            tokens: self.forecast.compute_hold(&self.list_weights(candidate), has_permit),
+        })
+    }
+
+    /// Counts a refusal that the caller may get, for the reports on traffic.
+    pub(crate) fn count_refusal(&self, refusal: &Refusal) {
+        self.services.admission.count_refusal(refusal, &self.request, SentLabels::none());
+    }
+
     /// Asks the ledger once for room in the provider's quota. Returns `None` if the attempt runs uncounted, because the
-    /// ledger has admitted the request and is now unreachable. `is_last_resort` means that no other upstream has room,
-    /// so the traffic reports count a refusal. With a `permit`, the attempt holds only its likely amount.
+    /// ledger has admitted the request and is now unreachable.
     pub(crate) async fn reserve(
         &self,
         candidate: &Candidate,
-        permit: Option<&LikelyPermit>,
-        waiter: &mut Option<AdmissionWaiter>,
-        is_last_resort: bool,
-    ) -> Result<Option<Box<QuotaHold>>, RefusalOrWait> {
-        let Ok(upstream) = candidate.upstream.config.name.parse() else { return Ok(None) };
-        let wait = waiter.and_then(|waiter| waiter.next_wait_option());
-        let options =
-            ReserveOptions { wait, upstream: Some(upstream), full_rate: true, ..ReserveOptions::default() };
-        let refusal = match self.ask(candidate, permit.is_some(), options).await {
-            Ok(hold) => return Ok(hold),
-            Err(refusal) => refusal,
+        routed: &RoutedRequest,
+        wait: Option<Wait>,
+    ) -> Result<Option<Box<QuotaHold>>, Refusal> {
+        let Some(attempt) = self.describe_attempt(candidate, routed.likely_permit.is_some()) else {
+            return Ok(None);
         };
-        if let Some(pause) = Pause::from_refusal(&refusal, waiter) {
-            return Err(RefusalOrWait::Waiting(pause));
-        }
-        if is_last_resort {
-            self.services.admission.count_refusal(&refusal, &self.request, SentLabels::none());
-        }
-        let error = match &refusal {
-            // The attempt runs uncounted, unless it already waits in a line. `Invalid` can mean that a new plan has
-            // just removed the route.
-            Refusal::Unavailable(_) | Refusal::Invalid(_) if wait.is_none_or(|wait| wait.place.is_none()) => {
-                return Ok(None);
+        let waiter = routed.waiter.as_ref();
+        match self.ask(candidate, &attempt, wait, waiter).await {
+            // `Invalid` can mean that a new plan has just removed the route.
+            Err(Refusal::Unavailable(_) | Refusal::Invalid(_))
+                if !waiter.is_some_and(AdmissionWaiter::has_waited) =>
+            {
+                Ok(None)
             }
-            Refusal::Limit(failure) if let Some(rejection) = &failure.facts.rejection => {
-                let why = format!("its quota {} is used up for now", rejection.limit);
-                busy_error(&why, failure.facts.retry_after_ms)
-            }
-            _ => no_slot_error("its quota could not be reserved"),
-        };
-        Err(RefusalOrWait::Refused(error))
+            answer => answer,
+        }
     }
 
     async fn ask(
         &self,
         candidate: &Candidate,
-        has_permit: bool,
-        options: ReserveOptions,
+        attempt: &UpstreamAttempt,
+        wait: Option<Wait>,
+        waiter: Option<&AdmissionWaiter>,
     ) -> Result<Option<Box<QuotaHold>>, Refusal> {
-        let weights =
-            Vec::from_iter(limits_on(&self.policy, candidate).iter().filter_map(|limit| limit.weights));
-        let tokens = self.forecast.compute_hold(&weights, has_permit);
-        let model = find_counted_model(&self.policy, candidate);
-        let plain = Request {
-            route: self.route.clone(),
-            model: model.parse().ok(),
-            region: None,
-            amounts: Amounts::NONE.with(Unit::Tokens, tokens),
-            // With a minimum, the ledger cuts an amount that exceeds the limit's burst, instead of refusing it.
-            minimum: Amounts::NONE.with(Unit::Tokens, 1),
-            ..self.request.plain.clone()
+        let request = NamedRequest {
+            plain: attempt.to_request(&self.request),
+            other_names: attempt.other_names.clone(),
         };
-        let other_names = if plain.model.is_some() {
-            self.policy.list_other_names(&model, &[candidate.model()])
-        } else {
-            OtherNames::NONE
-        };
-        let request = NamedRequest { plain, other_names };
 
         // Reserve the tokens, and start the reservation.
-        let reserve = Arc::new(options);
+        let reserve = Arc::new(ReserveOptions { wait, ..attempt.to_options() });
         let options = AdmitOptions {
             may_start: true,
             without_ledger: OutageFallback::Never,
             may_pass_refusal: true,
             reserve: Some(&reserve),
+            waiter,
             ..AdmitOptions::default()
         };
         let admission = &self.services.admission;
         let grant = admission.admit(&request, SentLabels::none(), options).await?;
-        let held_tokens = grant.reserved().and_then(|held| held.get(Unit::Tokens)).unwrap_or(tokens);
+        let held_tokens = grant.reserved().and_then(|held| held.get(Unit::Tokens)).unwrap_or(attempt.tokens);
         // The ledger gives slots back soon after the last renewal, so that a lost gateway does not block the provider.
         let has_short_deadline = grant.policy.has_rate_tokens()
             && limits_on(&grant.policy, candidate).iter().any(|limit| limit.counts_slots);
-        // If the start fails, the quota has had room all the same.
-        let Ok((Execution::ByLedger(running), _)) =
-            admission.begin(grant, &self.request, SentLabels::none(), "").await
-        else {
-            return Ok(None);
+        let running = match admission.begin(grant, &self.request, SentLabels::none(), "").await {
+            Ok((Execution::ByLedger(running), _)) => running,
+            Err(StartError::Refused(refusal)) if waiter.is_some_and(AdmissionWaiter::has_waited) => {
+                return Err(refusal);
+            }
+            // The quota has had room all the same.
+            _ => return Ok(None),
         };
         Ok(Some(Box::new(QuotaHold {
             services: Arc::clone(&self.services),
@@ -228,7 +243,11 @@ impl QuotaRequest {
                 .services
                 .spawn_renewal(&running, has_short_deadline.then_some(ATTEMPT_DEADLINE_MS)),
             running: Some(running),
-            tokens: self.forecast.make_hold(weights, held_tokens, self.policy.route_for(&self.request)),
+            tokens: self.forecast.make_hold(
+                self.list_weights(candidate),
+                held_tokens,
+                self.policy.route_for(&self.request),
+            ),
             ending: OperationEnd::unused(),
         })))
     }

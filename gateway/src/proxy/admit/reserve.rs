@@ -6,15 +6,18 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
+use holdfast_client::ReservationId;
 use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
-use holdfast_client::admission::engine::{AdmissionWaiter, AdmitOptions, Grant, OutageFallback, Owner};
+use holdfast_client::admission::engine::{
+    AdmissionWaiter, AdmitOptions, Grant, OutageFallback, Owner, Refusal,
+};
 use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::plan::{Price, Route};
 
 use super::candidates::{Candidate, Group};
 use super::debt::admit_despite_debt;
 use super::likely::TokenHold;
-use super::quota::limits_on;
+use super::quota::{QuotaRequest, explain_quota_refusal, limits_on};
 use super::rates::RateRequest;
 use super::waiting::{Pause, RefusalOrWait};
 use super::{RoutedRequest, shorten};
@@ -40,6 +43,8 @@ pub(crate) struct GroupRequest {
     pub(crate) is_lowered: bool,
     /// `None` if no rate gets an amount of its own.
     pub(crate) rates: Option<Box<RateRequest>>,
+    /// Set if the request may wait for a quota. Each ask then names its next attempt.
+    quota: Option<Box<QuotaRequest>>,
 }
 
 /// An admitted request that is not running yet.
@@ -86,12 +91,32 @@ impl RoutedRequest {
             self.candidates.replace(&first.group, upstreams, None);
         }
         let rates = RateRequest::new(policy, &request, &parsed, &services.config.requests);
-        Ok(GroupRequest { group: first.group.clone(), request, parsed, price, stored, is_lowered, rates })
+        let may_wait = self.waiter.as_ref().is_some_and(|waiter| waiter.next_wait_option().is_some());
+        let quota = (may_wait && policy.has_next_attempt())
+            .then(|| QuotaRequest::new(services, policy, &request, &parsed))
+            .flatten()
+            .filter(|quota| {
+                let mut of_name = self.candidates.iter().filter(|other| other.group.rank == first.group.rank);
+                of_name.any(|other| quota.may_wait_at(other))
+            });
+        Ok(GroupRequest {
+            group: first.group.clone(),
+            request,
+            parsed,
+            price,
+            stored,
+            is_lowered,
+            rates,
+            quota,
+        })
     }
 
-    /// The parsed request with the models of a group. The last group takes the original.
+    /// The parsed request with the models of a group. The last group takes the original, unless the request may need it
+    /// to ask again.
     fn copy_for(&mut self, first: &Candidate) -> ParsedRequest {
-        let mut parsed = if self.candidates.iter().all(|candidate| candidate.group == first.group) {
+        let mut parsed = if self.waiter.is_none()
+            && self.candidates.iter().all(|candidate| candidate.group == first.group)
+        {
             std::mem::replace(&mut self.incoming.parsed, ParsedRequest::from_unread_body(Bytes::new()))
         } else {
             self.incoming.parsed.clone()
@@ -134,25 +159,36 @@ impl RoutedRequest {
         FreeSlot::try_take(&first.upstream, first.model(), group_request.parsed.estimate.total().max(1))
     }
 
-    /// Asks once for the amounts. With `at_once`, the ledger starts the reservation too. Also returns what the rates hold.
+    /// Asks once for the amounts, so that the request can go to `candidate`. With `at_once`, the ledger starts the reservation
+    /// too. Also returns what the rates hold.
     pub(crate) async fn reserve(
         &mut self,
         group_request: &GroupRequest,
+        candidate: &Candidate,
         at_once: bool,
-        waiter: &mut Option<AdmissionWaiter>,
     ) -> Result<(Grant, Option<Box<TokenHold>>), RefusalOrWait> {
         let services = &self.store.services;
-        let GroupRequest { request, parsed, stored, rates, .. } = group_request;
-        // A new permit is kept only if the ledger admits the request, so waiting requests use none up.
-        let needs_permit = rates.is_some() && self.likely_permit.is_none();
-        let new_permit = if needs_permit { services.likely_permits.try_take(request) } else { None };
-        let has_permit = new_permit.is_some() || self.likely_permit.is_some();
-        let rate_amount = rates.as_ref().map(|rates| rates.compute_amount(has_permit));
+        let GroupRequest { request, parsed, stored, rates, quota, .. } = group_request;
+        let quota = quota.as_ref().filter(|quota| quota.counts_at(candidate));
+        // A permit is kept only if the ledger admits the request, so waiting requests use none up.
+        let permit = self.likely_permit.take().or_else(|| match rates {
+            Some(_) => services.likely_permits.try_take(request),
+            None => quota?.try_take_permit(candidate),
+        });
+        let rate_amount = rates.as_ref().map(|rates| rates.compute_amount(permit.is_some()));
+        let next_attempt = quota.and_then(|quota| quota.describe_attempt(candidate, permit.is_some()));
+        let has_next_attempt = next_attempt.is_some();
 
         let IncomingRequest { head, labels, key, policy, .. } = &self.incoming;
         let key = key.map(Key::for_admission);
         let reserve = ReserveOptions {
-            wait: waiter.and_then(|waiter| waiter.next_wait_option()),
+            // A request with a place names it in every ask, so that its admission frees its positions in other lines.
+            wait: self
+                .waiter
+                .as_ref()
+                .and_then(AdmissionWaiter::next_wait_option)
+                .filter(|wait| wait.place.is_some() || has_next_attempt || policy.may_wait(request)),
+            next_attempt: next_attempt.map(Box::new),
             full_rate: !request.minimum.is_empty() && policy.has_full_rate(),
             // The key has a digest of the content, which no new price or limit changes.
             key_only: key.is_some() && policy.has_model_names(),
@@ -168,6 +204,7 @@ impl RoutedRequest {
             // A batch runs too long to be admitted without the ledger, whether on an emergency shard or uncounted.
             without_ledger: if is_batch { OutageFallback::Never } else { OutageFallback::default() },
             may_pass_refusal: true,
+            waiter: self.waiter.as_ref(),
             ..AdmitOptions::default()
         };
 
@@ -176,17 +213,22 @@ impl RoutedRequest {
             Ok(grant) => {
                 let asked = rates.as_ref().zip(rate_amount);
                 let rate_hold = asked.and_then(|(rates, amount)| rates.find_hold(request, &grant, amount));
-                if rate_hold.is_some() && new_permit.is_some() {
-                    self.likely_permit = new_permit;
-                }
+                self.likely_permit = permit.filter(|_| rate_hold.is_some() || has_next_attempt);
+                self.note_admission(candidate, grant.backing.id().filter(|_| has_next_attempt));
                 return Ok((grant, rate_hold));
             }
             Err(refusal) => refusal,
         };
 
         // A refused request may still wait for room, or be admitted despite a debt.
-        if let Some(pause) = Pause::from_refusal(&refusal, waiter) {
+        drop(permit);
+        if let Some(pause) = Pause::from_refusal(&refusal, self.waiter.as_mut()) {
             return Err(RefusalOrWait::Waiting(pause));
+        }
+        if matches!(&refusal, Refusal::Limit(failure) if failure.is_by_quota()) {
+            let error = explain_quota_refusal(&refusal);
+            self.refused = Some(Box::new((refusal, request.plain.clone())));
+            return Err(RefusalOrWait::Busy(error));
         }
         Box::pin(admit_despite_debt(services, (head, parsed.form), (request, labels), refusal))
             .await
@@ -194,6 +236,18 @@ impl RoutedRequest {
             .inspect_err(|refusal| self.refused = Some(Box::new((refusal.clone(), request.plain.clone()))))
             .map_err(|refusal| shorten::explain_refusal(services, refusal, group_request, rate_amount))
             .map_err(RefusalOrWait::Refused)
+    }
+
+    /// `with_next_attempt` is the id of the reservation, if the quotas of `candidate` have set its amounts aside.
+    fn note_admission(&mut self, candidate: &Candidate, with_next_attempt: Option<ReservationId>) {
+        let Some(waiter) = &mut self.waiter else { return };
+        match with_next_attempt {
+            Some(id) => waiter.keep_place(id),
+            None => waiter.leave_line(),
+        }
+        if let Some(admitted) = self.candidates.find_mut(candidate) {
+            admitted.is_called = true;
+        }
     }
 
     /// Counts the last admission for the reports on traffic, if it was refused.

@@ -14,21 +14,16 @@ use crate::proxy::services::Services;
 /// With this header, a caller waits less than the plan allows.
 const WAIT_HEADER: &str = "x-holdfast-wait-ms";
 
-/// The result of a call to the ledger that has not admitted the request.
+/// The result of an ask that the ledger has not admitted.
 pub(crate) enum RefusalOrWait {
+    /// The candidates of this group must not run.
     Refused(ErrorAnswer),
+    /// The quota of this candidate is full, and the request has no position in its line.
+    Busy(ErrorAnswer),
     Waiting(Pause),
 }
 
 impl RefusalOrWait {
-    /// The time after which a refused request may fit, ms.
-    pub(crate) fn retry_after_ms(&self) -> Option<u64> {
-        match self {
-            RefusalOrWait::Refused(refusal) => refusal.retry_after_ms(),
-            RefusalOrWait::Waiting(_) => None,
-        }
-    }
-
     /// The unit that is lacking, if the cause may be what an earlier reservation of the same request still holds.
     /// Lowering that hold may then help.
     pub(crate) fn find_held_unit(&self) -> Option<Unit> {
@@ -36,7 +31,7 @@ impl RefusalOrWait {
             RefusalOrWait::Refused(refusal) if refusal.refusal_reason() == Some(Reason::Held) => {
                 refusal.unit()
             }
-            RefusalOrWait::Refused(_) => None,
+            RefusalOrWait::Refused(_) | RefusalOrWait::Busy(_) => None,
             RefusalOrWait::Waiting(pause) => {
                 pause.rejection.as_ref().map(|rejection| rejection.unit).filter(|unit| *unit == Unit::Slots)
             }
@@ -49,19 +44,24 @@ pub(crate) struct Pause {
     pub(crate) length: Duration,
     /// `None` if the ledger has not answered.
     pub(crate) rejection: Option<Rejection>,
+    /// Whether the request waits for the quota of the candidate, and not for a limit of its tenant.
+    pub(crate) is_by_quota: bool,
 }
 
 impl Pause {
     /// `None`: the refusal is final.
-    pub(super) fn from_refusal(refusal: &Refusal, waiter: &mut Option<AdmissionWaiter>) -> Option<Pause> {
-        let length = waiter.as_mut()?.pause_after(refusal)?;
-        let rejection =
-            if let Refusal::Limit(failure) = refusal { failure.facts.rejection.clone() } else { None };
-        Some(Pause { length, rejection })
+    pub(crate) fn from_refusal(refusal: &Refusal, waiter: Option<&mut AdmissionWaiter>) -> Option<Pause> {
+        let length = waiter?.pause_after(refusal)?;
+        let Refusal::Limit(failure) = refusal else { return Some(Pause::in_outage(length)) };
+        Some(Pause { length, rejection: failure.facts.rejection.clone(), is_by_quota: failure.is_by_quota() })
+    }
+
+    pub(crate) fn in_outage(length: Duration) -> Pause {
+        Pause { length, rejection: None, is_by_quota: false }
     }
 }
 
-/// The one deadline for all waits of a request. `None` if it never waits.
+/// The one waiter for all waits of a request. `None` if it never waits.
 pub(super) fn read_waiter(
     services: &Services,
     incoming: &IncomingRequest,

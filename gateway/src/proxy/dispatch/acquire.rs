@@ -3,17 +3,19 @@
 //!
 //! A *spare* is the next working candidate for the same model name.
 //!
-//! If a quota is full, the request spills over to the next upstream. It waits only if all are full.
+//! If a quota is full, the request spills over to the next upstream. An admitted request never waits for a quota. If all are full,
+//! it gives up its reservation, and waits for a new one.
 
 use std::time::Instant;
 
+use holdfast_client::admission::engine::{AdmissionWaiter, Refusal};
 use holdfast_client::{Slot, Turn};
 
 use super::Dispatch;
 use crate::answer::ErrorAnswer;
+use crate::limits::WAITS_AGAIN_MAX;
 use crate::proxy::admit::candidates::{Candidate, Group};
-use crate::proxy::admit::quota::{QuotaHold, QuotaRequest};
-use crate::proxy::admit::waiting::RefusalOrWait;
+use crate::proxy::admit::quota::{QuotaHold, QuotaRequest, explain_quota_refusal};
 use crate::proxy::relay::reply::Caller;
 use crate::upstream::FreeSlot;
 
@@ -23,6 +25,8 @@ pub(super) struct AttemptNeeds<'a> {
     pub(super) group: &'a Group,
     pub(super) turn: &'a Turn,
     pub(super) quota: Option<&'a QuotaRequest>,
+    /// False once an attempt has used the request's idempotency key. No other reservation can have that key then.
+    pub(super) may_reserve_again: bool,
 }
 
 /// The right to make one attempt.
@@ -33,11 +37,20 @@ pub(super) struct AttemptPermit {
 }
 
 /// A candidate whose provider has room. Without a hold, no quota counts the attempt.
-type CandidateWithQuota = (Candidate, Option<Box<QuotaHold>>);
+pub(super) type CandidateWithQuota = (Candidate, Option<Box<QuotaHold>>);
+
+/// What the quotas of a candidate and of its spares have answered.
+enum QuotaAnswer {
+    Room(CandidateWithQuota),
+    /// The request goes on to the next candidate.
+    Full,
+    /// The request gives up its reservation, and waits for these candidates.
+    WaitAgain,
+}
 
 impl Dispatch {
     /// Gets both permits for the next candidate that has room. `free` is a slot that was taken before the admission.
-    /// `None` if the next candidate belongs to another group, or none is left.
+    /// `None` if the request needs another reservation, or no candidate is left.
     pub(super) async fn acquire(
         &mut self,
         needs: AttemptNeeds<'_>,
@@ -51,10 +64,16 @@ impl Dispatch {
                 None => (next, None),
                 Some(quota) => {
                     free = None;
-                    let Some(found) = Box::pin(self.find_room(next, quota, caller)).await else { continue };
-                    found
+                    match Box::pin(self.find_room(next, quota, needs.may_reserve_again, caller)).await {
+                        QuotaAnswer::Room(found) => found,
+                        QuotaAnswer::Full => continue,
+                        QuotaAnswer::WaitAgain => return None,
+                    }
                 }
             };
+            if let Some(waiter) = &mut self.routed.waiter {
+                waiter.leave_line();
+            }
             if let Some(slot) = free.take().and_then(|free| free.start(&candidate.upstream, turn)) {
                 return Some(AttemptPermit { candidate, slot, quota });
             }
@@ -67,104 +86,82 @@ impl Dispatch {
         }
     }
 
-    /// Asks `first` and its spares without waiting, and waits if all are full.
+    /// Asks for `first` and its spares without waiting.
     async fn find_room(
         &mut self,
         first: Candidate,
         quota: &QuotaRequest,
+        may_reserve_again: bool,
         caller: &mut Caller,
-    ) -> Option<CandidateWithQuota> {
+    ) -> QuotaAnswer {
+        let began = Instant::now();
         let group = first.group.clone();
-        // This is decided once for the whole wait. A place in a line belongs to one amount, so another amount would lose its turn.
-        if self.routed.likely_permit.is_none() {
-            let candidates = std::iter::once(&first).chain(self.routed.candidates.in_group(&group));
-            self.routed.likely_permit = quota.try_take_permit(candidates);
-        }
-        if !self.routed.candidates.has_spare(&group) {
-            return self.wait_for_room(vec![first], quota, caller).await;
-        }
         let mut full = Vec::new();
         let mut next = Some(first);
-        let found = loop {
+        let answer = loop {
             // The next spare is another model of an alias, and needs its own admission.
-            let Some(mut candidate) = next else { break None };
+            let Some(mut candidate) = next else { break QuotaAnswer::Full };
             if !quota.counts_at(&candidate) {
-                break Some((candidate, None));
+                break QuotaAnswer::Room((candidate, None));
             }
-            // Ask without waiting (`None`), and do not count a refusal in the traffic reports (`false`).
-            match quota.reserve(&candidate, self.routed.likely_permit.as_ref(), &mut None, false).await {
-                Ok(hold) => break Some((candidate, hold)),
-                Err(refusal) => candidate.quota_wait_ms = refusal.retry_after_ms(),
+            if self.routed.likely_permit.is_none() {
+                self.routed.likely_permit = quota.try_take_permit(&candidate);
             }
-            full.push(candidate);
-            if !self.routed.candidates.has_spare(&group) {
-                return self.wait_for_room(full, quota, caller).await;
-            }
-            next = self.routed.candidates.take_next(&group);
-        };
-        self.routed.candidates.postpone_full(&group, full);
-        found
-    }
-
-    /// Waits in the queue of the first candidate whose quota has a queue. Each time that it asks the ledger again, it
-    /// also tries one of the other candidates.
-    async fn wait_for_room(
-        &mut self,
-        mut full: Vec<Candidate>,
-        quota: &QuotaRequest,
-        caller: &mut Caller,
-    ) -> Option<CandidateWithQuota> {
-        let began = Instant::now();
-        let queued_index = full.iter().position(|candidate| quota.may_wait_at(candidate)).unwrap_or(0);
-        let mut other_indexes = (0..full.len()).filter(|at| *at != queued_index).cycle();
-        let mut waiter = self.routed.waiter;
-        let mut wait = None;
-
-        let (chosen_index, hold) = loop {
-            let permit = self.routed.likely_permit.as_ref();
-            let pause = match quota.reserve(&full[queued_index], permit, &mut waiter, true).await {
-                Ok(hold) => break (queued_index, hold),
-                Err(RefusalOrWait::Waiting(pause)) => pause,
-                Err(RefusalOrWait::Refused(error)) => {
-                    full[queued_index].quota_wait_ms = error.retry_after_ms();
-                    self.note_full(&full, &error, began);
-                    return None;
-                }
+            let wait = self.routed.waiter.as_ref().and_then(AdmissionWaiter::last_wait_option);
+            let refusal = match quota.reserve(&candidate, &self.routed, wait).await {
+                Ok(hold) => break QuotaAnswer::Room((candidate, hold)),
+                Err(refusal) => refusal,
             };
-            if let Some(other_index) = other_indexes.next() {
-                let other = quota.reserve(&full[other_index], permit, &mut None, false).await;
-                match other {
-                    Ok(Some(hold)) => {
-                        // Tell the ledger that the request leaves the queue. Otherwise it would keep capacity free for the
-                        // request until its place expires.
-                        if let Some(waiter) = &mut waiter {
-                            waiter.give_up();
-                        }
-                        drop(quota.reserve(&full[queued_index], permit, &mut waiter, false).await);
-                        break (other_index, Some(hold));
-                    }
-                    // The ledger is unreachable, so the request would run uncounted at the other candidate.
-                    Ok(None) => {}
-                    Err(refusal) => full[other_index].quota_wait_ms = refusal.retry_after_ms(),
-                }
+            candidate.quota_wait_ms = explain_quota_refusal(&refusal).retry_after_ms();
+            full.push(candidate);
+            if self.routed.candidates.has_spare(&group) {
+                next = self.routed.candidates.take_next(&group);
+                continue;
             }
-            self.pause(pause, &mut wait, Some(caller)).await?;
+
+            let may_wait = self.routed.waiter.as_ref().is_some_and(AdmissionWaiter::has_time)
+                && full.iter().any(|candidate| quota.may_wait_at(candidate));
+            if may_wait && !self.routed.incoming.policy.has_next_attempt() {
+                return self
+                    .wait_after_admission(full, quota, caller)
+                    .await
+                    .map_or(QuotaAnswer::Full, QuotaAnswer::Room);
+            }
+            if may_wait && may_reserve_again && self.waits_again < WAITS_AGAIN_MAX {
+                self.waits_again += 1;
+                break QuotaAnswer::WaitAgain;
+            }
+            self.note_full(&full, quota, &refusal, began);
+            return QuotaAnswer::Full;
         };
-        let candidate = full.remove(chosen_index);
-        self.routed.candidates.postpone_full(&candidate.group, full);
-        Some((candidate, hold))
+        // A request whose turn had come keeps its place. What was set aside for it may have gone with a leader.
+        if let Some(waiter) = self.routed.waiter.as_mut().filter(|_| !full.iter().any(|full| full.is_called))
+        {
+            waiter.leave_line();
+        }
+        self.routed.candidates.postpone_full(&group, full);
+        answer
     }
 
     /// Notes that the quotas of these candidates have refused for good. Each keeps its own wait.
-    fn note_full(&mut self, full: &[Candidate], error: &ErrorAnswer, began: Instant) {
+    pub(super) fn note_full(
+        &mut self,
+        full: &[Candidate],
+        quota: &QuotaRequest,
+        last: &Refusal,
+        began: Instant,
+    ) {
+        quota.count_refusal(last);
         for candidate in full {
-            let error =
-                candidate.quota_wait_ms.into_iter().fold(error.clone(), ErrorAnswer::with_retry_after);
+            let error = candidate
+                .quota_wait_ms
+                .into_iter()
+                .fold(explain_quota_refusal(last), ErrorAnswer::with_retry_after);
             self.note_busy(candidate, error, began);
         }
     }
 
-    fn note_busy(&mut self, candidate: &Candidate, error: ErrorAnswer, began: Instant) {
+    pub(super) fn note_busy(&mut self, candidate: &Candidate, error: ErrorAnswer, began: Instant) {
         self.error.add_busy(self.routed.candidates.is_primary(&candidate.group), error);
         self.note_attempt(candidate, "busy", 0, began);
     }

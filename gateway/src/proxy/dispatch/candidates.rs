@@ -3,7 +3,7 @@
 //! For a failed attempt, `ending.estimated` means that the provider may still work on it.
 //!
 //! Further upstreams and fallback models follow the same failures. The request changes its reservation only if the next candidate
-//! belongs to another group. It is charged once: for the attempt that was answered, or else for one that may still run.
+//! belongs to another group, or if it must wait for a quota. It is charged once: for the attempt that was answered, or else for one that may still run.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use holdfast_client::Turn;
 use holdfast_client::admission::engine::Execution;
+use holdfast_client::core::OperationEnd;
 
 use super::Dispatch;
 use super::acquire::{AttemptNeeds, AttemptPermit};
@@ -41,7 +42,7 @@ impl Dispatch {
                 if let Some((earlier, id)) =
                     std::mem::replace(&mut last_id, execution.id()).zip(execution.id())
                 {
-                    tracing::info!(%id, %earlier, "a request goes on to another model, under a new id");
+                    tracing::info!(%id, %earlier, "a request goes on under a new id");
                 }
                 services.metrics.running.inc();
                 let end = tokio::select! {
@@ -99,8 +100,13 @@ impl Dispatch {
                 ControlFlow::Continue(caller) => caller,
                 ControlFlow::Break(last) => return RoundEnd::Failure(last),
             };
-            let needs =
-                AttemptNeeds { group: &round.group, turn: &round.turn, quota: round.quota.as_deref() };
+            let has_cost = round.unanswered.is_some() || round.ending != OperationEnd::unused();
+            let needs = AttemptNeeds {
+                group: &round.group,
+                turn: &round.turn,
+                quota: round.quota.as_deref(),
+                may_reserve_again: self.routed.incoming.key.is_none() || !has_cost,
+            };
             permit = match self.acquire(needs, None, &mut caller).await {
                 Some(next) => next,
                 None if self.routed.candidates.is_empty() => {

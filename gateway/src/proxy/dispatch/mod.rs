@@ -6,10 +6,12 @@
 //! a fallback.
 
 mod acquire;
+mod asks;
 mod candidates;
 mod errors;
 mod health;
 mod legacy_estimate;
+mod legacy_wait;
 mod lists;
 mod payer;
 mod send;
@@ -27,14 +29,12 @@ use holdfast_proto::ledger::answer::Reason;
 use self::errors::ErrorChoice;
 use self::payer::Payer;
 use self::task::ResponseHandle;
-use super::admit::candidates::{Candidate, Group};
-use super::admit::reserve::Hold;
-use super::admit::waiting::RefusalOrWait;
+use super::admit::candidates::Group;
 use super::admit::{RoutedRequest, read_request};
 use super::receive::parse::RawRequest;
-use super::relay::reply::Caller;
 use super::services::Services;
 use super::services::replays::{KeyGuard, ReplayDecision};
+use super::state::CurrentProxy;
 use super::stored::Store;
 use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
@@ -42,6 +42,8 @@ use crate::config::PathRule;
 /// A request, with what lasts from one attempt to the next.
 struct Dispatch {
     services: Arc<Services>,
+    /// A request that waits follows the reloads of the configuration.
+    current: CurrentProxy,
     routed: RoutedRequest,
     error: ErrorChoice,
     /// The reservation of an earlier model, which pays unless another model answers.
@@ -50,6 +52,10 @@ struct Dispatch {
     attempts: Vec<v1::UsageAttempt>,
     /// How many attempts were sent to an upstream.
     sent: u32,
+    /// Whether the ledger was asked for the request before.
+    has_asked: bool,
+    /// How often the request has given up a reservation to wait for quotas.
+    waits_again: u32,
     /// Keeps the request's idempotency key in use while the request runs.
     _in_progress: Option<KeyGuard>,
 }
@@ -57,6 +63,7 @@ struct Dispatch {
 /// Admits a request whose body has arrived, and starts its task.
 pub(super) async fn begin(
     store: &Arc<Store>,
+    current: CurrentProxy,
     rule: &PathRule,
     raw: RawRequest,
 ) -> Result<ResponseHandle, ErrorAnswer> {
@@ -69,11 +76,14 @@ pub(super) async fn begin(
     };
     let dispatch = Box::new(Dispatch {
         services,
+        current,
         routed,
         error: ErrorChoice::default(),
         payer: None,
         attempts: Vec::new(),
         sent: 0,
+        has_asked: false,
+        waits_again: 0,
         _in_progress: in_progress,
     });
     if dispatch.routed.waiter.is_some() && dispatch.routed.incoming.parsed.streams {
@@ -92,59 +102,15 @@ impl Dispatch {
         }
     }
 
-    /// Reserves for the next candidate that the ledger admits. `None`: no candidate is left.
-    async fn admit_next(&mut self, mut caller: Option<&mut Caller>) -> Option<Box<Hold>> {
-        while let Some(first) = self.routed.candidates.choose_next().cloned() {
-            match self.admit(&first, caller.as_deref_mut()).await {
-                Ok(hold) => return hold,
-                Err(refusal) => self.skip_refused(&first.group, refusal),
-            }
-        }
-        self.routed.count_refusal();
-        None
-    }
-
-    /// Asks until the ledger admits the request or refuses it for good. `None`: the request has ended while it waited.
-    async fn admit(
-        &mut self,
-        first: &Candidate,
-        mut caller: Option<&mut Caller>,
-    ) -> Result<Option<Box<Hold>>, ErrorAnswer> {
-        let own = self.routed.estimate(first).await?;
-        let mut waiter = self.routed.waiter.filter(|_| self.routed.incoming.policy.may_wait(&own.request));
-        let mut wait = None;
-        loop {
-            let free = self.routed.take_free_slot(&own, first);
-            let not_admitted = match self.routed.reserve(&own, free.is_some(), &mut waiter).await {
-                Ok((grant, rate_hold)) => return Ok(Some(Box::new(Hold { own, grant, rate_hold, free }))),
-                Err(not_admitted) => not_admitted,
-            };
-            drop(free);
-            // This request's reservation for an earlier model may be in the way.
-            if let Some(unit) = not_admitted.find_held_unit()
-                && Box::pin(self.make_room(unit)).await
-            {
-                continue;
-            }
-            let pause = match not_admitted {
-                RefusalOrWait::Refused(refusal) => return Err(refusal),
-                RefusalOrWait::Waiting(pause) => pause,
-            };
-            self.routed.candidates.unassign();
-            if Box::pin(self.pause(pause, &mut wait, caller.as_deref_mut())).await.is_none() {
-                return Ok(None);
-            }
-        }
-    }
-
     /// Leaves out candidates that must not run. A refusal alone never causes a fallback.
     fn skip_refused(&mut self, group: &Group, refusal: ErrorAnswer) {
         let candidates = &mut self.routed.candidates;
         candidates.skip(group);
         let is_frozen = refusal.refusal_reason() == Some(Reason::Frozen);
-        let has_other_model = is_frozen && candidates.iter().any(|other| other.group.rank == 0);
-        // A refusal of the requested name ends the request. The exceptions: only one of the name's models is frozen, or an
-        // upstream has already failed.
+        let has_other_model =
+            candidates.iter().any(|other| other.group.rank == 0 && (is_frozen || other.was_full));
+        // A refusal of the requested name ends the request. The exceptions: only one of the name's models is frozen, the request
+        // has only spilled over from a model whose quota is full, or an upstream has already failed.
         if group.rank == 0 && !has_other_model && !self.error.has_failure() {
             candidates.clear();
         }

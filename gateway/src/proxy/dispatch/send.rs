@@ -94,7 +94,7 @@ impl Dispatch {
             api: incoming.api,
             hides_usage: round.body.hides_usage,
             body: &mut round.body,
-            original: &mut incoming.parsed.body,
+            original: &mut incoming.parsed,
             reply: &mut round.reply,
             memory: &mut incoming.memory,
             position,

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use holdfast_client::admission::engine::journal::JournalError;
 use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::admission::engine::shards::SlotsInUse;
-use holdfast_client::admission::engine::{Backing, Execution, Grant, KeyClaim, StartError};
+use holdfast_client::admission::engine::{AdmissionWaiter, Backing, Execution, Grant, KeyClaim, StartError};
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{CallError, Turn};
 use holdfast_proto::ledger::ids::ModelName;
@@ -189,7 +189,7 @@ impl Dispatch {
         let body =
             self.make_body(hold, route).map_err(|error| self.skip_refused(&hold.own.group, error)).ok()?;
         let group = &hold.own.group;
-        let needs = AttemptNeeds { group, turn, quota: body.quota.as_deref() };
+        let needs = AttemptNeeds { group, turn, quota: body.quota.as_deref(), may_reserve_again: true };
         tokio::select! {
             biased;
             permit = self.acquire(needs, hold.free.take(), caller) => return Some((body, permit?)),
@@ -214,7 +214,10 @@ impl Dispatch {
         }
         let may_run_twice = hold.own.parsed.may_run_twice(&self.routed.incoming.head.method);
         Ok(FinalBody {
-            quota: QuotaRequest::new(&self.services, hold),
+            // A request that runs without the ledger is not counted.
+            quota: hold.grant.backing.id().and_then(|_| {
+                QuotaRequest::new(&self.services, &hold.grant.policy, &hold.own.request, &hold.own.parsed)
+            }),
             body: UpstreamBody::take(&mut hold.own.parsed)?,
             may_run_twice,
             granted,
@@ -234,6 +237,7 @@ impl Dispatch {
         let mut tally = UsageTally::new(request.tenant.clone(), parsed, price, price_of_model);
         tally.trail.trace_id = trace_id(&incoming.head.headers).unwrap_or_default().to_owned();
         tally.trail.price_generation = policy.generation();
+        tally.trail.waited_ms = self.routed.waiter.as_ref().map_or(0, AdmissionWaiter::waited_ms);
         if request.model != incoming.request.model {
             tally.trail.asked_model = incoming.model().to_owned();
         }

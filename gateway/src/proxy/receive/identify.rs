@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
+use holdfast_client::Labels;
 use holdfast_proto::ledger::ids::IdError;
 use holdfast_proto::ledger::labels::KEY;
 use holdfast_proto::people::PERSON_FROZEN;
 
 use super::free_paths::is_cancel;
 use super::labels::{self, only_value};
-use super::parse::Sender;
+use super::parse::{IncomingRequest, Sender};
 use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
 use crate::identity::{Caller, assign_seat};
@@ -24,7 +25,8 @@ pub(crate) async fn identify(
     rule: &PathRule,
     head: &mut Parts,
 ) -> Result<Sender, ErrorAnswer> {
-    let mut caller = services.credentials.caller(&head.headers, head.extensions.get()).await?;
+    let identity = services.credentials.identify(&head.headers, head.extensions.get()).await?;
+    let mut caller = Arc::clone(&identity.caller);
     if is_front(services, &caller) {
         caller = Box::pin(named_caller(services, &caller, &head.headers)).await?;
     }
@@ -37,7 +39,7 @@ pub(crate) async fn identify(
     crate::spans::note(|span| _ = span.record("holdfast.key", labels.get(KEY)));
     assign_seat(&mut head.extensions, Some(tenant))?;
     if *is_frozen && !is_cancel(services, head) {
-        return Err(ErrorAnswer::new(StatusCode::FORBIDDEN, "person_frozen", PERSON_FROZEN));
+        return Err(frozen_error());
     }
 
     // The user who owns what this request stores at a provider. Without one, it belongs to the tenant.
@@ -58,7 +60,46 @@ pub(crate) async fn identify(
         names_users: *names_users,
         of_credential: labels.clone(),
         owner,
+        identity,
     })
+}
+
+/// Checks the sender of a request that has waited, as for a new request. Returns the labels that its credential has now.
+pub(crate) async fn identify_again(
+    services: &Services,
+    incoming: &IncomingRequest,
+) -> Result<Labels, ErrorAnswer> {
+    let IncomingRequest { head, identity, request, .. } = incoming;
+    let caller = services.credentials.identify_again(&head.headers, identity).await?;
+    let changed = || {
+        ErrorAnswer::unauthenticated(
+            "the credential has changed while the request waited; send the request again",
+        )
+    };
+    let (
+        Caller::Tenant { tenant, user, names_users, labels, is_frozen, .. },
+        Caller::Tenant { tenant: first_tenant, user: first_user, names_users: named_users, .. },
+    ) = (caller.as_ref(), identity.caller.as_ref())
+    else {
+        return Err(changed());
+    };
+    if (tenant, user, names_users) != (first_tenant, first_user, named_users) {
+        return Err(changed());
+    }
+    let is_named_user_stopped = match &request.user {
+        Some(user) if is_front(services, &caller) => {
+            services.credentials.is_stopped(&request.tenant, user).await?
+        }
+        _ => false,
+    };
+    if *is_frozen || is_named_user_stopped {
+        return Err(frozen_error());
+    }
+    Ok(labels.clone())
+}
+
+fn frozen_error() -> ErrorAnswer {
+    ErrorAnswer::new(StatusCode::FORBIDDEN, "person_frozen", PERSON_FROZEN)
 }
 
 /// Whether `requests.front_keys` has the caller's key.

@@ -15,6 +15,7 @@ use super::free_paths::counts_tokens;
 use super::{azure, labels};
 use crate::answer::ErrorAnswer;
 use crate::config::PathRule;
+use crate::identity::Identity;
 use crate::llm::{Api, Multipart, vertex};
 use crate::proxy::request::media;
 use crate::proxy::request::owner::Owner;
@@ -33,6 +34,7 @@ pub(crate) struct Sender {
     pub(super) names_users: bool,
     pub(crate) of_credential: Labels,
     pub(crate) owner: Option<Owner>,
+    pub(super) identity: Identity,
 }
 
 /// A request whose body is in memory.
@@ -56,6 +58,8 @@ pub(crate) struct IncomingRequest {
     /// The request for the ledger, with the model that the caller has named. Its amounts are not set yet.
     pub(crate) request: command::Request,
     pub(crate) labels: SentLabels,
+    /// The holder of the credential, which may be a front proxy.
+    pub(super) identity: Identity,
     pub(crate) policy: Arc<Policy>,
     pub(crate) key: Option<Key>,
     /// The digest by which the gateway recognises a repeated request.
@@ -88,7 +92,7 @@ impl RawRequest {
         rule: &PathRule,
     ) -> Result<IncomingRequest, ErrorAnswer> {
         let RawRequest { mut head, api, sender, mut ids, bytes, upload, memory, policy } = self;
-        let Sender { tenant, user, names_users, of_credential, owner } = sender;
+        let Sender { tenant, user, names_users, of_credential, owner, identity } = sender;
 
         // Read the labels and the JSON body.
         let bytes = azure::with_model(&head, bytes);
@@ -157,6 +161,7 @@ impl RawRequest {
             parsed,
             request,
             labels,
+            identity,
             policy,
             key,
             fingerprint,

@@ -27,7 +27,7 @@ use super::reply::{Caller, ReplyContext, ReplyTail};
 use super::upstream_errors;
 use crate::answer::ErrorAnswer;
 use crate::llm::{
-    Api, Body, ExpectedFormat, Fault, ProviderError, Verdict, is_error, redact_forbidden, without_account_ids,
+    Api, ExpectedFormat, Fault, ProviderError, Verdict, is_error, redact_forbidden, without_account_ids,
 };
 use crate::proxy::request::parsed::ParsedRequest;
 use crate::proxy::services::{Services, readers};
@@ -45,8 +45,8 @@ pub(crate) struct Relay<'a> {
     /// The API of the request.
     pub(crate) api: &'static Api,
     pub(crate) body: &'a mut UpstreamBody,
-    /// The caller's own body, if it is kept for other models.
-    pub(crate) original: &'a mut Option<Body>,
+    /// The caller's own request, if it is kept for other reservations.
+    pub(crate) original: &'a mut ParsedRequest,
     /// True if the gateway added the request for usage data to a stream. The caller did not ask for them and must not see them.
     pub(crate) hides_usage: bool,
     pub(crate) reply: &'a mut ReplyContext,
@@ -216,7 +216,7 @@ impl Relay<'_> {
     /// Frees the memory of a body that is not sent again.
     pub(super) fn free_body(&mut self) {
         *self.body = UpstreamBody::default();
-        *self.original = None;
+        self.original.drop_content();
         *self.memory = None;
     }
 

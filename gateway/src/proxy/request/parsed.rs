@@ -137,6 +137,13 @@ impl ParsedRequest {
         })
     }
 
+    /// Frees the memory of a request that is not sent again.
+    pub(crate) fn drop_content(&mut self) {
+        self.body = None;
+        self.bytes = Bytes::new();
+        self.upload = None;
+    }
+
     /// Puts another model into the body.
     pub(crate) fn set_model(&mut self, name: &str) {
         let Some(body) = &mut self.body else { return };

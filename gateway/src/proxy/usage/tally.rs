@@ -297,6 +297,15 @@ impl UsageTally {
         }
     }
 
+    /// The trail without the facts that the active rules version does not have.
+    pub(crate) fn copy_supported_trail(&self) -> Trail {
+        let mut trail = self.trail.clone();
+        if self.prices.policy.as_ref().is_some_and(|policy| !policy.has_waited_ms()) {
+            trail.waited_ms = 0;
+        }
+        trail
+    }
+
     pub(crate) fn details(&self, end: &OperationEnd) -> v1::UsageDetails {
         let Trail {
             upstream,
@@ -309,7 +318,8 @@ impl UsageTally {
             asked_model,
             marks,
             attempts,
-        } = self.trail.clone();
+            waited_ms,
+        } = self.copy_supported_trail();
         let items = match self.bill_of(end) {
             Some((_, bill)) => v1::UsageDetails {
                 price_generation: if self.price.is_some() { price_generation } else { 0 },
@@ -329,6 +339,7 @@ impl UsageTally {
             asked_model,
             attempts,
             marks,
+            waited_ms,
             ..items
         }
     }

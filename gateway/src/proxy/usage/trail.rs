@@ -33,6 +33,9 @@ pub(crate) struct Trail {
     pub(crate) asked_model: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) marks: Vec<String>,
+    /// How long the request has waited in the lines of limits so far, over all its reservations.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(crate) waited_ms: u64,
     /// All attempts of the request. Empty if the first one was answered. They are not serialized, because the ledger's
     /// entry for a background response must stay small.
     #[serde(skip)]
@@ -65,8 +68,8 @@ impl Mark {
     }
 }
 
-fn is_zero(count: &u32) -> bool {
-    *count == 0
+fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
+    *number == T::default()
 }
 
 impl Trail {

@@ -36,9 +36,9 @@ impl ProjectedLineage {
 #[derive(Clone, Copy)]
 pub(super) struct SentReserve<'a> {
     pub(super) reserve: &'a Reserve,
-    labels: &'a SentLabels,
-    options: &'a ReserveOptions,
-    by_gateway: bool,
+    pub(super) labels: &'a SentLabels,
+    pub(super) options: &'a ReserveOptions,
+    pub(super) by_gateway: bool,
 }
 
 impl SentReserve<'_> {

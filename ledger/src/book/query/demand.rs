@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use super::decision::{ProjectedLineage, SentReserve};
 use crate::answer::{Reason, Receipt, Refusal, Rejection};
-use crate::book::Book;
 use crate::book::reservations::judge::{build_refusal, find_refusal_reason, max_single_amount};
 use crate::book::reservations::rates::compute_rate_usage;
+use crate::book::{Book, Path};
 use crate::capacity::{BalanceDemand, Demand};
-use crate::command::Command;
+use crate::command::{Command, Reserve};
 use crate::exact::Exact;
 use crate::ids::TenantId;
-use crate::labels::LineageId;
+use crate::labels::{LineageId, SentLabels};
 use crate::record::{LimitKind, Lineage};
 
 impl ProjectedLineage {
@@ -35,66 +35,123 @@ impl ProjectedLineage {
     }
 }
 
+/// Whose balances are listed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Asker {
+    /// The reserve itself. The book can refuse it.
+    Reserve,
+    /// Its next attempt. The book does not see that, so the line must make every refusal.
+    NextAttempt,
+}
+
 impl Book {
-    /// What a reserve wants of the limits with `wait_max`, at max(book time, `at_ms`). Changes nothing.
+    /// What a reserve wants of the limits with `wait_max` and of its quotas, at max(book time, `at_ms`). Changes nothing.
     ///
     /// `None` if no line matters: the book knows the reserve, refuses it for good, or has no such limit for it.
     pub fn demand(&self, command: &Command, at_ms: u64) -> Option<Demand> {
-        let active = self.generations.plan().filter(|active| !active.extension.limits.is_empty())?;
-        let sent = SentReserve::from_command(command)?;
-        if self.find_by_id_or_key(sent.reserve).is_some() {
-            return None;
-        }
-        let request = &sent.reserve.request;
+        self.generations.plan().filter(|active| !active.extension.limits.is_empty())?;
+        let sent = SentReserve::from_command(command).filter(|sent| !self.knows_reserve(sent.reserve))?;
         let now_ms = at_ms.max(self.header.clock_ms);
-        let (path, projected) = self.project_new_reserve(sent, now_ms).ok()??;
+        let has_place = sent.options.wait.is_some_and(|wait| wait.place.is_some());
+        let mut demand = self.compute_demand(sent, Asker::Reserve, has_place, now_ms)?;
+
+        if let Some(attempt) = &sent.options.next_attempt {
+            let reserve =
+                Reserve { request: attempt.to_request(&sent.reserve.request), ..sent.reserve.clone() };
+            let options = attempt.to_options();
+            let next =
+                SentReserve { reserve: &reserve, labels: SentLabels::none(), options: &options, ..sent };
+            if let Some(of_quotas) = self.compute_demand(next, Asker::NextAttempt, has_place, now_ms) {
+                // The request does not wait for its own limits, only to be refused by a quota.
+                if !has_place
+                    && of_quotas.balances.iter().any(|quota| quota.is_short && quota.wait_max_ms == 0)
+                {
+                    demand.balances.clear();
+                }
+                demand.balances.extend(of_quotas.balances);
+                demand.priority = of_quotas.priority;
+            }
+        }
+        (!demand.balances.is_empty()).then_some(demand)
+    }
+
+    /// Whether the book has the id or the idempotency key of a reserve.
+    #[doc(hidden)]
+    pub fn knows_reserve(&self, reserve: &Reserve) -> bool {
+        self.find_by_id_or_key(reserve).is_some()
+    }
+
+    /// `None` if the book refuses the reserve, and waiting cannot change that. `has_place`: the request waits already.
+    fn compute_demand(
+        &self,
+        sent: SentReserve<'_>,
+        asker: Asker,
+        has_place: bool,
+        now_ms: u64,
+    ) -> Option<Demand> {
+        let active = self.generations.plan()?;
+        let request = &sent.reserve.request;
+        let weight = self.find_tenant_weight(&request.tenant);
+        let Some((path, projected)) = self.project_new_reserve(sent, now_ms).ok()? else {
+            return Some(Demand { weight, priority: 0, balances: Vec::new() });
+        };
         if self.find_freeze_for_path(&path).is_some() {
             return None;
         }
+        let priority = active.published.plan.routes[path.route].priority;
 
-        // Collects the balances in whose lines the request may wait.
         let mut balances = Vec::new();
         for projection in projected.iter().filter(|projection| !projection.lineage.is_unlimited()) {
-            let lineage = &projection.lineage;
             let is_short = find_refusal_reason(&projection.to_request()).is_some();
-            let wait_max_ms = active.extension.wait_max_ms(&lineage.key.limit);
-            let attainable = u64::try_from(projection.max_after_waiting()).unwrap_or(u64::MAX);
-            // Waiting cannot help if a refusing limit has no line, or will not have enough even after waiting.
-            if is_short && (wait_max_ms.is_none() || attainable < projection.amount.unwrap_or(0).max(1)) {
-                return None;
+            let wait_max_ms = active.extension.wait_max_ms(&projection.lineage.key.limit);
+            let describe = || self.describe_balance(sent, &path, projection, wait_max_ms, now_ms);
+            let can_fit = projection.max_after_waiting() >= projection.amount.unwrap_or(0).max(1).into();
+            // A full limit without `wait_max` refuses a waiting request only at its turn. It may have room by then.
+            if is_short && !(can_fit && (wait_max_ms.is_some() || has_place)) {
+                let balances = vec![BalanceDemand { wait_max_ms: 0, ..describe() }];
+                return (asker == Asker::NextAttempt).then_some(Demand { weight, priority, balances });
             }
-            let Some(wait_max_ms) = wait_max_ms else { continue };
-            if !is_short && projection.amount.is_none() {
-                continue;
+            // A quota without `wait_max` has no waiting requests, but amounts are set aside on it for next attempts.
+            let has_line = wait_max_ms.is_some() || sent.options.upstream.is_some();
+            if has_line && (is_short || projection.amount.is_some()) {
+                balances.push(describe());
             }
-            let signed = |amount: u128| i128::try_from(amount).unwrap_or(i128::MAX);
-            let refusal = self.judge_projected(&path, std::slice::from_ref(projection), now_ms).err();
-            let wanted = if projection.is_rate_leg {
-                projection.amount
-            } else {
-                request.amounts_asked().get(lineage.unit)
-            };
-            balances.push(BalanceDemand {
-                key: Arc::clone(&lineage.key),
-                wait_max_ms,
-                cost: wanted.unwrap_or(0).min(attainable),
-                available: signed(lineage.current.columns.available).minus(signed(lineage.debt)),
-                held: projection.held(),
-                refill: lineage.bucket().map(|bucket| (bucket.amount, bucket.per_ms)),
-                is_short,
-                refusal: refusal.unwrap_or_else(|| self.refuse_as_held(lineage)),
-            });
         }
 
         // The narrowest scope comes first. The sort is stable, so equal scopes stay ordered by the limit's id.
-        balances.sort_by_key(|balance| Reverse(balance.key.refusal_order().0));
-        let plan = &active.published.plan;
-        let weight = self.find_tenant_weight(&request.tenant);
-        (!balances.is_empty()).then(|| Demand {
-            weight,
-            priority: plan.routes[path.route].priority,
-            balances,
-        })
+        balances.sort_by_key(|balance| (balance.wait_max_ms == 0, Reverse(balance.key.refusal_order().0)));
+        Some(Demand { weight, priority, balances })
+    }
+
+    fn describe_balance(
+        &self,
+        sent: SentReserve<'_>,
+        path: &Path,
+        projection: &ProjectedLineage,
+        wait_max_ms: Option<u64>,
+        now_ms: u64,
+    ) -> BalanceDemand {
+        let lineage = &projection.lineage;
+        let signed = |amount: u128| i128::try_from(amount).unwrap_or(i128::MAX);
+        let attainable = u64::try_from(projection.max_after_waiting()).unwrap_or(u64::MAX);
+        let refusal = self.judge_projected(path, std::slice::from_ref(projection), now_ms).err();
+        let wanted = if projection.is_rate_leg {
+            projection.amount
+        } else {
+            sent.reserve.request.amounts_asked().get(lineage.unit)
+        };
+        BalanceDemand {
+            key: Arc::clone(&lineage.key),
+            wait_max_ms: wait_max_ms.unwrap_or(0),
+            keeps_order: lineage.kind != LimitKind::Total,
+            is_quota: sent.options.upstream.is_some(),
+            cost: wanted.unwrap_or(0).min(attainable),
+            available: signed(lineage.current.columns.available).minus(signed(lineage.debt)),
+            held: projection.held(),
+            refill: lineage.bucket().map(|bucket| (bucket.amount, bucket.per_ms)),
+            is_short: refusal.is_some(),
+            refusal: refusal.unwrap_or_else(|| self.refuse_as_held(lineage)),
+        }
     }
 
     /// The buckets on which a settlement has used more or less than it held, each with its usage minus its hold. `receipt`

@@ -117,15 +117,17 @@ impl AdmittedCall {
         self.tenant.clone().map(Sender::Caller).or(claimed)
     }
 
-    /// Refuses `other_names` and `rate_tokens` from all but gateways and operators. Another name can select an earlier
-    /// route, with milder terms and without the freezes of the model's own route. A small `rate_tokens` would pass the
-    /// rates. A tenant's key is refused also if access is open.
+    /// Refuses `other_names`, `rate_tokens` and `next_attempt` from all but gateways and operators. Another name can select an
+    /// earlier route, with milder terms and without the freezes of the model's own route. A small `rate_tokens` would pass the
+    /// rates, and `next_attempt` would block a quota. A tenant's key is refused also if access is open.
     pub(super) fn check_options(&self, command: &Command) -> Result<(), FieldError> {
         let options = command.options();
         let field = if !options.other_names.is_empty() {
             "other_names"
         } else if options.rate_tokens.is_some() {
             "rate_tokens"
+        } else if options.next_attempt.is_some() {
+            "next_attempt"
         } else {
             return Ok(());
         };

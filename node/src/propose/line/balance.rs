@@ -23,12 +23,16 @@ pub(super) struct BalanceLine {
     entries: BTreeMap<Ticket, Entry>,
     /// The cost of all places of each user.
     by_owner: BTreeMap<Owner, i128>,
+    /// The cost of all places.
+    total: i128,
     /// The cost of the called places.
     set_aside: i128,
     /// The cost of all calls so far.
     called: i128,
     pace: Pace,
     next_forecast_ms: u64,
+    /// Until then it calls nobody, because places of an earlier leader may still be missing.
+    pub(super) rebuilds_until_ms: u64,
     /// The balance's [`BalanceDemand::refill`] when a place last asked.
     refill: Option<(u64, u64)>,
 }
@@ -70,10 +74,12 @@ impl BalanceLine {
             order: FairQueue::new(usize::MAX, TURNS_WAITING_MAX),
             entries: BTreeMap::new(),
             by_owner: BTreeMap::new(),
+            total: 0,
             set_aside: 0,
             called: 0,
             pace: Pace { since_ms: now_ms, calls: 0, cost: 0 },
             next_forecast_ms: 0,
+            rebuilds_until_ms: 0,
             refill: None,
         }
     }
@@ -82,10 +88,11 @@ impl BalanceLine {
         self.entries.len()
     }
 
-    pub(super) fn join(&mut self, turn: Turn, user: Option<UserId>) -> Option<Ticket> {
+    /// `rank` orders the places of one user.
+    pub(super) fn join(&mut self, turn: Turn, user: Option<UserId>, rank: u128) -> Option<Ticket> {
         let entry = Entry { owner: (turn.tenant.clone(), user.clone()), cost: 0, turn_at: None };
         let cost = turn.cost;
-        let ticket = self.order.arrive_as(turn, user).ok()?;
+        let ticket = self.order.arrive_ranked(turn, user, rank).ok()?;
         self.entries.insert(ticket, entry);
         self.set_cost(ticket, cost);
         Some(ticket)
@@ -101,6 +108,13 @@ impl BalanceLine {
         }
     }
 
+    /// Removes a place whose request was admitted elsewhere. It does not count against its tenant's share.
+    pub(super) fn withdraw(&mut self, ticket: Ticket) {
+        self.set_cost(ticket, 0);
+        self.entries.remove(&ticket);
+        self.order.cancel(ticket);
+    }
+
     /// Corrects a tenant's fair share of a bucket. `difference`: the usage of one request minus its hold.
     pub(super) fn correct_share(&mut self, tenant: &TenantId, weight: u32, difference: i128) {
         let Some((amount, per_ms)) = self.refill else { return };
@@ -112,6 +126,7 @@ impl BalanceLine {
     fn set_cost(&mut self, ticket: Ticket, cost: u64) -> u64 {
         let Some(entry) = self.entries.get_mut(&ticket) else { return 0 };
         let change = i128::from(cost) - i128::from(entry.cost);
+        self.total += change;
         if self.order.is_running(ticket) {
             self.set_aside += change;
         }
@@ -128,7 +143,11 @@ impl BalanceLine {
         // The limit may have been lowered.
         self.refill = balance.refill;
         self.set_cost(asking, balance.cost);
-        while let Some(cost) = self.order.peek().map(|first| self.entries[&first].cost)
+        if now_ms < self.rebuilds_until_ms && !self.is_called(asking) {
+            return self.total <= balance.available && !balance.is_short;
+        }
+        while now_ms >= self.rebuilds_until_ms
+            && let Some(cost) = self.order.peek().map(|first| self.entries[&first].cost)
             && self.set_aside + i128::from(cost) <= balance.available
         {
             self.order.start_next();
@@ -179,6 +198,11 @@ impl BalanceLine {
         let ahead = (entry.turn_at? - self.called).max(entry.cost.into());
         let missing = (ahead + self.set_aside).saturating_sub(balance.available);
         self.estimate_wait_ms(missing, balance, now_ms)
+    }
+
+    /// A guess at the time until all places are served. Before then, a request that does not wait will hardly pass.
+    pub(super) fn estimate_end_ms(&self, balance: &BalanceDemand, now_ms: u64) -> Option<u64> {
+        self.estimate_wait_ms(self.total.saturating_sub(balance.available), balance, now_ms)
     }
 
     /// How long an amount takes, by the refill or by the pace of the line, whichever is faster.

@@ -5,10 +5,15 @@
 //!
 //! A waiting request is refused at once, keeps a place, and asks again after a pause. When the first place fits, it is
 //! called: its amount is set aside, and its next attempt goes to the book. Lines have no task and no timer. They move
-//! when somebody asks.
+//! when somebody asks. An *ask* is one reserve of such a request.
+//!
+//! A gateway's ask may name its next attempt at an upstream. The quotas of that attempt are then its widest limits. So a request
+//! that waits for a quota holds nothing in the book.
 
+mod ask;
 mod balance;
 mod places;
+mod positions;
 #[cfg(test)]
 mod tests;
 
@@ -22,7 +27,8 @@ use holdfast_ledger::ids::LimitId;
 use holdfast_ledger::{Answer, Book, Command, Receipt, Refusal};
 use parking_lot::Mutex;
 
-use self::places::{Places, ReserveAttempt, WaitEnd};
+use self::ask::Ask;
+use self::places::Places;
 use crate::limits::line::PLACES_MAX;
 use crate::metrics::counters::LineFigures;
 
@@ -43,11 +49,17 @@ impl Default for Lines {
 impl Lines {
     /// The indexes of the commands that a line may stop.
     pub(crate) fn find_refusal_candidates(&self, commands: &[Command]) -> Vec<usize> {
-        if !self.has_places.load(Ordering::Acquire) {
-            return Vec::new();
-        }
-        let places = self.places.lock();
-        (0..commands.len()).filter(|at| places.may_stop(&commands[*at])).collect()
+        let places = self.has_places.load(Ordering::Acquire).then(|| self.places.lock());
+        let may_stop = |command: &Command| {
+            let Command::Reserve(reserve) = command.plain() else { return false };
+            let options = command.options();
+            options.next_attempt.is_some()
+                || options.wait.is_some_and(|wait| wait.place.is_some())
+                || places
+                    .as_ref()
+                    .is_some_and(|places| places.lines.may_stop(&reserve.request, options.upstream.is_some()))
+        };
+        (0..commands.len()).filter(|at| may_stop(&commands[*at])).collect()
     }
 
     /// The refusal of a reserve that has to wait, or that would overtake waiting requests. `None`: the book decides.
@@ -56,12 +68,16 @@ impl Lines {
         if !waits && self.find_refusal_candidates(std::slice::from_ref(command)).is_empty() {
             return None;
         }
-        let attempt = ReserveAttempt::from_command(command)?;
+        // A known idempotency key says nothing about the place. The caller may go on under the key's next name.
+        let ask = Ask::from_command(command).filter(|ask| !book.knows_reserve(ask.reserve))?;
         let Some(demand) = book.demand(command, now_ms) else {
-            self.change(now_ms, |places| places.end(&attempt, WaitEnd::Refused));
+            // The book may refuse without a log entry, and then no answer is noted.
+            if book.preview_command(command, now_ms).is_some() {
+                self.change(now_ms, |places| places.note_refusal(&ask));
+            }
             return None;
         };
-        let refusal = self.change(now_ms, |places| places.decide(&attempt, &demand, now_ms))?;
+        let refusal = self.change(now_ms, |places| places.decide(&ask, &demand, now_ms))?;
         Some(Refusal::InLine(Box::new(refusal)))
     }
 
@@ -90,31 +106,48 @@ impl Lines {
             {
                 self.correct_shares(book, receipt, command.options().rate_tokens);
             }
-            let Some(attempt) = ReserveAttempt::from_command(command) else { continue };
-            let Answer::Refused(refusal) = answer else {
-                self.change(now_ms, |places| places.end(&attempt, WaitEnd::Admitted));
-                continue;
-            };
-            // The request waits only if its caller wants to, and if the limit that has refused it allows waiting.
-            let rejection = if command.options().wait.is_some() { refusal.rejection() } else { None };
-            let demand = rejection.and_then(|rejected| {
-                book.demand(command, now_ms).filter(|demand| {
-                    demand.balances.iter().any(|balance| balance.key.limit == rejected.limit)
-                })
-            });
-            match demand {
-                Some(demand) => {
-                    let waiting =
-                        self.change(now_ms, |places| places.decide_after_refusal(&attempt, &demand, now_ms));
-                    *refusal = Refusal::InLine(Box::new(LineRefusal {
-                        refusal: refusal.clone(),
-                        is_behind_others: false,
-                        waiting,
-                    }));
-                }
-                None => self.change(now_ms, |places| places.end(&attempt, WaitEnd::Refused)),
+            if let (Command::Start(_) | Command::Release(_), Answer::Reservation(receipt)) =
+                (command.plain(), &*answer)
+            {
+                self.change(now_ms, |places| places.cancel_next_attempt(receipt.id));
+            }
+            let Some(ask) = Ask::from_command(command) else { continue };
+            match answer {
+                Answer::Refused(refusal) => self.note_refusal(book, command, &ask, refusal, now_ms),
+                // The receipt of an earlier request with the same idempotency key.
+                Answer::Reservation(receipt) if receipt.id != ask.reserve.id => {}
+                _ => self.change(now_ms, |places| places.note_admission(&ask, now_ms)),
             }
         }
+    }
+
+    /// The request waits only if its caller wants to, and if the limit that has refused it allows waiting.
+    fn note_refusal(
+        &self,
+        book: &Book,
+        command: &Command,
+        ask: &Ask<'_>,
+        refusal: &mut Refusal,
+        now_ms: u64,
+    ) {
+        let rejection = refusal.rejection().filter(|_| command.options().wait.is_some());
+        let demand = rejection.and_then(|_| book.demand(command, now_ms));
+        let refusing = rejection.zip(demand.as_ref()).and_then(|(rejection, demand)| {
+            let mut balances = demand.balances.iter();
+            Some((
+                demand,
+                balances.find(|balance| balance.key.limit == rejection.limit && balance.wait_max_ms > 0)?,
+            ))
+        });
+        let Some((demand, balance)) = refusing else {
+            return self.change(now_ms, |places| places.note_refusal(ask));
+        };
+        let mut of_line =
+            self.change(now_ms, |places| places.decide_after_refusal(ask, demand, balance, now_ms));
+        if !of_line.is_by_quota {
+            of_line = LineRefusal { refusal: refusal.clone(), is_behind_others: false, ..of_line };
+        }
+        *refusal = Refusal::InLine(Box::new(of_line));
     }
 
     /// A line has charged the tenant for what the request held. This makes the shares follow what it has used.
@@ -122,7 +155,7 @@ impl Lines {
         let tenant = &receipt.hold.subject.tenant;
         let mut places = self.places.lock();
         for (balance, difference) in book.list_usage_differences(receipt, rate_tokens) {
-            if let Some(line) = places.find_line(balance) {
+            if let Some(line) = places.lines.find_line(balance) {
                 line.correct_share(tenant, book.find_tenant_weight(tenant), difference);
             }
         }

@@ -1,94 +1,74 @@
-//! Moves waiting requests through the lines of all limits that apply to them. A waiting request has one place, with a
-//! position in each line that it has joined. Its caller repeats the request after a pause.
-//!
-//! Each balance has its own line, and the book makes the final decision. A place *lapses* if its caller stops asking.
+//! The places of waiting requests: how long each may wait, when it asks again, and how it ends. A request has one place for all
+//! its limits. A position, and with the last one the place, *lapses* if its caller stops asking for it.
 //!
 //! This file reads no clock and does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::Arc;
+use std::ops::RangeInclusive;
 
-use hashbrown::HashMap;
 use holdfast_ceiling::{Ceiling, Permit};
-use holdfast_fair::{Ticket, Turn};
-use holdfast_ledger::capacity::{BalanceDemand, Demand, LineRefusal, Wait, Waiting};
-use holdfast_ledger::command::Reserve;
-use holdfast_ledger::ids::{LimitId, TenantId};
-use holdfast_ledger::labels::LineageId;
-use holdfast_ledger::{Command, ReservationId};
+use holdfast_ledger::ReservationId;
+use holdfast_ledger::capacity::{BalanceDemand, Demand, LineRefusal, Wait};
+use holdfast_ledger::ids::LimitId;
 
-use super::balance::BalanceLine;
+use super::ask::{Ask, PlaceKey};
+use super::positions::{BalanceLines, Position, Standing};
 use crate::limits::line::{
     ATTEMPTS_BEFORE_REFILL, ATTEMPTS_BEFORE_RETURN, LAPSE_MS, LIMITS_COUNTED_MAX, NEAR_PAUSE_MS_MIN,
-    PAUSE_MS_MAX, PAUSE_MS_MIN,
+    PAUSE_MS_MAX, PAUSE_MS_MIN, REBUILD_MS,
 };
 use crate::metrics::counters::LineFigures;
 
-/// A place belongs to one request of one tenant.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct PlaceKey {
-    first_id: ReservationId,
-    request_digest: [u8; 32],
-    /// A hash of its labels, its upstream and the other names of its model.
-    context: u64,
-}
-
-/// One reserve, as the lines see it.
-pub(super) struct ReserveAttempt<'a> {
-    reserve: &'a Reserve,
-    wait: Wait,
-    key: PlaceKey,
-    is_at_upstream: bool,
-}
-
-impl ReserveAttempt<'_> {
-    pub(super) fn from_command(command: &Command) -> Option<ReserveAttempt<'_>> {
-        let Command::Reserve(reserve) = command.plain() else { return None };
-        let options = command.options();
-        let wait = options.wait.unwrap_or_default();
-        let mut context = DefaultHasher::new();
-        (&command.labels().named, &command.labels().of_credential, &options.upstream, &options.other_names)
-            .hash(&mut context);
-        let key = PlaceKey {
-            first_id: wait.place.unwrap_or(reserve.id),
-            request_digest: reserve.request_digest,
-            context: context.finish(),
-        };
-        Some(ReserveAttempt { reserve, wait, key, is_at_upstream: options.upstream.is_some() })
-    }
-}
-
-/// Which reserves a line can affect. With it, `may_stop` rules out other reserves quickly.
-#[derive(Clone, PartialEq, Eq, Hash)]
-enum Scope {
-    Upstreams,
-    AllTenants,
-    Tenant(TenantId),
-}
-
-/// A place in one line.
-struct Position {
-    balance: Arc<LineageId>,
-    ticket: Ticket,
-    scope: Scope,
-}
-
 struct Place {
     since_ms: u64,
+    /// The longest `wait_max` of the limits that have stopped it.
+    wait_max_ms: u64,
+    /// No position lapses later.
     lapses_at_ms: u64,
-    /// The place waits in at most one of these lines. The other lines have called it already.
-    positions: Vec<Position>,
+    standing: Standing,
+    /// For a place of an earlier leader: it does not pass before this time.
+    rebuilds_until_ms: u64,
+    /// Its reservation, if only its next attempt is missing.
+    admitted: Option<ReservationId>,
     /// The reserve that is on its way to the book.
     proposed: Option<ReservationId>,
     /// Set once the request was told to wait: the last limit that has stopped it, and the permit that counts it against
     /// the maximum number of places.
     waited: Option<(LimitId, Permit)>,
+    /// How the wait has ended, if no further ask comes.
+    end_if_silent: WaitEnd,
+}
+
+impl Place {
+    fn find_next_lapse_ms(&self) -> u64 {
+        self.standing.positions.iter().map(|position| position.lapses_at_ms).fold(self.lapses_at_ms, u64::min)
+    }
+
+    /// The caller's time or the limits', whichever ends first.
+    fn compute_left_ms(&self, wait: Wait, now_ms: u64) -> u64 {
+        wait.left_ms.min(self.wait_max_ms.saturating_sub(now_ms.saturating_sub(self.since_ms)))
+    }
+
+    /// Keeps the place and its positions at these balances until at least this time.
+    fn renew(&mut self, balances: &[BalanceDemand], until_ms: u64) {
+        self.lapses_at_ms = self.lapses_at_ms.max(until_ms);
+        for position in self.standing.positions.iter_mut().filter(|position| position.is_among(balances)) {
+            position.lapses_at_ms = position.lapses_at_ms.max(until_ms);
+        }
+    }
+
+    /// Notes which reserve is on its way to the book, and the balances that it uses.
+    fn set_proposed(&mut self, id: Option<ReservationId>, balances: &[BalanceDemand]) {
+        self.proposed = id;
+        for position in &mut self.standing.positions {
+            position.is_proposed = position.is_among(balances);
+        }
+    }
 }
 
 /// How a wait has ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum WaitEnd {
+enum WaitEnd {
     Admitted,
     Refused,
     /// The caller did not ask again.
@@ -96,12 +76,14 @@ pub(super) enum WaitEnd {
 }
 
 pub(super) struct Places {
-    /// Nothing depends on the order of these two maps.
-    lines: HashMap<Arc<LineageId>, BalanceLine>,
-    positions_by_scope: HashMap<Scope, usize>,
+    pub(super) lines: BalanceLines,
     places: BTreeMap<PlaceKey, Place>,
-    /// All places, ordered by the time at which they lapse, ms.
+    /// All places, ordered by the time at which they or one of their positions lapse, ms.
     lapses: BTreeSet<(u64, PlaceKey)>,
+    /// The places with [`Place::admitted`].
+    by_reservation: BTreeMap<ReservationId, PlaceKey>,
+    /// The first and the last ask since a gap that no waiting request would leave, ms.
+    asked_ms: RangeInclusive<u64>,
     pub(super) ceiling: Ceiling,
     ended: BTreeMap<LimitId, LineFigures>,
 }
@@ -109,10 +91,11 @@ pub(super) struct Places {
 impl Places {
     pub(super) fn new(ceiling: Ceiling) -> Places {
         Places {
-            lines: HashMap::new(),
-            positions_by_scope: HashMap::new(),
+            lines: BalanceLines::default(),
             places: BTreeMap::new(),
             lapses: BTreeSet::new(),
+            by_reservation: BTreeMap::new(),
+            asked_ms: 0..=0,
             ceiling,
             ended: BTreeMap::new(),
         }
@@ -122,208 +105,254 @@ impl Places {
         self.places.is_empty()
     }
 
-    pub(super) fn find_line(&mut self, balance: &Arc<LineageId>) -> Option<&mut BalanceLine> {
-        self.lines.get_mut(balance)
-    }
-
-    /// Whether a command may meet a line.
-    pub(super) fn may_stop(&self, command: &Command) -> bool {
-        let Command::Reserve(reserve) = command.plain() else { return false };
-        let has = |scope: Scope| self.positions_by_scope.contains_key(&scope);
-        if command.options().upstream.is_some() {
-            return has(Scope::Upstreams);
-        }
-        has(Scope::AllTenants) || has(Scope::Tenant(reserve.request.tenant.clone()))
-    }
-
-    /// Decides one attempt. `None`: no line stops it, so it goes to the book.
-    pub(super) fn decide(
-        &mut self,
-        attempt: &ReserveAttempt<'_>,
-        demand: &Demand,
-        now_ms: u64,
-    ) -> Option<LineRefusal> {
-        let mut place = self.take(attempt, now_ms);
+    /// Decides one ask. `None`: no line stops it, so it goes to the book.
+    pub(super) fn decide(&mut self, ask: &Ask<'_>, demand: &Demand, now_ms: u64) -> Option<LineRefusal> {
+        let mut place = self.take(ask, now_ms);
         // A called place lets only one reserve through. The place is not renewed here, so it expires if the outcome of
         // that reserve is never known.
-        if place.proposed.is_some_and(|id| id != attempt.reserve.id) {
+        if place.proposed.is_some_and(|id| id != ask.reserve.id) {
             let balance = &demand.balances[0];
-            let left_ms = time_left_ms(attempt, &place, balance, now_ms);
-            self.put(attempt.key, place);
-            return Some(refuse(attempt, balance, (left_ms > 0).then_some((PAUSE_MS_MIN, left_ms))));
+            place.wait_max_ms = place.wait_max_ms.max(balance.wait_max_ms);
+            let left_ms = place.compute_left_ms(ask.wait, now_ms);
+            self.put(ask.key, place);
+            return Some(match left_ms {
+                0 => ask.refuse(balance, None),
+                _ => ask.tell_to_wait(balance, PAUSE_MS_MIN, left_ms),
+            });
         }
-        if let Some(balance) = self.find_blocking_balance(attempt, &mut place, demand, now_ms) {
-            return Some(self.hold_back(attempt, place, balance, now_ms));
+        if let Some(balance) = self.find_stop(ask, &mut place, demand, now_ms) {
+            return Some(self.hold_back(ask, place, demand, balance, now_ms));
         }
-        if place.positions.is_empty() {
+        if place.standing.positions.is_empty() {
             self.close(place, WaitEnd::Admitted);
         } else {
-            self.put(
-                attempt.key,
-                Place { proposed: Some(attempt.reserve.id), lapses_at_ms: now_ms + LAPSE_MS, ..place },
-            );
+            place.set_proposed(Some(ask.reserve.id), &demand.balances);
+            place.renew(&demand.balances, now_ms + LAPSE_MS);
+            self.put(ask.key, place);
         }
         None
     }
 
-    /// As [`Places::decide`], if the book has just refused the reserve. Its caller has to ask again, even if the
+    /// As [`Places::decide`], if the book has just refused the reserve at `refusing`. Its caller has to ask again, even if the
     /// reserve would fit by now.
     pub(super) fn decide_after_refusal(
         &mut self,
-        attempt: &ReserveAttempt<'_>,
+        ask: &Ask<'_>,
         demand: &Demand,
+        refusing: &BalanceDemand,
         now_ms: u64,
-    ) -> Option<Waiting> {
-        let mut place = self.take(attempt, now_ms);
-        let balance =
-            self.find_blocking_balance(attempt, &mut place, demand, now_ms).unwrap_or(&demand.balances[0]);
-        self.hold_back(attempt, place, balance, now_ms).waiting
+    ) -> LineRefusal {
+        let mut place = self.take(ask, now_ms);
+        let stopping = self.find_stop(ask, &mut place, demand, now_ms);
+        self.hold_back(ask, place, demand, stopping.unwrap_or(refusing), now_ms)
     }
 
-    /// Moves a place through the lines, from the narrowest limit (such as a user's) to the widest. Returns the balance
-    /// that stops it.
-    fn find_blocking_balance<'a>(
+    /// The balance that stops a place.
+    fn find_stop<'a>(
         &mut self,
-        attempt: &ReserveAttempt<'_>,
+        ask: &Ask<'_>,
         place: &mut Place,
         demand: &'a Demand,
         now_ms: u64,
     ) -> Option<&'a BalanceDemand> {
-        self.keep_positions(place, &demand.balances);
-        // A place that waits in a line stays there until that line calls it, whatever happens to the other balances.
-        for balance in &demand.balances {
-            if let Some((line, ticket)) = self.find_position(place, balance)
-                && !line.is_called(ticket)
-                && !line.advance(ticket, balance, now_ms)
-            {
-                return Some(balance);
-            }
+        if now_ms < place.rebuilds_until_ms
+            && ask.wait.left_ms > 0
+            && let Some(balance) =
+                self.lines.rebuild(ask, &mut place.standing, demand, place.rebuilds_until_ms, now_ms)
+        {
+            return Some(balance);
         }
-
-        // Pass the lines in order, and join each one in which the place has no position yet.
-        for (at, balance) in demand.balances.iter().enumerate() {
-            // No line is needed if the balance has enough and nobody waits for it.
-            if !balance.is_short && !self.lines.contains_key(&balance.key) {
-                continue;
-            }
-            if self.find_position(place, balance).is_none() {
-                place.positions.extend(self.join(attempt, demand, balance, now_ms));
-            }
-            let may_pass = self
-                .find_position(place, balance)
-                .is_some_and(|(line, ticket)| line.advance(ticket, balance, now_ms));
-            if !may_pass {
-                // Leaves the lines of wider limits. Capacity that they have set aside would stay unused, and other
-                // tenants would wait for this one.
-                self.keep_positions(place, &demand.balances[..=at]);
-                return Some(balance);
-            }
-        }
-        None
+        self.lines.advance(ask, &mut place.standing, demand, now_ms)
     }
 
-    /// Tells a place to wait for a balance, or ends it.
+    /// Tells a place to wait for a balance, or refuses its ask for good.
     fn hold_back(
         &mut self,
-        attempt: &ReserveAttempt<'_>,
+        ask: &Ask<'_>,
         mut place: Place,
+        demand: &Demand,
         balance: &BalanceDemand,
         now_ms: u64,
     ) -> LineRefusal {
-        let left_ms = time_left_ms(attempt, &place, balance, now_ms);
-        // Only a first attempt is refused as hopeless. A request that waits already may use all of its time.
-        let is_hopeless = attempt.wait.place.is_none()
+        place.set_proposed(None, &[]);
+        place.wait_max_ms = place.wait_max_ms.max(balance.wait_max_ms);
+        let left_ms = place.compute_left_ms(ask.wait, now_ms);
+        // Only a first ask is refused as hopeless. A request that waits already may use all of its time.
+        let is_hopeless = ask.wait.place.is_none()
             && place.waited.is_none()
             && self
-                .find_position(&place, balance)
+                .lines
+                .find_position(&place.standing.positions, balance)
                 .is_some_and(|(line, ticket)| line.is_hopeless(ticket, balance, left_ms, now_ms));
-        let permit = match place.waited.take_if(|_| left_ms > 0) {
+        let may_wait = left_ms > 0 && balance.wait_max_ms > 0 && !is_hopeless;
+        let permit = match place.waited.take_if(|_| may_wait) {
             Some((_, permit)) => Some(permit),
-            None if left_ms == 0 || is_hopeless => None,
-            None => self.ceiling.take(Some(&attempt.reserve.request.tenant), 1).ok(),
+            None if may_wait => self.ceiling.take(Some(&ask.reserve.request.tenant), 1).ok(),
+            None => None,
         };
         let Some(permit) = permit else {
-            self.close(place, WaitEnd::Refused);
-            return refuse(attempt, balance, None);
+            let turn_in_ms = self.estimate_retry_ms(ask, &place, balance, now_ms);
+            self.end_ask(ask, place, |position| left_ms == 0 || position.is_among(&demand.balances));
+            return ask.refuse(balance, turn_in_ms);
         };
         let pause_ms = self.choose_pause_ms(&place, balance, now_ms);
-        let waited = Some((balance.key.limit.clone(), permit));
-        self.put(
-            attempt.key,
-            Place {
-                proposed: None,
-                waited,
-                lapses_at_ms: now_ms + pause_ms.min(left_ms) + LAPSE_MS,
-                ..place
-            },
-        );
-        refuse(attempt, balance, Some((pause_ms, left_ms)))
+        place.waited = Some((balance.key.limit.clone(), permit));
+        place.end_if_silent = WaitEnd::Lapsed;
+        place.renew(&demand.balances, now_ms + pause_ms.min(left_ms) + LAPSE_MS);
+        self.put(ask.key, place);
+        ask.tell_to_wait(balance, pause_ms, left_ms)
     }
 
     /// The pause before the next attempt: a quarter of the time waited so far. It is shorter if the turn is near, because
     /// capacity that is set aside stays unused until the next attempt.
     fn choose_pause_ms(&mut self, place: &Place, balance: &BalanceDemand, now_ms: u64) -> u64 {
+        if now_ms < place.rebuilds_until_ms {
+            return place.rebuilds_until_ms - now_ms;
+        }
         let usual_ms = (now_ms.saturating_sub(place.since_ms) / 4).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX);
         let turn_ms = self
-            .find_position(place, balance)
+            .lines
+            .find_position(&place.standing.positions, balance)
             .and_then(|(line, ticket)| line.estimate_turn_ms(ticket, balance, now_ms));
         let attempts = if balance.refill.is_some() { ATTEMPTS_BEFORE_REFILL } else { ATTEMPTS_BEFORE_RETURN };
         turn_ms.map_or(usual_ms, |turn_ms| (turn_ms / attempts).clamp(NEAR_PAUSE_MS_MIN, usual_ms))
     }
 
-    /// Ends the place of a reserve, if it has one.
-    pub(super) fn end(&mut self, attempt: &ReserveAttempt<'_>, end: WaitEnd) {
-        if let Some(place) = self.remove(attempt.key) {
-            self.close(place, end);
+    /// When a refused request may pass the line. No place stays in it for longer than `wait_max`.
+    fn estimate_retry_ms(
+        &mut self,
+        ask: &Ask<'_>,
+        place: &Place,
+        balance: &BalanceDemand,
+        now_ms: u64,
+    ) -> Option<u64> {
+        let (line, _) = self.lines.find_position(&place.standing.positions, balance)?;
+        // A caller that waits gets its share of a standing line, so it need not stay away until the line ends.
+        let end_ms = line.estimate_end_ms(balance, now_ms).filter(|_| ask.wait == Wait::default())?;
+        Some(end_ms.min(balance.wait_max_ms))
+    }
+
+    /// Ends the place of an admitted reserve, except for what is set aside for its next attempt.
+    pub(super) fn note_admission(&mut self, ask: &Ask<'_>, now_ms: u64) {
+        let Some(mut place) = self.remove(ask.key) else { return };
+        self.lines.withdraw(&mut place.standing.positions, |position| !position.is_proposed);
+        self.lines.leave(&mut place.standing.positions, |position| {
+            !(ask.has_next_attempt && position.is_at_quota())
+        });
+        self.count_end(&mut place, WaitEnd::Admitted);
+        if place.standing.positions.is_empty() {
+            return;
+        }
+        place.set_proposed(None, &[]);
+        place.admitted = Some(ask.reserve.id);
+        place.lapses_at_ms = now_ms + LAPSE_MS;
+        for position in &mut place.standing.positions {
+            position.lapses_at_ms = place.lapses_at_ms;
+        }
+        self.put(ask.key, place);
+    }
+
+    /// Frees what is set aside for a reservation that has started or ended without its next attempt, as a degraded request may.
+    pub(super) fn cancel_next_attempt(&mut self, id: ReservationId) {
+        if let Some(mut place) = self.by_reservation.get(&id).copied().and_then(|key| self.remove(key)) {
+            self.lines.withdraw(&mut place.standing.positions, |_| true);
         }
     }
 
-    /// Ends the places whose callers have left.
+    /// Notes that the book refuses a reserve for good.
+    pub(super) fn note_refusal(&mut self, ask: &Ask<'_>) {
+        if let Some(place) = self.remove(ask.key) {
+            let is_last_ask = ask.is_at_upstream || ask.wait.left_ms == 0;
+            self.end_ask(ask, place, |position| is_last_ask || position.is_proposed);
+        }
+    }
+
+    /// Ends the place of a refused ask, unless it still stands at another upstream.
+    fn end_ask(&mut self, ask: &Ask<'_>, mut place: Place, is_of_ask: impl Fn(&Position) -> bool) {
+        self.lines.step_aside(&mut place.standing.positions, is_of_ask);
+        if place.standing.positions.is_empty() {
+            return self.close(place, WaitEnd::Refused);
+        }
+        place.set_proposed(None, &[]);
+        place.end_if_silent = WaitEnd::Refused;
+        self.put(ask.key, place);
+    }
+
+    /// Ends the positions and the places whose callers have left.
     pub(super) fn end_lapsed(&mut self, now_ms: u64) {
         while let Some(&(at_ms, key)) = self.lapses.first()
             && at_ms <= now_ms
-            && let Some(place) = self.remove(key)
+            && let Some(mut place) = self.remove(key)
         {
-            self.close(place, WaitEnd::Lapsed);
+            if place.lapses_at_ms <= now_ms {
+                let end = place.end_if_silent;
+                self.close(place, end);
+            } else {
+                self.lines.leave(&mut place.standing.positions, |position| position.lapses_at_ms <= now_ms);
+                self.put(key, place);
+            }
         }
     }
 
+    /// A place counts for each limit in whose line it stands, and for a budget that stops it.
     pub(super) fn figures(&self) -> BTreeMap<LimitId, LineFigures> {
         let mut all = self.ended.clone();
-        for (balance, line) in &self.lines {
-            all.entry(balance.limit.clone()).or_default().places += line.len() as u64;
+        for place in self.places.values() {
+            let Some((stopping, _)) = &place.waited else { continue };
+            let limits = place.standing.positions.iter().map(|position| &position.balance.limit);
+            for limit in BTreeSet::from_iter(limits.chain([stopping])) {
+                all.entry(limit.clone()).or_default().places += 1;
+            }
         }
         all
     }
 
-    /// Removes and returns the place of an attempt, or makes a new one. A new leader has no places, so it reads the start
+    /// Removes and returns the place of an ask, or makes a new one. A new leader has no places, so it reads the start
     /// of the wait from the request's first id.
-    fn take(&mut self, attempt: &ReserveAttempt<'_>, now_ms: u64) -> Place {
-        self.remove(attempt.key).unwrap_or_else(|| Place {
-            since_ms: attempt.wait.place.map_or(now_ms, |id| id.time_ms().min(now_ms)),
+    fn take(&mut self, ask: &Ask<'_>, now_ms: u64) -> Place {
+        let is_after_gap = now_ms > self.asked_ms.end() + PAUSE_MS_MAX + LAPSE_MS;
+        let first_ask_ms = if is_after_gap { now_ms } else { *self.asked_ms.start() };
+        self.asked_ms = first_ask_ms..=now_ms;
+        if let Some(place) = self.remove(ask.key) {
+            return Place { admitted: None, ..place };
+        }
+        let since_ms = ask.wait.place.map_or(now_ms, |id| id.time_ms().min(now_ms));
+        let is_of_earlier_leader = since_ms < first_ask_ms;
+        Place {
+            since_ms,
+            wait_max_ms: 0,
             lapses_at_ms: now_ms,
-            positions: Vec::new(),
+            standing: Standing::new(ReservationId::from_parts(since_ms, ask.key.first_id.0).0),
+            rebuilds_until_ms: if is_of_earlier_leader { first_ask_ms + REBUILD_MS } else { 0 },
+            admitted: None,
             proposed: None,
             waited: None,
-        })
+            end_if_silent: WaitEnd::Lapsed,
+        }
     }
 
     fn remove(&mut self, key: PlaceKey) -> Option<Place> {
         let place = self.places.remove(&key)?;
-        self.lapses.remove(&(place.lapses_at_ms, key));
+        self.lapses.remove(&(place.find_next_lapse_ms(), key));
+        if let Some(id) = &place.admitted {
+            self.by_reservation.remove(id);
+        }
         Some(place)
     }
 
     fn put(&mut self, key: PlaceKey, place: Place) {
-        self.lapses.insert((place.lapses_at_ms, key));
+        self.lapses.insert((place.find_next_lapse_ms(), key));
+        self.by_reservation.extend(place.admitted.map(|id| (id, key)));
         self.places.insert(key, place);
     }
 
-    fn close(&mut self, place: Place, end: WaitEnd) {
-        for position in place.positions {
-            self.leave(position);
-        }
-        let Some((limit, _)) = place.waited else { return };
+    fn close(&mut self, mut place: Place, end: WaitEnd) {
+        self.lines.leave(&mut place.standing.positions, |_| true);
+        self.count_end(&mut place, end);
+    }
+
+    fn count_end(&mut self, place: &mut Place, end: WaitEnd) {
+        let Some((limit, _)) = place.waited.take() else { return };
         if self.ended.len() > LIMITS_COUNTED_MAX {
             self.ended.clear();
         }
@@ -334,74 +363,4 @@ impl Places {
             WaitEnd::Lapsed => figures.lapsed += 1,
         }
     }
-
-    fn find_position(
-        &mut self,
-        place: &Place,
-        balance: &BalanceDemand,
-    ) -> Option<(&mut BalanceLine, Ticket)> {
-        let position = place.positions.iter().find(|position| position.balance == balance.key)?;
-        Some((self.lines.get_mut(&balance.key)?, position.ticket))
-    }
-
-    /// Leaves the lines of all other balances.
-    fn keep_positions(&mut self, place: &mut Place, balances: &[BalanceDemand]) {
-        let is_other =
-            |position: &mut Position| balances.iter().all(|balance| balance.key != position.balance);
-        for position in place.positions.extract_if(.., is_other) {
-            self.leave(position);
-        }
-    }
-
-    fn join(
-        &mut self,
-        attempt: &ReserveAttempt<'_>,
-        demand: &Demand,
-        balance: &BalanceDemand,
-        now_ms: u64,
-    ) -> Option<Position> {
-        let request = &attempt.reserve.request;
-        let turn = Turn {
-            tenant: request.tenant.clone(),
-            weight: demand.weight,
-            priority: demand.priority,
-            cost: balance.cost,
-        };
-        let line = self.lines.entry(Arc::clone(&balance.key)).or_insert_with(|| BalanceLine::new(now_ms));
-        let ticket = line.join(turn, request.user.clone())?;
-        let scope = if attempt.is_at_upstream {
-            Scope::Upstreams
-        } else {
-            balance.key.tenant.clone().map_or(Scope::AllTenants, Scope::Tenant)
-        };
-        *self.positions_by_scope.entry(scope.clone()).or_default() += 1;
-        Some(Position { balance: Arc::clone(&balance.key), ticket, scope })
-    }
-
-    fn leave(&mut self, Position { balance, ticket, scope }: Position) {
-        if let Some(line) = self.lines.get_mut(&balance) {
-            line.leave(ticket);
-            if line.len() == 0 {
-                self.lines.remove(&balance);
-            }
-        }
-        self.positions_by_scope
-            .entry(scope)
-            .and_replace_entry_with(|_, count| (count > 1).then(|| count - 1));
-    }
-}
-
-/// The caller's time or the limit's, whichever ends first.
-fn time_left_ms(attempt: &ReserveAttempt<'_>, place: &Place, balance: &BalanceDemand, now_ms: u64) -> u64 {
-    attempt.wait.left_ms.min(balance.wait_max_ms.saturating_sub(now_ms.saturating_sub(place.since_ms)))
-}
-
-/// `times`: the pause and the time left, if the request waits.
-fn refuse(attempt: &ReserveAttempt<'_>, balance: &BalanceDemand, times: Option<(u64, u64)>) -> LineRefusal {
-    let waiting = times.map(|(pause_ms, left_ms)| Waiting {
-        place: attempt.key.first_id,
-        pause_ms: pause_ms.min(left_ms),
-        left_ms,
-    });
-    LineRefusal { refusal: balance.refusal.clone(), is_behind_others: !balance.is_short, waiting }
 }

@@ -3,6 +3,7 @@
 //! The circuit breaker learns whether the ledger answers. The emergency shards learn the demand, and yield if a limit
 //! runs short.
 
+use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use holdfast_proto::ledger::command::Reserve;
@@ -25,7 +26,8 @@ impl Admission {
             return Err(Refusal::Unavailable(cause.into()));
         }
         // No span for a request that already waits in line for a limit, since it may send hundreds of reserves.
-        let span = if options.has_place() { Span::none() } else { spans::reserve(request) };
+        let span =
+            if options.has_place() && options.has_waited() { Span::none() } else { spans::reserve(request) };
         let deadline = options.deadline.unwrap_or(self.breaker.deadline);
         let answer = match options.owner {
             Owner::Caller(caller) => Box::pin(self.reserve_for_caller(candidate, caller, deadline)).await,
@@ -44,10 +46,8 @@ impl Admission {
     /// Passes the ledger's answer on to the emergency shards, and to the entry point's detector of outages.
     fn learn_from_answer(&self, candidate: &Candidate<'_>, answer: &Result<Backing, Refusal>) {
         let Candidate { request, options, policy, .. } = candidate;
-        // The shards ignore an attempt at an upstream, which says nothing about the tenant's limits, and an answer that
-        // only tells the request to wait.
-        if options.is_at_upstream()
-            || matches!(answer, Err(Refusal::Limit(failure)) if failure.waiting().is_some())
+        // The shards ignore quotas, which say nothing about the tenant's limits.
+        if options.is_at_upstream() || matches!(answer, Err(Refusal::Limit(failure)) if failure.is_by_quota())
         {
             return;
         }
@@ -71,7 +71,10 @@ impl Admission {
         deadline: Duration,
     ) -> Result<Backing, Refusal> {
         let key = candidate.options.owner.process_key();
-        let reservation = reserve_once(key, |name| self.reserve_under_key(candidate, name, deadline)).await?;
+        let first_attempt = AtomicU32::new(0);
+        let attempt = candidate.options.waiter.map_or(&first_attempt, |waiter| &waiter.key_attempt);
+        let reservation =
+            reserve_once(key, attempt, |name| self.reserve_under_key(candidate, name, deadline)).await?;
         Ok(Backing::Reserved(Box::new(reservation)))
     }
 
@@ -160,6 +163,9 @@ impl Admission {
     fn note_refusal(&self, no: &Failure, request: &NamedRequest, policy: &Policy) {
         if let Some(rejection) = &no.facts.rejection {
             self.shards.yield_to_refusal(request, rejection, policy);
+        }
+        if no.waiting().is_some() {
+            return;
         }
         let user = request.user.as_ref().map_or("", |user| user.as_str());
         tracing::debug!(

@@ -49,8 +49,8 @@ impl Admission {
         labels: &SentLabels,
         mut options: AdmitOptions<'_>,
     ) -> Result<Grant, Refusal> {
-        // A request with a place in a waiting line is known to exceed a limit, so an outage must not let it pass.
-        if options.has_place() {
+        // A request that has waited is known to exceed a limit, so an outage must not let it pass.
+        if options.has_waited() {
             options.without_ledger = OutageFallback::Never;
         }
         let candidate = Candidate { request, labels, options, policy: self.require_policy()? };

@@ -7,6 +7,7 @@ use std::time::Duration;
 use holdfast_proto::ledger::capacity::ReserveOptions;
 use holdfast_proto::ledger::ids::{IdempotencyKey, OperationId};
 
+use super::AdmissionWaiter;
 use crate::admission::engine::link::outage::OutageCause;
 use crate::reserve::keys::RequestKey;
 use crate::{Client, ReservationId};
@@ -28,10 +29,16 @@ pub struct AdmitOptions<'a> {
     /// The options that are sent with the reserve. One admission asks the ledger once, so the entry point repeats the
     /// admission while the request waits for a limit.
     pub reserve: Option<&'a Arc<ReserveOptions>>,
+    /// Set if this process waits for the request.
+    pub waiter: Option<&'a AdmissionWaiter>,
 }
 
 impl AdmitOptions<'_> {
-    /// Whether the ledger has told the request to wait.
+    /// Whether the ledger has told the request to wait, in this admission or an earlier one.
+    pub(super) fn has_waited(&self) -> bool {
+        self.waiter.map_or_else(|| self.has_place(), AdmissionWaiter::has_waited)
+    }
+
     pub(super) fn has_place(&self) -> bool {
         self.reserve.and_then(|options| options.wait?.place).is_some()
     }

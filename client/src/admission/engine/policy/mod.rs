@@ -156,6 +156,11 @@ impl Policy {
         self.rules_version >= CAPACITY
     }
 
+    /// Whether the ledger knows the option `next_attempt` of a reserve.
+    pub fn has_next_attempt(&self) -> bool {
+        self.rules_version >= MODEL_NAMES
+    }
+
     /// Whether the ledger can lower the hold of a running request.
     pub fn can_lower_holds(&self) -> bool {
         self.rules_version >= MODEL_NAMES
@@ -163,6 +168,11 @@ impl Policy {
 
     /// Whether the ledger takes `rate_tokens`, and gives an attempt that holds slots a short usage deadline.
     pub fn has_rate_tokens(&self) -> bool {
+        self.rules_version >= MODEL_NAMES
+    }
+
+    /// Whether the details of a request may have `waited_ms`.
+    pub fn has_waited_ms(&self) -> bool {
         self.rules_version >= MODEL_NAMES
     }
 

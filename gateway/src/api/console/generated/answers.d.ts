@@ -743,6 +743,7 @@ export type RequestRow = {
   unpriced?: Count;
   upstream?: string;
   user?: string;
+  waited_ms?: Count;
 };
 
 export type RequestRows = {
@@ -1045,6 +1046,7 @@ export type UsageRow = {
   unpriced?: Count;
   upstream?: string;
   user?: string;
+  waited_ms?: Count;
 };
 
 export type UsageRows = {

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::answer::{ErrorAnswer, RESERVATION};
 use crate::config::Requests;
 use crate::limits::EVENT_BYTES_MAX;
-use crate::llm::{Api, Form};
+use crate::llm::{Api, Form, Prospect};
 use crate::proxy::relay::reply::UNBUFFERED;
 
 /// It has no empty line of its own: some SDKs would make an event of that.
@@ -45,8 +45,8 @@ pub(crate) async fn begin_in_time(
     let rest = async move {
         let body = match answered.await {
             Ok(response) if has_events(&response) => response.into_body(),
-            Ok(response) => as_event(response, api, form).await.into(),
-            Err(error) => error.event(api, form, &[]).into(),
+            Ok(response) => as_events(response, api, form).await.into(),
+            Err(error) => error.to_only_events(api, form).into(),
         };
         body.into_data_stream()
     };
@@ -56,12 +56,13 @@ pub(crate) async fn begin_in_time(
     Ok((headers, [UNBUFFERED], id, Body::from_stream(parts)).into_response())
 }
 
-/// A provider's refusal as the only event of a stream.
-async fn as_event(response: Response, api: &Api, form: Form) -> String {
+/// A provider's refusal as the only events of a stream.
+async fn as_events(response: Response, api: &Api, form: Form) -> String {
+    let prospect = Prospect::from_status(response.status().as_u16());
     let body = to_bytes(response.into_body(), EVENT_BYTES_MAX).await.unwrap_or_default();
     match crate::llm::parse_abridged::<Value>(&body).filter(|body| body["error"].is_object()) {
-        Some(error) => (api.error_event)(error, form, &Value::Null),
-        None => ErrorAnswer::bad_upstream("it did not answer with a stream").event(api, form, &[]),
+        Some(error) => (api.only_events)(error, form, prospect),
+        None => ErrorAnswer::bad_upstream("it did not answer with a stream").to_only_events(api, form),
     }
 }
 

@@ -98,7 +98,7 @@ impl Record {
             price: tally.price.as_deref().map(StoredPrice::from_price),
             is_final: tally.prices.is_final,
             counts_money: tally.counts_money,
-            facts: tally.trail.clone(),
+            facts: tally.copy_supported_trail(),
             options: tally.prices.assumed.options.clone(),
             others: tally
                 .prices
@@ -238,7 +238,7 @@ mod tests {
         let (tally, location) = record().restore(&upstream).unwrap();
         let again = Record::new(&tally, "openai", &location, 900_000);
         assert_eq!(Record { began_ms: 258, ..again }, record());
-        let facts = Trail { trace_id: "ab".into(), price_generation: 7, ..Trail::default() };
+        let facts = Trail { trace_id: "ab".into(), price_generation: 7, waited_ms: 40, ..Trail::default() };
         let stored = Record { facts: facts.clone(), ..record() }.to_bytes();
         assert_eq!(Record::read(&stored).unwrap().restore(&upstream).unwrap().0.trail, facts);
         let wrong = Record { tenant: "a\nb".into(), ..record() };

@@ -1,136 +1,14 @@
-//! Callers wait in front of a real book, on a clock of the test.
-#![allow(clippy::unwrap_used)]
+//! How much each tenant gets of a limit for which many callers wait.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use holdfast_ledger::answer::Reason;
-use holdfast_ledger::capacity::{BalanceDemand, ReserveOptions, Wait, Waiting};
-use holdfast_ledger::command::{EntryHeader, PublishPlan, Release, Request, Reserve, Sender, Settle, Start};
-use holdfast_ledger::rules::MODEL_NAMES;
-use holdfast_ledger::{Amounts, Plan, ReservationId, Unit};
+use holdfast_ledger::capacity::BalanceDemand;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::*;
 
-const START_MS: u64 = 1_800_000_000_000;
-const RATE: &str = "rate: { scope: global, unit: tokens, bucket: { amount: 1000, per: 1s }, wait_max: 10m }";
-
-struct Leader {
-    book: Book,
-    lines: Lines,
-    now_ms: u64,
-    ids: u128,
-}
-
-#[derive(Clone, Copy)]
-struct Caller {
-    tenant: &'static str,
-    tokens: u64,
-    /// If set, a gateway sends the reserve.
-    rate_tokens: Option<u64>,
-    wait: Option<Wait>,
-}
-
-fn caller(tenant: &'static str, tokens: u64, left_ms: u64) -> Caller {
-    Caller { tenant, tokens, rate_tokens: None, wait: (left_ms > 0).then_some(Wait { left_ms, place: None }) }
-}
-
-fn waiting(answer: &Answer) -> Option<Waiting> {
-    if let Answer::Refused(Refusal::InLine(line)) = answer { line.waiting } else { None }
-}
-
 impl Leader {
-    fn new(limits: &str) -> Leader {
-        let document = format!(
-            "schema: admissionBudget.v1\nroutes: [{{ name: chat, hold_ttl: 10m }}]\nlimits: {{ {limits} }}\ntiers: {{ gold: {{ weight: 3 }} }}\ntenants: {{ gold: {{ tier: gold }} }}"
-        );
-        let plan = Arc::new(Plan::parse(&document).unwrap());
-        let mut leader = Leader { book: Book::new(), lines: Lines::default(), now_ms: START_MS, ids: 0 };
-        let actor = "ops".parse().unwrap();
-        leader.apply(&Command::PublishPlan(PublishPlan {
-            expected_generation: None,
-            force: false,
-            document: document.into(),
-            plan,
-            actor,
-        }));
-        leader
-    }
-
-    fn apply(&mut self, command: &Command) -> Answer {
-        let header = EntryHeader {
-            index: self.book.revision() + 1,
-            term: 1,
-            stamp_ms: self.now_ms,
-            epoch_bounds: Vec::new(),
-            rules_version: Some(MODEL_NAMES),
-        };
-        let commands = std::slice::from_ref(command);
-        let mut answers = self.book.apply_entry(&header, commands);
-        if self.lines.need_answers(commands, &answers) {
-            self.lines.note_answers(&self.book, commands, &mut answers, self.book.revision(), self.now_ms);
-        }
-        answers.remove(0)
-    }
-
-    fn command(&mut self, caller: &Caller) -> Command {
-        let request = Request {
-            tenant: caller.tenant.parse().unwrap(),
-            user: None,
-            route: "chat".parse().unwrap(),
-            model: None,
-            region: None,
-            amounts: Amounts::NONE.with(Unit::Tokens, caller.tokens),
-            minimum: Amounts::NONE,
-            hold_ttl_ms: None,
-        };
-        self.ids += 1;
-        let reserve = Reserve {
-            id: ReservationId::from_parts(self.now_ms, self.ids),
-            attempt: 1,
-            request_digest: request.digest(),
-            request,
-            key: None,
-        };
-        let options = ReserveOptions {
-            wait: caller.wait,
-            rate_tokens: caller.rate_tokens,
-            ..ReserveOptions::default()
-        };
-        let sender = caller.rate_tokens.map(|_| Sender::Gateway);
-        Command::Reserve(reserve).with_options(options.into_shared()).sent_by(sender.as_ref())
-    }
-
-    fn ask(&mut self, caller: &mut Caller) -> Answer {
-        let command = self.command(caller);
-        let is_suspect = !self.lines.find_refusal_candidates(std::slice::from_ref(&command)).is_empty();
-        let refusal = is_suspect.then(|| self.lines.refuse(&self.book, &command, self.now_ms)).flatten();
-        let answer = refusal.map_or_else(|| self.apply(&command), Answer::Refused);
-        if let Some(wait) = &mut caller.wait {
-            wait.place = waiting(&answer).map(|waiting| waiting.place);
-        }
-        answer
-    }
-
-    fn admits(&mut self, caller: &mut Caller) -> bool {
-        matches!(self.ask(caller), Answer::Reservation(_))
-    }
-
-    /// Starts a reservation, and settles it twice. With `rate_tokens`, the usage is that number and not `tokens`.
-    fn settle(&mut self, caller: &Caller, id: ReservationId, used: u64) {
-        self.apply(&Command::Start(Start { id, operation: "op".parse().unwrap() }));
-        let tokens = if caller.rate_tokens.is_some() { caller.tokens } else { used };
-        let actual = Amounts::NONE.with(Unit::Tokens, tokens);
-        let settle =
-            Command::Settle(Settle { id, operation: "op".parse().unwrap(), actual, estimated: false })
-                .with_options(ReserveOptions::for_settlement(caller.rate_tokens.and(Some(used))));
-        for _ in 0..2 {
-            assert!(matches!(self.apply(&settle), Answer::Reservation(_)));
-        }
-    }
-
     /// Each caller sends one request after the other for 60 s. Each request runs for 50 ms and uses `used`, whatever it
     /// holds. Returns the number of requests of each tenant.
     fn serve_and_settle(&mut self, mut callers: Vec<Caller>, used: u64) -> BTreeMap<&'static str, u64> {
@@ -234,9 +112,9 @@ fn one_settlement_corrects_a_share_by_at_most_a_minutes_refill() {
     };
 
     let mut line = balance::BalanceLine::new(START_MS);
-    let wrong = line.join(turn("wrong"), None).unwrap();
-    for _ in 0..200 {
-        line.join(turn("other"), None).unwrap();
+    let wrong = line.join(turn("wrong"), None, 0).unwrap();
+    for id in 1..=200 {
+        line.join(turn("other"), None, id).unwrap();
     }
     assert!(!line.advance(wrong, &balance, START_MS));
     line.correct_share(&turn("wrong").tenant, 1, 2_000_000_000);
@@ -274,41 +152,6 @@ fn slots_do_not_lie_idle_between_attempts() {
 }
 
 #[test]
-fn nobody_jumps_a_line_and_one_call_admits_one_reserve() {
-    let mut leader = Leader::new(RATE);
-    let mut first = caller("acme", 400, 5_000);
-    assert!(leader.admits(&mut caller("acme", 1_000, 0)) && !leader.admits(&mut first));
-    leader.now_ms += 300;
-    let Answer::Refused(Refusal::InLine(line)) = leader.ask(&mut caller("acme", 1, 0)) else { panic!() };
-    assert!(line.is_behind_others && line.waiting.is_none());
-    leader.now_ms += 100;
-    assert!(!leader.admits(&mut Caller { tenant: "thief", ..first }));
-    let twice = [leader.command(&first), leader.command(&first)];
-    assert_eq!(
-        twice.map(|command| leader.lines.refuse(&leader.book, &command, leader.now_ms).is_none()),
-        [true, false]
-    );
-}
-
-#[test]
-fn what_waiting_cannot_help_is_refused_at_once() {
-    let budget = "budget: { scope: tenant, match: { tenant: poor }, unit: tokens, period: { limit: 0, every: lifetime }, wait_max: 1m }";
-    let plain =
-        "plain: { scope: tenant, match: { tenant: plain }, unit: requests, bucket: { amount: 1, per: 1s } }";
-    let mut leader = Leader::new(&format!("{RATE}, {budget}, {plain}"));
-    assert!(leader.admits(&mut caller("plain", 1_000, 0)));
-    for (mut caller, reason) in [
-        (caller("acme", 1_001, 9_000), Reason::NeverFits),
-        (caller("poor", 1, 9_000), Reason::NeverFits),
-        (caller("plain", 1, 9_000), Reason::Held),
-    ] {
-        assert!(
-            matches!(leader.ask(&mut caller), Answer::Refused(Refusal::Rejected(no)) if no.reason == reason)
-        );
-    }
-}
-
-#[test]
 fn a_backlog_is_refused_at_once_only_if_the_line_is_known_to_be_too_slow() {
     // Each estimate is half a second of refill, but comes back after 100 ms. `serve` fails at a refusal.
     assert!(Leader::new(RATE).serve(vec![caller("job", 500, 3_000); 16], Some(100))["job"] > 100_000);
@@ -325,25 +168,6 @@ fn a_backlog_is_refused_at_once_only_if_the_line_is_known_to_be_too_slow() {
     let places =
         (0..100).filter(|_| waiting(&leader.ask(&mut caller("job", 1_000, 2_000))).is_some()).count();
     assert!((5..=6).contains(&places), "{places}");
-}
-
-#[test]
-fn a_wait_keeps_its_age_at_a_new_leader_and_a_tenant_has_its_share_of_places() {
-    let mut leader =
-        Leader::new("slots: { scope: global, unit: slots, concurrency: { limit: 1 }, wait_max: 5s }");
-    let mut old = caller("acme", 1, 60_000);
-    assert!(leader.admits(&mut old) && !leader.admits(&mut old));
-    leader.lines = Lines::default();
-    leader.now_ms += 4_000;
-    assert_eq!(waiting(&leader.ask(&mut old)).unwrap().left_ms, 1_000);
-    leader.now_ms += 1_000;
-    assert_eq!(waiting(&leader.ask(&mut old)), None);
-
-    let places = (0..PLACES_MAX)
-        .take_while(|_| waiting(&leader.ask(&mut caller("flood", 1, 5_000))).is_some())
-        .count() as u64;
-    assert_eq!(places, PLACES_MAX / 2 + 1, "shares bind when more than half is taken");
-    assert!(waiting(&leader.ask(&mut old)).is_some());
 }
 
 #[test]
