@@ -1,13 +1,18 @@
 //! Converts the harness's calls to the client's commands.
 
 use holdfast_client::Command;
+use holdfast_ledger::OtherNames;
+use holdfast_ledger::capacity::{ReserveOptions, UpstreamAttempt, Wait};
 use holdfast_ledger::command::{
-    Correct, Freeze, Release, ReportUnknown, Request, Reserve, ResolveUnknown, Settle, Start, Unfreeze,
+    Command as LedgerCommand, Correct, Freeze, Release, ReportUnknown, Request, Reserve, ResolveUnknown,
+    Sender, Settle, Start, Unfreeze,
 };
-use holdfast_ledger::ids::{ActorName, IdError, IdempotencyKey, OperationId, RouteName, TenantId, UserId};
+use holdfast_ledger::ids::{
+    ActorName, IdError, IdempotencyKey, OperationId, RouteName, TenantId, UpstreamName, UserId,
+};
 use holdfast_ledger::record::FreezeScope;
 
-use crate::history::{Call, FrozenSubject, amounts_from_words};
+use crate::history::{Call, FrozenSubject, GatewayStep, amounts_from_words};
 
 /// The actor of operators' commands.
 const OPERATOR: &str = "harness";
@@ -17,7 +22,7 @@ const REASON: &str = "the workload asked for it";
 /// The command of a call; `None` for a read, and for a publish, which needs a parsed plan.
 pub fn command_of(id: &str, call: &Call, attempt: u32) -> Result<Option<Command>, IdError> {
     Ok(Some(match call {
-        Call::Reserve { tenant, user, route, amounts, minimum, key } => {
+        Call::Reserve { tenant, user, route, amounts, minimum, key, .. } => {
             let request = Request {
                 tenant: TenantId::new(tenant)?,
                 user: user.as_deref().map(UserId::new).transpose()?,
@@ -63,6 +68,36 @@ pub fn command_of(id: &str, call: &Call, attempt: u32) -> Result<Option<Command>
         Call::Release => Command::Release(Release { id: id.parse()? }),
         Call::Get | Call::Publish { .. } => return Ok(None),
     }))
+}
+
+/// As [`command_of`], with the sender and the options that reach the leader. Only a reserve carries `wait`.
+pub(crate) fn build_sent_command(
+    id: &str,
+    call: &Call,
+    attempt: u32,
+    wait: Option<Wait>,
+) -> Result<Option<LedgerCommand>, IdError> {
+    let command = command_of(id, call, attempt)?.map(LedgerCommand::from);
+    let Call::Reserve { route, gateway, .. } = call else { return Ok(command) };
+    let mut options = ReserveOptions { wait, ..ReserveOptions::default() };
+    match gateway {
+        Some(GatewayStep::Ask { upstream, tokens }) => {
+            options.next_attempt = Some(Box::new(UpstreamAttempt {
+                upstream: UpstreamName::new(upstream)?,
+                route: RouteName::new(route)?,
+                model: None,
+                other_names: OtherNames::NONE,
+                tokens: *tokens,
+            }));
+        }
+        Some(GatewayStep::Attempt { upstream }) => {
+            options.upstream = Some(UpstreamName::new(upstream)?);
+            options.full_rate = true;
+        }
+        None => {}
+    }
+    let sender = gateway.is_some().then_some(Sender::Gateway);
+    Ok(command.map(|command| command.with_options(options.into_shared()).sent_by(sender.as_ref())))
 }
 
 fn make_unfreeze(FrozenSubject { tenant, user, route }: &FrozenSubject) -> Result<Unfreeze, IdError> {

@@ -1,6 +1,10 @@
 //! All data that a fault test collects for its checkers, such as the clients' calls, the nodes' applied entries and the
 //! final audits.
 
+use std::ops::AddAssign;
+
+use serde::Serialize;
+
 use crate::applied::NodeApplied;
 use crate::history::Operation;
 use crate::record::NodeRecord;
@@ -64,6 +68,29 @@ pub struct Waits {
     pub answers: Vec<WaitAnswer>,
     /// (node, number of places in its waiting lines), some seconds after the last request.
     pub places_left: Vec<(u64, u64)>,
+    /// The upstreams whose lines still refused an attempt at that time. This also shows amounts that are only set aside.
+    pub blocked_upstreams: Vec<String>,
+    /// How the waits for quotas have ended.
+    pub at_quotas: QuotaWaits,
+}
+
+/// Counts what the simulated gateways have met. It shows whether a run has tested the lines of quotas.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct QuotaWaits {
+    /// Requests that waited for a quota, and whose attempt was then admitted.
+    pub admitted: u64,
+    /// Those of them that a quota told to wait at more than one upstream.
+    pub admitted_from_several_lines: u64,
+    /// Attempts that were refused although their ask was admitted.
+    pub attempts_refused: u64,
+}
+
+impl AddAssign for QuotaWaits {
+    fn add_assign(&mut self, other: QuotaWaits) {
+        self.admitted += other.admitted;
+        self.admitted_from_several_lines += other.admitted_from_several_lines;
+        self.attempts_refused += other.attempts_refused;
+    }
 }
 
 /// The evidence of one run.

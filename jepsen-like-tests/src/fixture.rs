@@ -42,6 +42,7 @@ pub(crate) fn reserve(client: u32, invoked_us: u64, returned_us: u64, random: u1
             amounts: amounts_to_words(&amounts()),
             minimum: Default::default(),
             key: None,
+            gateway: None,
         },
         invoked_us,
         returned_us: Some(returned_us),
@@ -167,6 +168,7 @@ impl Story {
             amounts: amounts_to_words(&amounts()),
             minimum: Default::default(),
             key: None,
+            gateway: None,
         };
         self.add_call(&id(7).to_string(), call, reserve);
     }

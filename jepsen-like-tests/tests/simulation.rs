@@ -6,6 +6,7 @@ use std::time::Duration;
 use holdfast_node::storage::Disk;
 use holdfast_node::testing::sim_disk::Loss;
 use jepsen_like_tests::check::Finding;
+use jepsen_like_tests::evidence::QuotaWaits;
 use jepsen_like_tests::sim::{
     Damage, Fault, LastingFault, Mutant, Scenario, Sim, SimOptions, SimRun, TRAPS, WorldOptions,
     faults_under_load, one_fault_of_each_kind, one_fault_under_load, serves_again, simulate,
@@ -161,4 +162,15 @@ fn clients_wait_in_line_under_faults() {
     let run = simulate(&short(101));
     assert_passes(&run);
     assert!(!run.evidence.waits.answers.is_empty());
+}
+
+#[test]
+fn gateways_wait_for_several_upstreams_under_faults() {
+    let mut waits = QuotaWaits::default();
+    for seed in [103, 107] {
+        let run = simulate(&short(seed));
+        assert_passes(&run);
+        waits += run.evidence.waits.at_quotas;
+    }
+    assert!(waits.admitted_from_several_lines > 0, "{waits:?}");
 }

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::case::Case;
 use crate::history::History;
-use crate::known::{KNOWN, KnownFault, is_known};
+use crate::known::{KnownFault, is_known};
 use crate::oracle::evidence::Evidence;
 use crate::oracle::{Violation, exceptions, judge};
 use crate::{situations, world};
@@ -137,14 +137,18 @@ impl Summary {
     }
 
     /// Notes what a long run with the seeds' own features should have met. `still_occurs` looks for a known fault that it has not.
-    pub fn demand_coverage(&mut self, still_occurs: impl Fn(&KnownFault) -> bool) {
+    pub fn demand_coverage(
+        &mut self,
+        known_faults: &[KnownFault],
+        still_occurs: impl Fn(&KnownFault) -> bool,
+    ) {
         if self.seeds >= SEEDS_FOR_SITUATIONS {
             for (situation, _) in self.situations.iter().filter(|(_, seeds)| **seeds == 0) {
                 self.gaps.push(format!("no seed has reached this situation: {situation}"));
             }
         }
         if self.seeds >= SEEDS_FOR_KNOWN {
-            for fault in KNOWN {
+            for fault in known_faults {
                 if !self.known.contains_key(fault.signature) && !still_occurs(fault) {
                     self.gaps.push(format!(
                         "no seed has met {}; if it is fixed, remove it from known.rs",
@@ -166,13 +170,16 @@ mod tests {
 
     #[test]
     fn only_a_long_run_fails_for_what_it_has_not_met() {
-        let count_gaps = |seeds| {
+        let known_faults =
+            [KnownFault { signature: "at_rest/held", description: "a hold stays", features: &[] }];
+        let count_gaps = |seeds, still_occurs: bool| {
             let mut summary = Summary { seeds, ..Summary::new() };
-            summary.demand_coverage(|_| false);
+            summary.demand_coverage(&known_faults, |_| still_occurs);
             assert_eq!(summary.passes(), summary.gaps.is_empty());
             summary.gaps.len()
         };
         let situations = situations::list_all().count();
-        assert_eq!([199, 200, 1_000].map(count_gaps), [0, situations, situations + KNOWN.len()]);
+        assert_eq!([199, 200, 1_000].map(|seeds| count_gaps(seeds, false)), [0, situations, situations + 1]);
+        assert_eq!(count_gaps(1_000, true), situations);
     }
 }

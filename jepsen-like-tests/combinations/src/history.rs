@@ -153,7 +153,11 @@ pub struct Rest {
 pub struct Row {
     pub kind: String,
     pub id: String,
+    /// When its reservation was admitted.
+    pub reserved_ms: Option<u64>,
     pub started_ms: Option<u64>,
+    pub ended_ms: Option<u64>,
+    pub waited_ms: u64,
     pub tenant: String,
     pub user: String,
     pub key: String,

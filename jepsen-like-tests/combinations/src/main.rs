@@ -30,7 +30,7 @@ use crate::campaign::{Summary, run_all};
 use crate::case::Case;
 use crate::case::features::Feature;
 use crate::history::History;
-use crate::known::{find_known, is_known};
+use crate::known::{KNOWN, find_known, is_known};
 use crate::oracle::evidence::Evidence;
 use crate::oracle::{CHECKERS, Violation, judge};
 
@@ -198,7 +198,7 @@ fn run_seeds(args: &Args, summary: &mut Summary) -> Option<Example> {
     );
     bar.finish_and_clear();
     if args.features.is_none() {
-        summary.demand_coverage(|fault| campaign::provoke(fault, args.parallel.into()).is_some());
+        summary.demand_coverage(KNOWN, |fault| campaign::provoke(fault, args.parallel.into()).is_some());
     }
     example
 }

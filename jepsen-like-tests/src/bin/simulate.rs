@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use clap::{Parser, ValueEnum};
 use holdfast_node::failpoints;
+use jepsen_like_tests::evidence::QuotaWaits;
 use jepsen_like_tests::sim::{LastingFault, Mutant, SimOptions, SimRun, TRAPS, simulate};
 use jepsen_like_tests::summary::Verdict;
 use serde::Serialize;
@@ -61,6 +62,7 @@ struct Report {
     operations: u64,
     faults: std::collections::BTreeMap<String, u64>,
     unavailable_ms: jepsen_like_tests::summary::Percentiles,
+    quota_waits: QuotaWaits,
     seed: u64,
     seeds: u64,
     seeds_failed: Vec<u64>,
@@ -102,11 +104,12 @@ fn print_report(args: &Args, report: &Report) {
         }
     } else {
         println!(
-            "{}: {} seeds from {}, {} operations, seeds that failed: {:?}",
+            "{}: {} seeds from {}, {} operations, {} waits for quotas admitted, seeds that failed: {:?}",
             report.verdict.as_str(),
             report.seeds,
             report.seed,
             report.operations,
+            report.quota_waits.admitted,
             report.seeds_failed
         );
         for finding in &report.findings {
@@ -127,6 +130,7 @@ fn run_seeds(args: &Args) -> Report {
         operations: 0,
         faults: Default::default(),
         unavailable_ms: Default::default(),
+        quota_waits: QuotaWaits::default(),
         seed: args.seed,
         seeds: args.seeds,
         seeds_failed: vec![],
@@ -137,6 +141,7 @@ fn run_seeds(args: &Args) -> Report {
         let run = run_seed(args, seed);
         report.verdict = report.verdict.max(run.summary.verdict);
         report.operations += run.summary.operations;
+        report.quota_waits += run.evidence.waits.at_quotas;
         for (kind, count) in &run.summary.faults {
             *report.faults.entry(kind.clone()).or_default() += count;
         }

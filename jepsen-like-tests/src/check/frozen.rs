@@ -51,7 +51,11 @@ fn is_admission(operation: &Operation) -> bool {
 
 fn concerns(subject: &FrozenSubject, call: &Call) -> bool {
     let Call::Reserve { tenant, user, route, .. } = call else { return false };
-    subject.tenant == *tenant && subject.route == *route && (subject.user.is_none() || subject.user == *user)
+    // A freeze does not stop the attempts of a request that is already admitted.
+    call.upstream().is_none()
+        && subject.tenant == *tenant
+        && subject.route == *route
+        && (subject.user.is_none() || subject.user == *user)
 }
 
 #[cfg(test)]

@@ -30,6 +30,7 @@ pub mod keys;
 pub mod no_effect;
 pub mod one_leader;
 pub mod porcupine;
+mod quota_refusals;
 pub mod real_time;
 pub mod receipts;
 pub mod record;

@@ -3,7 +3,7 @@
 //!
 //! This does not use the code of `holdfast usage verify`. The book is a new one that applies the committed order.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_ledger::record::Lane;
 use holdfast_ledger::{Book, BookSnapshot};
@@ -97,7 +97,15 @@ fn check_bookings(operations: &[Operation], rows: &[RowFacts]) -> Vec<String> {
             problems.push(format!("{} is booked twice, in rows {} and {}", row.id, first.number, row.number));
         }
     }
-    let answered = operations.iter().filter(|operation| !operation.is_ahead_of_the_book());
+    // The tenant's reservation has the row of a request. Its attempts at upstreams have none.
+    let attempts = operations.iter().filter(|operation| operation.call.upstream().is_some());
+    let attempts: BTreeSet<&str> = attempts.map(|operation| operation.id.as_str()).collect();
+    for row in rows.iter().filter(|row| attempts.contains(row.id.as_str())) {
+        problems.push(format!("{} is an attempt at an upstream, but has row {}", row.id, row.number));
+    }
+    let answered = operations
+        .iter()
+        .filter(|operation| !operation.is_ahead_of_the_book() && !attempts.contains(operation.id.as_str()));
     let ended = answered.filter_map(Operation::receipt).filter(|receipt| receipt.ended_revision.is_some());
     // One receipt for each step of a reservation. The checker `receipts` finds those that contradict each other.
     let ended: BTreeMap<_, _> =

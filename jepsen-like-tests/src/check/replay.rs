@@ -2,7 +2,7 @@
 //! This finds acknowledged commands that were lost, applied twice or applied differently, answers before the commit, and reads of
 //! another revision.
 //!
-//! A line exists only on the leader, so a replay cannot predict its answers.
+//! A line exists only on the leader, so a replay cannot predict its answers. It checks that they name a limit of the request.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -12,10 +12,11 @@ use holdfast_ledger::plan::PlanExtension;
 use holdfast_ledger::{Book, ReservationId};
 use holdfast_proto::Failure;
 
+use super::quota_refusals;
 use super::unknown_ends::UnknownTimes;
 use super::{Finding, Findings};
 use crate::applied::{AppliedEntry, CommittedOrder, NodeApplied};
-use crate::convert::command_of;
+use crate::convert::build_sent_command;
 use crate::history::{Answered, Call, Operation, Outcome, ReceiptFacts, RefusalFacts};
 
 /// The committed order after replay.
@@ -143,9 +144,17 @@ impl Replay<'_> {
         if let (Some(Answered::Refused(expected)), Some(Answered::Refused(refused))) =
             (&mut expected, &operation.answered)
             && expected != refused
-            && self.has_line(refused)
         {
-            expected.retry_after_ms = refused.retry_after_ms;
+            if refused.next_attempt {
+                // The line may name a quota instead. It has read a later state, so only the limit can be checked.
+                if self.has_line(expected)
+                    && quota_refusals::find_attempt(&self.replayed.book, &operation.call, refused).is_some()
+                {
+                    *expected = refused.clone();
+                }
+            } else if self.has_line(refused) {
+                expected.retry_after_ms = refused.retry_after_ms;
+            }
         }
         let fits = match operation.outcome {
             Outcome::Ok => !matches!(expected, Some(Answered::Refused(_))),
@@ -197,17 +206,24 @@ impl Replay<'_> {
             let problem = "refused by the log, but another command has its revision";
             return self.findings.violation(format!("{}: {problem}", operation.describe()));
         };
-        let command = command_of(&operation.id, &operation.call, 1).ok().flatten().map(Command::from);
+        let command = build_sent_command(&operation.id, &operation.call, 1, None).ok().flatten();
+        let book = &self.replayed.book;
         let expected = match (&command, at_end) {
-            (Some(Command::Reserve(reserve)), true) => {
-                let refusal = self.replayed.book.preview(reserve, at_ms);
-                refusal.map(|refusal| Failure::from(&refusal).unlogged_at(at_ms))
+            (Some(command), true) => {
+                let refusal = book.preview_command(command, at_ms);
+                refusal.map(|(refusal, _)| Failure::from(&refusal).unlogged_at(at_ms))
             }
             _ => None,
         };
         let expected = expected.as_ref().map(RefusalFacts::from);
-        // Only a limit with `wait_max` may refuse what the book would admit, or name another time.
+        // Only a quota or a limit with `wait_max` may refuse what the book would admit, or name another time.
         let is_by_line = || {
+            if quota_refusals::is_by_quota(book, refused) {
+                // A quota may come before another full limit, but not before any other refusal.
+                return at_end
+                    && expected.as_ref().is_none_or(|expected| expected.limit.is_some())
+                    && quota_refusals::is_justified(book, operation, refused, at_ms);
+            }
             at_end
                 && self.has_line(refused)
                 && match &expected {
@@ -275,6 +291,7 @@ fn same_but_for_time(read: &ReceiptFacts, expected: &ReceiptFacts) -> bool {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use crate::convert::command_of;
     use crate::fixture::{self, Story};
 
     fn details(story: &Story) -> Vec<String> {

@@ -73,10 +73,10 @@ fn key_of(operation: &Operation) -> Option<(&str, &str)> {
     }
 }
 
-/// `None` if the id was never reserved, or if the reserve's idempotency key belongs to another known reservation.
+/// `None` if the id was never reserved on a tenant's limits, or if the reserve's idempotency key belongs to another known reservation.
 fn find_last_state<'a>(calls: &[&'a Operation], known: &Keys<'_>) -> Option<LastState<'a>> {
     let tenant = calls.iter().find_map(|operation| match &operation.call {
-        Call::Reserve { tenant, .. } => Some(tenant.as_str()),
+        Call::Reserve { tenant, .. } if operation.call.upstream().is_none() => Some(tenant.as_str()),
         _ => None,
     })?;
     let newest = calls.iter().filter(|operation| operation.receipt().is_some()).max_by_key(|op| op.revision);

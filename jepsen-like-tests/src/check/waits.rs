@@ -15,6 +15,9 @@ pub fn check(waits: &Waits) -> Vec<Finding> {
     for (node, places) in waits.places_left.iter().filter(|(_, places)| *places > 0) {
         findings.violation(format!("node {node} has {places} places whose callers have left"));
     }
+    for upstream in &waits.blocked_upstreams {
+        findings.violation(format!("a line of the upstream {upstream} has places whose callers have left"));
+    }
     findings.finish()
 }
 
@@ -26,7 +29,15 @@ mod tests {
     fn a_wait_past_its_time_is_found() {
         for (left_ms, pause_ms, findings) in [(100, 50, 0), (101, 50, 1), (40, 50, 1), (0, 0, 1)] {
             let answers = vec![WaitAnswer { id: "a".into(), allowed_ms: 100, left_ms, pause_ms }];
-            assert_eq!(check(&Waits { answers, places_left: vec![(1, 0)] }).len(), findings);
+            assert_eq!(
+                check(&Waits { answers, places_left: vec![(1, 0)], ..Waits::default() }).len(),
+                findings
+            );
         }
+    }
+
+    #[test]
+    fn an_amount_that_stays_set_aside_is_found() {
+        assert_eq!(check(&Waits { blocked_upstreams: vec!["alpha".into()], ..Waits::default() }).len(), 1);
     }
 }

@@ -153,6 +153,9 @@ pub struct RefusalFacts {
     /// Whether the limit had enough, but other requests were waiting for it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub line: bool,
+    /// Whether the limit is a quota of the reserve's next attempt.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub next_attempt: bool,
 }
 
 impl Answered {
@@ -247,6 +250,7 @@ impl From<&Failure> for RefusalFacts {
     fn from(failure: &Failure) -> Self {
         RefusalFacts {
             line: failure.is_behind_line(),
+            next_attempt: failure.is_by_quota(),
             reason: failure.reason.as_str().to_owned(),
             state: failure.facts.state.map(|state| state.as_str().to_owned()),
             limit: failure.facts.rejection.as_ref().map(|rejection| rejection.limit.to_string()),

@@ -32,6 +32,9 @@ pub enum Call {
         /// The idempotency key.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         key: Option<String>,
+        /// Set if the client acts as a gateway.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        gateway: Option<GatewayStep>,
     },
     /// Bind an operation.
     Start {
@@ -88,6 +91,24 @@ pub enum Call {
     },
 }
 
+/// One of the two reserves that a gateway makes for a request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GatewayStep {
+    /// The reserve on the tenant's limits, which names its next attempt.
+    Ask {
+        /// The upstream of the next attempt.
+        upstream: String,
+        /// The tokens of the next attempt.
+        tokens: u64,
+    },
+    /// The reserve on the quotas of an upstream.
+    Attempt {
+        /// The upstream.
+        upstream: String,
+    },
+}
+
 /// The subject of a freeze.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FrozenSubject {
@@ -117,6 +138,33 @@ impl Call {
         !matches!(self, Call::Get)
     }
 
+    /// The upstream, if this call reserves for an attempt. Only the quotas of that upstream count such a reservation.
+    pub fn upstream(&self) -> Option<&str> {
+        match self {
+            Call::Reserve { gateway: Some(GatewayStep::Attempt { upstream }), .. } => Some(upstream),
+            _ => None,
+        }
+    }
+
+    /// The reserve of the attempt that this call names as its next one.
+    pub fn to_next_attempt(&self) -> Option<Call> {
+        let Call::Reserve {
+            tenant, user, route, gateway: Some(GatewayStep::Ask { upstream, tokens }), ..
+        } = self
+        else {
+            return None;
+        };
+        Some(Call::Reserve {
+            tenant: tenant.clone(),
+            user: user.clone(),
+            route: route.clone(),
+            amounts: [("tokens".to_owned(), *tokens)].into(),
+            minimum: [("tokens".to_owned(), 1)].into(),
+            key: None,
+            gateway: Some(GatewayStep::Attempt { upstream: upstream.clone() }),
+        })
+    }
+
     /// The call's name in messages.
     pub fn word(&self) -> &'static str {
         match self {
@@ -138,7 +186,7 @@ impl Call {
     /// same call.
     pub fn asks_for(&self, id: &str, command: &Command) -> bool {
         match (self, command.plain()) {
-            (Call::Reserve { tenant, user, route, amounts, minimum, key }, Command::Reserve(reserve)) => {
+            (Call::Reserve { tenant, user, route, amounts, minimum, key, .. }, Command::Reserve(reserve)) => {
                 reserve.id.to_string() == id
                     && reserve.request.tenant.as_str() == tenant
                     && reserve.request.user.as_ref().map(|user| user.as_str()) == user.as_deref()
@@ -146,6 +194,8 @@ impl Call {
                     && with_defaults(&reserve.request.amounts) == with_defaults(&amounts_from_words(amounts))
                     && amounts_to_words(&reserve.request.minimum) == *minimum
                     && reserve.key.as_ref().map(|key| key.as_str()) == key.as_deref()
+                    && command.options().upstream.as_ref().map(|upstream| upstream.as_str())
+                        == self.upstream()
             }
             (Call::Start { operation }, Command::Start(start)) => {
                 start.id.to_string() == id && start.operation.as_str() == operation

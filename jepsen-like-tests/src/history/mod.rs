@@ -8,7 +8,7 @@ mod call;
 mod file;
 
 pub use answered::{Answered, ExtraFacts, LegFacts, ReceiptFacts, RefusalFacts};
-pub use call::{Call, FrozenSubject, Words, amounts_from_words, amounts_to_words};
+pub use call::{Call, FrozenSubject, GatewayStep, Words, amounts_from_words, amounts_to_words};
 pub use file::{HistoryError, read_history, write_history};
 
 use serde::{Deserialize, Serialize};

@@ -16,7 +16,9 @@ use super::faults::FaultLog;
 use super::lasting::{LastingFault, serves_despite};
 use super::liveness::serves_again;
 use super::nemesis::{Strength, attack};
-use super::waiting::{WAITING_CLIENTS, WaitingClient, add_line, count_places_left};
+use super::waiting::{
+    GATEWAYS, SimGateway, WAITING_CLIENTS, WaitingClient, add_line, add_quotas, count_places_left,
+};
 use super::world::{Mutant, World, WorldOptions};
 use super::{Sim, trace};
 use crate::check::{self, Finding};
@@ -121,7 +123,12 @@ async fn run(options: SimOptions) -> (Evidence, FaultLog) {
     let mut operator = test_client(&world, seed, OPERATOR);
     // In half of the runs, requests can wait in a line for concurrency slots.
     let has_line = seed % 2 == 1;
-    let plan = if has_line { add_line(&document(shape)) } else { document(shape) };
+    // In half of those, gateways also wait for the quotas of upstreams.
+    let has_gateways = seed % 4 == 3;
+    let mut plan = if has_line { add_line(&document(shape)) } else { document(shape) };
+    if has_gateways {
+        plan = add_quotas(&plan);
+    }
     let publish = Call::Publish { document: plan.clone() };
     call_once(OPERATOR, &mut operator, &recorder, String::new(), publish).await;
 
@@ -143,18 +150,25 @@ async fn run(options: SimOptions) -> (Evidence, FaultLog) {
             move || over.load(Ordering::Relaxed),
         )));
     }
-    let waiting_count = if has_line { WAITING_CLIENTS } else { 0 };
-    let waiting = Vec::from_iter((options.clients..options.clients + waiting_count).map(|number| {
-        let rng = seed::stream(seed, "waiting", number.into());
-        let client = WaitingClient {
-            number,
-            client: test_client(&world, seed, number),
-            rng,
-            recorder: recorder.clone(),
-        };
+    let waiting_client = |number: u32| WaitingClient {
+        number,
+        client: test_client(&world, seed, number),
+        rng: seed::stream(seed, "waiting", number.into()),
+        recorder: recorder.clone(),
+    };
+    let first_gateway = options.clients + if has_line { WAITING_CLIENTS } else { 0 };
+    let after_gateways = first_gateway + if has_gateways { GATEWAYS } else { 0 };
+    let mut waiting = Vec::new();
+    for number in options.clients..after_gateways {
+        let client = waiting_client(number);
         let winding_down = winding_down.clone();
-        Sim::spawn(client.run(move || winding_down.load(Ordering::Relaxed)))
-    }));
+        let is_over = move || winding_down.load(Ordering::Relaxed);
+        if number < first_gateway {
+            waiting.push(Sim::spawn(client.run(is_over)));
+        } else {
+            waiting.push(Sim::spawn(SimGateway::new(client).run(is_over)));
+        }
+    }
 
     // Cause random faults until the time is up.
     let strength = Strength::draw(&mut rng);
@@ -178,12 +192,19 @@ async fn run(options: SimOptions) -> (Evidence, FaultLog) {
     let mut waits = Waits::default();
     for task in waiting {
         match Sim::timeout(TIMEOUT, task).await {
-            Ok(Ok(answers)) => waits.answers.extend(answers),
+            Ok(Ok(of_client)) => {
+                waits.answers.extend(of_client.answers);
+                waits.at_quotas += of_client.at_quotas;
+            }
             _ => world.mishap("a waiting client could not finish after all faults had ended"),
         }
     }
     if has_line {
         waits.places_left = count_places_left(&world).await;
+    }
+    if has_gateways {
+        waits.blocked_upstreams =
+            SimGateway::new(waiting_client(after_gateways)).list_blocked_upstreams().await;
     }
     over.store(true, Ordering::Relaxed);
 

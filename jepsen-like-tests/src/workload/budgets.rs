@@ -82,6 +82,7 @@ fn reserve(tenant: &str, route: &str, amount: u64) -> Call {
         amounts: tokens(amount),
         minimum: Words::new(),
         key: None,
+        gateway: None,
     }
 }
 

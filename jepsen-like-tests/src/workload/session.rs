@@ -79,7 +79,7 @@ impl Session {
             minimum.insert("slots".to_owned(), 1);
         }
         let key = (self.rng.random_range(0..100) < 20).then(|| format!("key-{id}"));
-        (id, Call::Reserve { tenant, user, route, amounts, minimum, key })
+        (id, Call::Reserve { tenant, user, route, amounts, minimum, key, gateway: None })
     }
 
     fn new_id(&mut self, now_ms: u64) -> String {
@@ -243,8 +243,8 @@ mod tests {
     fn an_unknown_reserve_is_looked_up_and_closed() {
         let mut session = session();
         let (id, call) = session.next_call(fixture::AT_MS).unwrap();
-        let Call::Reserve { tenant, user, route, amounts, minimum, key: _ } = call else { panic!() };
-        let call = Call::Reserve { tenant, user, route, amounts, minimum, key: None };
+        let Call::Reserve { tenant, user, route, amounts, minimum, .. } = call else { panic!() };
+        let call = Call::Reserve { tenant, user, route, amounts, minimum, key: None, gateway: None };
         let mut operation = fixture::reserve(1, 0, 10, 7);
         (operation.id, operation.call) = (id.clone(), call);
         (operation.outcome, operation.answered) = (Outcome::Unknown, None);

@@ -25,6 +25,7 @@ fn reserve(tenant: &str, unit: &str, amount: u64) -> Call {
         amounts: [(unit.to_owned(), amount)].into(),
         minimum: Default::default(),
         key: None,
+        gateway: None,
     }
 }
 

@@ -119,17 +119,21 @@ impl Evidence<'_> {
     /// The most that was used, held and asked for on the call's balance during the call.
     pub fn bound_level(&self, limit: &Limit, trace: &Trace<'_>) -> u64 {
         let now_ms = trace.call.sent_ms;
-        let rivals = self.list_rivals(limit, trace);
+        let rivals: Vec<(&Trace<'_>, u64)> = self
+            .list_rivals(limit, trace)
+            .into_iter()
+            .map(|rival| (rival, self.find_release_ms(limit, rival)))
+            .collect();
         let sum_since = |since_ms: u64| -> u64 {
-            let later = rivals.iter().filter(|rival| *rival.span.end() >= since_ms);
-            later.map(|rival| self.bound_demand(limit, rival, *rival.span.end() >= now_ms)).sum()
+            let later = rivals.iter().filter(|(_, release_ms)| *release_ms >= since_ms);
+            later.map(|(rival, release_ms)| self.bound_demand(limit, rival, *release_ms >= now_ms)).sum()
         };
         match limit.kind {
             LimitKind::Budget => sum_since(0),
             LimitKind::Cap => sum_since(now_ms),
             // The bucket was last full at some time, and has refilled since then.
             LimitKind::Rate { per_second } => {
-                let starts = rivals.iter().map(|rival| now_ms.min(*rival.span.end()));
+                let starts = rivals.iter().map(|(_, release_ms)| now_ms.min(*release_ms));
                 let refill = |since_ms: u64| per_second * (now_ms - since_ms) / 1_000;
                 starts
                     .map(|since_ms| sum_since(since_ms).saturating_sub(refill(since_ms)))

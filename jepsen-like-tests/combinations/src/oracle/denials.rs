@@ -6,7 +6,6 @@ use super::exceptions;
 use super::trace::{Role, Trace};
 use crate::case::acts::Act;
 use crate::case::names::Model;
-use crate::case::requests::Entry;
 use crate::case::setup::{LimitKind, Setup, Unit};
 
 pub fn check_denials(evidence: &Evidence<'_>, verdict: &mut Verdict) {
@@ -64,16 +63,13 @@ pub fn may_exceed_route(evidence: &Evidence<'_>, trace: &Trace<'_>) -> bool {
 }
 
 /// When nothing else runs, `explain` and the request agree. It knows no quotas, and a rate may refill between the two.
-/// It predicts the first turn of a forwarded chat. A rate may hold more if it has `counts`, or if the request holds plain tokens.
+/// It predicts the first turn of a forwarded chat, so a limit with `counts` may hold more of such a chat.
 pub fn check_explanations(evidence: &Evidence<'_>, verdict: &mut Verdict) {
     for trace in &evidence.traces {
         let Some(explained) = trace.call.explained else { continue };
-        let holds_plain = trace.request.entry == Entry::Background || trace.request.entry.is_program();
         let may_hold_more = |id: &String| {
-            evidence.list_limits(trace).iter().any(|limit| {
-                let is_rate = limit.unit == Unit::Tokens && matches!(limit.kind, LimitKind::Rate { .. });
-                limit.id == *id && (limit.counts.is_some() || (is_rate && holds_plain))
-            })
+            !trace.request.entry.is_program()
+                && evidence.list_limits(trace).iter().any(|limit| limit.id == *id && limit.counts.is_some())
         };
         let refusal = trace
             .error()

@@ -6,7 +6,7 @@ use super::trace::{Role, Trace};
 use crate::case::acts::{Act, Fault};
 use crate::case::names::{REQUEST_LABEL, is_alias};
 use crate::case::requests::Entry;
-use crate::case::setup::{Candidate, Limit, OnUnavailable, Scope, Setup};
+use crate::case::setup::{Candidate, Limit, LimitKind, OnUnavailable, Scope, Setup};
 use crate::history::{Attempt, Call, History, Reply, Row};
 
 /// A gateway polls a background response after 0.5 s and 1.5 s. The mock provider has finished by then.
@@ -121,6 +121,20 @@ impl<'a> Evidence<'a> {
 
     pub fn may_wait(&self, trace: &Trace<'_>) -> bool {
         self.list_limits(trace).iter().any(|limit| limit.wait_max_ms.is_some())
+    }
+
+    /// Until when the call may take room in a limit. If it ends without a last ask, or goes to another model than it has waited
+    /// for, a line keeps that room until the place lapses.
+    pub fn find_release_ms(&self, limit: &Limit, trace: &Trace<'_>) -> u64 {
+        let may_leave_place = match &trace.call.reply {
+            Reply::Error(error) => matches!(error.status, 401 | 403 | 404 | 409) || trace.is_frozen(),
+            Reply::Answer(answer) => answer.is_replay,
+            _ => false,
+        };
+        let may_leave_quota = limit.upstream.is_some() && trace.has_mark("degraded");
+        let may_lapse =
+            limit.kind != LimitKind::Budget && (may_leave_place || may_leave_quota) && self.may_wait(trace);
+        *trace.span.end() + if may_lapse { LAPSE_MS } else { 0 }
     }
 
     /// Whether a gateway was killed after this call may have passed without the ledger.

@@ -112,13 +112,19 @@ pub const SLOW_LINE: Exception = Exception {
     words: "a bucket whose line moves too slowly to serve the request",
 };
 
+pub const WAITS_AGAIN: Exception = Exception {
+    name: "waits_again",
+    page: "guides/capacity.md",
+    words: "The request then gives up its reservation, and waits again at the end of the line.",
+};
+
 pub const SLOW_LEDGER: Exception = Exception {
     name: "slow_ledger",
     page: "guides/gateway.md",
     words: "A request waits at most `ledger.deadline_ms` for the ledger.",
 };
 
-pub const ALL: [Exception; 18] = [
+pub const ALL: [Exception; 19] = [
     KILLED_GATEWAY,
     UNREAD_FAILURE,
     REJECTED_REQUEST,
@@ -136,6 +142,7 @@ pub const ALL: [Exception; 18] = [
     DEGRADED_AFTER_RESERVING,
     OPEN_BREAKER,
     SLOW_LINE,
+    WAITS_AGAIN,
     SLOW_LEDGER,
 ];
 

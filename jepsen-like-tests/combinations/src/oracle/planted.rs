@@ -87,6 +87,14 @@ const PLANTS: &[(&str, Plant)] = &[
         let key = site.request().caller.key.clone();
         site.act_first(Act::RemoveKey(key))
     }),
+    ("stop_holds/after_waiting", |site| {
+        site.add_line()?;
+        site.attempt()?.arrived_ms += 60_000;
+        let key = site.request().caller.key.clone();
+        site.act_first(Act::RemoveKey(key))?;
+        site.history.acts[0].known_ms = Some(site.history.calls[site.call].sent_ms);
+        Some(())
+    }),
     ("model_choice/no_candidate", |site| site.attempt().map(|attempt| attempt.model = "gpt-6".to_owned())),
     ("model_choice/not_allowed", |site| {
         let key = site.request().caller.key.clone();
@@ -198,6 +206,35 @@ const PLANTS: &[(&str, Plant)] = &[
         site.add_line()?;
         site.attempt().map(|attempt| attempt.arrived_ms += 60_000)
     }),
+    ("fair_wait/uncounted", |site| {
+        site.add_line()?;
+        site.answer_row()?.waited_ms = 1;
+        site.row().map(|row| row.kind = "open_run".to_owned())
+    }),
+    ("fair_wait/wait_without_line", |site| site.answer_row().map(|row| row.waited_ms = 1)),
+    ("fair_wait/wait_overstated", |site| {
+        site.add_line()?;
+        site.answer_row().map(|row| row.waited_ms = 60_000)
+    }),
+    ("fair_wait/wait_understated", |site| {
+        site.add_line()?;
+        site.attempt().map(|attempt| attempt.arrived_ms += 60_000)
+    }),
+    ("fair_wait/held_before_start", |site| {
+        site.add_line()?;
+        site.answer_row()?.reserved_ms = Some(0);
+        site.row().map(|row| row.started_ms = Some(60_000))
+    }),
+    ("fair_wait/held_between_attempts", |site| {
+        site.add_line()?;
+        site.answer_row()?.reserved_ms = Some(0);
+        site.row()?.ended_ms = Some(120_000);
+        let answer = site.attempt()?.clone();
+        site.attempt()?.behaviour = Behaviour::Fail(500);
+        let attempts = &mut site.history.attempts;
+        attempts.push(Attempt { id: attempts.len(), arrived_ms: 90_000, ended_ms: Some(90_000), ..answer });
+        Some(())
+    }),
     ("explain_agrees/served", |site| {
         let refuses = Explained { admits_smaller: false, admits_larger: false };
         site.history.calls[site.call].explained.as_mut().map(|explained| *explained = refuses)
@@ -208,6 +245,15 @@ const PLANTS: &[(&str, Plant)] = &[
     ("reply_form/hasty_retry", |site| {
         site.refuse(503, "upstream_busy", None)?;
         site.error().map(|error| error.retry_after_ms = Some(200))
+    }),
+    ("reply_form/hasty_retry", |site| {
+        site.refuse(429, "rate_limit_exceeded", None)?;
+        site.error()?.message = "other requests wait for the limit and come first".to_owned();
+        site.error().map(|error| error.retry_after_ms = Some(200))
+    }),
+    ("reply_form/waits_for_spent_budget", |site| {
+        site.refuse(429, "insufficient_quota", None)?;
+        site.error().map(|error| error.message = "wait until they end".to_owned())
     }),
     ("reply_form/false_answer", |site| site.attempt().map(|attempt| attempt.behaviour = Behaviour::Cut)),
     ("reply_form/silent_cut", |site| {

@@ -29,7 +29,7 @@ const DOCUMENTED: [(u16, &str); 16] = [
 
 /// No running request of a case takes this long, so such a wait is for the end of a budget's period.
 const LONG_WAIT_MS: u64 = 60_000;
-/// The shortest wait that `upstream_busy` advises.
+/// The shortest wait that `upstream_busy`, or a refusal behind a line, advises.
 const BUSY_WAIT_MS_MIN: u64 = 1_000;
 
 pub fn check_replies(evidence: &Evidence<'_>, verdict: &mut Verdict) {
@@ -77,7 +77,10 @@ fn check_error(evidence: &Evidence<'_>, trace: &Trace<'_>, error: &ErrorReply, v
     if trace.request.entry.is_program() {
         return;
     }
-    if error.code == "upstream_busy" && error.retry_after_ms.is_some_and(|ms| ms < BUSY_WAIT_MS_MIN) {
+    let is_behind_line = error.message.contains("and come first");
+    if (error.code == "upstream_busy" || is_behind_line)
+        && error.retry_after_ms.is_some_and(|ms| ms < BUSY_WAIT_MS_MIN)
+    {
         verdict.report_call("hasty_retry", trace, format!("{error:?}"));
     }
     let advises_short_wait = error.message.contains("wait until they end");

@@ -110,6 +110,17 @@ impl<'a> Trace<'a> {
         self.rows.iter().any(|row| row.ran_without_ledger())
     }
 
+    /// Each row has the total up to its own start. `None` without a row.
+    pub fn find_waited_ms(&self) -> Option<u64> {
+        self.rows.iter().map(|row| row.waited_ms).max()
+    }
+
+    /// Whether the gateway has spent time on an attempt that is not in the providers' book.
+    pub fn has_lost_attempt(&self) -> bool {
+        self.list_recorded_attempts().len() > self.attempts.len()
+            || self.rows.iter().flat_map(|row| &row.attempts).any(|attempt| attempt.outcome == "unreachable")
+    }
+
     /// The attempts that the gateway says it has sent. Each row has those up to its own end.
     pub fn list_recorded_attempts(&self) -> Vec<&'a RowAttempt> {
         let longest = self.rows.iter().map(|row| &row.attempts).max_by_key(|attempts| attempts.len());

@@ -7,13 +7,95 @@ use super::trace::Trace;
 use crate::case::acts::Fault;
 use crate::case::setup::{Limit, LimitKind, Scope};
 
+/// The longest pause before an upstream is asked again: the cases' `retry_wait_ms_max`.
+const RETRY_PAUSE_MS_MAX: u64 = 1_000;
+/// The test's clock and the gateway's both round down.
+const ROUNDING_MS: u64 = 2;
+
 pub fn check_waits(evidence: &Evidence<'_>, verdict: &mut Verdict) {
-    for trace in evidence.traces.iter().filter(|trace| evidence.may_wait(trace)) {
-        if !trace.is_disturbed && !evidence.may_meet_slow_ledger(trace) {
+    for trace in &evidence.traces {
+        if !evidence.may_wait(trace) {
+            if let Some(waited_ms @ 1..) = trace.find_waited_ms() {
+                verdict.report_call(
+                    "wait_without_line",
+                    trace,
+                    format!("a row says it has waited {waited_ms} ms"),
+                );
+            }
+            continue;
+        }
+        let is_calm = !trace.is_disturbed && !evidence.may_meet_slow_ledger(trace);
+        if is_calm {
             check_patience(evidence, trace, verdict);
         }
+        if is_calm && !trace.request.entry.is_program() {
+            check_wait_is_recorded(trace, verdict);
+            check_nothing_is_held(trace, verdict);
+        }
+        check_recorded_wait_is_true(trace, verdict);
         check_counted(evidence, trace, verdict);
         check_order(evidence, trace, verdict);
+    }
+}
+
+/// The longest time from one attempt, or from the sending, to the next attempt without a wait. The gateway may end a
+/// reservation, ask again, and reserve at a quota: that is two steps.
+fn bound_step_ms(trace: &Trace<'_>) -> u64 {
+    2 * trace.slack_ms
+}
+
+/// `waited_ms` is no longer than the time that the caller has spent before the attempt that answered.
+fn check_recorded_wait_is_true(trace: &Trace<'_>, verdict: &mut Verdict) {
+    let Some(waited_ms) = trace.find_waited_ms() else { return };
+    let until_ms = trace.find_delivered().map_or(*trace.span.end(), |answer| answer.arrived_ms);
+    let seen_ms = until_ms.saturating_sub(trace.call.sent_ms);
+    if waited_ms > seen_ms + ROUNDING_MS {
+        let detail = format!("a row says it has waited {waited_ms} ms, and the caller saw {seen_ms} ms");
+        verdict.report_call("wait_overstated", trace, detail);
+    }
+}
+
+/// `waited_ms` explains the time before the first attempt.
+fn check_wait_is_recorded(trace: &Trace<'_>, verdict: &mut Verdict) {
+    let Some(first) = trace.attempts.first().filter(|_| !trace.has_lost_attempt()) else { return };
+    let Some(waited_ms) = trace.find_waited_ms() else { return };
+    let seen_ms = first.arrived_ms.saturating_sub(trace.call.sent_ms);
+    if waited_ms + bound_step_ms(trace) < seen_ms {
+        let detail = format!("the rows say it has waited {waited_ms} ms, and the caller saw {seen_ms} ms");
+        verdict.report_call("wait_understated", trace, detail);
+    }
+}
+
+/// A waiting request has no open reservation, unless an earlier attempt may be charged.
+fn check_nothing_is_held(trace: &Trace<'_>, verdict: &mut Verdict) {
+    let step_ms = bound_step_ms(trace);
+    for row in &trace.rows {
+        if let Some((reserved_ms, started_ms)) = row.reserved_ms.zip(row.started_ms)
+            && reserved_ms + step_ms < started_ms
+        {
+            let detail = format!("{} was held for {} ms before its start", row.id, started_ms - reserved_ms);
+            verdict.report_call("held_before_start", trace, detail);
+        }
+    }
+    if trace.has_lost_attempt() {
+        return;
+    }
+    let free_attempts =
+        trace.attempts.iter().take_while(|attempt| !attempt.may_have_run() && !attempt.is_rejected());
+    for (failed, next) in free_attempts.zip(trace.attempts.iter().skip(1)) {
+        let Some(failed_ms) = failed.ended_ms else { continue };
+        let has_waited = failed_ms + RETRY_PAUSE_MS_MAX + step_ms < next.arrived_ms;
+        let was_held = trace.rows.iter().any(|row| {
+            row.reserved_ms.is_some_and(|ms| ms <= failed_ms)
+                && row.ended_ms.is_some_and(|ms| ms >= next.arrived_ms)
+        });
+        if has_waited && was_held {
+            let detail = format!(
+                "a reservation stayed open for {} ms after a free failure",
+                next.arrived_ms - failed_ms
+            );
+            verdict.report_call("held_between_attempts", trace, detail);
+        }
     }
 }
 
@@ -50,7 +132,7 @@ fn may_move_too_slowly(evidence: &Evidence<'_>, limit: &Limit, trace: &Trace<'_>
     let open = evidence
         .list_rivals(limit, trace)
         .into_iter()
-        .filter(|rival| *rival.span.end() >= trace.call.sent_ms);
+        .filter(|rival| evidence.find_release_ms(limit, rival) >= trace.call.sent_ms);
     let demand: u64 = open.map(|rival| evidence.bound_demand(limit, rival, true)).sum();
     let left_ms = wait_max_ms.saturating_sub(trace.call.ended_ms - trace.call.sent_ms);
     // Calls that have ended may have left a debt.
@@ -60,15 +142,14 @@ fn may_move_too_slowly(evidence: &Evidence<'_>, limit: &Limit, trace: &Trace<'_>
 
 /// A request that has waited never runs on a shard or an open route.
 fn check_counted(evidence: &Evidence<'_>, trace: &Trace<'_>, verdict: &mut Verdict) {
-    let Some(row) = trace.rows.iter().find(|row| row.ran_without_ledger()) else { return };
-    let Some(first) = trace.attempts.first() else { return };
-    let Some(fault) = evidence.timeline.list_faults(&trace.span).first().copied() else { return };
-    let has_waited = trace.call.sent_ms + trace.slack_ms < first.arrived_ms.min(fault.began_ms);
-    if has_waited && !evidence.may_be_dry_run(trace) {
-        // A row lists attempts only if another candidate came before its own.
-        let is_later_model = row.attempts.len() > 1 || row.has_mark("fallback");
-        let kind = if is_later_model { "uncounted_fallback" } else { "uncounted" };
-        verdict.report_call(kind, trace, format!("it has waited, and then ran as {}", row.kind));
+    let uncounted = trace.rows.iter().filter(|row| row.ran_without_ledger());
+    let Some(row) = uncounted.max_by_key(|row| row.waited_ms) else { return };
+    let faults = evidence.timeline.list_faults(&trace.span);
+    let was_seen_waiting = trace.attempts.first().zip(faults.first()).is_some_and(|(first, fault)| {
+        trace.call.sent_ms + trace.slack_ms < first.arrived_ms.min(fault.began_ms)
+    });
+    if (was_seen_waiting || row.waited_ms > 0) && !evidence.may_be_dry_run(trace) {
+        verdict.report_call("uncounted", trace, format!("it has waited, and then ran as {}", row.kind));
     }
 }
 
@@ -101,7 +182,11 @@ fn check_order(evidence: &Evidence<'_>, trace: &Trace<'_>, verdict: &mut Verdict
     } else {
         "overtaken"
     };
-    verdict.report_call(
+    // Only its admission tells a request that it needs the quota of a cheaper model.
+    let may_wait_again = evidence.is_degraded(trace, attempt)
+        && lines.iter().any(|limit| limit.upstream.is_some() && evidence.may_be_full(limit, trace));
+    verdict.report_unless(
+        may_wait_again.then_some(exceptions::WAITS_AGAIN),
         kind,
         trace,
         format!("the later request {} of its user has run first", other.call.request),

@@ -62,7 +62,8 @@ impl World {
         rest.open.extend(shards.iter().map(|shard| format!("{shard:?}")));
         rest.open.extend(self.overdue.lock().clone());
 
-        let mut pages = client.usage_rows(v1::ListUsageRequest::default(), false);
+        let with_receipts = v1::ListUsageRequest { whole: true, ..Default::default() };
+        let mut pages = client.usage_rows(with_receipts, false);
         while let Some(page) = pages.next().await? {
             let rows = page.rows.iter().filter(|row| !row.tenant.is_empty()).map(|row| self.convert_row(row));
             rest.rows.extend(rows.filter(|row| !matches!(row.kind.as_str(), "event" | "refusals")));
@@ -95,8 +96,13 @@ impl World {
     fn convert_row(&self, row: &v1::UsageRow) -> Row {
         let columns: Row =
             serde_json::from_value(row_json(row)).expect("the columns have their documented types");
-        let started_ms = (row.started_at_ms > 0).then(|| self.clock.convert_unix_ms(row.started_at_ms));
-        Row { started_ms, ..columns }
+        let convert_time = |unix_ms: u64| (unix_ms > 0).then(|| self.clock.convert_unix_ms(unix_ms));
+        Row {
+            reserved_ms: row.receipt.as_ref().and_then(|receipt| convert_time(receipt.reserved_at_ms)),
+            started_ms: convert_time(row.started_at_ms),
+            ended_ms: convert_time(row.ended_at_ms),
+            ..columns
+        }
     }
 }
 

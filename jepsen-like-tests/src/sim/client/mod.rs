@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use holdfast_client::core::{self, Advice, Kind, Reply, Routes, Step, Verdict};
 use holdfast_ledger::answer::{Answer, Refusal};
-use holdfast_ledger::capacity::{ReserveOptions, Wait};
+use holdfast_ledger::capacity::Wait;
 use holdfast_ledger::command::{Command, PublishPlan};
 use holdfast_ledger::ids::ActorName;
 use holdfast_ledger::{Plan, ReservationId};
@@ -24,7 +24,7 @@ use self::lookout::{Path, SimLookout};
 use super::Sim;
 use super::convert::{failure_of, failure_of_read};
 use super::world::World;
-use crate::convert::command_of;
+use crate::convert::build_sent_command;
 use crate::drive::{CallEnd, TestClient};
 use crate::history::{Answered, Call, ReceiptFacts};
 
@@ -94,12 +94,10 @@ impl SimClient {
                     PublishPlan { expected_generation, force: false, document, plan: Arc::new(plan), actor };
                 Ok(Request::Command(Box::new(Command::PublishPlan(publish))))
             }
-            _ => match command_of(id, call, attempt).map_err(|error| invalid(error.to_string()))? {
-                Some(command) => {
-                    let wait = if matches!(call, Call::Reserve { .. }) { self.wait } else { None };
-                    let options = ReserveOptions { wait, ..ReserveOptions::default() }.into_shared();
-                    Ok(Request::Command(Box::new(Command::from(command).with_options(options))))
-                }
+            _ => match build_sent_command(id, call, attempt, self.wait)
+                .map_err(|error| invalid(error.to_string()))?
+            {
+                Some(command) => Ok(Request::Command(Box::new(command))),
                 None => Err(invalid("not a command".into())),
             },
         }
