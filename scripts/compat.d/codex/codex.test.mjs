@@ -5,9 +5,9 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 
-import { assertEndAndRaise, home, key, run, startProvider } from "./agents.mjs";
+import { assertEndAndRaise, holdfast, home, key, run, startProvider } from "./agents.mjs";
 
-const { GATEWAY } = process.env;
+const { GATEWAY, HASTY_GATEWAY } = process.env;
 const CODEX = fileURLToPath(new URL("node_modules/@openai/codex/bin/codex.js", import.meta.url));
 // More than the context of its model, so that it compacts before the next turn.
 const FULL_CONTEXT_TOKENS = 990_000;
@@ -91,4 +91,30 @@ test("a turn waits as long as a failed stream says", async () => {
   };
   const { status, text } = await turn();
   assert.deepEqual([status, refused, provider.requests.length], [0, 1, 1], text);
+});
+
+// This test is the last one, since its limit stays in the plan.
+test("a turn that is refused after it has waited with keep-alives shows the reason", async (context) => {
+  const provider = await startProvider(answer);
+  const plan = join(home, "plan.yaml");
+  const limit = "  one-at-once: { scope: tenant, unit: slots, concurrency: 1, wait_max: 1s }\n";
+  writeFileSync(plan, holdfast("plan", "get").replace("\nlimits:\n", `\nlimits:\n${limit}`));
+  holdfast("plan", "apply", plan);
+
+  // Another request keeps the only slot until the test ends.
+  const leave = new AbortController();
+  context.after(() => leave.abort());
+  const arrived = new Promise((resolve) => {
+    provider.pause = () => new Promise(() => resolve());
+  });
+  const body = JSON.stringify({ model: "large", input: [{ role: "user", content: "Hello" }] });
+  const headers = { Authorization: `Bearer ${key}`, "Content-Type": "application/json" };
+  const other = fetch(`${HASTY_GATEWAY}/v1/responses`, { method: "POST", headers, body, signal: leave.signal });
+  await Promise.race([arrived, other.then(async (early) => assert.fail(await early.text()))]);
+
+  configure(`model = "large"\n${OWN_PROVIDER.replace(GATEWAY, HASTY_GATEWAY)}stream_max_retries = 1\n`);
+  const { status, retries, text } = await turn();
+  // Only the event of a stream has the last sentence.
+  assert.match(text, /the limit one-at-once .* Please try again in \d+s/);
+  assert.deepEqual([status, retries, provider.requests.length], [1, 1, 1], text);
 });

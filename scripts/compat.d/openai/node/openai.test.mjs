@@ -48,6 +48,15 @@ test("keep-alives change nothing of a stream", async () => {
   assert.equal(chunks.map((chunk) => chunk.choices[0]?.delta.content ?? "").join(""), whole.choices[0].message.content);
 });
 
+test("a Responses stream that is refused after keep-alives throws the reason", async () => {
+  const tenant = tenantOf("node-refused-late");
+  const { responses } = tenant.client({ baseURL: `${process.env.HASTY_GATEWAY}/v1` });
+  const refused = { model: "large", input: "Hello", metadata: { stand_in_delay_ms: "500", stand_in_status: "400" } };
+  await assert.rejects(listOf(await responses.create({ ...refused, stream: true })), /as ordered/);
+  await assert.rejects(responses.stream(refused).finalResponse(), /as ordered/);
+  assert.deepEqual(tenant.statuses, [200, 200]);
+});
+
 test("a stream that is cancelled gives the rest back", async () => {
   const tenant = tenantOf("node-cancelled");
   const pace = { stand_in_tokens: "100000", stand_in_tokens_per_s: "50" };

@@ -43,6 +43,16 @@ def test_keep_alives_change_nothing_of_a_stream(tenant):
         list(client.chat.completions.create(**HELLO, stream=True, metadata={**slow, "stand_in_status": "400"}))
 
 
+def test_a_responses_stream_that_is_refused_after_keep_alives_raises_the_reason(tenant):
+    responses = tenant.client(gateway=os.environ["HASTY_GATEWAY"]).responses
+    refused = {"model": "large", "input": "Hello", "metadata": {"stand_in_delay_ms": "500", "stand_in_status": "400"}}
+    with pytest.raises(openai.APIError, match="as ordered"):
+        list(responses.create(**refused, stream=True))
+    with pytest.raises(openai.APIError, match="as ordered"), responses.stream(**refused) as stream:
+        stream.get_final_response()
+    assert tenant.statuses == [200, 200]
+
+
 def test_a_stream_that_is_cancelled_is_charged_with_what_came(tenant):
     pace = {"stand_in_tokens": "100000", "stand_in_tokens_per_s": "50"}
     with tenant.client().chat.completions.create(**HELLO, stream=True, metadata=pace) as stream:
