@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use holdfast_client::v1;
 use hyper::HeaderMap;
@@ -10,6 +11,7 @@ use serde_json::json;
 use crate::admission::shards::{POOL, ROUTE, cut_off_soon, requests, warm};
 use crate::client::chat;
 use crate::cluster::eventually;
+use crate::relay::{Relay, Way};
 use crate::world::{RunningGateway, World, plan};
 
 /// The shard that a request was admitted from.
@@ -101,6 +103,46 @@ async fn start_with(world: &World, data: &Path) -> RunningGateway {
         eventually("the journal is free again", async || world.serve(config.clone(), None).await).await;
     eventually("it is registered", async || (boot_epoch(world).await? > before).then_some(())).await;
     gateway
+}
+
+/// Kills a gateway when the ledger has issued its first shard, and the answer is still on its way. Returns the shard.
+async fn kill_before_certificate(world: &World, relay: &Relay) -> v1::ShardEntry {
+    let gateway = world.gateway("a", |config| {
+        cut_off_soon(config);
+        config.endpoints = vec![relay.address.clone()];
+    });
+    let gateway = gateway.await;
+    eventually("it is registered", async || boot_epoch(world).await).await;
+    relay.forget_requests();
+    // The start of an `IssueShardsRequest`: the gateway's name, and the length of its secret.
+    relay.delay_after("\n\x01a\x12\x40", Way::Answers);
+    let issued = eventually("there is a shard", async || {
+        let request = v1::ListShardsRequest { gateway: Some("a".into()), ..Default::default() };
+        world.ledger.shards(request).await.unwrap().shards.into_iter().next()
+    });
+    // Requests count only when the gateway has the answer to its registration, so one may not be enough.
+    let traffic = async {
+        loop {
+            gateway.chat("acme", json!({"max_tokens": 1})).await;
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    let shard = tokio::select! {
+        shard = issued => shard,
+        () = traffic => unreachable!(),
+    };
+    drop(gateway);
+    relay.spare_new_connections();
+    shard
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shard_whose_certificate_never_arrived_comes_back_unused() {
+    let (world, relay) = Relay::world(&plan(ROUTE, POOL)).await;
+    let shard = kill_before_certificate(&world, &relay).await;
+    assert_eq!(closed_by_next_start(&world, &shard.id).await, (None, None, requests(&shard.amounts)));
+    assert_eq!(world.line("acme", None, "pool").await.in_shards, 0);
+    world.audit().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -88,6 +88,10 @@ pub(crate) const USED_KEYS_MAX: u64 = 100_000;
 /// The shortest pause between two closes of shards outside of a round. Each one looks at all subjects.
 pub(crate) const SHARD_YIELD_PAUSE: Duration = Duration::from_millis(50);
 
+/// How long after a shard's id was made the ledger's certificate still counts as the answer to the first request, ms. It is half of
+/// the default round, so a renewal comes later.
+pub(crate) const SHARD_FIRST_ANSWER_MS: u64 = 5_000;
+
 /// The most reports for the usage of one shard that somebody else has closed.
 pub(crate) const SHARD_REPORTS_MAX: usize = 10_000;
 

@@ -7,8 +7,13 @@ use futures_util::future::join_all;
 use holdfast_proto::ledger::ids::ShardId;
 
 use super::{Shards, ShardsState};
+use crate::admission::engine::limits::SHARD_FIRST_ANSWER_MS;
 use crate::core::wallet::{NamedRun, ShardEnd};
 use crate::{CallError, v1};
+
+/// The fence in the report about a shard whose certificate never reached the journal. No shard has it, so the ledger refuses the
+/// report unless the fence is replaced. Without any fence, the ledger would accept the report from every old copy of the journal.
+pub(super) const UNKNOWN_FENCE: v1::Fence = v1::Fence { term: 0, index: 0, position: 0 };
 
 /// A closed shard that the ledger has not confirmed yet.
 #[derive(Clone)]
@@ -76,7 +81,14 @@ impl Shards {
             // cover yet. A run that arrives later needs an extra row to correct that.
             self.journal.runs.send_briefly().await;
         }
-        for (id, request) in written {
+        for (id, mut request) in written {
+            if request.journal == Some(UNKNOWN_FENCE) {
+                let Ok(listed) = self.find_listed_shard(id).await else { return };
+                // A later certificate may be a renewal. Then this journal is an old copy, which may lack runs.
+                let latest_ms = id.time_ms().saturating_add(SHARD_FIRST_ANSWER_MS);
+                let first = listed.filter(|shard| shard.issued_at_ms <= latest_ms);
+                request.journal = first.and_then(|shard| shard.fence).or(request.journal);
+            }
             match self.client.close_shard(request.clone()).await.map_err(CallError::without_access) {
                 Ok(_) => {}
                 Err(CallError::Rejected(failure) | CallError::Invalid(failure)) => {
@@ -92,6 +104,16 @@ impl Shards {
             self.lock_state().unconfirmed.remove(&id);
             self.journal.remove_close(id).await;
         }
+    }
+
+    /// The ledger's entry of a shard, also of one that has ended.
+    pub(super) async fn find_listed_shard(&self, id: ShardId) -> Result<Option<v1::ShardEntry>, CallError> {
+        // List one entry after the preceding id.
+        let after = Some(ShardId(id.0.saturating_sub(1)).to_string());
+        let request = v1::ListShardsRequest { all: true, after, entries_max: 1, ..Default::default() };
+        let listed = self.client.shards(request).await?;
+        let id = id.to_string();
+        Ok(listed.shards.into_iter().find(|shard| shard.id == id))
     }
 
     /// Closes every shard as soon as possible, and asks for no new ones.

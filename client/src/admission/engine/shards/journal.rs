@@ -1,13 +1,15 @@
 //! Writes emergency shards and their runs to the journal. After a crash, the gateway can then still report what was
 //! used. node/FORMATS.md describes the entries. They are written in this order:
 //!
-//! 1. The certificate of a shard is written, with the secret of this start, before the shard admits anything.
-//! 2. A run is written before it goes upstream, and its end soon afterwards. If the end is missing, its usage is unknown.
+//! 1. A new shard is written, with the secret of this start, before the ledger is asked for it.
+//! 2. Its certificate is added before the shard admits anything.
+//! 3. A run is written before it goes upstream, and its end soon afterwards. If the end is missing, its usage is unknown.
 //!    Its row for the usage record is written together with its end.
-//! 3. The report to the ledger is written before it is sent. Then the other entries of the shard are removed.
+//! 4. The report to the ledger is written before it is sent. Then the other entries of the shard are removed.
 
 use std::sync::Arc;
 
+use futures_util::future::try_join_all;
 use holdfast_ceiling::Permit;
 use holdfast_proto::ledger::ids::ShardId;
 use prost::Message;
@@ -25,7 +27,7 @@ pub(super) struct StoredShard {
     /// The secret of the gateway process that the shard was issued to.
     #[prost(string, tag = "1")]
     pub(super) secret: String,
-    /// The newest certificate.
+    /// The newest certificate. `None` until the ledger has answered.
     #[prost(message, optional, tag = "2")]
     pub(super) certificate: Option<v1::ShardCertificate>,
 }
@@ -55,6 +57,18 @@ impl ShardJournal {
         ShardJournal { journal, runs, reports }
     }
 
+    /// Writes shards before the first request for them, so that the next start can close them if the answer never arrives.
+    pub(super) async fn write_new_shards(&self, ids: &[ShardId], secret: &str) -> Result<(), JournalError> {
+        let value = StoredShard { secret: secret.to_owned(), certificate: None }.encode_to_vec();
+        try_join_all(ids.iter().map(|id| self.write_shard(*id, value.clone()))).await?;
+        Ok(())
+    }
+
+    /// Removes a shard whose first request the ledger has refused.
+    pub(super) async fn remove_refused_shard(&self, id: ShardId) {
+        self.journal.forget(Space::SHARDS, &shard_key(id)).await;
+    }
+
     /// Writes the newest certificate of a shard.
     pub(super) async fn write_certificate(
         &self,
@@ -63,7 +77,11 @@ impl ShardJournal {
         certificate: &v1::ShardCertificate,
     ) -> Result<(), JournalError> {
         let issued = StoredShard { secret: secret.to_owned(), certificate: Some(certificate.clone()) };
-        self.journal.put(Space::SHARDS, &shard_key(id), issued.encode_to_vec()).await
+        self.write_shard(id, issued.encode_to_vec()).await
+    }
+
+    async fn write_shard(&self, id: ShardId, value: Vec<u8>) -> Result<(), JournalError> {
+        self.journal.put(Space::SHARDS, &shard_key(id), value).await
     }
 
     /// Writes a run before it goes upstream.

@@ -113,9 +113,14 @@ impl Shards {
         // The keeper decides which shards to close and which to request.
         let now_ms = self.clock.now_ms();
         let ledger_ms = self.client.ledger_ms();
+        let mut new_ids = Vec::new();
         let shard_requests = {
             let mut state = self.lock_state();
-            let round = state.keeper.round(now_ms, || ShardId::from_parts(ledger_ms, rand::random()));
+            let round = state.keeper.round(now_ms, || {
+                let id = ShardId::from_parts(ledger_ms, rand::random());
+                new_ids.push(id);
+                id
+            });
             state.closing.extend(round.closes);
             round.asks
         };
@@ -124,7 +129,7 @@ impl Shards {
         self.close_idle(&registration.secret, now_ms);
         self.send_closes().await;
         if !shard_requests.is_empty() {
-            self.request_shards(registration, shard_requests, &policy).await;
+            self.request_shards(registration, shard_requests, &new_ids, &policy).await;
         }
         self.count_usable();
         if should_share {
@@ -165,12 +170,18 @@ impl Shards {
         false
     }
 
+    /// `new_ids` are the shards that are requested for the first time.
     async fn request_shards(
         &self,
         registration: &mut Registration,
         shard_requests: Vec<Ask>,
+        new_ids: &[ShardId],
         policy: &Policy,
     ) {
+        if self.journal.write_new_shards(new_ids, &registration.secret).await.is_err() {
+            // The gateway is about to stop.
+            return;
+        }
         let name_lists: Vec<OtherNames> = {
             let state = self.lock_state();
             shard_requests.iter().map(|shard_request| state.keeper.find_other_names(shard_request)).collect()
@@ -216,7 +227,13 @@ impl Shards {
                 Ok(certificate) => {
                     self.accept_certificate(shard_request, other_names, &certificate, asked_at_ms, policy)
                 }
-                Err(failure) => self.handle_refusal(registration, shard_request, &failure),
+                Err(failure) => {
+                    // After a later refusal, the shard may exist. The keeper closes it, which removes its entry.
+                    if new_ids.contains(&shard_request.id) {
+                        self.journal.remove_refused_shard(shard_request.id).await;
+                    }
+                    self.handle_refusal(registration, shard_request, &failure)
+                }
             };
             self.note_granted(&mut registration.sharing, shard_request, answer, policy);
             self.lock_state().keeper.answered(shard_request, answer, now_ms);

@@ -9,7 +9,7 @@ use holdfast_proto::convert::shards::decode_amounts;
 use holdfast_proto::ledger::ids::ShardId;
 use prost::Message;
 
-use super::close::ClosedShard;
+use super::close::{ClosedShard, UNKNOWN_FENCE};
 use super::journal::{StoredRun, StoredShard};
 use crate::admission::engine::journal::{Entry, Space};
 use crate::limits::RUNS_NAMED_MAX;
@@ -89,7 +89,7 @@ fn make_close_request(
     issued: StoredShard,
     runs: impl Iterator<Item = StoredRun>,
 ) -> Result<v1::CloseShardRequest, String> {
-    let fence = issued.certificate.and_then(|certificate| certificate.fence);
+    let fence = issued.certificate.map_or(Some(UNKNOWN_FENCE), |certificate| certificate.fence);
     let mut spent = Amounts::NONE;
     let mut unknown = Amounts::NONE;
     let mut named = Vec::new();

@@ -25,11 +25,8 @@ impl Shards {
         // gateway may have booked the requests that were running.
         let unknown = if close.journal.is_none() { close.unknown.as_ref() } else { None };
         let used = add_up([close.spent.as_ref(), unknown]);
-        // Look up this shard by listing one entry after the preceding id.
-        let after = Some(ShardId(id.0.saturating_sub(1)).to_string());
-        let request = v1::ListShardsRequest { all: true, after, entries_max: 1, ..Default::default() };
-        let Ok(listed) = self.client.shards(request).await else { return false };
-        let lost = match listed.shards.iter().find(|shard| shard.id == close.id) {
+        let Ok(listed) = self.find_listed_shard(id).await else { return false };
+        let lost = match &listed {
             Some(shard) if shard.ended_at_ms.is_none() => {
                 log_still_open(id, close, failure);
                 Amounts::NONE

@@ -146,6 +146,11 @@ impl Shards {
 
     /// Asks the ledger for the tiny shard of each claim, and forgets the claims that it refuses.
     async fn send_claims(&self, sharing: &mut SharingState, secret: &str, claims: &[Claim], policy: &Policy) {
+        let ids: Vec<ShardId> = claims.iter().map(|claim| claim.id).collect();
+        if self.journal.write_new_shards(&ids, secret).await.is_err() {
+            // The gateway is about to stop.
+            return;
+        }
         // The ledger does not accept a request for an amount of 0. But with a minimum of 0, it issues the shard even if
         // nothing is left.
         let make_shard_request = |claim: &Claim| v1::ShardAsk {
@@ -167,10 +172,12 @@ impl Shards {
         };
         for (claim, answer) in claims.iter().zip(answers) {
             match answer {
-                // Write the claim to the journal, so that the next start closes it after a crash. If the journal fails,
-                // the gateway stops.
+                // If the journal fails, the gateway stops.
                 Ok(certificate) => drop(self.journal.write_certificate(claim.id, secret, &certificate).await),
-                Err(_) => sharing.claims.remove_refused(claim.id),
+                Err(_) => {
+                    sharing.claims.remove_refused(claim.id);
+                    self.journal.remove_refused_shard(claim.id).await;
+                }
             }
         }
     }
