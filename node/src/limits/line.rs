@@ -19,6 +19,9 @@ pub(crate) const ATTEMPTS_BEFORE_RETURN: u64 = 8;
 /// A request loses its place if its next attempt is this much overdue.
 pub(crate) const LAPSE_MS: u64 = 1_000;
 
+/// How long a tenant's limits keep room for a request that has lost one turn at a quota to them. Each further lost turn doubles it.
+pub(crate) const KEEP_ROOM_MS: u64 = 1_000;
+
 /// A new leader lets no place of its predecessor pass for this time. By then all of them have asked, so their order is known.
 pub(crate) const REBUILD_MS: u64 = PAUSE_MS_MAX;
 

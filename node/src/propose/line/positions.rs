@@ -14,6 +14,7 @@ use holdfast_ledger::labels::LineageId;
 
 use super::ask::Ask;
 use super::balance::BalanceLine;
+use crate::limits::line::KEEP_ROOM_MS;
 
 /// Which reserves a line can affect. With it, [`BalanceLines::may_stop`] rules out other reserves quickly.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -49,9 +50,13 @@ enum Stage {
     /// It waits for a quota, and has nothing set aside on its tenant's limits. Otherwise a job that waits for one provider would
     /// keep its team's slots from colleagues who use another.
     AtQuotas,
-    /// A limit of its tenant has cost it its turn at a quota. From now on it keeps what that limit sets aside, or it might
-    /// go back and forth between two full limits for ever.
+    /// A limit of its tenant has cost it its turn at a quota, and it waits for that limit.
     Returned,
+    /// It waits for the quota again, and keeps for a while what its tenant's limits have set aside. Otherwise it might go back
+    /// and forth between two full limits for ever.
+    KeepsRoom {
+        until_ms: u64,
+    },
 }
 
 /// Where one place stands.
@@ -60,11 +65,26 @@ pub(super) struct Standing {
     /// Orders the places of one user.
     rank: u128,
     stage: Stage,
+    lost_turns: u32,
 }
 
 impl Standing {
     pub(super) fn new(rank: u128) -> Standing {
-        Standing { positions: Vec::new(), rank, stage: Stage::BeforeQuotas }
+        Standing { positions: Vec::new(), rank, stage: Stage::BeforeQuotas, lost_turns: 0 }
+    }
+
+    /// The stage after a quota has stopped the place. `own` are the balances of its tenant.
+    fn choose_stage_at_quota(&self, own: &[BalanceDemand], now_ms: u64) -> Stage {
+        match self.stage {
+            Stage::Returned => {
+                let doubled_ms = KEEP_ROOM_MS.saturating_mul(2u64.saturating_pow(self.lost_turns - 1));
+                // Colleagues who wait behind this room must still be served in time.
+                let keep_ms = own.iter().map(|balance| balance.wait_max_ms / 2).fold(doubled_ms, u64::min);
+                Stage::KeepsRoom { until_ms: now_ms + keep_ms }
+            }
+            Stage::KeepsRoom { until_ms } if now_ms < until_ms => self.stage,
+            _ => Stage::AtQuotas,
+        }
     }
 }
 
@@ -98,20 +118,21 @@ impl BalanceLines {
         now_ms: u64,
     ) -> Option<&'a BalanceDemand> {
         let balances = &demand.balances[..];
-        let quotas = &balances[balances.partition_point(|balance| !balance.is_quota)..];
+        let (own, quotas) = balances.split_at(balances.partition_point(|balance| !balance.is_quota));
         if standing.stage == Stage::AtQuotas
             && let Some(quota) = self.advance_through(ask, standing, demand, quotas, now_ms)
         {
             return Some(quota);
         }
         let stopping = self.advance_through(ask, standing, demand, balances, now_ms)?;
-        match standing.stage {
-            Stage::BeforeQuotas if stopping.is_quota => {
-                standing.stage = Stage::AtQuotas;
+        if stopping.is_quota {
+            standing.stage = standing.choose_stage_at_quota(own, now_ms);
+            if standing.stage == Stage::AtQuotas {
                 self.withdraw(&mut standing.positions, |position| !position.is_at_quota());
             }
-            Stage::AtQuotas if !stopping.is_quota => standing.stage = Stage::Returned,
-            _ => {}
+        } else if standing.stage == Stage::AtQuotas {
+            standing.stage = Stage::Returned;
+            standing.lost_turns += 1;
         }
         Some(stopping)
     }

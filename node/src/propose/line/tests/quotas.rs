@@ -195,7 +195,7 @@ fn a_request_that_waits_for_a_quota_leaves_its_teams_slot_to_a_colleague() {
 }
 
 #[test]
-fn a_request_loses_only_one_turn_at_a_quota_to_its_teams_limit() {
+fn a_teams_limit_keeps_room_for_a_request_that_has_lost_a_turn_to_it() {
     let mut leader = with_team_slot();
     leader.fill("east");
     let mut job = caller("acme", 1_000, 60_000);
@@ -210,4 +210,28 @@ fn a_request_loses_only_one_turn_at_a_quota_to_its_teams_limit() {
     assert!(!leader.admits(&mut caller("acme", 1, 0)));
     leader.now_ms += 1_000;
     expect_id(leader.ask_for(&mut job, "east"));
+}
+
+#[test]
+fn a_teams_limit_keeps_room_briefly_and_longer_after_each_lost_turn() {
+    let mut leader = Leader::new(
+        "east: { scope: global, match: { upstream: east }, unit: slots, concurrency: { limit: 1 }, wait_max: 10m }, \
+         team: { scope: tenant, unit: slots, concurrency: { limit: 1 }, wait_max: 6s }",
+    );
+    let mut at_quota = expect_id(leader.attempt(&caller("other", 1, 0), "east"));
+    let mut job = caller("acme", 1, 600_000);
+    assert!(leader.waits_at(&mut job, "east"));
+    for wanted_ms in [1_000, 2_000, 3_000, 3_000] {
+        let of_colleague = expect_id(leader.ask(&mut caller("acme", 1, 0)));
+        leader.release(at_quota);
+        assert!(!expect_line(leader.ask_for(&mut job, "east")).is_by_quota);
+        at_quota = expect_id(leader.attempt(&caller("other", 1, 0), "east"));
+        leader.release(of_colleague);
+
+        let began_ms = leader.now_ms;
+        while leader.waits_at(&mut job, "east") && leader.count_places("team") > 0 {
+            leader.now_ms += 500;
+        }
+        assert_eq!(leader.now_ms - began_ms, wanted_ms);
+    }
 }
