@@ -34,6 +34,9 @@ async fn every_entry_point_names_a_spent_budget_before_full_slots() {
         let chat = entries.gateway.chat("acme", json!({"max_tokens": tokens})).await.document();
         let body = json!({"route": "chat.generate", "amounts": {"tokens": tokens}});
         let api = reserve(&entries.gateway, "acme", new_id(&world), body).await.document();
+        let explained = world.ledger.explain(&asking(tokens)).await.unwrap();
+        let explained = holdfast_proto::json::explained_refusal(&explained).unwrap();
+        assert!(explained.message.starts_with(message), "{explained}");
         let mut question = request(&[&[("tenant", "acme")], &[("usage", "tokens")]], 1);
         question.descriptors[1].hits_addend = Some(tokens);
         let envoy = problem(&entries.envoy.send(question).await.unwrap());

@@ -150,3 +150,16 @@ async fn in_an_outage_only_a_request_that_never_waited_gets_its_fallback_uncount
     never_waited.expect_status(200).await;
     assert_eq!(Vec::from_iter(world.seen.requests().into_iter().map(|seen| seen.max_tokens)), [Some(2)]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_row_of_a_charged_attempt_shows_a_later_wait_in_vain() {
+    let world = World::new(&plan("", &(quota("b", ONE_SLOT_WITH_LINE) + CALLS))).await;
+    let provider = FailingProvider::start(504).await;
+    let gateway = world.gateway("a", |config| set_fallback(config, &provider)).await;
+    let _running = occupy(&gateway, "small").await;
+    provider.fail();
+    let chat = PendingChat::send(&gateway, &[ACME, ("x-holdfast-wait-ms", "300")], json!({"max_tokens": 1}));
+    assert!(chat.read().await.status.is_server_error());
+    let rows = crate::record::rows(&gateway, "tenant=acme&kind=estimate", 1).await;
+    assert!(rows[0]["waited_ms"].as_u64().is_some_and(|ms| ms >= 200), "{rows:?}");
+}

@@ -1,8 +1,12 @@
 //! The JSON document that explains a request: which limits apply to it, and whether it would be admitted.
 
+use holdfast_ledger::{Amounts, Unit};
+
 use super::words::reason;
 use super::{Instant, Labels, LaneName, Limit, RefusedBy, SubjectNames, TierName};
+use crate::figures::explain_spent_limit;
 use crate::v1::explain_response::Decision;
+use crate::words::Word;
 use crate::{ErrorReason, Failure, documents, v1};
 
 documents! {
@@ -57,5 +61,20 @@ pub fn explained_refusal(answer: &v1::ExplainResponse) -> Option<Failure> {
     let Some(Decision::Refused(wire)) = &answer.decision else { return None };
     // A newer member may give a reason that this program does not know.
     let unknown = |_| Failure::new(ErrorReason::Unsupported, wire.message.clone());
-    Some(Failure::try_from(wire.clone()).unwrap_or_else(unknown))
+    let mut failure = Failure::try_from(wire.clone()).unwrap_or_else(unknown);
+
+    // As in a gateway's refusal, the message names a spent limit first.
+    let refusing = answer.limits.iter().filter(|limit| limit.refuses != 0);
+    let mut asked = Amounts::NONE;
+    for limit in refusing.clone() {
+        if let Some(unit) = limit.quota.as_ref().and_then(|row| Unit::of_number(row.unit)) {
+            asked.set(unit, asked.get(unit).max(limit.asked));
+        }
+    }
+    if let Some(message) =
+        explain_spent_limit(&failure, refusing.filter_map(|limit| limit.quota.as_ref()), asked)
+    {
+        failure.message = message;
+    }
+    Some(failure)
 }

@@ -3,7 +3,7 @@
 
 use axum::http::header::HeaderMap;
 use holdfast_client::Unit;
-use holdfast_client::admission::engine::Execution;
+use holdfast_client::admission::engine::{AdmissionWaiter, Execution};
 use holdfast_client::core::OperationEnd;
 use holdfast_proto::ledger::ids::ModelName;
 
@@ -12,7 +12,7 @@ use super::payer::Booking;
 use super::start::{Round, UnansweredAttempt};
 use crate::metrics::Fallback;
 use crate::proxy::relay::reply::ReplyTail;
-use crate::proxy::usage::trail::Mark;
+use crate::proxy::usage::trail::{Mark, Trail};
 use crate::spans;
 
 impl Round {
@@ -80,7 +80,7 @@ impl Dispatch {
         {
             // The provider continues this work in the background, so the reservation is not settled here.
             self.services.replays.record_answer(self.routed.incoming.fingerprint);
-            round.tally.trail.attempts.clone_from(&self.attempts);
+            self.complete_trail(&mut round.tally.trail);
             match Box::pin(stored.follow(execution, location, &round.tally)).await {
                 Ok(()) => Box::pin(stored.add_to_list()).await,
                 Err(error) => {
@@ -130,7 +130,7 @@ impl Dispatch {
 
     /// Tells the ledger how a round has ended.
     pub(super) async fn book(&mut self, round: &mut Round, booking: Booking) {
-        round.tally.trail.attempts.clone_from(&self.attempts);
+        self.complete_trail(&mut round.tally.trail);
         let details = round.tally.end(&self.services, &round.ending, round.error.take());
         std::mem::take(&mut round.key_claim).end(&round.ending);
         let quota = match booking {
@@ -149,6 +149,12 @@ impl Dispatch {
             stored.unshare(quota.is_some() && !round.ending.estimated);
         }
         round.reply.renew(&quota.unwrap_or_default());
+    }
+
+    /// Adds what has happened to the request so far, also outside this round.
+    fn complete_trail(&self, trail: &mut Trail) {
+        trail.attempts.clone_from(&self.attempts);
+        trail.waited_ms = self.routed.waiter.as_ref().map_or(0, AdmissionWaiter::waited_ms);
     }
 
     fn count_request(&self, round: &Round, last: &ReplyTail) {

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use holdfast_client::admission::engine::journal::JournalError;
 use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
 use holdfast_client::admission::engine::shards::SlotsInUse;
-use holdfast_client::admission::engine::{AdmissionWaiter, Backing, Execution, Grant, KeyClaim, StartError};
+use holdfast_client::admission::engine::{Backing, Execution, Grant, KeyClaim, StartError};
 use holdfast_client::core::OperationEnd;
 use holdfast_client::{CallError, Turn};
 use holdfast_proto::ledger::ids::ModelName;
@@ -237,7 +237,7 @@ impl Dispatch {
         let mut tally = UsageTally::new(request.tenant.clone(), parsed, price, price_of_model);
         tally.trail.trace_id = trace_id(&incoming.head.headers).unwrap_or_default().to_owned();
         tally.trail.price_generation = policy.generation();
-        tally.trail.waited_ms = self.routed.waiter.as_ref().map_or(0, AdmissionWaiter::waited_ms);
+
         if request.model != incoming.request.model {
             tally.trail.asked_model = incoming.model().to_owned();
         }
