@@ -5,6 +5,7 @@ mod explain;
 mod keys;
 mod subjects;
 mod tenants;
+mod twins;
 
 use std::process::Stdio;
 

@@ -125,14 +125,14 @@ fn a_tenant_that_nothing_knows_gets_a_warning_with_the_near_name() {
     for command in [
         "key create ci --tenant eng-wbe",
         "limit set team-total 5 USD --tenant eng-wb",
-        "tenant label Eng-Web department=sales",
+        "tenant label eng-wob department=sales",
     ] {
         has(&company.run(command).stderr, "did you mean \"eng-web\"?");
     }
     has(&company.json("key create k1 --tenant finance")["warnings"].to_string(), "tenant finance is new");
     company.spend("busy", 1);
     company.run("tenant set recorded --limit qps=5");
-    for known in ["eng-web", "finance", "busy", "recorded", "eng-wb", "Eng-Web"] {
+    for known in ["eng-web", "finance", "busy", "recorded", "eng-wb", "eng-wob"] {
         assert_eq!(
             company.json(&format!("key create of-{known} --tenant {known}")).get("warnings"),
             None,

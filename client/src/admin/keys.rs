@@ -277,8 +277,13 @@ impl Client {
                     amount: None,
                     actor: actor.clone(),
                 };
-                if self.set_amount(&unset).await?.changed {
-                    removed.push(subject);
+                match self.set_amount(&unset).await {
+                    Ok(answer) => removed.extend(answer.changed.then_some(subject)),
+                    // A removed key without amounts is unknown, so the node takes it for a misspelling of a similar key.
+                    Err(error)
+                        if error.reason() == Some(ErrorReason::Invalid)
+                            && self.list_matching_subjects(&subject).await?.is_empty() => {}
+                    Err(error) => return Err(error),
                 }
             }
         }

@@ -44,6 +44,14 @@ impl Client {
         self.later_unary(Kind::Read, request, methods::SEARCH_FREEZES).await
     }
 
+    /// The names of these subjects that are new, and differ from another name only in case, spaces or invisible
+    /// characters.
+    #[doc(hidden)]
+    pub async fn search_twins(&self, subjects: Vec<v1::TwinSubject>) -> Result<Vec<v1::Twin>, CallError> {
+        let request = v1::SearchTwinsRequest { subjects };
+        Ok(self.later_unary(Kind::Read, request, methods::SEARCH_TWINS).await?.twins)
+    }
+
     /// The last audit of the asked member since its start. Choose the member with [`Client::at`].
     pub async fn last_audit(&self) -> Result<Option<v1::LastAudit>, CallError> {
         Ok(self.later_unary(Kind::Read, v1::LastAuditRequest {}, methods::SEARCH_LAST_AUDIT).await?.audit)

@@ -9,15 +9,19 @@
 mod amounts;
 mod budgets;
 pub mod edit;
+mod freezes;
 mod key_file;
 mod labels;
 mod model_edits;
 mod money;
 mod price_edits;
+mod replacement;
 mod requests;
 mod shards;
 mod shared;
 mod tenants;
+pub mod twins;
+mod undoing;
 mod upstreams;
 
 use std::collections::BTreeMap;
@@ -30,6 +34,7 @@ use holdfast_yaml::{Limits, Node, read_strict};
 
 pub use budgets::{about_new_key, above_a_wider_budget};
 pub use key_file::{KEY_FILE_BYTES_MAX, KeyFile, KeyRow};
+pub use replacement::ReplacementWarnings;
 use requests::Example;
 pub use tenants::{if_there, unknown_tenant};
 

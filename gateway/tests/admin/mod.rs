@@ -8,6 +8,7 @@ mod lists;
 mod plans;
 mod roles;
 mod standing;
+mod twins;
 
 use holdfast_client::{Amounts, Client, Request, Unit};
 use holdfast_node::config::AccessMode;

@@ -21,6 +21,7 @@ mod pages;
 mod reads;
 mod services;
 mod stream;
+mod twins;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -350,6 +350,16 @@ pub const CLOCK_CONFIRM_MS_MAX: u64 = 60_000;
 /// Most overrides that are scanned for one page of their list: about a millisecond under the lock of the book.
 pub(crate) const AMOUNTS_PER_LOOK: usize = 8_192;
 
+/// Most rows that a search for twins of names reads under one lock, and most such looks at one table: a million rows.
+pub(crate) const TWIN_ROWS_PER_LOOK: usize = 1_024;
+pub(crate) const TWIN_LOOKS_MAX: usize = 1_024;
+
+/// Most subjects in one search for twins: more than a file of keys can have.
+pub(crate) const TWIN_SUBJECTS_MAX: usize = 1_024;
+
+/// Most names with the same letters that one search for twins checks. A matching row is compared with each of them.
+pub(crate) const TWIN_SPELLINGS_MAX: usize = 32;
+
 /// A block of the usage record is written when its rows have this many bytes, or at this age.
 pub const USAGE_BLOCK_BYTES: usize = 256 << 10;
 /// See [`USAGE_BLOCK_BYTES`].

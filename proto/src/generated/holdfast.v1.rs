@@ -14105,6 +14105,46 @@ pub struct SearchFreezesResponse {
     #[prost(string, tag = "2")]
     pub next: ::prost::alloc::string::String,
 }
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SearchTwinsRequest {
+    /// At most 1 024. Their names are also compared with each other.
+    #[prost(message, repeated, tag = "1")]
+    pub subjects: ::prost::alloc::vec::Vec<TwinSubject>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TwinSubject {
+    #[prost(string, optional, tag = "1")]
+    pub tenant: ::core::option::Option<::prost::alloc::string::String>,
+    /// With a tenant, it is compared only with the users of that tenant.
+    #[prost(string, optional, tag = "2")]
+    pub user: ::core::option::Option<::prost::alloc::string::String>,
+    /// The id of a key.
+    #[prost(string, optional, tag = "3")]
+    pub key: ::core::option::Option<::prost::alloc::string::String>,
+    /// The id of a limit.
+    #[prost(string, optional, tag = "4")]
+    pub limit: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SearchTwinsResponse {
+    /// Sorted by subject. A name that several subjects have comes once.
+    #[prost(message, repeated, tag = "1")]
+    pub twins: ::prost::alloc::vec::Vec<Twin>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Twin {
+    /// The position in `subjects`, from 0.
+    #[prost(uint32, tag = "1")]
+    pub subject: u32,
+    /// The message for somebody who creates the name.
+    #[prost(string, tag = "2")]
+    pub warning: ::prost::alloc::string::String,
+    /// The message for somebody who wants to stop or change it.
+    #[prost(string, tag = "3")]
+    pub refusal: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LastAuditRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -14342,6 +14382,28 @@ pub mod search_client {
                 .insert(GrpcMethod::new("holdfast.v1.Search", "LastAudit"));
             self.inner.unary(req, path, codec).await
         }
+        /// Twins: new names that differ from another name only in case, spaces or invisible characters. Ask before you create a name.
+        pub async fn twins(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SearchTwinsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SearchTwinsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.Search/Twins");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Search", "Twins"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -14404,6 +14466,16 @@ pub mod search_server {
             request: tonic::Request<super::LastAuditRequest>,
         ) -> std::result::Result<
             tonic::Response<super::LastAuditResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Twins: new names that differ from another name only in case, spaces or invisible characters. Ask before you create a name.
+        async fn twins(
+            &self,
+            request: tonic::Request<super::SearchTwinsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SearchTwinsResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -14693,6 +14765,51 @@ pub mod search_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LastAuditSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Search/Twins" => {
+                    #[allow(non_camel_case_types)]
+                    struct TwinsSvc<T: Search>(pub Arc<T>);
+                    impl<
+                        T: Search,
+                    > tonic::server::UnaryService<super::SearchTwinsRequest>
+                    for TwinsSvc<T> {
+                        type Response = super::SearchTwinsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SearchTwinsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Search>::twins(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TwinsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -19971,6 +20088,8 @@ pub mod methods {
         Method::new("/holdfast.v1.Search/Freezes");
     pub const SEARCH_LAST_AUDIT: Method<super::LastAuditRequest, super::LastAuditResponse> =
         Method::new("/holdfast.v1.Search/LastAudit");
+    pub const SEARCH_TWINS: Method<super::SearchTwinsRequest, super::SearchTwinsResponse> =
+        Method::new("/holdfast.v1.Search/Twins");
     pub const PEOPLE_SIGN_IN: Method<super::SignInRequest, super::SignInResponse> =
         Method::new("/holdfast.v1.People/SignIn");
     pub const PEOPLE_SIGN_OUT: Method<super::SignOutRequest, super::SignOutResponse> =
@@ -20131,6 +20250,8 @@ crate::unary::messages! {
     SearchKeysRequest
     SearchTenantsRequest
     SearchTenantsResponse
+    SearchTwinsRequest
+    SearchTwinsResponse
     SetAmountRequest
     SetCredentialRequest
     SetCredentialResponse

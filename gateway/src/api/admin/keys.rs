@@ -20,6 +20,7 @@ use super::fields::{self, LabelValues, Name, Quantities, RoleName, instant_ms, n
 use super::problem::{Answer, Problem};
 use super::reply::CreatedReply;
 use crate::api::quota::outcome_unknown;
+use crate::review::twins;
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -159,11 +160,28 @@ pub(super) async fn create(call: &Call, body: NewKey) -> Answer<CreatedReply<Sto
     let latest_ms = is_personal.then(|| call.client.ledger_ms().saturating_add(life_ms));
     key.expires_at_ms = instant_ms("expires_at", body.expires_at.as_deref())?.or(latest_ms);
     key.description = body.description.unwrap_or_default();
-    let warnings = match call.plan().await {
-        Ok(Some((_, plan))) => crate::review::about_new_key(&call.client, &plan, &key).await,
-        _ => Vec::new(),
+    let mut warnings = twins::warn_of_key(&call.client, &key).await;
+    if let Ok(Some((_, plan))) = call.plan().await {
+        let about_budgets = crate::review::about_new_key(&call.client, &plan, &key).await;
+        warnings.extend(about_budgets.into_iter().take(1));
+    }
+    let warning = (!warnings.is_empty()).then(|| warnings.join("; also, "));
+    Ok(CreatedReply(StoredKey { warning, ..issue(call, &key).await? }))
+}
+
+/// The key that the path names. If the caller has none with this id, the problem names another spelling of the id.
+async fn read_key_to_change(call: &Call) -> Answer<Key> {
+    let id: CredentialId = call.parse_path_name("id")?;
+    let error = match call.client.key(&id).await {
+        Ok(key) => return Ok(key),
+        Err(error) => error,
     };
-    Ok(CreatedReply(StoredKey { warning: warnings.into_iter().next(), ..issue(call, &key).await? }))
+    if matches!(error.reason(), Some(ErrorReason::NotFound | ErrorReason::Denied))
+        && let Some(refusal) = twins::find_key_refusal(&call.client, &id).await
+    {
+        return Err(refusal.into());
+    }
+    Err(error.into())
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -177,7 +195,7 @@ pub(super) struct Rotation {
 }
 
 pub(super) async fn rotate(call: &Call, body: Rotation) -> Answer<StoredKey> {
-    let mut key = call.client.key(&call.parse_path_name("id")?).await?;
+    let mut key = read_key_to_change(call).await?;
     key.options = KeyOptions {
         forward_only: body.forward_only.unwrap_or(key.options.forward_only),
         names_users: body.names_users.unwrap_or(key.options.names_users),
@@ -213,7 +231,7 @@ async fn issue(call: &Call, key: &Key) -> Answer<StoredKey> {
 }
 
 pub(super) async fn remove(call: &Call) -> Answer<Changed> {
-    let key = call.client.key(&call.parse_path_name("id")?).await?;
+    let key = read_key_to_change(call).await?;
     let plan = call.plan().await?;
     let remove = RemoveCredential { id: key.id, actor: call.actor()? };
     let answer = call.client.remove_credential(&remove).await?;

@@ -19,6 +19,7 @@ use super::condition::CurrentVersion;
 use super::fields::{self, Name, Quantity, name, optional_name};
 use super::problem::{Answer, Problem, allow_not_found};
 use super::reply::TaggedReply;
+use crate::review::twins;
 
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // A `let` before the braces is a local variable of the constructor.
@@ -130,7 +131,11 @@ pub(super) async fn set(call: &Call, NewRecord { tier, limits, users }: NewRecor
         overrides: overrides(limits.unwrap_or_default(), &plan)?,
         users: users.collect::<Result<_, Problem>>()?,
     };
-    change(call, Some(&record)).await
+    let tenant: TenantId = call.parse_path_name("tenant")?;
+    let warnings = twins::warn_of_record(&call.client, tenant.as_str(), &record).await;
+    let mut changed = change(call, Some(&record)).await?;
+    changed.warning = (!warnings.is_empty()).then(|| warnings.join("; also, "));
+    Ok(changed)
 }
 
 pub(super) async fn remove(call: &Call) -> Answer<Changed> {

@@ -14,7 +14,7 @@ use holdfast_proto::ledger::plan::{Override, Plan};
 use self::columns::Sheet;
 use self::rows::RowReader;
 use super::budgets::amount_text;
-use super::{about_new_key, unknown_tenant};
+use super::{about_new_key, twins, unknown_tenant};
 
 /// The largest file, in bytes and in keys.
 pub const KEY_FILE_BYTES_MAX: usize = 512 << 10;
@@ -110,7 +110,21 @@ impl KeyFile {
         Ok(file)
     }
 
+    /// These warnings come first, because a long list may be cut.
+    async fn warn_of_twins(&mut self, client: &Client) {
+        let subjects: Vec<_> = self.rows.iter().map(|row| twins::to_subject(&row.key)).collect();
+        let mut warnings = Vec::new();
+        for twin in twins::search(client, subjects).await {
+            if let Some(row) = self.rows.get(twin.subject as usize) {
+                warnings.push(format!("row {}: {}", row.number, twin.warning));
+            }
+        }
+        warnings.append(&mut self.warnings);
+        self.warnings = warnings;
+    }
+
     async fn add_warnings(&mut self, client: &Client, plan: &Plan) {
+        self.warn_of_twins(client).await;
         let tenants: BTreeSet<&str> =
             self.rows.iter().map(KeyRow::tenant).filter(|name| !plan.tenants.contains_key(*name)).collect();
         for tenant in tenants.into_iter().take(TENANTS_CHECKED_MAX) {

@@ -27,7 +27,7 @@ const UNUSED_ID: ReservationId = ReservationId(0);
 
 /// The actor names for charges that come from usage reports to gateways. Two gateways may get the same report. The ledger books
 /// it once only if both commands are equal, so they keep these names.
-const REPORTS: [&str; 2] = ["envoy", "usage-report"];
+pub(in crate::api) const REPORTS: [&str; 2] = ["envoy", "usage-report"];
 
 /// The original id of a release that was redirected to another id.
 #[derive(Clone, Copy, Debug)]

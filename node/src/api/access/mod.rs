@@ -48,7 +48,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use self::attempts::RefusedCalls;
 use self::caller::AuthenticationError;
 pub(super) use self::caller::Caller;
-pub(super) use self::commands::OriginalId;
+pub(super) use self::commands::{OriginalId, REPORTS};
 use self::expired::Expiries;
 pub(super) use self::lasting::AuthorizedBody;
 pub(super) use self::own_keys::foreign_key_failure;

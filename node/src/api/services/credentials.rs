@@ -25,10 +25,12 @@ impl PlansService {
         only_new: bool,
     ) -> Result<v1::SetCredentialResponse, Failure> {
         let at = deadline::for_call(metadata, self.cx.bounds.deadline)?;
+        let command = command?;
+        self.cx.refuse_twins_in(&command, at).await?;
         let (answer, revision) = if only_new {
-            self.cx.propose_new_key(command?, at).await?
+            self.cx.propose_new_key(command, at).await?
         } else {
-            self.cx.propose_one(command?, at).await?
+            self.cx.propose_one(command, at).await?
         };
         encode_credential_set(&answer, revision)
     }

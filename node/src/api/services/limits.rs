@@ -74,7 +74,9 @@ impl LimitsService {
         command: Result<Command, FieldError>,
     ) -> Result<v1::PublishResponse, Failure> {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
-        let (answer, revision) = self.cx.propose_one(command?, at).await?;
+        let command = command?;
+        self.cx.refuse_twins_in(&command, at).await?;
+        let (answer, revision) = self.cx.propose_one(command, at).await?;
         encode_published(&answer, revision)
     }
 

@@ -114,6 +114,7 @@ impl OperationsService {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
         let labels = decode_labels("labels", &request.get_ref().labels)?;
         let freeze = Command::Freeze(Freeze::try_from(request.get_ref())?).with_labels(labels.into());
+        self.cx.refuse_twins_in(&freeze, at).await?;
         let (answer, revision) = self.cx.propose_freeze(freeze, at).await?;
         encode_frozen(&answer, revision)
     }
@@ -232,6 +233,7 @@ impl OperationsService {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
         let labels = decode_labels("labels", &request.get_ref().labels)?;
         let unfreeze = Command::Unfreeze(Unfreeze::try_from(request.get_ref())?).with_labels(labels.into());
+        self.cx.refuse_twins_in(&unfreeze, at).await?;
         let (answer, revision) = self.cx.propose_unfreeze(unfreeze, at).await?;
         encode_unfrozen(&answer, revision)
     }
@@ -241,8 +243,9 @@ impl OperationsService {
         request: Request<v1::AdjustRequest>,
     ) -> Result<v1::AdjustResponse, Failure> {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
-
-        let (answer, revision) = self.cx.propose_one(decode_adjust(request.get_ref())?, at).await?;
+        let adjust = decode_adjust(request.get_ref())?;
+        self.cx.refuse_twins_in(&adjust, at).await?;
+        let (answer, revision) = self.cx.propose_one(adjust, at).await?;
         encode_adjusted(&answer, revision)
     }
 }

@@ -208,8 +208,9 @@ impl PlansService {
         request: Request<v1::SetTenantRequest>,
     ) -> Result<v1::PublishResponse, Failure> {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
-        let set = SetTenant::try_from(request.get_ref())?;
-        let (answer, revision) = self.cx.propose_one(Command::SetTenant(set), at).await?;
+        let set = Command::SetTenant(SetTenant::try_from(request.get_ref())?);
+        self.cx.refuse_twins_in(&set, at).await?;
+        let (answer, revision) = self.cx.propose_one(set, at).await?;
         encode_published(&answer, revision)
     }
 

@@ -68,6 +68,13 @@ impl v1::search_server::Search for SearchService {
         self.cx.answer(self.find_freezes(request).await)
     }
 
+    async fn twins(
+        &self,
+        request: Request<v1::SearchTwinsRequest>,
+    ) -> Result<Response<v1::SearchTwinsResponse>, Status> {
+        self.cx.answer(self.find_twins(request).await)
+    }
+
     async fn last_audit(
         &self,
         _: Request<v1::LastAuditRequest>,
@@ -254,6 +261,15 @@ impl SearchService {
             Ok(v1::SearchTenantsResponse { at_ms: reader.at_ms, tenants, total: found.len() as u64, next })
         })
         .await
+    }
+
+    async fn find_twins(
+        &self,
+        request: Request<v1::SearchTwinsRequest>,
+    ) -> Result<v1::SearchTwinsResponse, Failure> {
+        let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
+        let subjects = request.into_inner().subjects;
+        Ok(v1::SearchTwinsResponse { twins: self.cx.search_twins(&subjects, at).await? })
     }
 
     async fn find_keys(

@@ -22,8 +22,9 @@ impl PlansService {
         request: Request<v1::SetWebhookRequest>,
     ) -> Result<v1::SetWebhookResponse, Failure> {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
-        let set = SetWebhook::try_from(request.get_ref())?;
-        let (answer, revision) = self.cx.propose_one(Command::SetWebhook(set), at).await?;
+        let set = Command::SetWebhook(SetWebhook::try_from(request.get_ref())?);
+        self.cx.refuse_twins_in(&set, at).await?;
+        let (answer, revision) = self.cx.propose_one(set, at).await?;
         encode_webhook_set(&answer, revision)
     }
 

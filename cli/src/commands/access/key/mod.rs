@@ -11,6 +11,7 @@ mod list;
 use std::collections::BTreeMap;
 
 use holdfast_client::{CallError, Client, ErrorReason, IssuedKey, Key, KeyError, v1};
+use holdfast_gateway::review::twins;
 use holdfast_ledger::command::RemoveCredential;
 use holdfast_ledger::credential::{Holder, KeyOptions};
 use holdfast_ledger::ids::{CredentialId, TenantId, UserId};
@@ -176,6 +177,7 @@ async fn create(settings: &Settings, client: &Client, create: Create) -> Outcome
     if let Some(plan) = money.plan() {
         warnings.extend(holdfast_gateway::review::about_new_key(client, plan, &key).await);
     }
+    warnings.extend(twins::warn_of_key(client, &key).await);
     issue(settings, client, &key, &money, &warnings).await
 }
 
@@ -306,7 +308,9 @@ async fn remove_amounts(client: &Client, tenant: &str, id: &CredentialId) -> Out
 /// A key that must exist. Afterwards the client knows the ledger's time, and so whether the key has expired.
 pub async fn read(client: &Client, id: &CredentialId) -> Outcome<Key> {
     let missing = || Failure::failed(format!("there is no key {id}; `holdfast key list` shows all keys"));
-    let key = find(client, id).await?.ok_or_else(missing)?;
+    let Some(key) = find(client, id).await? else {
+        return Err(twins::find_key_refusal(client, id).await.map_or_else(missing, Failure::failed));
+    };
     client.ask_ledger_ms().await;
     Ok(key)
 }

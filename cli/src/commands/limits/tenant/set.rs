@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use holdfast_client::{CallError, Client};
+use holdfast_gateway::review::twins;
 use holdfast_ledger::ids::{LimitId, TierId};
 use holdfast_ledger::plan::{Override, TenantRecord};
 use holdfast_proto::json;
@@ -75,6 +76,10 @@ async fn remove(settings: &Settings, client: &Client, args: &Args) -> Outcome {
 /// Changes the current record as the options say, and shows the new one.
 async fn change(settings: &Settings, client: &Client, args: &Args) -> Outcome {
     let limits = args.overrides(client).await?;
+    // A member cannot tell this change from the creation of a record, which it allows.
+    if let Some(refusal) = twins::find_record_refusal(client, &args.tenant, &args.no_limits).await {
+        return Err(Failure::usage(format!("tenant set {}: {refusal}", args.tenant)));
+    }
     // The closure below copies out the old and the new record, for the messages.
     let mut before = TenantRecord::default();
     let mut record = TenantRecord::default();

@@ -106,6 +106,7 @@ impl PeopleService {
         let keeps_spelling =
             wire.act() == Act::Unfreeze && self.read_record(&name_as_given).0.frozen.is_some();
         let user = if keeps_spelling { name_as_given } else { self.parse_user(&wire.user)? };
+        self.cx.refuse_twin_person(&user, at).await?;
         let actor = self.cx.actor(Some(&wire.actor)).ok_or_else(|| FieldError::missing("actor"))?;
         let by_admin = access::caller().is_none_or(|caller| caller.is_admin());
         let stop = v1::PersonStop { at_ms: self.cx.now_ms(), actor: actor.to_string(), reason, by_admin };

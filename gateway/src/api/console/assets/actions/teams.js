@@ -1,20 +1,34 @@
 // Makes a team, and the report of all teams.
 
+import { refresh } from "../app/address.js";
 import { Problem, download, page, send } from "../app/api.js";
 import { budgetOf, labelNames, me } from "../app/session.js";
 import { rangeOf, rangeQuery } from "../panels/range.js";
-import { field, input, moneyInput, select } from "../parts/controls.js";
-import { ask } from "../parts/dialog.js";
+import { callout } from "../parts/blocks.js";
+import { button, field, input, moneyInput, select } from "../parts/controls.js";
+import { ask, openDialog } from "../parts/dialog.js";
 import { h } from "../parts/dom.js";
 import { capital, legible } from "../text/names.js";
 import { fromTyped, unitName } from "../text/units.js";
 import { withWarning } from "./amounts.js";
+
+/**
+ * A notice would vanish after some seconds.
+ * @param {string} text
+ */
+function showWarning(text) {
+  /** @param {() => void} close */
+  const content = (close) => [callout("warn", text), h("div", { class: "row end" }, button("Close", close))];
+  openDialog("Check the name", content, true).addEventListener("close", refresh);
+}
 
 export function createTeam() {
   const [name, budget, limit] = [input("", { required: true, placeholder: "web" }), moneyInput(), budgetOf("tenant")];
   const ofTenants = me.plan?.labels.filter(({ from }) => from === "tenant") ?? [];
   const labels = ofTenants.map(({ name: label, required }) => ({ label, box: input("", { required }) }));
   let made = "";
+  /** @type {{ warning?: string }} */
+  let created = {};
   const act = async () => {
     const tenant = name.value.trim();
     const path = `tenants/${encodeURIComponent(tenant)}`;
@@ -26,12 +40,16 @@ export function createTeam() {
     }
     // The team must not exist for a moment with the plan's budget, which may be larger.
     const amount = fromTyped(budget.value, "micros");
-    await send("PUT", path, { limits: limit && amount ? { [limit]: { amount } } : {} });
+    /** @type {{ warning?: string }} */
+    const answer = await send("PUT", path, { limits: limit && amount ? { [limit]: { amount } } : {} });
+    // Only the first answer warns of a name that looks like another tenant's.
+    if (tenant !== made) created = answer;
     made = tenant;
     const stated = labels.map(({ label, box }) => [label, box.value.trim()]).filter(([, value]) => value);
     if (stated.length > 0) await send("PATCH", `${path}/labels`, Object.fromEntries(stated));
     // Only this call warns of a budget above one that contains it.
-    return withWarning(`The tenant ${legible(tenant)} is made.`, amount ? await send("PUT", "amounts", { subject: { limit, tenant }, amount }) : {});
+    const done = withWarning(`The tenant ${legible(tenant)} is made.`, amount ? await send("PUT", "amounts", { subject: { limit, tenant }, amount }) : {});
+    return created.warning ? () => showWarning(withWarning(done, created)) : done;
   };
   const content = [
     field("Name", name, "A tenant is whoever shares a budget, such as a team or a customer."),

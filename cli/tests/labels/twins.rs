@@ -1,0 +1,85 @@
+//! Acts on a name that differs from a known one only in case, spaces or invisible characters.
+
+use holdfast_ports::HeldPort;
+
+use super::{Company, has, plan_with};
+
+/// A company in which `lab` has the user `Bo@example.com` with the key `ci`. Each spelling is a user of its own.
+fn start() -> Company {
+    let limit =
+        "  model-total: { scope: tenant+model, unit: micros, period: { limit: 9 USD, every: lifetime } }\n";
+    let company = Company::start(&plan_with(limit));
+    company.run("key create ci --tenant lab --user Bo@example.com");
+    company
+}
+
+#[test]
+fn an_act_on_another_spelling_fails_and_names_the_known_one() {
+    let company = start();
+    let generation = company.generation();
+    let bo = "Bo@example.com";
+    let receiver = HeldPort::any().unwrap();
+    let set_webhook = format!("tenant webhook set Lab --url http://{}/", receiver.address());
+    for (act, code, known) in [
+        ("person freeze bo@example.com --reason test", 2, bo),
+        ("person unfreeze bo@example.com --reason test", 2, bo),
+        ("person remove bo@example.com --reason test", 2, bo),
+        ("person remove 'Bo @example.com' --reason test", 2, bo),
+        ("route freeze chat --tenant Lab --reason test", 2, "lab"),
+        ("route freeze chat --tenant lab --user bo@example.com --reason test", 2, bo),
+        ("route freeze chat --tenant lab --label key=CI --reason test", 2, "ci"),
+        ("route freeze chat --tenant lab --model 'lar ge' --reason test", 2, "large"),
+        ("route freeze Chat --tenant lab --reason test", 2, "chat"),
+        ("route unfreeze chat --tenant Lab --reason test", 2, "lab"),
+        ("route unfreeze chat --tenant lab --user bo@example.com --reason test", 2, bo),
+        ("route unfreeze Chat --tenant lab --reason test", 2, "chat"),
+        ("limit set team-total 5 USD --tenant Lab", 2, "lab"),
+        ("limit set user-total 5 USD --tenant lab --user bo@example.com", 2, bo),
+        ("limit set key-total 5 USD --tenant lab --label key=CI", 2, "ci"),
+        ("limit set model-total 5 USD --tenant lab --model Large", 2, "large"),
+        ("limit set QPS 5 --tenant lab", 2, "qps"),
+        ("limit unset team-total --tenant Lab", 2, "lab"),
+        ("limit unset user-total --tenant lab --user bo@example.com", 2, bo),
+        ("limit unset Team-Total --tenant lab", 2, "team-total"),
+        ("adjust team-total --tenant Lab --grant '5 USD' --reason test", 2, "lab"),
+        ("adjust user-total --tenant lab --user bo@example.com --charge '5 USD' --reason test", 2, bo),
+        ("tenant set Lab --limit qps=5", 2, "lab"),
+        ("tenant set lab --no-limit QPS", 2, "qps"),
+        ("tenant set Lab --remove", 2, "lab"),
+        ("tenant label Lab department=sales", 2, "lab"),
+        (set_webhook.as_str(), 2, "lab"),
+        ("tenant webhook remove Lab", 2, "lab"),
+        ("key rotate CI", 1, "ci"),
+        ("key remove CI", 2, "ci"),
+    ] {
+        let answer = company.paste(&format!("holdfast {act}"));
+        assert_eq!((answer.code, answer.stdout.as_str()), (code, ""), "{act}: {}", answer.stderr);
+        has(&answer.stderr, &format!("differs from \"{known}\" only in case"));
+    }
+    let pasted = "limit set user-total 5 USD --tenant lab --user 'Bo@\u{200b}example.com'";
+    company.fails(pasted, 2, "\"Bo@<U+200B>example.com\" is unknown");
+    assert_eq!(company.generation(), generation);
+    assert_eq!(company.json("person remove Bo@example.com --reason test")["changed"], true);
+}
+
+#[test]
+fn a_twin_is_created_with_a_warning_and_can_then_be_changed() {
+    let company = start();
+    // A name that looks like no other can be set up before its first use.
+    company.run("limit set user-total 5 USD --tenant new --user ada");
+
+    company.write("people.csv", "user,tenant,id\nbo@example.com,lab,one\neve,lab,two\nEve,lab,three\n");
+    let warnings = company.json("key import people.csv")["warnings"].clone();
+    has(
+        warnings[0]["problem"].as_str().unwrap(),
+        "row 2: the new user \"bo@example.com\" differs from \"Bo@example.com\"",
+    );
+    has(warnings[1]["problem"].as_str().unwrap(), "row 4: the new user \"Eve\" differs from \"eve\"");
+    company.run("person freeze bo@example.com --reason test");
+
+    let warnings = company.run("key create CI --tenant Lab").stderr;
+    has(&warnings, "warning: the new tenant \"Lab\" differs from \"lab\"");
+    has(&warnings, "warning: the new key \"CI\" differs from \"ci\"");
+    company.run("limit set qps 5 --tenant Lab");
+    assert_eq!(company.json("key remove CI")["changed"], true);
+}

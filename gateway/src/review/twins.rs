@@ -1,0 +1,54 @@
+//! Asks the cluster whether a name is a *twin*: it is new, and differs from a known name only in case, spaces or invisible
+//! characters. Ask before the name is created, because it is known afterwards.
+//!
+//! A member of an earlier release cannot answer. So a failed question finds no twin, and never stops the act.
+
+use holdfast_client::{Client, Key, v1};
+use holdfast_proto::ledger::credential::Holder;
+use holdfast_proto::ledger::ids::{CredentialId, LimitId};
+use holdfast_proto::ledger::plan::TenantRecord;
+
+/// The most users of a tenant's record that are checked.
+const USERS_CHECKED_MAX: usize = 1_000;
+
+/// The warnings about the id, the tenant and the user of a new key.
+pub async fn warn_of_key(client: &Client, key: &Key) -> Vec<String> {
+    search(client, vec![to_subject(key)]).await.into_iter().map(|twin| twin.warning).collect()
+}
+
+/// The warnings about the tenant and the users of a record that is about to be set.
+pub async fn warn_of_record(client: &Client, tenant: &str, record: &TenantRecord) -> Vec<String> {
+    let whole = v1::TwinSubject { tenant: Some(tenant.to_owned()), ..Default::default() };
+    let mut subjects = vec![whole.clone()];
+    for user in record.users.keys().take(USERS_CHECKED_MAX) {
+        subjects.push(v1::TwinSubject { user: Some(user.to_string()), ..whole.clone() });
+    }
+    search(client, subjects).await.into_iter().map(|twin| twin.warning).collect()
+}
+
+/// Why these limits of a tenant's record must not be changed. `None`: no name is a twin.
+pub async fn find_record_refusal(client: &Client, tenant: &str, limits: &[LimitId]) -> Option<String> {
+    let mut subjects = vec![v1::TwinSubject { tenant: Some(tenant.to_owned()), ..Default::default() }];
+    for limit in limits {
+        subjects.push(v1::TwinSubject { limit: Some(limit.to_string()), ..Default::default() });
+    }
+    search(client, subjects).await.into_iter().next().map(|twin| twin.refusal)
+}
+
+/// A message that names the other spelling of a key that was not found. `None`: it is no twin.
+pub async fn find_key_refusal(client: &Client, id: &CredentialId) -> Option<String> {
+    let subject = v1::TwinSubject { key: Some(id.to_string()), ..Default::default() };
+    search(client, vec![subject]).await.pop().map(|twin| twin.refusal)
+}
+
+pub(super) fn to_subject(key: &Key) -> v1::TwinSubject {
+    let (tenant, user) = match &key.holder {
+        Holder::Tenant { tenant, user } => (Some(tenant.to_string()), user.as_ref().map(ToString::to_string)),
+        _ => (None, None),
+    };
+    v1::TwinSubject { tenant, user, key: Some(key.id.to_string()), limit: None }
+}
+
+pub(super) async fn search(client: &Client, subjects: Vec<v1::TwinSubject>) -> Vec<v1::Twin> {
+    client.search_twins(subjects).await.unwrap_or_default()
+}

@@ -1,0 +1,309 @@
+//! Compares the names of an act with known names, and words the result.
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+
+use holdfast_ledger::Labels;
+use holdfast_ledger::ids::{ModelName, TenantId, UserId};
+use holdfast_ledger::labels::{KEY, LineageId};
+use holdfast_ledger::record::FreezeScope;
+use holdfast_proto::spelling::Spelling;
+use holdfast_proto::v1;
+
+use crate::limits::TWIN_SPELLINGS_MAX;
+
+/// What a name stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum NameKind {
+    Tenant,
+    User,
+    Key,
+    Model,
+    Route,
+    Limit,
+}
+
+const KINDS: usize = NameKind::Limit as usize + 1;
+
+/// The names in an act, or in a row of the book.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Names<'a> {
+    pub(super) tenant: Option<&'a str>,
+    pub(super) user: Option<&'a str>,
+    pub(super) key: Option<&'a str>,
+    pub(super) model: Option<&'a str>,
+    pub(super) route: Option<&'a str>,
+    pub(super) limit: Option<&'a str>,
+}
+
+impl<'a> Names<'a> {
+    pub(super) fn from_subject(tenant: &'a TenantId, user: Option<&'a UserId>) -> Self {
+        Names { tenant: Some(tenant.as_str()), user: user.map(UserId::as_str), ..Names::default() }
+    }
+
+    pub(super) fn from_freeze(scope: &'a FreezeScope, labels: &'a Labels) -> Self {
+        Names {
+            key: labels.get(KEY),
+            model: scope.model.as_ref().map(ModelName::as_str),
+            route: Some(scope.route.as_str()),
+            ..Names::from_subject(&scope.tenant, scope.user.as_ref())
+        }
+    }
+
+    pub(super) fn from_lineage(lineage: &'a LineageId) -> Self {
+        let [route, model, _] = lineage.built_in();
+        Names {
+            tenant: lineage.tenant.as_ref().map(TenantId::as_str),
+            user: lineage.user.as_ref().map(UserId::as_str),
+            key: lineage.each_label().find(|(name, _)| *name == KEY).map(|(_, value)| value),
+            model,
+            route,
+            limit: Some(lineage.limit.as_str()),
+        }
+    }
+
+    fn list(self) -> [(NameKind, Option<&'a str>); KINDS] {
+        [
+            (NameKind::Tenant, self.tenant),
+            (NameKind::User, self.user),
+            (NameKind::Key, self.key),
+            (NameKind::Model, self.model),
+            (NameKind::Route, self.route),
+            (NameKind::Limit, self.limit),
+        ]
+    }
+}
+
+/// A name of the act, with what was found about it.
+struct Candidate {
+    /// The position of its subject in the request.
+    subject: u32,
+    kind: NameKind,
+    name: String,
+    /// For a user: the tenant whose users it is compared with. `None`: all tenants.
+    tenant: Option<String>,
+    is_known: bool,
+    other_spelling: Option<String>,
+}
+
+impl Candidate {
+    fn is_comparable(&self, kind: NameKind, tenant: Option<&str>) -> bool {
+        self.kind == kind && (self.tenant.is_none() || self.tenant.as_deref() == tenant)
+    }
+
+    fn is_same(&self, name: &str, spelling: Spelling) -> bool {
+        if self.kind == NameKind::User && spelling == Spelling::LowerCase {
+            return self.name.eq_ignore_ascii_case(name);
+        }
+        self.name == name
+    }
+
+    fn describe(&self, other: &str) -> v1::Twin {
+        let (kind, if_both_are_meant) = match self.kind {
+            NameKind::Tenant => ("tenant", "create a key for the new tenant"),
+            NameKind::User => ("user", "create a key for the new user"),
+            NameKind::Key => ("key", "create the new key"),
+            NameKind::Model => ("model", "add the new model to the plan"),
+            NameKind::Route => ("route", "add the new route to the plan"),
+            NameKind::Limit => ("limit", "add the new limit to the plan"),
+        };
+        let name = quote_visibly(&self.name);
+        let other = quote_visibly(other);
+        let difference = format!("differs from {other} only in case, spaces or invisible characters");
+        v1::Twin {
+            subject: self.subject,
+            warning: format!(
+                "the new {kind} {name} {difference}; these are two {kind}s, and a budget, freeze or removal of \
+                 one does not apply to the other"
+            ),
+            refusal: format!(
+                "the {kind} {name} is unknown, and {difference}; use that spelling, or, if you mean both, first \
+                 {if_both_are_meant}"
+            ),
+        }
+    }
+}
+
+/// The state of a search for twins. A known name costs one lookup, however many names the act has.
+pub(super) struct Comparison {
+    spelling: Spelling,
+    /// By the result of [`fold`].
+    candidates: HashMap<String, Vec<Candidate>>,
+    /// For each kind, how many candidates are not known yet.
+    unknown: [usize; KINDS],
+}
+
+impl Comparison {
+    pub(super) fn new(subjects: &[Names<'_>], spelling: Spelling) -> Self {
+        let mut comparison = Comparison { spelling, candidates: HashMap::new(), unknown: [0; KINDS] };
+        for (subject, names) in (0..).zip(subjects) {
+            for (kind, name) in names.list() {
+                if let Some(name) = name {
+                    comparison.add(subject, kind, name, names.tenant);
+                }
+            }
+        }
+        comparison
+    }
+
+    fn add(&mut self, subject: u32, kind: NameKind, name: &str, tenant: Option<&str>) {
+        let spelling = self.spelling;
+        let group = self.candidates.entry(fold(name).into_owned()).or_default();
+        let is_repeated = group
+            .iter()
+            .any(|earlier| earlier.is_comparable(kind, tenant) && earlier.is_same(name, spelling));
+        if is_repeated || group.len() >= TWIN_SPELLINGS_MAX {
+            return;
+        }
+        // One import can bring both spellings.
+        let earlier = group.iter().find(|earlier| earlier.is_comparable(kind, tenant));
+        let other_spelling = earlier.map(|earlier| earlier.name.clone());
+        let tenant = if kind == NameKind::User { tenant.map(str::to_owned) } else { None };
+        group.push(Candidate {
+            subject,
+            kind,
+            name: name.to_owned(),
+            tenant,
+            is_known: false,
+            other_spelling,
+        });
+        self.unknown[kind as usize] += 1;
+    }
+
+    pub(super) fn knows_all(&self) -> bool {
+        self.unknown == [0; KINDS]
+    }
+
+    /// Compares the names of a row, if the caller sees it. `is_visible` is called only for rows that match.
+    pub(super) fn compare(&mut self, row: Names<'_>, is_visible: impl Fn() -> bool) {
+        self.compare_row(row, true, is_visible);
+    }
+
+    /// Compares names that the caller may use, but that a message may show only if `may_be_shown`.
+    pub(super) fn compare_usable(&mut self, row: Names<'_>, may_be_shown: bool) {
+        self.compare_row(row, may_be_shown, || true);
+    }
+
+    fn compare_row(&mut self, row: Names<'_>, may_be_shown: bool, is_visible: impl Fn() -> bool) {
+        for (kind, name) in row.list() {
+            let Some(name) = name else { continue };
+            if self.unknown[kind as usize] == 0 {
+                continue;
+            }
+            let Some(group) = self.candidates.get_mut(&*fold(name)) else { continue };
+            if !is_visible() {
+                return;
+            }
+            for candidate in group {
+                if candidate.is_known || !candidate.is_comparable(kind, row.tenant) {
+                    continue;
+                }
+                if candidate.is_same(name, self.spelling) {
+                    candidate.is_known = true;
+                    self.unknown[kind as usize] -= 1;
+                } else if may_be_shown && candidate.other_spelling.is_none() {
+                    candidate.other_spelling = Some(name.to_owned());
+                }
+            }
+        }
+    }
+
+    /// Sorted by subject and kind.
+    pub(super) fn into_twins(self) -> Vec<v1::Twin> {
+        let mut unknown: Vec<Candidate> =
+            self.candidates.into_values().flatten().filter(|candidate| !candidate.is_known).collect();
+        unknown.sort_by_key(|candidate| (candidate.subject, candidate.kind));
+        unknown
+            .iter()
+            .filter_map(|candidate| {
+                candidate.other_spelling.as_deref().map(|other| candidate.describe(other))
+            })
+            .collect()
+    }
+}
+
+/// White space, or one of Unicode's default ignorable code points.
+fn is_blank(character: char) -> bool {
+    character.is_whitespace()
+        || matches!(
+            character,
+            '\u{ad}'
+                | '\u{34f}'
+                | '\u{61c}'
+                | '\u{115f}'..='\u{1160}'
+                | '\u{17b4}'..='\u{17b5}'
+                | '\u{180b}'..='\u{180f}'
+                | '\u{200b}'..='\u{200f}'
+                | '\u{202a}'..='\u{202e}'
+                | '\u{2060}'..='\u{206f}'
+                | '\u{3164}'
+                | '\u{fe00}'..='\u{fe0f}'
+                | '\u{feff}'
+                | '\u{ffa0}'
+                | '\u{e0000}'..='\u{e0fff}'
+        )
+}
+
+/// What twins have in common: the name in lower case, without blank characters.
+fn fold(name: &str) -> Cow<'_, str> {
+    if name.bytes().all(|byte| byte.is_ascii_graphic() && !byte.is_ascii_uppercase()) {
+        return Cow::Borrowed(name);
+    }
+    Cow::Owned(name.chars().filter(|character| !is_blank(*character)).flat_map(char::to_lowercase).collect())
+}
+
+/// The name in quotes. Each blank character but the plain space appears as its number, such as `<U+200B>`.
+fn quote_visibly(name: &str) -> String {
+    let mut text = String::from('"');
+    for character in name.chars() {
+        if character != ' ' && is_blank(character) {
+            text += &format!("<U+{:04X}>", u32::from(character));
+        } else {
+            text.push(character);
+        }
+    }
+    text.push('"');
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn user<'a>(tenant: &'a str, user: &'a str) -> Names<'a> {
+        Names { tenant: Some(tenant), user: Some(user), ..Names::default() }
+    }
+
+    #[test]
+    fn a_user_is_a_twin_only_if_it_is_unknown_and_its_tenant_has_another_spelling() {
+        use Spelling::{AsGiven, LowerCase};
+        for (spelling, name, known, is_twin) in [
+            (AsGiven, "bo", vec![user("web", "Bo")], true),
+            (AsGiven, "zoë m", vec![user("web", "ZOË\u{a0}M")], true),
+            (AsGiven, "b\u{200b}o", vec![user("web", "bo")], true),
+            (AsGiven, "bo", vec![user("web", "Bo"), user("web", "bo")], false),
+            (AsGiven, "bo", vec![user("lab", "Bo")], false),
+            (AsGiven, "bo", vec![user("web", "bob")], false),
+            (LowerCase, "bo", vec![user("web", "Bo")], false),
+            (LowerCase, "b o", vec![user("web", "Bo")], true),
+            (LowerCase, "zoë", vec![user("web", "zoË")], true),
+        ] {
+            let mut comparison = Comparison::new(&[user("web", name)], spelling);
+            for row in &known {
+                comparison.compare(*row, || true);
+            }
+            assert_eq!(comparison.into_twins().len(), usize::from(is_twin), "{name:?} and {known:?}");
+        }
+    }
+
+    #[test]
+    fn names_that_the_caller_does_not_see_change_no_answer() {
+        let mut comparison = Comparison::new(&[user("web", "bo")], Spelling::AsGiven);
+        comparison.compare(user("Web", "x"), || false);
+        comparison.compare(user("WEB", "x"), || true);
+        comparison.compare(user("web", "bo"), || false);
+        let twins = comparison.into_twins();
+        assert_eq!(twins.len(), 1);
+        assert!(twins[0].refusal.contains("\"WEB\""), "{twins:?}");
+    }
+}

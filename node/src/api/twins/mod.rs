@@ -1,0 +1,140 @@
+//! Keeps an operator's act from missing its target because of a name's spelling. A *twin* is a name that the book does
+//! not know, and that differs from a known one only in case, spaces or invisible characters.
+//!
+//! An act that stops or changes something is refused for a twin. An act that creates a name is not: its caller asks
+//! `Search.Twins` and shows a warning. The book is not involved, and requests of callers are never checked.
+//!
+//! Only names in the caller's reach count as known, so an answer tells nothing about other tenants.
+
+mod comparison;
+mod tables;
+
+use holdfast_ledger::ids::UserId;
+use holdfast_ledger::labels::LineageId;
+use holdfast_ledger::{Adjust, Adjustment, Book, Command};
+use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
+use tokio::time::Instant;
+
+use self::comparison::{Comparison, Names};
+use super::Context;
+use super::access::{self, Permissions, REPORTS};
+use crate::limits::{TWIN_LOOKS_MAX, TWIN_SUBJECTS_MAX};
+
+/// Compares one part of a table. It gets the position that its last call has returned, and returns `None` at the end.
+type ReadPart<P> = fn(&mut Comparison, Permissions<'_>, &Book, Option<P>) -> Option<P>;
+
+impl Context {
+    /// Refuses a command that would stop or change a twin.
+    pub(super) async fn refuse_twins_in(&self, command: &Command, at: Instant) -> Result<(), Failure> {
+        let labels = &command.labels().named;
+        let adjusted;
+        let names = match command.plain() {
+            Command::Freeze(freeze) => self.omit_priced_model(Names::from_freeze(&freeze.scope, labels)),
+            Command::Unfreeze(lift) => self.omit_priced_model(Names::from_freeze(&lift.scope, labels)),
+            Command::SetAmount(set) => Names::from_lineage(&set.subject),
+            Command::Adjust(adjust) if !is_reported_usage(adjust) => {
+                adjusted = LineageId::new(&adjust.lineage, labels);
+                Names::from_lineage(&adjusted)
+            }
+            Command::SetTenant(set) if set.record.is_none() => Names::from_subject(&set.tenant, None),
+            Command::SetTenantLabels(set) => Names::from_subject(&set.tenant, None),
+            Command::SetWebhook(set) if !set.tenant.is_platform() => Names::from_subject(&set.tenant, None),
+            Command::RemoveCredential(remove) => Names { key: Some(remove.id.as_str()), ..Names::default() },
+            _ => return Ok(()),
+        };
+        self.refuse_twins(names, at).await
+    }
+
+    /// Refuses an act on a person whose name is a twin.
+    pub(super) async fn refuse_twin_person(&self, user: &UserId, at: Instant) -> Result<(), Failure> {
+        self.refuse_twins(Names { user: Some(user.as_str()), ..Names::default() }, at).await
+    }
+
+    /// The twins among the names of some subjects.
+    pub(super) async fn search_twins(
+        &self,
+        subjects: &[v1::TwinSubject],
+        at: Instant,
+    ) -> Result<Vec<v1::Twin>, Failure> {
+        if subjects.len() > TWIN_SUBJECTS_MAX {
+            return Err(
+                FieldError::new("subjects", format!("has more than {TWIN_SUBJECTS_MAX} entries")).into()
+            );
+        }
+        let mut names = Vec::new();
+        for subject in subjects {
+            names.push(Names {
+                tenant: subject.tenant.as_deref(),
+                user: subject.user.as_deref(),
+                key: subject.key.as_deref(),
+                limit: subject.limit.as_deref(),
+                ..Names::default()
+            });
+        }
+        self.wait_for_read_point(false, at).await?;
+        Ok(self.find_twins(&names).await)
+    }
+
+    async fn refuse_twins(&self, names: Names<'_>, at: Instant) -> Result<(), Failure> {
+        if self.find_twins(&[names]).await.is_empty() {
+            return Ok(());
+        }
+        // This member may lack the entry that has created the name. Only a refusal pays for the round trip.
+        self.wait_for_read_point(false, at).await?;
+        match self.find_twins(&[names]).await.into_iter().next() {
+            Some(twin) => Err(Failure::new(ErrorReason::Invalid, twin.refusal)),
+            None => Ok(()),
+        }
+    }
+
+    async fn find_twins(&self, subjects: &[Names<'_>]) -> Vec<v1::Twin> {
+        let mut comparison = Comparison::new(subjects, self.access.spelling);
+        self.read_with_permissions(|permissions, book| {
+            tables::look_up(&mut comparison, permissions, book, subjects);
+            tables::read_plan(&mut comparison, permissions, book);
+        });
+        self.scan_for_twins(&mut comparison, tables::read_keys).await;
+        self.scan_for_twins(&mut comparison, tables::read_records).await;
+        self.scan_for_twins(&mut comparison, tables::read_labels).await;
+        self.scan_for_twins(&mut comparison, tables::read_webhooks).await;
+        self.scan_for_twins(&mut comparison, tables::read_freezes).await;
+        self.scan_for_twins(&mut comparison, tables::read_people).await;
+        self.scan_for_twins(&mut comparison, tables::read_amounts).await;
+        self.scan_for_twins(&mut comparison, tables::read_balances).await;
+        comparison.into_twins()
+    }
+
+    /// Reads a table until all names are known. It takes no turn among the searches, since a freeze must not wait.
+    async fn scan_for_twins<P: Send>(&self, comparison: &mut Comparison, read: ReadPart<P>) {
+        let mut position = None;
+        for _ in 0..TWIN_LOOKS_MAX {
+            if comparison.knows_all() {
+                return;
+            }
+            position = self.read_with_permissions(|permissions, book| {
+                read(comparison, permissions, book, position.take())
+            });
+            if position.is_none() {
+                return;
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Prices are found in any case, and the sender of a freeze also freezes the name that the prices list. So such a
+    /// freeze does not miss its model.
+    fn omit_priced_model<'a>(&self, names: Names<'a>) -> Names<'a> {
+        let Some(model) = names.model else { return names };
+        let is_priced = self.replica().read(|book| {
+            let prices = book.plan().and_then(|published| published.plan.prices.as_ref());
+            prices.is_some_and(|prices| prices.models.keys().any(|listed| listed.eq_ignore_ascii_case(model)))
+        });
+        if is_priced { Names { model: None, ..names } } else { names }
+    }
+}
+
+/// Whether a gateway books what a caller has used. That must not be lost, however the caller spells its name.
+fn is_reported_usage(adjust: &Adjust) -> bool {
+    let is_operator = access::caller().is_none_or(|caller| caller.operator_name().is_some());
+    matches!(adjust.what, Adjustment::Charge(_)) && (!is_operator || REPORTS.contains(&adjust.actor.as_str()))
+}
