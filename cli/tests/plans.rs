@@ -353,3 +353,53 @@ fn a_budget_above_one_that_contains_it_is_warned_of() {
         assert_warns(&plan(ALL, &format!("{global}{tenant}")), locations);
     }
 }
+
+/// The text of the first warning that has these words.
+#[track_caller]
+fn find_warning(result: &Value, words: &str) -> String {
+    let mut problems =
+        result["warnings"].as_array().into_iter().flatten().filter_map(|one| one["problem"].as_str());
+    problems
+        .find(|problem| problem.contains(words))
+        .unwrap_or_else(|| panic!("no {words:?} in {result}"))
+        .to_owned()
+}
+
+#[test]
+fn an_old_copy_names_the_price_that_it_undoes_and_the_freeze_that_it_ends() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Site::new(folder.path(), "").start(&["--bootstrap"]);
+    node.publish(folder.path(), &plan(ALL, &format!("{MONEY}{PRICES}")));
+    let file = folder.path().join("copy.yaml");
+    let name = file.to_str().unwrap();
+    let copy = node.ask_text(&["plan", "get"]);
+    std::fs::write(&file, &copy).unwrap();
+    assert_eq!(
+        node.ask_text(&["plan", "apply", name]),
+        format!("{name} changes nothing: generation 1 stays active\n")
+    );
+
+    let priced = copy.replace("large:", "small: { input: 0.01 EUR, output: 0.01 EUR }, large:");
+    node.with_client(async |client| client.publish_plan(&priced, None, false, "kim").await.unwrap());
+    std::fs::write(&file, copy.replace("5 EUR", "6 EUR")).unwrap();
+    find_warning(&node.ask(&["plan", "diff", name]).document(), "prices.models.small");
+    let applied =
+        Answer::of(program().args(["--endpoints", node.address(), "plan", "apply", name]).output().unwrap());
+    assert_eq!(applied.code, 0, "{}", applied.stderr);
+    for line in ["~ limits.money.amount: 5 EUR -> 6 EUR", "- prices.models.small: input 0.01 EUR"] {
+        assert!(applied.stdout.contains(line), "{}", applied.stdout);
+    }
+    assert!(applied.stderr.contains("undoes what kim published in generation 2"), "{}", applied.stderr);
+    assert!(applied.stderr.contains("`holdfast plan get --generation 2`"), "{}", applied.stderr);
+    assert_eq!(node.ask_text(&["plan", "get", "--generation", "2"]), priced);
+    let back = node.ask(&["plan", "rollback"]).document();
+    find_warning(&back, "in generation 3");
+    assert_eq!(back["changes"][0]["path"], "limits.money.amount");
+
+    node.ask(&["route", "freeze", "all", "--tenant", "acme", "--reason", "abuse"]).document();
+    std::fs::write(&file, priced.replace("name: all", "name: any")).unwrap();
+    let warning = find_warning(&node.ask(&["plan", "apply", name]).document(), "the freeze of --tenant acme");
+    let advice = Vec::from_iter(warning.split('`').nth(1).unwrap().split(' ').skip(1));
+    assert_eq!(advice[..3], ["route", "freeze", "any"]);
+    assert_eq!(node.ask(&advice).code, 0);
+}

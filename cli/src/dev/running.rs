@@ -218,12 +218,18 @@ async fn activate_plan(client: &Client, plan: FirstPlan) -> Outcome<Option<u64>>
             document
         }
     };
-    plan::publish(client, &document, None, false).await.map(|_| None).map_err(|failure| match failure.reason {
+    let next = holdfast_proto::v1::plan_ref::Plan::Document(document.clone());
+    let replacement = holdfast_gateway::review::ReplacementWarnings::find(client, next).await;
+    plan::publish(client, &document, None, false).await.map_err(|failure| match failure.reason {
         Some(ErrorReason::Destructive) => failure.advise(
             "Start without --plan and --sample, which keeps the active plan, and then use `holdfast plan apply FILE --force`.",
         ),
         _ => failure,
-    })
+    })?;
+    for warning in replacement.sentences() {
+        eprintln!("warning: {warning}");
+    }
+    Ok(None)
 }
 
 /// Checks that every node answers and knows the leader, and that a linearizable read succeeds.

@@ -160,3 +160,21 @@ async fn the_api_waits_for_the_rules_that_limit_a_caller_to_its_reach() {
     world.upgrade().await;
     with(200, &entry.get("/api/admin/plan", &[]).await);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_that_undoes_a_publish_gets_a_warning_before_and_after() {
+    let company = Company::new().await;
+    let publish = async |operation: &str, body: Value| {
+        let etag = company.get("/plan").await["etag"].as_str().unwrap().to_owned();
+        with(200, &company.send(OPERATOR, operation, &[("if-match", &etag)], &body).await)
+    };
+    assert_eq!(publish("PUT /plan", with_person("5 EUR")).await["warning"], Value::Null);
+    let diff = company.ask(200, OPERATOR, "POST /plan/diff", with_person("20 EUR")).await;
+    let applied = publish("PUT /plan", with_person("20 EUR")).await;
+    let back =
+        publish("POST /plan/rollback", json!({"to": applied["generation"].as_u64().unwrap() - 1})).await;
+    for warning in [&diff["warnings"][0]["problem"], &applied["warning"], &back["warning"]] {
+        let text = warning.as_str().unwrap();
+        assert!(text.contains("undoes what") && text.contains("limits.person.amount"), "{text}");
+    }
+}

@@ -19,7 +19,7 @@ use super::fields::optional_name;
 use super::problem::{Answer, Problem, allow_not_found};
 use super::reply::TaggedReply;
 use crate::review::edit::{with_entries, write_value, write_word};
-use crate::review::{Review, problems};
+use crate::review::{ReplacementWarnings, Review, problems};
 
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // `..name: T` puts the fields of the document `T` into the same JSON object.
@@ -49,7 +49,7 @@ documents! {
         ..differences: Differences = Differences::of(diff),
         ..hidden: Hidden = Hidden::of(diff),
         effect: Vec<Stopped> = effect,
-        /// What the change to `document` leaves undone
+        /// The side effects of the change, such as an earlier publish that it undoes, or a freeze that it ends
         warnings: Findings = Findings::of(warnings),
     }
 }
@@ -189,7 +189,7 @@ pub(super) async fn diff(call: &Call, Comparison { document, from, to }: Compari
     }
     let before = load_plan(call, from).await?;
     let side = |plan| v1::PlanRef { plan: Some(plan) };
-    let mut diff = call.client.diff_plans(side(Generation(from)), side(target)).await?;
+    let mut diff = call.client.diff_plans(side(Generation(from)), side(target.clone())).await?;
     let effect =
         if from == 0 { list_stopped_balances(call, &before, &after, &diff).await? } else { Vec::new() };
     for v1::PlanChange { path, before: old, after: new } in &mut diff.changes {
@@ -198,7 +198,11 @@ pub(super) async fn diff(call: &Call, Comparison { document, from, to }: Compari
         }
     }
     let warnings = run_blocking(move || Some(Review::of(&document?)?.list_edit_warnings(&before))).await?;
-    Ok(PlanDiff::of(&diff, effect, &warnings.unwrap_or_default()))
+    let mut warnings = warnings.unwrap_or_default();
+    if from == 0 && !diff.same_content {
+        warnings.extend(ReplacementWarnings::find(&call.client, target).await.findings());
+    }
+    Ok(PlanDiff::of(&diff, effect, &warnings))
 }
 
 /// The plan of a generation; 0: the active one.
@@ -219,7 +223,7 @@ pub(super) struct NewPlan {
 pub(super) async fn apply(call: &Call, NewPlan { document, force }: NewPlan) -> Answer<TaggedReply<Changed>> {
     let actor = call.actor()?;
     parse_valid_plan(&document).await?;
-    publish(call, |generation| {
+    publish(call, v1::plan_ref::Plan::Document(document.clone()), |generation| {
         call.client.publish_plan(&document, Some(generation), force.unwrap_or(false), actor.as_str())
     })
     .await
@@ -233,12 +237,16 @@ pub(super) struct Rollback {
 
 pub(super) async fn roll_back(call: &Call, Rollback { to }: Rollback) -> Answer<TaggedReply<Changed>> {
     let actor = call.actor()?;
-    publish(call, |generation| call.client.roll_back_plan(to, Some(generation), actor.as_str())).await
+    publish(call, v1::plan_ref::Plan::Generation(to), |generation| {
+        call.client.roll_back_plan(to, Some(generation), actor.as_str())
+    })
+    .await
 }
 
 /// Activates a plan. It replaces the whole plan, so the caller must say which one it has seen.
 async fn publish<W: Future<Output = Result<v1::PublishResponse, CallError>>>(
     call: &Call,
+    next: v1::plan_ref::Plan,
     write: impl Fn(u64) -> W,
 ) -> Answer<TaggedReply<Changed>> {
     if !call.has_condition() {
@@ -246,6 +254,7 @@ async fn publish<W: Future<Output = Result<v1::PublishResponse, CallError>>>(
             "send If-Match with the ETag of GET /api/admin/plan, or for the first plan If-None-Match: *";
         return Err(Problem::new(StatusCode::PRECONDITION_REQUIRED, "condition_needed", detail));
     }
+    let warnings = ReplacementWarnings::find(&call.client, next).await.sentences();
     let read = || async {
         let known = call.client.plans().await?;
         Ok(CurrentVersion {
@@ -258,5 +267,6 @@ async fn publish<W: Future<Output = Result<v1::PublishResponse, CallError>>>(
     let tag = before.filter(|_| !answer.changed).unwrap_or_else(|| etag(answer.generation));
     let mut changed = Changed::published(&answer);
     changed.etag = Some(tag.clone());
+    changed.warning = (!warnings.is_empty()).then(|| warnings.join("\n"));
     Ok(TaggedReply { etag: tag, document: changed })
 }

@@ -3,12 +3,13 @@
 //! In requests, generation 0 stands for the active plan.
 
 mod notes;
+mod summary;
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use holdfast_client::{Client, ErrorReason};
-use holdfast_gateway::review::Review;
+use holdfast_gateway::review::{ReplacementWarnings, Review};
 pub use holdfast_gateway::review::{problems, with_lookalikes};
 use holdfast_ledger::limits::PLAN_BYTES_MAX;
 use holdfast_ledger::plan::{Plan, PlanError};
@@ -19,7 +20,7 @@ use serde_json::{Map, Value, json};
 
 use crate::calls::{self, actor};
 use crate::commands::labels::if_there;
-use crate::commands::money;
+use crate::commands::{money, warnings};
 use crate::failure::{Failure, Kind, Outcome};
 use crate::output::{Rows, document, print};
 use crate::settings::Settings;
@@ -36,6 +37,8 @@ pub enum Command {
         file: PathBuf,
     },
     /// Publish a plan, which activates it
+    ///
+    /// The result lists the changes. It warns if they undo an earlier publish, or if a freeze stops applying.
     ///
     /// Records, amounts and labels that commands have set stay active. The result names each change that they hide.
     Apply {
@@ -103,7 +106,7 @@ fn check(settings: &Settings, file: &Path) -> Outcome {
     let problems = problems(&document);
     let summary = document! { ok: problems.is_empty(), problems: json::Findings::of(&problems) };
     if problems.is_empty() {
-        let (remarks, lines) = remarks(&document, None);
+        let (remarks, lines) = remarks(&document, None, &ReplacementWarnings::default());
         let text = || {
             format!(
                 "{}: the plan has no problems\n{lines}{}",
@@ -118,7 +121,12 @@ fn check(settings: &Settings, file: &Path) -> Outcome {
 }
 
 /// The warnings and notes of a valid plan, as JSON fields and as text. `replaced` is the plan that it replaces.
-fn remarks(document: &str, replaced: Option<&Plan>) -> (Map<String, Value>, String) {
+/// The warnings of `replacement` are only in the fields, because their text follows the result.
+fn remarks(
+    document: &str,
+    replaced: Option<&Plan>,
+    replacement: &ReplacementWarnings,
+) -> (Map<String, Value>, String) {
     let review = Review::of(document);
     let mut warnings = review.as_ref().map(Review::warnings).unwrap_or_default();
     warnings
@@ -129,7 +137,8 @@ fn remarks(document: &str, replaced: Option<&Plan>) -> (Map<String, Value>, Stri
     let missing_currency = missing_currency
         .map(|finding| format!("line {}: {}: {}", finding.line, finding.path, finding.problem));
     let all_notes = Vec::from_iter(missing_currency.chain(notes.clone()));
-    let json_fields = document! { warnings?: json::Findings::of(&warnings).0, notes?: all_notes };
+    let all_warnings = [replacement.findings(), warnings.clone()].concat();
+    let json_fields = document! { warnings?: json::Findings::of(&all_warnings).0, notes?: all_notes };
     let warnings = warnings.iter().map(|warning| format!("warning: {warning}\n"));
     (json_fields, warnings.chain(notes.iter().map(|note| format!("note: {note}\n"))).collect())
 }
@@ -182,25 +191,25 @@ async fn apply(settings: &Settings, file: &Path, expected_generation: Option<u64
     let document = read_plan(file).map_err(|failure| failure.advise(unchanged_advice))?;
     let client = calls::client(settings)?;
     check_rules_version(&client, file, &document).await?;
-    let diff =
-        find_hidden_changes(&client, "plan apply", v1::plan_ref::Plan::Document(document.clone())).await?;
-    let (remarks, remarks_text) = remarks(&document, try_get_plan(&client, None).await.as_ref());
+    let next = v1::plan_ref::Plan::Document(document.clone());
+    let diff = compare_with_active(&client, "plan apply", next.clone()).await?;
+    let replacement = ReplacementWarnings::find(&client, next).await;
+    let before = Money::new(try_get_plan(&client, None).await);
+    let (remarks, remarks_text) = remarks(&document, before.plan(), &replacement);
     if !settings.output.is_json() {
         eprint!("{remarks_text}");
     }
     let answer = publish(&client, &document, expected_generation, force).await?;
-    let (result, hidden) = add_hidden_changes(&answer, &diff, &Money::new(Plan::parse(&document).ok()));
+    let (result, changes) = add_changes(&answer, &diff, &before, &Money::new(Plan::parse(&document).ok()));
     let result = document! { ..result, ..remarks, };
-    settings.output.show(&result, || published_text(&answer, &file.display().to_string()) + &hidden)
+    settings.output.show(&result, || published_text(&answer, &file.display().to_string()) + &changes)?;
+    warnings::write(settings, &replacement.sentences());
+    Ok(())
 }
 
-/// Compares the active plan with one that is about to be published, to find the changes that commands hide. Fails only if no
-/// member answers: the first plan has nothing to compare with, and the publish reports other problems itself.
-async fn find_hidden_changes(
-    client: &Client,
-    what: &str,
-    plan: v1::plan_ref::Plan,
-) -> Outcome<HiddenChanges> {
+/// Compares the active plan with one that is about to be published. Fails only if no member answers: the first plan
+/// has nothing to compare with, and the publish reports other problems itself.
+async fn compare_with_active(client: &Client, what: &str, plan: v1::plan_ref::Plan) -> Outcome<Comparison> {
     use ErrorReason::{NoLeader, NoQuorum, NotLeader, Unreachable};
     let side = |plan| v1::PlanRef { plan: Some(plan) };
     match if_there(client.diff_plans(side(v1::plan_ref::Plan::Generation(0)), side(plan)).await) {
@@ -211,24 +220,28 @@ async fn find_hidden_changes(
     }
 }
 
-/// The comparison that has the hidden changes, or why it has failed.
-type HiddenChanges = Result<v1::DiffPlansResponse, String>;
+/// The differences from the active plan, or why they are not known.
+type Comparison = Result<v1::DiffPlansResponse, String>;
 
-/// The result of a publish with the hidden changes, and these changes as text.
-fn add_hidden_changes(
+/// The result of a publish with its changes, also those that commands hide, and these changes as text.
+fn add_changes(
     answer: &v1::PublishResponse,
-    hidden: &HiddenChanges,
-    money: &Money,
+    comparison: &Comparison,
+    before: &Money,
+    after: &Money,
 ) -> (Map<String, Value>, String) {
-    let text = match hidden {
-        Ok(diff) => hidden_changes_text(diff, money),
+    let text = match comparison {
+        Ok(diff) => {
+            summary::summarize_changes(&diff.changes, before, after) + &hidden_changes_text(diff, after)
+        }
         Err(why) => format!("! it is not known whether commands hide changes of this plan: {why}\n"),
     };
-    let known = hidden.as_ref().ok().and_then(json::Hidden::if_any);
+    let changes = Vec::from_iter(comparison.iter().flat_map(|diff| &diff.changes).map(json::PlanChange::of));
+    let known = comparison.as_ref().ok().and_then(json::Hidden::if_any);
     let late_periods =
-        Vec::from_iter(hidden.iter().flat_map(|diff| &diff.late_periods).map(json::LatePeriod::of));
+        Vec::from_iter(comparison.iter().flat_map(|diff| &diff.late_periods).map(json::LatePeriod::of));
     (
-        document! { ..json::Changed::published(answer), ..known, late_periods?, hidden_unknown?: hidden.as_ref().err() },
+        document! { ..json::Changed::published(answer), ..known, changes?, late_periods?, hidden_unknown?: comparison.as_ref().err() },
         text,
     )
 }
@@ -339,17 +352,22 @@ async fn rollback(settings: &Settings, to: Option<u64>, expected_generation: Opt
             (to, expected_generation.or(Some(stored.generation)))
         }
     };
-    let diff = find_hidden_changes(&client, "plan rollback", v1::plan_ref::Plan::Generation(to)).await?;
+    let next = v1::plan_ref::Plan::Generation(to);
+    let diff = compare_with_active(&client, "plan rollback", next.clone()).await?;
+    let replacement = ReplacementWarnings::find(&client, next).await;
+    let before = Money::new(try_get_plan(&client, None).await);
     let answer = client
         .roll_back_plan(to, expected, &actor())
         .await
         .map_err(|error| calls::failure("plan rollback", error))?;
-    let has_amounts = diff.as_ref().is_ok_and(|diff| !diff.hidden_amounts.is_empty());
-    let (result, hidden) =
-        add_hidden_changes(&answer, &diff, &money::load_table_format(settings, &client, has_amounts).await);
+    let after = Money::new(try_get_plan(&client, None).await);
+    let (result, changes) = add_changes(&answer, &diff, &before, &after);
+    let result = document! { ..result, warnings?: json::Findings::of(&replacement.findings()).0 };
     settings
         .output
-        .show(&result, || published_text(&answer, &format!("the plan of generation {to}")) + &hidden)
+        .show(&result, || published_text(&answer, &format!("the plan of generation {to}")) + &changes)?;
+    warnings::write(settings, &replacement.sentences());
+    Ok(())
 }
 
 async fn status(settings: &Settings) -> Outcome {
@@ -375,18 +393,25 @@ async fn diff(settings: &Settings, file: Option<&Path>, from: Option<u64>, to: O
     let side = |plan| v1::PlanRef { plan: Some(plan) };
     let client = calls::client(settings)?;
     let answer = client
-        .diff_plans(side(Ref::Generation(from.unwrap_or_default())), side(target))
+        .diff_plans(side(Ref::Generation(from.unwrap_or_default())), side(target.clone()))
         .await
         .map_err(|error| calls::failure("plan diff", error))?;
+    let replacement = if from.is_none() && !answer.same_content {
+        ReplacementWarnings::find(&client, target).await
+    } else {
+        ReplacementWarnings::default()
+    };
     if answer.same_content || settings.output.is_json() {
-        let document = document! { ..json::Differences::of(&answer), ..json::Hidden::if_any(&answer), };
+        let document = document! { ..json::Differences::of(&answer), ..json::Hidden::if_any(&answer), warnings?: json::Findings::of(&replacement.findings()).0 };
         return settings.output.show(&document, || "no difference\n".to_owned());
     }
     // The plans may have different currencies.
     let before = Money::new(try_get_plan(&client, from).await);
     let after = Money::new(if plan.is_some() { plan } else { try_get_plan(&client, to).await });
     let changes = changes_text(&answer.changes, &before, &after);
-    print(&(changes + &losses_text(&answer.losses, &before) + &hidden_changes_text(&answer, &after)))
+    print(&(changes + &losses_text(&answer.losses, &before) + &hidden_changes_text(&answer, &after)))?;
+    warnings::write(settings, &replacement.sentences());
+    Ok(())
 }
 
 /// The plan of a generation; `None`: it cannot be read.

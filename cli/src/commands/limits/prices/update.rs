@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_gateway::review::Review;
+use holdfast_gateway::review::{ReplacementWarnings, Review};
 use holdfast_ledger::rules::{LISTED_NAMES, MODEL_NAMES};
 use holdfast_proto::v1::plan_ref::Plan as Ref;
 use holdfast_proto::{json, v1};
@@ -76,6 +76,7 @@ pub async fn run(settings: &Settings, args: Update) -> Outcome {
     let [from, to] =
         [Ref::Generation(0), Ref::Document(merged.clone())].map(|plan| v1::PlanRef { plan: Some(plan) });
     let mut diff = client.diff_plans(from, to).await.map_err(failed)?;
+    let replacement = ReplacementWarnings::find(&client, Ref::Document(merged.clone())).await;
     let is_current = changed == 0 && chosen.obsolete.is_empty();
     let applied = !is_current && !args.dry_run;
     let generation = if applied {
@@ -84,9 +85,11 @@ pub async fn run(settings: &Settings, args: Update) -> Outcome {
         generation_before
     };
 
-    let warnings =
+    let mut warnings =
         Review::of(&merged).map(|review| review.list_edit_warnings(&target.plan)).unwrap_or_default();
-    let warning_lines: Vec<String> = warnings.iter().map(ToString::to_string).collect();
+    let warning_lines: Vec<String> =
+        warnings.iter().map(ToString::to_string).chain(replacement.sentences()).collect();
+    warnings.extend(replacement.findings());
     crate::commands::warnings::write(settings, &warning_lines);
     let notes = chosen.notes.document();
     let document = document! { ..json::Differences::of(&diff), changed, added: &added, removed: &chosen.obsolete, applied, generation, notes, warnings?: json::Findings::of(&warnings).0 };

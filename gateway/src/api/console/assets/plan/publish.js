@@ -31,6 +31,12 @@ export function ifOvertaken(error) {
 }
 
 /**
+ * @param {PlanDiff["warnings"]} warnings
+ * @returns {Parameters<typeof items>[0]}
+ */
+const warningItems = (warnings) => warnings.map(({ path, problem }) => ({ tone: "warn", text: [h("code", {}, path), " ", problem] }));
+
+/**
  * The warnings that an edit adds. Somebody has accepted the others before.
  * @param {string} base
  * @param {string} text
@@ -41,7 +47,7 @@ async function newWarnings(base, text, difference) {
   /** @type {PlanCheck[]} */
   const [before, after] = await Promise.all([base, text].map((document) => send("POST", "plan/check", { document })));
   const added = after.warnings.filter((one) => !before.warnings.some(({ path, problem }) => path === one.path && problem === one.problem));
-  return [...added, ...(difference?.warnings ?? [])].map(({ path, problem }) => ({ tone: "warn", text: [h("code", {}, path), " ", problem] }));
+  return warningItems([...added, ...(difference?.warnings ?? [])]);
 }
 
 /**
@@ -92,7 +98,8 @@ export async function rollBack(inForce, to) {
   try {
     /** @type {[Plan, PlanDiff]} */
     const [earlier, difference] = await Promise.all([get(`plans/${to}`), send("POST", "plan/diff", { to })]);
-    const content = [effects(difference), earlier.document !== inForce.document && textDifference(inForce.document, earlier.document)];
+    const warnings = difference.warnings.length > 0 && items(warningItems(difference.warnings));
+    const content = [warnings, effects(difference), earlier.document !== inForce.document && textDifference(inForce.document, earlier.document)];
     if (!may("rollBackPlan")) return tell(title, content);
     const act = () =>
       send("POST", "plan/rollback", { to }, { "If-Match": inForce.etag }).then(
