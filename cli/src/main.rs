@@ -17,6 +17,15 @@
 //! - In `prices/`, an *item* is a quantity with a price, such as images. A *class* is an item that is a kind of token.
 //!   A model's *maker* is the company that built it; other providers are *resellers*.
 
+// The standard macros panic at a closed pipe. Print with `output::print`, and with the macros of `stderr`.
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
+// First, so that all other modules get its macros.
+#[macro_use]
+mod stderr;
+
+#[cfg(test)]
+mod advice_tests;
 mod allocator;
 mod args;
 mod bench;

@@ -209,7 +209,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: its certificate ({{ $labels.certificate }}) ends in {{ $value | humanizeDuration }}"
-          description: "`holdfast cert` renews it. Copy the new file over the old one: no restart is needed."
+          description: "Renew it (docs/operate/tls.md#renew-them). Copy the new file over the old one: no restart is needed."
           runbook_url: docs/operate/alerts.md#holdfastcertificateends
       - alert: HoldfastRevocationList
         expr: holdfast_revocation_list_outdated > 0 or holdfast_gateway_revocation_list_outdated > 0
@@ -227,7 +227,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }}: usage is unknown for {{ $value | humanizeDuration }}, and its capacity stays held"
-          description: "`holdfast unknown list` shows the reservations, and `holdfast unknown resolve` ends them."
+          description: "`holdfast unknown list` shows the reservations, and `holdfast unknown resolve ID --as-held --reason TEXT` ends one."
           runbook_url: docs/operate/alerts.md#holdfastusageunknown
       - alert: HoldfastDebt
         expr: max by (job) (holdfast_lineages_in_debt) > 0
@@ -243,14 +243,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} routes of tenants or users are frozen until somebody lifts it"
-          description: "`holdfast events` shows why. `holdfast route unfreeze` lifts a freeze."
+          description: "`holdfast events` shows why. `holdfast route unfreeze ROUTE --tenant TENANT --reason TEXT` lifts a freeze."
           runbook_url: docs/operate/alerts.md#holdfastfrozen
       - alert: HoldfastDisputed
         expr: max by (job) (holdfast_disputes) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} disputes wait for a decision, and shared limits do not count their usage"
-          description: "`holdfast disputed list` shows them. `holdfast disputed confirm` and `holdfast disputed void` end them."
+          description: "`holdfast disputed list` shows them. `holdfast disputed confirm ID --reason TEXT` or `holdfast disputed void ID --reason TEXT` ends one."
           runbook_url: docs/operate/alerts.md#holdfastdisputed
       - alert: HoldfastRejections
         expr: |
@@ -311,7 +311,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has lost reports of usage, so no limit counts that usage"
-          description: "Its log has the amounts. `holdfast report` books them."
+          description: "Its log has the amounts. `holdfast report TENANT --route ROUTE --amount tokens=AMOUNT` books them."
           runbook_url: docs/operate/alerts.md#holdfastgatewayreportslost
       - alert: HoldfastGatewayWithoutLedger
         expr: rate(holdfast_gateway_ledger_unavailable_total[2m]) > 0

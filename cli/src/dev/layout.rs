@@ -182,7 +182,8 @@ fn load(root: &Path) -> Outcome<Option<SavedLayout>> {
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(e) => return Err(make_io_failure("read", &path, &e)),
     };
-    let advice = "Use another --data directory, or start the nodes by hand with `holdfast serve --config`.";
+    let advice =
+        "Use another --data directory, or start the nodes by hand with `holdfast serve --config FILE`.";
     let damaged =
         |e: serde_json::Error| Failure::failed(format!("{} is damaged: {e}", path.display())).advise(advice);
     let document: serde_json::Value = serde_json::from_str(&text).map_err(damaged)?;

@@ -22,7 +22,7 @@ pub fn failure(what: &str, error: CallError) -> Failure {
     match failure.reason {
         _ if needs_rules => failure.advise("The usage record begins with `holdfast upgrade finish`."),
         _ if lacks_rows => failure
-            .advise("No member that answers has these rows. Choose another time range. If the rows are lost, an admin can run `holdfast usage accept-gaps`."),
+            .advise("No member that answers has these rows. Choose another time range. If the rows are lost, an admin can run `holdfast usage accept-gaps --reason TEXT`."),
         Some(ErrorReason::EventsGone) => {
             failure.advise("Set --from to the record's beginning or later, and leave out --after.")
         }

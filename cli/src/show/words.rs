@@ -13,6 +13,12 @@ pub fn name(text: &str) -> String {
     if text.is_empty() { String::new() } else { Quoted(text).to_string() }
 }
 
+/// A path as an argument of a command that a user may copy into a shell.
+pub fn path_argument(path: impl AsRef<std::path::Path>) -> String {
+    let text = path.as_ref().display().to_string();
+    if text.chars().all(|c| c.is_ascii_alphanumeric() || "._/-".contains(c)) { text } else { argument(&text) }
+}
+
 /// A person's text, such as a reason, in one line of a table: control characters become escapes.
 pub fn one_line(text: &str) -> String {
     escape_with(text, |c| Some(c.escape_default().to_string()))

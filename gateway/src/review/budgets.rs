@@ -2,6 +2,7 @@
 //! be used up first. Or a new API key has the name of an earlier key, and so inherits its usage.
 
 use holdfast_client::{Client, Key, v1};
+use holdfast_proto::convert::labels::tenant_flag;
 use holdfast_proto::ledger::Unit;
 use holdfast_proto::ledger::credential::Holder;
 use holdfast_proto::ledger::labels::{KEY, Labels, LineageId};
@@ -110,9 +111,10 @@ async fn check_earlier_spending(client: &Client, plan: &Plan, key: &Key) -> Opti
         (is_limited && limit.shape.calendar().is_some() && limit.labels == [KEY]).then(|| {
             format!(
                 "an earlier key with this name has used {} of {}, and that counts for the new key too; to begin at 0, run \
-                 `holdfast adjust {1} --tenant {tenant} --label key={id} --set-used 0 --reason TEXT`",
+                 `holdfast adjust {1}{2} --label key={id} --set-used 0 --reason TEXT`",
                 amount_text(plan, limit.unit, row.used),
-                limit.id
+                limit.id,
+                tenant_flag(tenant.as_str())
             )
         })
     })

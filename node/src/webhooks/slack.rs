@@ -68,7 +68,7 @@ fn message(event: &Event, plan: Option<&Plan>) -> Text {
             }
             if *percent == REFUSING {
                 text.push_words("\nTo raise the budget, use the console or run ")
-                    .push_name(&raise_command(lineage));
+                    .push_command(&raise_command(lineage));
             }
             text
         }

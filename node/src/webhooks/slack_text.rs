@@ -75,6 +75,14 @@ impl Text {
         self.push(&format!("`{block}`"), &format!("`{plain}`"))
     }
 
+    /// Adds a command of `raise_command` as code that can be pasted into a shell. It is never cut, and has nothing invisible:
+    /// either would make it name somebody else.
+    pub(super) fn push_command(&mut self, command: &str) -> &mut Text {
+        let block = escape(command);
+        let words: Vec<String> = block.split(' ').map(split_for_shell).collect();
+        self.push(&format!("`{block}`"), &format!("`{}`", words.join(" ")))
+    }
+
     fn push(&mut self, block: &str, plain: &str) -> &mut Text {
         if self.block.len() + block.len() <= BYTES_MAX {
             self.block += block;
@@ -82,6 +90,20 @@ impl Text {
         }
         self
     }
+}
+
+/// Splits mentions and links as [`SPLIT`] does, but with empty quotes, which a shell drops. An email address is neither.
+fn split_for_shell(word: &str) -> String {
+    let is_email = word.split_once('@').is_some_and(|(local, domain)| {
+        local.ends_with(|c: char| c.is_ascii_alphanumeric())
+            && domain.contains('.')
+            && !domain.contains('@')
+            && !word.contains([':', '/'])
+    });
+    if is_email {
+        return word.to_owned();
+    }
+    word.replace('@', "@''").replace(':', ":''").replace('.', ".''")
 }
 
 /// Slack's mentions and links stand between `<` and `>`.
@@ -95,6 +117,14 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     use super::*;
+
+    #[test]
+    fn a_command_mentions_nobody_and_has_nothing_invisible() {
+        let mut text = Text::default();
+        text.push_command("--tenant '@here https://a.internal' --user ada@example.com");
+        assert_eq!(text.block(), "`--tenant '@here https://a.internal' --user ada@example.com`");
+        assert_eq!(text.plain(), "`--tenant '@''here https:''//a.''internal' --user ada@example.com`");
+    }
 
     #[test]
     fn no_name_mentions_links_or_leaves_its_quotes() {

@@ -228,14 +228,17 @@ fn describe_refund(kind: &EventKind) -> Option<v1::Event> {
     })
 }
 
-/// The shell command that sets another amount for a subject's limit. If a name would need quotes, a placeholder
-/// replaces the subject, because a chat may change the text before somebody pastes it into a shell.
+/// The shell command that sets another amount for a subject's limit. A chat may change quotes and spaces before somebody
+/// pastes the text into a shell. So a placeholder replaces the subject if a name has a character that could then run as code, or
+/// that a chat does not show as it is.
 pub fn raise_command(lineage: &LineageId) -> String {
     let flags = super::labels::subject_flags(&lineage.into());
+    let is_harmless = |c: char| c.is_alphanumeric() || r" '\._:@/+-=".contains(c);
+    let survives_chat = flags.chars().all(is_harmless) && !flags.contains("  ");
     format!(
         "holdfast limit set {} AMOUNT{}",
         lineage.limit,
-        if flags.contains('\'') { " SUBJECT" } else { &flags }
+        if survives_chat { flags.as_str() } else { " SUBJECT" }
     )
 }
 

@@ -108,6 +108,12 @@ pub fn subject_flags(subject: &v1::LimitSubject) -> String {
     names.chain(labels).map(flag).collect()
 }
 
+/// As [`subject_flags`], for a tenant alone.
+#[doc(hidden)]
+pub fn tenant_flag(tenant: &str) -> String {
+    subject_flags(&v1::LimitSubject { tenant: Some(tenant.to_owned()), ..Default::default() })
+}
+
 impl From<Override> for v1::LimitAmount {
     fn from(amount: Override) -> Self {
         let rule = match amount {

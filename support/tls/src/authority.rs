@@ -103,7 +103,7 @@ impl Authority {
         let Some(cluster) = read_cluster_id(&cert)? else {
             return Err(TlsError::new(
                 &cert,
-                "there is no authority here; make one with `holdfast cert authority`",
+                "there is no authority here; make one with `holdfast cert authority --cluster NAME`",
             ));
         };
         let Some(pair) = read_key(&key)? else {

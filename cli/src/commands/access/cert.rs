@@ -117,7 +117,7 @@ pub fn run(settings: &Settings, command: Command) -> Outcome {
             let made = Authority::make(&files.dir, &cluster, files.validity(AUTHORITY_DAYS));
             let (_, issued) = made.map_err(convert_tls_error)?;
             let next = "Whoever connects to the cluster needs a copy of the certificate. Keep the key here: with it, anybody can be \
-                        anybody. Nodes and gateways also need ca.crl, the list of revoked certificates. Next: `holdfast cert node`.";
+                        anybody. Nodes and gateways also need ca.crl, the list of revoked certificates. Next: `holdfast cert node NODE-ID --address HOST`.";
             show(settings, &format!("the authority of cluster {cluster}"), &files.dir, &issued, next)
         }
         Command::Node { id, addresses, files } => {

@@ -75,11 +75,20 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
         let end = match act {
             _ if !report.changed => "Nothing has changed.",
             Act::Freeze => "The person is frozen.",
-            Act::Remove => "The person is removed. The name stays frozen in these tenants until `holdfast person unfreeze`.",
+            Act::Remove => &format!(
+                "The person is removed. The name stays frozen in these tenants until you run `{}`.",
+                unfreeze_command(&user)
+            ),
             _ => "The freeze is lifted. Freezes that `holdfast route freeze` or a lead has made stay.",
         };
         format!("{}\n{end}\n", text(&report))
     })
+}
+
+/// The shell command that lifts the freezes of a person, also if the name begins like a flag.
+fn unfreeze_command(user: &UserId) -> String {
+    let separator = if user.as_str().starts_with('-') { "-- " } else { "" };
+    format!("holdfast person unfreeze --reason TEXT {separator}{}", crate::show::argument(user.as_str()))
 }
 
 async fn list(settings: &Settings, client: &Client, text: String, tenant: Option<TenantId>) -> Outcome {

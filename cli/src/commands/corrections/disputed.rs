@@ -3,6 +3,7 @@
 use holdfast_client::{CallError, Client, ErrorReason};
 use holdfast_ledger::dispute::{ResolveDispute, Verdict};
 use holdfast_ledger::ids::{ActorName, ReservationId, TenantId};
+use holdfast_proto::convert::labels::tenant_flag;
 use holdfast_proto::json;
 use holdfast_proto::v1;
 use serde_json::json;
@@ -15,7 +16,7 @@ use crate::failure::{Failure, Outcome};
 use crate::listing::Listing;
 use crate::output::{document, format_count, progress};
 use crate::settings::Settings;
-use crate::show::{Money, argument, dispute_rows};
+use crate::show::{Money, dispute_rows};
 
 /// Commands on disputed usage.
 #[derive(Debug, clap::Subcommand)]
@@ -156,9 +157,9 @@ async fn confirm(
         // is then unknown.
         let number = if dispute.bookings == bookings { "N".to_owned() } else { dispute.bookings.to_string() };
         failure.advise(format!(
-            "Nothing was changed. Check its amounts with `holdfast disputed list --tenant {}`. If all of it is real, repeat the \
+            "Nothing was changed. Check its amounts with `holdfast disputed list{}`. If all of it is real, repeat the \
              command with `--bookings {number}`.",
-            argument(&dispute.tenant)
+            tenant_flag(&dispute.tenant)
         ))
     })?;
     let document = document! { confirmed: [json::Dispute::of(&dispute)], revision: answer.revision };

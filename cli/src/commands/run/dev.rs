@@ -12,6 +12,7 @@ use crate::dev::{self, Company, DevCluster, DevGateway, FirstPlan, LayoutOptions
 use crate::failure::{Failure, Outcome};
 use crate::output::Rows;
 use crate::settings::Settings;
+use crate::show::path_argument;
 
 /// A little more than a month, so that "the last 30 days" are full.
 const DAYS_DEFAULT: u16 = 35;
@@ -190,8 +191,8 @@ impl Shell {
         let mut curl = "curl".to_owned();
         let mut gateway = cluster.gateway();
         if let Some(files) = cluster.files() {
-            let ca = files.ca.display();
-            let cert = files.cert.display();
+            let ca = path_argument(&files.ca);
+            let cert = path_argument(&files.cert);
             exports.push_str(&format!("  export HOLDFAST_CACERT={ca} HOLDFAST_CERT={cert}\n"));
             curl = format!("curl --cacert {ca}");
             gateway = format!("https://{gateway}");

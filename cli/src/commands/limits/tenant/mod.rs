@@ -24,7 +24,7 @@ use crate::failure::{Failure, Outcome};
 use crate::listing::Listing;
 use crate::output::{Rows, document};
 use crate::settings::Settings;
-use crate::show::{Money, argument, instant, labels_text, name, override_in, override_text};
+use crate::show::{Money, instant, labels_text, name, override_in, override_text, tenant_command};
 
 /// Commands on tenants.
 #[derive(Debug, clap::Subcommand)]
@@ -117,8 +117,8 @@ async fn get(settings: &Settings, client: &Client, tenant: &str, generation: Opt
 pub fn hidden_text(tenant: &str, money: &Money) -> String {
     if money.plan().is_some_and(|plan| plan.tenants.contains_key(tenant)) {
         format!(
-            "It replaces the plan's record. `holdfast tenant set {} --remove` activates that one again.\n",
-            argument(tenant)
+            "It replaces the plan's record. `{}` activates that one again.\n",
+            tenant_command("set", tenant, "--remove")
         )
     } else {
         String::new()
@@ -144,10 +144,7 @@ async fn roll_back(settings: &Settings, client: &Client, tenant: &str, to: Optio
         Failure::failed(format!(
             "no record of tenant {tenant} is stored from before generation {set_in_generation}"
         ))
-        .advise(format!(
-            "Remove the current record with `holdfast tenant set {} --remove`.",
-            argument(tenant)
-        ))
+        .advise(format!("Remove the current record with `{}`.", tenant_command("set", tenant, "--remove")))
     };
     let to = match to {
         Some(to) => to,

@@ -15,6 +15,7 @@ use serde_json::json;
 use crate::commands::access::key::make_secret;
 use crate::failure::{Failure, Kind, Outcome};
 use crate::settings::Settings;
+use crate::show::path_argument;
 
 /// The default path of the configuration file.
 const FILE: &str = "holdfast.toml";
@@ -97,8 +98,8 @@ fn format_config(config: &NodeConfig) -> String {
 }
 
 fn next_steps(file: &Path, secret: Option<&str>) -> String {
-    let file = file.display();
-    let Some(secret) = secret else {
+    let file = path_argument(file);
+    let Some(secret) = secret.map(path_argument) else {
         return format!("written: {file}\n\nStart the node: holdfast serve --config {file} --bootstrap\n");
     };
     format!(

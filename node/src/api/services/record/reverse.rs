@@ -7,7 +7,7 @@ use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::usage::reversal::{Obstacle, Recorded, RecordedLeg, Reversed};
 use holdfast_ledger::{Answer, Book, Command, Refusal, ReservationId, Unit};
 use holdfast_proto::convert::events::amounts_in_words;
-use holdfast_proto::convert::labels::{encode_labels, subject_flags};
+use holdfast_proto::convert::labels::{encode_labels, subject_flags, tenant_flag};
 use holdfast_proto::json::words::{argument, grouped_wide, with_currency};
 use holdfast_proto::usage::{Selector, is, read_row, reversal_of};
 use holdfast_proto::{ErrorReason, Failure, v1};
@@ -122,7 +122,7 @@ fn describe_remaining_effects(
             &mut notes,
             "summed_dispute",
             text.into(),
-            Some(format!("disputed list --tenant {}", argument(tenant.as_str()))),
+            Some(format!("disputed list{}", tenant_flag(tenant.as_str()))),
         );
     }
     note_ended_epochs(&mut notes, booking, reversed);
