@@ -414,3 +414,9 @@ pub(crate) const ADMIN_MEMBER_DEADLINE: Duration = Duration::from_secs(2);
 
 /// How often a conditional change is tried while unrelated changes come between its read and its write.
 pub(crate) const ADMIN_CHANGE_TRIES_MAX: u32 = 16;
+
+/// Errors that a gateway keeps, so that they can be found by their request id.
+pub(crate) const RECENT_ERRORS_MAX: usize = 10_000;
+
+/// The most bytes of the path, and of the message, of such an error.
+pub(crate) const RECENT_ERROR_TEXT_BYTES_MAX: usize = 400;

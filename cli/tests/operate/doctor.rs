@@ -142,7 +142,7 @@ fn doctor_passes_a_closed_cluster_with_tls_and_then_finds_what_goes_wrong() {
     let well = until(
         || observer(doctor),
         &[("quorum warning", "cannot lose")],
-        |report| checks(report, "ok").len() == 13,
+        |report| checks(report, "ok").len() == 14,
     );
     assert_eq!((&well["ok"], &well["of"]), (&json!(true), &json!(["node 1", "gateway gw-1"])));
 
@@ -277,7 +277,7 @@ fn without_a_quorum_doctor_calls_nothing_fine_that_it_could_not_check() {
         |report| {
             checks(report, "problem") == ["backups"]
                 && checks(report, "warning") == ["access"]
-                && checks(report, "ok").len() == 12
+                && checks(report, "ok").len() == 13
         },
     );
     assert_eq!(dev.ask(&["status"]).document()["warnings"], json!([]));
@@ -289,7 +289,11 @@ fn without_a_quorum_doctor_calls_nothing_fine_that_it_could_not_check() {
         ("disks unchecked node 1,node 3", ""),
     ];
     // One member has the whole book, so it can speak of the usage.
-    until(|| dev.ask(&["doctor"]), &wanted, |report| checks(report, "ok") == ["names", "models", "usage"]);
+    until(
+        || dev.ask(&["doctor"]),
+        &wanted,
+        |report| checks(report, "ok") == ["names", "models", "usage", "upstreams"],
+    );
     let text = run(folder.path(), &format!("--endpoints {} doctor", dev.node(1, "client")));
     assert!(text.stdout.contains("\ndisks         UNCHECKED  node 1, node 3: "), "{}", text.stdout);
     assert!(text.code == 1 && text.stderr.contains("problems with quorum"), "{}", text.stderr);
@@ -338,4 +342,65 @@ fn doctor_lists_what_names_with_capitals_have_from_before_the_setting() {
     let silent = HeldPort::refusing().unwrap();
     let url = format!("http://{}", silent.address());
     until(|| node.ask(&["doctor", "--gateway", &url]), &[("names unchecked gateway at", "")], |_| true);
+}
+
+#[test]
+fn doctor_finds_what_stops_all_requests_and_usage_list_finds_their_errors() {
+    let temporary = tempfile::tempdir().unwrap();
+    let folder = temporary.path();
+    let node = Site::new(folder, "").start(&["--bootstrap"]);
+    node.publish(
+        folder,
+        "schema: admissionBudget.v1\nroutes: [{ name: chat.generate }]\nlimits:\n  \
+         rate: { scope: global, unit: tokens, match: { upstream: gpu }, bucket: { amount: 1000, per: 1m } }\n  \
+         slots: { scope: global, unit: slots, concurrency: { limit: 1 } }\n",
+    );
+    let ask = |line: &str| node.ask(&line.split(' ').collect::<Vec<_>>());
+    let is_well = |report: &Value| checks(report, "ok").contains(&"upstreams");
+
+    // Both limits are busy.
+    ask("adjust rate --charge 1900 --reason test").document();
+    let reserved = ask("reserve acme --route chat.generate --amount slots=1").document();
+    let id = reserved["id"].as_str().unwrap();
+    ask(&format!("start {id} --operation work")).document();
+    assert!(is_well(&serde_json::from_str(&ask("doctor").stdout).unwrap()));
+
+    ask("adjust rate --charge 60000 --reason test").document();
+    ask(&format!("unknown report {id} --operation work")).document();
+    let wanted = [
+        ("upstreams problem", "quota rate is closed by a debt"),
+        ("upstreams problem", "Lost requests hold 1 of"),
+    ];
+    let report = until(|| ask("doctor"), &wanted, |_| true).to_string();
+    ask(report
+        .split("`holdfast ")
+        .find(|rest| rest.starts_with("adjust"))
+        .unwrap()
+        .split('`')
+        .next()
+        .unwrap())
+    .document();
+    ask(&format!("unknown resolve {id} --as-held --reason test")).document();
+    until(|| ask("doctor"), &[], is_well);
+
+    let cloud = HeldPort::refusing().unwrap();
+    std::fs::write(folder.join("secret"), "a-text-that-all-gateways-share").unwrap();
+    let settings = format!(
+        "dev_identity = true\nupstream.name = \"gpu\"\nupstream.models = [\"large\"]\nupstream.ids_secret_file = \"secret\"\n\
+         upstream.identity = {{ source = \"azure-workload\", tenant_id = \"t\", client_id = \"c\", token_file = \"secret\", \
+         endpoint = \"http://{}\" }}\n",
+        cloud.address()
+    );
+    let gateway = Gateway::start(folder, "gw", "127.0.0.1", node.address(), &settings);
+    until(|| ask("doctor"), &[("upstreams problem gateway gw", "no credential for the upstream")], |_| true);
+
+    let headers = [("x-tenant", "acme"), ("content-type", "application/json")];
+    let chat = r#"{"model": "nobody-has-it", "messages": []}"#;
+    let refused = http::send(&gateway.port.address(), "POST", "/v1/chat/completions", &headers, chat);
+    let id = refused.header("x-holdfast-request-id");
+    let found = ask(&format!("usage list {id}")).document();
+    assert_eq!(found["recent_error"]["code"], "model_not_found", "{found}");
+    let missed = ask("usage list 01MB507G97H5H3JGBQNNGTCD9V");
+    let said = missed.stdout + &missed.stderr;
+    assert!(missed.code == 1 && said.contains("another gateway may have it"), "{said}");
 }

@@ -17,6 +17,7 @@ use serde_json::{Map, Value};
 
 use super::problem::{Facts, Problem, RefusingLimit, WhyRefused};
 use super::quota::compute_advice;
+use super::recent_errors::{Cause, RequestNotes};
 use super::{RemainingQuota, Style};
 use crate::limits::RETRY_WORTHWHILE;
 use crate::llm::{Api, BodyError, ErrorFacts, Form, Prospect, data_of};
@@ -385,6 +386,7 @@ impl ErrorAnswer {
             span.record("holdfast.outcome", self.code());
             span.record("holdfast.limit", self.refused_by().map(|rejection| rejection.limit.as_str()));
         });
+        RequestNotes::note_cause(|| self.to_cause());
         let (body, content_type) = match style {
             Style::Api(api) => ((api.error_body)(self.object(api)), "application/json"),
             Style::Problem => (Value::Object(self.problem()), "application/problem+json"),
@@ -407,6 +409,11 @@ impl ErrorAnswer {
             refusal.remaining_quota.write_as(style, &mut headers);
         }
         (headers, body.to_string())
+    }
+
+    /// What the list of recent errors keeps of it.
+    pub(crate) fn to_cause(&self) -> Cause {
+        Cause::new(self.status, self.code(), &self.detail)
     }
 
     /// This error as the last event of a stream. `before`: the event before it, if there was one.

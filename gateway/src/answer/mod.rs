@@ -8,6 +8,7 @@ mod keys;
 mod models;
 mod problem;
 mod quota;
+mod recent_errors;
 mod style;
 
 use axum::http::HeaderName;
@@ -18,6 +19,7 @@ pub(crate) use error::{EXPIRED, FROZEN};
 pub(crate) use models::{check_model, refuse_key_as_model};
 pub(crate) use problem::{Facts, Problem};
 pub(crate) use quota::{RemainingQuota, wait_ms};
+pub(crate) use recent_errors::{ErrorEntry, LateError, RecentErrors, RequestNotes};
 pub(crate) use style::Style;
 
 /// The header with the id of a request's reservation.

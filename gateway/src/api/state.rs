@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::reservations::{Owners, ShardReservationStore};
+use crate::answer::RecentErrors;
 use crate::config::GatewayConfig;
 use crate::identity::Credentials;
 use crate::identity::OwnCertificates;
@@ -37,6 +38,8 @@ pub(crate) struct JsonApi {
     pub(super) metrics: Arc<Metrics>,
     /// The current upstreams. A reload of the configuration replaces them.
     pub(super) upstreams: watch::Receiver<Arc<Upstreams>>,
+    /// The HTTP port fills this list.
+    pub(crate) recent_errors: Arc<RecentErrors>,
     /// The gateway waits for these tasks when it stops.
     pub(super) tasks: TaskTracker,
     /// Cancelled when the gateway will stop soon.
@@ -79,6 +82,7 @@ impl JsonApi {
             traffic: Arc::clone(&accounting.traffic),
             metrics,
             upstreams,
+            recent_errors: Arc::default(),
             tasks: accounting.tasks.clone(),
             leaving,
             owners: Owners::new(),

@@ -14,7 +14,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_proto::access::{May, Role, Rule, of_gateway_route, only, rule_of_gateway_route};
 
-use crate::answer::{ErrorAnswer, Style};
+use crate::answer::{ErrorAnswer, RequestNotes, Style};
 use crate::api::from_identity_error;
 use crate::config::AccessMode;
 use crate::identity::site::{self, Site};
@@ -69,6 +69,10 @@ pub(super) async fn check(State(guard): State<Guard>, request: Request, next: Ne
     };
     if let Ok(visitor) = &visitor {
         crate::spans::note_caller(visitor.tenant(), visitor.user());
+        // The errors of an operator may name other tenants, so the operator's team must not find them.
+        if visitor.role().is_none_or(|role| role == Role::Caller) {
+            RequestNotes::note_caller(visitor.tenant(), visitor.user());
+        }
     }
 
     // Compare the visitor's rights with the rule.

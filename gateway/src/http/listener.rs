@@ -21,6 +21,7 @@ use tracing::{Instrument, Span};
 
 use super::connection::{AnswerBody, Phases, Stream};
 use super::{Paths, request_id};
+use crate::answer::{RecentErrors, RequestNotes};
 use crate::config::Requests;
 use crate::identity::ConnectionSeat;
 use crate::limits::{HANDSHAKES_MAX, SEAT_PAUSE};
@@ -31,6 +32,7 @@ pub(crate) struct Listener {
     pub(crate) settings: Requests,
     pub(crate) acceptor: Acceptor,
     pub(crate) paths: Arc<Paths>,
+    pub(crate) recent_errors: Arc<RecentErrors>,
     pub(crate) seats: Seats,
     /// Cancelled when the gateway will stop soon. Then callers must not keep their connections.
     pub(crate) leaving: CancellationToken,
@@ -72,6 +74,7 @@ impl Listener {
         let peer = stream.peer().cloned();
         let phases = Phases::new();
         let paths = Arc::clone(&self.paths);
+        let recent_errors = Arc::clone(&self.recent_errors);
 
         // Set the timeouts of the connection.
         let arrival_timeout = Duration::from_millis(self.settings.arrival_ms);
@@ -100,11 +103,15 @@ impl Listener {
                 "/livez" | "/readyz" | "/metrics" => Span::none(),
                 path => spans::request(request.method().as_str(), path, request.headers()),
             };
+            let method = request.method().clone();
+            let uri = request.uri().clone();
+            let recent_errors = Arc::clone(&recent_errors);
             let answer = paths.answer(request.map(Body::new));
             let leaving = Arc::clone(&leaving);
             async move {
-                let mut answer = answer.await;
+                let (mut answer, notes) = RequestNotes::collect(answer).await;
                 request_id::add(&mut answer);
+                recent_errors.keep(&method, &uri, &answer, notes);
                 if connection_seat.is_refused() || leaving.is_cancelled() {
                     answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }

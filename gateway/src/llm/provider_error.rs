@@ -47,14 +47,21 @@ const STATUSES: [(u16, &[&str]); 5] = [
 const BLOCKS: [&str; 5] =
     ["content_filter", "content_policy", "bio_policy", "cyber_policy", "misalignment_policy"];
 
-/// Parts of messages about a request that is too large, which come with a status that blames the provider: llama.cpp's for an
-/// input beyond its batch or context, and OpenAI's for a request beyond the tokens of a whole minute.
-const TOO_LARGE: [&str; 4] = [
+/// Parts of messages about a request that is too large, which come with a status that blames the provider: those of self-hosted
+/// servers for an input beyond their batch or context, and OpenAI's for a request beyond the tokens of a whole minute.
+const TOO_LARGE: [&str; 8] = [
+    "context size has been exceeded",
+    "exceed context window",
+    "exceeds the context length",
+    "maximum context length",
     "is too large to process",
     "exceeds the available context size",
     "larger than the max context size",
     "request too large for",
 ];
+
+/// Beginnings of the codes that say the same.
+const TOO_LARGE_CODES: [&str; 2] = ["exceed_context", "context_length_exceeded"];
 
 /// LiteLLM says this with status 408 when it stops waiting for a provider, which works on. Other proxies answer 504.
 const LITELLM_TIMEOUT: &str = "litellm.timeout";
@@ -154,13 +161,14 @@ impl ProviderError {
             _ if status == Some(StatusCode::REQUEST_TIMEOUT) && self.message.contains(LITELLM_TIMEOUT) => {
                 Fault::Lost
             }
-            Fault::RateLimit | Fault::Server
-                if TOO_LARGE.iter().any(|words| self.message.contains(words)) =>
-            {
-                Fault::Size
-            }
+            Fault::RateLimit | Fault::Server if self.is_too_large() => Fault::Size,
             fault => fault,
         }
+    }
+
+    fn is_too_large(&self) -> bool {
+        TOO_LARGE.iter().any(|words| self.message.contains(words))
+            || self.codes.iter().any(|code| TOO_LARGE_CODES.iter().any(|start| code.starts_with(start)))
     }
 
     fn is_block(&self) -> bool {

@@ -60,6 +60,8 @@ pub(crate) struct Metrics {
     /// When the credential of each identity ends, and how often its renewal has failed. Set when the page is read.
     pub(crate) identity_expiry: Family<UpstreamLabel, Gauge<f64, AtomicU64>>,
     pub(crate) identity_failures: Family<UpstreamLabel, Counter>,
+    /// Set when the page is read.
+    pub(crate) credential_refused: Family<UpstreamLabel, Gauge>,
     /// Which gateway and which program this is.
     pub(crate) build_info: Family<Build, Gauge>,
     /// Bytes of the process that are in memory. Set when the page is read.
@@ -155,6 +157,7 @@ impl Metrics {
             hidden_upstreams: Family::default(),
             identity_expiry: Family::default(),
             identity_failures: Family::default(),
+            credential_refused: Family::default(),
             build_info: Family::default(),
             resident_bytes: Gauge::default(),
             unpriced: UnpricedUsage::default(),
@@ -203,6 +206,9 @@ impl Metrics {
         r.register("config_last_reload_successful", reload, self.last_reload_successful.clone());
         let hidden = "1 if an upstream names models, but comes behind one that takes all models";
         r.register("upstream_hidden", hidden, self.hidden_upstreams.clone());
+        let refused =
+            "1 if an upstream has refused the gateway's credential or account, and has not answered since";
+        r.register("upstream_credential_refused", refused, self.credential_refused.clone());
         let expiry = "When the credential of an upstream's identity ends; 0 without a valid one";
         r.register("identity_expiry_timestamp_seconds", expiry, self.identity_expiry.clone());
         r.register(

@@ -55,6 +55,7 @@ impl Reloader {
         self.proxy.set(next);
         self.metrics.identity_expiry.clear();
         self.metrics.identity_failures.clear();
+        self.metrics.credential_refused.clear();
         tracing::info!(upstream = addresses_of(config), "the gateway has these upstreams now");
         warn_of_hidden_upstreams(config, &self.metrics);
         Ok(())

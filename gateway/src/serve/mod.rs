@@ -250,8 +250,10 @@ impl Gateway {
         let seats =
             Seats::new(metrics.admission.ceilings.add("connections", settings.connections_max.into()))
                 .with_grace(crate::limits::SEAT_GRACE);
+        let recent_errors = Arc::clone(&api.recent_errors);
         let paths = Arc::new(Paths::new(&config, credentials, current_proxy, api));
-        let port = Listener { settings, seats, acceptor: http, paths, leaving: leaving.clone() };
+        let port =
+            Listener { settings, seats, acceptor: http, paths, recent_errors, leaving: leaving.clone() };
         let journal_error = tokio::select! {
             connections = port.serve(listener, shutdown) => {
                 drain(&config, tasks, &proxy, connections).await;

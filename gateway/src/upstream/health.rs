@@ -153,6 +153,11 @@ impl Health {
         }
     }
 
+    /// Whether the last attempt was refused for the gateway's credential or account. A 403 may be about one request only.
+    pub(crate) fn is_credential_refused(&self) -> bool {
+        self.streak.is_some_and(|streak| streak.cause.label == "refused" && streak.cause.status != 403)
+    }
+
     fn recover(&mut self, now: Instant) {
         self.streak = None;
         self.test_problem = None;

@@ -174,6 +174,7 @@ const CASES: &[(&str, &str, &str, &[&str])] = &[
     ("getCluster", "GET /cluster", "", &["OP"]),
     ("listGateways", "GET /gateways", "", &["OP"]),
     ("listShards", "GET /shards", "", &["OP"]),
+    ("findError", "GET /errors/$ID >errors", "", OWN),
 ];
 
 /// Operations that change nothing, though they are no `GET`.
@@ -200,6 +201,11 @@ async fn prepare(company: &Company, operation: &str, (tenant, user): (&str, &str
         "unfreezePerson" => {
             change(&format!("POST /people/p{number}/freeze"), json!({"reason": "r"})).await;
             return format!("p{number}");
+        }
+        "findError" => {
+            let member = company.member(tenant, user);
+            let refused = company.send(&member, "GET /usage/requests/no-id", &[], &Value::Null).await;
+            return refused.headers["x-holdfast-request-id"].to_str().unwrap().to_owned();
         }
         "setWebhook" | "setPlatformWebhook" => return receiver,
         "getKey" | "getStanding" | "rotateKey" | "removeKey" => {

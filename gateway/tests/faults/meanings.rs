@@ -136,3 +136,22 @@ async fn a_wait_that_a_caller_may_have_written_keeps_nobody_from_the_upstream() 
     }
     assert_eq!(trial.first.count(), 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_exceeded_context_gets_its_reason_and_no_retry() {
+    let reasons = [
+        ("server_error", "Context size has been exceeded."),
+        ("server_error", "Requested tokens (2285) exceed context window of 2048"),
+        ("exceed_context_size_error", "The prompt does not fit."),
+    ];
+    let replies = reasons.map(|(kind, message)| {
+        whole(500, &json!({"error": {"code": 500, "message": message, "type": kind}}).to_string())
+    });
+    let world = world().await;
+    let trial = Trial::alone(&world, &replies, |_| {}).await;
+    for (_, message) in reasons {
+        let answer = trial.ask(CHAT).await;
+        assert!(told(&answer) == "400 never" && answer.text.contains(message), "{}", answer.text);
+    }
+    assert_eq!(trial.first.count(), 3);
+}

@@ -171,3 +171,10 @@ def test_variables_for_another_program_do_not_stop_the_gateway(start, collector)
     gateway = start(**to(collector, OTEL_EXPORTER_OTLP_COMPRESSION="none", OTEL_RESOURCE_ATTRIBUTES="service.name=a,b=c"))
     collector.trace(gateway.chat())
     assert (collector.resource["service.name"], collector.resource["b"]) == ("a", "c")
+
+
+def test_wrong_and_zero_values_do_not_stop_the_export(start, collector):
+    odd = {"OTEL_TRACES_SAMPLER": "xray", "OTEL_EXPORTER_OTLP_TIMEOUT": "0", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE": "0"}
+    gateway = start(**to(collector, OTEL_EXPORTER_OTLP_PROTOCOL="http/json", **odd))
+    collector.trace(gateway.chat())
+    assert "ignores OTEL_TRACES_SAMPLER" in gateway.log.read_text()

@@ -50,7 +50,10 @@ impl Export {
     /// `None` if the variables do not ask for an export. Needs a runtime with several threads.
     pub(super) fn from_environment(gateway: &str) -> Result<Option<Export>, String> {
         let Some(wanted) = ExportSettings::read(|name| std::env::var(name).ok())? else { return Ok(None) };
-        let exporter = SpanExporter::builder().with_http().with_endpoint(wanted.endpoint.to_string());
+        let exporter = SpanExporter::builder()
+            .with_http()
+            .with_endpoint(wanted.endpoint.to_string())
+            .with_timeout(wanted.timeout);
         let exporter = exporter.with_http_client(Collector::new(&wanted)?).build();
         let resource = Resource::builder_empty()
             .with_service_name("holdfast-gateway")
@@ -62,10 +65,7 @@ impl Export {
             .with_resource(resource.build())
             // `SamplingLayer` has already chosen the spans to export.
             .with_sampler(Sampler::AlwaysOn)
-            .with_span_processor(queue::new_bounded(
-                exporter.map_err(|error| error.to_string())?,
-                wanted.queue_max,
-            ));
+            .with_span_processor(queue::new_bounded(exporter.map_err(|error| error.to_string())?, &wanted));
         TRACEPARENT.get_or_init(|| make_traceparent);
         Ok(Some(Export { provider: provider.build(), wanted }))
     }
@@ -74,6 +74,9 @@ impl Export {
         let collector = self.wanted.endpoint.host();
         let share = self.wanted.share;
         tracing::info!(collector, share, "the gateway exports traces");
+        for warning in &self.wanted.warnings {
+            tracing::warn!("{warning}");
+        }
     }
 
     pub(super) fn layer<S: Subscriber + for<'a> LookupSpan<'a>>(&self) -> SamplingLayer<S> {

@@ -17,6 +17,7 @@ use opentelemetry_sdk::trace::{
     BatchConfigBuilder, BatchSpanProcessor, Span, SpanData, SpanExporter, SpanProcessor,
 };
 
+use super::variables::ExportSettings;
 use super::{NO_PARENT, SPAN_ID};
 
 /// These fields only carry the ids and flags of a span and its parent.
@@ -49,14 +50,22 @@ fn hide_secrets(span: &mut SpanData) {
     }
 }
 
-/// A queue for `most` spans.
-pub(super) fn new_bounded(exporter: opentelemetry_otlp::SpanExporter, most: usize) -> impl SpanProcessor {
+/// A queue for `wanted.queue_max` spans.
+pub(super) fn new_bounded(
+    exporter: opentelemetry_otlp::SpanExporter,
+    wanted: &ExportSettings,
+) -> impl SpanProcessor + use<> {
+    let most = wanted.queue_max;
     let waiting = Arc::new(AtomicUsize::new(0));
     let counting_exporter =
         CountingExporter { exporter, waiting: Arc::clone(&waiting), is_failing: AtomicBool::new(false) };
     let queue = BatchSpanProcessor::new(
         counting_exporter,
-        BatchConfigBuilder::default().with_max_queue_size(most).build(),
+        BatchConfigBuilder::default()
+            .with_max_queue_size(most)
+            .with_max_export_batch_size(wanted.batch_max)
+            .with_scheduled_delay(wanted.delay)
+            .build(),
     );
     BoundedProcessor { queue, waiting, most }
 }

@@ -15,6 +15,7 @@ mod cluster;
 mod condition;
 mod decisions;
 mod effect;
+mod errors;
 mod explain;
 mod fields;
 mod key_file;

@@ -12,8 +12,8 @@ use super::call::Call;
 use super::problem::{Answer, Problem};
 use super::reply::Reply;
 use super::{
-    balances, changes, cluster, decisions, explain, key_file, keys, me, models, people, plans, standing,
-    tenants, usage, webhooks,
+    balances, changes, cluster, decisions, errors, explain, key_file, keys, me, models, people, plans,
+    standing, tenants, usage, webhooks,
 };
 use crate::answer::{self, format_for_message};
 use crate::api::description::{Description, Entry, PROBLEM, Shape, schema_of};
@@ -119,6 +119,7 @@ operations! {
     sumUsage "GET /api/admin/usage/report" ? "by most:largest format:sums selection" = usage::sum, "Sums of the usage record";
     listUsage "GET /api/admin/usage/rows" ? "search:request order legs after most selection" = usage::list, "Rows of the usage record";
     getRequest "GET /api/admin/usage/requests/{id}" = usage::request, "The rows of one request, with the arithmetic of its price";
+    findError "GET /api/admin/errors/{id}" = errors::get, "A recent error of this gateway, by its request id";
     exportUsage "GET /api/admin/usage/export" ? "format selection" = usage::export, "All chosen rows as a file";
     listEvents "GET /api/admin/events" ? "tenant after most" = usage::events, "The events that the ledger keeps, newest first";
 

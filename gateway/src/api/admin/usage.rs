@@ -75,7 +75,9 @@ pub(super) async fn request(call: &Call) -> Answer<RequestRows> {
     if rows.is_empty() {
         Err(Problem::not_found(format!(
             "you can see no request with this id; {}",
-            coverage_warning.as_deref().unwrap_or("a request gets its row when it ends")
+            coverage_warning.as_deref().unwrap_or(
+                "a request gets its row when it ends, and /api/admin/errors/ID finds a refused one"
+            )
         )))
     } else {
         Ok(RequestRows::of(&rows))

@@ -14,7 +14,7 @@ use holdfast_proto::people::PERSON_FROZEN;
 use super::free_paths::is_cancel;
 use super::labels::{self, only_value};
 use super::parse::{IncomingRequest, Sender};
-use crate::answer::ErrorAnswer;
+use crate::answer::{ErrorAnswer, RequestNotes};
 use crate::config::PathRule;
 use crate::identity::{Caller, assign_seat};
 use crate::proxy::request::owner::Owner;
@@ -36,6 +36,7 @@ pub(crate) async fn identify(
     };
 
     crate::spans::note_caller(Some(tenant), user.as_ref());
+    RequestNotes::note_caller(Some(tenant), user.as_ref());
     crate::spans::note(|span| _ = span.record("holdfast.key", labels.get(KEY)));
     assign_seat(&mut head.extensions, Some(tenant))?;
     if *is_frozen && !is_cancel(services, head) {

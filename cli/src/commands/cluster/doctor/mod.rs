@@ -8,7 +8,8 @@ mod models;
 mod names;
 mod page;
 mod record;
-mod sources;
+pub(in crate::commands) mod sources;
+mod upstreams;
 
 use self::findings::Report;
 use self::sources::{Source, Url};
@@ -43,6 +44,8 @@ struct Observations {
     capitals: Outcome<names::NamesWithCapitals>,
     /// Freezes and overrides that spell a model differently from the plan's prices.
     spelt_subjects: Outcome<models::UnlistedModelSubjects>,
+    /// Providers' quotas and other global limits that admit nothing now.
+    full_balances: Outcome<upstreams::FullBalances>,
     /// Whether this is `holdfast up`, which is meant to have one node.
     is_one_server: bool,
     /// A sentence about the end of the caller's own certificate.
@@ -61,6 +64,7 @@ pub async fn run(settings: &Settings, mut args: Args) -> Outcome {
     let unreported_shards = record::list_unreported_shards(settings).await;
     let capitals = names::find_names_with_capitals(settings, &nodes).await;
     let spelt_subjects = models::find_unlisted_model_subjects(settings).await;
+    let full_balances = upstreams::find_full_balances(settings).await;
     let seen = Observations {
         call,
         programs,
@@ -69,6 +73,7 @@ pub async fn run(settings: &Settings, mut args: Args) -> Outcome {
         unreported_shards,
         capitals,
         spelt_subjects,
+        full_balances,
         is_one_server: settings.own_gateway.is_some(),
         own_certificate,
     };

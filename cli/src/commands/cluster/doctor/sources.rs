@@ -1,4 +1,4 @@
-//! Fetches the metrics of members and gateways from their HTTP ports.
+//! Fetches metrics and other pages from the HTTP ports of members and gateways.
 //!
 //! A gateway is *named* if the user gave its URL. It is *known* if a cluster member reports that the gateway follows
 //! its events.
@@ -181,6 +181,47 @@ impl<'a> Reader<'a> {
             read => read,
         };
         Source { who, read }
+    }
+
+    /// Gets a path from each named and each known gateway. Returns each URL with its page, or with the reason why there is none.
+    /// As for metrics, a known gateway gets the credential only if it has TLS.
+    pub async fn ask_gateways(
+        &self,
+        named: &[Url],
+        known: &[v1::GatewayRules],
+        path: &str,
+    ) -> Vec<(Url, Result<String, String>)> {
+        let connected = known.iter().filter(|gateway| gateway.connected);
+        let mut urls: Vec<Url> = connected.filter_map(|gateway| Url::parse(&gateway.url).ok()).collect();
+        urls.extend_from_slice(named);
+        urls.sort();
+        urls.dedup();
+        let pages =
+            join_all(urls.iter().map(|url| self.ask_gateway(url, path, url.has_tls || named.contains(url))))
+                .await;
+        urls.into_iter().zip(pages).collect()
+    }
+
+    async fn ask_gateway(&self, url: &Url, path: &str, is_trusted: bool) -> Result<String, String> {
+        let tls = match (&self.certificates, url.has_tls) {
+            (_, false) => None,
+            (Some(certificates), true) => Some(
+                Connector::new(certificates, Server::Gateway, Protocol::Http1)
+                    .map_err(|error| error.to_string())?,
+            ),
+            (None, true) => return Err("it has TLS, so pass its CA with --cacert FILE".to_owned()),
+        };
+        let secret = if is_trusted { Token::secret(self.settings.token.as_ref()) } else { None };
+        let mut connection = Connection::new(&url.address, tls);
+        let response = tokio::time::timeout(self.settings.deadline, get(&mut connection, path, secret)).await;
+        match response.map_err(|_| "no answer within --deadline".to_owned())?? {
+            (StatusCode::OK, page) => Ok(page),
+            (StatusCode::UNAUTHORIZED, _) if !is_trusted => {
+                Err("it has no TLS, so it gets your credential only if you name it".to_owned())
+            }
+            (StatusCode::UNAUTHORIZED, _) => Err("it needs a key in HOLDFAST_TOKEN".to_owned()),
+            (status, _) => Err(format!("it answers {status}")),
+        }
     }
 
     /// `is_trusted`: whether the port gets the caller's credential.

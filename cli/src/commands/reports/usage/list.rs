@@ -5,8 +5,10 @@ use std::iter::once_with;
 
 use holdfast_client::{Client, ReservationId, usage, v1};
 
+use super::recent_errors::{self, ErrorSearch};
 use super::selection::{Selection, list_name_warnings};
 use crate::calls;
+use crate::commands::cluster::doctor::sources::Url;
 use crate::commands::warnings;
 use crate::export::{Cursor, amount, failure};
 use crate::failure::{Failure, Outcome};
@@ -18,9 +20,12 @@ use crate::show::{format_signed, instant, name, one_line, request_text, signed_a
 /// Options of `usage list`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Show one request: its reservation's id, or the id that the provider gave it
+    /// Show one request: its request id, or the id that the provider gave it
     #[arg(conflicts_with_all = ["after", "oldest_first"])]
     id: Option<String>,
+    /// Also look for the id among this gateway's recent errors, and send it your credential; can be repeated
+    #[arg(long, value_name = "URL", requires = "id", value_parser = Url::parse)]
+    gateway_url: Vec<Url>,
     /// Maximum number of rows to show
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     most: u32,
@@ -40,7 +45,7 @@ pub async fn run(settings: &Settings, args: Args) -> Outcome {
     let selection = args.selection.read(&client).await?;
     let mut warnings = list_name_warnings(&client, &selection, &[]).await;
     if let Some(id) = &args.id {
-        return show_request(settings, &client, selection, id, args.most, warnings).await;
+        return show_request(settings, &client, selection, id, &args.gateway_url, args.most, warnings).await;
     }
     let request = v1::ListUsageRequest {
         selection: Some(selection),
@@ -144,6 +149,7 @@ async fn show_request(
     client: &Client,
     selection: v1::UsageSelection,
     id: &str,
+    gateways: &[Url],
     most: u32,
     mut warnings: Vec<String>,
 ) -> Outcome {
@@ -176,7 +182,15 @@ async fn show_request(
         }
     }
     if rows.is_empty() {
-        return Err(explain_unknown_id(id, coverage_warning));
+        let search = match id.parse() {
+            Ok(id) => recent_errors::search(settings, client, gateways, id).await?,
+            Err(_) => ErrorSearch::default(),
+        };
+        let Some(error) = &search.found else {
+            return Err(explain_unknown_id(id, coverage_warning, &search.misses));
+        };
+        let found = serde_json::json!({"requests": [], "recent_error": error});
+        return warnings::show(settings, found, &warnings, || recent_errors::format_error(error));
     }
     if is_truncated {
         warnings.push("more rows may have this id: raise --most, or name the --tenant".to_owned());
@@ -193,14 +207,17 @@ async fn show_request(
     })
 }
 
-fn explain_unknown_id(id: &str, coverage_warning: Option<String>) -> Failure {
+fn explain_unknown_id(id: &str, coverage_warning: Option<String>, misses: &[String]) -> Failure {
+    let mut advice =
+        vec!["A request gets its row when it ends; `holdfast get ID` shows one that is still open."];
+    advice.extend(misses.iter().map(String::as_str));
+    advice.push(
+        "If the request got an error, another gateway may have it: name that with `--gateway-url URL`.",
+    );
     Failure::failed(format!(
         "the usage record has no request with the id {}{}",
         one_line(&name(id)),
         coverage_warning.map(|why| format!("; {why}")).unwrap_or_default()
     ))
-    .advise(
-        "A request gets its row when it ends; `holdfast get ID` shows one that is still open. \
-        A refused request is only in the gateway's access log.",
-    )
+    .advise(advice.join(" "))
 }

@@ -5,6 +5,7 @@ mod compare;
 mod epochs;
 mod export;
 mod list;
+mod recent_errors;
 mod report;
 mod reverse;
 mod selection;

@@ -678,6 +678,23 @@ export type RealRefusal = {
   model: string | null;
 };
 
+export type RecentError = {
+  at: Instant;
+  code: string | null;
+  id: string;
+  message: string | null;
+  request: string;
+  status: Count;
+  tenant: string | null;
+  user: string | null;
+};
+
+export type RecentErrors = {
+  advice: string | null;
+  errors: Array<RecentError>;
+  gateway: string;
+};
+
 export type Record = {
   limits: Overrides;
   tier: string | null;

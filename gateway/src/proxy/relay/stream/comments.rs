@@ -14,7 +14,7 @@ use holdfast_client::ReservationId;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::answer::{ErrorAnswer, RESERVATION};
+use crate::answer::{ErrorAnswer, LateError, RESERVATION};
 use crate::config::Requests;
 use crate::limits::EVENT_BYTES_MAX;
 use crate::llm::{Api, Form, Prospect};
@@ -42,11 +42,18 @@ pub(crate) async fn begin_in_time(
     if let Ok(answer) = timeout(head_time.saturating_sub(waited), &mut answered).await {
         return answer;
     }
+    let late_error = LateError::prepare();
     let rest = async move {
         let body = match answered.await {
             Ok(response) if has_events(&response) => response.into_body(),
-            Ok(response) => as_events(response, api, form).await.into(),
-            Err(error) => error.to_only_events(api, form).into(),
+            Ok(response) => {
+                late_error.keep(response.status(), None);
+                as_events(response, api, form).await.into()
+            }
+            Err(error) => {
+                late_error.keep(error.status(), Some(error.to_cause()));
+                error.to_only_events(api, form).into()
+            }
         };
         body.into_data_stream()
     };

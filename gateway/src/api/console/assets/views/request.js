@@ -15,7 +15,7 @@ import { count, exactMoney, price } from "../text/amounts.js";
 import { capital, name, pairs, whoInTenant, whoLink, whoText } from "../text/names.js";
 import { attemptReason, chargeReason, hasFailed, hasFailedAttempt, isPassedOn, requestReason, statusBadges } from "../text/outcomes.js";
 import { duration, time } from "../text/times.js";
-import { unknownIdAdvice } from "./requests.js";
+import { recentError, unknownIdAdvice } from "./requests.js";
 
 /** @import { Calculation } from "../../generated/answers.js" */
 /** @import { Amount, Attempt, Row, Subject } from "../app/types.js" */
@@ -155,7 +155,8 @@ export function request(parameters) {
   const content = loaded(async () => {
     /** @type {{ rows: WholeRow[] } | undefined} */
     const found = await get(`usage/requests/${encodeURIComponent(id)}`).catch(absent);
-    return found ? show(found.rows) : empty("The record has no such request for you", unknownIdAdvice());
+    if (found) return show(found.rows);
+    return (await recentError(id)) ?? empty("The record has no such request for you", unknownIdAdvice());
   });
   return [heading("Request", code(id), h("a", { class: "button", href: addressOf("requests") }, "All requests")), content];
 }

@@ -1,7 +1,7 @@
 // The usage record, with search, filters and export.
 
 import { addressOf, change } from "../app/address.js";
-import { download } from "../app/api.js";
+import { absent, download, get } from "../app/api.js";
 import { may, me } from "../app/session.js";
 import { chips, filterButton, filtersOf, selection } from "../panels/filters.js";
 import {
@@ -17,19 +17,20 @@ import {
   rangeText,
 } from "../panels/range.js";
 import { SERIES_MAX, plotOf, report, total } from "../panels/sums.js";
-import { card, empty, heading, soft } from "../parts/blocks.js";
+import { callout, card, empty, heading, soft } from "../parts/blocks.js";
 import { button, field, form, input, menu, select } from "../parts/controls.js";
 import { ask } from "../parts/dialog.js";
 import { h, joined } from "../parts/dom.js";
 import { loaded, paged } from "../parts/loading.js";
 import { columnPlot } from "../parts/plot.js";
-import { table } from "../parts/table.js";
+import { facts, table } from "../parts/table.js";
 import { count, counted, price } from "../text/amounts.js";
 import { name, whoInTenant } from "../text/names.js";
 import { requestReason, statusBadges } from "../text/outcomes.js";
 import { duration, time } from "../text/times.js";
 import { withUnit } from "../text/units.js";
 
+/** @import { RecentErrors } from "../../generated/answers.js" */
 /** @import { Row } from "../app/types.js" */
 /** @import { Filters } from "../panels/filters.js" */
 /** @import { Range } from "../panels/range.js" */
@@ -55,8 +56,31 @@ const OUTCOMES = [
 /** What to do about an id that the record does not have. */
 export function unknownIdAdvice() {
   const refusals = may("sumUsage") ? h("a", { href: addressOf("refusals") }, "Refusals") : "Refusals";
-  const refused = ["A request that Holdfast refused has no row of its own. Look for its user and time under ", refusals, "."];
-  return [refused, " Any other request gets its row when it ends. Check that you have the whole id."];
+  const elsewhere = "Each gateway keeps only its own recent errors, so another gateway may have it.";
+  const refused = [elsewhere, " Older refusals are counted under ", refusals, "."];
+  return [refused, " A request that runs gets its row when it ends. Check that you have the whole id."];
+}
+
+/**
+ * The error that this gateway has answered under an id, if it still has it.
+ * @param {string} id
+ */
+export async function recentError(id) {
+  if (!/^[0-9a-z]{26}$/i.test(id)) return undefined;
+  /** @type {RecentErrors | undefined} */
+  const found = await get(`errors/${id}`).catch(absent);
+  const error = found?.errors[0];
+  if (!found || !error) return undefined;
+  const { at, code, message, request, status, tenant, user } = error;
+  return [
+    callout("bad", h("b", {}, `The caller got the error ${status} ${code ?? "of the provider"}`), message && h("span", {}, name(message))),
+    facts([
+      ["Time", time(at, "second")],
+      ["Who", tenant && whoInTenant({ tenant, user })],
+      ["Request", name(request)],
+      ["Gateway", name(found.gateway)],
+    ]),
+  ];
 }
 
 /**
@@ -172,7 +196,10 @@ export function requests(parameters) {
     button("Show all requests", () => change({ search: null })),
   );
   const advice = "Remove a filter, or choose other dates. A request appears here when it ends. Those that Holdfast refused are under Refusals.";
-  const none = () => (search ? unknown : empty(`No requests ${coveredSince() ?? (minutes ? "at this time" : "on these days")}`, advice));
+  const none = async () => {
+    if (search) return (await recentError(search)) ?? unknown;
+    return empty(`No requests ${coveredSince() ?? (minutes ? "at this time" : "on these days")}`, advice);
+  };
   // Whoever has an id may not know its day.
   const query = search ? { search } : { ...period, ...selection(listed) };
   const rows = paged("usage/rows", query, (/** @type {Row[]} */ all) => (all.length > 0 ? rowTable(all) : none()));
