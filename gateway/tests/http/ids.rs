@@ -63,4 +63,6 @@ async fn an_error_is_found_by_its_id_at_its_gateway() {
     let path = format!("/api/admin/errors/{}", refused.headers[ID].to_str().unwrap());
     let found = gateway.get(&path, &[]).await.text;
     assert!(found.contains("not_found") && !found.contains(key) && !found.contains("private"), "{found}");
+    let too_long = gateway.get(&format!("/api/admin/errors/{}", "0".repeat(257)), &[]).await;
+    assert_eq!(too_long.status, 400, "{}", too_long.text);
 }

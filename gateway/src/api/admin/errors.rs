@@ -9,6 +9,9 @@ use super::call::Call;
 use super::problem::Answer;
 use crate::answer::ErrorEntry;
 
+/// As in the description of the API.
+const ID_BYTES_MAX: usize = 256;
+
 const NOT_HERE: &str = "this gateway has no error with this id that you may see; another gateway may have it, \
                         since each keeps only its own recent errors, until it stops";
 
@@ -37,7 +40,14 @@ documents! {
 }
 
 pub(super) async fn get(call: &Call) -> Answer<RecentErrors> {
-    let mut found = call.api.recent_errors.find(call.part.as_deref().unwrap_or_default());
+    let id = call.part.as_deref().unwrap_or_default();
+    if id.len() > ID_BYTES_MAX {
+        return Err(format!(
+            "id has more than {ID_BYTES_MAX} bytes; copy it from the header X-Holdfast-Request-Id"
+        )
+        .into());
+    }
+    let mut found = call.api.recent_errors.find(id);
     if let Some(entry) = &found
         && !may_see(call, entry).await?
     {
