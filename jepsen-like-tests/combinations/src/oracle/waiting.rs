@@ -6,6 +6,7 @@ use super::exceptions;
 use super::trace::Trace;
 use crate::case::acts::Fault;
 use crate::case::setup::{Limit, LimitKind, Scope};
+use crate::history::Row;
 
 /// The longest pause before an upstream is asked again: the cases' `retry_wait_ms_max`.
 const RETRY_PAUSE_MS_MAX: u64 = 1_000;
@@ -143,12 +144,18 @@ fn may_move_too_slowly(evidence: &Evidence<'_>, limit: &Limit, trace: &Trace<'_>
 /// A request that has waited never runs on a shard or an open route.
 fn check_counted(evidence: &Evidence<'_>, trace: &Trace<'_>, verdict: &mut Verdict) {
     let uncounted = trace.rows.iter().filter(|row| row.ran_without_ledger());
-    let Some(row) = uncounted.max_by_key(|row| row.waited_ms) else { return };
+    // The row of a failed attempt stays open while its fallback waits, and then shows that later wait.
+    let find_earlier_wait_ms = |row: &Row| {
+        let has_answer = trace.find_delivered().is_some() && !row.has_mark("passed_on");
+        let open_ms = row.ended_ms.zip(row.started_ms).map_or(0, |(end, start)| end.saturating_sub(start));
+        if has_answer { row.waited_ms } else { row.waited_ms.saturating_sub(open_ms) }
+    };
+    let Some(row) = uncounted.max_by_key(|row| find_earlier_wait_ms(row)) else { return };
     let faults = evidence.timeline.list_faults(&trace.span);
     let was_seen_waiting = trace.attempts.first().zip(faults.first()).is_some_and(|(first, fault)| {
         trace.call.sent_ms + trace.slack_ms < first.arrived_ms.min(fault.began_ms)
     });
-    if (was_seen_waiting || row.waited_ms > 0) && !evidence.may_be_dry_run(trace) {
+    if (was_seen_waiting || find_earlier_wait_ms(row) > 0) && !evidence.may_be_dry_run(trace) {
         verdict.report_call("uncounted", trace, format!("it has waited, and then ran as {}", row.kind));
     }
 }
