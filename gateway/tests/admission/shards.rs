@@ -130,3 +130,24 @@ async fn a_request_that_is_too_large_anyway_costs_nobody_a_shard() {
     }
     warm(&world, &gateway, "a").await;
 }
+
+/// The ids of the open shards.
+async fn list_shards(world: &World) -> Vec<String> {
+    let shards = world.ledger.shards(v1::ListShardsRequest::default()).await.unwrap().shards;
+    shards.into_iter().map(|shard| shard.id).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_limit_replaces_the_shards_that_it_covers() {
+    let world = World::new(&plan(ROUTE, POOL)).await;
+    let gateway = world.gateway("a", cut_off_soon).await;
+    warm(&world, &gateway, "a").await;
+    let before = list_shards(&world).await;
+    let added = "  added: { scope: tenant, unit: requests, period: { limit: 8, every: lifetime } }\n";
+    world.ledger.publish_plan(&plan(ROUTE, &format!("{POOL}{added}")), None, false, "test").await.unwrap();
+    eventually("a new shard has a quarter of the new limit", async || {
+        (world.line("acme", None, "added").await.in_shards == 2).then_some(())
+    })
+    .await;
+    assert!(list_shards(&world).await.iter().all(|id| !before.contains(id)));
+}

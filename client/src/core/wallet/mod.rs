@@ -148,7 +148,7 @@ impl Wallet {
         amounts: Amounts,
         now_ms: u64,
     ) -> Result<Run, WalletRefusal> {
-        self.admit_named(subject, OtherNames::none(), user, amounts, now_ms)
+        self.admit_named(subject, OtherNames::none(), user, amounts, now_ms, |_| true)
     }
 
     /// As [`Wallet::admit`], on a shard with these other names of the model.
@@ -159,6 +159,7 @@ impl Wallet {
         user: Option<&UserId>,
         amounts: Amounts,
         now_ms: u64,
+        may_use: impl Fn(ShardId) -> bool,
     ) -> Result<Run, WalletRefusal> {
         if self.fenced {
             return Err(WalletRefusal::Fenced);
@@ -166,7 +167,7 @@ impl Wallet {
         let mut refusal = WalletRefusal::NoShard;
         for id in self.by_subject.get(subject).into_iter().flatten() {
             let Some(shard) = self.shards.get_mut(id) else { continue };
-            if shard.other_names != *other_names {
+            if shard.other_names != *other_names || !may_use(*id) {
                 continue;
             }
             if let Some(why) = shard.find_refusal(user, &amounts, now_ms) {

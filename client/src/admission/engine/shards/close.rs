@@ -30,7 +30,9 @@ impl Shards {
     /// Closes the shards that have no open runs, and queues the reports about them.
     pub(super) fn close_idle(&self, secret: &str, now_ms: u64) {
         let mut state = self.lock_state();
-        let ShardsState { wallet: Some(wallet), closing, unconfirmed, .. } = &mut *state else { return };
+        let ShardsState { wallet: Some(wallet), closing, unconfirmed, sources, .. } = &mut *state else {
+            return;
+        };
         let shards = wallet.shards(now_ms);
         // For each shard: the number of open runs, and the number of its last run.
         let runs: BTreeMap<ShardId, (usize, u64)> =
@@ -42,6 +44,7 @@ impl Shards {
             if open == 0 {
                 let request = make_close_request(*id, secret, wallet.close(*id, now_ms));
                 unconfirmed.insert(*id, ClosedShard { request, last_run, is_written: false });
+                sources.forget(*id);
             }
             open > 0
         });

@@ -19,7 +19,7 @@ use super::{Shards, make_shard_plan};
 use crate::admission::engine::limits::{SHARD_TICK_MAX, SHARD_YIELD_PAUSE};
 use crate::admission::engine::policy::Policy;
 use crate::core::keeper::{Ask, AskAnswer};
-use crate::core::wallet::{ShardState, Terms, Wallet};
+use crate::core::wallet::{NamedSubject, ShardState, Terms, Wallet};
 use crate::{CallError, ErrorReason, Failure, v1};
 
 /// This gateway process, as the rounds know it.
@@ -40,6 +40,7 @@ impl Shards {
             Registration { secret, is_fenced: false, sharing: SharingState::new(&self.name) };
         let tick = Duration::from_millis(self.round_ms).min(SHARD_TICK_MAX);
         let mut due_ms = 0;
+        let mut policies = self.policy.clone();
         self.write_closes().await;
         loop {
             tokio::select! {
@@ -53,6 +54,12 @@ impl Shards {
                     tokio::time::sleep(SHARD_YIELD_PAUSE).await;
                 }
                 () = tokio::time::sleep(tick) => {}
+            }
+            if policies.has_changed().unwrap_or(false) {
+                let policy = policies.borrow_and_update().clone();
+                if policy.is_some_and(|policy| self.give_up_outdated(&policy)) {
+                    due_ms = 0;
+                }
             }
             let now_ms = self.clock.now_ms();
             if !self.breaker.is_reachable() {
@@ -257,6 +264,8 @@ impl Shards {
         };
         let lives_ms = certificate.expires_at_ms.saturating_sub(certificate.issued_at_ms);
         let emergency = policy.emergency_of_route(&shard_request.subject.route);
+        let named = NamedSubject { subject: shard_request.subject.clone(), other_names: other_names.clone() };
+        self.lock_state().sources.record(certificate.id, named, policy);
         let terms = Terms {
             id: certificate.id,
             subject: certificate.subject,

@@ -14,6 +14,7 @@ mod refused_close;
 mod run;
 mod share;
 mod slots;
+mod sources;
 #[cfg(test)]
 mod tests;
 mod yielding;
@@ -33,6 +34,7 @@ pub use self::journal::ShardJournal;
 pub use self::run::{ShardRun, ShardStartError};
 use self::slots::Slots;
 pub use self::slots::SlotsInUse;
+use self::sources::ShardSources;
 use crate::admission::engine::journal::Entry;
 use crate::admission::engine::limits::SHARD_ROUTES_MAX;
 use crate::admission::engine::link::ledger_breaker::LedgerBreaker;
@@ -67,6 +69,7 @@ struct ShardsState {
     wallet: Option<Wallet>,
     keeper: Keeper,
     slots: Slots,
+    sources: ShardSources,
     /// Further routes, which requests of Envoy or of the JSON API name.
     named_routes: BTreeSet<RouteName>,
     /// The routes that `named_routes` had when it was last full.
@@ -110,6 +113,7 @@ impl Shards {
                 wallet: None,
                 keeper: Keeper::new(settings.shards_max),
                 slots: Slots::default(),
+                sources: ShardSources::default(),
                 named_routes: BTreeSet::new(),
                 earlier_routes: BTreeSet::new(),
                 closing: BTreeSet::new(),
@@ -161,7 +165,7 @@ impl Shards {
         let named = policy.name_shard_subject(request);
         let now_ms = self.clock.now_ms();
         let mut state = self.lock_state();
-        let ShardsState { wallet, keeper, .. } = &mut *state;
+        let ShardsState { wallet, keeper, sources, .. } = &mut *state;
         let wallet = wallet.as_mut().ok_or("this gateway has no emergency shards yet")?;
         match wallet.admit_named(
             &named.subject,
@@ -169,6 +173,7 @@ impl Shards {
             request.user.as_ref(),
             request.amounts_asked(),
             now_ms,
+            |id| !sources.is_outdated(id, policy),
         ) {
             Ok(run) => {
                 keeper.used(&named.subject, run.id.shard);
