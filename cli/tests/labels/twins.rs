@@ -49,6 +49,8 @@ fn an_act_on_another_spelling_fails_and_names_the_known_one() {
         ("tenant label Lab department=sales", 2, "lab"),
         (set_webhook.as_str(), 2, "lab"),
         ("tenant webhook remove Lab", 2, "lab"),
+        ("unknown resolve --tenant Lab --as-held --reason test", 2, "lab"),
+        ("disputed void --tenant Lab --reason test", 2, "lab"),
         ("key rotate CI", 1, "ci"),
         ("key remove CI", 2, "ci"),
     ] {
@@ -82,4 +84,29 @@ fn a_twin_is_created_with_a_warning_and_can_then_be_changed() {
     has(&warnings, "warning: the new key \"CI\" differs from \"ci\"");
     company.run("limit set qps 5 --tenant Lab");
     assert_eq!(company.json("key remove CI")["changed"], true);
+}
+
+#[test]
+fn stopping_one_of_two_known_spellings_names_the_key_of_the_other() {
+    let company = start();
+    company.spend("lab --user bo@example.com", 1);
+    for act in ["freeze", "remove"] {
+        let answer = company.run(&format!("person {act} bo@example.com --reason test"));
+        has(&answer.stderr, "does not stop the key ci, whose user is spelled \"Bo@example.com\"");
+    }
+    assert_eq!(company.json("person remove Bo@example.com --reason test").get("warnings"), None);
+}
+
+#[test]
+fn a_plan_that_adds_a_twin_gets_a_warning() {
+    let company = start();
+    company.run("key create shop --tenant shop --user Ada");
+    let records =
+        "  Lab: { limits: { qps: 5 } }\n  shop: { users: { ada: { limits: { user-total: 1 USD } } } }\n";
+    company.write("next.yaml", &(plan_with("") + records));
+    for act in ["diff", "apply"] {
+        let warnings = company.run(&format!("plan {act} next.yaml")).stderr;
+        has(&warnings, "the new tenant \"Lab\" differs from \"lab\"");
+        has(&warnings, "the new user \"ada\" differs from \"Ada\"");
+    }
 }

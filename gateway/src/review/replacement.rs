@@ -1,5 +1,5 @@
 //! Warns of what is lost when a plan replaces the active one: earlier publishes that it undoes, and freezes that it ends.
-//! Everything that publishes or compares a whole plan asks here.
+//! It also warns of new names that look like known ones. Everything that publishes or compares a whole plan asks here.
 
 use futures_util::future::try_join_all;
 use holdfast_client::{CallError, Client, v1};
@@ -8,6 +8,7 @@ use holdfast_proto::ledger::plan::{Change, Plan, PlanError, PlanExtension};
 
 use super::freezes::{describe_ended_freezes, list_freezes, may_end_freezes};
 use super::if_there;
+use super::twins::warn_of_plan;
 use super::undoing::{Publication, describe_undone};
 
 /// Roughly the most bytes of earlier plans that one review reads.
@@ -88,6 +89,7 @@ async fn list_problems(client: &Client, next: v1::plan_ref::Plan) -> Result<Vec<
         Some((describe_undone(&active.diff(&next), &history), active.plan, next.plan))
     });
     let Some((mut problems, before, after)) = compared.await else { return Ok(Vec::new()) };
+    problems.extend(warn_of_plan(client, &before, &after).await);
     if may_end_freezes(&before, &after) {
         let freezes = if_there(list_freezes(client).await)?.unwrap_or_default();
         let ended = run_blocking(move || Some(describe_ended_freezes(&freezes, &before, &after)));

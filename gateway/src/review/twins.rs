@@ -6,10 +6,15 @@
 use holdfast_client::{Client, Key, v1};
 use holdfast_proto::ledger::credential::Holder;
 use holdfast_proto::ledger::ids::{CredentialId, LimitId};
-use holdfast_proto::ledger::plan::TenantRecord;
+use holdfast_proto::ledger::plan::{Plan, TenantRecord};
+
+use super::NAMED_MAX;
 
 /// The most users of a tenant's record that are checked.
 const USERS_CHECKED_MAX: usize = 1_000;
+
+/// The most new tenants and users of a plan that are checked.
+const PLAN_NAMES_CHECKED_MAX: usize = 1_000;
 
 /// The warnings about the id, the tenant and the user of a new key.
 pub async fn warn_of_key(client: &Client, key: &Key) -> Vec<String> {
@@ -24,6 +29,41 @@ pub async fn warn_of_record(client: &Client, tenant: &str, record: &TenantRecord
         subjects.push(v1::TwinSubject { user: Some(user.to_string()), ..whole.clone() });
     }
     search(client, subjects).await.into_iter().map(|twin| twin.warning).collect()
+}
+
+/// The warnings about the tenants and users that `after` adds. Each continues a sentence that begins with "the plan".
+pub(super) async fn warn_of_plan(client: &Client, before: &Plan, after: &Plan) -> Vec<String> {
+    let mut subjects = Vec::new();
+    for (tenant, record) in &after.tenants {
+        let whole = v1::TwinSubject { tenant: Some(tenant.to_string()), ..Default::default() };
+        let earlier = before.tenants.get(tenant);
+        if earlier.is_none() {
+            subjects.push(whole.clone());
+        }
+        for user in record.users.keys() {
+            if earlier.is_none_or(|earlier| !earlier.users.contains_key(user)) {
+                subjects.push(v1::TwinSubject { user: Some(user.to_string()), ..whole.clone() });
+            }
+        }
+    }
+    if subjects.is_empty() {
+        return Vec::new();
+    }
+    subjects.truncate(PLAN_NAMES_CHECKED_MAX);
+    let twins = search(client, subjects).await;
+    let mut warnings = Vec::new();
+    for twin in twins.iter().take(NAMED_MAX) {
+        warnings.push(format!("may misspell a name: {}", twin.warning));
+    }
+    if twins.len() > NAMED_MAX {
+        warnings.push(format!("may misspell {} names in all", twins.len()));
+    }
+    warnings
+}
+
+/// A message that names the other spelling of a tenant for which an act has found nothing. `None`: it is no twin.
+pub async fn find_tenant_refusal(client: &Client, tenant: &str) -> Option<String> {
+    find_record_refusal(client, tenant, &[]).await
 }
 
 /// Why these limits of a tenant's record must not be changed. `None`: no name is a twin.

@@ -7,6 +7,7 @@ use holdfast_proto::json;
 use serde_json::Map;
 
 use crate::calls::{self, named_actor};
+use crate::commands::warnings;
 use crate::failure::Outcome;
 use crate::listing::Listing;
 use crate::output::Rows;
@@ -71,7 +72,11 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
         actor: named_actor()?.to_string(),
     };
     let report = client.stop_person(request).await.map_err(|error| calls::failure(what, error))?;
-    settings.output.show(&json::PersonReport::of(&report), || {
+    let missed_keys = match act {
+        Act::Unfreeze => Vec::new(),
+        _ => warn_of_missed_keys(&client, &user, &report).await,
+    };
+    warnings::show(settings, json::PersonReport::of(&report), &missed_keys, || {
         let end = match act {
             _ if !report.changed => "Nothing has changed.",
             Act::Freeze => "The person is frozen.",
@@ -83,6 +88,34 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
         };
         format!("{}\n{end}\n", text(&report))
     })
+}
+
+/// A warning for each key that was not stopped, because its user is written in another case. The cluster refuses only
+/// an unknown spelling, but both are known if a person has an imported key and also signs in.
+async fn warn_of_missed_keys(client: &Client, user: &UserId, report: &v1::PersonReport) -> Vec<String> {
+    let lower_case = user.as_str().to_lowercase();
+    let mut missed_keys = Vec::new();
+    let mut next = Some(String::new());
+    while let Some(after) = next {
+        let page = Some(v1::Page { after, ..Default::default() });
+        let request = v1::SearchKeysRequest { text: user.to_string(), page, ..Default::default() };
+        // The person is stopped already, so a failed search must not fail the command.
+        let Ok(page) = client.search_keys(request).await else { break };
+        for key in &page.credentials {
+            let is_stopped =
+                key.user() == user.as_str() || report.keys.iter().any(|stopped| stopped.id == key.id);
+            if !is_stopped && key.user().to_lowercase() == lower_case {
+                missed_keys.push(format!(
+                    "this does not stop the key {}, whose user is spelled {:?}; if that is the same person, repeat the \
+                     command with that spelling",
+                    key.id,
+                    key.user()
+                ));
+            }
+        }
+        next = Some(page.next).filter(|next| !next.is_empty());
+    }
+    missed_keys
 }
 
 /// The shell command that lifts the freezes of a person, also if the name begins like a flag.

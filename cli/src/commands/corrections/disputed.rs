@@ -1,6 +1,7 @@
 //! `holdfast disputed`: lists disputed usage, and lets an operator confirm or void it.
 
 use holdfast_client::{CallError, Client, ErrorReason};
+use holdfast_gateway::review::twins;
 use holdfast_ledger::dispute::{ResolveDispute, Verdict};
 use holdfast_ledger::ids::{ActorName, ReservationId, TenantId};
 use holdfast_proto::convert::labels::tenant_flag;
@@ -185,9 +186,16 @@ async fn void_all(
         }
         after = next;
         if after.is_empty() {
-            return Ok(());
+            break;
         }
     }
+    if voided.is_empty()
+        && let Some(tenant) = tenant
+        && let Some(refusal) = twins::find_tenant_refusal(client, tenant.as_str()).await
+    {
+        return Err(Failure::usage(format!("disputed void: {refusal}")));
+    }
+    Ok(())
 }
 
 /// Voids these disputes concurrently, and adds each success to `voided`.

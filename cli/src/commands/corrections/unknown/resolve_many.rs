@@ -2,6 +2,7 @@
 //! states that each one used either what it had reserved, or nothing.
 
 use holdfast_client::{CallError, Client, ErrorReason};
+use holdfast_gateway::review::twins;
 use holdfast_ledger::command::ResolveUnknown;
 use holdfast_ledger::ids::{ActorName, GatewayName};
 use holdfast_ledger::unit::{Amounts, Unit};
@@ -80,6 +81,13 @@ pub async fn run(settings: &Settings, many: &Many, stated: Stated, reason: &str)
         return Err(failure);
     }
     let HandledIds { resolved, ended_meanwhile } = &handled;
+    if resolved.is_empty()
+        && ended_meanwhile.is_empty()
+        && let Some(tenant) = &many.tenant
+        && let Some(refusal) = twins::find_tenant_refusal(&client, tenant).await
+    {
+        return Err(Failure::usage(format!("unknown resolve: {refusal}")));
+    }
     settings.output.show(&json!({"resolved": resolved, "ended_meanwhile": ended_meanwhile}), || {
         let how = if stated.as_held { "as held" } else { "as unused" };
         let others = match ended_meanwhile.len() {
