@@ -69,11 +69,17 @@ class Cluster:
         endpoints = ",".join(self.addresses[node]["client"] for node in self.nodes if node != 4)
         return self.spawn(*words, "--json", "--endpoints", endpoints, output=subprocess.PIPE)
 
+    def advertise_peer(self, node: int) -> str:
+        """The address at which the other members reach a member."""
+        return self.addresses[node]["peer"]
+
     def start(self, node: int, *flags: str) -> None:
         lines = [f"node_id = {node}", f"data_dir = {json.dumps(str(self.folder / str(node)))}"]
         lines += [f'{port}.listen = "{address}"' for port, address in self.addresses[node].items()]
+        lines += [f'peer.advertise = "{self.advertise_peer(node)}"']
         for founder in (1, 2, 3) if "--bootstrap" in flags else ():
-            lines += ["[[members]]", f"id = {founder}", *(f'{port} = "{at}"' for port, at in self.addresses[founder].items())]
+            addresses = self.addresses[founder] | {"peer": self.advertise_peer(founder)}
+            lines += ["[[members]]", f"id = {founder}", *(f'{port} = "{at}"' for port, at in addresses.items())]
         config = self.folder / f"{node}.toml"
         config.write_text("\n".join(lines))
         with open(self.folder / f"{node}.log", "a") as log:
