@@ -34,6 +34,7 @@ limits:
     scope: tenant
     unit: slots
     concurrency: 128
+    wait_max: 30s
     # All routes of the gateway except batch.run, since a batch would keep its slot for hours.
     match: { route: [chat.generate, embeddings, models, images, "audio.*", rerank, moderations, batch.files, batch.manage] }
 

@@ -92,3 +92,18 @@ fn the_sample_plans_with_money_shorten_a_response_at_the_end_of_a_budget() {
         assert_eq!(holdfast_ledger::Plan::parse(plan).unwrap().routes[0].min_tokens, Some(1_024));
     }
 }
+
+#[test]
+fn a_request_waits_for_a_slot_of_its_team() {
+    let home = Home::new();
+    let _up = home.start(home.up_with_batches());
+    let key = home.key();
+    home.ask(&["limit", "set", "team-parallel", "1", "--tenant", "web"]).document();
+    let slow = chat("gpt-5", false, json!({"stand_in_delay_ms": 2_000})).to_string();
+    let before = home.provider.seen.count();
+    let _running = home.begin(CHAT, &key, &slow);
+    eventually("a chat runs", || (home.provider.seen.count() > before).then_some(()).ok_or_else(String::new));
+
+    let reply = home.post(CHAT, &key, &chat("gpt-5", false, json!({})));
+    assert_eq!(reply.status, 200, "{}", reply.body);
+}

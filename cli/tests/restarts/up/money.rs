@@ -28,7 +28,10 @@ fn running_batches_leave_a_team_its_chats() {
     eventually("two chats run", || {
         (home.provider.seen.count() >= before + 2).then_some(()).ok_or_else(String::new)
     });
-    assert!(home.post(CHAT, &key, &chat("gpt-5", false, json!({}))).body.contains("team-parallel"));
+    let bearer = format!("Bearer {key}");
+    let no_wait = [("authorization", bearer.as_str()), ("x-holdfast-wait-ms", "0")];
+    let body = chat("gpt-5", false, json!({})).to_string();
+    assert!(send(&home.ports[0].address(), "POST", CHAT, &no_wait, &body).body.contains("team-parallel"));
 }
 
 #[test]

@@ -81,11 +81,11 @@ def server(tmp_path):
             yield server
 
 
-def chat(client, model, tokens):
+def chat(client, model, tokens, **options):
     """Returns the seconds until the answer, or the error."""
     began = time.monotonic()
     try:
-        client.chat.completions.create(model=model, max_completion_tokens=tokens, messages=[{"role": "user", "content": "Hello"}])
+        client.chat.completions.create(model=model, max_completion_tokens=tokens, messages=[{"role": "user", "content": "Hello"}], **options)
     except openai.APIError as error:
         return error
     return time.monotonic() - began
@@ -114,3 +114,18 @@ def test_a_job_that_waits_for_a_quota_loses_no_request_and_leaves_room_for_a_col
     assert not errors_of(colleagues)
     assert overtaken > WORKERS // 3, "the colleague does not wait for the end of the job"
     assert sum(seconds > 5 for seconds in results) > WORKERS // 2, "most requests have waited"
+
+
+def test_a_job_that_begins_at_an_idle_quota_waits_for_the_slots_of_its_team(server):
+    job, colleague = server.client("job", max_retries=0), server.client("ada", max_retries=0)
+    until("the colleague's key works", lambda: not errors_of([chat(colleague, IDLE_MODEL, 100)]))
+    slow = {"stand_in_delay_ms": "5000"}
+
+    with ThreadPoolExecutor(WORKERS) as workers:
+        requests = [workers.submit(chat, job, BUSY_MODEL, JOB_TOKENS, metadata=slow) for _ in range(WORKERS)]
+        until("the first request has ended", lambda: any(request.done() for request in requests))
+        colleagues = [chat(colleague, IDLE_MODEL, JOB_TOKENS)]
+
+    lost = errors_of([request.result() for request in requests])
+    assert not lost, f"{len(lost)} requests are lost, such as {lost[0]}"
+    assert not errors_of(colleagues)

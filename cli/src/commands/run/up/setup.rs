@@ -10,7 +10,7 @@ use holdfast_config::{Layer, Table};
 use holdfast_gateway::GatewayConfig;
 use holdfast_ledger::command::SetCredential;
 use holdfast_ledger::credential::{Credential, Holder, SecretHash};
-use holdfast_ledger::rules::MODEL_NAMES;
+use holdfast_ledger::rules::{CAPACITY, MODEL_NAMES};
 use holdfast_node::config::{AccessMode, NodeConfig};
 use holdfast_node::storage::{Identity, RealDisk};
 
@@ -121,8 +121,11 @@ pub async fn prepare_ledger(endpoint: &str, admin: &str, directory: &Directory) 
         let mut published = client.publish_plan(PLAN, None, false, "up").await;
         // An earlier release may have made the directory. A new cluster has its rules version only after its first
         // command, so it cannot be asked in advance.
-        if published.is_err() && client.rules_in_force().await.is_ok_and(|active| active < MODEL_NAMES) {
-            published = client.publish_plan(&remove_output_max(PLAN), None, false, "up").await;
+        if published.is_err()
+            && let Ok(active) = client.rules_in_force().await
+            && active < MODEL_NAMES
+        {
+            published = client.publish_plan(&downgrade_plan(active), None, false, "up").await;
         }
         published.map_err(failed)?;
     }
@@ -143,11 +146,14 @@ pub async fn prepare_ledger(endpoint: &str, admin: &str, directory: &Directory) 
     Ok(client)
 }
 
-/// The first plan for rules versions that do not know `output_max`.
-fn remove_output_max(plan: &str) -> String {
-    let mut parts = plan.split(", output_max: ");
+/// The first plan without the keys that an earlier rules version does not know.
+fn downgrade_plan(rules_version: u32) -> String {
+    let mut parts = PLAN.split(", output_max: ");
     let mut text = parts.next().unwrap_or_default().to_owned();
     text.extend(parts.map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit())));
+    if rules_version < CAPACITY {
+        text = text.replace("    wait_max: 30s\n", "");
+    }
     text
 }
 
@@ -159,9 +165,15 @@ mod tests {
     #[test]
     fn the_first_plan_has_the_same_prices_under_earlier_rules() {
         let plan = holdfast_ledger::Plan::parse(PLAN).unwrap();
-        let earlier = holdfast_ledger::Plan::parse(&remove_output_max(PLAN)).unwrap();
+        let earlier = holdfast_ledger::Plan::parse(&downgrade_plan(CAPACITY)).unwrap();
         assert!(plan == earlier);
         assert_eq!(plan.needs.0.unwrap().rules_version, MODEL_NAMES);
         assert!(earlier.needs.0.unwrap().rules_version < MODEL_NAMES);
+    }
+
+    #[test]
+    fn the_first_plan_fits_rules_that_have_no_waiting() {
+        let plan = holdfast_ledger::Plan::parse(&downgrade_plan(CAPACITY - 1)).unwrap();
+        assert!(plan.needs.0.unwrap().rules_version < CAPACITY);
     }
 }
