@@ -144,7 +144,10 @@ impl BalanceLine {
         self.refill = balance.refill;
         self.set_cost(asking, balance.cost);
         if now_ms < self.rebuilds_until_ms && !self.is_called(asking) {
-            return self.total <= balance.available && !balance.is_short;
+            // A request may use what no waiter needs, unless it would overtake a waiter of its own user.
+            let owner_cost = self.by_owner.get(&self.entries[&asking].owner);
+            let is_alone = owner_cost.is_none_or(|cost| *cost == i128::from(balance.cost));
+            return is_alone && self.total <= balance.available && !balance.is_short;
         }
         while now_ms >= self.rebuilds_until_ms
             && let Some(cost) = self.order.peek().map(|first| self.entries[&first].cost)

@@ -200,6 +200,7 @@ fn while_a_new_leader_rebuilds_a_line_others_get_only_what_no_waiter_needs() {
     leader.now_ms += 1_000;
     assert!(!leader.admits(&mut waiter));
     assert!(!leader.admits(&mut caller("other", 401, 0)));
+    assert!(!leader.admits(&mut caller("acme", 1, 0)), "it would overtake its user's waiter");
     assert!(leader.admits(&mut caller("other", 400, 0)));
     leader.now_ms += REBUILD_MS;
     assert!(leader.admits(&mut waiter));
