@@ -21,6 +21,16 @@ const NO_PLAN_IN_FORCE: &str = "there is no active plan";
 /// says this.
 const FORCEABLE: &str = "it has to be forced";
 
+const NO_LEADER_ADVICE: &str = "Nothing was changed. No member leads at the moment: more than half of them must run (`holdfast status`).";
+
+const NO_ANSWER_ADVICE: &str = "Nothing was changed. More than half of the members must run (`holdfast status`), and \
+                                --endpoints must have client addresses of members. If both hold, allow more time with --deadline.";
+
+/// Whether the advice only guesses that members are down. A roll call can tell.
+pub fn suspects_missing_members(failure: &Failure) -> bool {
+    matches!(failure.advice.as_deref(), Some(NO_LEADER_ADVICE | NO_ANSWER_ADVICE))
+}
+
 /// A client of the cluster that the settings name. It connects at the first call.
 pub fn client(settings: &Settings) -> Outcome<Client> {
     builder(settings)?.connect_lazy().map_err(|error| failure("endpoints", error))
@@ -150,13 +160,8 @@ fn advice(kind: Kind, answered: &Answered) -> Option<String> {
         (Kind::Unavailable, ErrorReason::NotLeader) => {
             "Nothing was changed. The leader has just changed, or this machine cannot reach it: try again, or see `holdfast status`."
         }
-        (Kind::Unavailable, ErrorReason::NoLeader | ErrorReason::NoQuorum) => {
-            "Nothing was changed. No member leads at the moment: more than half of them must run (`holdfast status`)."
-        }
-        (Kind::Unavailable, _) => {
-            "Nothing was changed. More than half of the members must run (`holdfast status`), and --endpoints must have \
-             client addresses of members."
-        }
+        (Kind::Unavailable, ErrorReason::NoLeader | ErrorReason::NoQuorum) => NO_LEADER_ADVICE,
+        (Kind::Unavailable, _) => NO_ANSWER_ADVICE,
         (_, ErrorReason::RejectedNeverFits) => "Waiting does not help: ask for less.",
         (_, ErrorReason::RejectedFrozen) => {
             "Waiting does not help: an operator must lift the freeze with `holdfast route unfreeze`."

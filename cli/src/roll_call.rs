@@ -19,6 +19,8 @@ pub struct StatusAnswer {
     pub leader: Option<u64>,
     /// The ledger's time, ms. 0: a member of an earlier release.
     pub ledger_ms: u64,
+    /// The endpoint at which it answered, if it gave no answer at its address in the list of members.
+    pub other_address: Option<String>,
 }
 
 /// One member, and what it answered.
@@ -31,6 +33,10 @@ impl MemberReply {
     /// Whether the member refuses the caller. Such a member is running, but does not report its status.
     pub fn refuses(&self) -> bool {
         self.answer.as_ref().is_err_and(is_refusal)
+    }
+
+    fn is_silent(&self) -> bool {
+        self.answer.is_err() && !self.refuses()
     }
 }
 
@@ -70,7 +76,8 @@ impl RollCall {
                 MemberReply { member, answer }
             }
         });
-        let members = calls::run_concurrently(questions).await?;
+        let mut members = calls::run_concurrently(questions).await?;
+        find_at_other_addresses(&client, &list.cluster_id, &mut members, deadline).await?;
         let refusal = members.iter().find_map(|reply| reply.answer.as_ref().err());
         if let Some(refusal) = refusal
             && members.iter().all(MemberReply::refuses)
@@ -93,7 +100,7 @@ impl RollCall {
     /// The voters, and which of them did not answer.
     pub fn attendance(&self) -> Attendance {
         let voters = || self.members.iter().filter(|reply| reply.member.voter);
-        let silent = voters().filter(|reply| reply.answer.is_err() && !reply.refuses());
+        let silent = voters().filter(|reply| reply.is_silent());
         let silent = silent.map(|reply| (reply.member.id, reply.member.client_address.clone()));
         Attendance { voters: voters().count(), silent: silent.collect() }
     }
@@ -127,23 +134,74 @@ async fn request_status(client: &Client, member: &v1::Member, deadline: Duration
     let what = format!("status of node {}", member.id);
     let pinned = calls::pin_to_member(client, &member.client_address, deadline);
     let answer = pinned.status(true).await.map_err(|error| calls::failure(&what, error))?;
+    read_answer(answer, member)
+        .ok_or_else(|| Failure::failed(format!("{what}: its answer does not include itself")))
+}
+
+/// Looks for silent members at the endpoints that are not in the list of members. Without a quorum, the list keeps old addresses.
+async fn find_at_other_addresses(
+    client: &Client,
+    cluster_id: &str,
+    members: &mut [MemberReply],
+    deadline: Duration,
+) -> Outcome {
+    if !members.iter().any(MemberReply::is_silent) {
+        return Ok(());
+    }
+    let mut addresses = client.known_members();
+    addresses.retain(|address| members.iter().all(|reply| reply.member.client_address != *address));
+    let questions = addresses.into_iter().map(|address| {
+        let pinned = calls::pin_to_member(client, &address, deadline);
+        async move { (address, pinned.status(true).await) }
+    });
+    for (address, answer) in calls::run_concurrently(questions).await? {
+        if let Ok(answer) = answer
+            && answer.cluster_id == cluster_id
+            && let Some(reply) = members.iter_mut().find(|reply| reply.member.id == answer.node_id)
+            && reply.is_silent()
+            && let Some(present) = read_answer(answer, &reply.member)
+            && present.status.member.as_ref().is_some_and(|own| own.disk_id == reply.member.disk_id)
+        {
+            reply.answer = Ok(StatusAnswer { other_address: Some(address), ..present });
+        }
+    }
+    Ok(())
+}
+
+/// `None` if the answer is that of another member.
+fn read_answer(answer: v1::StatusResponse, member: &v1::Member) -> Option<StatusAnswer> {
     let leader = answer.leader.map(|leader| leader.node_id);
     let ledger_ms = answer.ledger_ms;
     let own =
         answer.members.into_iter().find(|status| status.member.as_ref().is_none_or(|m| m.id == member.id));
-    let status = own.ok_or_else(|| Failure::failed(format!("{what}: its answer does not include itself")))?;
-    Ok(StatusAnswer { status, leader, ledger_ms })
+    Some(StatusAnswer { status: own?, leader, ledger_ms, other_address: None })
 }
 
 /// If a call failed because the cluster has no quorum, puts this reason into the failure. The client itself only knows why its
-/// last attempt at one member failed.
+/// last attempt at one member failed. If there is a quorum, the advice no longer asks for one.
 pub async fn explain(settings: &Settings, failure: Failure) -> Failure {
     let Ok(call) = RollCall::take(settings).await else { return failure };
     let attendance = call.attendance();
-    if attendance.has_quorum() || call.leader().is_some() {
+    if attendance.has_quorum() {
+        return explain_with_quorum(failure, call.leader());
+    }
+    if call.leader().is_some() {
         return failure;
     }
     explain_with_attendance(failure, &attendance)
+}
+
+fn explain_with_quorum(failure: Failure, leader: Option<u64>) -> Failure {
+    if !calls::suspects_missing_members(&failure) {
+        return failure;
+    }
+    let state = match leader {
+        Some(leader) => format!("and node {leader} leads now. Try again, or allow more time with --deadline"),
+        None => "but none leads at the moment. Try again in a few seconds".to_owned(),
+    };
+    failure.advise(format!(
+        "Nothing was changed. Enough members run, {state}. `holdfast status` shows each member."
+    ))
 }
 
 fn explain_with_attendance(failure: Failure, attendance: &Attendance) -> Failure {
@@ -163,7 +221,23 @@ fn explain_with_attendance(failure: Failure, attendance: &Attendance) -> Failure
 
 #[cfg(test)]
 mod tests {
+    use holdfast_client::CallError;
+
     use super::*;
+
+    #[test]
+    fn members_that_run_are_not_blamed_for_a_timeout() {
+        let advise = |reason, leader| {
+            let error = CallError::Unavailable(holdfast_client::Failure::new(reason, "no answer"));
+            explain_with_quorum(calls::failure("plan apply", error), leader).advice.unwrap_or_default()
+        };
+        for reason in [ErrorReason::Unreachable, ErrorReason::NoLeader, ErrorReason::NoQuorum] {
+            let advice = advise(reason, Some(2));
+            assert!(advice.contains("node 2 leads") && !advice.contains("must run"), "{advice}");
+            assert!(advise(reason, None).contains("none leads"));
+        }
+        assert!(advise(ErrorReason::ClockOutOfBounds, Some(2)).contains("Set that clock"));
+    }
 
     #[test]
     fn a_missing_quorum_is_the_reason_and_the_address_is_not() {

@@ -205,6 +205,9 @@ fn open_reservations_are_listed_and_unknown_ones_resolved_by_gateway_tenant_or_a
         "--all --tenant a --unused",
         "--all --unused --as-held",
         "--all --actual tokens=1",
+        "--lost --as-held",
+        "--lost --all --as-held",
+        "--lost --gateway gw --older-than 1h --as-held",
     ] {
         assert_eq!(node.ask(&words(&format!("unknown resolve --reason r {wrong}"))).code, 2, "{wrong}");
     }

@@ -9,6 +9,9 @@ use holdfast_proto::limits::BATCH_COMMANDS_MAX;
 /// fail once.
 pub const CALL_DEADLINE: Duration = Duration::from_secs(10);
 
+/// A slow member may need more than [`ATTEMPT_TIMEOUT`] to parse and compare a plan of this size.
+pub(crate) const LARGE_PLAN_BYTES: usize = 64 << 10;
+
 /// How long the client waits for a member that decides nothing, before it tries the same id elsewhere. A partitioned leader
 /// accepts commands until its lease ends, and answers none.
 pub const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1_500);

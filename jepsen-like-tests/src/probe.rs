@@ -21,6 +21,9 @@ const STAYS_FOR: Duration = Duration::from_secs(30);
 /// The pause between two writes.
 const PAUSE: Duration = Duration::from_millis(200);
 
+/// Round trips between nodes at which a cluster with the default timers must keep its leader. The last is the maximum.
+pub(crate) const SLOW_ROUND_TRIPS: [Duration; 2] = [Duration::from_millis(140), Duration::from_millis(250)];
+
 /// The client of the check. Its calls are recorded like all others.
 pub(crate) struct Probe<'a, C> {
     pub(crate) client: C,
@@ -31,17 +34,22 @@ pub(crate) struct Probe<'a, C> {
 }
 
 impl<C: TestClient> Probe<'_, C> {
-    /// Checks a fault that has begun at `began_us`. `read_term` returns the newest term of the healthy nodes.
+    /// Checks a fault that has begun at `began_us`. `read_term` returns the newest term of the healthy nodes. If the
+    /// fault must cause no election, `required_term` is the term before it.
     ///
     /// # Errors
     /// The cluster does not serve. The text says what went wrong.
     pub(crate) async fn check(
         &mut self,
         began_us: u64,
+        required_term: Option<u64>,
         read_term: impl AsyncFn() -> Option<u64>,
     ) -> Result<(), String> {
         self.await_service(began_us).await?;
         let term = read_term().await;
+        if required_term.is_some() && term != required_term {
+            return Err(format!("the leader of term {required_term:?} had to stay, but term {term:?} began"));
+        }
         let served_us = self.client.now_us();
         while self.elapsed(served_us) < STAYS_FOR {
             self.pause().await;

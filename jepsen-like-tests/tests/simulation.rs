@@ -3,13 +3,17 @@
 
 use std::time::Duration;
 
+use holdfast_ledger::ReservationId;
 use holdfast_node::storage::Disk;
 use holdfast_node::testing::sim_disk::Loss;
 use jepsen_like_tests::check::Finding;
+use jepsen_like_tests::drive::{TestClient, call_once};
 use jepsen_like_tests::evidence::QuotaWaits;
+use jepsen_like_tests::history::{Call, Outcome};
 use jepsen_like_tests::sim::{
-    Damage, Fault, LastingFault, Mutant, Scenario, Sim, SimOptions, SimRun, TRAPS, WorldOptions,
-    faults_under_load, one_fault_of_each_kind, one_fault_under_load, serves_again, simulate,
+    Damage, Fault, LastingFault, Mutant, SERVES_WITHIN, Scenario, Sim, SimOptions, SimRun, TIMEOUT, TRAPS,
+    World, WorldOptions, faults_under_load, one_fault_of_each_kind, one_fault_under_load, serves_again,
+    simulate,
 };
 use jepsen_like_tests::summary::Verdict;
 use openraft_rt::AsyncRuntime;
@@ -51,6 +55,94 @@ fn a_healthy_majority_serves_while_a_fault_lasts() {
             });
         }
     });
+}
+
+/// The longest round trip that the default timers allow.
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(250);
+
+/// Machines with the default timers, and with this round trip between all of them.
+fn make_distant_world(seed: u64, nodes: u64, round_trip: Duration) -> World {
+    let settings = WorldOptions::default().settings.with_default_timers();
+    let world = World::new(seed, WorldOptions { nodes, settings, mutant: None });
+    world.links().set_round_trip(&world.nodes(), round_trip);
+    world
+}
+
+async fn assert_serves_in_one_term(scenario: &Scenario, healthy_nodes: &[u64], case: &str) {
+    let world = &scenario.world;
+    let mut client = scenario.another_client(1);
+    let term = world.read_term(healthy_nodes);
+    for number in 0..10 {
+        let id = ReservationId::from_parts(client.wall_ms(), number).to_string();
+        let write = call_once(1, &mut client, &scenario.recorder, id, Call::Release).await;
+        assert_eq!(write.outcome, Outcome::Ok, "{case}: {write:?}");
+        Sim::sleep(SECOND).await;
+    }
+    assert_eq!(world.read_term(healthy_nodes), term, "{case}");
+}
+
+#[test]
+fn a_cluster_is_founded_over_slow_links() {
+    for seed in holdfast_seeds::below(5) {
+        for nodes in [3, 5] {
+            Sim::with_seed(seed).block_on(async move {
+                let case = format!("seed {seed}, {nodes} nodes");
+                let world = make_distant_world(seed, nodes, ROUND_TRIP_MAX);
+                let mut scenario = Scenario::begin_in(world.clone(), seed, &Scenario::usual_plan()).await;
+                assert_serves_in_one_term(&scenario, &world.nodes(), &case).await;
+                assert_eq!(scenario.judge().await, vec![], "{case}");
+            });
+        }
+    }
+}
+
+#[test]
+fn a_crashed_or_silent_leader_is_replaced_over_slow_links() {
+    for seed in holdfast_seeds::below(5) {
+        for (nodes, is_silent) in [(3, false), (3, true), (5, false), (5, true)] {
+            Sim::with_seed(seed).block_on(async move {
+                let case = format!("seed {seed}, {nodes} nodes, silent: {is_silent}");
+                let world = make_distant_world(seed, nodes, ROUND_TRIP_MAX);
+                let mut scenario = Scenario::begin_in(world.clone(), seed, &Scenario::usual_plan()).await;
+                assert!(world.wait_until(TIMEOUT, || world.has_converged()).await, "{case}");
+                let old_leader = world.leader().expect("a leader");
+                let followers: Vec<u64> =
+                    world.nodes().into_iter().filter(|node| *node != old_leader).collect();
+                if is_silent {
+                    world.links().isolate(old_leader);
+                } else {
+                    world.crash(old_leader, Loss::Suffix).await;
+                }
+                let is_replaced = || world.leader().is_some_and(|leader| leader != old_leader);
+                assert!(world.wait_until(SERVES_WITHIN, is_replaced).await, "{case}: no new leader");
+                assert_serves_in_one_term(&scenario, &followers, &case).await;
+                world.heal();
+                assert_eq!(scenario.judge().await, vec![], "{case}");
+            });
+        }
+    }
+}
+
+#[test]
+fn slow_links_are_not_taken_for_a_wrong_clock() {
+    for round_trip in [450, 700, 1_500].map(Duration::from_millis) {
+        for first_round_trip in [Duration::ZERO, round_trip] {
+            Sim::with_seed(1).block_on(async move {
+                let world = make_distant_world(1, 3, first_round_trip);
+                for node in world.nodes() {
+                    world.ensure_up(node).await;
+                }
+                let find_fault =
+                    || world.nodes().into_iter().find_map(|node| world.handle(node)?.1.status().clock_fault);
+                // A node that has just started knows no other clock.
+                Sim::sleep(SERVES_WITHIN).await;
+                world.links().set_round_trip(&world.nodes(), round_trip);
+                world.wait_until(TIMEOUT, || find_fault().is_some()).await;
+                assert_eq!(find_fault(), None, "from {first_round_trip:?} to {round_trip:?}");
+                assert_eq!(world.mishaps(), Vec::<String>::new());
+            });
+        }
+    }
 }
 
 #[test]

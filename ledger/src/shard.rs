@@ -388,7 +388,7 @@ pub enum ShardStep {
     Closed,
     /// Nobody closed it in time: all of it counts as used.
     Lost,
-    /// An operator corrected the unknown usage.
+    /// An operator corrected the unknown usage, or the gateway closed its lost shard.
     Corrected,
 }
 

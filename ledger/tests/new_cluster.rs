@@ -9,8 +9,8 @@ use holdfast_ledger::limits::ID_AHEAD_MS;
 use holdfast_ledger::record::Record;
 use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::shard::{
-    CloseShard, IssueShard, RegisterGateway, SetShardKey, ShardCloser, ShardHolder, ShardKeyId, ShardState,
-    ShardSubject,
+    CloseShard, Fence, IssueShard, RegisterGateway, SetShardKey, ShardCloser, ShardHolder, ShardKeyId,
+    ShardState, ShardSubject,
 };
 use holdfast_ledger::{Amounts, Book, Plan, ReservationId, ShardId, Unit};
 
@@ -93,11 +93,11 @@ fn issue() -> Command {
     }))
 }
 
-fn close() -> Command {
+fn close(boot: SecretHash, journal: Option<Fence>, tokens: u64) -> Command {
     Command::CloseShard(Box::new(CloseShard {
         id: shard_id(),
-        by: ShardCloser::Gateway { boot: BOOT, journal: None },
-        spent: Amounts::NONE.with(Unit::Tokens, 1),
+        by: ShardCloser::Gateway { boot, journal },
+        spent: Amounts::NONE.with(Unit::Tokens, tokens),
         unknown: Amounts::NONE,
         runs: Vec::new(),
     }))
@@ -136,7 +136,11 @@ fn shards_of_the_old_cluster_are_lost_and_its_gateways_register_again() {
     let mut book = restored();
     let known = book.gateway(&"g1".parse().unwrap()).unwrap().boot_epoch;
     // The new leader adds its own key.
-    let answers = apply(&mut book, RESTORE_MS, &[set_key(), issue(), close(), register(LATER_BOOT, 0)]);
+    let answers = apply(
+        &mut book,
+        RESTORE_MS,
+        &[set_key(), issue(), close(LATER_BOOT, None, 1), register(LATER_BOOT, 0)],
+    );
     assert_eq!(answers[0], Answer::ShardKey { changed: true });
     assert_eq!(answers[1], Answer::Refused(Refusal::Fenced { boot_epoch: known }));
     assert_eq!(answers[2], Answer::Refused(Refusal::ForeignShard));
@@ -148,6 +152,36 @@ fn shards_of_the_old_cluster_are_lost_and_its_gateways_register_again() {
     assert!(matches!(&again[0], Answer::Gateway(row) if row.boot_epoch > known), "{again:?}");
     let report = book.audit();
     assert!(report.ok, "{report:?}");
+}
+
+#[test]
+fn a_lost_shard_is_closed_once_and_not_from_a_journal_older_than_the_backup() {
+    let fence = restored().shard(shard_id()).unwrap().fence;
+    let earlier = Fence { index: fence.index - 1, ..fence };
+    let later = Fence { index: fence.index + 1, ..fence };
+    let conflict = |state| Answer::Refused(Refusal::ShardConflict { state });
+    // The limit is 100, and a reservation holds 20. The old cluster may have filled up the shard of 10.
+    for (journal, tokens, left) in [(None, 0, 80), (Some(fence), 4, 76), (Some(later), 25, 55)] {
+        let mut book = restored();
+        let now_ms = RESTORE_MS + ID_AHEAD_MS + 1;
+        let commands = [
+            close(BOOT, Some(earlier), 0),
+            close(BOOT, journal, tokens),
+            close(BOOT, journal, tokens),
+            close(BOOT, journal, 1),
+            reserve(now_ms, left + 1),
+            reserve(now_ms + 1, left),
+        ];
+        let answers = apply(&mut book, now_ms, &commands);
+        assert_eq!(answers[0], conflict(ShardState::Lost));
+        assert!(matches!(answers[1], Answer::Shard(_)), "{answers:?}");
+        assert_eq!(answers[2], answers[1]);
+        assert_eq!(answers[3], conflict(ShardState::Closed));
+        assert!(matches!(answers[4], Answer::Refused(_)), "{answers:?}");
+        assert!(matches!(answers[5], Answer::Reservation(_)), "{answers:?}");
+        let report = book.audit();
+        assert!(report.ok, "{report:?}");
+    }
 }
 
 #[test]

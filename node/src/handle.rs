@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use holdfast_ceiling::Ceilings;
 use holdfast_ledger::ids::LimitId;
@@ -19,6 +20,7 @@ use crate::peers::heard::{Attendance, NoLeader};
 use crate::peers::transport::Peer;
 use crate::propose::{Decision, LeaderAt, ProposeError, Proposer, Refused};
 use crate::raft::core::Core;
+use crate::raft::elections::Election;
 use crate::raft::incoming::PeerServer;
 use crate::raft::leadership::{Leadership, MemberRules};
 use crate::raft::peers::attendance;
@@ -339,6 +341,26 @@ impl<R: AsyncRuntime> NodeHandle<R> {
     /// Why this leader commits nothing, if that is so.
     pub(crate) fn describe_stall(&self) -> Option<String> {
         self.inner.shared.stall.lock().as_ref().map(ToString::to_string)
+    }
+
+    /// The typical round trip to a member, if this node has measured it lately.
+    pub(crate) fn round_trip_to(&self, member: NodeId) -> Option<Duration> {
+        self.inner.shared.round_trips.typical(member)
+    }
+
+    /// Names the links that are slower than Raft's timers allow, if there are any.
+    pub(crate) fn describe_slow_links(&self) -> Option<String> {
+        self.inner.shared.describe_slow_links()
+    }
+
+    /// The new leaders that this node has seen lately, oldest first.
+    pub(crate) fn list_recent_elections(&self) -> Vec<Election> {
+        self.inner.shared.elections.list_recent()
+    }
+
+    /// The unplanned elections that this node has seen since its start.
+    pub(crate) fn count_unplanned_elections(&self) -> u64 {
+        self.inner.shared.elections.count_unplanned()
     }
 
     /// Whether the node has failed because its disk has no room.

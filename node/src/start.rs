@@ -19,12 +19,13 @@ use crate::tasks::disk_space::watch_disk_space;
 use crate::tasks::health::watch_health;
 use crate::tasks::presence::Presence;
 use crate::tasks::rollback::{ask_voters, save_acknowledgements};
+use crate::tasks::round_trips::measure_round_trips;
 use crate::tasks::timers::Timers;
 use crate::tasks::usage::RowRepair;
 
 impl RaftStartMode {
     /// The peer addresses of the members that it names.
-    fn peers(&self) -> Vec<String> {
+    pub(crate) fn peers(&self) -> Vec<String> {
         match self {
             RaftStartMode::Normal => Vec::new(),
             RaftStartMode::Bootstrap(members) => members.iter().map(|m| m.peer_address.clone()).collect(),
@@ -34,7 +35,16 @@ impl RaftStartMode {
 }
 
 /// Starts a node on the current runtime. The caller must serve [`NodeHandle::peer_server`], so that peers can reach it.
-pub async fn start<R: AsyncRuntime>(mut parts: NodeParts) -> Result<NodeHandle<R>, StartError> {
+pub async fn start<R: AsyncRuntime>(parts: NodeParts) -> Result<NodeHandle<R>, StartError> {
+    let seeds = parts.mode.peers();
+    start_with_seeds::<R>(parts, seeds).await
+}
+
+/// As [`start`]. `seeds` are peer addresses at which the node also looks for the other members, since they may have moved.
+pub(crate) async fn start_with_seeds<R: AsyncRuntime>(
+    mut parts: NodeParts,
+    seeds: Vec<String>,
+) -> Result<NodeHandle<R>, StartError> {
     let began = R::Instant::now();
     let watch = DiskWatch::new(parts.settings.disk_hang, move || began.elapsed());
     parts.disk = watch.wrap(parts.disk);
@@ -84,13 +94,14 @@ pub async fn start<R: AsyncRuntime>(mut parts: NodeParts) -> Result<NodeHandle<R
             settings.clone(),
         ))),
         R::spawn(shared.run_until_stop(core.purge_log(settings.clone()))),
+        R::spawn(shared.run_until_stop(measure_round_trips(shared.clone(), transport.clone()))),
     ];
     let presence = Presence {
         shared: shared.clone(),
         leadership: leadership.clone(),
         transport: transport.clone(),
         me: peers.me.clone(),
-        seeds: mode.peers(),
+        seeds,
     };
     tasks.push(R::spawn(shared.run_until_stop(presence.run())));
     let failover =

@@ -71,7 +71,7 @@ reasons! {
     NotLeader = "NOT_LEADER",
     /// The member knows of no leader.
     NoLeader = "NO_LEADER",
-    /// No quorum confirmed the leader for a read.
+    /// No quorum confirmed the leader.
     NoQuorum = "NO_QUORUM",
     /// The client could not connect to the member.
     Unreachable = "UNREACHABLE",
@@ -197,7 +197,7 @@ impl ErrorReason {
                 "The client could not connect to the member, so it sent nothing. The client itself reports this."
             }
             NoQuorum => {
-                "No quorum confirmed that this member is the leader, which a linearizable read needs."
+                "No quorum confirmed that this member is the leader, which writes and linearizable reads need."
             }
             ClockOutOfBounds => {
                 "The leader's clock is wrong, so it hands leadership over. The message names the node whose clock to set."

@@ -30,6 +30,14 @@ groups:
           summary: "{{ $labels.job }}: no member leads, so nothing is admitted"
           description: "`holdfast status` shows which members answer. A majority of them must run and reach each other."
           runbook_url: docs/operate/alerts.md#holdfastnoquorum
+      # One failover can take two elections. The hand-overs of a rolling restart are not counted.
+      - alert: HoldfastFrequentElections
+        expr: max by (job) (increase(holdfast_unplanned_elections_total[10m])) >= 3
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.job }}: {{ $value | printf "%.0f" }} unplanned elections in 10 minutes'
+          description: "Requests wait during each one. `holdfast doctor` and the log lines with `leads in term` give the causes."
+          runbook_url: docs/operate/alerts.md#holdfastfrequentelections
       # The members that the leader knows, or else any node, minus those that answer. A node that waits to join has no voters, and
       # does not count. Nodes of earlier releases do not tell the members, so their targets count.
       - alert: HoldfastMemberGone
@@ -252,18 +260,21 @@ groups:
           summary: "{{ $labels.job }}: {{ $value }} disputes wait for a decision, and shared limits do not count their usage"
           description: "`holdfast disputed list` shows them. `holdfast disputed confirm ID --reason TEXT` or `holdfast disputed void ID --reason TEXT` ends one."
           runbook_url: docs/operate/alerts.md#holdfastdisputed
+      # A provider's full quota only sends the request to the next upstream, so it counts on neither side.
       - alert: HoldfastRejections
         expr: |
-          sum by (job) (rate(holdfast_rejections_total[10m]))
-            / sum by (job) (rate(holdfast_commands_total{command="reserve"}[10m])) > 0.2
+          sum by (job) (rate(holdfast_rejections_total{level!="upstream"}[10m]))
+            / sum by (job) (rate(holdfast_commands_total{command="reserve"}[10m])
+              or -rate(holdfast_rejections_total{level="upstream"}[10m])) > 0.2
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} refuses {{ $value | humanizePercentage }} of all requests by their limits"
           description: "`holdfast top refusals` shows who is refused, by what, and why."
           runbook_url: docs/operate/alerts.md#holdfastrejections
+      # A freeze, or a request that is larger than the whole limit, affects only its own caller.
       - alert: HoldfastGlobalLimit
-        expr: sum by (job, unit, reason) (rate(holdfast_rejections_total{level="global"}[5m])) > 0
+        expr: sum by (job, unit, reason) (rate(holdfast_rejections_total{level="global", reason!~"frozen|never fits"}[5m])) > 0
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -318,15 +329,24 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} gets no answers from the ledger"
+          summary: "{{ $labels.instance }} gets no answers from the ledger, or has no access to it"
           description: "What it does with requests meanwhile is the plan's on_unavailable."
           runbook_url: docs/operate/alerts.md#holdfastgatewaywithoutledger
+      # `for` is longer than the range, so that one burst does not fire.
+      - alert: HoldfastUpstreamsBusy
+        expr: sum by (job) (rate(holdfast_gateway_requests_total{outcome="upstream_busy"}[4m])) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }}: callers get upstream_busy, because no upstream of their model has room"
+          description: "`holdfast quota --global` shows the quotas of providers."
+          runbook_url: docs/operate/alerts.md#holdfastupstreamsbusy
       - alert: HoldfastGatewayUncounted
         expr: increase(holdfast_gateway_uncounted_total[10m]) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} let {{ $value | humanize }} requests through uncounted"
-          description: "Their route is `open` in the plan, and the ledger did not answer."
+          description: "Their route is `open` in the plan, and the ledger was busy or did not answer."
           runbook_url: docs/operate/alerts.md#holdfastgatewayuncounted
       - alert: HoldfastGatewayMoneyUnstated
         expr: increase(holdfast_gateway_money_unstated_total[1h]) > 0
@@ -335,11 +355,13 @@ groups:
           summary: "{{ $labels.instance }} gets tokens without money, so a limit on money does not count that usage"
           description: "Its log names the limit and a tenant. The calling program must state `micros`."
           runbook_url: docs/operate/alerts.md#holdfastgatewaymoneyunstated
+      # The age counts from the operation's start. Without `for`, one failed settlement of a long stream would fire.
       - alert: HoldfastGatewayUnsettled
         expr: holdfast_gateway_unknown_age_seconds > 900
+        for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }}: an operation has ended for {{ $value | humanizeDuration }}, and the ledger does not know"
+          summary: "{{ $labels.instance }}: an operation began {{ $value | humanizeDuration }} ago, and the ledger does not know that it has ended"
           description: "If it lasts longer than the route's usage_deadline, the usage becomes unknown."
           runbook_url: docs/operate/alerts.md#holdfastgatewayunsettled
       # The ceilings of caches and of traffic reports refuse no request.

@@ -45,6 +45,9 @@ fn an_act_on_another_spelling_fails_and_names_the_known_one() {
         ("adjust user-total --tenant lab --user bo@example.com --charge '5 USD' --reason test", 2, bo),
         ("tenant set Lab --limit qps=5", 2, "lab"),
         ("tenant set lab --no-limit QPS", 2, "qps"),
+        ("tenant set lab --limit 'Team-Total=5 USD'", 2, "team-total"),
+        ("tenant rollback Lab", 1, "lab"),
+        ("tenant get Lab", 1, "lab"),
         ("tenant set Lab --remove", 2, "lab"),
         ("tenant label Lab department=sales", 2, "lab"),
         (set_webhook.as_str(), 2, "lab"),
@@ -95,6 +98,7 @@ fn stopping_one_of_two_known_spellings_names_the_key_of_the_other() {
         has(&answer.stderr, "does not stop the key ci, whose user is spelled \"Bo@example.com\"");
     }
     assert_eq!(company.json("person remove Bo@example.com --reason test").get("warnings"), None);
+    assert_eq!(company.json("person remove bo@example.com --reason test").get("warnings"), None);
 }
 
 #[test]
@@ -109,4 +113,31 @@ fn a_plan_that_adds_a_twin_gets_a_warning() {
         has(&warnings, "the new tenant \"Lab\" differs from \"lab\"");
         has(&warnings, "the new user \"ada\" differs from \"Ada\"");
     }
+}
+
+#[test]
+fn stopping_an_unknown_person_says_that_no_key_was_stopped() {
+    let company = start();
+    for act in ["remove", "freeze"] {
+        let answer = company.run(&format!("person {act} nobody --reason test"));
+        has(&answer.stdout, "no key was stopped");
+        has(&answer.stderr, "warning: nobody named \"nobody\" is known");
+    }
+    let report = company.json("person remove nobody --reason test");
+    has(report["warnings"][0]["problem"].as_str().unwrap(), "no key is stopped");
+    assert_eq!(company.json("person unfreeze nobody --reason test").get("warnings"), None);
+}
+
+#[test]
+fn the_suggested_freeze_of_a_renamed_route_ends_when_the_person_is_unfrozen() {
+    let company = start();
+    company.run("person freeze Bo@example.com --reason test");
+    company.write("next.yaml", &plan_with("").replace("name: chat", "name: talk"));
+    let warnings = company.run("plan apply next.yaml").stderr;
+    let flags = warnings.split('`').find_map(|part| part.strip_prefix("holdfast route freeze talk")).unwrap();
+    let freeze = format!("route freeze talk{flags}");
+    assert_eq!(company.json(&freeze)["changed"], true);
+    assert_eq!(company.json(&freeze)["changed"], false);
+    company.run("person unfreeze Bo@example.com --reason test");
+    assert_eq!(company.json(&freeze)["changed"], true);
 }

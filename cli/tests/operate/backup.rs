@@ -111,10 +111,10 @@ async fn load(client: Client, shard: &str) {
     issue(&client, SECRETS[0], shard).await.unwrap();
 }
 
-/// The gateway of the old cluster gets and gives back nothing. Its next start registers again.
+/// The gateway of the old cluster gets nothing, and only its secret closes its shard. Its next start registers again.
 async fn old_gateway_is_fenced(client: Client, shard: &str) {
     assert_eq!(issue(&client, SECRETS[0], shard).await.unwrap_err().reason, ErrorReason::WrongIdentity);
-    let close = v1::CloseShardRequest { id: shard.into(), secret: SECRETS[0].into(), ..Default::default() };
+    let close = v1::CloseShardRequest { id: shard.into(), secret: SECRETS[1].into(), ..Default::default() };
     assert_eq!(reason(client.close_shard(close).await), ErrorReason::WrongIdentity);
     let known = client.register_gateway("g1", SECRETS[1], 0).await.unwrap_err();
     let before = known.failure().unwrap().facts.metadata["boot_epoch"].parse().unwrap();

@@ -1,4 +1,4 @@
-//! Members that come, go and move. All sections are run against one cluster, one after the other.
+//! Members that come, go and move.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -11,10 +11,11 @@ use crate::operate::page;
 
 const REPLACE: &str = "Replace a dead node";
 const MOVE: &str = "Give a node a new address";
+const MOVE_ALL: &str = "Give all nodes new addresses";
 const GROW: &str = "Grow and shrink";
 
 /// The sections of the page that these tests run.
-pub const SECTIONS: &[&str] = &[REPLACE, MOVE, GROW];
+pub const SECTIONS: &[&str] = &[REPLACE, MOVE, MOVE_ALL, GROW];
 
 /// The page's addresses of the new nodes.
 const FOURTH: &str = "10.0.0.4:7421";
@@ -171,4 +172,37 @@ fn members_are_replaced_moved_added_and_removed() {
     check(first, &hand_over, "node 2 leads");
     check(first, &hand_over, "node 2 leads already\n");
     check(first, "holdfast audit", "");
+}
+
+#[test]
+fn all_members_return_with_new_addresses() {
+    let folder = tempfile::tempdir().unwrap();
+    let founders = [1, 2, 3].map(|id| NodeSetup::new(folder.path(), id));
+    let found = "holdfast serve --config holdfast.toml --bootstrap";
+    let nodes = founders.each_ref().map(|setup| Node::start(setup.serve(found, &founders)));
+    let plan =
+        concat!("holdfast plan apply ", env!("CARGO_MANIFEST_DIR"), "/../scripts/plans/three-level.yaml");
+    eventually("the cluster is founded and has a plan", || {
+        let answer = run(&founders[0], plan);
+        if answer.code == 0 { Ok(()) } else { Err(answer.stderr) }
+    });
+    eventually("all members have the whole log", || {
+        let answer = run(&founders[0], "holdfast status --json");
+        let status: serde_json::Value = serde_json::from_str(&answer.stdout).unwrap_or_default();
+        let is_whole = (0..founders.len()).all(|at| status["members"][at]["lag"] == 0);
+        if is_whole { Ok(()) } else { Err(answer.stdout) }
+    });
+    for node in nodes {
+        node.kill();
+    }
+
+    let [serve, list] = commands(MOVE_ALL);
+    let moved = [1, 2, 3].map(|id| NodeSetup::new(folder.path(), id));
+    let _nodes = moved.each_ref().map(|setup| Node::start(setup.serve(&serve, &moved)));
+    eventually("the cluster knows the new addresses", || {
+        let answer = run(&moved[0], &list);
+        let are_known = moved.iter().all(|setup| answer.stdout.contains(&setup.client));
+        if are_known { Ok(()) } else { Err(format!("{}{}", answer.stdout, answer.stderr)) }
+    });
+    check(&moved[0], "holdfast reserve acme --user ada --amount tokens=7 --route chat.generate", "RESERVED");
 }

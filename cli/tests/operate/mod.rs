@@ -9,7 +9,7 @@ mod doctor;
 mod grow;
 mod machine;
 mod members;
-mod page;
+pub mod page;
 mod regions;
 mod restore;
 mod schedule;
@@ -18,13 +18,14 @@ mod sign_in;
 mod survivor;
 
 /// Sections whose commands a module of this program runs.
-const SECTIONS: [&[&str]; 6] = [
+const SECTIONS: [&[&str]; 7] = [
     backup::SECTIONS,
     clocks::SECTIONS,
     disks::SECTIONS,
     members::SECTIONS,
     restore::SECTIONS,
     service::SECTIONS,
+    crate::restarts::lost_gateway::SECTIONS,
 ];
 
 #[test]

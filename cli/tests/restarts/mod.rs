@@ -1,6 +1,10 @@
 //! What docs/operate/runbook.md promises: reloads, a gateway's drain, and the members that a gateway remembers.
 
+#[cfg(target_os = "linux")]
+mod backlog;
 mod drain;
+#[cfg(target_os = "linux")]
+pub mod lost_gateway;
 mod members;
 mod providers;
 mod reload;

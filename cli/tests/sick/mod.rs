@@ -4,6 +4,7 @@ mod disks;
 mod network;
 mod restores;
 mod rows;
+mod stalls;
 
 use std::path::PathBuf;
 

@@ -15,6 +15,53 @@ fn tokens() -> Option<v1::Amounts> {
     Some(v1::Amounts { amounts: vec![v1::UnitAmount { unit: v1::Unit::Tokens.into(), amount: 9 }] })
 }
 
+/// Starts a new cluster from a backup of `old`. Nothing listens on the last port.
+fn restore(old: &Node, folder: &TempDir, flags: &[&str]) -> (Node, [holdfast_ports::HeldPort; 4]) {
+    let file = folder.path().join("backup");
+    let site = Site::new(folder.path(), "");
+    until("the backup is saved", || old.ask(&["snapshot", "save", file.to_str().unwrap()]).code == 0);
+    let ports = [(); 4].map(|()| holdfast_ports::HeldPort::any().unwrap());
+    let listens = ["client", "peer", "http"]
+        .iter()
+        .zip(&ports)
+        .map(|(name, port)| format!("--set={name}.listen={}", port.address()));
+    let settings: Vec<String> = listens.chain(["--set=cluster_id=new".to_owned()]).collect();
+    let restored = program()
+        .args(["snapshot", "restore"])
+        .arg(file)
+        .arg("--config")
+        .arg(folder.path().join("node.toml"))
+        .args(&settings)
+        .output()
+        .unwrap();
+    assert!(restored.status.success(), "{restored:?}");
+    let node =
+        site.start(&settings.iter().map(String::as_str).chain(flags.iter().copied()).collect::<Vec<_>>());
+    (node, ports)
+}
+
+#[test]
+fn under_earlier_rules_a_gateway_logs_the_usage_of_its_lost_shard() {
+    let [old_folder, folder] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let old = Site::new(old_folder.path(), "").start(&["--bootstrap", "--rules-version", "14"]);
+    let terms = "    on_unavailable: shard\n    emergency: { per_gateway_max: { tokens: 5000 }, total_max: { tokens: 5000 } }\nlimits:";
+    old.publish(folder.path(), &PLAN.replace("limits:", terms));
+    let no_provider = holdfast_ports::HeldPort::any().unwrap();
+    let config =
+        format!("name = \"g1\"\ndata_dir = \"g1\"\nupstream.url = \"http://{}\"", no_provider.address());
+    let gateway = Service::gateway(folder.path(), old.address(), &config, &[]).ready();
+    let chat = json!({"model": "large", "max_tokens": 5, "messages": []});
+    assert_eq!(gateway.post("/v1/chat/completions", "acme", &chat).status, 502);
+    until("it has a shard", || gateway.get("/metrics").body.contains("holdfast_gateway_shards 1\n"));
+    drop(gateway);
+
+    let (node, _ports) = restore(&old, &folder, &["--rules-version", "14"]);
+    until("the shard is lost", || node.ask(&["shard", "list", "--all"]).stdout.contains("LOST"));
+    let mut gateway = Service::gateway(folder.path(), node.address(), &config, &[]);
+    let line = gateway.logs("enter them with `holdfast shard close`", 1);
+    assert!(line.contains("spent=\"requests=0 tokens=0\""), "{line}");
+}
+
 #[test]
 fn after_a_restore_chats_are_told_to_retry_and_doctor_names_lost_shards() {
     let (old, folder) = (Member::start(1, ""), tempfile::tempdir().unwrap());
@@ -32,24 +79,7 @@ fn after_a_restore_chats_are_told_to_retry_and_doctor_names_lost_shards() {
         client.register_gateway("g1", secret, 0).await.unwrap();
         client.issue_shards("g1", secret, vec![ask]).await.unwrap().remove(0).unwrap();
     });
-    let (file, site) = (folder.path().join("backup"), Site::new(folder.path(), ""));
-    old.succeeds(&["snapshot", "save", file.to_str().unwrap()]);
-    let ports = [(); 4].map(|()| holdfast_ports::HeldPort::any().unwrap());
-    let listens = ["client", "peer", "http"]
-        .iter()
-        .zip(&ports)
-        .map(|(name, port)| format!("--set={name}.listen={}", port.address()));
-    let settings: Vec<String> = listens.chain(["--set=cluster_id=new".to_owned()]).collect();
-    let restored = program()
-        .args(["snapshot", "restore"])
-        .arg(file)
-        .arg("--config")
-        .arg(folder.path().join("node.toml"))
-        .args(&settings)
-        .output()
-        .unwrap();
-    assert!(restored.status.success(), "{restored:?}");
-    let node = site.start(&settings.iter().map(String::as_str).collect::<Vec<_>>());
+    let (node, ports) = restore(&old.node, &folder, &[]);
     let upstream = format!("upstream.url = \"http://{}\"", ports[3].address());
     let gateway = Service::gateway(folder.path(), node.address(), &upstream, &[]).ready();
     let chat = json!({"model": "large", "messages": []}).to_string();

@@ -39,6 +39,7 @@ use crate::client::Client;
 use crate::command::Command;
 use crate::core::Kind;
 use crate::error::{CallError, Unknown};
+use crate::limits::LARGE_PLAN_BYTES;
 use crate::transport::unary::{Answer, bounded};
 
 impl Client {
@@ -139,8 +140,20 @@ impl Client {
         from: v1::PlanRef,
         to: v1::PlanRef,
     ) -> Result<v1::DiffPlansResponse, CallError> {
+        let is_large = |side: &v1::PlanRef| match &side.plan {
+            Some(v1::plan_ref::Plan::Document(document)) => document.len() >= LARGE_PLAN_BYTES,
+            _ => false,
+        };
+        let client = if is_large(&from) || is_large(&to) {
+            // A quick read finds a member that answers. That member then gets all the remaining time.
+            let began = tokio::time::Instant::now();
+            self.plans().await?;
+            self.with_patience(self.options.deadline.saturating_sub(began.elapsed()))
+        } else {
+            self.clone()
+        };
         let request = v1::DiffPlansRequest { from: Some(from), to: Some(to), stale: self.options.stale };
-        self.unary(Kind::Read, request, methods::PLANS_DIFF).await
+        client.unary(Kind::Read, request, methods::PLANS_DIFF).await
     }
 
     /// Publishes the content of an earlier generation again.

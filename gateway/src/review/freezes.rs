@@ -7,21 +7,22 @@ use holdfast_client::{CallError, Client, v1};
 use holdfast_proto::convert::labels::subject_flags;
 use holdfast_proto::json::words::argument;
 use holdfast_proto::ledger::plan::{Match, Plan, pattern_of};
+use holdfast_proto::people::FREEZE_REASON;
 
 use super::NAMED_MAX;
 use super::requests::{EXAMPLES_MAX, Example, examples};
 
-/// The scopes of all freezes.
-pub(super) async fn list_freezes(client: &Client) -> Result<Vec<v1::FreezeScope>, CallError> {
-    let mut scopes = Vec::new();
+/// All freezes.
+pub(super) async fn list_freezes(client: &Client) -> Result<Vec<v1::FreezeInForce>, CallError> {
+    let mut freezes = Vec::new();
     let mut next = Some(String::new());
     while let Some(after) = next {
         let page = Some(v1::Page { after, ..Default::default() });
         let page = client.search_freezes(v1::SearchFreezesRequest { page, ..Default::default() }).await?;
-        scopes.extend(page.freezes.into_iter().filter_map(|freeze| freeze.scope));
+        freezes.extend(page.freezes);
         next = Some(page.next).filter(|next| !next.is_empty());
     }
-    Ok(scopes)
+    Ok(freezes)
 }
 
 /// False: the freezes need not be read.
@@ -33,16 +34,25 @@ pub(super) fn may_end_freezes(before: &Plan, after: &Plan) -> bool {
 
 /// A warning for each freeze that stops some requests under `before`, and no longer under `after`.
 pub(super) fn describe_ended_freezes(
-    freezes: &[v1::FreezeScope],
+    freezes: &[v1::FreezeInForce],
     before: &Plan,
     after: &Plan,
 ) -> Vec<String> {
-    let frozen: BTreeSet<(&str, String)> =
-        freezes.iter().map(|scope| (scope.route.as_str(), write_flags(scope))).collect();
+    let frozen: BTreeSet<(&str, String)> = freezes
+        .iter()
+        .filter_map(|freeze| freeze.scope.as_ref())
+        .map(|scope| (scope.route.as_str(), write_flags(scope)))
+        .collect();
     // Thousands of freezes may differ only in the tenant or the user.
     let mut known_routes = BTreeMap::new();
     let mut warnings = Vec::new();
-    for scope in freezes.iter().filter(|scope| has_route(before, &scope.route)) {
+    for freeze in freezes {
+        let Some(scope) = freeze.scope.as_ref().filter(|scope| has_route(before, &scope.route)) else {
+            continue;
+        };
+        // `person unfreeze` finds its freezes by their reason. `person freeze` would be the wrong advice: it also stops
+        // a removed person's name in the tenants where it was reinstated.
+        let new_reason = argument(if freeze.reason == FREEZE_REASON { FREEZE_REASON } else { "moved" });
         let flags = write_flags(scope);
         let new_routes = known_routes
             .entry((&scope.route, &scope.model, &scope.region))
@@ -50,7 +60,7 @@ pub(super) fn describe_ended_freezes(
         let commands: Vec<String> = new_routes
             .iter()
             .filter(|route| !frozen.contains(&(**route, flags.clone())))
-            .map(|route| format!("`holdfast route freeze {}{flags} --reason moved`", argument(route)))
+            .map(|route| format!("`holdfast route freeze {}{flags} --reason {new_reason}`", argument(route)))
             .collect();
         let lost_label = scope.labels.iter().find(|label| {
             before.source_of(&label.name).is_some_and(|source| after.source_of(&label.name) != Some(source))
@@ -128,13 +138,14 @@ mod tests {
         Plan::parse(&format!("schema: admissionBudget.v1\nroutes: [{routes}]\nlimits: {{}}\n{more}")).unwrap()
     }
 
-    fn freeze(route: &str, model: Option<&str>) -> v1::FreezeScope {
-        v1::FreezeScope {
+    fn freeze(route: &str, model: Option<&str>) -> v1::FreezeInForce {
+        let scope = v1::FreezeScope {
             tenant: "acme".into(),
             route: route.into(),
             model: model.map(Into::into),
             ..Default::default()
-        }
+        };
+        v1::FreezeInForce { scope: Some(scope), ..Default::default() }
     }
 
     #[test]
@@ -157,12 +168,13 @@ mod tests {
 
     #[test]
     fn a_freeze_ends_with_its_label() {
-        let labels = vec![v1::Label { name: "job".into(), value: "night".into() }];
+        let mut labelled = freeze("all", None);
+        labelled.scope.as_mut().unwrap().labels =
+            vec![v1::Label { name: "job".into(), value: "night".into() }];
         let before = plan(ALL, "labels: { job: { from: credential } }\n");
         let after = plan(ALL, "");
         assert!(may_end_freezes(&before, &after));
-        let warnings =
-            describe_ended_freezes(&[v1::FreezeScope { labels, ..freeze("all", None) }], &before, &after);
+        let warnings = describe_ended_freezes(&[labelled], &before, &after);
         assert!(warnings[0].contains("the label job is removed"), "{warnings:?}");
     }
 }

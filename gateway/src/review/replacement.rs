@@ -4,7 +4,7 @@
 use futures_util::future::try_join_all;
 use holdfast_client::{CallError, Client, v1};
 use holdfast_proto::ledger::limits::{PLAN_BYTES_MAX, PLANS_KEPT_MIN};
-use holdfast_proto::ledger::plan::{Change, Plan, PlanError, PlanExtension};
+use holdfast_proto::ledger::plan::{ParsedPlan, PlanError};
 
 use super::freezes::{describe_ended_freezes, list_freezes, may_end_freezes};
 use super::if_there;
@@ -44,23 +44,6 @@ impl ReplacementWarnings {
     }
 }
 
-/// All that a document means.
-struct ParsedPlan {
-    plan: Plan,
-    extension: PlanExtension,
-}
-
-impl ParsedPlan {
-    fn parse(document: &str) -> Option<ParsedPlan> {
-        let plan = Plan::parse(document).ok()?;
-        Some(ParsedPlan { extension: PlanExtension::read(&plan, document), plan })
-    }
-
-    fn diff(&self, other: &ParsedPlan) -> Vec<Change> {
-        self.plan.diff_extended(&self.extension, &other.plan, &other.extension)
-    }
-}
-
 async fn list_problems(client: &Client, next: v1::plan_ref::Plan) -> Result<Vec<String>, CallError> {
     let Some(stored) = if_there(client.plan(None).await)? else { return Ok(Vec::new()) };
     let next = match next {
@@ -78,21 +61,21 @@ async fn list_problems(client: &Client, next: v1::plan_ref::Plan) -> Result<Vec<
     let earlier = load_earlier_plans(client, head.generation, stored.document.len()).await?;
     let document = stored.document;
     let compared = run_blocking(move || {
-        let active = ParsedPlan::parse(&document)?;
-        let next = ParsedPlan::parse(&next)?;
+        let active = ParsedPlan::parse(&document).ok()?;
+        let next = ParsedPlan::parse(&next).ok()?;
         let mut history = Vec::new();
         for older in earlier {
-            let Some(parsed) = ParsedPlan::parse(&older.document) else { break };
+            let Ok(parsed) = ParsedPlan::parse(&older.document) else { break };
             let newer = std::mem::replace(&mut head, older.head.unwrap_or_default());
             history.push(Publication { head: newer, way_back: active.diff(&parsed) });
         }
-        Some((describe_undone(&active.diff(&next), &history), active.plan, next.plan))
+        Some((describe_undone(&active.diff(&next), &history), active, next))
     });
     let Some((mut problems, before, after)) = compared.await else { return Ok(Vec::new()) };
-    problems.extend(warn_of_plan(client, &before, &after).await);
-    if may_end_freezes(&before, &after) {
+    problems.extend(warn_of_plan(client, before.plan(), after.plan()).await);
+    if may_end_freezes(before.plan(), after.plan()) {
         let freezes = if_there(list_freezes(client).await)?.unwrap_or_default();
-        let ended = run_blocking(move || Some(describe_ended_freezes(&freezes, &before, &after)));
+        let ended = run_blocking(move || Some(describe_ended_freezes(&freezes, before.plan(), after.plan())));
         problems.extend(ended.await.unwrap_or_default());
     }
     Ok(problems)

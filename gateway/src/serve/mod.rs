@@ -346,5 +346,5 @@ async fn drain(config: &GatewayConfig, tasks: &TaskTracker, proxy: &Proxy, conne
 
 async fn listen(address: &str) -> Result<TcpListener, ServeError> {
     let refused = |error| ServeError::Listen { address: address.to_owned(), error };
-    TcpListener::bind(address).await.map_err(refused)
+    TcpListener::bind(address).await.and_then(holdfast_ports::raise_backlog).map_err(refused)
 }

@@ -99,7 +99,7 @@ pub struct StandIn {
 impl StandIn {
     /// Binds the address; port 0 means any free port.
     pub async fn bind(address: impl ToSocketAddrs) -> std::io::Result<StandIn> {
-        let listener = TcpListener::bind(address).await?;
+        let listener = TcpListener::bind(address).await.and_then(holdfast_ports::raise_backlog)?;
         let address = listener.local_addr()?;
         Ok(StandIn { listener, address, seen: Seen::default(), default_orders: Orders::default() })
     }

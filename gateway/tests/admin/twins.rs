@@ -45,3 +45,20 @@ async fn a_change_of_a_twin_fails_its_creation_warns_and_a_lead_learns_no_foreig
     assert!(tenant["warning"].as_str().unwrap().contains("differs from \"zeta\""), "{tenant}");
     company.ask(200, OPERATOR, "DELETE /tenants/Zeta", Value::Null).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stopping_a_person_warns_of_what_it_misses() {
+    let company = Company::new().await;
+    for (id, user) in [("one", "bo"), ("two", "B\u{200b}o"), ("three", "Bo")] {
+        company.ask(201, OPERATOR, "POST /keys", json!({"id": id, "tenant": "zeta", "user": user})).await;
+    }
+    for (route, count, words) in [
+        ("POST /people/Bo/freeze", 2, "the key one"),
+        ("POST /people/bo/remove", 1, "B<U+200B>o"),
+        ("POST /people/nobody/remove", 1, "no key is stopped"),
+    ] {
+        let report = company.ask(200, OPERATOR, route, json!({"reason": "test"})).await;
+        assert_eq!(report["warnings"].as_array().unwrap().len(), count, "{report}");
+        assert!(report["warnings"].to_string().contains(words), "{report}");
+    }
+}

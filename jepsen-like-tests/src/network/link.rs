@@ -6,11 +6,21 @@ use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 use super::owner::owner_of;
 use super::{Direction, NetworkState, OUTSIDE, Party, Rules};
+
+/// Most packets on their way in one direction of a connection. At a round trip of 250 ms, this allows 8,000 a second.
+const IN_FLIGHT_MAX: usize = 1_000;
+
+/// The data of one read. Empty data ends its direction.
+struct Packet {
+    arrival: Instant,
+    bytes: Vec<u8>,
+}
 
 /// Accepts connections and passes the data on, as the network allows. Accepts none after it was dropped.
 #[derive(Debug)]
@@ -69,6 +79,11 @@ async fn pass_both_ways(
     if !wait_until_open(&mut rules, (from, to)).await {
         return;
     }
+    // TCP's handshake takes a round trip.
+    let handshake = rules.borrow().round_trip((from, to));
+    if !handshake.is_zero() {
+        tokio::time::sleep(handshake).await;
+    }
     let Ok(far) = TcpStream::connect(target).await else { return };
     // Raft's messages are small. They must not wait for each other.
     if near.set_nodelay(true).and_then(|()| far.set_nodelay(true)).is_err() {
@@ -87,20 +102,47 @@ async fn wait_until_open(rules: &mut watch::Receiver<Rules>, way: Direction) -> 
     rules.wait_for(|rules| rules.lets_pass(way)).await.is_ok()
 }
 
-async fn pass_on(
+/// Goes on reading while earlier data is on its way, so that a delay does not limit the throughput.
+async fn pass_on(from: OwnedReadHalf, to: OwnedWriteHalf, way: Direction, rules: watch::Receiver<Rules>) {
+    let (sender, receiver) = mpsc::channel(IN_FLIGHT_MAX);
+    tokio::join!(read_packets(from, sender, way, rules.clone()), deliver_packets(receiver, to, way, rules));
+}
+
+async fn read_packets(
     mut from: OwnedReadHalf,
+    packets: mpsc::Sender<Packet>,
+    way: Direction,
+    rules: watch::Receiver<Rules>,
+) {
+    let mut buffer = vec![0; 65_536];
+    loop {
+        let read = tokio::select! {
+            read = from.read(&mut buffer) => read,
+            () = packets.closed() => return,
+        };
+        let Ok(count) = read else { return };
+        let arrival = Instant::now() + rules.borrow().delay(way);
+        let packet = Packet { arrival, bytes: buffer[..count].to_vec() };
+        if packets.send(packet).await.is_err() || count == 0 {
+            return;
+        }
+    }
+}
+
+async fn deliver_packets(
+    mut packets: mpsc::Receiver<Packet>,
     mut to: OwnedWriteHalf,
     way: Direction,
     mut rules: watch::Receiver<Rules>,
 ) {
-    let mut bytes = vec![0; 65_536];
-    while let Ok(count) = from.read(&mut bytes).await {
-        let delay = rules.borrow().delay(way);
-        if !delay.is_zero() {
-            tokio::time::sleep(delay).await;
+    while let Some(Packet { arrival, bytes }) = packets.recv().await {
+        // A timer would round up to the next millisecond.
+        if arrival > Instant::now() {
+            tokio::time::sleep_until(arrival).await;
         }
-        let passes = rules.wait_for(|rules| rules.lets_pass(way) && rules.has_room(way, count)).await.is_ok();
-        if !passes || count == 0 || to.write_all(&bytes[..count]).await.is_err() {
+        let passes =
+            rules.wait_for(|rules| rules.lets_pass(way) && rules.has_room(way, bytes.len())).await.is_ok();
+        if !passes || bytes.is_empty() || to.write_all(&bytes).await.is_err() {
             return;
         }
     }

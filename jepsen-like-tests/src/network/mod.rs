@@ -47,6 +47,8 @@ struct Rules {
     /// The ways on which large packets are lost.
     narrow: BTreeSet<Direction>,
     weather: Weather,
+    /// The round trips between distant parties, under both directions.
+    round_trips: BTreeMap<Direction, Duration>,
     /// Each reset closes the connections that are open at that time.
     resets: u64,
 }
@@ -60,12 +62,17 @@ impl Rules {
         bytes <= PACKET_BYTES_MAX || !self.narrow.contains(&way)
     }
 
+    fn round_trip(&self, way: Direction) -> Duration {
+        self.round_trips.get(&way).copied().unwrap_or_default()
+    }
+
     fn delay(&self, (from, to): Direction) -> Duration {
+        let latency = self.round_trip((from, to)) / 2;
         let Weather { delay_ms, jitter_ms } = self.weather;
         if from == OUTSIDE || to == OUTSIDE || delay_ms + jitter_ms == 0 {
-            return Duration::ZERO;
+            return latency;
         }
-        Duration::from_millis(delay_ms + rand::random_range(0..=jitter_ms))
+        latency + Duration::from_millis(delay_ms + rand::random_range(0..=jitter_ms))
     }
 }
 
@@ -113,6 +120,18 @@ impl Network {
     /// Delays the data between all named processes.
     pub fn set_weather(&self, weather: Weather) {
         self.0.rules.send_modify(|rules| rules.weather = weather);
+    }
+
+    /// Adds a round trip between each of `parties` and each of `others`.
+    pub fn set_round_trip(&self, parties: &[Party], others: &[Party], round_trip: Duration) {
+        self.0.rules.send_modify(|rules| {
+            for party in parties {
+                for other in others.iter().filter(|other| *other != party) {
+                    rules.round_trips.insert((*party, *other), round_trip);
+                    rules.round_trips.insert((*other, *party), round_trip);
+                }
+            }
+        });
     }
 
     /// Closes all connections. New ones are possible.
@@ -177,6 +196,25 @@ mod tests {
         assert!(send_and_read(&mut stream).await.is_err());
         let mut again = TcpStream::connect(link.address()).await.unwrap();
         assert_eq!(send_and_read(&mut again).await.unwrap(), *b"ping");
+    }
+
+    #[tokio::test]
+    async fn a_round_trip_delays_data_in_order_and_does_not_limit_the_throughput() {
+        let round_trip = Duration::from_millis(400);
+        let network = Network::default();
+        let link = echo(&network).await;
+        let mut stream = TcpStream::connect(link.address()).await.unwrap();
+        send_and_read(&mut stream).await.unwrap();
+        network.set_round_trip(&[OUTSIDE], &[SERVER], round_trip);
+        // The link needs at least 128 reads for this. One after the other, their delays would add up to 64 round trips.
+        let sent: Vec<u8> = (0..128).flat_map(|number| vec![number; 65_536]).collect();
+        let mut received = vec![0; sent.len()];
+        let (mut read, mut write) = stream.split();
+        let began = std::time::Instant::now();
+        tokio::try_join!(write.write_all(&sent), read.read_exact(&mut received)).unwrap();
+        let elapsed = began.elapsed();
+        assert!((round_trip..32 * round_trip).contains(&elapsed), "{elapsed:?}");
+        assert!(received == sent);
     }
 
     #[tokio::test]

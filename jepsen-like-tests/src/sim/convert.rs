@@ -1,5 +1,6 @@
 //! Converts a node's errors to the failures that its API returns to clients.
 
+use holdfast_node::clock::ClockFault;
 use holdfast_node::propose::{LeaderAt, ProposeError, UnknownWhy};
 use holdfast_node::raft::ReadError;
 use holdfast_proto::{ErrorReason, Failure, LeaderHint};
@@ -19,7 +20,8 @@ pub fn failure_of(error: &ProposeError) -> Failure {
         ProposeError::NotNew => ErrorReason::Conflict,
         ProposeError::Overloaded => ErrorReason::Overloaded,
         ProposeError::Late => ErrorReason::DroppedLate,
-        ProposeError::Clock(_) => ErrorReason::ClockOutOfBounds,
+        ProposeError::Clock(ClockFault::NoQuorum { .. }) => ErrorReason::NoQuorum,
+        ProposeError::Clock(ClockFault::Off { .. }) => ErrorReason::ClockOutOfBounds,
         ProposeError::Stopping => ErrorReason::ShuttingDown,
         ProposeError::Unknown(UnknownWhy::TimedOut) => ErrorReason::TimedOut,
         ProposeError::Unknown(_) => ErrorReason::OutcomeUnknown,

@@ -12,7 +12,7 @@ use rand_chacha::ChaCha8Rng;
 use super::client::{CLIENTS_FROM, SimClient};
 use super::world::World;
 use crate::drive::Recorder;
-use crate::probe::Probe;
+use crate::probe::{Probe, SLOW_ROUND_TRIPS};
 
 /// Longest duration of a call with its retries. It is longer than two attempts.
 const CALL_TIMEOUT_MS: u64 = 2_000;
@@ -33,11 +33,17 @@ pub enum LastingFault {
     LargeMessagesLost,
     /// Every sync on every node takes this long.
     SlowSyncs(Duration),
+    /// All links between nodes have this round trip.
+    SlowLinks(Duration),
+    /// The links between the leader and the other nodes have this round trip.
+    SlowLeaderLinks(Duration),
+    /// The links between one follower and the other nodes have this round trip.
+    SlowFollowerLinks(Duration),
 }
 
 impl LastingFault {
     /// All of them.
-    pub const ALL: [LastingFault; 7] = [
+    pub const ALL: [LastingFault; 13] = [
         LastingFault::SilentLeader,
         LastingFault::PausedLeader,
         LastingFault::CutsOutsideAMajority,
@@ -45,7 +51,23 @@ impl LastingFault {
         LastingFault::LargeMessagesLost,
         LastingFault::SlowSyncs(Duration::from_millis(500)),
         LastingFault::SlowSyncs(Duration::from_secs(2)),
+        LastingFault::SlowLinks(SLOW_ROUND_TRIPS[0]),
+        LastingFault::SlowLinks(SLOW_ROUND_TRIPS[1]),
+        LastingFault::SlowLeaderLinks(SLOW_ROUND_TRIPS[0]),
+        LastingFault::SlowLeaderLinks(SLOW_ROUND_TRIPS[1]),
+        LastingFault::SlowFollowerLinks(SLOW_ROUND_TRIPS[0]),
+        LastingFault::SlowFollowerLinks(SLOW_ROUND_TRIPS[1]),
     ];
+
+    /// Whether the fault must cause no election.
+    fn keeps_leader(self) -> bool {
+        matches!(
+            self,
+            LastingFault::SlowLinks(_)
+                | LastingFault::SlowLeaderLinks(_)
+                | LastingFault::SlowFollowerLinks(_)
+        )
+    }
 
     /// Longest duration of a call with its retries, ms. A command may wait for the sync that runs, and then for its own.
     fn call_timeout_ms(self) -> u64 {
@@ -75,15 +97,14 @@ pub(super) async fn serves_despite(
         Probe { client: test_client, number: client, recorder, rng: seed::stream(seed, "lasting", 1) };
     // The client then uses the leader.
     probe.await_service(world.now_us()).await?;
+    let required_term = if fault.keeps_leader() { world.read_term(&world.nodes()) } else { None };
     let began_us = world.now_us();
     let majority =
         begin(fault, world, CLIENTS_FROM + u64::from(client), seed::stream(seed, "lasting", 2)).await?;
     if fault == LastingFault::LargeMessagesLost {
         probe.publish_large(plan).await;
     }
-    let read_term =
-        async || majority.iter().filter_map(|node| Some(world.handle(*node)?.1.status().term)).max();
-    let checked = probe.check(began_us, read_term).await;
+    let checked = probe.check(began_us, required_term, async || world.read_term(&majority)).await;
     checked.map_err(|problem| format!("{fault:?} beside the healthy nodes {majority:?}: {problem}"))
 }
 
@@ -104,6 +125,7 @@ async fn begin(
         LastingFault::LeaderOutOfReach | LastingFault::SlowSyncs(_) => {
             nodes.sort_by_key(|node| *node != leader)
         }
+        _ if fault.keeps_leader() => nodes.sort_by_key(|node| *node != leader),
         _ => nodes.sort_by_key(|node| *node == leader),
     }
     let (majority, others) = nodes.split_at(nodes.len() - world.spare());
@@ -136,6 +158,12 @@ async fn begin(
             for node in &nodes {
                 world.set_sync(*node, sync);
             }
+        }
+        LastingFault::SlowLinks(round_trip) => world.links().set_round_trip(&nodes, round_trip),
+        LastingFault::SlowLeaderLinks(round_trip) => world.links().set_round_trip(&[leader], round_trip),
+        LastingFault::SlowFollowerLinks(round_trip) => {
+            // The leader needs this follower if the nodes outside the majority have crashed.
+            world.links().set_round_trip(&majority[majority.len() - 1..], round_trip);
         }
     }
     Ok(majority.to_vec())

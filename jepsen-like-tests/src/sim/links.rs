@@ -1,6 +1,6 @@
 //! The simulated network. The seed determines what happens to each message.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -34,6 +34,8 @@ struct LinksState {
     isolated: BTreeSet<u64>,
     /// Nodes whose large messages are lost.
     narrow: BTreeSet<u64>,
+    /// The round trips between distant nodes and all other nodes.
+    round_trips: BTreeMap<u64, Duration>,
 }
 
 /// Links between the nodes, and from the clients to them.
@@ -50,6 +52,7 @@ impl SimLinks {
             cut: BTreeSet::new(),
             isolated: BTreeSet::new(),
             narrow: BTreeSet::new(),
+            round_trips: BTreeMap::new(),
         };
         SimLinks { state: Mutex::new(state) }
     }
@@ -65,7 +68,7 @@ impl SimLinks {
     }
 
     /// Cuts all links of a node, also those to clients.
-    pub(super) fn isolate(&self, node: u64) {
+    pub fn isolate(&self, node: u64) {
         self.lock().isolated.insert(node);
     }
 
@@ -74,12 +77,18 @@ impl SimLinks {
         self.lock().narrow.insert(from);
     }
 
+    /// Adds a round trip to the links between each of `nodes` and every other node. The links of clients stay fast.
+    pub fn set_round_trip(&self, nodes: &[u64], round_trip: Duration) {
+        self.lock().round_trips.extend(nodes.iter().map(|node| (*node, round_trip)));
+    }
+
     /// Restores all links.
     pub fn mend(&self) {
         let mut state = self.lock();
         state.cut.clear();
         state.isolated.clear();
         state.narrow.clear();
+        state.round_trips.clear();
         state.weather = FAIR;
     }
 
@@ -110,6 +119,12 @@ impl SimLinks {
 impl Links for SimLinks {
     fn deliver(&self, from: u64, to: u64, _lane: Lane) -> Delivery {
         self.draw(from, to)
+    }
+
+    fn latency(&self, from: u64, to: u64) -> Duration {
+        let state = self.lock();
+        let round_trip = state.round_trips.get(&from).max(state.round_trips.get(&to));
+        round_trip.copied().unwrap_or_default() / 2
     }
 
     fn carries(&self, from: u64, _to: u64, bytes: usize) -> bool {

@@ -43,7 +43,11 @@ impl Scenario {
     /// # Panics
     /// If there is no leader or the plan is refused.
     pub async fn begin(seed: u64, options: WorldOptions, plan: &str) -> Scenario {
-        let world = World::new(seed, options);
+        Scenario::begin_in(World::new(seed, options), seed, plan).await
+    }
+
+    /// As [`Scenario::begin`], in a world that may already have faults.
+    pub async fn begin_in(world: World, seed: u64, plan: &str) -> Scenario {
         for node in world.nodes() {
             world.ensure_up(node).await;
         }

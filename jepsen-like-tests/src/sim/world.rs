@@ -207,6 +207,11 @@ impl World {
         self.cluster().leader()
     }
 
+    /// The newest term of those of `nodes` that run.
+    pub fn read_term(&self, nodes: &[u64]) -> Option<u64> {
+        nodes.iter().filter_map(|node| Some(self.handle(*node)?.1.status().term)).max()
+    }
+
     /// The leader, and another node: `wanted`, or the next one if it leads. `None` without a leader.
     pub(super) fn leader_and_another(&self, wanted: u64) -> Option<(u64, u64)> {
         let leader = self.leader()?;

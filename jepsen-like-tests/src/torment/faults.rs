@@ -91,6 +91,8 @@ kinds! {
     CutsOutsideAMajority "minority_cuts" Network "Any connections are cut, except within one majority, which must serve."
     LeaderOutOfReach "leader_out_of_reach" Network "A client reaches only one follower, and must be served."
     LargePacketsLost "large_packets_lost" Network "The leader's packets over 1,400 bytes are lost, and the others must serve."
+    SlowLinks "slow_links" Network "The round trip between all nodes is 140 or 250 ms, and the same leader must serve."
+    DistantNode "distant_node" Network "The round trip to the leader or to a follower is 140 or 250 ms, and the same leader must serve."
     ClockJump "clock_jump" Clocks "The clock of a node jumps, and later back."
     ClockDrift "clock_drift" Clocks "The clock of a node runs too fast or too slow."
     PowerCut "power_cut" Disks "All nodes lose power, and with it everything that was not synced to disk."
@@ -140,7 +142,12 @@ impl FaultKind {
                 | LeaderOutOfReach
                 | LargePacketsLost
                 | SlowSyncs
-        )
+        ) || self.keeps_leader()
+    }
+
+    /// Whether the fault must cause no election.
+    pub(super) fn keeps_leader(self) -> bool {
+        matches!(self, FaultKind::SlowLinks | FaultKind::DistantNode)
     }
 }
 

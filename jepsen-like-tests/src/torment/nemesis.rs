@@ -115,6 +115,8 @@ impl Nemesis<'_> {
             | FaultKind::CutsOutsideAMajority
             | FaultKind::LeaderOutOfReach
             | FaultKind::SlowSyncs
+            | FaultKind::SlowLinks
+            | FaultKind::DistantNode
             | FaultKind::LargePacketsLost => self.check_liveness(kind).await,
             FaultKind::Resets => Ok(self.reset_connections().await),
             FaultKind::ClockJump => self.jump_clock().await,

@@ -40,7 +40,11 @@ async fn reserve(client: &Client) -> Result<(), CallError> {
 
 impl Site {
     async fn start(has_tls: bool, has_names: bool) -> Site {
-        let (folder, network) = (tempfile::tempdir().unwrap(), Network::default());
+        Site::start_on(Network::default(), has_tls, has_names).await
+    }
+
+    async fn start_on(network: Network, has_tls: bool, has_names: bool) -> Site {
+        let folder = tempfile::tempdir().unwrap();
         let mut cluster = Cluster::lay_out(holdfast_binary().unwrap(), folder.path(), 3).unwrap();
         cluster.connect_through(&network).await.unwrap();
         if has_names {
@@ -281,6 +285,49 @@ async fn all_calls_succeed_under_one_leader_while_every_sync_takes_half_a_second
         site.run(&["doctor"]).await.contains("the disk is slow")
     })
     .await;
+}
+
+fn explains_slow_links(text: &str) -> bool {
+    text.contains("round trip") && text.contains("raft.election_ms_min")
+}
+
+fn assert_blames_no_clock(text: &str) {
+    for blame in ["this clock", "the clocks of", "no other clock", "members' clocks", "wrong-clock"] {
+        assert!(!text.contains(blame), "{text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_leader_serves_over_slow_links_and_slower_ones_are_explained() {
+    if !can_tell_processes_apart() {
+        return;
+    }
+    let nodes = [1, 2, 3];
+    let network = Network::default();
+    network.set_round_trip(&nodes, &nodes, Duration::from_millis(250));
+    let site = Site::start_on(network, false, false).await;
+    let client = site.client(Role::Gateway, "edge");
+    reserve(&client).await.unwrap();
+    let term = client.members().await.unwrap().term;
+    for _ in 0..8 {
+        reserve(&client).await.unwrap();
+    }
+    assert_eq!(client.members().await.unwrap().term, term);
+
+    // The first lines of a log may say that the node knows no other clock yet.
+    let log_starts = nodes.map(|node| (node, site.log(node).len()));
+    let read_new_logs = || log_starts.map(|(node, start)| site.log(node).split_off(start)).concat();
+    site.network.set_round_trip(&nodes, &nodes, Duration::from_millis(700));
+    until("a log says it", async || explains_slow_links(&read_new_logs())).await;
+    for command in ["status", "doctor"] {
+        until(&format!("{command} says it"), async || {
+            let output = site.run(&[command]).await;
+            assert_blames_no_clock(&output);
+            explains_slow_links(&output)
+        })
+        .await;
+    }
+    assert_blames_no_clock(&read_new_logs());
 }
 
 /// In the namespaces of [`OWN_NAMES`], this variable has the path of the file of hosts.

@@ -15,7 +15,7 @@ use crate::book::RowBytes;
 use crate::event::EventKind;
 use crate::ids::ActorName;
 use crate::limits::SHARD_RUNS_MAX;
-use crate::rules::PLAIN_CHANGES;
+use crate::rules::{LATE_SHARD_CLOSES, PLAIN_CHANGES};
 use crate::shard::{
     CloseShard, RunTwice, Shard, ShardCloser, ShardCorrection, ShardHolder, ShardRun, ShardState, ShardStep,
     ShardUsage,
@@ -26,7 +26,8 @@ impl Book {
     pub(super) fn apply_close_shard(&mut self, close: &CloseShard) -> Result<Answer, Refusal> {
         let row_index = self.derived.shards.find(close.id).ok_or(Refusal::NoShard)?;
         let row = self.shards.get(row_index);
-        check_closer(row, &close.by)?;
+        let allows_late_close = self.header.rules_version >= LATE_SHARD_CLOSES;
+        check_closer(row, &close.by, allows_late_close)?;
         let mut said = check_usage(row, close)?;
         if matches!(close.by, ShardCloser::Operator { .. }) && self.header.rules_version >= PLAIN_CHANGES {
             widen_unknown(row, &mut said);
@@ -38,6 +39,9 @@ impl Book {
         };
         if row.state.is_open() {
             return self.close_open_shard(row_index, close, said, actor, reason);
+        }
+        if row.state == ShardState::Lost && actor.is_none() && allows_late_close {
+            return self.close_lost_shard(row_index, close, said);
         }
         // The shard has ended already. A repetition of the command that closed it gets the same answer.
         let Some(end) = &row.end else { return Err(conflict) };
@@ -80,6 +84,34 @@ impl Book {
         if actor.is_some() || !said.spent.is_empty() || !said.unknown.is_empty() {
             self.push_shard_event(row_index, ShardStep::Closed, &said, actor, reason);
         }
+        Ok(self.answer_shard(row_index))
+    }
+
+    /// Books the report of a gateway whose shard has counted as fully used. Afterwards it is a closed shard like any other.
+    fn close_lost_shard(
+        &mut self,
+        row_index: u32,
+        close: &CloseShard,
+        said: ShardUsage,
+    ) -> Result<Answer, Refusal> {
+        self.touch_shard(row_index)?;
+        let row = self.shards.get(row_index);
+        let kept_until_ms = row.end.as_ref().map_or(0, |end| end.forget_at_ms);
+        let (back, over) = compute_unused_and_overrun(row, &said);
+        // The slots returned when the shard was lost.
+        let mut back_now = back;
+        back_now.set(Unit::Slots, None);
+        // `false`: the shard had ended before.
+        self.end_shard_legs(row_index, &back_now, &over, false);
+        self.end_shard(row_index, ShardState::Closed, said, back, None);
+        // The report may come from a copy of the journal. The gateway with the original needs this row to book the rest.
+        self.change_shard(row_index, |row| {
+            if let Some(end) = row.end.as_mut() {
+                end.forget_at_ms = end.forget_at_ms.max(kept_until_ms);
+            }
+        });
+        self.push_run_twice_events(row_index, &close.runs);
+        self.push_shard_event(row_index, ShardStep::Corrected, &said, None, "");
         Ok(self.answer_shard(row_index))
     }
 
@@ -159,7 +191,7 @@ impl Book {
 
 /// Checks who may close a shard: the gateway process that holds it, a later process with the holder's whole journal, or an
 /// operator. An operator cannot stop the gateway from spending, so operators have to wait until the shard has expired.
-fn check_closer(row: &Shard, by: &ShardCloser) -> Result<(), Refusal> {
+fn check_closer(row: &Shard, by: &ShardCloser, allows_late_close: bool) -> Result<(), Refusal> {
     let ShardCloser::Gateway { boot, journal } = by else {
         let may_be_spent = row.holder.returns_unused() && row.state == ShardState::Issued;
         if may_be_spent {
@@ -175,6 +207,8 @@ fn check_closer(row: &Shard, by: &ShardCloser) -> Result<(), Refusal> {
         _ => return Err(Refusal::ForeignShard),
     }
     match journal {
+        // The shard comes from a backup, and the old cluster extended it afterwards.
+        Some(fence) if allows_late_close && row.state != ShardState::Issued && *fence > row.fence => Ok(()),
         // A copy of the journal that was made before the last extension does not know all runs.
         Some(fence) if *fence != row.fence => Err(Refusal::ShardConflict { state: row.state }),
         _ => Ok(()),

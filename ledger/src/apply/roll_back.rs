@@ -1,7 +1,5 @@
 //! Roll back: publish the plan of an earlier generation as a new generation.
 
-use std::sync::Arc;
-
 use crate::answer::{Answer, Refusal};
 use crate::apply::invalid;
 use crate::apply::publish_plan::NewGeneration;
@@ -16,30 +14,29 @@ impl Book {
     pub(super) fn apply_roll_back(&mut self, roll_back: &RollBack) -> Result<Answer, Refusal> {
         let generation = self.header.generation;
         let active = self.generations.plan().ok_or_else(no_plan_refusal)?;
-        let known = if roll_back.to <= generation { self.plan_at(roll_back.to) } else { None };
+        let known = if roll_back.to <= generation { self.generations.plan_at(roll_back.to) } else { None };
         let Some(target) = known else {
             return Err(invalid(
                 "generation",
                 format!("the plan of generation {} is not kept", roll_back.to),
             ));
         };
-        if active.has_same_meaning(&target.plan, &target.document) {
+        let parsed = target.to_parsed();
+        if active.to_parsed().has_same_meaning(&parsed) {
             return Ok(Answer::Published { generation, changed: false });
         }
         self.check_generation(roll_back.expected_generation)?;
         self.check_old_plans()?;
-        let restored = target.generation;
+        let restored = target.published.generation;
         let after = self.plans().find(|plan| plan.generation > restored);
         let first = after.map_or(generation, |plan| plan.generation);
-        let document = Arc::clone(&target.document);
-        let plan = Arc::clone(&target.plan);
-        let losses = self.losses_of_publish(&plan);
+        let losses = self.losses_of_publish(&parsed.plan);
         if losses.iter().any(|loss| !loss.change.is_forceable()) {
             return Err(Refusal::Destructive { losses });
         }
         let forced = !losses.is_empty();
         let actor = roll_back.actor.clone();
         let roll_back = Some(RolledBack { restored, first });
-        Ok(self.activate_plan(NewGeneration { document, plan, actor, forced, roll_back }))
+        Ok(self.activate_plan(NewGeneration { parsed, actor, forced, roll_back }))
     }
 }

@@ -74,7 +74,7 @@ use crate::ids::{AdjustmentId, CredentialId, GatewayName, ReservationId, TenantI
 use crate::labels::{Labels, LiveValue};
 use crate::limits::ID_WINDOW_MS;
 use crate::member::RetiredMember;
-use crate::plan::Calendar;
+use crate::plan::{Calendar, ParsedPlan};
 use crate::query::{PublishedPlan, TenantVersion};
 use crate::record::{ClosedAccount, Freeze, FreezeScope, Header, Lineage, Tombstone};
 use crate::registry::{EntryKey, EntryRow};
@@ -223,6 +223,12 @@ impl Book {
         Self::default()
     }
 
+    /// Hands over the plans that the next entry publishes, so that applying it parses nothing. This only saves time: the
+    /// book and the answers are the same without it.
+    pub fn offer_plans(&mut self, plans: Vec<ParsedPlan>) {
+        self.derived.offered_plans = plans;
+    }
+
     /// Begins a log entry: advances the clock, stores new epoch bounds and does a bounded amount of due timer work.
     pub fn begin_entry(&mut self, header: &EntryHeader) {
         self.derived.position = 0;
@@ -266,6 +272,7 @@ impl Book {
     pub fn end_entry(&mut self) {
         self.do_extra_timer_work();
         self.derived.templates.clear();
+        self.derived.offered_plans.clear();
         let bytes = &mut self.derived.bytes;
         self.lineages.hash_dirty(bytes);
         self.closed.hash_dirty(bytes);
@@ -360,6 +367,11 @@ impl Book {
     /// The plan that was active at a generation, if it is still kept.
     pub fn plan_at(&self, generation: u64) -> Option<&PublishedPlan> {
         self.generations.plan_at(generation).map(|plan| &plan.published)
+    }
+
+    /// As [`Book::plan_at`], with all that the document means.
+    pub fn parsed_plan_at(&self, generation: u64) -> Option<ParsedPlan> {
+        self.generations.plan_at(generation).map(|plan| plan.to_parsed())
     }
 
     /// The plans that are still kept, oldest first.

@@ -56,8 +56,8 @@ impl Plan {
         other: &Plan,
         other_extension: &PlanExtension,
     ) -> Vec<Change> {
-        let before = self.facts(extension);
-        let after = other.facts(other_extension);
+        let before = self.facts(extension, other);
+        let after = other.facts(other_extension, self);
         let mut changes = Vec::new();
         for (thing, old) in &before {
             match after.get(thing) {
@@ -74,8 +74,9 @@ impl Plan {
         changes
     }
 
-    /// The facts of each thing in the plan, by the path of the thing.
-    fn facts(&self, extension: &PlanExtension) -> BTreeMap<String, Facts> {
+    /// The facts of each thing in the plan, by the path of the thing. Leaves out the tenants that are the same in `other`,
+    /// since there may be thousands.
+    fn facts(&self, extension: &PlanExtension, other: &Plan) -> BTreeMap<String, Facts> {
         let mut things = BTreeMap::new();
         // The empty path stands for the plan itself.
         things.insert(String::new(), self.top_level_facts());
@@ -103,6 +104,11 @@ impl Plan {
         }
         things.extend(self.labels.iter().map(|(name, label)| (format!("labels.{name}"), label_facts(label))));
         for (tenant, record) in &self.tenants {
+            if other.tenants.get(tenant) == Some(record)
+                && other.tenant_labels.get(tenant) == self.tenant_labels.get(tenant)
+            {
+                continue;
+            }
             let mut facts = record_facts(record);
             for (label, value) in self.tenant_labels.get(tenant).iter().flat_map(|labels| labels.iter()) {
                 put(&mut facts, &format!("labels.{label}"), Some(Quoted(value)));

@@ -4,6 +4,7 @@
 use holdfast_proto::{ErrorReason, Failure, FieldError, LeaderHint};
 use tonic::{Code, Status};
 
+use crate::clock::ClockFault;
 use crate::propose::{LeaderAt, ProposeError, Refused, UnknownWhy};
 use crate::raft::ReadError;
 
@@ -24,19 +25,32 @@ pub(super) fn from_propose_error(error: ProposeError) -> Failure {
             ErrorReason::DroppedLate,
             "the deadline passed before the command was proposed, so it was dropped and had no effect",
         ),
-        ProposeError::Clock(fault) => Failure::new(ErrorReason::ClockOutOfBounds, fault.to_string()),
+        ProposeError::Clock(fault) => from_clock_fault(fault),
         ProposeError::Stopping => shutting_down(),
         ProposeError::Unknown(UnknownWhy::TimedOut) => Failure::new(
             ErrorReason::TimedOut,
-            "there was no answer before the deadline; repeat the call with the same id",
+            "there was no answer before the deadline; repeat the call with the same id, or check the state if it has no id",
         ),
         ProposeError::Unknown(UnknownWhy::LeadershipLost) => Failure::new(
             ErrorReason::OutcomeUnknown,
-            "this member lost leadership during the call; repeat the call with the same id",
+            "this member lost leadership during the call; repeat the call with the same id, or check the state if it has no id",
         ),
         ProposeError::Unknown(UnknownWhy::Stopped) => Failure::new(
             ErrorReason::OutcomeUnknown,
-            "this member stopped during the call; repeat the call with the same id",
+            "this member stopped during the call; repeat the call with the same id, or check the state if it has no id",
+        ),
+    }
+}
+
+/// The failure for a leader that cannot tell the time. Clocks come with the answers to heartbeats, so missing ones mean silent members.
+pub(super) fn from_clock_fault(fault: ClockFault) -> Failure {
+    match fault {
+        ClockFault::Off { .. } => Failure::new(ErrorReason::ClockOutOfBounds, fault.to_string()),
+        ClockFault::NoQuorum { known, needed } => Failure::new(
+            ErrorReason::NoQuorum,
+            format!(
+                "too few members answer the leader in time: it needs {needed}, and has {known} with itself"
+            ),
         ),
     }
 }
@@ -87,7 +101,10 @@ pub(super) fn not_found(what: impl std::fmt::Display) -> Failure {
 
 /// A command was applied, but its answer is missing or has the wrong type.
 pub(super) fn lost_answer() -> Failure {
-    Failure::new(ErrorReason::OutcomeUnknown, "the answer was lost; repeat the call with the same id")
+    Failure::new(
+        ErrorReason::OutcomeUnknown,
+        "the answer was lost; repeat the call with the same id, or check the state if it has no id",
+    )
 }
 
 pub(super) fn node_failed(why: impl Into<String>) -> Failure {

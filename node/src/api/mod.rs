@@ -195,7 +195,7 @@ impl Context {
             .shares
             .take_commands(caller.as_deref().and_then(access::Caller::tenant), 1)
             .map_err(|full| {
-                self.metrics.count_failed(kind, ErrorReason::Overloaded);
+                self.metrics.count_over_share(kind);
                 Failure::from(full)
             })?;
         let began = Instant::now();
@@ -264,6 +264,7 @@ impl Context {
         outcome.map(Response::new).map_err(|mut failure| {
             if matches!(failure.reason, ErrorReason::NoLeader | ErrorReason::NoQuorum) {
                 failure.message.extend(self.transport.refusals().iter().flat_map(|why| [". ", why.as_str()]));
+                failure.message.extend(self.node.describe_slow_links().map(|why| format!("; {why}")));
             }
             if failure.reason == ErrorReason::Invalid {
                 self.metrics.count_failure(failure.reason);
@@ -305,7 +306,7 @@ pub(crate) fn routes(
     serve_bounded!(stream::fast::LedgerServer { cx: Arc::clone(cx), single });
     serve_bounded!(stream::fast::FastServer { cx: Arc::clone(cx) });
     serve!(v1::quotas_server::QuotasServer::new(services::quotas::QuotasService { cx: Arc::clone(cx) }));
-    serve!(v1::plans_server::PlansServer::new(services::plans::PlansService { cx: Arc::clone(cx) }));
+    serve!(v1::plans_server::PlansServer::new(services::plans::PlansService::new(Arc::clone(cx))));
     serve!(v1::operations_server::OperationsServer::new(services::operations::OperationsService {
         cx: Arc::clone(cx)
     }));

@@ -106,6 +106,11 @@ struct ClockState<I> {
 }
 
 impl<I: Instant> ClockState<I> {
+    /// An earlier sample is of no use: the member's clock may have stepped together with this node's.
+    fn is_after_last_step(&self, at: I) -> bool {
+        self.stepped_at.is_none_or(|stepped_at| at >= stepped_at)
+    }
+
     fn ledger_at(&self, now: I) -> Option<LedgerTime> {
         self.ledger.map(|(ledger, at)| ledger.advanced_by(now.saturating_duration_since(at)))
     }
@@ -208,20 +213,22 @@ impl<R: AsyncRuntime> StampClock<R> {
         state.ledger = Some((ledger, now));
     }
 
-    /// Stores a member's clock that the member read between `sent` and now.
+    /// Stores a member's clock that the member read between `sent` and now. Only the difference that this delay cannot explain counts,
+    /// so a slow link never looks like a wrong clock.
     pub fn observe(&self, member: u64, clock_ms: u64, sent: R::Instant) {
-        let now = R::Instant::now();
-        // The best estimate of when the member read it: half a round trip ago.
-        let at = sent + now.saturating_duration_since(sent) / 2;
-        self.observe_at(member, clock_ms, at);
+        let (mut state, now, now_ms) = self.lock_and_read_clocks();
+        if state.is_after_last_step(sent) {
+            let latest_ms = add_sample_age(clock_ms, now.saturating_duration_since(sent));
+            state
+                .samples
+                .insert(member, ReportedClock { clock_ms: now_ms.clamp(clock_ms, latest_ms), at: now });
+        }
     }
 
     /// Stores a member's clock as it was at `at`, unless a newer sample is known.
     pub fn observe_at(&self, member: u64, clock_ms: u64, at: R::Instant) {
         let (mut state, _, _) = self.lock_and_read_clocks();
-        // If this node's clock stepped since, the member's may have stepped with it.
-        let is_current = state.stepped_at.is_none_or(|stepped_at| at >= stepped_at);
-        if is_current && state.samples.get(&member).is_none_or(|known| known.at <= at) {
+        if state.is_after_last_step(at) && state.samples.get(&member).is_none_or(|known| known.at <= at) {
             state.samples.insert(member, ReportedClock { clock_ms, at });
         }
     }

@@ -250,3 +250,17 @@ fn samples_age_with_the_monotonic_clock() {
         assert_eq!((sample.offset_ms, sample.age), (50, Duration::from_millis(300)));
     });
 }
+
+#[test]
+fn a_delay_in_either_direction_is_no_offset() {
+    run(async {
+        let (clock, guard) = guard(50_000);
+        let sent = Now::now();
+        SimRuntime::sleep(Duration::from_millis(450)).await;
+        clock.set(50_450);
+        for (read_ms, offset_ms) in [(50_000, 0), (50_450, 0), (51_050, 600), (49_400, -600)] {
+            guard.observe(2, read_ms, sent);
+            assert_eq!(guard.samples()[&2], ClockSample { offset_ms, age: Duration::ZERO });
+        }
+    });
+}

@@ -290,6 +290,12 @@ pub const EVENTS_PER_MESSAGE_MAX: usize = 256;
 const _: () = assert!(EVENTS_PER_MESSAGE_MAX * (4 << 10) < holdfast_proto::limits::MESSAGE_BYTES_MAX);
 const _: () = assert!(MESSAGE_BYTES_FLOOR < MESSAGE_BYTES_CEILING);
 
+/// A command of this size, such as a plan or a tenant's record, is not decoded or applied on Raft's thread.
+pub(crate) const LARGE_COMMAND_BYTES: usize = 4 << 10;
+
+/// Most large plans that a node keeps parsed beside its book: both sides of a comparison, and two publishes under way.
+pub(crate) const PLANS_CACHED_MAX: usize = 4;
+
 /// Most entries on one page of a list: some hundred bytes each. Reading them takes about 1 ms, like applying a full entry.
 pub const PAGE_ENTRIES_MAX: usize = 1_000;
 

@@ -42,6 +42,24 @@ pub const FAILOVER_HEARTBEATS: u32 = 2;
 /// Shortest wait for the leader's answer to that check, however short the timers are. A busy machine can take this long.
 pub(crate) const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(250);
 
+/// Pause between two measurements of the round trips to the other members.
+pub(crate) const ROUND_TRIP_POLL: Duration = Duration::from_secs(1);
+
+/// A link counts as slow only if this many calls in a row were slow.
+pub(crate) const ROUND_TRIPS_KEPT: usize = 3;
+
+/// The round trips that the shortest election timeout must have room for: one for the pre-vote, and one for the vote.
+pub(crate) const ELECTION_ROUND_TRIPS: u32 = 2;
+
+/// A round trip is reported from this percentage of what the timers allow. The margin is for the time that the nodes themselves take.
+pub(crate) const SLOW_LINK_PERCENT: u32 = 120;
+
+/// How long a node's status lists an election.
+pub(crate) const ELECTION_KEPT: Duration = Duration::from_secs(600);
+
+/// Most elections in that list.
+pub(crate) const ELECTIONS_KEPT_MAX: usize = 32;
+
 /// Shortest time between two attempts to hand leadership over because of the clock or a missing quorum.
 pub const HAND_OVER_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -128,7 +146,7 @@ pub const APPEND_BYTES_MAX: usize = 1 << 20;
 /// Largest message between members: an append request or one entry with a whole plan, and its frame.
 pub const PEER_MESSAGE_BYTES_MAX: usize = 8 << 20;
 
-/// Deadline of calls other than replication: vote, identify, transfer.
+/// Deadline of calls other than replication: heartbeat, vote, identify, transfer.
 pub const PEER_CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 const _: () = assert!(APPEND_BYTES_MAX + holdfast_ledger::limits::PLAN_BYTES_MAX < PEER_MESSAGE_BYTES_MAX);
@@ -229,8 +247,8 @@ pub const HAND_OVER_WAIT: Duration = Duration::from_secs(2);
 /// Interval of the checks during [`HAND_OVER_WAIT`].
 pub const HAND_OVER_POLL: Duration = Duration::from_millis(10);
 
-/// Longest time to connect to a peer.
-pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longest time to connect to a peer, which takes two round trips with TLS.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Handshakes on the peer port at the same time. Raft's thread computes a signature for each. This many signatures take a few ms
 /// between two heartbeats.

@@ -92,18 +92,24 @@ const OUTCOMES: [&str; 3] = ["done", "refused", "failed"];
 const DONE: usize = 0;
 const REFUSED: usize = 1;
 const FAILED: usize = 2;
+/// The `level` of a refusal by a provider's quota. Another upstream may still serve the request.
+const UPSTREAM_LEVEL: &str = "upstream";
 
 /// Which of `COMMANDS` a command is counted as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Kind(u8);
+pub struct Kind {
+    index: u8,
+    /// Whether it reserves for an attempt at an upstream, to which only the provider's quotas apply.
+    is_at_upstream: bool,
+}
 
 impl Kind {
     /// The kind of [`Command::Start`].
-    pub const START: Kind = Kind(1);
+    pub const START: Kind = Kind { index: 1, is_at_upstream: false };
 
     /// The kind of a command.
     pub fn of(command: &Command) -> Kind {
-        Kind(match command.plain() {
+        let index = match command.plain() {
             Command::Reserve(_) => 0,
             Command::Start(_) => 1,
             Command::Settle(_) => 2,
@@ -113,7 +119,8 @@ impl Kind {
             Command::Correct(_) => 6,
             Command::Report(_) => 7,
             _ => 8,
-        })
+        };
+        Kind { index, is_at_upstream: command.options().upstream.is_some() }
     }
 }
 
@@ -192,7 +199,7 @@ impl Metrics {
             self.backup_at.clone(),
         );
         let interval = "Time between two scheduled backups; 0 without a schedule";
-        registry.register_with_unit("backup_interval", interval, Unit::Seconds, self.backup_interval.clone());
+        registry.register("backup_interval_seconds", interval, self.backup_interval.clone());
         registry.register(
             "backup_lacks_usage",
             "1 if scheduled backups lack usage rows that this node has",
@@ -208,13 +215,18 @@ impl Metrics {
             // Only the last refusal of a waiting request counts.
             Answer::Refused(Refusal::InLine(line)) if line.waiting.is_some() => {}
             Answer::Refused(Refusal::InLine(line)) => {
-                self.count_answer(kind, &Answer::Refused(line.refusal.clone()))
+                let is_at_upstream = kind.is_at_upstream || line.is_by_quota;
+                self.count_answer(Kind { is_at_upstream, ..kind }, &Answer::Refused(line.refusal.clone()))
             }
             Answer::Refused(refusal) => {
-                self.commands[usize::from(kind.0)][REFUSED].inc();
+                self.commands[usize::from(kind.index)][REFUSED].inc();
                 match refusal {
                     Refusal::Rejected(rejection) | Refusal::RejectedFor { rejection, .. } => {
-                        self.count_rejection(rejection)
+                        if kind.is_at_upstream {
+                            self.count_rejection_at(UPSTREAM_LEVEL, rejection)
+                        } else {
+                            self.count_rejection(rejection)
+                        }
                     }
                     Refusal::Overloaded { ceiling } | Refusal::OverShare { ceiling } => {
                         *self.ledger_refusals.lock().entry(ceiling).or_default() += 1
@@ -223,7 +235,7 @@ impl Metrics {
                 }
             }
             _ => {
-                self.commands[usize::from(kind.0)][DONE].inc();
+                self.commands[usize::from(kind.index)][DONE].inc();
             }
         }
     }
@@ -240,8 +252,14 @@ impl Metrics {
 
     /// Counts a command that the book did not decide.
     pub fn count_failed(&self, kind: Kind, reason: ErrorReason) {
-        self.commands[usize::from(kind.0)][FAILED].inc();
+        self.commands[usize::from(kind.index)][FAILED].inc();
         self.count_failure(reason);
+    }
+
+    /// Counts a command of a tenant that has used its share of the queue. The node is not overloaded, so the reason is
+    /// counted only by the ceiling.
+    pub(crate) fn count_over_share(&self, kind: Kind) {
+        self.commands[usize::from(kind.index)][FAILED].inc();
     }
 
     /// Notes a backup of this node, with its time in seconds since the Unix epoch.
@@ -256,11 +274,11 @@ impl Metrics {
 
     /// Counts a refusal by a limit.
     pub fn count_rejection(&self, rejection: &Rejection) {
-        let labels = LimitLabels {
-            level: rejection.level.as_str(),
-            unit: rejection.unit.as_str(),
-            reason: rejection.reason.as_str(),
-        };
+        self.count_rejection_at(rejection.level.as_str(), rejection);
+    }
+
+    fn count_rejection_at(&self, level: &'static str, rejection: &Rejection) {
+        let labels = LimitLabels { level, unit: rejection.unit.as_str(), reason: rejection.reason.as_str() };
         self.rejections.get_or_create(&labels).inc();
     }
 
@@ -294,6 +312,9 @@ mod tests {
     use holdfast_ledger::plan::Level;
     use holdfast_ledger::unit::Unit as LedgerUnit;
 
+    const RESERVE: Kind = Kind { index: 0, is_at_upstream: false };
+    const SETTLE: Kind = Kind { index: 2, is_at_upstream: false };
+
     fn rejection(limit: &str) -> Answer {
         let Ok(limit) = limit.parse() else { panic!("{limit} is a name") };
         Answer::Refused(Refusal::Rejected(Rejection {
@@ -310,8 +331,8 @@ mod tests {
     #[test]
     fn the_page_has_names_in_base_units_and_the_values_just_read() {
         let metrics = Metrics::new();
-        metrics.count_answer(Kind(0), &Answer::Rules { rules_version: 1 });
-        metrics.count_failed(Kind(2), ErrorReason::NotLeader);
+        metrics.count_answer(RESERVE, &Answer::Rules { rules_version: 1 });
+        metrics.count_failed(SETTLE, ErrorReason::NotLeader);
         let mut counters = CounterSnapshot::default();
         counters.apply_us.buckets[10] = 3;
         counters.apply_us.count = 3;
@@ -345,10 +366,10 @@ mod tests {
     #[test]
     fn the_number_of_series_does_not_depend_on_what_is_limited() {
         let metrics = Metrics::new();
-        metrics.count_answer(Kind(0), &rejection("limit-0"));
+        metrics.count_answer(RESERVE, &rejection("limit-0"));
         let before = metrics.encode(Sample::default()).lines().count();
         for i in 1..1_000 {
-            metrics.count_answer(Kind(0), &rejection(&format!("limit-{i}")));
+            metrics.count_answer(RESERVE, &rejection(&format!("limit-{i}")));
         }
         let page = metrics.encode(Sample::default());
         assert_eq!(page.lines().count(), before);

@@ -35,6 +35,8 @@ pub struct Sample {
     pub resident_bytes: u64,
     /// Its term.
     pub term: u64,
+    /// Elections that it has seen, without the first one and planned hand-overs.
+    pub unplanned_elections: u64,
     /// Last index in its log.
     pub last_index: u64,
     /// Last index known to be committed.
@@ -328,6 +330,8 @@ impl SampleEncoder<'_> {
         self.encode_lines(&sample.lines)?;
         let counters = &sample.counters;
         self.counter("leader_changes", "Changes of leader that the node saw", counters.leader_changes)?;
+        let unplanned = "Elections that the node saw, without the first one and planned hand-overs";
+        self.counter("unplanned_elections", unplanned, sample.unplanned_elections)?;
         self.counter(
             "clock_faults",
             "How often the leader refused to stamp because of its clock",

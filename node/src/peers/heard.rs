@@ -38,42 +38,66 @@ fn describe_silence(silent_ms: Option<u64>, always: &str) -> String {
     silent_ms.map_or_else(|| always.to_owned(), |ms| format!("for {ms} ms"))
 }
 
+/// How a follower has found that its leader is gone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Absence {
+    Silent,
+    Unreachable,
+    /// It has answered that it does not lead.
+    NotLeading,
+}
+
 /// The last message that Raft has accepted from a leader.
 #[derive(Clone, Copy)]
 struct LeaderContact<I> {
     leader: NodeId,
     at: I,
-    /// Whether this node has found that leader gone since then.
-    is_given_up: bool,
+    /// Set if this node has found that leader gone since then.
+    absence: Option<Absence>,
 }
 
 /// When this node last heard from a leader, and from each member.
 pub(crate) struct Contacts<R: AsyncRuntime> {
     leader: Mutex<Option<LeaderContact<R::Instant>>>,
+    /// The leader before that one.
+    former_leader: Mutex<Option<LeaderContact<R::Instant>>>,
     members: Mutex<BTreeMap<NodeId, R::Instant>>,
 }
 
 impl<R: AsyncRuntime> Default for Contacts<R> {
     fn default() -> Self {
-        Contacts { leader: Mutex::new(None), members: Mutex::default() }
+        Contacts { leader: Mutex::new(None), former_leader: Mutex::new(None), members: Mutex::default() }
     }
 }
 
 impl<R: AsyncRuntime> Contacts<R> {
     /// Notes that Raft accepted a message from `leader`.
     pub(crate) fn note_leader(&self, leader: NodeId) {
-        *self.leader.lock() = Some(LeaderContact { leader, at: R::Instant::now(), is_given_up: false });
-    }
-
-    /// Notes that the leader has gone. That holds until the next message of a leader.
-    pub(crate) fn give_up_leader(&self) {
-        if let Some(contact) = self.leader.lock().as_mut() {
-            contact.is_given_up = true;
+        let before =
+            self.leader.lock().replace(LeaderContact { leader, at: R::Instant::now(), absence: None });
+        if before.is_some_and(|contact| contact.leader != leader) {
+            *self.former_leader.lock() = before;
         }
     }
 
-    pub(crate) fn has_given_up_leader(&self) -> bool {
-        self.leader.lock().is_some_and(|contact| contact.is_given_up)
+    /// Notes that the leader has gone. That holds until the next message of a leader.
+    pub(crate) fn give_up_leader(&self, absence: Absence) {
+        if let Some(contact) = self.leader.lock().as_mut() {
+            contact.absence = Some(absence);
+        }
+    }
+
+    pub(crate) fn leader_absence(&self) -> Option<Absence> {
+        self.leader.lock().and_then(|contact| contact.absence)
+    }
+
+    /// The time since the last message of the present or the former leader, and whether it was found gone.
+    pub(crate) fn find_leader_silence(&self, leader: NodeId) -> Option<(Duration, Option<Absence>)> {
+        let mut contacts =
+            [&self.leader, &self.former_leader].into_iter().filter_map(|contact| *contact.lock());
+        contacts
+            .find(|contact| contact.leader == leader)
+            .map(|contact| (contact.at.elapsed(), contact.absence))
     }
 
     pub(crate) fn has_heard_leader(&self, within: Duration) -> bool {

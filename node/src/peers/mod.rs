@@ -4,4 +4,5 @@ pub(crate) mod addresses;
 pub mod grpc;
 pub(crate) mod heard;
 pub(crate) mod member;
+pub(crate) mod round_trips;
 pub mod transport;

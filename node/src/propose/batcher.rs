@@ -136,7 +136,9 @@ impl<R: AsyncRuntime> Batcher<R> {
         let stamp_ms = match stamp(&self.leadership).await {
             Ok(stamp_ms) => stamp_ms,
             Err(fault) => {
-                self.metrics.clock_faults.fetch_add(1, Ordering::Relaxed);
+                if matches!(fault, ClockFault::Off { .. }) {
+                    self.metrics.clock_faults.fetch_add(1, Ordering::Relaxed);
+                }
                 self.leadership.hand_over_for_clock_fault(fault).await;
                 return self.refuse_all(first, |_| ProposeError::Clock(fault));
             }

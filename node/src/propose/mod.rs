@@ -56,7 +56,7 @@ pub enum ProposeError {
     Overloaded,
     /// Certainly no effect: the deadline passed before the commands were proposed.
     Late,
-    /// Certainly no effect: the leader's clock may be wrong, so it hands leadership over.
+    /// Certainly no effect: the leader's clock is wrong, or too few members answer to check it.
     Clock(ClockFault),
     /// Certainly no effect: the node is stopping or has failed.
     Stopping,

@@ -72,6 +72,7 @@ impl<R: AsyncRuntime> Core<R> {
             tracing::warn!("Raft did not stop cleanly: {error}");
         }
         drop(tasks);
+        self.shared.round_trips.disconnect();
         let syncing = self.syncing.lock().await.take();
         if let Some(syncing) = syncing
             && let Err(error) = syncing.stop(&self.log).await

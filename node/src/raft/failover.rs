@@ -21,6 +21,7 @@ use super::leadership::Leadership;
 use super::shared::Shared;
 use super::types::{NodeId, RaftVote};
 use crate::limits::raft::FAILOVER_HEARTBEATS;
+use crate::peers::heard::Absence;
 use crate::peers::transport::{PeerError, Transport};
 use crate::raft::peers::identify;
 
@@ -36,8 +37,8 @@ struct FollowedLeader<R: AsyncRuntime> {
     leader: NodeId,
     vote: RaftVote,
     heard_at: R::Instant,
-    /// Whether this node has found it gone since then.
-    is_given_up: bool,
+    /// Set if this node has found it gone since then.
+    absence: Option<Absence>,
 }
 
 impl<R: AsyncRuntime> Failover<R> {
@@ -57,10 +58,9 @@ impl<R: AsyncRuntime> Failover<R> {
                 }
                 // After a longer silence, Raft holds elections by itself.
                 Some((silence, followed)) if silence < timeouts.leader_silence => {
-                    if followed.is_given_up || self.has_gone(followed.leader).await {
-                        self.replace_leader(&followed).await;
-                    } else {
-                        R::sleep(timeouts.heartbeat).await;
+                    match self.find_absence(&followed).await {
+                        Some(absence) => self.replace_leader(&followed, absence).await,
+                        None => R::sleep(timeouts.heartbeat).await,
                     }
                 }
                 _ => R::sleep(timeouts.heartbeat).await,
@@ -77,7 +77,7 @@ impl<R: AsyncRuntime> Failover<R> {
         let has_gone = matches!(answer, Some(Err(PeerError::Unreachable(_))));
         // Reads the state again, because the leader's last messages may have arrived during the probe.
         match self.followed_leader().filter(|followed| has_gone && followed.leader == leader) {
-            Some(followed) => self.replace_leader(&followed).await,
+            Some(followed) => self.replace_leader(&followed, Absence::Unreachable).await,
             // The pause limits the probes to one per heartbeat, even if streams end all the time.
             None => R::sleep_until(until).await,
         }
@@ -94,7 +94,7 @@ impl<R: AsyncRuntime> Failover<R> {
             leader,
             vote,
             heard_at: contacts.leader_heard_at(leader)?,
-            is_given_up: contacts.has_given_up_leader(),
+            absence: contacts.leader_absence(),
         })
     }
 
@@ -110,14 +110,20 @@ impl<R: AsyncRuntime> Failover<R> {
         Some(answer.unwrap_or(Err(PeerError::TimedOut(within))))
     }
 
-    async fn has_gone(&self, leader: NodeId) -> bool {
+    async fn find_absence(&self, followed: &FollowedLeader<R>) -> Option<Absence> {
+        if followed.absence.is_some() {
+            return followed.absence;
+        }
+        let leader = followed.leader;
         match self.probe(leader, self.shared.timeouts.probe).await {
-            Some(Ok(answer)) => answer.leader != leader,
-            Some(Err(PeerError::Unreachable(_))) => true,
+            Some(Ok(answer)) => (answer.leader != leader).then_some(Absence::NotLeading),
+            Some(Err(PeerError::Unreachable(_))) => Some(Absence::Unreachable),
             // A timeout counts only if this node's disk is fast. With slow disks, an election takes longer than waiting
             // for a leader that is only busy.
-            Some(Err(PeerError::TimedOut(_))) => self.shared.has_quick_disk(self.shared.me()),
-            Some(Err(_)) | None => false,
+            Some(Err(PeerError::TimedOut(_))) => {
+                self.shared.has_quick_disk(self.shared.me()).then_some(Absence::Silent)
+            }
+            Some(Err(_)) | None => None,
         }
     }
 
@@ -126,12 +132,12 @@ impl<R: AsyncRuntime> Failover<R> {
         self.followed_leader().is_some_and(|now| now.vote == before.vote && now.heard_at == before.heard_at)
     }
 
-    /// Makes one attempt, which takes the time of a heartbeat. Raft's calls fail only if it has stopped; `watch_core` reports that.
-    async fn replace_leader(&self, gone: &FollowedLeader<R>) {
+    /// Makes one attempt, which takes at least a heartbeat. Raft's calls fail only if it has stopped; `watch_core` reports that.
+    async fn replace_leader(&self, gone: &FollowedLeader<R>, absence: Absence) {
         if !self.is_still_silent(gone) {
             return;
         }
-        self.shared.contacts.give_up_leader();
+        self.shared.contacts.give_up_leader(absence);
         let raft = self.leadership.raft();
         // Tells the local Raft of a hand-over from the leader to itself. Its only effect is that this node ends the
         // leader's lease.
@@ -141,7 +147,7 @@ impl<R: AsyncRuntime> Failover<R> {
         let heartbeat = self.shared.timeouts.heartbeat;
         let turn =
             heartbeat * (self.leadership.rank_among_voters() + 1) / (self.shared.voters().len() as u32 + 1);
-        R::sleep(turn).await;
+        R::sleep(turn + self.sum_earlier_round_trips(gone.leader)).await;
         if self.is_still_silent(gone) && self.shared.rollback.may_vote() {
             tracing::debug!(leader = gone.leader, "the leader has gone, so this node asks for votes");
             // `true`: begins with a pre-vote.
@@ -149,11 +155,25 @@ impl<R: AsyncRuntime> Failover<R> {
         }
         R::sleep(heartbeat - turn).await;
     }
+
+    /// The time that the voters with earlier turns need to reach this node with their requests. A distant voter does not delay an
+    /// election among near ones: no round trip counts for more than this node needs to reach a quorum.
+    fn sum_earlier_round_trips(&self, leader: NodeId) -> Duration {
+        let voters = self.shared.voters();
+        let followers = voters.iter().filter(|id| **id != leader);
+        let mut round_trips: Vec<(Duration, NodeId)> =
+            followers.filter_map(|id| Some((self.shared.round_trips.typical(*id)?, *id))).collect();
+        round_trips.sort_unstable();
+        let to_quorum =
+            round_trips.iter().take(voters.len() / 2).map(|(time, _)| *time).max().unwrap_or_default();
+        let earlier = round_trips.iter().filter(|(_, id)| *id < self.shared.me());
+        earlier.map(|(time, _)| to_quorum.min(*time)).sum()
+    }
 }
 
 impl<R: AsyncRuntime> Shared<R> {
     /// Whether this node has heard a leader within the shortest election timeout, and has not found it gone since.
     pub(super) fn hears_its_leader(&self) -> bool {
-        !self.contacts.has_given_up_leader() && self.contacts.has_heard_leader(self.timeouts.election_min)
+        self.contacts.leader_absence().is_none() && self.contacts.has_heard_leader(self.timeouts.election_min)
     }
 }

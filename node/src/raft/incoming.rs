@@ -13,7 +13,7 @@ use openraft_rt::{AsyncRuntime, Instant};
 use super::shared::{OpenStream, RaftNode, Shared};
 use super::snapshot::{Offload, SnapshotFiles, receive_snapshot};
 use super::storage::log_store::position;
-use super::types::{Member, TypeConfig};
+use super::types::{Member, NodeId, TypeConfig};
 use super::wire;
 use crate::failpoints::Point;
 use crate::peers::transport::{AppendRequests, AppendResponses, Peer, PeerError, Reply, SnapshotParts, hit};
@@ -86,8 +86,7 @@ impl<R: AsyncRuntime> PeerServer<R> {
         if request.odd_ones.contains(&self.shared.me()) {
             self.shared.fail_as_diverged(from.node_id, &request.digests);
         }
-        self.shared.clock.observe(from.node_id, request.clock_ms, received);
-        self.observe_relayed_clocks(&request.clocks, received);
+        self.observe_clocks(from.node_id, request.clock_ms, &request.clocks, received);
 
         // Pass the heartbeat to Raft.
         let term = append.vote.as_ref().map_or(0, |vote| vote.term);
@@ -123,13 +122,28 @@ impl<R: AsyncRuntime> PeerServer<R> {
         })
     }
 
-    fn observe_relayed_clocks(&self, clocks: &[v1::MemberClock], received: R::Instant) {
+    /// Records the clocks in a heartbeat, which are old by the time that it was under way. They include this node's own clock, and
+    /// that shows the delay.
+    fn observe_clocks(
+        &self,
+        leader: NodeId,
+        leader_ms: u64,
+        clocks: &[v1::MemberClock],
+        received: R::Instant,
+    ) {
+        let Some(own) = clocks.iter().find(|clock| clock.node_id == self.shared.me()) else { return };
+        let delay_ms = self.shared.clock.wall_ms().saturating_sub(own.clock_ms);
+        // This may be a step of this node's clock instead. The leader then knows it in its next heartbeat.
+        if Duration::from_millis(delay_ms) > self.shared.timeouts.election_min {
+            return;
+        }
+        self.shared.clock.observe_at(leader, leader_ms.saturating_add(delay_ms), received);
         // The leader passes on the other members' clocks, advanced to the present. Subtracting the age gives the
         // original sample.
         for clock in clocks {
             if clock.node_id != self.shared.me() {
                 let sampled_at = received - Duration::from_millis(clock.age_ms);
-                let clock_ms = clock.clock_ms.saturating_sub(clock.age_ms);
+                let clock_ms = clock.clock_ms.saturating_add(delay_ms).saturating_sub(clock.age_ms);
                 self.shared.clock.observe_at(clock.node_id, clock_ms, sampled_at);
             }
         }
@@ -210,6 +224,9 @@ impl<R: AsyncRuntime> PeerServer<R> {
         request: v1::TransferLeadershipRequest,
     ) -> Result<v1::TransferLeadershipResponse, PeerError> {
         let from = self.shared.check_request(&request.envelope)?;
+        if let Some(vote) = &request.from_leader {
+            self.shared.elections.note_hand_over(vote.term, request.fault.as_deref());
+        }
         if request.to_node_id == self.shared.me() && !self.shared.rollback.may_vote() {
             return Err(PeerError::Unreachable("this node lacks log entries and cannot lead yet".into()));
         }

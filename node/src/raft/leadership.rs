@@ -218,6 +218,7 @@ impl<R: AsyncRuntime> Leadership<R> {
         // With a slow disk the election may fail, and the cluster would have no leader for a while.
         if let Some(to) = self.successor().filter(|to| self.shared.has_quick_disk(*to)) {
             tracing::debug!(to, "handing leadership over: {fault}");
+            self.note_hand_over(&fault.to_string());
             self.transfer_to(to).await;
         }
     }
@@ -265,7 +266,13 @@ impl<R: AsyncRuntime> Leadership<R> {
 
     pub(super) async fn hand_over_to(&self, to: NodeId, why: &str) {
         tracing::warn!(node = self.shared.me(), to, "this leader hands leadership over, because {why}");
+        self.note_hand_over(why);
         self.transfer_to(to).await;
+    }
+
+    /// Gives the next hand-over its reason. Without one, it counts as planned.
+    fn note_hand_over(&self, fault: &str) {
+        self.shared.elections.note_hand_over(self.term(), Some(fault));
     }
 
     /// Whether the other voters that could lead are a quorum without this node.

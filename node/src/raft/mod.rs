@@ -9,7 +9,9 @@
 
 mod commits;
 pub(crate) mod core;
+pub(crate) mod elections;
 pub(crate) mod failover;
+mod heartbeats;
 mod hung_disk;
 pub(crate) mod incoming;
 pub(crate) mod leadership;

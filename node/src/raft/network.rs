@@ -1,6 +1,4 @@
 //! openraft's network on [`Transport`]: one link per peer and lane.
-//!
-//! A heartbeat also carries clocks, digests, and what each member has acknowledged.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -19,9 +17,9 @@ use openraft::vote::RaftLeaderId;
 use openraft::{RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft_rt::{AsyncRuntime, BoxFuture, BoxStream, Instant, Select2};
 
+use super::heartbeats::Heartbeat;
 use super::shared::Shared;
 use super::snapshot::{Offload, OpenSnapshot};
-use super::storage::log_store::position;
 use super::types::{Member, NodeId, RaftMembership, RaftSnapshotMeta, RaftVote, TypeConfig};
 use super::{commits, wire};
 use crate::failpoints::Point;
@@ -119,52 +117,15 @@ impl<R: AsyncRuntime> Link<R> {
         }
     }
 
-    /// openraft gives control calls the heartbeat's deadline. On a real network that is too short for the first
-    /// connection, and waiting longer for a vote does no harm.
+    /// openraft's deadlines are too short for a slow link or a new connection. It still counts an answer that comes later.
     fn timeout(option: &RPCOption) -> Duration {
         option.hard_ttl().max(PEER_CALL_TIMEOUT)
     }
 
-    async fn send_heartbeat(
-        &self,
-        request: AppendEntriesRequest<TypeConfig<R>>,
-        within: Duration,
-    ) -> Result<AppendResult<TypeConfig<R>>, PeerError> {
-        hit(Point::HeartbeatSend)?;
-        let sent = R::Instant::now();
-        let (ledger_ms, missed_ms) = self.shared.clock.ledger_ms();
-        let request = v1::HeartbeatRequest {
-            append: Some(wire::encode_append(self.envelope(), request)),
-            clock_ms: self.shared.clock.wall_ms(),
-            rules_version: self.shared.rules_version,
-            clocks: self.shared.member_clocks(),
-            digests: self.shared.digests(),
-            odd_ones: self.shared.diverged_members().iter().map(|diverged| diverged.node_id).collect(),
-            ledger_ms,
-            missed_ms,
-            acknowledged: self.shared.report_acknowledgements(),
-            copies: self.shared.incarnations.copies(),
-        };
-        let mut response = self.peer.heartbeat(request, within).await?;
-        let append =
-            response.append.take().ok_or_else(|| PeerError::Malformed("append is missing".into()))?;
-        self.shared.check_answer(&append.envelope, &self.to, Some(sent))?;
-        self.shared.contacts.note(self.to.node_id);
-        // Learn the ledger's time before recording the peer's clock. This node may stamp as soon as it knows the clocks of a
-        // quorum.
-        self.shared.clock.learn((response.ledger_ms, response.missed_ms));
-        self.shared.clock.observe(self.to.node_id, response.clock_ms, sent);
-        self.shared.note_peer(self.to.node_id, &response);
-        self.shared.rollback.record_member_missing(self.to.node_id, response.lacks_until);
-        wire::decode_append_outcome::<R>(append).inspect(|outcome| self.note_acknowledged(outcome))
-    }
-
-    /// Notes what the peer has acknowledged, before Raft counts it. The peer answers after a sync. Answers to snapshots do not
-    /// count: the peer also accepts one that it does not need, before it has synced its log up to there.
-    fn note_acknowledged(&self, outcome: &AppendResult<TypeConfig<R>>) {
-        if let Ok(Some(last)) = outcome {
-            self.shared.rollback.record_acknowledgement(self.to.node_id, position(last));
-        }
+    /// The connection for a vote or a hand-over. openraft makes a new link for each of them.
+    fn choose_control_peer(&self) -> Arc<dyn Peer> {
+        let connected = self.shared.round_trips.find_working_peer(self.to.node_id, &self.address);
+        connected.unwrap_or_else(|| self.peer.clone())
     }
 
     /// A leader that has handed over for lack of a quorum sends no entries to a peer whose answers do not arrive. Each attempt would
@@ -190,7 +151,7 @@ impl<R: AsyncRuntime> Link<R> {
         let mut request = wire::encode_vote_request(self.envelope(), &request);
         request.acknowledged = self.shared.report_acknowledgements();
         let sent = R::Instant::now();
-        let response = self.peer.vote(request, is_pre_vote, Self::timeout(option)).await?;
+        let response = self.choose_control_peer().vote(request, is_pre_vote, Self::timeout(option)).await?;
         self.shared.check_answer(&response.envelope, &self.to, Some(sent))?;
         self.shared.contacts.note(self.to.node_id);
         wire::decode_vote_response(response)
@@ -228,7 +189,13 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Link<R> {
             if self.is_heartbeat {
                 let Some(request) = input.next().await else { return Ok(stream::empty().boxed()) };
                 self.update_address();
-                let outcome = self.send_heartbeat(request, option.hard_ttl()).await;
+                let heartbeat = Heartbeat {
+                    shared: self.shared.clone(),
+                    peer: self.peer.clone(),
+                    to: self.to.clone(),
+                    timeout: Self::timeout(&option),
+                };
+                let outcome = heartbeat.send(request).await;
                 let outcome = outcome.map_err(|e| self.rpc_error(RPCTypes::AppendEntries, e));
                 return Ok(stream::iter([outcome]).boxed());
             }
@@ -300,8 +267,11 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Link<R> {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>> {
         self.update_address();
-        let request = wire::encode_transfer(self.envelope(), &request);
-        let answer = self.peer.transfer_leadership(request, Self::timeout(&option)).await;
+        // Raft also hands over by itself, when this member has been removed.
+        let term = request.from_leader().leader_id.term();
+        let fault = self.shared.elections.note_hand_over(term, None).fault;
+        let request = wire::encode_transfer(self.envelope(), &request, fault);
+        let answer = self.choose_control_peer().transfer_leadership(request, Self::timeout(&option)).await;
         let checked =
             answer.and_then(|response| self.shared.check_answer(&response.envelope, &self.to, None));
         checked.map(Ok).map_err(|e| self.rpc_error(RPCTypes::TransferLeader, e))
@@ -431,7 +401,9 @@ impl<R: AsyncRuntime> Answers<'_, R> {
                         let why = "the member is so far behind that it gets a snapshot";
                         return Some(Err(PeerError::Unreachable(why.into())));
                     }
-                    return Some(outcome.inspect(|outcome| self.link.note_acknowledged(outcome)));
+                    return Some(
+                        outcome.inspect(|outcome| shared.note_acknowledged(self.link.to.node_id, outcome)),
+                    );
                 }
                 Err(_) => {
                     let is_owed = self.unanswered.load(Ordering::Relaxed) > 0;

@@ -1,12 +1,14 @@
 //! What this node knows of the others: who they are, where they listen, whether they answer, and whether they may take part.
 
+use std::time::Duration;
+
 use holdfast_proto::v1;
 use openraft_rt::{AsyncRuntime, Instant};
 
 use super::shared::Shared;
 use super::types::NodeId;
 use super::wire;
-use crate::limits::raft::PEER_CALL_TIMEOUT;
+use crate::limits::raft::{ELECTION_ROUND_TRIPS, PEER_CALL_TIMEOUT, SLOW_LINK_PERCENT};
 use crate::peers::addresses::{Addresses, WAS_REMOVED};
 use crate::peers::heard::Attendance;
 use crate::peers::transport::{Lane, PeerError, Transport};
@@ -56,6 +58,36 @@ pub(crate) fn attendance<R: AsyncRuntime>(shared: &Shared<R>) -> Attendance {
 }
 
 impl<R: AsyncRuntime> Shared<R> {
+    pub(crate) fn list_other_members(&self) -> Vec<NodeId> {
+        let Some(membership) = self.membership() else { return Vec::new() };
+        membership.nodes().map(|(id, _)| *id).filter(|id| *id != self.me()).collect()
+    }
+
+    /// Names the links that are slower than the timers allow, and what to do. `None` if there is none.
+    pub(crate) fn describe_slow_links(&self) -> Option<String> {
+        let allowed = self.timeouts.election_min / ELECTION_ROUND_TRIPS;
+        let members = self.list_other_members().into_iter();
+        let slow: Vec<(NodeId, Duration)> = members
+            .filter_map(|id| Some((id, self.round_trips.typical(id)?)))
+            .filter(|(_, round_trip)| *round_trip > allowed * SLOW_LINK_PERCENT / 100)
+            .collect();
+        let longest = slow.iter().map(|(_, round_trip)| *round_trip).max()?;
+        let needed_ms = (longest * ELECTION_ROUND_TRIPS).as_millis().next_multiple_of(100);
+        let links: Vec<String> = slow
+            .iter()
+            .map(|(id, round_trip)| format!("{} ms to node {id}", round_trip.as_millis()))
+            .collect();
+        Some(format!(
+            "a round trip from node {} takes {}, but raft.election_ms_min allows {} ms. Check the network. If it stays \
+             this slow, set raft.election_ms_min to {needed_ms} and raft.election_ms_max to {} on all nodes \
+             (docs/operate/runbook.md#slow-links)",
+            self.me(),
+            links.join(" and "),
+            allowed.as_millis(),
+            needed_ms * 2
+        ))
+    }
+
     /// Where a member listens for peers now. `None` if it is no member.
     pub(crate) fn peer_address(&self, id: NodeId) -> Option<String> {
         let known = self.member(id)?;

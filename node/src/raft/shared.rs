@@ -11,10 +11,12 @@ use futures_util::future::BoxFuture;
 use holdfast_ledger::rules::RULES_VERSION_FIRST;
 use holdfast_proto::v1;
 use openraft::Raft;
+use openraft::raft::AppendResult;
 use openraft_rt::watch::WatchReceiver;
 use openraft_rt::{AsyncRuntime, Watch, WatchSender};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::elections::Elections;
 use super::storage::log_store::position;
 use super::storage::purge::LogNeeds;
 use super::storage::state_machine::StateMachine;
@@ -29,6 +31,7 @@ use crate::guards::rollback::RollbackGuard;
 use crate::metrics::counters::RaftCounters;
 use crate::peers::addresses::MovedMembers;
 use crate::peers::heard::Contacts;
+use crate::peers::round_trips::RoundTrips;
 use crate::peers::transport::PeerError;
 use crate::replica::{EntryDigest, Replica};
 use crate::storage::DiskWatch;
@@ -81,6 +84,8 @@ pub(crate) struct Shared<R: AsyncRuntime> {
     pub(crate) replica: Arc<Replica>,
     /// When this node last heard from each member, and from a leader.
     pub(crate) contacts: Contacts<R>,
+    pub(crate) round_trips: RoundTrips,
+    pub(crate) elections: Elections<R>,
     /// Which processes of the members take part.
     pub(crate) incarnations: Incarnations<R>,
     /// What the members have acknowledged, and whether this one may vote.
@@ -140,6 +145,8 @@ impl<R: AsyncRuntime> Shared<R> {
             clock,
             replica,
             contacts: Contacts::default(),
+            round_trips: RoundTrips::default(),
+            elections: Elections::default(),
             rollback: RollbackGuard::default(),
             log_needs: LogNeeds::default(),
             disk_usage: LastDiskUsage::default(),
@@ -247,6 +254,14 @@ impl<R: AsyncRuntime> Shared<R> {
             own.map(position)
         });
         self.rollback.build_report(synced)
+    }
+
+    /// Notes what a member has acknowledged, before Raft counts it. The member answers after a sync. Answers to snapshots do not
+    /// count: it also accepts one that it does not need, before it has synced its log up to there.
+    pub(super) fn note_acknowledged(&self, member: NodeId, outcome: &AppendResult<TypeConfig<R>>) {
+        if let Ok(Some(last)) = outcome {
+            self.rollback.record_acknowledgement(member, position(last));
+        }
     }
 
     /// Notes what another member knows of the members' acknowledgements.

@@ -93,7 +93,7 @@ pub struct NodeStatus {
     pub off_ledger_ms: Option<i64>,
     /// How far the members' clocks are ahead of the ledger's time, ms, if the ledger does not follow their step.
     pub clocks_unconfirmed_ms: Option<u64>,
-    /// What is wrong with the node's clock. `None` if it agrees with the others.
+    /// What is wrong with the node's clock. `None` if it agrees with the others, or too few of them are known.
     pub clock_fault: Option<String>,
     /// The newest stored digest.
     pub digest: Option<EntryDigest>,
@@ -155,9 +155,9 @@ pub(crate) fn status<R: AsyncRuntime>(
     // Compare this node's clock with those of the voters.
     let off_median = shared.clock.off_ms(shared.me(), &voters);
     let clock_fault = match off_median {
-        Err(fault) => Some(fault),
         Ok(by_ms) if shared.clock.is_beyond(by_ms) => Some(ClockFault::Off { node_id: shared.me(), by_ms }),
-        Ok(_) => None,
+        // Missing samples say nothing about this clock.
+        Ok(_) | Err(_) => None,
     };
 
     let leader = known_leader(shared, raft).ok();

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use openraft_rt::{AsyncRuntime, Watch, WatchReceiver, WatchSender};
 
+use super::elections::ElectionWatch;
 use super::settings::RaftSettings;
 use super::shared::{RaftNode, Shared};
 use super::types::NodeId;
@@ -36,12 +37,15 @@ pub(super) async fn watch_core<R: AsyncRuntime>(
     metrics: Arc<RaftCounters>,
 ) {
     let mut changes = raft.metrics();
+    let mut elections = ElectionWatch::new(&shared);
     loop {
-        let view = {
+        let (view, quorum_at) = {
             let raft_state = changes.borrow_watched();
             let is_me = raft_state.current_leader == Some(shared.me());
-            LeaderView { term: raft_state.current_term, leader: raft_state.current_leader, is_me }
+            let view = LeaderView { term: raft_state.current_term, leader: raft_state.current_leader, is_me };
+            (view, raft_state.last_quorum_acked.map(|at| *at))
         };
+        elections.observe(view, quorum_at);
         if leader.send_if_different(Some(view)) && view.leader.is_some() {
             metrics.leader_changes.fetch_add(1, Ordering::Relaxed);
         }

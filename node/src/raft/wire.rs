@@ -246,12 +246,14 @@ pub(super) fn decode_vote_response<R: AsyncRuntime>(
 pub(super) fn encode_transfer<R: AsyncRuntime>(
     envelope: v1::Envelope,
     request: &TransferLeaderRequest<TypeConfig<R>>,
+    fault: Option<String>,
 ) -> v1::TransferLeadershipRequest {
     v1::TransferLeadershipRequest {
         envelope: Some(envelope),
         from_leader: Some(encode_vote(request.from_leader())),
         to_node_id: *request.to_node_id(),
         last_log_id: request.last_log_id().map(encode_log_id),
+        fault,
     }
 }
 

@@ -2,20 +2,23 @@
 //! parts of the node.
 //!
 //! One task applies entries, in log order. Queries read between entries. Apply takes the write lock
-//! once per entry (about 1 µs a command), so that a reader waits for one entry at most.
+//! once per entry (about 1 µs a command), so that a reader waits for one entry at most. Plans are parsed before the lock is taken.
 
 mod earlier_release;
+mod plan_cache;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use holdfast_ledger::plan::{ParsedPlan, PlanError};
 use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::{Answer, Book, BookSnapshot, Command, Effect, EntryHeader};
-use holdfast_proto::log::{EntryError, decode_entry};
+use holdfast_proto::log::{EntryError, decode_entry_with};
 use parking_lot::{Mutex, RwLock};
 
+use self::plan_cache::PlanCache;
 use crate::limits::raft::{DIGEST_INTERVAL, DIGESTS_KEPT};
 use crate::storage::applied_log::AppliedRecord;
 use crate::usage::UsageRecord;
@@ -107,6 +110,7 @@ impl EffectSink for NoEffects {
 /// The book, and the values of it that can be read without its lock.
 pub struct Replica {
     book: Arc<RwLock<Book>>,
+    plans: PlanCache,
     digests: Mutex<VecDeque<EntryDigest>>,
     effects: Box<dyn EffectSink>,
     record: Option<Arc<UsageRecord>>,
@@ -127,6 +131,7 @@ impl Replica {
         effects.attached(BookView(Arc::clone(&book)));
         let replica = Replica {
             book,
+            plans: PlanCache::default(),
             digests: Mutex::new(VecDeque::with_capacity(DIGESTS_KEPT)),
             effects,
             record: None,
@@ -205,6 +210,14 @@ impl Replica {
         self.digests.lock().iter().copied().collect()
     }
 
+    /// Parses a plan, and remembers the result for the entry that publishes it. This may take long.
+    ///
+    /// # Errors
+    /// The problems of the document.
+    pub fn parse_plan(&self, document: &str) -> Result<ParsedPlan, Vec<PlanError>> {
+        self.plans.parse(document)
+    }
+
     /// Applies a committed entry and returns its answers.
     ///
     /// # Errors
@@ -233,13 +246,17 @@ impl Replica {
         payload: Bytes,
         apply: impl FnOnce(&mut Book, &EntryHeader, &[Command]) -> T,
     ) -> Result<T, EntryError> {
-        let (header, mut commands) = decode_entry(payload.clone(), index, term)?;
+        let mut plans = Vec::new();
+        let mut parse =
+            |document: &str| self.parse_plan(document).inspect(|parsed| plans.push(parsed.clone()));
+        let (header, mut commands) = decode_entry_with(payload.clone(), index, term, &mut parse)?;
         if self.rules_supported < RULES_VERSION_MAX {
             earlier_release::read_as_earlier_release(self.rules_supported, &header, &mut commands)?;
         }
         let endings = count_endings(&commands);
         let (applied, effects) = {
             let mut book = self.book.write();
+            book.offer_plans(plans);
             let revision_before = book.revision();
             let (applied, left_out) = if self.effects.has_room(endings) {
                 (apply(&mut book, &header, &commands), 0)

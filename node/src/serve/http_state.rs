@@ -54,7 +54,8 @@ impl StatusSource for NodeStatusSource {
             return Err(why);
         }
         if self.cx.node.known_leader().is_err() {
-            let attendance = self.cx.node.attendance().to_string();
+            let mut attendance = self.cx.node.attendance().to_string();
+            attendance.extend(self.cx.node.describe_slow_links().map(|why| format!("; {why}")));
             return Err([vec![attendance], self.cx.transport.refusals()].concat().join(". "));
         }
         self.cx.node.describe_stall().map_or(Ok(()), Err)
@@ -62,6 +63,7 @@ impl StatusSource for NodeStatusSource {
 
     fn warning(&self) -> Option<String> {
         let mut warnings = self.cx.node.copied_disks();
+        warnings.extend(self.cx.node.describe_slow_links());
         if let Some(usage) = self.cx.node.disk_usage().filter(DiskUsage::is_low) {
             let free_mb = usage.space.free_bytes / 1_000_000;
             warnings.push(format!(
@@ -100,6 +102,7 @@ impl StatusSource for NodeStatusSource {
             resident_bytes: holdfast_ceiling::resident_bytes().unwrap_or(0),
             shards_open,
             term: status.term,
+            unplanned_elections: self.cx.node.count_unplanned_elections(),
             last_index: status.last_index.unwrap_or(0),
             committed_index: status.committed_index.unwrap_or(0),
             applied_index: status.applied_index.unwrap_or(0),

@@ -58,7 +58,8 @@ impl Ports {
 fn bind(key: &'static str, listen: &Listen) -> Result<TcpListener, Fatal> {
     let fail = |error| Fatal::port(key, &listen.listen, &error);
     let candidates: Vec<SocketAddr> = listen.listen.to_socket_addrs().map_err(fail)?.collect();
-    let listener = TcpListener::bind(candidates.as_slice()).map_err(fail)?;
+    let listener =
+        TcpListener::bind(candidates.as_slice()).and_then(holdfast_ports::raise_backlog).map_err(fail)?;
     listener.set_nonblocking(true).map_err(fail)?;
     Ok(listener)
 }

@@ -69,7 +69,8 @@ pub(super) fn start(
         offload: Offload::Threads,
         sync: SyncDrive::Thread,
     };
-    on.block_on(RaftThread::start(parts, port.listener, port.acceptor)).map_err(|error| match error {
+    let starting = RaftThread::start_with_seeds(parts, list_seeds(config), port.listener, port.acceptor);
+    on.block_on(starting).map_err(|error| match error {
         StartError::Settings(_) | StartError::NotAFounder(_) => Fatal::Start(error.to_string()),
         _ => directory_error(&config.data_dir, &error),
     })
@@ -94,12 +95,14 @@ fn clock(config: &NodeConfig) -> Arc<dyn Clock> {
     }
 }
 
+fn list_seeds(config: &NodeConfig) -> Vec<String> {
+    config.members.iter().map(|member| member.peer.clone()).collect()
+}
+
 fn raft_mode(config: &NodeConfig, mode: StartMode, addresses: &Addresses) -> RaftStartMode {
     match mode {
         StartMode::Normal => RaftStartMode::Normal,
-        StartMode::Join => {
-            RaftStartMode::Join(config.members.iter().map(|member| member.peer.clone()).collect())
-        }
+        StartMode::Join => RaftStartMode::Join(list_seeds(config)),
         StartMode::Bootstrap if config.members.is_empty() => RaftStartMode::Bootstrap(vec![FoundingMember {
             node_id: config.node_id,
             peer_address: addresses.peer.clone(),

@@ -18,7 +18,7 @@ use crate::limits::raft::{
 pub use crate::on_tokio::TokioNode;
 use crate::peers::grpc::service;
 use crate::raft::start::{NodeParts, StartError};
-use crate::start::start;
+use crate::start::start_with_seeds;
 
 /// Raft's thread, which also serves the peer port.
 #[derive(Debug)]
@@ -31,9 +31,20 @@ impl RaftThread {
     /// Starts a node and serves its peers on `listener`, if `acceptor` accepts them. Returns when the node runs.
     ///
     /// # Errors
-    /// As [`start`]. The thread has then ended.
+    /// As [`crate::start::start`]. The thread has then ended.
     pub async fn start(
         parts: NodeParts,
+        listener: std::net::TcpListener,
+        acceptor: Acceptor,
+    ) -> Result<(TokioNode, Self), StartError> {
+        let seeds = parts.mode.peers();
+        Self::start_with_seeds(parts, seeds, listener, acceptor).await
+    }
+
+    /// As [`RaftThread::start`], with the seeds of [`start_with_seeds`].
+    pub(super) async fn start_with_seeds(
+        parts: NodeParts,
+        seeds: Vec<String>,
         listener: std::net::TcpListener,
         acceptor: Acceptor,
     ) -> Result<(TokioNode, Self), StartError> {
@@ -42,7 +53,7 @@ impl RaftThread {
         let thread = std::thread::Builder::new().name("raft".into()).spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(async move {
-                let node = match start::<TokioRuntime>(parts).await {
+                let node = match start_with_seeds::<TokioRuntime>(parts, seeds).await {
                     Ok(node) => node,
                     Err(error) => {
                         // Sending fails only if the caller no longer waits.
@@ -112,5 +123,6 @@ async fn serve(
 /// The address cannot be used, for example because another process uses it. The error names the address.
 pub fn bind(address: SocketAddr) -> io::Result<std::net::TcpListener> {
     std::net::TcpListener::bind(address)
+        .and_then(holdfast_ports::raise_backlog)
         .map_err(|e| io::Error::new(e.kind(), format!("cannot listen on the peer port {address}: {e}")))
 }

@@ -1,4 +1,4 @@
-//! Logs troubles that last: a missing quorum and wrong clocks.
+//! Logs troubles that last: a missing quorum, slow links and wrong clocks.
 //!
 //! If the members' clocks jump far ahead together, the ledger's time does not follow at once. The node then stores a
 //! *clock note*: a file that says how far its clock is ahead, so that it still knows this after a restart.
@@ -66,6 +66,7 @@ pub(crate) async fn watch_health<R: AsyncRuntime>(
     offload: Offload,
 ) {
     let mut quorum = Trouble::<R::Instant>::new();
+    let mut links = Trouble::<R::Instant>::new();
     let mut clocks = ClockTroubles::<R::Instant>::new();
     let mut stored_ahead_ms = clock_note::load(disk.as_ref()).unwrap_or_default();
     loop {
@@ -75,6 +76,7 @@ pub(crate) async fn watch_health<R: AsyncRuntime>(
             continue;
         }
         check_quorum::<R>(&mut quorum, &shared, &leadership);
+        check_links::<R>(&mut links, &shared);
         clocks.check::<R>(&shared, &voters);
 
         // Keep the note on disk up to date.
@@ -112,6 +114,15 @@ fn check_quorum<R: AsyncRuntime>(
         LogAction::End => {
             tracing::info!(node = shared.me(), leader = leader.ok(), "there is a leader again")
         }
+    }
+}
+
+fn check_links<R: AsyncRuntime>(links: &mut Trouble<R::Instant>, shared: &Shared<R>) {
+    let problem = shared.describe_slow_links();
+    match links.check(problem.is_some(), Duration::ZERO) {
+        LogAction::Nothing => {}
+        LogAction::Warn => tracing::warn!(node = shared.me(), "{}", problem.unwrap_or_default()),
+        LogAction::End => tracing::info!(node = shared.me(), "no member answers too slowly any more"),
     }
 }
 

@@ -4,5 +4,6 @@ pub(crate) mod disk_space;
 pub(crate) mod health;
 pub(crate) mod presence;
 pub(crate) mod rollback;
+pub(crate) mod round_trips;
 pub(crate) mod timers;
 pub(crate) mod usage;

@@ -7,9 +7,11 @@
 //! lost call gets no answer until its deadline. A node that was unplugged can neither call nor answer, even if its tasks
 //! still run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::task::{Poll, ready};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
@@ -40,6 +42,12 @@ pub enum Delivery {
 pub trait Links: Send + Sync + 'static {
     /// Decides about a message from one node to another.
     fn deliver(&self, from: NodeId, to: NodeId, lane: Lane) -> Delivery;
+
+    /// The time that each message travels, in addition to its [`Delivery`]. The messages of a stream travel at the same time, whereas
+    /// they are delivered one after the other.
+    fn latency(&self, _from: NodeId, _to: NodeId) -> Duration {
+        Duration::ZERO
+    }
 
     /// Whether a link carries a stream's message of this size. Otherwise the stream hangs, like a connection that sends a lost packet
     /// again and again.
@@ -220,6 +228,12 @@ impl<R: AsyncRuntime> SimulatedLink<R> {
         self.network.links.deliver(self.to, self.from, self.lane)
     }
 
+    /// The latency of requests if `to_peer` is true, otherwise of responses.
+    fn latency(&self, to_peer: bool) -> Duration {
+        let links = &self.network.links;
+        if to_peer { links.latency(self.from, self.to) } else { links.latency(self.to, self.from) }
+    }
+
     fn server(&self) -> Result<Server, PeerError> {
         if !self.is_alive() {
             return Err(unreachable_error("the caller is down"));
@@ -239,7 +253,9 @@ impl<R: AsyncRuntime> SimulatedLink<R> {
             let handle = handle.clone();
             Hosted::new(host, async move { handle(peer.as_ref()).await })
         };
-        Box::pin(async move {
+        let latency = self.latency(true);
+        let has_latency = !(latency + self.latency(false)).is_zero();
+        let reply: Reply<T> = Box::pin(async move {
             let began = R::Instant::now();
             let time_out = |link: SimulatedLink<R>| async move {
                 drop(link);
@@ -255,14 +271,14 @@ impl<R: AsyncRuntime> SimulatedLink<R> {
                     if let Ok(server) = link.server() {
                         let repeated = run_handler(server);
                         drop(R::spawn(async move {
-                            R::sleep(duplicate_delay).await;
+                            R::sleep(latency + duplicate_delay).await;
                             drop(repeated.await);
                         }));
                     }
                     delay
                 }
             };
-            R::sleep(delay).await;
+            R::sleep(latency + delay).await;
 
             // Let the server handle it.
             let server = link.server()?;
@@ -275,12 +291,24 @@ impl<R: AsyncRuntime> SimulatedLink<R> {
             // Deliver the response. It is lost if either side has stopped or restarted meanwhile.
             match link.response_delivery() {
                 Delivery::Lost => return time_out(link).await,
-                Delivery::After(delay) | Delivery::Twice(delay, _) => R::sleep(delay).await,
+                Delivery::After(delay) | Delivery::Twice(delay, _) => {
+                    R::sleep(link.latency(false) + delay).await
+                }
             }
             if !link.is_alive() || link.network.life(link.to) != Some(life) {
                 return time_out(link).await;
             }
             answer
+        });
+        if !has_latency {
+            return reply;
+        }
+        // The caller gives up at its deadline, even if a message is still on its way.
+        Box::pin(async move {
+            match R::timeout(within, R::spawn(reply)).await {
+                Ok(Ok(answer)) => answer,
+                _ => Err(PeerError::TimedOut(within)),
+            }
         })
     }
 
@@ -303,6 +331,32 @@ impl<R: AsyncRuntime> SimulatedLink<R> {
         items.then(pass).boxed()
     }
 
+    /// Delays each message of a stream by the link's latency, and takes further messages meanwhile.
+    fn add_latency<T: Send + 'static>(
+        &self,
+        items: BoxStream<'static, T>,
+        to_peer: bool,
+    ) -> BoxStream<'static, T> {
+        let link = self.clone();
+        let mut items = items.fuse();
+        let mut in_flight: VecDeque<(Pin<Box<R::Sleep>>, T)> = VecDeque::new();
+        let delayed = stream::poll_fn(move |context| {
+            while let Poll::Ready(Some(item)) = items.poll_next_unpin(context) {
+                let latency = link.latency(to_peer);
+                if latency.is_zero() && in_flight.is_empty() {
+                    return Poll::Ready(Some(item));
+                }
+                in_flight.push_back((Box::pin(R::sleep_until(R::Instant::now() + latency)), item));
+            }
+            let Some((arrival, _)) = in_flight.front_mut() else {
+                return if items.is_done() { Poll::Ready(None) } else { Poll::Pending };
+            };
+            ready!(arrival.as_mut().poll(context));
+            Poll::Ready(in_flight.pop_front().map(|(_, item)| item))
+        });
+        delayed.boxed()
+    }
+
     /// Delivers a stream's messages in order: requests if `to_peer` is true, otherwise responses. `life` is the peer's
     /// life when the stream was opened. Ends at the first lost message and sets `broken`.
     fn carry<T: Send + 'static>(
@@ -312,6 +366,7 @@ impl<R: AsyncRuntime> SimulatedLink<R> {
         life: u64,
         broken: Arc<AtomicBool>,
     ) -> BoxStream<'static, T> {
+        let items = self.add_latency(items, to_peer);
         let carried = stream::unfold((self.clone(), items), move |(link, mut items)| {
             let broken = broken.clone();
             async move {
@@ -395,7 +450,9 @@ impl<R: AsyncRuntime> Peer for SimulatedLink<R> {
             let answer = Hosted::new(host, async move { peer.install_snapshot(parts).await }).await;
             let alive = link.is_alive() && link.network.life(link.to) == Some(life);
             match link.response_delivery() {
-                Delivery::After(delay) | Delivery::Twice(delay, _) if alive => R::sleep(delay).await,
+                Delivery::After(delay) | Delivery::Twice(delay, _) if alive => {
+                    R::sleep(link.latency(false) + delay).await
+                }
                 _ => return Err(unreachable_error("the connection broke")),
             }
             answer

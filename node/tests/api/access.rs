@@ -374,6 +374,10 @@ async fn a_tenant_cannot_fill_the_queue_of_commands() {
     for _ in 0..10 {
         assert_past_share(&flood.next().await.unwrap(), "queue.commands_max");
     }
+    // The alert about an overloaded node reads this reason.
+    let bearer = format!("Authorization: Bearer {ADMIN}\r\n");
+    let metrics = page(&cluster.configs[leader].http.listen, "/metrics", &bearer).await;
+    assert!(metrics.contains("holdfast_commands_total") && !metrics.contains("\"OVERLOADED\""), "{metrics}");
     let neighbour = failure(&release("beta").await);
     assert_ne!(neighbour.reason, ErrorReason::Overloaded, "{neighbour}");
 }

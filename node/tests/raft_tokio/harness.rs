@@ -9,7 +9,7 @@ use holdfast_ledger::{Command, ReservationId};
 use holdfast_node::clock::{Clock, RealClock};
 use holdfast_node::propose::ProposeError;
 use holdfast_node::raft::{FoundingMember, NodeParts, Offload, RaftSettings, RaftStartMode, SyncDrive};
-use holdfast_node::replica::{AppliedCommands, NoEffects};
+use holdfast_node::replica::{AppliedCommands, EffectSink, NoEffects};
 use holdfast_node::serve::raft_thread::{RaftThread, TokioNode, bind};
 use holdfast_node::storage::RealDisk;
 use holdfast_node::storage::log::LogConfig;
@@ -35,6 +35,7 @@ pub struct Cluster {
     directory: tempfile::TempDir,
     founders: Vec<FoundingMember>,
     settings: RaftSettings,
+    make_sink: fn() -> Box<dyn EffectSink>,
     gates: Vec<Arc<Gate>>,
     seats: Vec<Option<Running>>,
     _ports: [HeldPort; 3],
@@ -42,6 +43,10 @@ pub struct Cluster {
 
 impl Cluster {
     pub async fn found(settings: RaftSettings) -> Cluster {
+        Cluster::found_with_sinks(settings, || Box::new(NoEffects)).await
+    }
+
+    pub async fn found_with_sinks(settings: RaftSettings, make_sink: fn() -> Box<dyn EffectSink>) -> Cluster {
         let ports = [(); 3].map(|()| HeldPort::any().unwrap());
         let listeners: Vec<_> =
             ports.iter().map(|port| bind(port.address().parse().unwrap()).unwrap()).collect();
@@ -55,6 +60,7 @@ impl Cluster {
             directory: tempfile::tempdir().unwrap(),
             founders: (1..=3).zip(&listeners).map(founder).collect(),
             settings,
+            make_sink,
             gates: (0..3).map(|_| Arc::default()).collect(),
             seats: (0..3).map(|_| None).collect(),
             _ports: ports,
@@ -79,7 +85,7 @@ impl Cluster {
             disk: Arc::new(RealDisk::new(self.directory_of(id)).unwrap()),
             transport: Arc::new(GatedTransport::new(self.gate(id).clone())),
             clock: Arc::new(RealClock),
-            effects: Box::new(NoEffects),
+            effects: (self.make_sink)(),
             offload: Offload::Threads,
             sync: SyncDrive::Thread,
         };

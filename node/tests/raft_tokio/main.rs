@@ -3,6 +3,7 @@
 
 mod gate;
 mod harness;
+mod plans;
 mod restart;
 mod snapshot_receiver;
 mod snapshots;

@@ -1,16 +1,17 @@
 //! Conversions for publishing plans and tenant records.
 
-use std::sync::Arc;
-
 use holdfast_ledger::command::{PublishPlan, RollBack, SetTenant};
 use holdfast_ledger::limits::PLAN_BYTES_MAX;
 use holdfast_ledger::loss::{LimitLoss, LossyChange};
-use holdfast_ledger::plan::{Plan, PlanError};
+use holdfast_ledger::plan::{ParsedPlan, Plan, PlanError};
 
 use crate::field::{FieldError, name, nonzero};
 use crate::table::{convert, encode};
 use crate::v1;
 use crate::words::Word;
+
+/// Gives the result of [`ParsedPlan::parse`], perhaps from a cache.
+pub type PlanParser<'a> = dyn FnMut(&str) -> Result<ParsedPlan, Vec<PlanError>> + 'a;
 
 convert! {
     RollBack <=> RollbackRequest { to as generation by nonzero, expected_generation, actor }
@@ -28,16 +29,18 @@ impl TryFrom<v1::PublishRequest> for PublishPlan {
 
     /// Parses the document. Every problem becomes an error with its line.
     fn try_from(wire: v1::PublishRequest) -> Result<Self, Vec<FieldError>> {
-        let actor = name("actor", &wire.actor).map_err(|error| vec![error])?;
-        let plan = decode_document("document", &wire.document)?;
-        Ok(PublishPlan {
-            expected_generation: wire.expected_generation,
-            force: wire.force,
-            document: wire.document.into(),
-            plan: Arc::new(plan),
-            actor,
-        })
+        decode_publish_request(&wire, &mut ParsedPlan::parse)
     }
+}
+
+/// The command of a request, or one error for each problem. `parse` reads its document.
+pub fn decode_publish_request(
+    wire: &v1::PublishRequest,
+    parse: &mut PlanParser<'_>,
+) -> Result<PublishPlan, Vec<FieldError>> {
+    let actor = name("actor", &wire.actor).map_err(|error| vec![error])?;
+    let parsed = decode_document_with("document", &wire.document, parse)?;
+    Ok(parsed.into_command(wire.expected_generation, wire.force, actor))
 }
 
 impl From<&LimitLoss> for v1::LimitLoss {
@@ -66,11 +69,20 @@ impl From<&LimitLoss> for v1::LimitLoss {
 
 /// The plan in a document, or one error for each problem.
 pub fn decode_document(field: &str, document: &str) -> Result<Plan, Vec<FieldError>> {
+    decode_document_with(field, document, Plan::parse)
+}
+
+/// As [`decode_document`], with another parser.
+pub fn decode_document_with<T>(
+    field: &str,
+    document: &str,
+    parse: impl FnOnce(&str) -> Result<T, Vec<PlanError>>,
+) -> Result<T, Vec<FieldError>> {
     if document.len() > PLAN_BYTES_MAX {
         let problem = format!("has {} bytes; at most {PLAN_BYTES_MAX} are allowed", document.len());
         return Err(vec![FieldError::new(field, problem)]);
     }
     let problem =
         |error: PlanError| FieldError::new(format!("{field}:{}:{}", error.line, error.path), error.problem);
-    Plan::parse(document).map_err(|errors| errors.into_iter().map(problem).collect())
+    parse(document).map_err(|errors| errors.into_iter().map(problem).collect())
 }

@@ -8774,7 +8774,8 @@ pub struct StatusResponse {
     #[prost(uint64, tag = "5")]
     pub ledger_ms: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MemberStatus {
     #[prost(message, optional, tag = "1")]
     pub member: ::core::option::Option<Member>,
@@ -8839,6 +8840,42 @@ pub struct MemberStatus {
     /// release.
     #[prost(bool, optional, tag = "40")]
     pub exposed: ::core::option::Option<bool>,
+    /// Its links that it has measured lately. The leader has measured all of its links.
+    #[prost(message, repeated, tag = "41")]
+    pub links: ::prost::alloc::vec::Vec<MemberLink>,
+    /// Sentences about its links that are slower than Raft's timers allow.
+    #[prost(string, repeated, tag = "42")]
+    pub slow_links: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The new leaders that it has seen in the last 10 minutes, oldest first, at most 32.
+    #[prost(message, repeated, tag = "43")]
+    pub elections: ::prost::alloc::vec::Vec<Election>,
+}
+/// The link from one member to another.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberLink {
+    /// The other member.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// The typical round trip.
+    #[prost(uint64, tag = "2")]
+    pub round_trip_ms: u64,
+}
+/// A new leader, as one member has seen it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Election {
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    #[prost(uint64, tag = "2")]
+    pub leader: u64,
+    /// The time since the election.
+    #[prost(uint64, tag = "3")]
+    pub age_ms: u64,
+    /// In words, such as "leader 2 was silent for 520 ms".
+    #[prost(string, tag = "4")]
+    pub cause: ::prost::alloc::string::String,
+    /// The first leader after the member's start, or a hand-over by an operator or before a stop.
+    #[prost(bool, tag = "5")]
+    pub planned: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListMembersRequest {}
@@ -15032,6 +15069,12 @@ pub struct PersonReport {
     /// False: the call has changed nothing.
     #[prost(bool, tag = "6")]
     pub changed: bool,
+    /// What a freeze or a removal of this name misses. Empty after an unfreeze.
+    #[prost(string, repeated, tag = "7")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// No sign-in, key or balance has this name.
+    #[prost(bool, tag = "8")]
+    pub unknown: bool,
 }
 /// The value in the registry's space `people`. The entry has no tenant, and its name is the user.
 #[derive(Eq, Hash)]
@@ -16411,6 +16454,9 @@ pub struct TransferLeadershipRequest {
     pub to_node_id: u64,
     #[prost(message, optional, tag = "4")]
     pub last_log_id: ::core::option::Option<LogId>,
+    /// Why the leader cannot go on, for the log. Absent if the hand-over is planned.
+    #[prost(string, optional, tag = "5")]
+    pub fault: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeadershipResponse {

@@ -43,6 +43,10 @@ documents! {
         keys_for_others: Vec<PersonKey> = report.keys_for_others.iter().map(PersonKey::of).collect(),
         keys_removed: Vec<String> = report.keys_removed.clone(),
         changed: bool = report.changed,
+        /// What a freeze or a removal of this name misses
+        warnings?: Vec<String> = report.warnings.clone(),
+        /// No sign-in, key or balance has this name
+        unknown?: bool = report.unknown,
     }
 
     pub struct PersonKey::of(entry: &v1::CredentialEntry) {

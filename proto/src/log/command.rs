@@ -3,8 +3,6 @@
 //! This file converts the ledger's commands to and from those messages in the Raft log. `Command::Sent` wraps another
 //! command with its sender, labels, details and options.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use holdfast_ledger::Command;
 use holdfast_ledger::command::{
@@ -12,12 +10,13 @@ use holdfast_ledger::command::{
     UnreadablePlan,
 };
 use holdfast_ledger::ids::ActorName;
-use holdfast_ledger::plan::{Plan, PlanError};
+use holdfast_ledger::plan::{ParsedPlan, PlanError};
 use holdfast_ledger::rules::RULES_VERSION_MAX;
 use holdfast_ledger::usage::AddRuns;
 
 use crate::convert::commands::{decode_options, decode_sender, encode_sender};
 use crate::convert::labels::{decode_sent, encode_labels};
+use crate::convert::plans::PlanParser;
 use crate::field::{FieldError, name, required};
 use crate::table::{Decode, Encode, convert, encode, nested, variants};
 use crate::usage::decode_details;
@@ -45,7 +44,7 @@ variants! {
         }
     }
     decode {
-        Wire::PublishPlan(wire) => decode_publish(wire)?,
+        Wire::PublishPlan(wire) => decode_publish(wire, &mut ParsedPlan::parse)?,
         Wire::Tick(v1::LogTick {}) => Command::Tick,
         Wire::RaiseRules(v1::LogRaiseRules { rules_version, actor }) => Command::RaiseRules {
             rules_version: check_rules_supported(*rules_version)?,
@@ -99,33 +98,40 @@ impl TryFrom<&v1::LogCommand> for Command {
     type Error = FieldError;
 
     fn try_from(wire: &v1::LogCommand) -> Result<Self, FieldError> {
-        let command = decode_variant(required("command", wire.command.as_ref())?)?;
-        let by = decode_sender(wire.by_gateway, wire.caller_tenant.as_deref())?;
-        let by = by.or(Option::<ActorName>::from_wire("operator", &wire.operator)?.map(Sender::Operator));
-        let labels = decode_sent(&wire.labels, &wire.credential_labels)?;
-        let details = decode_details(&wire.details)?;
-        let options = decode_options(wire.options.as_ref())?;
-        Ok(if by.is_none() && options.is_none() && labels.is_empty() && details.is_empty() {
-            command
-        } else {
-            Command::Sent { by, labels, details, options, command: Box::new(command) }
-        })
+        decode_command(wire, &mut ParsedPlan::parse)
     }
+}
+
+pub(super) fn decode_command(
+    wire: &v1::LogCommand,
+    parse: &mut PlanParser<'_>,
+) -> Result<Command, FieldError> {
+    let command = match required("command", wire.command.as_ref())? {
+        Wire::PublishPlan(publish) => decode_publish(publish, parse)?,
+        other => decode_variant(other)?,
+    };
+    let by = decode_sender(wire.by_gateway, wire.caller_tenant.as_deref())?;
+    let by = by.or(Option::<ActorName>::from_wire("operator", &wire.operator)?.map(Sender::Operator));
+    let labels = decode_sent(&wire.labels, &wire.credential_labels)?;
+    let details = decode_details(&wire.details)?;
+    let options = decode_options(wire.options.as_ref())?;
+    Ok(if by.is_none() && options.is_none() && labels.is_empty() && details.is_empty() {
+        command
+    } else {
+        Command::Sent { by, labels, details, options, command: Box::new(command) }
+    })
 }
 
 /// The active rules version decides which documents are valid, and every running node supports it (`RaiseRules`). So a
 /// document that this node cannot parse is invalid on all nodes, and all refuse it alike.
-fn decode_publish(wire: &v1::LogPublishPlan) -> Result<Command, FieldError> {
-    let document: Arc<str> = wire.document.as_str().into();
+fn decode_publish(wire: &v1::LogPublishPlan, parse: &mut PlanParser<'_>) -> Result<Command, FieldError> {
     let actor = name("actor", &wire.actor)?;
     let expected_generation = wire.expected_generation;
     let force = wire.force;
-    Ok(match Plan::parse(&document) {
-        Ok(plan) => {
-            let plan = Arc::new(plan);
-            Command::PublishPlan(PublishPlan { expected_generation, force, document, plan, actor })
-        }
+    Ok(match parse(&wire.document) {
+        Ok(parsed) => Command::PublishPlan(parsed.into_command(expected_generation, force, actor)),
         Err(errors) => {
+            let document = wire.document.as_str().into();
             let problem = join_problems(&errors);
             Command::UnreadablePlan(UnreadablePlan { expected_generation, force, document, actor, problem })
         }

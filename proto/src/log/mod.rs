@@ -12,15 +12,17 @@ pub(crate) use command::unreadable_plan;
 
 use bytes::Bytes;
 use holdfast_ledger::command::EpochBounds;
+use holdfast_ledger::plan::ParsedPlan;
 use holdfast_ledger::{Command, EntryHeader};
 use prost::Message;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 
+use crate::convert::plans::PlanParser;
 use crate::field::FieldError;
 use crate::limits::BATCH_COMMANDS_MAX;
 use crate::v1;
 use crate::varint::take_varint;
-use command::check_rules_supported;
+use command::{check_rules_supported, decode_command};
 
 /// An entry's payload cannot be decoded. The member must stop: if it skipped the entry, its state would differ from the
 /// others'.
@@ -72,15 +74,46 @@ pub fn decode_entry(
     index: u64,
     term: u64,
 ) -> Result<(EntryHeader, Vec<Command>), EntryError> {
-    match decode_fast(&payload, index, term) {
+    decode_entry_with(payload, index, term, &mut ParsedPlan::parse)
+}
+
+/// As [`decode_entry`]. `parse` reads the plans that the entry publishes.
+pub fn decode_entry_with(
+    payload: Bytes,
+    index: u64,
+    term: u64,
+    parse: &mut PlanParser<'_>,
+) -> Result<(EntryHeader, Vec<Command>), EntryError> {
+    match decode_fast(&payload, index, term, parse) {
         Some(entry) => Ok(entry),
         // Not in the form that this version writes, or wrong. The generated code accepts it or names the error.
-        None => decode_generated(payload, index, term),
+        None => decode_generated(payload, index, term, parse),
     }
 }
 
+/// Whether a command of the payload takes at least `bytes_min` bytes. It reads only the lengths, and stops at damaged bytes.
+pub fn has_large_command(payload: &[u8], bytes_min: usize) -> bool {
+    let mut rest = payload;
+    while rest.len() >= bytes_min {
+        let bytes_before = rest.len();
+        let Ok((number, wire_type)) = decode_key(&mut rest) else { break };
+        if skip_field(wire_type, number, &mut rest, DecodeContext::default()).is_err() {
+            break;
+        }
+        if number == u32::from(COMMAND_TAG >> 3) && bytes_before - rest.len() >= bytes_min {
+            return true;
+        }
+    }
+    false
+}
+
 /// Decodes an entry without the generated structs. `None` if the bytes are not exactly as [`encode_entry`] writes them.
-fn decode_fast(payload: &[u8], index: u64, term: u64) -> Option<(EntryHeader, Vec<Command>)> {
+fn decode_fast(
+    payload: &[u8],
+    index: u64,
+    term: u64,
+    parse: &mut PlanParser<'_>,
+) -> Option<(EntryHeader, Vec<Command>)> {
     // The fields before the first command are small, mostly only the time stamp.
     let mut rest = payload;
     while let Some(&tag) = rest.first()
@@ -105,7 +138,7 @@ fn decode_fast(payload: &[u8], index: u64, term: u64) -> Option<(EntryHeader, Ve
         let (bytes, after) = rest.split_at_checked(len)?;
         rest = after;
         if hot::decode(bytes, &mut commands).is_none() {
-            commands.push(Command::try_from(&v1::LogCommand::decode(bytes).ok()?).ok()?);
+            commands.push(decode_command(&v1::LogCommand::decode(bytes).ok()?, parse).ok()?);
         }
     }
     let rules_version = head.rules_version.map(check_rules_supported).transpose().ok()?;
@@ -116,6 +149,7 @@ fn decode_generated(
     payload: Bytes,
     index: u64,
     term: u64,
+    parse: &mut PlanParser<'_>,
 ) -> Result<(EntryHeader, Vec<Command>), EntryError> {
     let entry = v1::LogEntry::decode(payload)?;
     let mut epoch_bounds = Vec::with_capacity(entry.epoch_bounds.len());
@@ -126,7 +160,7 @@ fn decode_generated(
     let mut commands = Vec::with_capacity(entry.commands.len());
     for (at, command) in entry.commands.iter().enumerate() {
         let within = |error: FieldError| error.inside(&format!("commands[{at}]"));
-        commands.push(Command::try_from(command).map_err(within)?);
+        commands.push(decode_command(command, parse).map_err(within)?);
     }
     let rules_version = entry.rules_version.map(check_rules_supported).transpose()?;
     Ok((EntryHeader { index, term, stamp_ms: entry.stamp_ms, epoch_bounds, rules_version }, commands))

@@ -46,6 +46,15 @@ tests:
       - { series: 'holdfast_digest_mismatches_total{job="holdfast", instance="a"}', values: "0x300" }
       - { series: 'holdfast_clocks_unconfirmed_seconds{job="holdfast", instance="a"}', values: "0x300" }
       - { series: 'holdfast_clock_faults_total{job="holdfast", instance="a"}', values: "0x300" }
+      # A failover with two elections, which both members see. Then one of them restarts.
+      - { series: 'holdfast_unplanned_elections_total{job="holdfast", instance="a"}', values: "5x90 7x9 _x4 0x200" }
+      - { series: 'holdfast_unplanned_elections_total{job="holdfast", instance="b"}', values: "5x90 7x210" }
+      - { series: 'holdfast_rejections_total{job="holdfast", instance="a", level="global", unit="tokens", reason="frozen"}', values: "0+1x300" }
+      - { series: 'holdfast_rejections_total{job="holdfast", instance="a", level="global", unit="tokens", reason="never fits"}', values: "0+1x300" }
+      # A provider's quota is full, and the next upstream serves all requests but one burst.
+      - { series: 'holdfast_rejections_total{job="holdfast", instance="b", level="upstream", unit="tokens", reason="spent"}', values: "0+9000x300" }
+      - { series: 'holdfast_commands_total{job="holdfast", instance="b", command="reserve", outcome="refused"}', values: "0+9000x300" }
+      - { series: 'holdfast_gateway_requests_total{job="holdfast-gateway", instance="g", outcome="upstream_busy"}', values: "0x100 9x200" }
       - { series: 'holdfast_lineages_in_debt{job="holdfast", instance="a"}', values: "0x300" }
       - { series: 'holdfast_frozen{job="holdfast", instance="a"}', values: "0x300" }
       - { series: 'holdfast_webhook_wait_seconds{job="holdfast", instance="a"}', values: "5x300" }
@@ -65,7 +74,7 @@ tests:
       - { series: 'holdfast_gateway_reports_lost_total{job="holdfast-gateway", instance="g"}', values: "2x300" }
       - { series: 'holdfast_gateway_uncounted_total{job="holdfast-gateway", instance="g"}', values: "2x300" }
       - { series: 'holdfast_gateway_money_unstated_total{job="holdfast-gateway", instance="g"}', values: "2x300" }
-      - { series: 'holdfast_gateway_unknown_age_seconds{job="holdfast-gateway", instance="g"}', values: "30x300" }
+      - { series: 'holdfast_gateway_unknown_age_seconds{job="holdfast-gateway", instance="g"}', values: "30x100 1200+15x6 0x194" }
       - { series: 'holdfast_gateway_clock_ahead_seconds{job="holdfast-gateway", instance="g"}', values: "-0.2x300" }
       - { series: 'holdfast_gateway_revocation_list_outdated{job="holdfast-gateway", instance="g"}', values: "0x300" }
       - { series: 'holdfast_gateway_shards_fenced{job="holdfast-gateway", instance="g"}', values: "0x300" }
@@ -363,6 +372,7 @@ tests:
       - { series: 'holdfast_digest_mismatches_total{job="holdfast", instance="a"}', values: "0x230 1x70" }
       - { series: 'holdfast_clock_off_seconds{job="holdfast", instance="b"}', values: "-0.3x300" }
       - { series: 'holdfast_clock_faults_total{job="holdfast", instance="b"}', values: "0+1x300" }
+      - { series: 'holdfast_unplanned_elections_total{job="holdfast", instance="b"}', values: "0x260 3x40" }
       - { series: 'holdfast_disk_hangs{job="holdfast", instance="b"}', values: "1x300" }
       - { series: 'holdfast_disk_low{job="holdfast", instance="b"}', values: "1x300" }
       - { series: 'holdfast_usage_removed_early_total{job="holdfast", instance="b"}', values: "0+1x300" }
@@ -382,6 +392,10 @@ tests:
       - { series: 'holdfast_disputes{job="holdfast", instance="a"}', values: "1x300" }
       - { series: 'holdfast_commands_total{job="holdfast", instance="a", command="reserve", outcome="refused"}', values: "0+100x300" }
       - { series: 'holdfast_rejections_total{job="holdfast", instance="a", level="global", unit="tokens", reason="spent"}', values: "0+50x300" }
+      # A provider's full quota does not hide the true refusals.
+      - { series: 'holdfast_rejections_total{job="holdfast", instance="b", level="upstream", unit="tokens", reason="spent"}', values: "0+9000x300" }
+      - { series: 'holdfast_commands_total{job="holdfast", instance="b", command="reserve", outcome="refused"}', values: "0+9000x300" }
+      - { series: 'holdfast_gateway_requests_total{job="holdfast-gateway", instance="g", outcome="upstream_busy"}', values: "0+1x300" }
       - { series: 'holdfast_ceiling_used{job="holdfast", instance="a", ceiling="tenant_calls"}', values: "80x300" }
       - { series: 'holdfast_ceiling_max{job="holdfast", instance="a", ceiling="tenant_calls"}', values: "100x300" }
       - { series: 'holdfast_ceiling_refusals_total{job="holdfast", instance="a", ceiling="tenant_calls"}', values: "0+5x300" }
@@ -415,6 +429,7 @@ tests:
           - { labels: '{alertname="HoldfastDiskFillsUp"}', value: 1 }
           - { labels: '{alertname="HoldfastDiskHangs"}', value: 1 }
           - { labels: '{alertname="HoldfastDiskLow"}', value: 1 }
+          - { labels: '{alertname="HoldfastFrequentElections"}', value: 1 }
           - { labels: '{alertname="HoldfastFrozen"}', value: 1 }
           - { labels: '{alertname="HoldfastGatewayCeiling"}', value: 1 }
           - { labels: '{alertname="HoldfastGatewayCeilingRefuses"}', value: 1 }
@@ -436,6 +451,7 @@ tests:
           - { labels: '{alertname="HoldfastReloadFailed"}', value: 2 }
           - { labels: '{alertname="HoldfastRevocationList"}', value: 1 }
           - { labels: '{alertname="HoldfastSlowDisk"}', value: 1 }
+          - { labels: '{alertname="HoldfastUpstreamsBusy"}', value: 1 }
           - { labels: '{alertname="HoldfastUsageRecordFull"}', value: 1 }
           - { labels: '{alertname="HoldfastUsageRowsMissing"}', value: 1 }
           - { labels: '{alertname="HoldfastUsageUnknown"}', value: 1 }

@@ -1,12 +1,26 @@
-//! Holds a loopback port without listening on it, for tests and development clusters.
+//! Sets the backlog of a server's port. Also holds a loopback port without listening on it, for tests and development clusters.
 //!
 //! A port that is found free and then released can be taken by another program before its server listens on it, or while that server
 //! is stopped. A port that stays bound cannot.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::fd::AsFd;
 
-use socket2::{Domain, Socket, Type};
+use socket2::{Domain, SockRef, Socket, Type};
+
+/// Lets as many connections wait at a listener as the system allows. Every port of the product goes through this.
+///
+/// The standard library and Tokio ask for 128. The system drops the rest of a larger burst, and those callers try again only
+/// after a second.
+///
+/// # Errors
+/// The socket cannot listen.
+pub fn raise_backlog<L: AsFd>(listener: L) -> io::Result<L> {
+    // A second `listen` changes only the backlog, which the system cuts to its maximum.
+    SockRef::from(&listener).listen(i32::MAX)?;
+    Ok(listener)
+}
 
 /// A port of 127.0.0.1 that is bound, but has no listener. Connections to it are refused. Until it is dropped, the system gives it
 /// to nobody who asks for a free port.

@@ -59,7 +59,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
         Command::Show { user } => {
             let report =
                 client.person(user.as_str()).await.map_err(|error| calls::failure("person show", error))?;
-            return settings.output.show(&json::PersonReport::of(&report), || text(&report));
+            return show(settings, &report, || text(&report));
         }
         Command::Freeze(stop) => (Act::Freeze, "person freeze", stop),
         Command::Unfreeze(stop) => (Act::Unfreeze, "person unfreeze", stop),
@@ -72,13 +72,12 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
         actor: named_actor()?.to_string(),
     };
     let report = client.stop_person(request).await.map_err(|error| calls::failure(what, error))?;
-    let missed_keys = match act {
-        Act::Unfreeze => Vec::new(),
-        _ => warn_of_missed_keys(&client, &user, &report).await,
-    };
-    warnings::show(settings, json::PersonReport::of(&report), &missed_keys, || {
+    show(settings, &report, || {
         let end = match act {
             _ if !report.changed => "Nothing has changed.",
+            Act::Freeze | Act::Remove if report.unknown => {
+                "Nobody of this name is known, and no key was stopped. Only the name is marked."
+            }
             Act::Freeze => "The person is frozen.",
             Act::Remove => &format!(
                 "The person is removed. The name stays frozen in these tenants until you run `{}`.",
@@ -90,32 +89,11 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     })
 }
 
-/// A warning for each key that was not stopped, because its user is written in another case. The cluster refuses only
-/// an unknown spelling, but both are known if a person has an imported key and also signs in.
-async fn warn_of_missed_keys(client: &Client, user: &UserId, report: &v1::PersonReport) -> Vec<String> {
-    let lower_case = user.as_str().to_lowercase();
-    let mut missed_keys = Vec::new();
-    let mut next = Some(String::new());
-    while let Some(after) = next {
-        let page = Some(v1::Page { after, ..Default::default() });
-        let request = v1::SearchKeysRequest { text: user.to_string(), page, ..Default::default() };
-        // The person is stopped already, so a failed search must not fail the command.
-        let Ok(page) = client.search_keys(request).await else { break };
-        for key in &page.credentials {
-            let is_stopped =
-                key.user() == user.as_str() || report.keys.iter().any(|stopped| stopped.id == key.id);
-            if !is_stopped && key.user().to_lowercase() == lower_case {
-                missed_keys.push(format!(
-                    "this does not stop the key {}, whose user is spelled {:?}; if that is the same person, repeat the \
-                     command with that spelling",
-                    key.id,
-                    key.user()
-                ));
-            }
-        }
-        next = Some(page.next).filter(|next| !next.is_empty());
-    }
-    missed_keys
+/// Shows a report. In JSON, its warnings have the same form as those of other commands.
+fn show(settings: &Settings, report: &v1::PersonReport, text: impl FnOnce() -> String) -> Outcome {
+    let mut document = json::PersonReport::of(report);
+    document.warnings.clear();
+    warnings::show(settings, document, &report.warnings, text)
 }
 
 /// The shell command that lifts the freezes of a person, also if the name begins like a flag.

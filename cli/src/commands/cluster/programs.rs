@@ -25,8 +25,9 @@ impl Programs {
     /// that it does not know.
     pub async fn ask(settings: &Settings, call: &RollCall) -> Outcome<Programs> {
         let client = calls::client(settings)?;
-        let requests = call.present().map(|(member, _)| {
-            let pinned = calls::pin_to_member(&client, &member.client_address, settings.deadline);
+        let requests = call.present().map(|(member, present)| {
+            let address = present.other_address.as_ref().unwrap_or(&member.client_address);
+            let pinned = calls::pin_to_member(&client, address, settings.deadline);
             async move { (member.id, pinned.own_upgrade_status().await) }
         });
         let mut all = v1::UpgradeStatusResponse::default();

@@ -1,7 +1,7 @@
 //! `holdfast status`: asks every member for its own status.
 //!
 //! The `RollCall` holds the replies. A member is *present* if it answered. The table is followed by notes on the
-//! leader, the clocks and open access.
+//! leader, the links, the clocks and open access.
 
 use holdfast_proto::v1;
 use serde_json::{Map, Value, json};
@@ -61,6 +61,9 @@ fn member_document(reply: &MemberReply, last: Option<u64>) -> Map<String, Value>
             digest: bytes_hex(&present.status.digest),
             access: if present.status.access_closed { "closed" } else { "open" },
             lag: lag(present, last),
+            other_address?: present.other_address,
+            links: present.status.links.iter().map(link_document).collect::<Vec<_>>(),
+            elections: present.status.elections.iter().map(election_document).collect::<Vec<_>>(),
         }
     };
     document! {
@@ -73,6 +76,15 @@ fn member_document(reply: &MemberReply, last: Option<u64>) -> Map<String, Value>
         reachable: reply.answer.is_ok(),
         problem?: reply.answer.as_ref().err().map(|failure| &failure.problem),
     }
+}
+
+fn link_document(link: &v1::MemberLink) -> Value {
+    json!({"node_id": link.node_id, "round_trip_ms": link.round_trip_ms})
+}
+
+fn election_document(election: &v1::Election) -> Value {
+    let v1::Election { term, leader, age_ms, cause, planned } = election;
+    json!({"term": term, "leader": leader, "age_ms": age_ms, "cause": cause, "planned": planned})
 }
 
 fn text(call: &RollCall, highest_index: Option<u64>, notes: &[String]) -> String {
@@ -115,6 +127,8 @@ fn notes(call: &RollCall) -> Vec<String> {
         |reply: &MemberReply| reply.answer.as_ref().err().map(|failure: &Failure| failure.problem.clone());
     let mut notes: Vec<String> = call.members.iter().filter_map(problem).collect();
     notes.extend(leader_note(call));
+    notes.extend(list_address_notes(call));
+    notes.extend(list_slow_link_notes(call));
     for (member, present) in call.present() {
         if !present.status.lacks_why.is_empty() {
             notes.push(format!("Node {}: {}.", member.id, present.status.lacks_why));
@@ -123,6 +137,26 @@ fn notes(call: &RollCall) -> Vec<String> {
     notes.extend(clock_notes(call));
     notes.extend(group_member_messages(call, |status| &status.notes));
     notes
+}
+
+/// Notes on members that answer only at another address than the cluster has for them.
+pub(super) fn list_address_notes(call: &RollCall) -> Vec<String> {
+    let mut notes = Vec::new();
+    for (member, present) in call.present() {
+        if let Some(address) = &present.other_address {
+            notes.push(format!(
+                "Node {} answers at {address}, but not at {}, its address in the cluster. If all members have new addresses, list \
+                 them in `members` on each node (docs/operate/runbook.md#give-all-nodes-new-addresses).",
+                member.id, member.client_address
+            ));
+        }
+    }
+    notes
+}
+
+/// Notes on links between members that are slower than Raft's timers allow.
+pub(super) fn list_slow_link_notes(call: &RollCall) -> Vec<String> {
+    group_member_messages(call, |status| &status.slow_links)
 }
 
 /// Notes on what is accessible to anybody who can reach the members' ports.
@@ -160,6 +194,12 @@ pub(super) fn leader_note(call: &RollCall) -> Option<String> {
             "A member has heard from the leader, node {leader}, within the last seconds. Either the leader has just ended, or this \
              machine cannot reach it."
         )),
+        (None, true) if !list_slow_link_notes(call).is_empty() => {
+            Some("No member leads. Elections may keep failing while the links between the members are too slow.".to_owned())
+        }
+        (None, true) if !list_address_notes(call).is_empty() => {
+            Some("No member leads. The members may not know each other's addresses.".to_owned())
+        }
         (None, true) => Some(
             "No member leads at the moment. The members elect one within seconds; if not, look into their logs.".to_owned(),
         ),
@@ -181,9 +221,10 @@ pub(super) fn clock_notes(call: &RollCall) -> Vec<String> {
         )];
     }
     let mut notes = Vec::new();
+    let off_ms_max = CLOCK_OFF_MS.saturating_add(find_slow_round_trip_ms(call));
     for (member, present) in call.present() {
         let off_ms = present.status.clock_off_ms.unwrap_or_default();
-        if off_ms.unsigned_abs() > CLOCK_OFF_MS {
+        if off_ms.unsigned_abs() > off_ms_max {
             let side = if off_ms > 0 { "ahead of" } else { "behind" };
             let off = format_rough_duration(off_ms.unsigned_abs());
             notes
@@ -202,6 +243,12 @@ pub(super) fn clock_notes(call: &RollCall) -> Vec<String> {
     notes
 }
 
+/// The longest round trip among the links that are too slow, or 0. A clock that was read over such a link may seem off by this much.
+fn find_slow_round_trip_ms(call: &RollCall) -> u64 {
+    let slow = call.present().filter(|(_, present)| !present.status.slow_links.is_empty());
+    slow.flat_map(|(_, present)| &present.status.links).map(|link| link.round_trip_ms).max().unwrap_or(0)
+}
+
 #[cfg(test)]
 mod tests {
     use holdfast_client::ErrorReason;
@@ -214,7 +261,10 @@ mod tests {
     }
 
     fn present(id: u64, leader: Option<u64>, status: v1::MemberStatus) -> MemberReply {
-        MemberReply { answer: Ok(StatusAnswer { status, leader, ledger_ms: 0 }), ..gone(id) }
+        MemberReply {
+            answer: Ok(StatusAnswer { status, leader, ledger_ms: 0, other_address: None }),
+            ..gone(id)
+        }
     }
 
     fn said(members: Vec<MemberReply>) -> String {
@@ -263,6 +313,22 @@ mod tests {
         let step = v1::MemberStatus { clocks_unconfirmed_ms: Some(28_800_000), ..clock(28_800_000) };
         let all = said(vec![present(1, Some(1), step.clone()), present(2, Some(1), step)]);
         assert!(all.contains("`holdfast clock accept`") && !all.contains("Set this clock"), "{all}");
+    }
+
+    #[test]
+    fn a_slow_link_is_named_and_is_no_wrong_clock() {
+        let slow = |off_ms| v1::MemberStatus {
+            clock_off_ms: Some(off_ms),
+            links: vec![v1::MemberLink { node_id: 3, round_trip_ms: 1_400 }],
+            slow_links: vec!["the round trip is long".into()],
+            ..Default::default()
+        };
+        let all = said(vec![present(1, None, slow(700)), present(2, None, slow(60_000))]);
+        assert!(
+            all.contains("Nodes 1, 2: the round trip is long.") && !all.contains("within seconds"),
+            "{all}"
+        );
+        assert!(all.contains("clock of node 2") && !all.contains("clock of node 1"), "{all}");
     }
 
     #[test]

@@ -92,6 +92,15 @@ pub(crate) const SHARD_YIELD_PAUSE: Duration = Duration::from_millis(50);
 /// the default round, so a renewal comes later.
 pub(crate) const SHARD_FIRST_ANSWER_MS: u64 = 5_000;
 
+/// How long the journal keeps the confirmed close of a shard, ms. A restore from an earlier backup needs it again.
+pub(crate) const SHARD_CLOSE_KEPT_MS: u64 = 7 * 24 * 3_600_000;
+
+/// The most confirmed closes that the journal keeps. The oldest ones are removed first.
+pub(crate) const SHARD_CLOSES_KEPT_MAX: usize = 8_192;
+
+/// A gateway with confirmed closes reads the cluster id once in so many rounds.
+pub(crate) const SHARD_RESTORE_CHECK_ROUNDS: u64 = 6;
+
 /// The most reports for the usage of one shard that somebody else has closed.
 pub(crate) const SHARD_REPORTS_MAX: usize = 10_000;
 

@@ -206,6 +206,17 @@ impl Keeper {
         }
     }
 
+    /// Makes the next round close all shards and ask for new ones.
+    #[cfg(feature = "admission")]
+    pub(crate) fn replace_all(&mut self) {
+        for state in self.subjects.values_mut() {
+            state.ask_again();
+            if let Some(id) = state.shard_id() {
+                state.give_up(id);
+            }
+        }
+    }
+
     /// The states of a subject: one for each list of other names.
     fn list_states<'a>(
         &'a mut self,

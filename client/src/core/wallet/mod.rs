@@ -96,6 +96,18 @@ impl Wallet {
         }
     }
 
+    /// The boot epoch that new terms must have.
+    #[cfg(feature = "admission")]
+    pub(crate) fn boot_epoch(&self) -> u64 {
+        self.boot_epoch
+    }
+
+    /// Called when this process has registered again. Its earlier shards stay, so that their usage is reported.
+    #[cfg(feature = "admission")]
+    pub(crate) fn set_boot_epoch(&mut self, boot_epoch: u64) {
+        self.boot_epoch = boot_epoch;
+    }
+
     /// Takes the terms of a new shard, or newer terms of a known shard: a later end and larger amounts. Older terms change
     /// nothing.
     ///

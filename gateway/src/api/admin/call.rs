@@ -17,13 +17,14 @@ use holdfast_client::{Client, ErrorReason, Labels, v1};
 use holdfast_proto::access::Role;
 use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::ledger::ids::{ActorName, TenantId, UserId};
-use holdfast_proto::ledger::plan::Plan;
+use holdfast_proto::ledger::plan::{ParsedPlan, Plan};
 use holdfast_proto::ledger::rules::NEIGHBOURS;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
 use super::fields::{name, optional_name};
 use super::operations::Operation;
+use super::plans::run_blocking;
 use super::problem::{Problem, allow_not_found};
 use crate::answer::{ErrorAnswer, format_for_message};
 use crate::api::JsonApi;
@@ -206,13 +207,17 @@ impl Call {
         let Some(answer) = allow_not_found(client.plan(None).await).map_err(convert_call_error)? else {
             return Ok(None);
         };
-        let plan = Plan::parse(&answer.document)
+        let document = answer.document;
+        let parsed = run_blocking(move || ParsedPlan::parse(&document))
+            .await?
             .map_err(|_| unsupported("this gateway cannot read the active plan; upgrade it"))?;
-        let plan = Arc::new(plan);
         let generation = answer.head.unwrap_or_default().generation;
-        let earlier =
-            self.api.admission.policy().unwrap_or_else(|| Arc::new(Policy::for_plan(Arc::clone(&plan), 0)));
-        Ok(Some(self.keep_policy(Arc::new(earlier.with_document(generation, plan, &answer.document)))))
+        let earlier = self
+            .api
+            .admission
+            .policy()
+            .unwrap_or_else(|| Arc::new(Policy::for_plan(Arc::clone(parsed.plan()), 0)));
+        Ok(Some(self.keep_policy(Arc::new(earlier.with_parsed_plan(generation, &parsed)))))
     }
 
     /// Keeps a policy for [`Call::policy_for`], and returns its generation and its plan.

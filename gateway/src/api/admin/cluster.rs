@@ -99,7 +99,7 @@ fn notes(status: &v1::MemberStatus) -> Vec<String> {
     let id = status.member.as_ref().map_or(0, |member| member.id);
     own.into_iter()
         .flatten()
-        .chain(status.notes.iter().map(String::as_str))
+        .chain(status.notes.iter().chain(&status.slow_links).map(String::as_str))
         .map(|note| format!("Node {id}: {note}."))
         .collect()
 }

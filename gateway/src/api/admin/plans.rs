@@ -137,7 +137,9 @@ pub(super) async fn edit(_: &Call, PlanEdit { document, path, set }: PlanEdit) -
 }
 
 /// The review of a large plan takes too long for a thread that forwards requests.
-async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
+pub(super) async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Problem> {
     let stopping = |_| {
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, "gateway_busy", "the gateway is stopping; try again")
     };

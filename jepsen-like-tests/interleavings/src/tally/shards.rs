@@ -421,7 +421,7 @@ impl Tally {
         let forget_at_ms = self.forget_at_ms(id.time_ms());
         let Some(row) = self.shards.rows.get_mut(&id) else { return };
         let corrected_until_ms = if reported.unknown.is_empty() { 0 } else { clock_ms + CORRECTION_MS };
-        row.forget_at_ms = Some(forget_at_ms.max(corrected_until_ms));
+        row.forget_at_ms = row.forget_at_ms.max(Some(forget_at_ms.max(corrected_until_ms)));
         let used = |unit| reported.spent.get(unit).unwrap_or(0) + reported.unknown.get(unit).unwrap_or(0);
         for (unit, amount) in row.amounts.iter() {
             row.returned.set(unit, amount.checked_sub(used(unit)).filter(|rest| *rest > 0));
@@ -432,7 +432,12 @@ impl Tally {
             let used = used(unit);
             self.charged[unit as usize] += u128::from(used.saturating_sub(leg.amount));
             if let Some(balance) = self.lineages.balance(leg.lineage_index) {
-                balance.end_lent(leg.stretch, leg.amount, used);
+                if row.state.is_open() {
+                    balance.end_lent(leg.stretch, leg.amount, used);
+                } else if unit != Unit::Slots {
+                    // The shard was lost: its slots are back, and the rest has counted as used.
+                    balance.correct(leg.stretch, leg.amount, used);
+                }
             }
         }
         row.state = state;
@@ -473,7 +478,8 @@ impl Tally {
             return Err(ExpectedRefusal::Invalid);
         }
         let reported = read_reported_usage(row, close, is_operator);
-        if row.state.is_open() {
+        let is_late = row.state == ShardState::Lost && !is_operator;
+        if row.state.is_open() || is_late {
             let tenant = row.subject.tenant.clone();
             let needs_event = is_operator || !reported.spent.is_empty() || !reported.unknown.is_empty();
             self.end_shard(close.id, ShardState::Closed, reported);
@@ -482,7 +488,9 @@ impl Tally {
                     self.expect_event(EventContent::RunTwice(close.id, reservation));
                 }
             }
-            if needs_event {
+            if is_late {
+                self.expect_event(EventContent::Shard(close.id, ShardStep::Corrected));
+            } else if needs_event {
                 self.expect_event(EventContent::Shard(close.id, ShardStep::Closed));
             }
             if let Some(row) = self.shards.rows.get_mut(&close.id) {

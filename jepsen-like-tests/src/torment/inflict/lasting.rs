@@ -10,7 +10,7 @@ use rand::RngExt;
 use rand::seq::SliceRandom;
 
 use crate::network::OUTSIDE;
-use crate::probe::Probe;
+use crate::probe::{Probe, SLOW_ROUND_TRIPS};
 use crate::torment::client::ClusterClient;
 use crate::torment::cluster::ClusterError;
 use crate::torment::faults::FaultKind;
@@ -50,10 +50,18 @@ impl Nemesis<'_> {
         probe.await_service(self.now_us()).await.map_err(fail)?;
         let plan = self.client.plan(None).await.map_err(ClusterError::from)?.document;
         let leader = self.leader().await?;
+        let required_term =
+            if kind.keeps_leader() { self.read_term(&self.cluster.ids()).await } else { None };
 
         // Begins the fault.
         let began_us = self.now_us();
-        let majority = self.begin_lasting(kind, leader);
+        let (healthy_nodes, condition) = if kind.keeps_leader() {
+            (self.cluster.ids(), self.slow_down_links(kind).await?)
+        } else {
+            let majority = self.begin_lasting(kind, leader);
+            let condition = format!("{} stayed healthy", name(&majority));
+            (majority, condition)
+        };
         let _holder =
             if kind == FaultKind::PausedLeader { self.cluster.hold_still(leader).await? } else { None };
         if kind == FaultKind::SlowSyncs {
@@ -68,10 +76,26 @@ impl Nemesis<'_> {
         }
 
         // The cluster must serve while the fault lasts.
-        let checked = probe.check(began_us, async || self.read_term(&majority).await).await;
-        let whom = format!("{} led, and {} stayed healthy", name(&[leader]), name(&majority));
+        let checked =
+            probe.check(began_us, required_term, async || self.read_term(&healthy_nodes).await).await;
+        let whom = format!("{} led, and {condition}", name(&[leader]));
         checked.map_err(|problem| fail(format!("{whom}: {problem}")))?;
         Ok(whom)
+    }
+
+    /// Adds a round trip to the links of one node or of all. Returns a description for the report.
+    async fn slow_down_links(&mut self, kind: FaultKind) -> Result<String, RunError> {
+        let nodes = self.cluster.ids();
+        let distant_nodes = if kind == FaultKind::SlowLinks {
+            nodes.clone()
+        } else if self.rng.random_bool(0.5) {
+            vec![self.leader().await?]
+        } else {
+            vec![self.follower().await?]
+        };
+        let round_trip = SLOW_ROUND_TRIPS[self.rng.random_range(0..SLOW_ROUND_TRIPS.len())];
+        self.network.set_round_trip(&distant_nodes, &nodes, round_trip);
+        Ok(format!("the round trip to {} was {} ms", name(&distant_nodes), round_trip.as_millis()))
     }
 
     /// Disturbs the network. Returns the nodes that stay healthy.

@@ -7,7 +7,7 @@ use crate::book::events::hash_event;
 use crate::credential::SecretHash;
 use crate::exact::Exact;
 use crate::limits::{ID_AHEAD_MS, NUMBERS_PER_MS_MAX};
-use crate::shard::{GatewayRow, ShardHolder, ShardState};
+use crate::shard::{GatewayRow, ShardState};
 use crate::webhook::WebhookRow;
 
 /// A hash that matches no secret.
@@ -31,8 +31,8 @@ impl Book {
     /// - The id floor is later than every id that the old cluster can have admitted.
     /// - Revisions and event numbers continue after all that the old cluster can have used. Whoever follows events from an old
     ///   number is told that these events are gone.
-    /// - Gateways have to register again. Nobody can extend or close the shards that they have. These are lost with the next
-    ///   entry: all of them counts as used.
+    /// - Gateways have to register again. Nobody can extend the shards that they have. These are lost with the next
+    ///   entry: they count as fully used until their gateways close them.
     /// - The usage record goes on with the next number, and its new rows have another id.
     /// - The keys of the old members no longer sign shards.
     /// - The ids of members that the old cluster removed are free again.
@@ -86,17 +86,12 @@ impl Book {
         }
         let open = self.shards.iter().filter(|(_, row)| row.state.is_open() && row.holder.returns_unused());
         let open: Vec<u32> = open.map(|(row_index, _)| row_index).collect();
+        let clock_ms = self.header.clock_ms;
         for row_index in open {
-            self.derived.shards.remove(row_index, self.shards.get(row_index));
-            // The holder of a row never changes, so the row is replaced by a new one.
-            let mut row = self.shards.remove(row_index);
-            if let ShardHolder::Gateway { boot, .. } = &mut row.holder {
-                *boot = NOBODY;
-            }
-            row.state = ShardState::Expired;
-            row.lost_at_ms = self.header.clock_ms;
-            self.shards.insert_at(row_index, row);
-            self.derived.shards.add(row_index, self.shards.get(row_index));
+            self.change_shard(row_index, |row| {
+                row.state = ShardState::Expired;
+                row.lost_at_ms = clock_ms;
+            });
         }
     }
 }

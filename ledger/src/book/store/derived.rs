@@ -31,6 +31,7 @@ use crate::event::Effect;
 use crate::exact::Exact;
 use crate::ids::{AdjustmentId, CredentialId, ReservationId, TenantId, UserId};
 use crate::labels::{LineageId, is_label};
+use crate::plan::ParsedPlan;
 use crate::record::{ClosedAccount, Tombstone};
 use crate::usage::{Details, Rows};
 
@@ -108,6 +109,8 @@ const TOMBSTONE: u32 = 1 << 31;
 #[derive(Debug, Default)]
 pub(crate) struct DerivedState {
     pub(crate) registry: crate::book::registry::RegistryIndex,
+    /// See [`crate::Book::offer_plans`].
+    pub(crate) offered_plans: Vec<ParsedPlan>,
     ids: IdIndex,
     pub(crate) keys: Keys,
     pub(crate) holds: Holds,

@@ -3,9 +3,11 @@
 //! Reading continues after a problem, and its work grows only with the length of the document. `reader` bounds the text and
 //! collects problems with their lines, and each topic has its own file.
 
+use std::sync::Arc;
+
 use crate::ids::LimitId;
 use crate::labels::Labels;
-use crate::plan::{Limit, Override, Plan, PlanError, PlanExtension, TenantRecord};
+use crate::plan::{Limit, Override, ParsedPlan, Plan, PlanError, PlanExtension, TenantRecord};
 use crate::rules::CAPACITY;
 use crate::unit::Unit;
 
@@ -45,11 +47,7 @@ impl Plan {
 
     /// Like [`Plan::parse`], for a caller with time zone data: a zone that does not exist is a problem, too.
     pub fn parse_with_zones(document: &str, exists: &dyn Fn(&str) -> bool) -> Result<Plan, Vec<PlanError>> {
-        let root = read_tree(document).map_err(|error| vec![error])?;
-        let mut problems = Problems::default();
-        let plan =
-            document::read_plan(&PlanNode::root(&root), &mut problems, exists, &mut PlanExtension::default());
-        if problems.is_empty() { Ok(plan) } else { Err(problems.into_errors()) }
+        read_document(document, exists).map(|(plan, _)| plan)
     }
 
     /// Parses an amount of a unit as it stands in a plan with this currency: `5_000_000`, or of `micros` also `0.25 CNY`. An error
@@ -71,11 +69,32 @@ impl Plan {
     }
 }
 
+impl ParsedPlan {
+    /// Does the work of [`Plan::parse`] and [`PlanExtension::read`] in one pass.
+    pub fn parse(document: &str) -> Result<ParsedPlan, Vec<PlanError>> {
+        let (plan, extension) = read_document(document, &|_| true)?;
+        let extension = if may_have_extension(&plan) { Arc::new(extension) } else { Arc::default() };
+        Ok(ParsedPlan { document: document.into(), plan: Arc::new(plan), extension })
+    }
+}
+
+fn read_document(document: &str, zones: &ZoneData<'_>) -> Result<(Plan, PlanExtension), Vec<PlanError>> {
+    let root = read_tree(document).map_err(|error| vec![error])?;
+    let mut problems = Problems::default();
+    let mut extension = PlanExtension::default();
+    let plan = document::read_plan(&PlanNode::root(&root), &mut problems, zones, &mut extension);
+    if problems.is_empty() { Ok((plan, extension)) } else { Err(problems.into_errors()) }
+}
+
+fn may_have_extension(plan: &Plan) -> bool {
+    plan.needs.0.as_ref().is_some_and(|need| need.rules_version >= CAPACITY)
+}
+
 impl PlanExtension {
     /// Reads the rest of the document that `plan` was parsed from. This costs nothing if the document has none of these keys.
     pub fn read(plan: &Plan, document: &str) -> PlanExtension {
         let mut extension = PlanExtension::default();
-        if plan.needs.0.as_ref().is_some_and(|need| need.rules_version >= CAPACITY)
+        if may_have_extension(plan)
             && let Ok(root) = read_tree(document)
         {
             document::read_plan(&PlanNode::root(&root), &mut Problems::default(), &|_| true, &mut extension);

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use holdfast_ledger::Command;
 use holdfast_proto::json::instant;
-use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
+use holdfast_proto::{Failure, FieldError, v1};
 use tonic::{Request, Response, Status};
 
-use crate::api::{Context, deadline};
+use crate::api::{Context, deadline, failures};
 use crate::clock::format_duration;
 use crate::limits::CLOCK_CONFIRM_MS_MAX;
 
@@ -35,9 +35,7 @@ impl ClocksService {
         // Only the leader decides what the ledger follows.
         self.cx.wait_for_read_point(false, at).await?;
         let node = &self.cx.node;
-        let clocks_ms = node.clocks_ms();
-        let clocks_ms =
-            clocks_ms.map_err(|fault| Failure::new(ErrorReason::ClockOutOfBounds, fault.to_string()))?;
+        let clocks_ms = node.clocks_ms().map_err(failures::from_clock_fault)?;
         check(clocks_ms, request.get_ref().clock_ms)?;
         let before_ms = node.now_ms();
         node.accept_clocks(clocks_ms);

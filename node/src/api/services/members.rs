@@ -16,6 +16,7 @@ use crate::config::Address;
 use crate::limits::{HAND_OVER_POLL, MEMBER_STATUS_TIMEOUT};
 use crate::membership::{MemberChange, MembershipError, NewMember};
 use crate::propose::ProposeError;
+use crate::raft::elections::Election;
 use crate::raft::{Member, MemberStatus, NodeStatus, Role};
 
 pub(crate) struct MembersService {
@@ -134,7 +135,15 @@ impl MembersService {
             exposed: Some(!self.cx.access.is_closed && !self.cx.is_on_loopback),
             open: self.cx.describe_open_access(),
             notes: self.notes_for_operator(),
+            links: status.members.iter().filter_map(|member| self.encode_link(member.node_id)).collect(),
+            slow_links: self.cx.node.describe_slow_links().into_iter().collect(),
+            elections: self.cx.node.list_recent_elections().into_iter().map(encode_election).collect(),
         }
+    }
+
+    fn encode_link(&self, node_id: u64) -> Option<v1::MemberLink> {
+        let round_trip = self.cx.node.round_trip_to(node_id)?;
+        Some(v1::MemberLink { node_id, round_trip_ms: round_trip.as_millis() as u64 })
     }
 
     /// What an operator has to do about this member or its cluster.
@@ -369,6 +378,16 @@ fn encode_entry(id: u64, member: &Member, voter: bool) -> v1::Member {
         http_address: member.http_address.clone(),
         disk_id: Bytes::copy_from_slice(&member.disk_id.to_bytes()),
         voter,
+    }
+}
+
+fn encode_election(election: Election) -> v1::Election {
+    v1::Election {
+        term: election.term,
+        leader: election.leader,
+        age_ms: election.age.as_millis() as u64,
+        cause: election.cause,
+        planned: election.is_planned,
     }
 }
 

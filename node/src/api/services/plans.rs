@@ -2,23 +2,27 @@
 
 use std::sync::Arc;
 
-use holdfast_ledger::Command;
-use holdfast_ledger::command::{PublishPlan, RollBack, SetTenant};
+use holdfast_ledger::command::{RollBack, SetTenant};
 use holdfast_ledger::ids::TenantId;
-use holdfast_ledger::plan::PlanExtension;
-use holdfast_ledger::plan::{Plan, Route, Rule};
+use holdfast_ledger::plan::{ParsedPlan, Plan, Route, Rule};
 use holdfast_ledger::query::{PublishedPlan, TenantVersion};
+use holdfast_ledger::{Book, Command};
 use holdfast_proto::convert::answers::encode_published;
-use holdfast_proto::convert::plans::decode_document;
+use holdfast_proto::convert::plans::{decode_document_with, decode_publish_request};
 use holdfast_proto::convert::shadow::encode_rollout;
-use holdfast_proto::{Failure, FieldError, v1};
+use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout_at};
 use tonic::{Request, Response, Status};
 
 use crate::api::{Context, deadline, failures, fields, pages};
 use crate::calendar::bounds_wanted;
+use crate::replica::Replica;
 
 pub(crate) struct PlansService {
     pub(crate) cx: Arc<Context>,
+    /// Calls parse one document at a time. So they take one core at most, and a retry finds the result of its first attempt.
+    parser_turn: Arc<Mutex<()>>,
 }
 
 #[tonic::async_trait]
@@ -161,12 +165,37 @@ impl v1::plans_server::Plans for PlansService {
 }
 
 impl PlansService {
+    pub(crate) fn new(cx: Arc<Context>) -> Self {
+        PlansService { cx, parser_turn: Arc::default() }
+    }
+
+    /// Runs `parse` in its turn. If it has begun, it runs to its end, also after the deadline.
+    async fn run_parser<T: Send + 'static>(
+        &self,
+        at: Instant,
+        parse: impl FnOnce(&Replica) -> Result<T, Vec<FieldError>> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let turn = timeout_at(at, Arc::clone(&self.parser_turn).lock_owned())
+            .await
+            .map_err(|_| make_late_failure())?;
+        let cx = Arc::clone(&self.cx);
+        let parsing = run_blocking(at, move || {
+            let _turn = turn;
+            parse(cx.replica())
+        });
+        parsing.await?.map_err(Failure::invalid)
+    }
+
     async fn propose_publish(
         &self,
         request: Request<v1::PublishRequest>,
     ) -> Result<v1::PublishResponse, Failure> {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
-        let publish = PublishPlan::try_from(request.into_inner()).map_err(Failure::invalid)?;
+        let wire = request.into_inner();
+        let decode = move |replica: &Replica| {
+            decode_publish_request(&wire, &mut |document: &str| replica.parse_plan(document))
+        };
+        let publish = self.run_parser(at, decode).await?;
         check_zones(&publish.plan)?;
         let (answer, revision) = self.cx.propose_one(Command::PublishPlan(publish), at).await?;
         encode_published(&answer, revision)
@@ -218,7 +247,8 @@ impl PlansService {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
         let wire = request.into_inner();
         self.cx.wait_for_read_point(wire.stale, at).await?;
-        let (revision, plan) = self.find_published_plan(wire.generation.unwrap_or(0));
+        let (revision, plan) = self
+            .find_plan(wire.generation.unwrap_or(0), |book, generation| book.plan_at(generation).cloned());
         let plan = plan.map_err(|failure| failure.at_revision(revision))?;
         let document = plan.document.as_ref().to_owned();
         Ok(v1::GetPlanResponse { revision, head: Some(encode_head(&plan)), document })
@@ -244,46 +274,10 @@ impl PlansService {
         let at = deadline::for_call(request.metadata(), self.cx.bounds.deadline)?;
         let wire = request.into_inner();
         self.cx.wait_for_read_point(wire.stale, at).await?;
-        let (from, from_extension) = self.resolve_plan_ref("from", wire.from)?;
-        let (to, to_extension) = self.resolve_plan_ref("to", wire.to)?;
-
-        // If `from` is the active plan, the answer also warns about the effects of publishing `to`: lost balances,
-        // periods that begin late, and values of the plan that are hidden by values set with commands.
-        let effects = self.cx.replica().read(|book| {
-            let is_active = book.plan().is_some_and(|published| published.plan == from);
-            is_active.then(|| (book.losses(&to), book.set_by_commands()))
-        });
-        let (losses, overrides) = effects.unzip();
-        let late =
-            losses.as_ref().map(|_| self.cx.replica().read(|book| book.late_periods(&to, self.cx.now_ms())));
-        let late_periods = late
-            .into_iter()
-            .flatten()
-            .map(|(limit, begins_at_ms)| encode_late_period(limit.to_string(), begins_at_ms));
-
-        let old_plan = Arc::clone(&from);
-        let new_plan = Arc::clone(&to);
-        // There may be millions of amounts, which take too long for a thread that serves other calls.
-        let hidden = tokio::task::spawn_blocking(move || {
-            overrides.map(|overrides| overrides.hide(&old_plan, &new_plan))
-        })
-        .await;
-        let hidden = hidden.map_err(|error| failures::node_failed(error.to_string()))?.unwrap_or_default();
-
-        let changes = from.diff_extended(&from_extension, &to, &to_extension).into_iter();
-        let changes: Vec<_> = changes
-            .map(|change| v1::PlanChange { path: change.path, before: change.before, after: change.after })
-            .collect();
-        let losses = losses.iter().flatten().map(v1::LimitLoss::from).collect();
-        Ok(v1::DiffPlansResponse {
-            same_content: from == to && from_extension == to_extension,
-            changes,
-            losses,
-            hidden_amounts: hidden.amounts.iter().map(Into::into).collect(),
-            hidden_labels: hidden.labels.iter().map(Into::into).collect(),
-            hidden_more: hidden.more,
-            late_periods: late_periods.collect(),
-        })
+        let from = self.resolve_plan_ref("from", wire.from, at).await?;
+        let to = self.resolve_plan_ref("to", wire.to, at).await?;
+        let cx = Arc::clone(&self.cx);
+        run_blocking(at, move || compare_plans(&cx, &from, &to)).await
     }
 
     async fn read_tenant(
@@ -348,41 +342,88 @@ impl PlansService {
     }
 
     /// The plan of a generation (0: the active one) in this node's book, with the book's revision.
-    fn find_published_plan(&self, generation: u64) -> (u64, Result<PublishedPlan, Failure>) {
+    fn find_plan<T>(
+        &self,
+        generation: u64,
+        plan_at: impl FnOnce(&Book, u64) -> Option<T>,
+    ) -> (u64, Result<T, Failure>) {
         self.cx.replica().read(|book| {
             let found = match generation {
-                0 => book.plan(),
+                0 => plan_at(book, book.generation()),
                 // `plan_at` would give the active plan for a future generation.
                 future if future > book.generation() => None,
-                past => book.plan_at(past),
+                past => plan_at(book, past),
             };
             let missing = || match generation {
                 0 => failures::not_found("active plan"),
                 _ => failures::not_found(format!("plan of generation {generation}")),
             };
-            (book.revision(), found.cloned().ok_or_else(missing))
+            (book.revision(), found.ok_or_else(missing))
         })
     }
 
-    fn resolve_plan_ref(
+    async fn resolve_plan_ref(
         &self,
         field: &str,
         side: Option<v1::PlanRef>,
-    ) -> Result<(Arc<Plan>, PlanExtension), Failure> {
+        at: Instant,
+    ) -> Result<ParsedPlan, Failure> {
         match side.and_then(|side| side.plan) {
             None => Err(FieldError::missing(field).into()),
             Some(v1::plan_ref::Plan::Generation(generation)) => {
-                let published = self.find_published_plan(generation).1?;
-                let extension = PlanExtension::read(&published.plan, &published.document);
-                Ok((published.plan, extension))
+                self.find_plan(generation, Book::parsed_plan_at).1
             }
             Some(v1::plan_ref::Plan::Document(document)) => {
-                let plan =
-                    decode_document(&format!("{field}.document"), &document).map_err(Failure::invalid)?;
-                let extension = PlanExtension::read(&plan, &document);
-                Ok((Arc::new(plan), extension))
+                let field = format!("{field}.document");
+                let decode = move |replica: &Replica| {
+                    decode_document_with(&field, &document, |document| replica.parse_plan(document))
+                };
+                self.run_parser(at, decode).await
             }
         }
+    }
+}
+
+/// Work on a large plan takes too long for a thread that serves other calls. `work` must change nothing in the ledger.
+async fn run_blocking<T: Send + 'static>(
+    at: Instant,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Failure> {
+    let joined = timeout_at(at, tokio::task::spawn_blocking(work)).await.map_err(|_| make_late_failure())?;
+    joined.map_err(|error| failures::node_failed(error.to_string()))
+}
+
+fn make_late_failure() -> Failure {
+    Failure::new(ErrorReason::DroppedLate, "the deadline passed before this member had read the plan")
+}
+
+/// If `from` is the active plan, the answer also warns about the effects of publishing `to`: lost balances,
+/// periods that begin late, and values of the plan that are hidden by values set with commands.
+fn compare_plans(cx: &Context, from: &ParsedPlan, to: &ParsedPlan) -> v1::DiffPlansResponse {
+    let changes = from.diff(to).into_iter();
+    let changes = changes
+        .map(|change| v1::PlanChange { path: change.path, before: change.before, after: change.after })
+        .collect();
+    let differences =
+        v1::DiffPlansResponse { same_content: from.has_same_meaning(to), changes, ..Default::default() };
+    let now_ms = cx.now_ms();
+    let effects = cx.replica().read(|book| {
+        let is_active = book.plan().is_some_and(|published| published.plan == *from.plan());
+        is_active
+            .then(|| (book.losses(to.plan()), book.late_periods(to.plan(), now_ms), book.set_by_commands()))
+    });
+    let Some((losses, late_periods, overrides)) = effects else { return differences };
+    let late_periods = late_periods
+        .into_iter()
+        .map(|(limit, begins_at_ms)| encode_late_period(limit.to_string(), begins_at_ms));
+    let hidden = overrides.hide(from.plan(), to.plan());
+    v1::DiffPlansResponse {
+        losses: losses.iter().map(v1::LimitLoss::from).collect(),
+        hidden_amounts: hidden.amounts.iter().map(Into::into).collect(),
+        hidden_labels: hidden.labels.iter().map(Into::into).collect(),
+        hidden_more: hidden.more,
+        late_periods: late_periods.collect(),
+        ..differences
     }
 }
 

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, Stream, StreamExt, unfold};
-use holdfast_ceiling::Permit;
+use holdfast_ceiling::{Full, Permit};
 use holdfast_ledger::cache::prefetch_shared;
 use holdfast_ledger::{Answer, Command};
 use holdfast_proto::fast::{self, DecodedCommand, Detail, Reply};
@@ -37,6 +37,14 @@ use crate::replica::AppliedCommands;
 
 /// Counts commands for their connection, and for their tenant.
 type Permits = (CommandPermit, Permit);
+
+/// Why commands get no permits.
+enum PermitRefusal {
+    /// The ceiling with this name is full.
+    Queue(&'static str),
+    /// Only their tenant has no room.
+    Share(Full),
+}
 
 /// A group whose commands are counted against the limits on commands under way.
 struct AdmittedGroup {
@@ -239,14 +247,25 @@ impl<W: Wire> Batch<W> {
                     let admitted = AdmittedGroup { group, permit };
                     self.under_way.push(propose(Arc::clone(&self.cx), admitted, now).boxed());
                 }
-                Err(failure) => self.refuse(group.pending_answers, &failure, refused),
+                Err(PermitRefusal::Queue(ceiling)) => {
+                    self.refuse(group.pending_answers, &Failure::overloaded(ceiling), refused);
+                }
+                Err(PermitRefusal::Share(full)) => {
+                    let failure = Failure::from(full);
+                    for pending in group.pending_answers {
+                        self.cx.metrics.count_over_share(pending.kind);
+                        refused.push(failure_reply(pending.correlation, failure.clone()));
+                    }
+                }
             }
         }
     }
 
-    fn take_permits(&self, commands: usize) -> Result<Permits, Failure> {
-        let of_connection = self.connection.take_commands(commands).map_err(Failure::overloaded)?;
-        Ok((of_connection, self.cx.shares.take_commands(self.caller().and_then(Caller::tenant), commands)?))
+    fn take_permits(&self, commands: usize) -> Result<Permits, PermitRefusal> {
+        let of_connection = self.connection.take_commands(commands).map_err(PermitRefusal::Queue)?;
+        let tenant = self.caller().and_then(Caller::tenant);
+        let of_tenant = self.cx.shares.take_commands(tenant, commands).map_err(PermitRefusal::Share)?;
+        Ok((of_connection, of_tenant))
     }
 
     /// `None`: access is open.

@@ -245,7 +245,7 @@ fn is_blank(character: char) -> bool {
 }
 
 /// What twins have in common: the name in lower case, without blank characters.
-fn fold(name: &str) -> Cow<'_, str> {
+pub(in crate::api) fn fold(name: &str) -> Cow<'_, str> {
     if name.bytes().all(|byte| byte.is_ascii_graphic() && !byte.is_ascii_uppercase()) {
         return Cow::Borrowed(name);
     }
@@ -253,7 +253,7 @@ fn fold(name: &str) -> Cow<'_, str> {
 }
 
 /// The name in quotes. Each blank character but the plain space appears as its number, such as `<U+200B>`.
-fn quote_visibly(name: &str) -> String {
+pub(in crate::api) fn quote_visibly(name: &str) -> String {
     let mut text = String::from('"');
     for character in name.chars() {
         if character != ' ' && is_blank(character) {

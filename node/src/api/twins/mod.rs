@@ -16,6 +16,7 @@ use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
 use tokio::time::Instant;
 
 use self::comparison::{Comparison, Names};
+pub(super) use self::comparison::{fold, quote_visibly};
 use super::Context;
 use super::access::{self, Permissions, REPORTS};
 use crate::limits::{TWIN_LOOKS_MAX, TWIN_SUBJECTS_MAX};

@@ -12,12 +12,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use holdfast_ledger::BookSnapshot;
-use holdfast_proto::log::EntryError;
+use holdfast_proto::log::{EntryError, has_large_command};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, RaftSnapshotBuilder};
 use openraft_rt::AsyncRuntime;
 
 use crate::failpoints::{self, Point};
+use crate::limits::LARGE_COMMAND_BYTES;
 use crate::limits::raft::{APPLY_ENTRIES_INLINE_MAX, APPLY_ENTRIES_PER_PART};
 use crate::metrics::counters::RaftCounters;
 use crate::raft::snapshot::loading::load_snapshot;
@@ -104,6 +105,15 @@ impl<R: AsyncRuntime> StateMachine<R> {
             runtime: std::marker::PhantomData,
         }
     }
+}
+
+/// Whether these entries are too much work for Raft's thread.
+fn may_take_long<R: AsyncRuntime>(part: &[io::Result<EntryResponder<TypeConfig<R>>>]) -> bool {
+    part.len() > APPLY_ENTRIES_INLINE_MAX
+        || part.iter().flatten().any(|(entry, _)| match &entry.payload {
+            EntryPayload::Normal(Payload(bytes)) => has_large_command(bytes, LARGE_COMMAND_BYTES),
+            EntryPayload::Blank | EntryPayload::Membership(_) => false,
+        })
 }
 
 /// Applies entries, on any thread.
@@ -193,7 +203,7 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine<R> {
         let mut parts = entries.ready_chunks(APPLY_ENTRIES_PER_PART);
         while let Some(part) = parts.next().await {
             let applier = Applier { replica: self.replica.clone(), metrics: self.metrics.clone() };
-            let applied = if part.len() > APPLY_ENTRIES_INLINE_MAX {
+            let applied = if may_take_long::<R>(&part) {
                 self.offload.run::<R, _>(move || applier.apply::<R>(part)).await?
             } else {
                 applier.apply::<R>(part)?

@@ -88,6 +88,21 @@ fn check_quorum(observed: &Observations, findings: &mut Findings) {
             findings.add(Problem, note, "Check the network between the members, and their disks.");
         }
     }
+    for note in status::list_address_notes(call) {
+        findings.add(
+            Problem,
+            note,
+            "If it has not moved, check its `client.advertise` and the network to that address.",
+        );
+    }
+    for note in status::list_slow_link_notes(call) {
+        findings.add(
+            Problem,
+            note,
+            "`holdfast status --json` has all round trips, in each member's `links`.",
+        );
+    }
+    super::elections::check(observed, findings);
     check_tunnels(observed, findings);
     check_each_member(observed, findings);
     let voters = call.attendance().voters;
@@ -213,12 +228,12 @@ fn check_clocks(observed: &Observations, findings: &mut Findings) {
         findings.add(Problem, note, "See docs/operate/runbook.md#wrong-clock.");
     }
     for (member, _) in observed.call.present().filter(|(_, present)| present.status.clock_off_ms.is_none()) {
-        let text = "It has no other clock to compare its own with.";
+        let text = "Too few members answer it, so it cannot compare its clock with theirs.";
         findings.add_about(
             &format!("node {}", member.id),
             Unchecked,
             text,
-            "Repeat this command when a member leads.",
+            "See the check `quorum`, and repeat this command when a member leads.",
         );
     }
     for (who, page) in findings.pages(&observed.gateways) {

@@ -3,6 +3,7 @@
 //! It judges what `status` shows, and the metrics that the alerts read. None of this needs a quorum.
 
 mod checks;
+mod elections;
 mod findings;
 mod models;
 mod names;

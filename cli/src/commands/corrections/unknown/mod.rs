@@ -1,10 +1,11 @@
 //! `holdfast unknown`: lists reservations with unknown usage, and lets an operator end them.
 
 mod resolve_many;
+mod started;
 
 use std::iter::once_with;
 
-use holdfast_client::Done;
+use holdfast_client::{CallError, Done, ErrorReason, Receipt};
 use holdfast_ledger::command::{ReportUnknown, ResolveUnknown};
 use holdfast_ledger::ids::{OperationId, ReservationId};
 use holdfast_proto::json;
@@ -14,7 +15,7 @@ use serde_json::{Map, Value};
 use self::resolve_many::{Many, Stated};
 use crate::calls::{self, named_actor};
 use crate::commands::{money, reservation};
-use crate::failure::Outcome;
+use crate::failure::{Failure, Outcome};
 use crate::listing::Listing;
 use crate::output::document;
 use crate::parse::{self, UnitAmount};
@@ -145,4 +146,16 @@ async fn resolve(settings: &Settings, args: Resolve) -> Outcome {
     let answer = client.resolve_unknown(&ResolveUnknown { id, actual, actor, reason }).await;
     let decided = answer.map_err(failed)?;
     reservation::show(settings, &client, &decided).await
+}
+
+fn decode_receipt(receipt: &v1::Receipt) -> Outcome<Receipt> {
+    Receipt::try_from(receipt.clone()).map_err(|error| {
+        Failure::failed(format!("this version of the program cannot read {}: {error}", receipt.id))
+    })
+}
+
+/// Whether a command on a listed reservation was refused because its own caller or the ledger has ended it meanwhile.
+fn has_ended(error: &CallError) -> bool {
+    let CallError::Rejected(failure) = error else { return false };
+    matches!(failure.reason, ErrorReason::Conflict | ErrorReason::WrongState | ErrorReason::NotFound)
 }

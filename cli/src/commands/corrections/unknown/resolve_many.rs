@@ -1,7 +1,7 @@
 //! `holdfast unknown resolve` without an id: ends all reservations with unknown usage that match a filter. The operator
 //! states that each one used either what it had reserved, or nothing.
 
-use holdfast_client::{CallError, Client, ErrorReason};
+use holdfast_client::Client;
 use holdfast_gateway::review::twins;
 use holdfast_ledger::command::ResolveUnknown;
 use holdfast_ledger::ids::{ActorName, GatewayName};
@@ -9,7 +9,7 @@ use holdfast_ledger::unit::{Amounts, Unit};
 use holdfast_proto::v1;
 use serde_json::json;
 
-use super::next_page_start;
+use super::{decode_receipt, has_ended, next_page_start, started};
 use crate::calls::{self, named_actor};
 use crate::commands::corrections::CALLS_AT_ONCE;
 use crate::commands::reservation::is_run_by;
@@ -25,6 +25,9 @@ pub struct Many {
     /// Instead of an id: all that this gateway has started
     #[arg(long, value_name = "NAME")]
     gateway: Option<GatewayName>,
+    /// The gateway and its data directory are lost: also end its requests whose usage deadline has not passed
+    #[arg(long, requires = "gateway", conflicts_with_all = ["id", "older_than", "all"])]
+    lost: bool,
     /// Instead of an id: all of this tenant
     #[arg(long)]
     tenant: Option<String>,
@@ -67,6 +70,8 @@ struct HandledIds {
     resolved: Vec<String>,
     /// The reservations that their own caller or the ledger ended before this command could.
     ended_meanwhile: Vec<String>,
+    /// The reservations of the named gateway that were left, because their usage is not unknown.
+    still_started: Vec<String>,
 }
 
 /// Resolves the matching reservations, oldest first. After a failure, repeating the command resolves the rest.
@@ -80,7 +85,9 @@ pub async fn run(settings: &Settings, many: &Many, stated: Stated, reason: &str)
         }
         return Err(failure);
     }
-    let HandledIds { resolved, ended_meanwhile } = &handled;
+    let HandledIds { resolved, ended_meanwhile, still_started } = &handled;
+    let document =
+        json!({"resolved": resolved, "ended_meanwhile": ended_meanwhile, "still_started": still_started});
     if resolved.is_empty()
         && ended_meanwhile.is_empty()
         && let Some(tenant) = &many.tenant
@@ -88,14 +95,32 @@ pub async fn run(settings: &Settings, many: &Many, stated: Stated, reason: &str)
     {
         return Err(Failure::usage(format!("unknown resolve: {refusal}")));
     }
-    settings.output.show(&json!({"resolved": resolved, "ended_meanwhile": ended_meanwhile}), || {
+    settings.output.show(&document, || {
         let how = if stated.as_held { "as held" } else { "as unused" };
         let others = match ended_meanwhile.len() {
             0 => String::new(),
             count => format!("; {count} had ended meanwhile"),
         };
-        format!("{} resolved {how}{others}\n", format_count(resolved.len(), "reservation"))
+        let advice = explain_still_started(many, still_started.len());
+        format!("{} resolved {how}{others}\n{advice}", format_count(resolved.len(), "reservation"))
     })
+}
+
+fn explain_still_started(many: &Many, count: usize) -> String {
+    if count == 0 {
+        return String::new();
+    }
+    let advice = if many.lost {
+        "Batches and background responses stay open, so that another gateway can book their real usage."
+    } else if many.older_than.is_some() {
+        "If the gateway and its data directory are lost, repeat the command with --lost instead of --older-than."
+    } else {
+        "If the gateway and its data directory are lost, repeat the command with --lost."
+    };
+    format!(
+        "This gateway still has {} whose usage deadline has not passed.\n{advice}\n",
+        format_count(count, "started reservation")
+    )
 }
 
 async fn resolve_all(
@@ -106,11 +131,20 @@ async fn resolve_all(
     handled: &mut HandledIds,
 ) -> Outcome {
     let actor = named_actor()?;
+    let tenant = many.tenant.as_deref();
+    if let Some(gateway) = &many.gateway {
+        if many.lost {
+            let receipts = started::list(client, gateway, tenant).await?;
+            started::report_unknown(client, &receipts).await?;
+        }
+        let receipts = started::list(client, gateway, tenant).await?;
+        handled.still_started = receipts.into_iter().map(|receipt| receipt.id).collect();
+    }
     let bar = progress("reservations resolved");
     let mut after = None;
     let mut until_ms = None;
     loop {
-        let page = client.unknowns(many.tenant.as_deref(), after).await;
+        let page = client.unknowns(tenant, after).await;
         let page = page.map_err(|error| calls::failure("unknown list", error))?;
         // The first page fixes the cut-off time, because the operator's decision does not cover usage that becomes
         // unknown while the command runs.
@@ -137,9 +171,7 @@ fn command(
     actor: &ActorName,
     reason: &str,
 ) -> Outcome<ResolveUnknown> {
-    let receipt = holdfast_client::Receipt::try_from(receipt.clone()).map_err(|error| {
-        Failure::failed(format!("this version of the program cannot read {}: {error}", receipt.id))
-    })?;
+    let receipt = decode_receipt(receipt)?;
     let actual = stated.to_usage(&receipt.reserved);
     Ok(ResolveUnknown { id: receipt.id, actual, actor: actor.clone(), reason: reason.to_owned() })
 }
@@ -154,14 +186,7 @@ async fn resolve_part(client: &Client, part: &[ResolveUnknown], handled: &mut Ha
     for (ResolveUnknown { id, .. }, answer) in part.iter().zip(calls::run_concurrently(requests).await?) {
         match answer {
             Ok(_) => handled.resolved.push(id.to_string()),
-            Err(CallError::Rejected(failure))
-                if matches!(
-                    failure.reason,
-                    ErrorReason::Conflict | ErrorReason::WrongState | ErrorReason::NotFound
-                ) =>
-            {
-                handled.ended_meanwhile.push(id.to_string());
-            }
+            Err(error) if has_ended(&error) => handled.ended_meanwhile.push(id.to_string()),
             Err(error) => outcome = outcome.and(Err(calls::failure(&format!("unknown resolve {id}"), error))),
         }
     }

@@ -11,6 +11,7 @@ use std::iter::once_with;
 use std::ops::Bound;
 
 use holdfast_client::{CallError, Client};
+use holdfast_gateway::review::twins;
 use holdfast_ledger::plan::{Override, Plan, TenantRecord};
 use holdfast_proto::json;
 use holdfast_proto::{ErrorReason, v1};
@@ -132,7 +133,16 @@ async fn read(
     generation: Option<u64>,
 ) -> Outcome<v1::GetTenantResponse> {
     let what = format!("tenant {command} {tenant}");
-    client.tenant(tenant, generation).await.map_err(|error| calls::failure(&what, error))
+    let mut failure = match client.tenant(tenant, generation).await {
+        Ok(answer) => return Ok(answer),
+        Err(error) => calls::failure(&what, error),
+    };
+    if failure.reason == Some(ErrorReason::NotFound)
+        && let Some(refusal) = twins::find_tenant_refusal(client, tenant).await
+    {
+        failure.problem = format!("{what}: {refusal}");
+    }
+    Err(failure)
 }
 
 /// Reads an earlier record and sets it again.

@@ -76,8 +76,10 @@ async fn remove(settings: &Settings, client: &Client, args: &Args) -> Outcome {
 /// Changes the current record as the options say, and shows the new one.
 async fn change(settings: &Settings, client: &Client, args: &Args) -> Outcome {
     let limits = args.overrides(client).await?;
+    let mut named_limits = args.no_limits.clone();
+    named_limits.extend(limits.iter().map(|(limit, _)| limit.clone()));
     // A member cannot tell this change from the creation of a record, which it allows.
-    if let Some(refusal) = twins::find_record_refusal(client, &args.tenant, &args.no_limits).await {
+    if let Some(refusal) = twins::find_record_refusal(client, &args.tenant, &named_limits).await {
         return Err(Failure::usage(format!("tenant set {}: {refusal}", args.tenant)));
     }
     // The closure below copies out the old and the new record, for the messages.

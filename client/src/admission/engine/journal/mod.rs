@@ -64,6 +64,8 @@ impl Space {
     pub(crate) const OPEN_RUNS: Space = Space(9);
     /// Settlements of callers that the ledger has not taken yet, by a number.
     pub(crate) const SETTLEMENTS: Space = Space(10);
+    /// Reports about closed shards that the ledger has confirmed, by shard id. They are kept for a restore.
+    pub(crate) const CONFIRMED_SHARD_CLOSES: Space = Space(11);
 }
 
 /// An entry that an earlier incarnation of the gateway left.

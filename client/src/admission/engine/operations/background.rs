@@ -14,11 +14,10 @@ use super::record::Record;
 use super::{JournalEntry, Operations, RunningOperation};
 use crate::admission::engine::journal::JournalError;
 use crate::admission::engine::limits::RECONCILE_INTERVAL;
+use crate::admission::engine::reports::find_first_row;
 use crate::core::{Operation, OperationEnd};
 use crate::usage::Details;
-use crate::{CallError, Command, Decided, Done, ErrorReason, ReservationId, TenantId, v1};
-
-const ID_AHEAD_MS: u64 = 10_000;
+use crate::{CallError, Command, Decided, Done, ErrorReason, ReservationId, TenantId};
 
 impl RunningOperation {
     /// The operation id that its reservation was started with.
@@ -83,32 +82,14 @@ impl Operations {
     /// has ended long ago, since the usage record has a row with its id or with the provider's id. Also false if the
     /// record cannot tell. `None`: the ledger does not answer.
     pub async fn is_lost(&self, id: ReservationId, tenant: &TenantId, provider_id: &str) -> Option<bool> {
-        // The time in an id may be a little ahead of the ledger's.
-        let mut from_ms = id.time_ms().saturating_sub(ID_AHEAD_MS);
         for filter in [is("id", [id.to_string()]), is("provider_id", [provider_id])] {
-            let mut after = None;
-            let mut is_at_end = false;
-            while !is_at_end {
-                let filters = vec![filter.clone()];
-                let as_tenant = Some(tenant.to_string());
-                let selection =
-                    Some(v1::UsageSelection { from_ms, filters, as_tenant, ..Default::default() });
-                let request = v1::ListUsageRequest { selection, after, rows_max: 1, ..Default::default() };
-                let cause = |error: &CallError| error.failure()?.facts.metadata.get("cause").cloned();
-                match self.client.usage_page(request).await.map_err(CallError::without_access) {
-                    Ok(page) if !page.rows.is_empty() => return Some(false),
-                    Ok(page) => (after, is_at_end) = (page.next, !page.more),
-                    Err(CallError::Unavailable(_) | CallError::Unknown(_)) => return None,
-                    // The backup had no rows, so only later ones can be read.
-                    Err(error)
-                        if from_ms > 0 && cause(&error).as_deref() == Some(v1::UsageCoverage::RESTORE) =>
-                    {
-                        from_ms = 0
-                    }
-                    Err(error) => {
-                        tracing::warn!(%id, provider_id, %error, "the usage record cannot tell whether this work was booked");
-                        return Some(false);
-                    }
+            match find_first_row(&self.client, tenant, id.time_ms(), filter).await {
+                Ok(None) => {}
+                Ok(Some(_)) => return Some(false),
+                Err(CallError::Unavailable(_) | CallError::Unknown(_)) => return None,
+                Err(error) => {
+                    tracing::warn!(%id, provider_id, %error, "the usage record cannot tell whether this work was booked");
+                    return Some(false);
                 }
             }
         }

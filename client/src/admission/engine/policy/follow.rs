@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
-use holdfast_proto::ledger::plan::Plan;
+use holdfast_proto::ledger::plan::ParsedPlan;
 use holdfast_proto::people::PERSON_EVENT;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -300,21 +300,19 @@ async fn read_plan(
     let published = client.plan(None).await.map_err(|error| error.to_string())?;
     // Read this after the plan, since a new cluster gets its rules version only with its first command.
     let rules_version = read_rules_version(client).await?;
-    let make_policy = |generation: u64,
-                       plan: Plan,
-                       document: &str,
-                       unreadable: Option<UnreadablePlan>,
-                       records: TenantRecords| {
-        Policy {
-            generation,
-            unreadable,
-            records,
-            ..Policy::for_document(Arc::new(plan), document, rules_version)
-        }
-    };
+    let make_policy =
+        |generation: u64, parsed: ParsedPlan, unreadable: Option<UnreadablePlan>, records: TenantRecords| {
+            Policy {
+                generation,
+                unreadable,
+                records,
+                extension: Arc::clone(parsed.extension()),
+                ..Policy::for_plan(Arc::clone(parsed.plan()), rules_version)
+            }
+        };
     let generation = published.head.as_ref().map_or(0, |head| head.generation);
-    let problem = match parse(&published.document, supports) {
-        Ok(plan) => return Ok(make_policy(generation, plan, &published.document, None, records)),
+    let problem = match parse(published.document, supports).await {
+        Ok(plan) => return Ok(make_policy(generation, plan, None, records)),
         Err(problem) => problem,
     };
 
@@ -327,8 +325,8 @@ async fn read_plan(
     for earlier in stored.plans.iter().filter(|plan| plan.generation < generation) {
         let document =
             client.plan(Some(earlier.generation)).await.map_err(|error| error.to_string())?.document;
-        if let Ok(plan) = parse(&document, supports) {
-            return Ok(make_policy(earlier.generation, plan, &document, unreadable, records));
+        if let Ok(plan) = parse(document, supports).await {
+            return Ok(make_policy(earlier.generation, plan, unreadable, records));
         }
     }
     Err(format!("this gateway can read none of the plans that the ledger keeps; the active plan: {problem}"))
@@ -345,12 +343,15 @@ async fn read_rules_version(client: &Client) -> Result<u32, String> {
 }
 
 /// Reads a plan. Fails if it needs a later rules version than `supports`.
-fn parse(document: &str, supports: u32) -> Result<Plan, String> {
-    let plan = Plan::parse(document)
+async fn parse(document: String, supports: u32) -> Result<ParsedPlan, String> {
+    // A large plan takes too long for a thread that serves requests.
+    let parsed = tokio::task::spawn_blocking(move || ParsedPlan::parse(&document))
+        .await
+        .map_err(|error| error.to_string())?
         .map_err(|problems| problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))?;
-    match &plan.needs.0 {
+    match &parsed.plan().needs.0 {
         Some(need) if need.rules_version > supports => Err(need.to_string()),
-        _ => Ok(plan),
+        _ => Ok(parsed),
     }
 }
 

@@ -19,8 +19,8 @@ use std::sync::Arc;
 use holdfast_proto::ledger::command::Request;
 use holdfast_proto::ledger::ids::{LimitId, ModelName, RouteName, TenantId};
 use holdfast_proto::ledger::plan::{
-    Audience, Emergency, LabelSource, Level, Limit, OnUnavailable, Plan, PlanExtension, Price, Rollout,
-    Route, Rule, TenantRecord,
+    Audience, Emergency, LabelSource, Level, Limit, OnUnavailable, ParsedPlan, Plan, PlanExtension, Price,
+    Rollout, Route, Rule, TenantRecord,
 };
 use holdfast_proto::ledger::record::{Lane, LineageKey};
 use holdfast_proto::ledger::rules::{CAPACITY, MODEL_NAMES, RECORD_NEED, REGISTRY, UPSTREAM_ALERTS};
@@ -110,9 +110,10 @@ impl Policy {
         Policy { extension, ..Policy::for_plan(plan, rules_version) }
     }
 
-    /// This policy with another generation of the plan, which was parsed from `document`.
-    pub fn with_document(&self, generation: u64, plan: Arc<Plan>, document: &str) -> Policy {
-        let extension = Arc::new(PlanExtension::read(&plan, document));
+    /// This policy with another generation of the plan.
+    pub fn with_parsed_plan(&self, generation: u64, parsed: &ParsedPlan) -> Policy {
+        let plan = Arc::clone(parsed.plan());
+        let extension = Arc::clone(parsed.extension());
         Policy { generation, plan, extension, known_models: empty_cache(), ..self.clone() }
     }
 

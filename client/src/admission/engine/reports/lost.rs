@@ -1,10 +1,13 @@
 //! Records usage that is lost, because it can be neither settled nor reported to the ledger. It writes a log line and
-//! increases a metric on which an alert fires.
+//! increases a metric on which an alert fires. It also searches the usage record, which tells whether usage was booked.
 
 use holdfast_proto::ledger::command::Request;
 
 use super::{Origin, Reports, UsageReport};
-use crate::{Amounts, SentLabels, TenantId};
+use crate::{Amounts, CallError, Client, SentLabels, TenantId, v1};
+
+/// How far the time in an id may be ahead of the ledger's, with a margin.
+const ID_AHEAD_MS: u64 = 10_000;
 
 /// Usage that no limit counts, with what is known about it.
 #[derive(Default)]
@@ -68,6 +71,33 @@ impl Reports {
             None => {
                 tracing::debug!(why, id, tenant, user, route, model, labels, used, "usage was not booked")
             }
+        }
+    }
+}
+
+/// The first row of a tenant that matches the filter, among those that were booked after an id was made.
+pub(crate) async fn find_first_row(
+    client: &Client,
+    tenant: &TenantId,
+    id_time_ms: u64,
+    filter: v1::UsageFilter,
+) -> Result<Option<v1::UsageRow>, CallError> {
+    let mut from_ms = id_time_ms.saturating_sub(ID_AHEAD_MS);
+    let mut after = None;
+    loop {
+        let filters = vec![filter.clone()];
+        let as_tenant = Some(tenant.to_string());
+        let selection = Some(v1::UsageSelection { from_ms, filters, as_tenant, ..Default::default() });
+        let request = v1::ListUsageRequest { selection, after, rows_max: 1, ..Default::default() };
+        let cause = |error: &CallError| error.failure()?.facts.metadata.get("cause").cloned();
+        match client.usage_page(request).await.map_err(CallError::without_access) {
+            Ok(page) if page.rows.is_empty() && page.more => after = page.next,
+            Ok(page) => return Ok(page.rows.into_iter().next()),
+            // The backup had no rows, so only later ones can be read.
+            Err(error) if from_ms > 0 && cause(&error).as_deref() == Some(v1::UsageCoverage::RESTORE) => {
+                from_ms = 0
+            }
+            Err(error) => return Err(error),
         }
     }
 }

@@ -32,7 +32,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::backlog::{Backlog, BacklogEntry, BacklogItem, Ceilings};
 use self::legacy::LegacyReporter;
-pub(crate) use self::lost::LostUsage;
+pub(crate) use self::lost::{LostUsage, find_first_row};
 use self::settlements::Settlements;
 pub use self::settlements::{JournalOutcome, Settlement};
 pub(crate) use self::settling::envoy_operation;

@@ -20,6 +20,8 @@ pub(super) const UNKNOWN_FENCE: v1::Fence = v1::Fence { term: 0, index: 0, posit
 pub(super) struct ClosedShard {
     /// The report to the ledger. It contains the secret of the gateway process that got the shard.
     pub(super) request: v1::CloseShardRequest,
+    /// Says whose usage it is, in case a restore has lost the shard.
+    pub(super) certificate: Option<v1::ShardCertificate>,
     /// The number of the last request that was admitted from the shard.
     pub(super) last_run: u64,
     /// Whether the journal has the report, and no other entry of the shard.
@@ -30,7 +32,9 @@ impl Shards {
     /// Closes the shards that have no open runs, and queues the reports about them.
     pub(super) fn close_idle(&self, secret: &str, now_ms: u64) {
         let mut state = self.lock_state();
-        let ShardsState { wallet: Some(wallet), closing, unconfirmed, sources, .. } = &mut *state else {
+        let ShardsState { wallet: Some(wallet), certificates, closing, unconfirmed, sources, .. } =
+            &mut *state
+        else {
             return;
         };
         let shards = wallet.shards(now_ms);
@@ -43,7 +47,8 @@ impl Shards {
             let (open, last_run) = runs.get(id).copied().unwrap_or((0, 0));
             if open == 0 {
                 let request = make_close_request(*id, secret, wallet.close(*id, now_ms));
-                unconfirmed.insert(*id, ClosedShard { request, last_run, is_written: false });
+                let certificate = certificates.remove(id);
+                unconfirmed.insert(*id, ClosedShard { request, certificate, last_run, is_written: false });
                 sources.forget(*id);
             }
             open > 0
@@ -59,7 +64,8 @@ impl Shards {
         };
         let written = unwritten.into_iter().map(async |(id, ended)| {
             // If the journal fails, the gateway stops.
-            let written = self.journal.write_close(id, &ended.request, ended.last_run).await;
+            let written =
+                self.journal.write_close(id, &ended.request, ended.certificate, ended.last_run).await;
             written.is_ok().then_some(id)
         });
         let written = join_all(written).await;
@@ -71,20 +77,20 @@ impl Shards {
         }
     }
 
-    /// Sends the reports to the ledger, and removes those that it has confirmed.
+    /// Sends the reports to the ledger, until it has confirmed or refused them.
     pub(super) async fn send_closes(&self) {
         self.write_closes().await;
-        let written: Vec<(ShardId, v1::CloseShardRequest)> = {
+        let written: Vec<(ShardId, ClosedShard)> = {
             let state = self.lock_state();
             let written = state.unconfirmed.iter().filter(|(_, ended)| ended.is_written);
-            written.map(|(id, ended)| (*id, ended.request.clone())).collect()
+            written.map(|(id, ended)| (*id, ended.clone())).collect()
         };
         if !written.is_empty() {
             // Send the runs first. In the usage record, the shard's row gets all usage that the rows of its runs do not
             // cover yet. A run that arrives later needs an extra row to correct that.
             self.journal.runs.send_briefly().await;
         }
-        for (id, mut request) in written {
+        for (id, ClosedShard { mut request, certificate, .. }) in written {
             if request.journal == Some(UNKNOWN_FENCE) {
                 let Ok(listed) = self.find_listed_shard(id).await else { return };
                 // A later certificate may be a renewal. Then this journal is an old copy, which may lack runs.
@@ -93,11 +99,12 @@ impl Shards {
                 request.journal = first.and_then(|shard| shard.fence).or(request.journal);
             }
             match self.client.close_shard(request.clone()).await.map_err(CallError::without_access) {
-                Ok(_) => {}
+                Ok(_) => self.keep_confirmed_close(id, request, certificate).await,
                 Err(CallError::Rejected(failure) | CallError::Invalid(failure)) => {
-                    if !self.report_refused_close(id, &request, &failure).await {
+                    if !self.report_refused_close(id, &request, certificate.as_ref(), &failure).await {
                         return;
                     }
+                    self.journal.remove_close(id).await;
                 }
                 Err(error) => {
                     tracing::debug!(shard = %id, %error, "the gateway could not report the end of an emergency shard and tries again");
@@ -105,7 +112,6 @@ impl Shards {
                 }
             }
             self.lock_state().unconfirmed.remove(&id);
-            self.journal.remove_close(id).await;
         }
     }
 

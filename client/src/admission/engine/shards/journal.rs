@@ -6,6 +6,7 @@
 //! 3. A run is written before it goes upstream, and its end soon afterwards. If the end is missing, its usage is unknown.
 //!    Its row for the usage record is written together with its end.
 //! 4. The report to the ledger is written before it is sent. Then the other entries of the shard are removed.
+//! 5. When the ledger has confirmed the report, it moves to another space, where it is kept for a restore.
 
 use std::sync::Arc;
 
@@ -30,6 +31,28 @@ pub(super) struct StoredShard {
     /// The newest certificate. `None` until the ledger has answered.
     #[prost(message, optional, tag = "2")]
     pub(super) certificate: Option<v1::ShardCertificate>,
+}
+
+/// Follows the `CloseShardRequest` in the entry of a closed shard. Each of the two messages skips the fields of the other.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct StoredCloseSuffix {
+    /// The shard's last certificate.
+    #[prost(message, optional, tag = "100")]
+    pub(super) certificate: Option<v1::ShardCertificate>,
+}
+
+/// A report that the ledger has confirmed. Has no `Debug` output, because the report contains a secret.
+#[derive(Clone, PartialEq, Message)]
+#[prost(skip_debug)]
+pub(super) struct StoredConfirmedClose {
+    #[prost(message, optional, tag = "1")]
+    pub(super) request: Option<v1::CloseShardRequest>,
+    /// The cluster that issued the shard. `None` if the gateway has no certificate.
+    #[prost(string, optional, tag = "2")]
+    pub(super) cluster_id: Option<String>,
+    /// By the ledger's clock.
+    #[prost(uint64, tag = "3")]
+    pub(super) confirmed_at_ms: u64,
 }
 
 /// A request that was admitted from a shard.
@@ -109,9 +132,11 @@ impl ShardJournal {
         &self,
         id: ShardId,
         request: &v1::CloseShardRequest,
+        certificate: Option<v1::ShardCertificate>,
         last_run: u64,
     ) -> Result<(), JournalError> {
-        self.journal.put(Space::SHARD_CLOSES, &shard_key(id), request.encode_to_vec()).await?;
+        let value = [request.encode_to_vec(), StoredCloseSuffix { certificate }.encode_to_vec()].concat();
+        self.journal.put(Space::SHARD_CLOSES, &shard_key(id), value).await?;
         for number in 1..=last_run {
             self.journal.forget(Space::SHARD_RUNS, &run_key(RunId { shard: id, number })).await;
         }
@@ -119,7 +144,19 @@ impl ShardJournal {
         Ok(())
     }
 
-    /// Removes the report that the ledger has confirmed.
+    /// Moves a report to the confirmed ones, without waiting for a sync.
+    pub(super) async fn confirm_close(&self, id: ShardId, close: &StoredConfirmedClose) {
+        let key = shard_key(id);
+        let kept = Change::put(Space::CONFIRMED_SHARD_CLOSES, &key, close.encode_to_vec()).ok();
+        // If the journal fails, the gateway stops.
+        let _ = self.journal.change([kept, Some(Change::forget(Space::SHARD_CLOSES, &key))]).await;
+    }
+
+    pub(super) async fn remove_confirmed_close(&self, id: ShardId) {
+        self.journal.forget(Space::CONFIRMED_SHARD_CLOSES, &shard_key(id)).await;
+    }
+
+    /// Removes a report that the ledger has refused.
     pub(super) async fn remove_close(&self, id: ShardId) {
         self.journal.forget(Space::SHARD_CLOSES, &shard_key(id)).await;
     }
@@ -145,6 +182,13 @@ mod tests {
         let issued = StoredShard { secret: "ab".to_owned(), certificate: Some(certificate) };
         let wanted = [0x0A, 2, b'a', b'b', 0x12, 8, 0x32, 6, 8, 1, 0x10, 2, 0x18, 3];
         assert_eq!(issued.encode_to_vec(), wanted);
+
+        let suffix = StoredCloseSuffix { certificate: issued.certificate };
+        assert_eq!(suffix.encode_to_vec(), [0xA2, 6, 8, 0x32, 6, 8, 1, 0x10, 2, 0x18, 3]);
+
+        let request = Some(v1::CloseShardRequest::default());
+        let close = StoredConfirmedClose { request, cluster_id: Some("c".to_owned()), confirmed_at_ms: 5 };
+        assert_eq!(close.encode_to_vec(), [0x0A, 0, 0x12, 1, b'c', 0x18, 5]);
 
         let amounts = Some(Amounts::NONE.with(Unit::Tokens, 7).into());
         let named = v1::ShardRun { idempotency_key: "k".to_owned(), request_digest: vec![9].into() };

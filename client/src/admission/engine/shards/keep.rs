@@ -2,7 +2,8 @@
 //! ledger. Then, in each round, it requests, extends and closes shards.
 //!
 //! Each registration gets a number, its *boot epoch*. A process is *fenced*, and gets no more shards, once a newer one
-//! has registered under its name.
+//! has registered under its name. A restore from a backup ends all registrations. The process then registers again, and
+//! replaces its shards.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +29,8 @@ struct Registration {
     secret: String,
     /// Whether a newer gateway process is registered under the same name.
     is_fenced: bool,
+    /// Whether there is a sign that the ledger no longer has this registration.
+    is_doubtful: bool,
     sharing: SharingState,
 }
 
@@ -36,8 +39,12 @@ impl Shards {
     pub async fn keep_ready(self: Arc<Self>, stop: CancellationToken) {
         let random: [u8; 32] = rand::random();
         let secret = random.iter().map(|byte| format!("{byte:02x}")).collect();
-        let mut registration =
-            Registration { secret, is_fenced: false, sharing: SharingState::new(&self.name) };
+        let mut registration = Registration {
+            secret,
+            is_fenced: false,
+            is_doubtful: false,
+            sharing: SharingState::new(&self.name),
+        };
         let tick = Duration::from_millis(self.round_ms).min(SHARD_TICK_MAX);
         let mut due_ms = 0;
         let mut policies = self.policy.clone();
@@ -87,6 +94,7 @@ impl Shards {
     async fn run_round(&self, registration: &mut Registration) {
         // Shards of earlier starts are closed first, since they take capacity from new ones.
         self.send_closes().await;
+        self.check_confirmed_closes().await;
         let Some(policy) = self.policy.borrow().clone() else { return };
 
         // Give the keeper the current plan, and remove what has expired.
@@ -112,7 +120,10 @@ impl Shards {
         }
         let should_share = has_routes && !registration.is_fenced;
         if should_share {
-            self.read_other_shards(&mut registration.sharing).await;
+            let lacks_own_shard = self.read_other_shards(&mut registration.sharing).await;
+            if lacks_own_shard || registration.is_doubtful {
+                self.register(registration).await;
+            }
         } else {
             self.drop_claims(&mut registration.sharing);
         }
@@ -152,21 +163,21 @@ impl Shards {
     }
 
     /// Registers this process. The ledger refuses the first attempt if an earlier process was registered. The refusal names the
-    /// boot epoch of the earlier process.
+    /// boot epoch of the earlier process. If the ledger still has the registration of this process, nothing changes.
     async fn register(&self, registration: &mut Registration) -> bool {
         let mut previous_boot_epoch = 0;
         for _ in 0..2 {
             match self.client.register_gateway(&self.name, &registration.secret, previous_boot_epoch).await {
                 Ok(entry) => {
-                    tracing::info!(
-                        boot_epoch = entry.boot_epoch,
-                        "the gateway is registered for emergency shards"
-                    );
-                    self.lock_state().wallet = Some(Wallet::new(entry.boot_epoch));
+                    self.accept_registration(registration, entry.boot_epoch);
                     return true;
                 }
                 Err(CallError::Rejected(failure)) if failure.reason == ErrorReason::WrongIdentity => {
                     previous_boot_epoch = read_boot_epoch(&failure);
+                    if self.is_newer_process(previous_boot_epoch) {
+                        // The next request for a shard fences this process.
+                        return false;
+                    }
                 }
                 Err(error) => {
                     tracing::debug!(%error, "the gateway could not be registered for emergency shards and tries again");
@@ -175,6 +186,25 @@ impl Shards {
             }
         }
         false
+    }
+
+    fn accept_registration(&self, registration: &mut Registration, boot_epoch: u64) {
+        registration.is_doubtful = false;
+        match self.with_wallet(|wallet, _| wallet.boot_epoch()) {
+            Some(known) if known == boot_epoch => return,
+            Some(_) => {
+                self.with_wallet(|wallet, _| wallet.set_boot_epoch(boot_epoch));
+                self.lock_state().keeper.replace_all();
+                self.drop_claims(&mut registration.sharing);
+            }
+            None => self.lock_state().wallet = Some(Wallet::new(boot_epoch)),
+        }
+        tracing::info!(boot_epoch, "the gateway is registered for emergency shards");
+    }
+
+    /// Whether the process with this boot epoch has registered after this one.
+    fn is_newer_process(&self, boot_epoch: u64) -> bool {
+        self.with_wallet(|wallet, _| boot_epoch > wallet.boot_epoch()).unwrap_or(false)
     }
 
     /// `new_ids` are the shards that are requested for the first time.
@@ -230,6 +260,7 @@ impl Shards {
             return;
         }
         for ((shard_request, other_names), answer) in shard_requests.iter().zip(&name_lists).zip(answers) {
+            let is_id_too_old = answer.as_ref().is_err_and(|failure| failure.reason == ErrorReason::IdTooOld);
             let answer = match answer {
                 Ok(certificate) => {
                     self.accept_certificate(shard_request, other_names, &certificate, asked_at_ms, policy)
@@ -244,6 +275,10 @@ impl Shards {
             };
             self.note_granted(&mut registration.sharing, shard_request, answer, policy);
             self.lock_state().keeper.answered(shard_request, answer, now_ms);
+            if is_id_too_old {
+                // For some seconds after a restore, the ledger accepts no id.
+                self.lock_state().keeper.ask_again(&shard_request.subject);
+            }
         }
     }
 
@@ -262,6 +297,7 @@ impl Shards {
                 return AskAnswer::Lost;
             }
         };
+        self.lock_state().certificates.insert(certificate.id, wire.clone());
         let lives_ms = certificate.expires_at_ms.saturating_sub(certificate.issued_at_ms);
         let emergency = policy.emergency_of_route(&shard_request.subject.route);
         let named = NamedSubject { subject: shard_request.subject.clone(), other_names: other_names.clone() };
@@ -298,11 +334,11 @@ impl Shards {
         match failure.reason {
             // All shard requests of one call are refused together, so one log line is enough.
             ErrorReason::WrongIdentity if registration.is_fenced => AskAnswer::Refused,
-            ErrorReason::WrongIdentity => {
+            ErrorReason::WrongIdentity if self.is_newer_process(read_boot_epoch(failure)) => {
                 tracing::error!(
                     gateway = self.name,
-                    "a newer process is registered under this gateway's name, or the cluster was restored from a backup, so this \
-                     process gets no more emergency shards. Give each gateway its own name, and restart it after a restore"
+                    "a newer process is registered under this gateway's name, so this process gets no more emergency shards. Give \
+                     each gateway its own name"
                 );
                 registration.is_fenced = true;
                 self.metrics.shards_fenced.set(1);
@@ -310,9 +346,9 @@ impl Shards {
                 self.close_all();
                 AskAnswer::Refused
             }
-            ErrorReason::NotFound => {
-                // The ledger forgets a gateway that had no shards for a month. The gateway registers again.
-                self.lock_state().wallet = None;
+            // The cluster was restored from a backup, or it has forgotten a gateway that had no shards for a month.
+            ErrorReason::WrongIdentity | ErrorReason::NotFound => {
+                registration.is_doubtful = true;
                 AskAnswer::Refused
             }
             ErrorReason::EpochClosed => AskAnswer::EpochClosed,

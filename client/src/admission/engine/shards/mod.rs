@@ -6,6 +6,7 @@
 mod claims;
 mod clock;
 mod close;
+mod confirmed;
 mod journal;
 mod keep;
 mod overrun;
@@ -30,6 +31,7 @@ use tokio::sync::Notify;
 
 use self::clock::Clock;
 use self::close::ClosedShard;
+use self::confirmed::ConfirmedCloses;
 pub use self::journal::ShardJournal;
 pub use self::run::{ShardRun, ShardStartError};
 use self::slots::Slots;
@@ -43,7 +45,7 @@ use crate::admission::engine::policy::{LatestPolicy, NamedRequest, Policy};
 use crate::admission::engine::settings::AdmissionSettings;
 use crate::core::keeper::{Keeper, ShardCaps, ShardPlan};
 use crate::core::wallet::{ShardFigures, ShardState, Wallet};
-use crate::{Amounts, Client, SentLabels, Unit};
+use crate::{Amounts, Client, SentLabels, Unit, v1};
 
 /// The shards of one gateway.
 pub struct Shards {
@@ -74,10 +76,13 @@ struct ShardsState {
     named_routes: BTreeSet<RouteName>,
     /// The routes that `named_routes` had when it was last full.
     earlier_routes: BTreeSet<RouteName>,
+    /// The newest certificates of the shards that are not closed.
+    certificates: BTreeMap<ShardId, v1::ShardCertificate>,
     /// Shards to close when they have no open runs.
     closing: BTreeSet<ShardId>,
     /// Closed shards that the ledger has not confirmed yet.
     unconfirmed: BTreeMap<ShardId, ClosedShard>,
+    confirmed: ConfirmedCloses,
 }
 
 impl Shards {
@@ -116,8 +121,10 @@ impl Shards {
                 sources: ShardSources::default(),
                 named_routes: BTreeSet::new(),
                 earlier_routes: BTreeSet::new(),
+                certificates: BTreeMap::new(),
                 closing: BTreeSet::new(),
                 unconfirmed,
+                confirmed: ConfirmedCloses::recover(entries),
             }),
         })
     }

@@ -10,7 +10,7 @@ use holdfast_proto::ledger::ids::ShardId;
 use prost::Message;
 
 use super::close::{ClosedShard, UNKNOWN_FENCE};
-use super::journal::{StoredRun, StoredShard};
+use super::journal::{StoredCloseSuffix, StoredRun, StoredShard};
 use crate::admission::engine::journal::{Entry, Space};
 use crate::limits::RUNS_NAMED_MAX;
 use crate::{Amounts, Unit, v1};
@@ -21,7 +21,7 @@ struct ShardEntries {
     issued: Option<StoredShard>,
     runs: BTreeMap<u64, StoredRun>,
     /// The report that was about to be sent, or was sent.
-    close: Option<v1::CloseShardRequest>,
+    close: Option<(v1::CloseShardRequest, StoredCloseSuffix)>,
 }
 
 /// Returns the shards among the entries with their reports. A shard with an entry that cannot be read is left out, since its
@@ -58,7 +58,8 @@ impl ShardEntries {
         match space {
             Space::SHARDS => self.issued = Some(StoredShard::decode(value).map_err(unreadable)?),
             Space::SHARD_CLOSES => {
-                self.close = Some(v1::CloseShardRequest::decode(value).map_err(unreadable)?);
+                let request = v1::CloseShardRequest::decode(value).map_err(unreadable)?;
+                self.close = Some((request, StoredCloseSuffix::decode(value).map_err(unreadable)?));
             }
             _ => {
                 let number =
@@ -73,13 +74,15 @@ impl ShardEntries {
     /// `None` if the ledger has confirmed the close.
     fn into_closed_shard(self, id: ShardId) -> Result<Option<ClosedShard>, String> {
         let last_run = self.runs.last_key_value().map_or(0, |(number, _)| *number);
-        let request = match (self.close, self.issued) {
+        let (certificate, request) = match (self.close, self.issued) {
             // The report may have been sent already, and the ledger accepts no other one.
-            (Some(close), _) => close,
-            (None, Some(issued)) => make_close_request(id, issued, self.runs.into_values())?,
+            (Some((close, suffix)), _) => (suffix.certificate, close),
+            (None, Some(issued)) => {
+                (issued.certificate.clone(), make_close_request(id, issued, self.runs.into_values())?)
+            }
             (None, None) => return Ok(None),
         };
-        Ok(Some(ClosedShard { request, last_run, is_written: false }))
+        Ok(Some(ClosedShard { request, certificate, last_run, is_written: false }))
     }
 }
 

@@ -1,17 +1,17 @@
-//! Handles an emergency shard that the ledger refuses to close, because it has ended already. An operator, a timer, or
-//! a gateway with a copy of this gateway's directory may have ended it. The usage that the ledger still lacks is booked
-//! by reports.
+//! Handles an emergency shard that the ledger refuses to close. An operator, a timer, or a gateway with a copy of this
+//! gateway's directory may have ended it. Or the ledger comes from a backup that is older than the shard. The usage that the
+//! ledger still lacks is booked by reports.
 
-use holdfast_proto::convert::shards::decode_amounts;
+use holdfast_proto::convert::shards::{decode_amounts, decode_subject};
 use holdfast_proto::ledger::ids::ShardId;
-use holdfast_proto::ledger::shard::ShardSubject;
+use holdfast_proto::usage::is;
 
 use super::Shards;
 use super::share::make_sample_request;
 use crate::admission::engine::limits::SHARD_REPORTS_MAX;
 use crate::admission::engine::policy::Policy;
-use crate::admission::engine::reports::{LostUsage, Origin};
-use crate::{Amounts, Details, Failure, SentLabels, Unit, v1};
+use crate::admission::engine::reports::{LostUsage, Origin, find_first_row};
+use crate::{Amounts, CallError, Details, Failure, SentLabels, Unit, v1};
 
 impl Shards {
     /// Reports the usage that the ledger lacks. Returns false if that has to be tried again.
@@ -19,6 +19,7 @@ impl Shards {
         &self,
         id: ShardId,
         close: &v1::CloseShardRequest,
+        certificate: Option<&v1::ShardCertificate>,
         failure: &Failure,
     ) -> bool {
         // Leave out unknown usage if the close was rebuilt from a journal. That journal may be a copy, and the original
@@ -26,24 +27,34 @@ impl Shards {
         let unknown = if close.journal.is_none() { close.unknown.as_ref() } else { None };
         let used = add_up([close.spent.as_ref(), unknown]);
         let Ok(listed) = self.find_listed_shard(id).await else { return false };
-        let lost = match &listed {
-            Some(shard) if shard.ended_at_ms.is_none() => {
-                log_still_open(id, close, failure);
+        let spent = add_up([close.spent.as_ref(), None]);
+        let spent_or_unknown = add_up([close.spent.as_ref(), close.unknown.as_ref()]);
+        let lost = match (&listed, certificate) {
+            (Some(shard), _) if shard.ended_at_ms.is_none() => {
+                log_usage(shard, spent, close, failure);
                 Amounts::NONE
             }
-            Some(shard) => {
+            (Some(shard), _) => {
                 let Some(policy) = self.policy.borrow().clone() else { return false };
-                let route = policy.plan().routes.iter().find(|route| route.name.as_str() == shard.route);
                 let missing = subtract(used, add_up([shard.spent.as_ref(), shard.unknown.as_ref()]));
-                self.report_in_parts(
-                    shard,
-                    missing,
-                    route.map_or(Amounts::NONE, |route| route.execution_max),
-                    &policy,
-                )
-                .await
+                if shard.state() == v1::ShardState::Lost {
+                    // The operator must not enter what the reports book.
+                    log_usage(shard, subtract(spent, missing), close, failure);
+                }
+                self.report_in_parts(id, shard.subject.as_ref(), missing, &policy).await
             }
-            None => used,
+            (None, Some(certificate)) if !spent_or_unknown.is_empty() => {
+                let Some(policy) = self.policy.borrow().clone() else { return false };
+                match self.is_newer_than_backup(id, certificate).await.map_err(CallError::without_access) {
+                    Ok(true) => {
+                        self.report_in_parts(id, certificate.subject.as_ref(), spent_or_unknown, &policy)
+                            .await
+                    }
+                    Err(CallError::Unavailable(_) | CallError::Unknown(_)) => return false,
+                    Ok(false) | Err(_) => used,
+                }
+            }
+            (None, _) => used,
         };
         if !lost.is_empty() {
             let lost = LostUsage { used: lost, id: Some(close.id.clone()), ..LostUsage::default() };
@@ -54,16 +65,35 @@ impl Shards {
         true
     }
 
-    /// Reports the missing usage in parts of at most `part_max`, since a larger report would freeze the tenant. Returns
-    /// what is not reported.
+    /// Finds out why the ledger does not have a shard. True: a restore has lost it. False: it has ended, and is forgotten.
+    async fn is_newer_than_backup(
+        &self,
+        id: ShardId,
+        certificate: &v1::ShardCertificate,
+    ) -> Result<bool, CallError> {
+        if self.client.shard_keys_page("").await?.cluster_id == certificate.cluster_id {
+            return Ok(false);
+        }
+        // If it ended before the backup, the old cluster has written a row about it.
+        let tenant = decode_subject(certificate.subject.as_ref())?.tenant;
+        let first_row =
+            find_first_row(&self.client, &tenant, id.time_ms(), is("id", [id.to_string()])).await?;
+        let record = self.client.record_status().await?.record;
+        Ok(first_row.is_none_or(|row| row.record == record))
+    }
+
+    /// Reports the missing usage in parts of at most the route's `execution_max`, since a larger report would freeze the tenant.
+    /// Returns what is not reported.
     async fn report_in_parts(
         &self,
-        shard: &v1::ShardEntry,
+        id: ShardId,
+        subject: Option<&v1::ShardSubject>,
         mut missing: Amounts,
-        part_max: Amounts,
         policy: &Policy,
     ) -> Amounts {
-        let Some(Ok(subject)) = shard.subject.as_ref().map(ShardSubject::try_from) else { return missing };
+        let Ok(subject) = decode_subject(subject) else { return missing };
+        let request = make_sample_request(&subject, policy);
+        let part_max = policy.route_for(&request).map_or(Amounts::NONE, |route| route.execution_max);
         let reports = &self.journal.reports;
         for number in 0..SHARD_REPORTS_MAX {
             if missing.is_empty() {
@@ -75,9 +105,9 @@ impl Shards {
             }
             missing = subtract(missing, part);
             // After a crash, the next start makes the same reports.
-            let key = format!("shard.{}.{number}", shard.id).parse().ok();
+            let key = format!("shard.{id}.{number}").parse().ok();
             let usage = reports.new_report(
-                make_sample_request(&subject, policy).with_amounts(part),
+                request.clone().with_amounts(part),
                 SentLabels::NONE,
                 key,
                 Origin::MeasuredOverrun,
@@ -90,7 +120,7 @@ impl Shards {
 }
 
 /// The sum, without slots and without units that have 0.
-fn add_up(parts: [Option<&v1::Amounts>; 2]) -> Amounts {
+pub(super) fn add_up(parts: [Option<&v1::Amounts>; 2]) -> Amounts {
     let mut sum = Amounts::NONE;
     for part in parts.map(|part| decode_amounts("", part).unwrap_or_default()) {
         for (unit, amount) in part.iter().filter(|(unit, amount)| *unit != Unit::Slots && *amount > 0) {
@@ -109,16 +139,22 @@ fn subtract(mut rest: Amounts, part: Amounts) -> Amounts {
 }
 
 /// Sending the report again would not help, so the log has the amounts for an operator.
-fn log_still_open(id: ShardId, request: &v1::CloseShardRequest, failure: &Failure) {
-    let text = |amounts: Option<&v1::Amounts>| {
-        let amounts = decode_amounts("", amounts).unwrap_or_default();
-        let used = amounts.iter().filter(|(_, amount)| *amount > 0);
-        used.map(|(unit, amount)| format!("{unit}={amount}")).collect::<Vec<_>>().join(" ")
+pub(super) fn log_usage(
+    shard: &v1::ShardEntry,
+    spent: Amounts,
+    close: &v1::CloseShardRequest,
+    failure: &Failure,
+) {
+    // Also name units with 0, because an operator's correction changes only the units that it names.
+    let allocated = decode_amounts("", shard.amounts.as_ref()).unwrap_or_default();
+    let text = |amounts: Amounts| {
+        let units = allocated.iter().map(|(unit, _)| unit).filter(|unit| *unit != Unit::Slots);
+        units.map(|unit| format!("{unit}={}", amounts.get(unit).unwrap_or(0))).collect::<Vec<_>>().join(" ")
     };
     tracing::error!(
-        shard = %id,
-        spent = text(request.spent.as_ref()),
-        unknown = text(request.unknown.as_ref()),
+        shard = %shard.id,
+        spent = text(spent),
+        unknown = text(add_up([close.unknown.as_ref(), None])),
         %failure,
         "the ledger refused this gateway's report about an emergency shard, and the gateway does not repeat it. If the amounts \
          are right, enter them with `holdfast shard close`"

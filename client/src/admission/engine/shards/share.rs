@@ -1,7 +1,7 @@
 //! Shares the capacity for emergency shards with other gateways. A gateway that gets too little makes a claim.
 //! [`Claims`] makes the decisions; this file calls the ledger and writes the log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_proto::convert::commands::encode_other_names;
 use holdfast_proto::convert::shards::{decode_amounts, decode_subject};
@@ -37,17 +37,23 @@ impl SharingState {
 impl Shards {
     /// Reads the next page of the list of all shards. Each round reads only one page, however many gateways there are.
     /// After the last page, gives back capacity that other gateways have claimed, and asks again for the subjects whose
-    /// own claims have ended.
-    pub(super) async fn read_other_shards(&self, sharing: &mut SharingState) {
+    /// own claims have ended. Returns whether the whole list lacks a shard that this process may still spend.
+    pub(super) async fn read_other_shards(&self, sharing: &mut SharingState) -> bool {
         let request = v1::ListShardsRequest { after: sharing.after.clone(), ..Default::default() };
-        let Ok(page) = self.client.shards(request).await else { return };
+        let Ok(page) = self.client.shards(request).await else { return false };
         let ledger_ms = self.client.ledger_ms();
         sharing.after = if page.more { page.shards.last().map(|last| last.id.clone()) } else { None };
         let alive = page.shards.into_iter().filter(|entry| !entry.limiter && entry.expires_at_ms > ledger_ms);
         sharing.pages.extend(alive.filter_map(parse_listed_shard));
         if sharing.after.is_some() {
-            return;
+            return false;
         }
+        let listed: BTreeSet<ShardId> = sharing.pages.iter().map(|shard| shard.id).collect();
+        let lacks_own_shard = self.with_wallet(|wallet, now_ms| {
+            wallet
+                .shards(now_ms)
+                .any(|shard| shard.state == ShardState::Usable && !listed.contains(&shard.terms.id))
+        });
         let now_ms = self.clock.now_ms();
         for (shard, unit) in sharing.claims.apply_shard_list(std::mem::take(&mut sharing.pages)) {
             tracing::info!(
@@ -61,6 +67,7 @@ impl Shards {
             state.closing.insert(claim.id);
             state.keeper.ask_again(&claim.lack.subject);
         }
+        lacks_own_shard.unwrap_or(false)
     }
 
     /// Notes a shard that is far smaller than it should be.

@@ -69,7 +69,7 @@ mod tests {
     use crate::core::wallet::ShardSubject;
 
     fn policy(limits: &[(&str, &str)]) -> Policy {
-        let mut plan = "schema: admissionBudget.v1\nroutes: [{ name: all }]\nlimits:\n".to_owned();
+        let mut plan = "schema: admissionBudget.v1\nroutes: [{ name: chat }]\nlimits:\n".to_owned();
         for (id, keys) in limits {
             plan += &format!("  {id}: {{ {keys}, unit: tokens, period: {{ limit: 9, every: lifetime }} }}\n");
         }

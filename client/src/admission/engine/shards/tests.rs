@@ -150,7 +150,7 @@ async fn a_later_start_says_what_the_wallet_would_have_said() {
     assert!(left.iter().all(|entry| entry.space == Space::SHARD_CLOSES));
     assert_eq!(requests(recovery::recover_closed_shards(&left)), told);
 
-    // Confirmed.
+    // Refused.
     for id in told.keys() {
         later.journal.remove_close(*id).await;
     }

@@ -568,7 +568,9 @@ export type PersonReport = {
   teams: Array<string>;
   tenant: string | null;
   tenants: Array<string>;
+  unknown?: boolean;
   user: string;
+  warnings?: Array<string>;
 };
 
 export type PersonStop = {

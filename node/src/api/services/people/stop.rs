@@ -5,9 +5,10 @@
 //! name on every route, in each tenant that knows it.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use holdfast_ledger::command::{Freeze, RemoveCredential, Unfreeze};
-use holdfast_ledger::credential::Holder;
+use holdfast_ledger::credential::{CredentialRow, Holder};
 use holdfast_ledger::ids::{ActorName, CredentialId, TenantId, UserId};
 use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::limits::REGISTRY_VALUE_BYTES_MAX;
@@ -17,6 +18,7 @@ use holdfast_oidc::{actor_name, key_prefix};
 use holdfast_proto::access::Role;
 use holdfast_proto::convert::answers::{encode_credential_set, encode_frozen};
 use holdfast_proto::convert::operators::checked_reason;
+use holdfast_proto::people::FREEZE_REASON;
 use holdfast_proto::v1::stop_person_request::Act;
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
 use tokio::time::Instant;
@@ -24,23 +26,22 @@ use tonic::Request;
 
 use super::{PeopleService, to_person_entry};
 use crate::api::services::search::LOOK;
+use crate::api::twins::{fold, quote_visibly};
 use crate::api::{Context, access};
 use crate::limits::{PERSON_KEYS_LISTED_MAX, TOP_SLOTS_PER_LOOK};
 
-/// The reason in the freezes that this file makes. Unfreezing a person lifts only freezes with this reason. Members and
-/// leads can read it, so it does not contain the operator's own reason.
-const FREEZE_REASON: &str = "the person is frozen or removed";
-
 impl PeopleService {
     /// Collects the person's record and keys, the keys that they made for others, and all tenants that know the user
-    /// name.
+    /// name. Warns of what a freeze or a removal of this name misses.
     pub(super) async fn build_report(&self, user: &UserId, at: Instant) -> Result<v1::PersonReport, Failure> {
         let record = self.read_record(user).0;
         let spelling = self.cx.access.spelling;
         let stopped_in = record.stopped_in.clone();
+        let has_signed_in = record.facts.is_some();
         let person = to_person_entry(user.as_str(), record);
         let name = actor_name(user).ok();
         let user = user.clone();
+        let cx = Arc::clone(&self.cx);
 
         // `true`: a stale read is enough.
         let search = self.search.run((true, at), move |reader| {
@@ -53,6 +54,9 @@ impl PeopleService {
             reader.read_in_parts(|_, book, after: Option<CredentialId>| {
                 let rows: Vec<_> = book.credentials_after(after.as_ref()).take(LOOK).collect();
                 for row in &rows {
+                    if report.warnings.len() < PERSON_KEYS_LISTED_MAX {
+                        report.warnings.extend(cx.warn_of_missed_key(book, row, &user));
+                    }
                     let list = match &row.credential.holder {
                         Holder::Tenant { tenant, user } if is_user(user.as_ref()) => {
                             tenants.insert(tenant.to_string());
@@ -89,6 +93,13 @@ impl PeopleService {
                     .iter()
                     .map(|scope| scope.tenant.to_string()),
             );
+            report.unknown = !has_signed_in && tenants.is_empty() && report.keys_for_others.is_empty();
+            if report.unknown {
+                let quoted = quote_visibly(user.as_str());
+                report.warnings.push(format!(
+                    "nobody named {quoted} is known, so no key is stopped; check the spelling"
+                ));
+            }
             Ok(v1::PersonReport { tenants: tenants.into_iter().collect(), ..report })
         });
         search.await
@@ -113,6 +124,9 @@ impl PeopleService {
         // The report is built first, because a removal clears the teams in the record.
         let mut report = self.build_report(&user, at).await?;
         let tenants = report.tenants.clone();
+        if wire.act() == Act::Unfreeze {
+            report.warnings.clear();
+        }
 
         // Marks the person's record. `edit` returns the kind and the actor of the event, or `None` if it changes nothing.
         let edit = |record: &mut v1::PersonRecord| {
@@ -234,6 +248,27 @@ impl PeopleService {
 }
 
 impl Context {
+    /// A warning if the key works, and its user is another spelling of `user`. Only an unknown spelling is refused, but
+    /// both are known if a person has an imported key and also signs in.
+    fn warn_of_missed_key(&self, book: &Book, row: &CredentialRow, user: &UserId) -> Option<String> {
+        let Holder::Tenant { user: Some(other), .. } = &row.credential.holder else { return None };
+        if fold(other.as_str()) != fold(user.as_str())
+            || self.access.spelling.is_same(Some(user), Some(other))
+        {
+            return None;
+        }
+        let has_expired = row.credential.expires_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms());
+        if has_expired || !self.encode_key_entry(book, row).stopped.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "a freeze or removal of this name does not stop the key {}, whose user is spelled {}; if that is \
+             the same person, stop that spelling too",
+            row.id,
+            quote_visibly(other.as_str())
+        ))
+    }
+
     /// Lifts a freeze. If the removal of a person has made this freeze, lifting it means that the user name belongs to
     /// somebody else in this tenant. So the keys with that name work again there.
     pub(in crate::api) async fn propose_unfreeze(

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::limits::line::LAPSE_MS;
+use crate::metrics::{Kind, Metrics, Sample};
 
 impl Leader {
     fn fill(&mut self, upstream: &'static str) {
@@ -234,4 +235,30 @@ fn a_teams_limit_keeps_room_briefly_and_longer_after_each_lost_turn() {
         }
         assert_eq!(leader.now_ms - began_ms, wanted_ms);
     }
+}
+
+#[test]
+fn metrics_count_a_full_quota_apart_from_global_limits_and_leave_out_waiters() {
+    let mut leader = Leader::new(&format!("{QUOTAS}, {RATE}"));
+    leader.fill("east");
+    leader.fill("plain");
+    let list_counted_levels = |leader: &mut Leader, kind: ReserveKind, left_ms: u64| {
+        let metrics = Metrics::new();
+        let mut asking = Caller { kind, ..caller("acme", 100, left_ms) };
+        let command = leader.command(&asking);
+        let answer = leader.ask(&mut asking);
+        assert!(matches!(answer, Answer::Refused(_)), "{answer:?}");
+        metrics.count_answer(Kind::of(&command), &answer);
+        let page = metrics.encode(Sample::default());
+        let mut levels = vec!["global", "upstream"];
+        levels.retain(|level| page.contains(&format!("holdfast_rejections_total{{level=\"{level}\"")));
+        levels
+    };
+    assert_eq!(list_counted_levels(&mut leader, ReserveKind::OfAttempt("plain"), 0), ["upstream"]);
+    assert_eq!(list_counted_levels(&mut leader, ReserveKind::BeforeAttempt("plain"), 60_000), ["upstream"]);
+    assert!(list_counted_levels(&mut leader, ReserveKind::BeforeAttempt("east"), 60_000).is_empty());
+
+    let mut leader = Leader::new(&format!("{QUOTAS}, {RATE}"));
+    leader.spend(caller("other", 1_000, 0));
+    assert_eq!(list_counted_levels(&mut leader, ReserveKind::BeforeAttempt("west"), 0), ["global"]);
 }

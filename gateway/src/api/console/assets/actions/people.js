@@ -3,12 +3,12 @@
 import { Problem, get, send } from "../app/api.js";
 import { callout } from "../parts/blocks.js";
 import { inline, input } from "../parts/controls.js";
-import { ask } from "../parts/dialog.js";
+import { ask, showWarning } from "../parts/dialog.js";
 import { h, joined } from "../parts/dom.js";
 import { loaded } from "../parts/loading.js";
 import { facts } from "../parts/table.js";
 import { counted } from "../text/amounts.js";
-import { legible, name } from "../text/names.js";
+import { legible, name, sentence } from "../text/names.js";
 import { reasonField } from "./common.js";
 
 /** @import { PersonReport } from "../../generated/answers.js" */
@@ -40,6 +40,17 @@ function hits({ tenants, keys, keys_for_others }, keysTitle = "Keys") {
 }
 
 /**
+ * What follows an act: a notice, or a dialog if the act has missed something.
+ * @param {string} done
+ * @param {PersonReport} report
+ */
+function conclude(done, { unknown, warnings }) {
+  if (!warnings) return done;
+  const lines = [...warnings.map(sentence), unknown ? "Only the name is marked." : done];
+  return () => showWarning(lines.map((line) => h("span", {}, line)));
+}
+
+/**
  * @param {string} user
  * @param {keyof typeof ACTS} kind
  */
@@ -48,8 +59,8 @@ export function stopPerson(user, kind) {
   const path = pathOf(user);
   const reason = reasonField();
   const act = async () => {
-    await send("POST", `${path}/${kind}`, { reason: reason.read() });
-    return `${legible(user)} is ${done}.`;
+    const report = await send("POST", `${path}/${kind}`, { reason: reason.read() });
+    return conclude(`${legible(user)} is ${done}.`, report);
   };
   const content = [h("p", {}, about), loaded(async () => hits(await get(path))), reason.element];
   ask({ title: `${verb} ${legible(user)} everywhere`, content, confirm: `${verb} person`, isGrave: kind !== "unfreeze", act });
@@ -77,11 +88,12 @@ export function removePerson(user) {
   });
   const act = async () => {
     /** @type {PersonReport} */
-    const { keys } = await send("POST", `${pathOf(user)}/remove`, { reason: reason.read() });
+    const report = await send("POST", `${pathOf(user)}/remove`, { reason: reason.read() });
+    const { keys } = report;
     const doomed = deletes.checked ? keys.filter(({ id }) => offered.some((key) => key.id === id)) : [];
     for (const { id } of doomed) await send("DELETE", `keys/${encodeURIComponent(id)}`);
     const left = keys.length - doomed.length;
-    return `${legible(user)} is removed.${left > 0 ? ` Stopped, but not deleted: ${counted(left, "key")}.` : ""}`;
+    return conclude(`${legible(user)} is removed.${left > 0 ? ` Stopped, but not deleted: ${counted(left, "key")}.` : ""}`, report);
   };
   const content = [h("p", {}, "Every key and token of this person stops working."), effects, reason.element];
   ask({ title: `Remove ${legible(user)} everywhere`, content, confirm: "Remove person", isGrave: true, act });

@@ -1,26 +1,14 @@
 // Makes a team, and the report of all teams.
 
-import { refresh } from "../app/address.js";
 import { Problem, download, page, send } from "../app/api.js";
 import { budgetOf, labelNames, me } from "../app/session.js";
 import { rangeOf, rangeQuery } from "../panels/range.js";
-import { callout } from "../parts/blocks.js";
-import { button, field, input, moneyInput, select } from "../parts/controls.js";
-import { ask, openDialog } from "../parts/dialog.js";
+import { field, input, moneyInput, select } from "../parts/controls.js";
+import { ask, showWarning } from "../parts/dialog.js";
 import { h } from "../parts/dom.js";
 import { capital, legible } from "../text/names.js";
 import { fromTyped, unitName } from "../text/units.js";
 import { withWarning } from "./amounts.js";
-
-/**
- * A notice would vanish after some seconds.
- * @param {string} text
- */
-function showWarning(text) {
-  /** @param {() => void} close */
-  const content = (close) => [callout("warn", text), h("div", { class: "row end" }, button("Close", close))];
-  openDialog("Check the name", content, true).addEventListener("close", refresh);
-}
 
 export function createTeam() {
   const [name, budget, limit] = [input("", { required: true, placeholder: "web" }), moneyInput(), budgetOf("tenant")];

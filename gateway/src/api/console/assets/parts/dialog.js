@@ -100,3 +100,13 @@ export function ask({ title, content, confirm, isGrave, isWide, doubt, act }) {
     form({ class: "stack" }, () => submit(close), content, said, h("div", { class: "row end" }, button("Cancel", close), yes));
   openDialog(title, body, isWide);
 }
+
+/**
+ * Shows a warning about a name. A notice would vanish after some seconds.
+ * @param {Child} text
+ */
+export function showWarning(text) {
+  /** @param {() => void} close */
+  const content = (close) => [callout("warn", text), h("div", { class: "row end" }, button("Close", close))];
+  openDialog("Check the name", content, true).addEventListener("close", refresh);
+}
