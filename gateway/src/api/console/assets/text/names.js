@@ -9,11 +9,18 @@ import { h, joined, replace } from "../parts/dom.js";
 const LETTERS_MAX = 80;
 
 /**
- * Cuts a long name, and shows control characters and those that turn the direction of writing as `\u202e`.
+ * Shows control characters and those that turn the direction of writing as `\u202e`.
+ * @param {string} text
+ */
+export const escapeControls = (text) =>
+  text.replace(/[\p{Bidi_Control}\p{Cc}]/gu, (mark) => `\\u${mark.charCodeAt(0).toString(16).padStart(4, "0")}`);
+
+/**
+ * Cuts a long name, and escapes its control characters.
  * @param {string} text
  */
 export function legible(text) {
-  const turned = text.replace(/[\p{Bidi_Control}\p{Cc}]/gu, (mark) => `\\u${mark.charCodeAt(0).toString(16).padStart(4, "0")}`);
+  const turned = escapeControls(text);
   const letters = Array.from(turned);
   return letters.length > LETTERS_MAX ? `${letters.slice(0, LETTERS_MAX - 1).join("")}…` : turned;
 }

@@ -25,7 +25,7 @@ import { loaded, paged } from "../parts/loading.js";
 import { columnPlot } from "../parts/plot.js";
 import { facts, table } from "../parts/table.js";
 import { count, counted, price } from "../text/amounts.js";
-import { name, whoInTenant } from "../text/names.js";
+import { escapeControls, name, whoInTenant } from "../text/names.js";
 import { requestReason, statusBadges } from "../text/outcomes.js";
 import { duration, time } from "../text/times.js";
 import { withUnit } from "../text/units.js";
@@ -72,8 +72,9 @@ export async function recentError(id) {
   const error = found?.errors[0];
   if (!found || !error) return undefined;
   const { at, code, message, request, status, tenant, user } = error;
+  const explanation = message && h("span", {}, escapeControls(message));
   return [
-    callout("bad", h("b", {}, `The caller got the error ${status} ${code ?? "of the provider"}`), message && h("span", {}, name(message))),
+    callout("bad", h("b", {}, `The caller got the error ${status} ${code ?? "of the provider"}`), explanation),
     facts([
       ["Time", time(at, "second")],
       ["Who", tenant && whoInTenant({ tenant, user })],
