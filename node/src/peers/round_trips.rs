@@ -1,6 +1,6 @@
 //! The round trips to the other members, and the connections on which they are measured.
 //!
-//! Votes and hand-overs use these connections too. A new connection with TLS costs two more round trips. On a slow link, a second
+//! Votes, hand-overs and heartbeats use these connections too. A new connection with TLS costs two more round trips. On a slow link, a second
 //! candidate would stand meanwhile, and split the votes.
 
 use std::collections::{BTreeMap, VecDeque};

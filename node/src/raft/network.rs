@@ -122,7 +122,7 @@ impl<R: AsyncRuntime> Link<R> {
         option.hard_ttl().max(PEER_CALL_TIMEOUT)
     }
 
-    /// The connection for a vote or a hand-over. openraft makes a new link for each of them.
+    /// The connection for a vote, a hand-over or a heartbeat. openraft makes new links for each election and each term.
     fn choose_control_peer(&self) -> Arc<dyn Peer> {
         let connected = self.shared.round_trips.find_working_peer(self.to.node_id, &self.address);
         connected.unwrap_or_else(|| self.peer.clone())
@@ -191,7 +191,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Link<R> {
                 self.update_address();
                 let heartbeat = Heartbeat {
                     shared: self.shared.clone(),
-                    peer: self.peer.clone(),
+                    peer: self.choose_control_peer(),
                     to: self.to.clone(),
                     timeout: Self::timeout(&option),
                 };
