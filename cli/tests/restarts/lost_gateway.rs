@@ -39,6 +39,10 @@ fn the_requests_of_a_lost_gateway_end_before_their_deadline() {
     assert!(output.starts_with("0 reservations resolved"), "{output}");
     assert!(output.contains("2 started reservations") && output.contains("with --lost"), "{output}");
 
+    let mistaken = resolve.replace("gw-1", "gw-10");
+    let refused = node.ask(&mistaken.split_whitespace().skip(1).collect::<Vec<_>>());
+    assert!(refused.code == 1 && refused.stderr.contains("still connected"), "{}", refused.stderr);
+
     let output = run(&resolve);
     assert!(output.starts_with("1 reservation resolved as held"), "{output}");
     assert!(output.contains("background responses stay open"), "{output}");

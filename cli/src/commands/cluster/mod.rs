@@ -4,7 +4,7 @@ pub mod audit;
 pub mod clock;
 pub mod doctor;
 pub mod member;
-mod programs;
+pub(super) mod programs;
 pub mod snapshot;
 pub mod status;
 pub mod upgrade;

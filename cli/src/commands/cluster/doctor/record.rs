@@ -93,7 +93,8 @@ fn describe_shards(shards: &[v1::ShardEntry]) -> impl Iterator<Item = (String, &
         (
             v1::ShardState::Lost,
             "count as fully used, because their usage is unknown",
-            "`holdfast shard list --all` shows them. Enter the real usage with `holdfast shard close`.",
+            "`holdfast shard list --all` shows them. First let their gateways run for two minutes: they correct their \
+             shards, or log the usage. For the rest, enter the real usage with `holdfast shard close`.",
         ),
         (
             v1::ShardState::Expired,

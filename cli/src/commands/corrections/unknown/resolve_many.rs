@@ -11,11 +11,13 @@ use serde_json::json;
 
 use super::{decode_receipt, has_ended, next_page_start, started};
 use crate::calls::{self, named_actor};
+use crate::commands::cluster::programs::Programs;
 use crate::commands::corrections::CALLS_AT_ONCE;
 use crate::commands::reservation::is_run_by;
 use crate::failure::{Failure, Outcome};
 use crate::output::{format_count, progress};
 use crate::parse;
+use crate::roll_call::RollCall;
 use crate::settings::Settings;
 
 /// Which reservations with unknown usage are meant: those that meet all conditions.
@@ -77,6 +79,11 @@ struct HandledIds {
 /// Resolves the matching reservations, oldest first. After a failure, repeating the command resolves the rest.
 pub async fn run(settings: &Settings, many: &Many, stated: Stated, reason: &str) -> Outcome {
     let client = calls::client(settings)?;
+    if many.lost
+        && let Some(name) = &many.gateway
+    {
+        refuse_running_gateway(settings, name).await?;
+    }
     let mut handled = HandledIds::default();
     if let Err(mut failure) = resolve_all(&client, many, stated, reason, &mut handled).await {
         if !handled.resolved.is_empty() {
@@ -104,6 +111,18 @@ pub async fn run(settings: &Settings, many: &Many, stated: Stated, reason: &str)
         let advice = explain_still_started(many, still_started.len());
         format!("{} resolved {how}{others}\n{advice}", format_count(resolved.len(), "reservation"))
     })
+}
+
+/// A gateway that runs could no longer settle its requests, so their real usage would be lost.
+async fn refuse_running_gateway(settings: &Settings, name: &GatewayName) -> Outcome {
+    let programs = Programs::ask(settings, &RollCall::take(settings).await?).await?;
+    if programs.all.gateways.iter().any(|gateway| gateway.connected && gateway.name == name.as_str()) {
+        let failure = Failure::failed(format!("unknown resolve: the gateway {name} is still connected"));
+        return Err(failure.advise(
+            "Nothing was changed. Stop that gateway first. If it has just failed, try again in a minute.",
+        ));
+    }
+    Ok(())
 }
 
 fn explain_still_started(many: &Many, count: usize) -> String {
