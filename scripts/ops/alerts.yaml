@@ -32,7 +32,13 @@ groups:
           runbook_url: docs/operate/alerts.md#holdfastnoquorum
       # One failover can take two elections. The hand-overs of a rolling restart are not counted.
       - alert: HoldfastFrequentElections
-        expr: max by (job) (increase(holdfast_unplanned_elections_total[10m])) >= 3
+        # The counter appears with its first election, which `increase` would miss.
+        expr: |
+          max by (job) (
+            (holdfast_unplanned_elections_total unless holdfast_unplanned_elections_total offset 10m)
+              and holdfast_leader_changes_total offset 10m
+            or increase(holdfast_unplanned_elections_total[10m])
+          ) >= 3
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }}: {{ $value | printf "%.0f" }} unplanned elections in 10 minutes'

@@ -58,7 +58,8 @@ fn the_log_and_doctor_tell_why_leaders_keep_changing() {
         });
     }
     until("the alert's counter has them", || {
-        (0..3).any(|at| read_metric(&dev, at, "unplanned_elections_total") >= 3)
+        let name = "unplanned_elections_total";
+        (0..3).any(|at| read_metrics(&dev, at).contains(name) && read_metric(&dev, at, name) >= 3)
     });
     eventually("doctor names the cause", || {
         let report = dev.ask(&["doctor"]).stdout;

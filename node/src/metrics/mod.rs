@@ -199,7 +199,7 @@ impl Metrics {
             self.backup_at.clone(),
         );
         let interval = "Time between two scheduled backups; 0 without a schedule";
-        registry.register("backup_interval_seconds", interval, self.backup_interval.clone());
+        registry.register_with_unit("backup_interval", interval, Unit::Seconds, self.backup_interval.clone());
         registry.register(
             "backup_lacks_usage",
             "1 if scheduled backups lack usage rows that this node has",

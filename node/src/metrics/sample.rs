@@ -330,8 +330,11 @@ impl SampleEncoder<'_> {
         self.encode_lines(&sample.lines)?;
         let counters = &sample.counters;
         self.counter("leader_changes", "Changes of leader that the node saw", counters.leader_changes)?;
-        let unplanned = "Elections that the node saw, without the first one and planned hand-overs";
-        self.counter("unplanned_elections", unplanned, sample.unplanned_elections)?;
+        // Like the counters of failures and rejections, it appears with its first event.
+        if sample.unplanned_elections > 0 {
+            let unplanned = "Elections that the node saw, without the first one and planned hand-overs";
+            self.counter("unplanned_elections", unplanned, sample.unplanned_elections)?;
+        }
         self.counter(
             "clock_faults",
             "How often the leader refused to stamp because of its clock",

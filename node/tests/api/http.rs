@@ -83,7 +83,13 @@ fn the_document_tells_every_metric_and_its_type() {
     metrics.count_failure(holdfast_proto::ErrorReason::Invalid);
     metrics.count_rejection(&rejection());
     let lines = [(rejection().limit, Default::default())].into();
-    let known = Sample { lines, clock_off_ms: Some(1), disk_free_bytes: Some(1), ..Sample::default() };
+    let known = Sample {
+        lines,
+        unplanned_elections: 1,
+        clock_off_ms: Some(1),
+        disk_free_bytes: Some(1),
+        ..Sample::default()
+    };
     let page = metrics.encode(known);
     let mut told: Vec<_> = DOCUMENT
         .lines()

@@ -49,6 +49,7 @@ tests:
       # A failover with two elections, which both members see. Then one of them restarts.
       - { series: 'holdfast_unplanned_elections_total{job="holdfast", instance="a"}', values: "5x90 7x9 _x4 0x200" }
       - { series: 'holdfast_unplanned_elections_total{job="holdfast", instance="b"}', values: "5x90 7x210" }
+      - { series: 'holdfast_leader_changes_total{job="holdfast", instance="b"}', values: "6x90 8x210" }
       - { series: 'holdfast_rejections_total{job="holdfast", instance="a", level="global", unit="tokens", reason="frozen"}', values: "0+1x300" }
       - { series: 'holdfast_rejections_total{job="holdfast", instance="a", level="global", unit="tokens", reason="never fits"}', values: "0+1x300" }
       # A provider's quota is full, and the next upstream serves all requests but one burst.
@@ -372,7 +373,8 @@ tests:
       - { series: 'holdfast_digest_mismatches_total{job="holdfast", instance="a"}', values: "0x230 1x70" }
       - { series: 'holdfast_clock_off_seconds{job="holdfast", instance="b"}', values: "-0.3x300" }
       - { series: 'holdfast_clock_faults_total{job="holdfast", instance="b"}', values: "0+1x300" }
-      - { series: 'holdfast_unplanned_elections_total{job="holdfast", instance="b"}', values: "0x260 3x40" }
+      - { series: 'holdfast_unplanned_elections_total{job="holdfast", instance="b"}', values: "_x261 3x40" }
+      - { series: 'holdfast_leader_changes_total{job="holdfast", instance="b"}', values: "1x260 4x40" }
       - { series: 'holdfast_disk_hangs{job="holdfast", instance="b"}', values: "1x300" }
       - { series: 'holdfast_disk_low{job="holdfast", instance="b"}', values: "1x300" }
       - { series: 'holdfast_usage_removed_early_total{job="holdfast", instance="b"}', values: "0+1x300" }
