@@ -26,8 +26,11 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("support/fair", &["ledger"]),
     ("support/oidc", &["config", "https", "proto"]),
     ("client", &["ceiling", "fair", "open-files", "proto", "secrets", "tls"]),
-    ("node", &["ceiling", "config", "fair", "https", "ledger", "oidc", "open-files", "proto", "tls"]),
-    ("gateway/stand-in", &[]),
+    (
+        "node",
+        &["ceiling", "config", "fair", "https", "ledger", "oidc", "open-files", "ports", "proto", "tls"],
+    ),
+    ("gateway/stand-in", &["ports"]),
     (
         "gateway",
         &[
@@ -38,6 +41,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "identities",
             "oidc",
             "open-files",
+            "ports",
             "proto",
             "spreadsheet",
             "stand-in",
