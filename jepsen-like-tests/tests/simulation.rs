@@ -124,6 +124,21 @@ fn a_crashed_or_silent_leader_is_replaced_over_slow_links() {
 }
 
 #[test]
+fn a_leader_finds_a_successor_over_slow_links_although_an_answer_is_late() {
+    Sim::with_seed(1).block_on(async {
+        let world = make_distant_world(1, 3, ROUND_TRIP_MAX);
+        let _scenario = Scenario::begin_in(world.clone(), 1, &Scenario::usual_plan()).await;
+        Sim::sleep(SECOND * 10).await;
+        let leader = world.leader().expect("a leader");
+        // A new connection with TLS delays an answer by this much.
+        world.links().isolate(leader);
+        Sim::sleep(ROUND_TRIP_MAX * 2).await;
+        let (_, node) = world.handle(leader).expect("it runs");
+        assert!(node.transfer_leader(None).await.is_some());
+    });
+}
+
+#[test]
 fn slow_links_are_not_taken_for_a_wrong_clock() {
     for round_trip in [450, 700, 1_500].map(Duration::from_millis) {
         for first_round_trip in [Duration::ZERO, round_trip] {

@@ -427,14 +427,19 @@ impl<R: AsyncRuntime> NodeHandle<R> {
             return;
         }
         let give_up = R::Instant::now() + HAND_OVER_WAIT;
+        let mut has_asked = false;
         while !self.another_leads() {
             let leadership = &self.inner.leadership;
             let Some(to) = leadership.successor() else {
-                tracing::info!(
-                    "no other member answers, so this leader stops without handing leadership over"
-                );
+                // A member that stands for election no longer answers this leader.
+                if !has_asked {
+                    tracing::info!(
+                        "no other member answers, so this leader stops without handing leadership over"
+                    );
+                }
                 return;
             };
+            has_asked = true;
             tracing::info!(to, "handing leadership over");
             leadership.transfer_to(to).await;
             while !self.another_leads() && leadership.has_heard_of(to) {

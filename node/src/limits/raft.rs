@@ -28,6 +28,9 @@ pub const CLOCK_POLL: Duration = Duration::from_millis(5);
 /// and not after a silence as long as an election timeout.
 pub const CLOCK_SAMPLE_HEARTBEATS: u32 = 4;
 
+/// The round trips of a call on a new connection: for TCP, for TLS, and for the call.
+pub(crate) const FIRST_CALL_ROUND_TRIPS: u32 = 3;
+
 /// A leader no longer counts as known after a silence of this many longest election timeouts. After the first one the
 /// other members start an election. Within the second one a new leader is known, if there is a quorum.
 pub const LEADER_SILENCE_ELECTIONS: u32 = 2;

@@ -17,7 +17,7 @@ use holdfast_ledger::{Answer, Command, Refusal};
 use openraft_rt::{AsyncRuntime, Instant};
 
 use crate::handle::NodeHandle;
-use crate::limits::raft::{CHANGE_DEADLINE, CHANGE_POLL, CLOCK_SAMPLE_HEARTBEATS, RULES_WAIT};
+use crate::limits::raft::{CHANGE_DEADLINE, CHANGE_POLL, RULES_WAIT};
 use crate::peers::transport::Transport;
 use crate::propose::{LeaderAt, ProposeError, Refused};
 use crate::raft::members::{Change, ChangeError};
@@ -343,8 +343,7 @@ impl<R: AsyncRuntime> NodeHandle<R> {
         deadline: R::Instant,
         check: impl Fn(&MemberViews) -> Result<(), String>,
     ) -> Result<(), MembershipError> {
-        let timeout = self.inner.shared.timeouts.heartbeat * CLOCK_SAMPLE_HEARTBEATS;
-        let give_up = deadline.min(R::Instant::now() + timeout);
+        let give_up = deadline.min(R::Instant::now() + self.inner.leadership.silence_max());
         loop {
             match check(&self.member_views()) {
                 Err(why) if R::Instant::now() >= give_up => return Err(MembershipError::Refused(why)),

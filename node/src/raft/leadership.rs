@@ -17,7 +17,8 @@ use super::shared::{RaftNode, Shared};
 use super::types::{Member, NodeId};
 use crate::clock::ClockFault;
 use crate::limits::raft::{
-    CLOCK_POLL, CLOCK_SAMPLE_HEARTBEATS, HAND_OVER_INTERVAL, HAND_OVERS_MAX, SETTLE_MAX, SETTLE_POLL,
+    CLOCK_POLL, CLOCK_SAMPLE_HEARTBEATS, FIRST_CALL_ROUND_TRIPS, HAND_OVER_INTERVAL, HAND_OVERS_MAX,
+    SETTLE_MAX, SETTLE_POLL,
 };
 use crate::peers::heard::NoLeader;
 use crate::replica::Replica;
@@ -315,8 +316,12 @@ impl<R: AsyncRuntime> Leadership<R> {
         self.can_lead(id)
     }
 
-    fn silence_max(&self) -> Duration {
-        self.shared.timeouts.heartbeat * CLOCK_SAMPLE_HEARTBEATS
+    /// The longest time between two answers of a member that runs.
+    pub(crate) fn silence_max(&self) -> Duration {
+        let shared = &self.shared;
+        let members = shared.list_other_members().into_iter();
+        let round_trip = members.filter_map(|id| shared.round_trips.typical(id)).max().unwrap_or_default();
+        shared.timeouts.heartbeat * CLOCK_SAMPLE_HEARTBEATS + round_trip * FIRST_CALL_ROUND_TRIPS
     }
 
     /// The voter to hand leadership to. `None` if no other one can lead. After a hand-over begins, this leader serves no calls
