@@ -40,10 +40,10 @@ fn restore(old: &Node, folder: &TempDir, flags: &[&str]) -> (Node, [holdfast_por
     (node, ports)
 }
 
-#[test]
-fn under_earlier_rules_a_gateway_logs_the_usage_of_its_lost_shard() {
+/// Restores a cluster while a gateway with an unused shard is stopped. Returns the line that the gateway logs at its next start.
+fn log_after_restore(rules: &str, meanwhile: impl Fn(&Node), line: &str) -> String {
     let [old_folder, folder] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let old = Site::new(old_folder.path(), "").start(&["--bootstrap", "--rules-version", "14"]);
+    let old = Site::new(old_folder.path(), "").start(&["--bootstrap", "--rules-version", rules]);
     let terms = "    on_unavailable: shard\n    emergency: { per_gateway_max: { tokens: 5000 }, total_max: { tokens: 5000 } }\nlimits:";
     old.publish(folder.path(), &PLAN.replace("limits:", terms));
     let no_provider = holdfast_ports::HeldPort::any().unwrap();
@@ -55,10 +55,27 @@ fn under_earlier_rules_a_gateway_logs_the_usage_of_its_lost_shard() {
     until("it has a shard", || gateway.get("/metrics").body.contains("holdfast_gateway_shards 1\n"));
     drop(gateway);
 
-    let (node, _ports) = restore(&old, &folder, &["--rules-version", "14"]);
+    let (node, _ports) = restore(&old, &folder, &["--rules-version", rules]);
     until("the shard is lost", || node.ask(&["shard", "list", "--all"]).stdout.contains("LOST"));
-    let mut gateway = Service::gateway(folder.path(), node.address(), &config, &[]);
-    let line = gateway.logs("enter them with `holdfast shard close`", 1);
+    meanwhile(&node);
+    Service::gateway(folder.path(), node.address(), &config, &[]).logs(line, 1)
+}
+
+#[test]
+fn a_gateway_names_what_an_operator_has_booked_too_much_for_its_shard() {
+    let estimate = |node: &Node| {
+        let list = node.ask(&["shard", "list", "--all"]).document();
+        let id = list["shards"][0]["id"].as_str().unwrap();
+        let closed = node.ask(&["shard", "close", id, "--actual", "tokens=7", "--reason", "an estimate"]);
+        assert_eq!(closed.code, 0, "{}", closed.stderr);
+    };
+    let line = log_after_restore("15", estimate, "was closed with more usage");
+    assert!(line.contains("tokens=7") && line.contains("acme"), "{line}");
+}
+
+#[test]
+fn under_earlier_rules_a_gateway_logs_the_usage_of_its_lost_shard() {
+    let line = log_after_restore("14", |_| {}, "enter them with `holdfast shard close`");
     assert!(line.contains("spent=\"requests=0 tokens=0\""), "{line}");
 }
 

@@ -133,7 +133,7 @@ impl Operations {
                     reconcile.written()
                 }
                 ReconcileStep::End(end) => {
-                    log_refused_end(id, &end);
+                    log_refused_end(id, record, &end);
                     // The ledger cannot settle a reservation whose start it does not know. If the operation used
                     // something anyway, book that as a report, which needs no reservation.
                     let usage = record.ended.map(OperationEnd::from).filter(OperationEnd::used_something);
@@ -152,13 +152,14 @@ impl Operations {
 }
 
 /// Logs the result of an attempt if the ledger did not accept the end from the journal.
-fn log_refused_end(id: ReservationId, end: &Reconciled) {
+fn log_refused_end(id: ReservationId, record: &Record, end: &Reconciled) {
+    let journal = record.ended.map(OperationEnd::from).map(tracing::field::debug);
     match end {
         Reconciled::OverOtherwise(failure) => {
-            tracing::warn!(%id, %failure, "the ledger keeps another end of this operation");
+            tracing::warn!(%id, journal, %failure, "the ledger keeps another end of this operation");
         }
         Reconciled::Invalid(failure) => {
-            tracing::error!(%id, %failure, "the ledger refuses the end of this operation as invalid");
+            tracing::error!(%id, journal, %failure, "the ledger refuses the end of this operation as invalid");
         }
         Reconciled::Over | Reconciled::Later | Reconciled::Unknown => {}
     }

@@ -36,10 +36,13 @@ impl Shards {
             }
             (Some(shard), _) => {
                 let Some(policy) = self.policy.borrow().clone() else { return false };
-                let missing = subtract(used, add_up([shard.spent.as_ref(), shard.unknown.as_ref()]));
+                let booked = add_up([shard.spent.as_ref(), shard.unknown.as_ref()]);
+                let missing = subtract(used, booked);
                 if shard.state() == v1::ShardState::Lost {
                     // The operator must not enter what the reports book.
                     log_usage(shard, subtract(spent, missing), close, failure);
+                } else {
+                    log_excess(shard, subtract(booked, spent_or_unknown));
                 }
                 self.report_in_parts(id, shard.subject.as_ref(), missing, &policy).await
             }
@@ -136,6 +139,21 @@ fn subtract(mut rest: Amounts, part: Amounts) -> Amounts {
         rest.set(unit, rest.get(unit).filter(|had| *had > amount).map(|had| had - amount));
     }
     rest
+}
+
+/// An operator may have closed the shard with too high an estimate. Only an operator can take usage back.
+fn log_excess(shard: &v1::ShardEntry, excess: Amounts) {
+    if excess.is_empty() {
+        return;
+    }
+    let amounts: Vec<String> = excess.iter().map(|(unit, amount)| format!("{unit}={amount}")).collect();
+    tracing::warn!(
+        shard = %shard.id,
+        tenant = shard.subject.as_ref().map(|subject| subject.tenant.as_str()),
+        excess = amounts.join(" "),
+        "an emergency shard was closed with more usage than this gateway's journal has. Unless that journal is an old copy, \
+         give the excess back to each limit with `holdfast adjust LIMIT --tenant TENANT --correct AMOUNT --reason TEXT`"
+    );
 }
 
 /// Sending the report again would not help, so the log has the amounts for an operator.
