@@ -154,9 +154,16 @@ pub(super) fn list_address_notes(call: &RollCall) -> Vec<String> {
     notes
 }
 
-/// Notes on links between members that are slower than Raft's timers allow.
+/// Notes on links between members that are slower than Raft's timers allow. Only the members with the slowest link speak,
+/// since the timers that the others advise would be too short.
 pub(super) fn list_slow_link_notes(call: &RollCall) -> Vec<String> {
-    group_member_messages(call, |status| &status.slow_links)
+    let slow =
+        call.present().map(|(_, present)| &present.status).filter(|status| !status.slow_links.is_empty());
+    let slowest = slow.max_by_key(|status| status.links.iter().map(|link| link.round_trip_ms).max());
+    let Some(slowest) = slowest else { return Vec::new() };
+    let mut notes = group_member_messages(call, |status| &status.slow_links);
+    notes.retain(|note| slowest.slow_links.iter().any(|message| note.contains(message)));
+    notes
 }
 
 /// Notes on what is accessible to anybody who can reach the members' ports.
@@ -329,6 +336,17 @@ mod tests {
             "{all}"
         );
         assert!(all.contains("clock of node 2") && !all.contains("clock of node 1"), "{all}");
+    }
+
+    #[test]
+    fn only_the_timers_for_the_slowest_link_are_advised() {
+        let slow = |round_trip_ms| v1::MemberStatus {
+            links: vec![v1::MemberLink { node_id: 3, round_trip_ms }],
+            slow_links: vec![format!("allow {round_trip_ms} ms")],
+            ..Default::default()
+        };
+        let all = said(vec![present(1, None, slow(900)), present(2, None, slow(400))]);
+        assert!(all.contains("allow 900 ms") && !all.contains("allow 400 ms"), "{all}");
     }
 
     #[test]
