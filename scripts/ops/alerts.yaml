@@ -266,12 +266,13 @@ groups:
           summary: "{{ $labels.job }}: {{ $value }} disputes wait for a decision, and shared limits do not count their usage"
           description: "`holdfast disputed list` shows them. `holdfast disputed confirm ID --reason TEXT` or `holdfast disputed void ID --reason TEXT` ends one."
           runbook_url: docs/operate/alerts.md#holdfastdisputed
-      # A provider's full quota only sends the request to the next upstream, so it counts on neither side.
+      # A reserve on a provider's quota is no request of its own, so it counts on neither side.
       - alert: HoldfastRejections
         expr: |
           sum by (job) (rate(holdfast_rejections_total{level!="upstream"}[10m]))
             / sum by (job) (rate(holdfast_commands_total{command="reserve"}[10m])
-              or -rate(holdfast_rejections_total{level="upstream"}[10m])) > 0.2
+              or -rate(holdfast_rejections_total{level="upstream"}[10m])
+              or -rate(holdfast_quota_admissions_total[10m])) > 0.2
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -34,6 +34,8 @@ pub struct Metrics {
     commands: [[Counter; OUTCOMES.len()]; COMMANDS.len()],
     failures: Family<ReasonLabels, Counter>,
     rejections: Family<LimitLabels, Counter>,
+    /// A family, so that a node without quotas does not show it.
+    quota_admissions: Family<[(&'static str, &'static str); 1], Counter>,
     /// Refusals because the ledger has reached one of its fixed maxima (ceilings), by the name of that maximum.
     ledger_refusals: Mutex<BTreeMap<&'static str, u64>>,
     sample: Arc<LatestSample>,
@@ -136,6 +138,7 @@ impl Metrics {
             commands,
             failures: Family::default(),
             rejections: Family::default(),
+            quota_admissions: Family::default(),
             ledger_refusals: Mutex::default(),
             sample: Arc::default(),
             connections: Gauge::default(),
@@ -167,6 +170,11 @@ impl Metrics {
             self.failures.clone(),
         );
         registry.register("rejections", "Refusals by a limit", self.rejections.clone());
+        registry.register(
+            "quota_admissions",
+            "Reserves that a provider's quota has admitted",
+            self.quota_admissions.clone(),
+        );
 
         registry.register("connections", "Open connections of clients", self.connections.clone());
         let refused = "Connections of clients past queue.connections_max";
@@ -236,6 +244,9 @@ impl Metrics {
             }
             _ => {
                 self.commands[usize::from(kind.index)][DONE].inc();
+                if kind.is_at_upstream {
+                    self.count_quota_admission();
+                }
             }
         }
     }
@@ -270,6 +281,12 @@ impl Metrics {
     /// Counts a call that failed.
     pub fn count_failure(&self, reason: ErrorReason) {
         self.failures.get_or_create(&ReasonLabels { reason: reason.as_str() }).inc();
+    }
+
+    /// Counts a reserve that a provider's quota has admitted.
+    #[doc(hidden)]
+    pub fn count_quota_admission(&self) {
+        self.quota_admissions.get_or_create(&[("level", UPSTREAM_LEVEL)]).inc();
     }
 
     /// Counts a refusal by a limit.

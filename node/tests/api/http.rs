@@ -82,6 +82,7 @@ fn the_document_tells_every_metric_and_its_type() {
     let metrics = Metrics::new();
     metrics.count_failure(holdfast_proto::ErrorReason::Invalid);
     metrics.count_rejection(&rejection());
+    metrics.count_quota_admission();
     let lines = [(rejection().limit, Default::default())].into();
     let known = Sample {
         lines,

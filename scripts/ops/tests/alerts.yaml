@@ -394,7 +394,9 @@ tests:
       - { series: 'holdfast_disputes{job="holdfast", instance="a"}', values: "1x300" }
       - { series: 'holdfast_commands_total{job="holdfast", instance="a", command="reserve", outcome="refused"}', values: "0+100x300" }
       - { series: 'holdfast_rejections_total{job="holdfast", instance="a", level="global", unit="tokens", reason="spent"}', values: "0+50x300" }
-      # A provider's full quota does not hide the true refusals.
+      # A provider's full quota does not hide the true refusals, and neither do its admissions.
+      - { series: 'holdfast_quota_admissions_total{job="holdfast", instance="b", level="upstream"}', values: "0+9000x300" }
+      - { series: 'holdfast_commands_total{job="holdfast", instance="b", command="reserve", outcome="done"}', values: "0+9000x300" }
       - { series: 'holdfast_rejections_total{job="holdfast", instance="b", level="upstream", unit="tokens", reason="spent"}', values: "0+9000x300" }
       - { series: 'holdfast_commands_total{job="holdfast", instance="b", command="reserve", outcome="refused"}', values: "0+9000x300" }
       - { series: 'holdfast_gateway_requests_total{job="holdfast-gateway", instance="g", outcome="upstream_busy"}', values: "0+1x300" }

@@ -262,3 +262,16 @@ fn metrics_count_a_full_quota_apart_from_global_limits_and_leave_out_waiters() {
     leader.spend(caller("other", 1_000, 0));
     assert_eq!(list_counted_levels(&mut leader, ReserveKind::BeforeAttempt("west"), 0), ["global"]);
 }
+
+#[test]
+fn metrics_count_the_admission_of_an_attempt_apart() {
+    for (kind, is_apart) in
+        [(ReserveKind::BeforeAttempt("plain"), false), (ReserveKind::OfAttempt("plain"), true)]
+    {
+        let mut leader = Leader::new(&format!("{QUOTAS}, {RATE}"));
+        let mut asking = Caller { kind, ..caller("acme", 100, 0) };
+        let metrics = Metrics::new();
+        metrics.count_answer(Kind::of(&leader.command(&asking)), &leader.ask(&mut asking));
+        assert_eq!(metrics.encode(Sample::default()).contains("holdfast_quota_admissions_total{"), is_apart);
+    }
+}
