@@ -55,6 +55,8 @@ tests:
       # A provider's quota is full, and the next upstream serves all requests but one burst.
       - { series: 'holdfast_rejections_total{job="holdfast", instance="b", level="upstream", unit="tokens", reason="spent"}', values: "0+9000x300" }
       - { series: 'holdfast_commands_total{job="holdfast", instance="b", command="reserve", outcome="refused"}', values: "0+9000x300" }
+      - { series: 'holdfast_quota_admissions_total{job="holdfast", instance="c", level="upstream"}', values: "0+50x300" }
+      - { series: 'holdfast_commands_total{job="holdfast", instance="c", command="reserve", outcome="done"}', values: "0+100x300" }
       - { series: 'holdfast_gateway_requests_total{job="holdfast-gateway", instance="g", outcome="upstream_busy"}', values: "0x100 9x200" }
       - { series: 'holdfast_lineages_in_debt{job="holdfast", instance="a"}', values: "0x300" }
       - { series: 'holdfast_frozen{job="holdfast", instance="a"}', values: "0x300" }
