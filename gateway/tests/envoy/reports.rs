@@ -158,7 +158,9 @@ prices:
 ";
     let plan = plan("", limits);
     let mut world = World::new(&plan).await;
-    let envoy = EnvoyClient::new(&world, count_tokens).await;
+    // `new` would send a request. If the cluster stops before it is settled, the restore loses it.
+    let envoy = EnvoyClient::start(&world, count_tokens).await;
+    envoy.until_healthy().await;
     world.cluster.stop(0);
     envoy.count(&[&[("tenant", "acme"), ("usage", "tokens"), ("model", "eu.big")]], 70).await;
     envoy.stop().await;
