@@ -40,43 +40,76 @@ fn restore(old: &Node, folder: &TempDir, flags: &[&str]) -> (Node, [holdfast_por
     (node, ports)
 }
 
-/// Restores a cluster while a gateway with an unused shard is stopped. Returns the line that the gateway logs at its next start.
-fn log_after_restore(rules: &str, meanwhile: impl Fn(&Node), line: &str) -> String {
-    let [old_folder, folder] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let old = Site::new(old_folder.path(), "").start(&["--bootstrap", "--rules-version", rules]);
-    let terms = "    on_unavailable: shard\n    emergency: { per_gateway_max: { tokens: 5000 }, total_max: { tokens: 5000 } }\nlimits:";
-    old.publish(folder.path(), &PLAN.replace("limits:", terms));
+/// Kills a gateway that has an unused shard. Returns its configuration.
+fn leave_shard(node: &Node, folder: &TempDir, ttl: &str) -> String {
+    let terms = format!(
+        "    on_unavailable: shard\n    emergency: {{ ttl: {ttl}, per_gateway_max: {{ tokens: 5000 }}, total_max: {{ tokens: 5000 }} }}\nlimits:"
+    );
+    node.publish(folder.path(), &PLAN.replace("limits:", &terms));
     let no_provider = holdfast_ports::HeldPort::any().unwrap();
     let config =
         format!("name = \"g1\"\ndata_dir = \"g1\"\nupstream.url = \"http://{}\"", no_provider.address());
-    let gateway = Service::gateway(folder.path(), old.address(), &config, &[]).ready();
+    let gateway = Service::gateway(folder.path(), node.address(), &config, &[]).ready();
     let chat = json!({"model": "large", "max_tokens": 5, "messages": []});
     assert_eq!(gateway.post("/v1/chat/completions", "acme", &chat).status, 502);
     until("it has a shard", || gateway.get("/metrics").body.contains("holdfast_gateway_shards 1\n"));
-    drop(gateway);
+    config
+}
+
+/// Restores a cluster while a gateway with an unused shard is stopped. An operator may close the shard with `close_flag`.
+/// Runs the command in the line that the gateway logs at its next start, and returns the tokens on the bill.
+fn follow_advice_after_restore(rules: &str, close_flag: Option<&str>, line: &str) -> i128 {
+    let [old_folder, folder] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let old = Site::new(old_folder.path(), "").start(&["--bootstrap", "--rules-version", rules]);
+    let config = leave_shard(&old, &folder, "30s");
 
     let (node, _ports) = restore(&old, &folder, &["--rules-version", rules]);
     until("the shard is lost", || node.ask(&["shard", "list", "--all"]).stdout.contains("LOST"));
-    meanwhile(&node);
-    Service::gateway(folder.path(), node.address(), &config, &[]).logs(line, 1)
+    if let Some(flag) = close_flag {
+        let list = node.ask(&["shard", "list", "--all"]).document();
+        let id = list["shards"][0]["id"].as_str().unwrap();
+        node.ask_text(&["shard", "close", id, flag, "--reason", "an estimate"]);
+    }
+    follow_advice(&node, &Service::gateway(folder.path(), node.address(), &config, &[]).logs(line, 1))
+}
+
+/// Runs the command in a line of the log, which must give all usage back to the limit. Returns the tokens on the bill.
+fn follow_advice(node: &Node, line: &str) -> i128 {
+    let used = || node.ask(&["quota", "acme"]).document()["limits"][0]["used"].as_u64().unwrap();
+    assert!(used() > 0);
+    let excess = line.rsplit_once("tokens=").unwrap().1.trim_end().trim_end_matches('"');
+    let command = line.split('`').nth(1).unwrap();
+    let command = command.replace("LIMIT", "tokens").replace("TENANT", "acme").replace("AMOUNT", excess);
+    // A restored ledger refuses new ids in its first seconds.
+    until(&command, || node.ask(&command.split(' ').skip(1).collect::<Vec<_>>()).code == 0);
+    assert_eq!(used(), 0, "{line}");
+    let rows = node.with_client(async |client| client.usage_page(Default::default()).await.unwrap().rows);
+    let billed = rows.iter().filter(|row| row.kind() == v1::UsageKind::Shard);
+    billed.map(|row| holdfast_proto::usage::export::amount(row, v1::Unit::Tokens)).sum()
 }
 
 #[test]
 fn a_gateway_names_what_an_operator_has_booked_too_much_for_its_shard() {
-    let estimate = |node: &Node| {
-        let list = node.ask(&["shard", "list", "--all"]).document();
-        let id = list["shards"][0]["id"].as_str().unwrap();
-        let closed = node.ask(&["shard", "close", id, "--actual", "tokens=7", "--reason", "an estimate"]);
-        assert_eq!(closed.code, 0, "{}", closed.stderr);
-    };
-    let line = log_after_restore("15", estimate, "was closed with more usage");
-    assert!(line.contains("tokens=7") && line.contains("acme"), "{line}");
+    assert_eq!(follow_advice_after_restore("15", Some("--actual=tokens=7"), "stays on the bill"), 7);
 }
 
 #[test]
 fn under_earlier_rules_a_gateway_logs_the_usage_of_its_lost_shard() {
-    let line = log_after_restore("14", |_| {}, "enter them with `holdfast shard close`");
-    assert!(line.contains("spent=\"requests=0 tokens=0\""), "{line}");
+    assert_eq!(follow_advice_after_restore("14", None, "enter them with `holdfast shard close"), 0);
+}
+
+#[test]
+fn a_gateway_names_the_correction_of_a_shard_that_was_closed_as_unknown() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Site::new(folder.path(), "").start(&["--bootstrap"]);
+    let config = leave_shard(&node, &folder, "5s");
+    let list = node.ask(&["shard", "list"]).document();
+    let id = list["shards"][0]["id"].as_str().unwrap();
+    until("the shard has expired", || {
+        node.ask(&["shard", "close", id, "--unknown", "--reason", "lost"]).code == 0
+    });
+    let mut gateway = Service::gateway(folder.path(), node.address(), &config, &[]);
+    assert_eq!(follow_advice(&node, &gateway.logs("closed with unknown usage", 1)), 0);
 }
 
 #[test]

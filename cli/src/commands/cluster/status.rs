@@ -154,8 +154,8 @@ pub(super) fn list_address_notes(call: &RollCall) -> Vec<String> {
     notes
 }
 
-/// Notes on links between members that are slower than Raft's timers allow. Only the members with the slowest link speak,
-/// since the timers that the others advise would be too short.
+/// Notes on links between members that are slower than Raft's timers allow. Only the notes about the slowest link are kept,
+/// since the timers that the other notes advise would be too short.
 pub(super) fn list_slow_link_notes(call: &RollCall) -> Vec<String> {
     let slow =
         call.present().map(|(_, present)| &present.status).filter(|status| !status.slow_links.is_empty());

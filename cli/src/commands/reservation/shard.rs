@@ -80,7 +80,7 @@ pub struct Issue {
 pub struct Close {
     /// The shard's id
     id: ShardId,
-    /// Usage of a unit, for example tokens=800; may be repeated
+    /// Usage of a unit, for example tokens=800; may be repeated. It is final: if the gateway may return, wait or use --unknown
     #[arg(long = "actual", value_name = "UNIT=AMOUNT", value_parser = parse::unit_amount)]
     actual: Vec<UnitAmount>,
     /// The usage is unknown: the whole shard counts as used. You can correct it once, with --actual

@@ -42,7 +42,7 @@ impl Shards {
                     // The operator must not enter what the reports book.
                     log_usage(shard, subtract(spent, missing), close, failure);
                 } else {
-                    log_excess(shard, subtract(booked, spent_or_unknown));
+                    log_excess(shard, spent_or_unknown);
                 }
                 self.report_in_parts(id, shard.subject.as_ref(), missing, &policy).await
             }
@@ -141,18 +141,33 @@ fn subtract(mut rest: Amounts, part: Amounts) -> Amounts {
     rest
 }
 
-/// An operator may have closed the shard with too high an estimate. Only an operator can take usage back.
-fn log_excess(shard: &v1::ShardEntry, excess: Amounts) {
+/// An operator or a copy of the journal may have closed the shard with more than was `used`. Only an operator can take
+/// usage back: unknown usage by the shard's one correction, and the rest by adjustments.
+fn log_excess(shard: &v1::ShardEntry, used: Amounts) {
+    let mut booked = add_up([shard.spent.as_ref(), shard.unknown.as_ref()]);
+    if shard.state() == v1::ShardState::Closed {
+        let known = add_up([shard.spent.as_ref(), None]);
+        let unused = subtract(add_up([shard.unknown.as_ref(), None]), subtract(used, known));
+        booked = subtract(booked, unused);
+        if !unused.is_empty() {
+            tracing::warn!(
+                "an emergency shard was closed with unknown usage, which counts as used, but this gateway's journal has \
+                 less. Unless that journal is an old copy, correct the limits and the bill with {}",
+                format_correction(shard, booked)
+            );
+        }
+    }
+    let excess = subtract(booked, used);
     if excess.is_empty() {
         return;
     }
-    let amounts: Vec<String> = excess.iter().map(|(unit, amount)| format!("{unit}={amount}")).collect();
     tracing::warn!(
         shard = %shard.id,
         tenant = shard.subject.as_ref().map(|subject| subject.tenant.as_str()),
-        excess = amounts.join(" "),
-        "an emergency shard was closed with more usage than this gateway's journal has. Unless that journal is an old copy, \
-         give the excess back to each limit with `holdfast adjust LIMIT --tenant TENANT --correct AMOUNT --reason TEXT`"
+        excess = list_amounts(shard, excess).join(" "),
+        "an emergency shard was closed with more usage than this gateway's journal has. The excess stays on the bill. \
+         Unless that journal is an old copy, give it back to each limit with \
+         `holdfast adjust LIMIT --tenant TENANT --correct AMOUNT --reason TEXT`"
     );
 }
 
@@ -163,18 +178,25 @@ pub(super) fn log_usage(
     close: &v1::CloseShardRequest,
     failure: &Failure,
 ) {
-    // Also name units with 0, because an operator's correction changes only the units that it names.
-    let allocated = decode_amounts("", shard.amounts.as_ref()).unwrap_or_default();
-    let text = |amounts: Amounts| {
-        let units = allocated.iter().map(|(unit, _)| unit).filter(|unit| *unit != Unit::Slots);
-        units.map(|unit| format!("{unit}={}", amounts.get(unit).unwrap_or(0))).collect::<Vec<_>>().join(" ")
-    };
     tracing::error!(
         shard = %shard.id,
-        spent = text(spent),
-        unknown = text(add_up([close.unknown.as_ref(), None])),
+        spent = list_amounts(shard, spent).join(" "),
+        unknown = list_amounts(shard, add_up([close.unknown.as_ref(), None])).join(" "),
         %failure,
         "the ledger refused this gateway's report about an emergency shard, and the gateway does not repeat it. If the amounts \
-         are right, enter them with `holdfast shard close`"
+         are right, enter them with {}",
+        format_correction(shard, spent)
     );
+}
+
+fn format_correction(shard: &v1::ShardEntry, spent: Amounts) -> String {
+    let amounts = list_amounts(shard, spent).join(" --actual ");
+    format!("`holdfast shard close {} --actual {amounts} --reason journal`", shard.id)
+}
+
+/// `UNIT=AMOUNT` for each unit of the shard, also with 0: an operator's correction changes only the units that it names.
+fn list_amounts(shard: &v1::ShardEntry, amounts: Amounts) -> Vec<String> {
+    let allocated = decode_amounts("", shard.amounts.as_ref()).unwrap_or_default();
+    let units = allocated.iter().map(|(unit, _)| unit).filter(|unit| *unit != Unit::Slots);
+    units.map(|unit| format!("{unit}={}", amounts.get(unit).unwrap_or(0))).collect()
 }
