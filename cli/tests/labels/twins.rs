@@ -9,13 +9,14 @@ fn start() -> Company {
     let limit =
         "  model-total: { scope: tenant+model, unit: micros, period: { limit: 9 USD, every: lifetime } }\n";
     let company = Company::start(&plan_with(limit));
-    company.run("key create ci --tenant lab --user Bo@example.com");
+    company.run("key create ci --tenant lab --user Bo@example.com --with project=apollo");
     company
 }
 
 #[test]
 fn an_act_on_another_spelling_fails_and_names_the_known_one() {
     let company = start();
+    company.spend("lab --label run=night", 1);
     let generation = company.generation();
     let bo = "Bo@example.com";
     let receiver = HeldPort::any().unwrap();
@@ -37,6 +38,10 @@ fn an_act_on_another_spelling_fails_and_names_the_known_one() {
         ("limit set user-total 5 USD --tenant lab --user bo@example.com", 2, bo),
         ("limit set key-total 5 USD --tenant lab --label key=CI", 2, "ci"),
         ("limit set model-total 5 USD --tenant lab --model Large", 2, "large"),
+        ("limit set department-total 5 USD --label department=Research", 2, "research"),
+        ("limit set run-cap 1 USD --tenant lab --label run=Night", 2, "night"),
+        ("adjust run-cap --tenant lab --label run=Night --grant '1 USD' --reason test", 2, "night"),
+        ("route freeze chat --tenant lab --label project=Apollo --reason test", 2, "apollo"),
         ("limit set QPS 5 --tenant lab", 2, "qps"),
         ("limit unset team-total --tenant Lab", 2, "lab"),
         ("limit unset user-total --tenant lab --user bo@example.com", 2, bo),
@@ -87,6 +92,20 @@ fn a_twin_is_created_with_a_warning_and_can_then_be_changed() {
     has(&warnings, "warning: the new key \"CI\" differs from \"ci\"");
     company.run("limit set qps 5 --tenant Lab");
     assert_eq!(company.json("key remove CI")["changed"], true);
+}
+
+#[test]
+fn a_value_of_a_label_is_compared_with_the_values_that_share_its_budgets() {
+    let company = start();
+    let warnings = company.run("tenant label eng-web department=Research").stderr;
+    has(&warnings, "the new department value \"Research\" differs from \"research\"");
+    company.run("limit set department-total 5 USD --label department=Research");
+    let warnings = company.run("key create two --tenant lab --with project=Apollo").stderr;
+    has(&warnings, "the new project value \"Apollo\" differs from \"apollo\"");
+
+    company.spend("lab --label run=night", 1);
+    company.run("limit set run-cap 1 USD --tenant eng-web --label run=Night");
+    company.run("limit set run-cap 1 USD --tenant lab --label run=APOLLO");
 }
 
 #[test]

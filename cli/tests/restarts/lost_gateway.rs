@@ -43,6 +43,10 @@ fn the_requests_of_a_lost_gateway_end_before_their_deadline() {
     let refused = node.ask(&mistaken.split_whitespace().skip(1).collect::<Vec<_>>());
     assert!(refused.code == 1 && refused.stderr.contains("still connected"), "{}", refused.stderr);
 
+    let misspelled = resolve.replace("gw-1", "GW-1");
+    let refused = node.ask(&misspelled.split_whitespace().skip(1).collect::<Vec<_>>());
+    assert!(refused.code == 2 && refused.stderr.contains("gw-1"), "{}", refused.stderr);
+
     let output = run(&resolve);
     assert!(output.starts_with("1 reservation resolved as held"), "{output}");
     assert!(output.contains("background responses stay open"), "{output}");

@@ -3,7 +3,8 @@
 //!
 //! A member of an earlier release cannot answer. So a failed question finds no twin, and never stops the act.
 
-use holdfast_client::{Client, Key, v1};
+use holdfast_client::{Client, Key, Labels, v1};
+use holdfast_proto::convert::labels::encode_labels;
 use holdfast_proto::ledger::credential::Holder;
 use holdfast_proto::ledger::ids::{CredentialId, LimitId};
 use holdfast_proto::ledger::plan::{Plan, TenantRecord};
@@ -16,7 +17,7 @@ const USERS_CHECKED_MAX: usize = 1_000;
 /// The most new tenants and users of a plan that are checked.
 const PLAN_NAMES_CHECKED_MAX: usize = 1_000;
 
-/// The warnings about the id, the tenant and the user of a new key.
+/// The warnings about the id, the tenant, the user and the labels of a new key.
 pub async fn warn_of_key(client: &Client, key: &Key) -> Vec<String> {
     search(client, vec![to_subject(key)]).await.into_iter().map(|twin| twin.warning).collect()
 }
@@ -31,7 +32,13 @@ pub async fn warn_of_record(client: &Client, tenant: &str, record: &TenantRecord
     search(client, subjects).await.into_iter().map(|twin| twin.warning).collect()
 }
 
-/// The warnings about the tenants and users that `after` adds. Each continues a sentence that begins with "the plan".
+/// The warnings about the labels that a tenant is about to get. Their values are compared with those of all tenants.
+pub async fn warn_of_labels(client: &Client, labels: &Labels) -> Vec<String> {
+    let subject = v1::TwinSubject { labels: encode_labels(labels), ..Default::default() };
+    search(client, vec![subject]).await.into_iter().map(|twin| twin.warning).collect()
+}
+
+/// The warnings about the tenants, users and labels that `after` adds. Each continues a sentence that begins with "the plan".
 pub(super) async fn warn_of_plan(client: &Client, before: &Plan, after: &Plan) -> Vec<String> {
     let mut subjects = Vec::new();
     for (tenant, record) in &after.tenants {
@@ -44,6 +51,11 @@ pub(super) async fn warn_of_plan(client: &Client, before: &Plan, after: &Plan) -
             if earlier.is_none_or(|earlier| !earlier.users.contains_key(user)) {
                 subjects.push(v1::TwinSubject { user: Some(user.to_string()), ..whole.clone() });
             }
+        }
+    }
+    for (tenant, labels) in &after.tenant_labels {
+        if before.tenant_labels.get(tenant) != Some(labels) {
+            subjects.push(v1::TwinSubject { labels: encode_labels(labels), ..Default::default() });
         }
     }
     if subjects.is_empty() {
@@ -86,7 +98,13 @@ pub(super) fn to_subject(key: &Key) -> v1::TwinSubject {
         Holder::Tenant { tenant, user } => (Some(tenant.to_string()), user.as_ref().map(ToString::to_string)),
         _ => (None, None),
     };
-    v1::TwinSubject { tenant, user, key: Some(key.id.to_string()), limit: None }
+    v1::TwinSubject {
+        tenant,
+        user,
+        key: Some(key.id.to_string()),
+        limit: None,
+        labels: encode_labels(&key.options.labels),
+    }
 }
 
 pub(super) async fn search(client: &Client, subjects: Vec<v1::TwinSubject>) -> Vec<v1::Twin> {

@@ -14149,7 +14149,8 @@ pub struct SearchTwinsRequest {
     #[prost(message, repeated, tag = "1")]
     pub subjects: ::prost::alloc::vec::Vec<TwinSubject>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TwinSubject {
     #[prost(string, optional, tag = "1")]
     pub tenant: ::core::option::Option<::prost::alloc::string::String>,
@@ -14162,6 +14163,9 @@ pub struct TwinSubject {
     /// The id of a limit.
     #[prost(string, optional, tag = "4")]
     pub limit: ::core::option::Option<::prost::alloc::string::String>,
+    /// With a tenant, their values are compared only with those of that tenant and of the plan.
+    #[prost(message, repeated, tag = "5")]
+    pub labels: ::prost::alloc::vec::Vec<Label>,
 }
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]

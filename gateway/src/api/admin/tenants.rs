@@ -133,9 +133,12 @@ pub(super) async fn set(call: &Call, NewRecord { tier, limits, users }: NewRecor
     };
     let tenant: TenantId = call.parse_path_name("tenant")?;
     let warnings = twins::warn_of_record(&call.client, tenant.as_str(), &record).await;
-    let mut changed = change(call, Some(&record)).await?;
+    Ok(add_warnings(change(call, Some(&record)).await?, &warnings))
+}
+
+fn add_warnings(mut changed: Changed, warnings: &[String]) -> Changed {
     changed.warning = (!warnings.is_empty()).then(|| warnings.join("; also, "));
-    Ok(changed)
+    changed
 }
 
 pub(super) async fn remove(call: &Call) -> Answer<Changed> {
@@ -173,5 +176,6 @@ pub(super) async fn set_labels(call: &Call, NewLabels(values): NewLabels) -> Ans
         unset: values.iter().filter(|(_, value)| value.is_none()).map(|(label, _)| label.clone()).collect(),
         actor: call.actor()?,
     };
-    Ok(Changed::published(&call.client.set_tenant_labels(&set).await?))
+    let warnings = twins::warn_of_labels(&call.client, &set.set).await;
+    Ok(add_warnings(Changed::published(&call.client.set_tenant_labels(&set).await?), &warnings))
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 
 use holdfast_ledger::Labels;
-use holdfast_ledger::ids::{ModelName, TenantId, UserId};
+use holdfast_ledger::ids::{ModelName, RegionName, TenantId, UserId};
 use holdfast_ledger::labels::{KEY, LineageId};
 use holdfast_ledger::record::FreezeScope;
 use holdfast_proto::spelling::Spelling;
@@ -20,10 +20,21 @@ enum NameKind {
     Key,
     Model,
     Route,
+    Region,
+    LabelValue,
     Limit,
 }
 
 const KINDS: usize = NameKind::Limit as usize + 1;
+
+/// One name of an act or a row.
+#[derive(Clone, Copy)]
+struct Name<'a> {
+    kind: NameKind,
+    text: &'a str,
+    /// The label that it is a value of. Empty for the other kinds.
+    label: &'a str,
+}
 
 /// The names in an act, or in a row of the book.
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,7 +44,11 @@ pub(super) struct Names<'a> {
     pub(super) key: Option<&'a str>,
     pub(super) model: Option<&'a str>,
     pub(super) route: Option<&'a str>,
+    pub(super) region: Option<&'a str>,
     pub(super) limit: Option<&'a str>,
+    pub(super) labels: Option<&'a Labels>,
+    /// More labels. A lineage could give its own as [`Labels`] only by a copy.
+    pub(super) labels_of: Option<&'a LineageId>,
 }
 
 impl<'a> Names<'a> {
@@ -46,31 +61,44 @@ impl<'a> Names<'a> {
             key: labels.get(KEY),
             model: scope.model.as_ref().map(ModelName::as_str),
             route: Some(scope.route.as_str()),
+            region: scope.region.as_ref().map(RegionName::as_str),
+            labels: Some(labels),
             ..Names::from_subject(&scope.tenant, scope.user.as_ref())
         }
     }
 
     pub(super) fn from_lineage(lineage: &'a LineageId) -> Self {
-        let [route, model, _] = lineage.built_in();
+        let [route, model, region] = lineage.built_in();
         Names {
             tenant: lineage.tenant.as_ref().map(TenantId::as_str),
             user: lineage.user.as_ref().map(UserId::as_str),
             key: lineage.each_label().find(|(name, _)| *name == KEY).map(|(_, value)| value),
             model,
             route,
+            region,
             limit: Some(lineage.limit.as_str()),
+            labels: None,
+            labels_of: Some(lineage),
         }
     }
 
-    fn list(self) -> [(NameKind, Option<&'a str>); KINDS] {
-        [
+    fn list(self) -> impl Iterator<Item = Name<'a>> {
+        let fields = [
             (NameKind::Tenant, self.tenant),
             (NameKind::User, self.user),
             (NameKind::Key, self.key),
             (NameKind::Model, self.model),
             (NameKind::Route, self.route),
+            (NameKind::Region, self.region),
             (NameKind::Limit, self.limit),
-        ]
+        ];
+        let names = fields.into_iter().filter_map(|(kind, text)| Some(Name { kind, text: text?, label: "" }));
+        let labels = self.labels.into_iter().flat_map(Labels::iter);
+        let values = labels
+            .chain(self.labels_of.into_iter().flat_map(LineageId::each_label))
+            .filter(|(label, _)| *label != KEY)
+            .map(|(label, text)| Name { kind: NameKind::LabelValue, text, label });
+        names.chain(values)
     }
 }
 
@@ -80,15 +108,19 @@ struct Candidate {
     subject: u32,
     kind: NameKind,
     name: String,
-    /// For a user: the tenant whose users it is compared with. `None`: all tenants.
+    label: String,
+    /// For a user or a label's value: the tenant whose names it is compared with. `None`: all tenants.
     tenant: Option<String>,
     is_known: bool,
     other_spelling: Option<String>,
 }
 
 impl Candidate {
-    fn is_comparable(&self, kind: NameKind, tenant: Option<&str>) -> bool {
-        self.kind == kind && (self.tenant.is_none() || self.tenant.as_deref() == tenant)
+    fn is_comparable(&self, other: Name<'_>, tenant: Option<&str>) -> bool {
+        // The plan's values of a label apply to all tenants.
+        let is_shared = self.kind == NameKind::LabelValue && tenant.is_none();
+        let is_in_tenant = self.tenant.is_none() || self.tenant.as_deref() == tenant;
+        self.kind == other.kind && self.label == other.label && (is_shared || is_in_tenant)
     }
 
     fn is_same(&self, name: &str, spelling: Spelling) -> bool {
@@ -99,12 +131,15 @@ impl Candidate {
     }
 
     fn describe(&self, other: &str) -> v1::Twin {
+        let label_value = format!("{} value", self.label);
         let (kind, if_both_are_meant) = match self.kind {
             NameKind::Tenant => ("tenant", "create a key for the new tenant"),
             NameKind::User => ("user", "create a key for the new user"),
             NameKind::Key => ("key", "create the new key"),
             NameKind::Model => ("model", "add the new model to the plan"),
             NameKind::Route => ("route", "add the new route to the plan"),
+            NameKind::Region => ("region", "use the new region in a request"),
+            NameKind::LabelValue => (label_value.as_str(), "give the new value to a tenant, key or request"),
             NameKind::Limit => ("limit", "add the new limit to the plan"),
         };
         let name = quote_visibly(&self.name);
@@ -137,32 +172,33 @@ impl Comparison {
     pub(super) fn new(subjects: &[Names<'_>], spelling: Spelling) -> Self {
         let mut comparison = Comparison { spelling, candidates: HashMap::new(), unknown: [0; KINDS] };
         for (subject, names) in (0..).zip(subjects) {
-            for (kind, name) in names.list() {
-                if let Some(name) = name {
-                    comparison.add(subject, kind, name, names.tenant);
-                }
+            for name in names.list() {
+                comparison.add(subject, name, names.tenant);
             }
         }
         comparison
     }
 
-    fn add(&mut self, subject: u32, kind: NameKind, name: &str, tenant: Option<&str>) {
+    fn add(&mut self, subject: u32, name: Name<'_>, tenant: Option<&str>) {
+        let Name { kind, text, label } = name;
         let spelling = self.spelling;
-        let group = self.candidates.entry(fold(name).into_owned()).or_default();
+        let group = self.candidates.entry(fold(text).into_owned()).or_default();
         let is_repeated = group
             .iter()
-            .any(|earlier| earlier.is_comparable(kind, tenant) && earlier.is_same(name, spelling));
+            .any(|earlier| earlier.is_comparable(name, tenant) && earlier.is_same(text, spelling));
         if is_repeated || group.len() >= TWIN_SPELLINGS_MAX {
             return;
         }
         // One import can bring both spellings.
-        let earlier = group.iter().find(|earlier| earlier.is_comparable(kind, tenant));
+        let earlier = group.iter().find(|earlier| earlier.is_comparable(name, tenant));
         let other_spelling = earlier.map(|earlier| earlier.name.clone());
-        let tenant = if kind == NameKind::User { tenant.map(str::to_owned) } else { None };
+        let tenant =
+            tenant.filter(|_| matches!(kind, NameKind::User | NameKind::LabelValue)).map(str::to_owned);
         group.push(Candidate {
             subject,
             kind,
-            name: name.to_owned(),
+            name: text.to_owned(),
+            label: label.to_owned(),
             tenant,
             is_known: false,
             other_spelling,
@@ -185,24 +221,24 @@ impl Comparison {
     }
 
     fn compare_row(&mut self, row: Names<'_>, may_be_shown: bool, is_visible: impl Fn() -> bool) {
-        for (kind, name) in row.list() {
-            let Some(name) = name else { continue };
+        for name in row.list() {
+            let Name { kind, text, .. } = name;
             if self.unknown[kind as usize] == 0 {
                 continue;
             }
-            let Some(group) = self.candidates.get_mut(&*fold(name)) else { continue };
+            let Some(group) = self.candidates.get_mut(&*fold(text)) else { continue };
             if !is_visible() {
                 return;
             }
             for candidate in group {
-                if candidate.is_known || !candidate.is_comparable(kind, row.tenant) {
+                if candidate.is_known || !candidate.is_comparable(name, row.tenant) {
                     continue;
                 }
-                if candidate.is_same(name, self.spelling) {
+                if candidate.is_same(text, self.spelling) {
                     candidate.is_known = true;
                     self.unknown[kind as usize] -= 1;
                 } else if may_be_shown && candidate.other_spelling.is_none() {
-                    candidate.other_spelling = Some(name.to_owned());
+                    candidate.other_spelling = Some(text.to_owned());
                 }
             }
         }

@@ -12,6 +12,7 @@ mod tables;
 use holdfast_ledger::ids::UserId;
 use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::{Adjust, Adjustment, Book, Command};
+use holdfast_proto::convert::labels::decode_labels;
 use holdfast_proto::{ErrorReason, Failure, FieldError, v1};
 use tokio::time::Instant;
 
@@ -62,13 +63,16 @@ impl Context {
                 FieldError::new("subjects", format!("has more than {TWIN_SUBJECTS_MAX} entries")).into()
             );
         }
+        let labels = subjects.iter().map(|subject| decode_labels("labels", &subject.labels));
+        let labels = labels.collect::<Result<Vec<_>, FieldError>>()?;
         let mut names = Vec::new();
-        for subject in subjects {
+        for (subject, labels) in subjects.iter().zip(&labels) {
             names.push(Names {
                 tenant: subject.tenant.as_deref(),
                 user: subject.user.as_deref(),
                 key: subject.key.as_deref(),
                 limit: subject.limit.as_deref(),
+                labels: Some(labels),
                 ..Names::default()
             });
         }

@@ -1,12 +1,12 @@
 //! The places in the book that make a name known. Freezes and amounts are among them, so that each can be removed under
 //! the spelling that it has.
 
-use holdfast_ledger::Book;
 use holdfast_ledger::credential::{CredentialRow, Holder};
 use holdfast_ledger::ids::{CredentialId, TenantId, UserId};
 use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::plan::TenantRecord;
 use holdfast_ledger::registry::EntryKey;
+use holdfast_ledger::{Book, Labels};
 use holdfast_proto::v1;
 use prost::Message;
 
@@ -64,11 +64,16 @@ pub(super) fn read_plan(comparison: &mut Comparison, permissions: Permissions<'_
     if comparison.knows_all() {
         return;
     }
+    for (name, label) in &plan.labels {
+        for labels in label.values.iter().filter_map(|value| Labels::new([(name, value)]).ok()) {
+            comparison.compare_usable(Names { labels: Some(&labels), ..Names::default() }, may_be_shown);
+        }
+    }
     for (tenant, record) in &plan.tenants {
         compare_record(comparison, permissions, tenant, record);
     }
-    for tenant in plan.tenant_labels.keys() {
-        compare_subject(comparison, permissions, tenant, None);
+    for (tenant, labels) in &plan.tenant_labels {
+        compare_labels(comparison, permissions, tenant, labels);
     }
 }
 
@@ -108,7 +113,7 @@ pub(super) fn read_labels(
 ) -> Option<TenantId> {
     let rows: Vec<_> = book.tenant_labels_after(after.as_ref()).take(TWIN_ROWS_PER_LOOK).collect();
     for row in &rows {
-        compare_subject(comparison, permissions, &row.tenant, None);
+        compare_labels(comparison, permissions, &row.tenant, &row.labels);
     }
     rows.get(TWIN_ROWS_PER_LOOK - 1).map(|row| row.tenant.clone())
 }
@@ -200,6 +205,16 @@ fn compare_subject(
     comparison.compare(Names::from_subject(tenant, user), || permissions.sees(tenant, user));
 }
 
+fn compare_labels(
+    comparison: &mut Comparison,
+    permissions: Permissions<'_>,
+    tenant: &TenantId,
+    labels: &Labels,
+) {
+    let names = Names { labels: Some(labels), ..Names::from_subject(tenant, None) };
+    comparison.compare(names, || permissions.sees(tenant, None));
+}
+
 fn compare_record(
     comparison: &mut Comparison,
     permissions: Permissions<'_>,
@@ -217,7 +232,8 @@ fn compare_key(comparison: &mut Comparison, permissions: Permissions<'_>, row: &
         Holder::Tenant { tenant, user } => Names::from_subject(tenant, user.as_ref()),
         _ => Names::default(),
     };
-    comparison.compare(Names { key: Some(row.id.as_str()), ..holder }, || permissions.sees_key(row));
+    let names = Names { key: Some(row.id.as_str()), labels: Some(&row.options.labels), ..holder };
+    comparison.compare(names, || permissions.sees_key(row));
 }
 
 fn compare_person(

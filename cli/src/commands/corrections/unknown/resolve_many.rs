@@ -95,12 +95,8 @@ pub async fn run(settings: &Settings, many: &Many, stated: Stated, reason: &str)
     let HandledIds { resolved, ended_meanwhile, still_started } = &handled;
     let document =
         json!({"resolved": resolved, "ended_meanwhile": ended_meanwhile, "still_started": still_started});
-    if resolved.is_empty()
-        && ended_meanwhile.is_empty()
-        && let Some(tenant) = &many.tenant
-        && let Some(refusal) = twins::find_tenant_refusal(&client, tenant).await
-    {
-        return Err(Failure::usage(format!("unknown resolve: {refusal}")));
+    if resolved.is_empty() && ended_meanwhile.is_empty() && still_started.is_empty() {
+        refuse_misspelled_filter(&client, many).await?;
     }
     settings.output.show(&document, || {
         let how = if stated.as_held { "as held" } else { "as unused" };
@@ -111,6 +107,23 @@ pub async fn run(settings: &Settings, many: &Many, stated: Stated, reason: &str)
         let advice = explain_still_started(many, still_started.len());
         format!("{} resolved {how}{others}\n{advice}", format_count(resolved.len(), "reservation"))
     })
+}
+
+async fn refuse_misspelled_filter(client: &Client, many: &Many) -> Outcome {
+    if let Some(tenant) = &many.tenant
+        && let Some(refusal) = twins::find_tenant_refusal(client, tenant).await
+    {
+        return Err(Failure::usage(format!("unknown resolve: {refusal}")));
+    }
+    if let Some(gateway) = &many.gateway
+        && let Some(other) = started::find_other_spelling(client, gateway).await?
+    {
+        return Err(Failure::usage(format!(
+            "unknown resolve: the gateway \"{gateway}\" has nothing to resolve, and differs from \"{other}\" only in \
+             case; use that spelling"
+        )));
+    }
+    Ok(())
 }
 
 /// A gateway that runs could no longer settle its requests, so their real usage would be lost.

@@ -18,12 +18,31 @@ const RUNNING_WORK: &str = "running_work";
 /// The gateway's reservations in the state `STARTED`.
 pub async fn list(client: &Client, gateway: &GatewayName, tenant: Option<&str>) -> Outcome<Vec<v1::Receipt>> {
     let started_state = i32::from(v1::ReservationState::Started);
+    list_open(client, tenant, |receipt| receipt.state == started_state && is_run_by(receipt, gateway)).await
+}
+
+/// The name of a gateway with open reservations, if it differs from this one only in case.
+pub async fn find_other_spelling(client: &Client, gateway: &GatewayName) -> Outcome<Option<String>> {
+    let is_alike = |name: &str| name != gateway.as_str() && name.eq_ignore_ascii_case(gateway.as_str());
+    let receipts = list_open(client, None, |receipt| find_gateway(receipt).is_some_and(is_alike)).await?;
+    Ok(receipts.first().and_then(find_gateway).map(str::to_owned))
+}
+
+fn find_gateway(receipt: &v1::Receipt) -> Option<&str> {
+    receipt.operation.as_ref()?.rsplit_once('/').map(|(gateway, _)| gateway)
+}
+
+async fn list_open(
+    client: &Client,
+    tenant: Option<&str>,
+    is_wanted: impl Fn(&v1::Receipt) -> bool,
+) -> Outcome<Vec<v1::Receipt>> {
     let mut receipts = Vec::new();
     let mut after = String::new();
     loop {
         let page = client.open_reservations_page(tenant, &after).await;
         let mut page = page.map_err(|error| calls::failure("reservations", error))?;
-        page.receipts.retain(|receipt| receipt.state == started_state && is_run_by(receipt, gateway));
+        page.receipts.retain(&is_wanted);
         receipts.extend(page.receipts);
         after = page.next;
         if after.is_empty() {

@@ -66,6 +66,7 @@ pub async fn run(
     let is_replaced = answer.changed;
     let mut label_changes = Vec::new();
     if let Some(labels) = labels {
+        warnings.extend(twins::warn_of_labels(client, &labels).await);
         let changed =
             replace_labels(client, &plan, &id, &labels, &mut warnings).await.map_err(|failure| {
                 failure.advise("The record is active, but perhaps not its labels. Repeat the command.")

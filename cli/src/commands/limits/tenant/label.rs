@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_client::{Client, Labels, v1};
+use holdfast_gateway::review::twins;
 use holdfast_ledger::ids::TenantId;
 use holdfast_ledger::labels::SetTenantLabels;
 use holdfast_proto::json;
@@ -53,6 +54,7 @@ pub async fn run(settings: &Settings, client: &Client, args: Args) -> Outcome {
     let (changed, head, now) = if set.is_empty() && unset.is_empty() {
         (None, String::new(), before)
     } else {
+        warnings.extend(twins::warn_of_labels(client, &set).await);
         let answer = change(client, &tenant, set, unset).await?;
         let head = if answer.changed {
             format!("the labels of {shown} have changed: generation {}\n\n", answer.generation)
