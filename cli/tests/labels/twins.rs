@@ -160,3 +160,46 @@ fn the_suggested_freeze_of_a_renamed_route_ends_when_the_person_is_unfrozen() {
     company.run("person unfreeze Bo@example.com --reason test");
     assert_eq!(company.json(&freeze)["changed"], true);
 }
+
+#[test]
+fn a_misspelled_freeze_does_not_prevent_the_right_one() {
+    let company = start();
+    has(
+        &company.run("route freeze chat --tenant lab --model Llama --reason test").stderr,
+        "no other spelling",
+    );
+    company.fails(
+        "route unfreeze chat --tenant lab --model llama --reason test",
+        2,
+        "differs from \"Llama\"",
+    );
+    company.run("route freeze chat --tenant lab --model llama --reason test");
+}
+
+#[test]
+fn an_act_that_would_miss_its_key_model_or_user_says_so() {
+    let company = start();
+    for act in ["route freeze chat --reason test", "limit set key-total 0 USD"] {
+        company.fails(&format!("{act} --tenant eng-web --label key=ci"), 2, "belongs to the tenant \"lab\"");
+    }
+    let dated = company.run("limit set model-total 0 USD --tenant lab --model large-2024-08-06");
+    has(&dated.stderr, "as \"large\"");
+    company.spend("lab --user al", 1);
+    company.spend("lab --user Al", 1);
+    has(&company.run("person remove al --reason test").stderr, "does not stop the user \"Al\"");
+}
+
+#[test]
+fn a_plan_warns_of_a_limit_or_model_in_another_case_and_of_every_freeze_that_it_ends() {
+    let company = start();
+    for tenant in 0..8 {
+        company.run(&format!("route freeze chat --tenant t{tenant} --reason test"));
+    }
+    let limit = "  Model-Total: { scope: tenant, unit: requests, bucket: { amount: 1 }, match: { model: LARGE, region: eu } }\n";
+    company.write("next.yaml", &plan_with(limit).replace("name: chat", "name: talk"));
+    let warnings = company.run("plan apply next.yaml").stderr;
+    has(&warnings, "the new limit \"Model-Total\" differs from \"model-total\"");
+    has(&warnings, "\"LARGE\" misses the model \"large\"");
+    assert_eq!(warnings.matches("`holdfast route freeze talk").count(), 8);
+    company.fails("route freeze talk --tenant lab --region EU --reason test", 2, "differs from \"eu\"");
+}

@@ -403,4 +403,20 @@ fn doctor_finds_what_stops_all_requests_and_usage_list_finds_their_errors() {
     let missed = ask("usage list 01MB507G97H5H3JGBQNNGTCD9V");
     let said = missed.stdout + &missed.stderr;
     assert!(missed.code == 1 && said.contains("another gateway may have it"), "{said}");
+
+    let chat = r#"{"model": "large", "max_tokens": 1, "messages": []}"#;
+    let send =
+        |to: &Gateway| http::send(&to.port.address(), "POST", "/v1/chat/completions", &headers, chat).body;
+    ask("adjust rate --grant 1000 --reason test").document();
+    let failure = send(&gateway);
+    assert!(failure.contains("has no credential"), "{failure}");
+    let astray = Gateway::start(folder, "astray", "127.0.0.1", node.address(), "dev_identity = true\n");
+    eventually("it listens", || {
+        std::net::TcpStream::connect(astray.port.address()).map_err(|error| error.to_string())
+    });
+    let send_and_ask = || {
+        send(&astray);
+        ask("doctor")
+    };
+    until(send_and_ask, &[("upstreams warning gateway astray", "have all failed")], |_| true);
 }

@@ -75,20 +75,22 @@ pub(super) async fn metrics(State(api): State<Arc<JsonApi>>) -> Response {
     api.metrics.certificates_revoked.set(i64::try_from(revoked).unwrap_or(i64::MAX));
     let is_outdated = lists.into_iter().flatten().any(Certificates::misses_revocations);
     api.metrics.revocation_list_outdated.set(is_outdated.into());
-    measure_credentials(&api);
+    measure_upstreams(&api);
     match api.metrics.page() {
         Ok(page) => ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
     }
 }
 
-/// Updates the metrics of the credentials with which the gateway signs in at upstreams. A missing cloud credential
+/// Updates the metrics of upstreams, and of the credentials with which the gateway signs in there. A missing cloud credential
 /// shows as expired at time 0.
-fn measure_credentials(api: &JsonApi) {
+fn measure_upstreams(api: &JsonApi) {
     for upstream in api.upstreams.borrow().iter() {
         let labels = UpstreamLabel { upstream: upstream.label().unwrap_or("default").to_owned() };
         let is_refused = upstream.health().is_credential_refused();
         api.metrics.credential_refused.get_or_create(&labels).set(is_refused.into());
+        let is_failing = upstream.health().keeps_failing();
+        api.metrics.upstream_failing.get_or_create(&labels).set(is_failing.into());
         let Some(identity) = upstream.identity() else { continue };
         api.metrics
             .identity_failures

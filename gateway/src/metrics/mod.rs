@@ -62,6 +62,8 @@ pub(crate) struct Metrics {
     pub(crate) identity_failures: Family<UpstreamLabel, Counter>,
     /// Set when the page is read.
     pub(crate) credential_refused: Family<UpstreamLabel, Gauge>,
+    /// Set when the page is read.
+    pub(crate) upstream_failing: Family<UpstreamLabel, Gauge>,
     /// Which gateway and which program this is.
     pub(crate) build_info: Family<Build, Gauge>,
     /// Bytes of the process that are in memory. Set when the page is read.
@@ -158,6 +160,7 @@ impl Metrics {
             identity_expiry: Family::default(),
             identity_failures: Family::default(),
             credential_refused: Family::default(),
+            upstream_failing: Family::default(),
             build_info: Family::default(),
             resident_bytes: Gauge::default(),
             unpriced: UnpricedUsage::default(),
@@ -209,6 +212,8 @@ impl Metrics {
         let refused =
             "1 if an upstream has refused the gateway's credential or account, and has not answered since";
         r.register("upstream_credential_refused", refused, self.credential_refused.clone());
+        let failing = "Whether the last attempts at an upstream have all failed";
+        r.register("upstream_failing", failing, self.upstream_failing.clone());
         let expiry = "When the credential of an upstream's identity ends; 0 without a valid one";
         r.register("identity_expiry_timestamp_seconds", expiry, self.identity_expiry.clone());
         r.register(

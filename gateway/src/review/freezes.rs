@@ -9,7 +9,6 @@ use holdfast_proto::json::words::argument;
 use holdfast_proto::ledger::plan::{Match, Plan, pattern_of};
 use holdfast_proto::people::FREEZE_REASON;
 
-use super::NAMED_MAX;
 use super::requests::{EXAMPLES_MAX, Example, examples};
 
 /// All freezes.
@@ -81,11 +80,6 @@ pub(super) fn describe_ended_freezes(
             "lets requests avoid the freeze of{flags} on the route {:?}: {reason}",
             scope.route
         ));
-    }
-    let count = warnings.len();
-    if count > NAMED_MAX {
-        warnings.truncate(NAMED_MAX);
-        warnings.push(format!("lets requests avoid {count} freezes in all"));
     }
     warnings
 }

@@ -9,6 +9,8 @@
 mod amounts;
 mod budgets;
 pub mod edit;
+#[doc(hidden)]
+pub mod effects;
 mod freezes;
 mod key_file;
 mod labels;
@@ -161,6 +163,7 @@ impl Review {
         all_warnings.extend(
             self.plan.labels.iter().filter_map(|(name, label)| self.check_missing_tenant_label(name, label)),
         );
+        all_warnings.extend(self.check_model_spellings());
         all_warnings.sort_by_key(|warning| warning.line);
         all_warnings
     }

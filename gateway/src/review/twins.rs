@@ -38,9 +38,12 @@ pub async fn warn_of_labels(client: &Client, labels: &Labels) -> Vec<String> {
     search(client, vec![subject]).await.into_iter().map(|twin| twin.warning).collect()
 }
 
-/// The warnings about the tenants, users and labels that `after` adds. Each continues a sentence that begins with "the plan".
+/// The warnings about the limits, tenants, users and labels that `after` adds. Each continues a sentence that begins with "the plan".
 pub(super) async fn warn_of_plan(client: &Client, before: &Plan, after: &Plan) -> Vec<String> {
     let mut subjects = Vec::new();
+    for limit in after.limits.iter().filter(|limit| before.limit(&limit.id).is_none()) {
+        subjects.push(v1::TwinSubject { limit: Some(limit.id.to_string()), ..Default::default() });
+    }
     for (tenant, record) in &after.tenants {
         let whole = v1::TwinSubject { tenant: Some(tenant.to_string()), ..Default::default() };
         let earlier = before.tenants.get(tenant);

@@ -56,6 +56,7 @@ impl Reloader {
         self.metrics.identity_expiry.clear();
         self.metrics.identity_failures.clear();
         self.metrics.credential_refused.clear();
+        self.metrics.upstream_failing.clear();
         tracing::info!(upstream = addresses_of(config), "the gateway has these upstreams now");
         warn_of_hidden_upstreams(config, &self.metrics);
         Ok(())

@@ -34,6 +34,11 @@ async fn process_body<T: Send + 'static>(
 }
 
 impl Upstream {
+    /// Whether its identity has no valid credential now.
+    pub(crate) fn lacks_credential(&self) -> bool {
+        self.identity().is_some_and(|identity| identity.credential().is_err())
+    }
+
     /// Starts its identity, unless one of the `others` has an equal one.
     pub(super) fn open_identity<'a>(
         &mut self,

@@ -158,6 +158,15 @@ impl Health {
         self.streak.is_some_and(|streak| streak.cause.label == "refused" && streak.cause.status != 403)
     }
 
+    /// Whether the last attempts have all failed, recently, and for another reason than a credential or an account.
+    pub(crate) fn keeps_failing(&self) -> bool {
+        self.streak.is_some_and(|streak| {
+            streak.count >= OUTAGE_FAILURES_MIN
+                && streak.last.elapsed() <= HEALTH_WINDOW
+                && !is_of_account(streak.cause.label)
+        })
+    }
+
     fn recover(&mut self, now: Instant) {
         self.streak = None;
         self.test_problem = None;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use holdfast_client::admission::engine::policy::list_freeze_scopes;
 use holdfast_client::{CallError, Client, Labels};
+use holdfast_gateway::review::effects::warn_of_freeze;
 use holdfast_ledger::command::{Freeze, Unfreeze};
 use holdfast_ledger::ids::{ModelName, RegionName, RouteName, TenantId, UserId};
 use holdfast_ledger::record::FreezeScope;
@@ -85,7 +86,11 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
             format!("nothing changed: {subject} was {unchanged_text}\n")
         };
     }
-    let warning = if is_freeze { None } else { warn_of_frozen_models(&client, &scope).await };
+    let warning = if is_freeze {
+        plan.and_then(|plan| warn_of_freeze(&plan, &scope))
+    } else {
+        warn_of_frozen_models(&client, &scope).await
+    };
     warnings::show(settings, &result, warning.as_slice(), || text)
 }
 

@@ -19,6 +19,7 @@ use super::call::{Call, page};
 use super::fields::{self, LabelValues, Name, Quantity, Subject, instant_ms, name, optional_name};
 use super::problem::{Answer, Problem};
 use crate::limits::RECORD_PAGE_TIME;
+use crate::review::effects;
 
 // `struct Name::of(arguments)` also generates the constructor `of`, which sets each field to the expression after its `=`.
 // `..name: T` puts the fields of the document `T` into the same JSON object.
@@ -66,7 +67,8 @@ pub(super) async fn set_amount(
     let plan = call.require_plan().await?;
     let amount = fields::rule(&subject.limit, &amount, burst.as_ref(), &plan)?;
     let mut changed = change_amount(call, subject.clone(), Some(amount)).await?;
-    changed.warning = crate::review::above_a_wider_budget(&call.client, &plan, &subject, amount).await;
+    let too_high = crate::review::above_a_wider_budget(&call.client, &plan, &subject, amount).await;
+    changed.warning = effects::warn_of_amount(&plan, &subject).or(too_high);
     Ok(changed)
 }
 
@@ -171,11 +173,14 @@ async fn for_each_name(call: &Call, freeze: Freeze) -> Result<Vec<Freeze>, Probl
 
 pub(super) async fn freeze(call: &Call, body: NewFreeze) -> Answer<Changed> {
     let (freeze, client) = read_freeze(call, body)?;
+    let plan = if freeze.scope.model.is_some() { call.plan().await? } else { None };
+    let warning = plan.and_then(|(_, plan)| effects::warn_of_freeze(&plan, &freeze.scope));
     let mut result = Changed::of(false, 0);
     for freeze in for_each_name(call, freeze).await? {
         let answer = client.freeze(&freeze).await?;
         result = Changed::of(result.changed || answer.changed, answer.revision);
     }
+    result.warning = warning;
     Ok(result)
 }
 

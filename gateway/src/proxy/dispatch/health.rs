@@ -21,13 +21,12 @@ pub(super) fn record_health(relay: &Relay<'_>, upstream: &Upstream, result: &Att
     let hang_threshold = Duration::from_millis(upstream.config.alert_after_ms / 3);
     let has_hung =
         !hang_threshold.is_zero() && latency >= hang_threshold && relay.tally.first_token.is_none();
-    let lacks_credential = || upstream.identity().is_some_and(|identity| identity.credential().is_err());
     // The first value is how the attempt has ended at the upstream, the second how the reply to the caller ends. An arm
     // that gives a label counts as a failure.
     let label = match (result.outcome, result.last.outcome()) {
         // A problem with one tenant's own key or account says nothing about the upstream.
         (Outcome::Failed(label), _) if has_own_key && is_of_account(label) => return,
-        (Outcome::Failed(_), _) if status == 0 && lacks_credential() => "no_credential",
+        (Outcome::Failed(_), _) if status == 0 && upstream.lacks_credential() => "no_credential",
         (Outcome::Failed(label) | Outcome::Declined(label @ "late"), _) => label,
         (Outcome::Declined(label), _) if status == 403 && !has_own_key => label,
         (_, "hung_up") if has_hung => "late",

@@ -184,7 +184,12 @@ impl Relay<'_> {
                 self.log_span().in_scope(|| {
                     tracing::warn!(upstream = upstream.label(), why, "the upstream cannot be reached")
                 });
-                Outcome::UNREACHABLE.into_free_failure(ErrorAnswer::bad_upstream("it cannot be reached"))
+                let cause = if upstream.lacks_credential() {
+                    "the gateway has no credential for it"
+                } else {
+                    "it cannot be reached"
+                };
+                Outcome::UNREACHABLE.into_free_failure(ErrorAnswer::bad_upstream(cause))
             }
             NoAnswer::Lost(why) => {
                 self.log_span().in_scope(|| {

@@ -9,6 +9,7 @@ use holdfast_ledger::labels::{KEY, LineageId};
 use holdfast_ledger::record::FreezeScope;
 use holdfast_proto::spelling::Spelling;
 use holdfast_proto::v1;
+use unicode_normalization::UnicodeNormalization;
 
 use crate::limits::TWIN_SPELLINGS_MAX;
 
@@ -138,7 +139,7 @@ impl Candidate {
             NameKind::Key => ("key", "create the new key"),
             NameKind::Model => ("model", "add the new model to the plan"),
             NameKind::Route => ("route", "add the new route to the plan"),
-            NameKind::Region => ("region", "use the new region in a request"),
+            NameKind::Region => ("region", "add the new region to the plan"),
             NameKind::LabelValue => (label_value.as_str(), "give the new value to a tenant, key or request"),
             NameKind::Limit => ("limit", "add the new limit to the plan"),
         };
@@ -166,11 +167,14 @@ pub(super) struct Comparison {
     candidates: HashMap<String, Vec<Candidate>>,
     /// For each kind, how many candidates are not known yet.
     unknown: [usize; KINDS],
+    /// Whether the act sets a freeze. An operator's earlier typo must not prevent that.
+    pub(super) is_freeze: bool,
 }
 
 impl Comparison {
     pub(super) fn new(subjects: &[Names<'_>], spelling: Spelling) -> Self {
-        let mut comparison = Comparison { spelling, candidates: HashMap::new(), unknown: [0; KINDS] };
+        let mut comparison =
+            Comparison { spelling, candidates: HashMap::new(), unknown: [0; KINDS], is_freeze: false };
         for (subject, names) in (0..).zip(subjects) {
             for name in names.list() {
                 comparison.add(subject, name, names.tenant);
@@ -213,6 +217,11 @@ impl Comparison {
     /// Compares the names of a row, if the caller sees it. `is_visible` is called only for rows that match.
     pub(super) fn compare(&mut self, row: Names<'_>, is_visible: impl Fn() -> bool) {
         self.compare_row(row, true, is_visible);
+    }
+
+    /// Compares the names of a freeze or an amount, which an operator may have misspelled.
+    pub(super) fn compare_setting(&mut self, row: Names<'_>, is_visible: impl Fn() -> bool) {
+        self.compare_row(row, !self.is_freeze, is_visible);
     }
 
     /// Compares names that the caller may use, but that a message may show only if `may_be_shown`.
@@ -280,12 +289,14 @@ fn is_blank(character: char) -> bool {
         )
 }
 
-/// What twins have in common: the name in lower case, without blank characters.
+/// What twins have in common: the name in lower case, with composed letters and without blank characters.
 pub(in crate::api) fn fold(name: &str) -> Cow<'_, str> {
     if name.bytes().all(|byte| byte.is_ascii_graphic() && !byte.is_ascii_uppercase()) {
         return Cow::Borrowed(name);
     }
-    Cow::Owned(name.chars().filter(|character| !is_blank(*character)).flat_map(char::to_lowercase).collect())
+    Cow::Owned(
+        name.chars().filter(|character| !is_blank(*character)).flat_map(char::to_lowercase).nfc().collect(),
+    )
 }
 
 /// The name in quotes. Each blank character but the plain space appears as its number, such as `<U+200B>`.
@@ -318,6 +329,7 @@ mod tests {
             (AsGiven, "zoë m", vec![user("web", "ZOË\u{a0}M")], true),
             (AsGiven, "b\u{200b}o", vec![user("web", "bo")], true),
             (AsGiven, "bo", vec![user("web", "Bo"), user("web", "bo")], false),
+            (AsGiven, "zoe\u{308}", vec![user("web", "zoë")], true),
             (AsGiven, "bo", vec![user("lab", "Bo")], false),
             (AsGiven, "bo", vec![user("web", "bob")], false),
             (LowerCase, "bo", vec![user("web", "Bo")], false),

@@ -9,7 +9,8 @@
 mod comparison;
 mod tables;
 
-use holdfast_ledger::ids::UserId;
+use holdfast_ledger::credential::Holder;
+use holdfast_ledger::ids::{CredentialId, UserId};
 use holdfast_ledger::labels::LineageId;
 use holdfast_ledger::{Adjust, Adjustment, Book, Command};
 use holdfast_proto::convert::labels::decode_labels;
@@ -44,12 +45,33 @@ impl Context {
             Command::RemoveCredential(remove) => Names { key: Some(remove.id.as_str()), ..Names::default() },
             _ => return Ok(()),
         };
-        self.refuse_twins(names, at).await
+        self.refuse_twins(names, matches!(command.plain(), Command::Freeze(_)), at).await?;
+        match command.plain() {
+            // What was set under the wrong tenant can still be removed.
+            Command::Unfreeze(_) => Ok(()),
+            Command::SetAmount(set) if set.amount.is_none() => Ok(()),
+            _ => self.find_misplaced_key(names).map_or(Ok(()), Err),
+        }
+    }
+
+    /// The refusal of an act that names a key together with another tenant than its own.
+    fn find_misplaced_key(&self, names: Names<'_>) -> Option<Failure> {
+        let id = CredentialId::new(names.key?).ok()?;
+        let named = names.tenant?;
+        self.read_with_permissions(|permissions, book| {
+            let row = book.credential(&id).filter(|row| permissions.sees_key(row))?;
+            let Holder::Tenant { tenant, .. } = &row.credential.holder else { return None };
+            let own = quote_visibly(tenant.as_str());
+            let message = format!(
+                "the key {id} belongs to the tenant {own}, so this would not affect it; name that tenant"
+            );
+            (tenant.as_str() != named).then(|| Failure::new(ErrorReason::Invalid, message))
+        })
     }
 
     /// Refuses an act on a person whose name is a twin.
     pub(super) async fn refuse_twin_person(&self, user: &UserId, at: Instant) -> Result<(), Failure> {
-        self.refuse_twins(Names { user: Some(user.as_str()), ..Names::default() }, at).await
+        self.refuse_twins(Names { user: Some(user.as_str()), ..Names::default() }, false, at).await
     }
 
     /// The twins among the names of some subjects.
@@ -77,23 +99,24 @@ impl Context {
             });
         }
         self.wait_for_read_point(false, at).await?;
-        Ok(self.find_twins(&names).await)
+        Ok(self.find_twins(&names, false).await)
     }
 
-    async fn refuse_twins(&self, names: Names<'_>, at: Instant) -> Result<(), Failure> {
-        if self.find_twins(&[names]).await.is_empty() {
+    async fn refuse_twins(&self, names: Names<'_>, is_freeze: bool, at: Instant) -> Result<(), Failure> {
+        if self.find_twins(&[names], is_freeze).await.is_empty() {
             return Ok(());
         }
         // This member may lack the entry that has created the name. Only a refusal pays for the round trip.
         self.wait_for_read_point(false, at).await?;
-        match self.find_twins(&[names]).await.into_iter().next() {
+        match self.find_twins(&[names], is_freeze).await.into_iter().next() {
             Some(twin) => Err(Failure::new(ErrorReason::Invalid, twin.refusal)),
             None => Ok(()),
         }
     }
 
-    async fn find_twins(&self, subjects: &[Names<'_>]) -> Vec<v1::Twin> {
+    async fn find_twins(&self, subjects: &[Names<'_>], is_freeze: bool) -> Vec<v1::Twin> {
         let mut comparison = Comparison::new(subjects, self.access.spelling);
+        comparison.is_freeze = is_freeze;
         self.read_with_permissions(|permissions, book| {
             tables::look_up(&mut comparison, permissions, book, subjects);
             tables::read_plan(&mut comparison, permissions, book);

@@ -49,14 +49,20 @@ pub(super) fn read_plan(comparison: &mut Comparison, permissions: Permissions<'_
     // A lead uses limits, routes and models, but may not read the plan.
     let may_be_shown = permissions.sees_all();
     let mut models: Vec<&String> = plan.prices.iter().flat_map(|prices| prices.models.keys()).collect();
+    let mut regions: Vec<&String> = Vec::new();
     for limit in &plan.limits {
         comparison.compare_usable(Names { limit: Some(limit.id.as_str()), ..Names::default() }, may_be_shown);
         models.extend(&limit.matches.model);
+        regions.extend(&limit.matches.region);
     }
     for route in &plan.routes {
         comparison
             .compare_usable(Names { route: Some(route.name.as_str()), ..Names::default() }, may_be_shown);
         models.extend(&route.matches.model);
+        regions.extend(&route.matches.region);
+    }
+    for region in regions {
+        comparison.compare_usable(Names { region: Some(region.as_str()), ..Names::default() }, may_be_shown);
     }
     for model in models {
         comparison.compare_usable(Names { model: Some(model.as_str()), ..Names::default() }, may_be_shown);
@@ -146,7 +152,8 @@ pub(super) fn read_freezes(
             return Some(scope.tenant.clone());
         }
         previous = Some(&scope.tenant);
-        comparison.compare(Names::from_freeze(scope, &freeze.labels), || permissions.leads(&scope.tenant));
+        comparison
+            .compare_setting(Names::from_freeze(scope, &freeze.labels), || permissions.leads(&scope.tenant));
     }
     None
 }
@@ -177,7 +184,8 @@ pub(super) fn read_amounts(
 ) -> Option<LineageId> {
     let rows: Vec<_> = book.amounts_after(after.as_ref(), None).take(TWIN_ROWS_PER_LOOK).collect();
     for row in rows.iter().filter(|row| row.amount.is_some()) {
-        compare_lineage(comparison, permissions, &row.subject);
+        comparison
+            .compare_setting(Names::from_lineage(&row.subject), || sees_lineage(permissions, &row.subject));
     }
     rows.get(TWIN_ROWS_PER_LOOK - 1).map(|row| LineageId::clone(&row.subject))
 }
@@ -190,7 +198,7 @@ pub(super) fn read_balances(
 ) -> Option<u32> {
     // Only the names are needed, so this filter accepts no balance.
     let compare = |lineage: &LineageId| {
-        compare_lineage(comparison, permissions, lineage);
+        comparison.compare(Names::from_lineage(lineage), || sees_lineage(permissions, lineage));
         false
     };
     book.find_balances((from.unwrap_or(0), TOP_SLOTS_PER_LOOK), 0, compare).1
@@ -250,9 +258,9 @@ fn compare_person(
     }
 }
 
-fn compare_lineage(comparison: &mut Comparison, permissions: Permissions<'_>, lineage: &LineageId) {
-    comparison.compare(Names::from_lineage(lineage), || match &lineage.tenant {
+fn sees_lineage(permissions: Permissions<'_>, lineage: &LineageId) -> bool {
+    match &lineage.tenant {
         Some(tenant) => permissions.sees(tenant, lineage.user.as_ref()),
         None => permissions.sees_all(),
-    });
+    }
 }

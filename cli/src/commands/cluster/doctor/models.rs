@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use holdfast_client::admission::engine::policy::{NamedRequest, Policy};
-use holdfast_client::{Amounts, CallError, Client, v1};
-use holdfast_ledger::command::Request;
+use holdfast_client::admission::engine::policy::Policy;
+use holdfast_client::{CallError, Client, v1};
+use holdfast_gateway::review::effects::find_counted_name;
 use holdfast_ledger::plan::Plan;
 use holdfast_ledger::rules::RULES_VERSION_MAX;
 
@@ -86,23 +86,6 @@ fn describe_unlisted(policy: &Policy, subjects: &[v1::LimitSubject]) -> BTreeSet
         (!is_covered).then(|| format!("{:?} of {owner:?} (listed as {listed_name:?})", subject.model()))
     };
     subjects.iter().filter_map(describe).collect()
-}
-
-/// The name under which gateways count the subject's model. `None` if that is the subject's own spelling.
-fn find_counted_name(policy: &Policy, subject: &v1::LimitSubject) -> Option<String> {
-    // Only a request can be renamed, so build one. Placeholders fill the fields that the subject lacks.
-    let mut request = NamedRequest::from(Request {
-        tenant: subject.tenant.as_deref().unwrap_or("any").parse().ok()?,
-        user: subject.user().parse().ok(),
-        route: subject.route.as_deref().unwrap_or("chat.generate").parse().ok()?,
-        model: Some(subject.model().parse().ok()?),
-        region: subject.region().parse().ok(),
-        amounts: Amounts::NONE,
-        minimum: Amounts::NONE,
-        hold_ttl_ms: None,
-    });
-    policy.rename_model(&mut request).ok()?;
-    request.plain.model.map(|name| name.to_string()).filter(|name| name != subject.model())
 }
 
 pub fn check(observed: &Observations, findings: &mut Findings) {

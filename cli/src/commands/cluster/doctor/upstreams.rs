@@ -1,4 +1,4 @@
-//! The check of `holdfast doctor` for what keeps all requests from an upstream: a credential that is missing or refused, and a
+//! The check of `holdfast doctor` for what keeps all requests from an upstream: failures, a missing or refused credential, and a
 //! provider's quota or another global limit that is closed by debt or by lost slots. A limit that is only busy is no finding.
 
 use holdfast_client::{CallError, Client, v1};
@@ -19,6 +19,8 @@ use crate::show::{format_rough_duration, one_line};
 const BUSY_MS_MAX: u64 = 60_000;
 
 const OF_IDENTITIES: &str = "Its log says why (docs/operate/alerts.md#holdfastgatewaycredential).";
+
+const OF_FAILURES: &str = "Its log and the console's Models page say why. Check the upstream and its `url`.";
 
 const OF_KEYS: &str = "Check the upstream's `api_key_env`, `api_key_file` or `identity`, and its account. The finding ends when a request succeeds.";
 
@@ -64,7 +66,7 @@ async fn read(client: &Client) -> Result<FullBalances, CallError> {
 }
 
 pub fn check(observed: &Observations, findings: &mut Findings) {
-    check_credentials(observed, findings);
+    check_gateways(observed, findings);
     let full = match &observed.full_balances {
         Ok(full) => full,
         Err(failure) => return findings.add(Unchecked, &failure.problem, "See the check `quorum`."),
@@ -81,7 +83,7 @@ pub fn check(observed: &Observations, findings: &mut Findings) {
     }
 }
 
-fn check_credentials(observed: &Observations, findings: &mut Findings) {
+fn check_gateways(observed: &Observations, findings: &mut Findings) {
     for (who, page) in findings.pages(&observed.gateways) {
         let expiries = page.all("holdfast_gateway_identity_expiry_timestamp_seconds");
         for missing in expiries.filter(|expiry| expiry.value <= 0.0) {
@@ -89,7 +91,12 @@ fn check_credentials(observed: &Observations, findings: &mut Findings) {
             let text = format!("It has no credential for the upstream {upstream:?}, so requests there fail.");
             findings.add_about(who, Problem, text, OF_IDENTITIES);
         }
-        // Earlier releases lack this metric.
+        // Earlier releases lack these metrics.
+        for failing in page.all("holdfast_gateway_upstream_failing").filter(|failing| failing.value > 0.0) {
+            let text =
+                format!("Its last requests to the upstream {:?} have all failed.", failing.label("upstream"));
+            findings.add_about(who, Warning, text, OF_FAILURES);
+        }
         let refusals = page.all("holdfast_gateway_upstream_credential_refused");
         for refused in refusals.filter(|refused| refused.value > 0.0) {
             let upstream = refused.label("upstream");

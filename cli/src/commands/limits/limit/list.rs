@@ -4,8 +4,8 @@
 use std::iter::once_with;
 
 use holdfast_client::v1;
-use holdfast_ledger::labels::LineageId;
-use holdfast_ledger::plan::{LabelSource, Override, Plan, pattern_matches};
+use holdfast_gateway::review::effects::why_no_effect;
+use holdfast_ledger::plan::Override;
 use holdfast_proto::json;
 use serde_json::{Map, Value};
 
@@ -63,42 +63,4 @@ fn document(entry: &v1::AmountEntry, amount: Override, no_effect: Option<&str>) 
         ..json::LimitAmount::of(amount),
         generation: entry.generation, set_at: instant(entry.set_at_ms), actor: entry.actor, no_effect,
     }
-}
-
-/// Why no request can get the amount of a subject under this plan.
-pub(super) fn why_no_effect(plan: &Plan, subject: &LineageId) -> Option<String> {
-    let Some(limit) = plan.limit(&subject.limit) else {
-        return Some("the plan has no such limit".to_owned());
-    };
-    let [route, model, region] = subject.built_in().map(|value| value.is_some());
-    // A subject may name fewer values than the limit's scope has, but no value outside that scope.
-    let is_outside_scope = subject.owner() > limit.scope.level
-        || (route && !limit.scope.route)
-        || (model && !limit.scope.model)
-        || (region && !limit.scope.region)
-        || subject.each_label().any(|(name, _)| !limit.labels.iter().any(|scope_label| scope_label == name));
-    if is_outside_scope {
-        return Some(format!("the limit is keyed by {}", limit.scope_text()));
-    }
-    if subject.route().is_some_and(|route| plan.route(&route).is_none()) {
-        return Some("the plan has no such route".to_owned());
-    }
-    let is_matched = |patterns: &[String], value: &str| {
-        patterns.is_empty() || patterns.iter().any(|pattern| pattern_matches(pattern, value))
-    };
-    if subject.tenant.as_ref().is_some_and(|tenant| !is_matched(&limit.audience.tenant, tenant.as_str())) {
-        return Some("the limit matches other tenants".to_owned());
-    }
-    if subject.model().is_some_and(|model| !is_matched(&limit.matches.model, model.as_str())) {
-        return Some("the limit matches other models".to_owned());
-    }
-    subject.each_label().find_map(|(name, value)| {
-        if limit.audience.labels.get(name).is_some_and(|patterns| !is_matched(patterns, value)) {
-            return Some(format!("the limit matches other values of {name}"));
-        }
-        // Skip labels of tenants: a tenant keeps its value even after a later plan removes it from the allowed values.
-        let label = plan.labels.get(name).filter(|label| label.source != LabelSource::Tenant)?;
-        let is_allowed = label.values.is_empty() || label.values.contains(value);
-        (!is_allowed).then(|| format!("the plan does not allow this value of {name}"))
-    })
 }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use holdfast_client::{CallError, Client, v1};
 use holdfast_gateway::review::above_a_wider_budget;
+use holdfast_gateway::review::effects::warn_of_amount;
 use holdfast_ledger::labels::{LineageId, SetAmount};
 use holdfast_ledger::plan::{Level, Override, Plan};
 use holdfast_proto::convert::labels::subject_flags;
 use holdfast_proto::json;
 
-use super::list::why_no_effect;
 use super::read_own_amounts;
 use crate::calls::{self, named_actor, read_plan_if_allowed};
 use crate::commands::{choices, money, warnings};
@@ -48,9 +48,8 @@ pub async fn set(settings: &Settings, subject: LineageId, typed: &str, burst: Op
     if let Some((plan, tenant)) = plan.as_ref().zip(subject.tenant.as_ref()) {
         warnings.extend(warnings::unknown_tenant(&client, plan, tenant.as_str()).await);
     }
-    let no_effect = plan.as_ref().and_then(|plan| why_no_effect(plan, &subject));
-    warnings.extend(no_effect.map(|why| format!("the amount has no effect: {why}")));
     if let Some(plan) = &plan {
+        warnings.extend(warn_of_amount(plan, &subject));
         warnings.extend(above_a_wider_budget(&client, plan, &subject, amount).await);
     }
     let money = Money::new(plan);

@@ -28,7 +28,7 @@ use super::{PeopleService, to_person_entry};
 use crate::api::services::search::LOOK;
 use crate::api::twins::{fold, quote_visibly};
 use crate::api::{Context, access};
-use crate::limits::{PERSON_KEYS_LISTED_MAX, TOP_SLOTS_PER_LOOK};
+use crate::limits::{PERSON_KEYS_LISTED_MAX, TOP_SLOTS_PER_LOOK, TWIN_SPELLINGS_MAX};
 
 impl PeopleService {
     /// Collects the person's record and keys, the keys that they made for others, and all tenants that know the user
@@ -72,6 +72,8 @@ impl PeopleService {
                 rows.last().map(|row| row.id.clone())
             })?;
 
+            let folded = fold(user.as_str());
+            let mut other_spellings = BTreeSet::new();
             reader.read_in_parts(|_, book, next_index| {
                 // Notes the tenants in which the user has a balance. The filter returns false, because the balances
                 // themselves are not needed.
@@ -80,11 +82,16 @@ impl PeopleService {
                         && is_user(key.user.as_ref())
                     {
                         tenants.insert(tenant.to_string());
+                    } else if other_spellings.len() < TWIN_SPELLINGS_MAX {
+                        other_spellings
+                            .extend(key.user.iter().filter(|other| fold(other.as_str()) == folded).cloned());
                     }
                     false
                 };
                 book.find_balances((next_index.unwrap_or(0), TOP_SLOTS_PER_LOOK), reader.at_ms, note).1
             })?;
+
+            report.warnings.extend(reader.read_once(|_, book| warn_of_missed_users(book, &other_spellings))?);
 
             // Adds the tenants in which the person is frozen already.
             tenants.extend(
@@ -295,6 +302,18 @@ impl Context {
         }
         Ok(answer)
     }
+}
+
+/// A warning for each of these spellings that is not stopped. The user of a front end has balances, but no key.
+fn warn_of_missed_users(book: &Book, spellings: &BTreeSet<UserId>) -> Vec<String> {
+    let describe = |other: &UserId| {
+        format!(
+            "a freeze or removal of this name does not stop the user {}; if that is the same person, stop that \
+             spelling too",
+            quote_visibly(other.as_str())
+        )
+    };
+    spellings.iter().filter(|other| find_person_freezes(book, other).is_empty()).map(describe).collect()
 }
 
 /// The freezes that were made when this person was frozen or removed.

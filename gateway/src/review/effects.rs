@@ -1,0 +1,126 @@
+//! Finds the amounts, freezes and matches that miss the requests that they are probably meant for.
+
+use std::sync::Arc;
+
+use holdfast_client::admission::engine::policy::{NamedRequest, Policy, list_freeze_scopes};
+use holdfast_client::{Amounts, v1};
+use holdfast_proto::ledger::command::Request;
+use holdfast_proto::ledger::labels::LineageId;
+use holdfast_proto::ledger::plan::{LabelSource, Match, Plan, PlanError, pattern_matches};
+use holdfast_proto::ledger::record::FreezeScope;
+use holdfast_proto::ledger::rules::RULES_VERSION_MAX;
+
+use super::Review;
+
+/// A warning if the amount of this subject applies to no request, or to none of a gateway.
+pub fn warn_of_amount(plan: &Plan, subject: &LineageId) -> Option<String> {
+    if let Some(why) = why_no_effect(plan, subject) {
+        return Some(format!("the amount has no effect: {why}"));
+    }
+    let model = subject.model()?;
+    let policy = Policy::for_plan(Arc::new(plan.clone()), RULES_VERSION_MAX);
+    let counted = find_counted_name(&policy, &subject.into())?;
+    Some(format!(
+        "the amount has no effect at gateways, which count {:?} as {counted:?}; set it for that name",
+        model.as_str()
+    ))
+}
+
+/// A warning if the plan does not know the model of a freeze, so that a typo would go unnoticed.
+pub fn warn_of_freeze(plan: &Plan, scope: &FreezeScope) -> Option<String> {
+    let model = scope.model.as_ref()?.as_str();
+    let is_listed = plan.prices.as_ref().is_some_and(|prices| prices.models.contains_key(model));
+    let has_listed_name = list_freeze_scopes(Some(plan), scope).len() > 1;
+    (!is_listed && !has_listed_name).then(|| {
+        format!("the plan's prices do not list {model:?}, so the freeze stops no other spelling; check how callers write it")
+    })
+}
+
+/// Why no request can get the amount of a subject under this plan.
+pub fn why_no_effect(plan: &Plan, subject: &LineageId) -> Option<String> {
+    let Some(limit) = plan.limit(&subject.limit) else {
+        return Some("the plan has no such limit".to_owned());
+    };
+    let [route, model, region] = subject.built_in().map(|value| value.is_some());
+    // A subject may name fewer values than the limit's scope has, but no value outside that scope.
+    let is_outside_scope = subject.owner() > limit.scope.level
+        || (route && !limit.scope.route)
+        || (model && !limit.scope.model)
+        || (region && !limit.scope.region)
+        || subject.each_label().any(|(name, _)| !limit.labels.iter().any(|scope_label| scope_label == name));
+    if is_outside_scope {
+        return Some(format!("the limit is keyed by {}", limit.scope_text()));
+    }
+    if subject.route().is_some_and(|route| plan.route(&route).is_none()) {
+        return Some("the plan has no such route".to_owned());
+    }
+    let is_matched = |patterns: &[String], value: &str| {
+        patterns.is_empty() || patterns.iter().any(|pattern| pattern_matches(pattern, value))
+    };
+    if subject.tenant.as_ref().is_some_and(|tenant| !is_matched(&limit.audience.tenant, tenant.as_str())) {
+        return Some("the limit matches other tenants".to_owned());
+    }
+    if subject.model().is_some_and(|model| !is_matched(&limit.matches.model, model.as_str())) {
+        return Some("the limit matches other models".to_owned());
+    }
+    subject.each_label().find_map(|(name, value)| {
+        if limit.audience.labels.get(name).is_some_and(|patterns| !is_matched(patterns, value)) {
+            return Some(format!("the limit matches other values of {name}"));
+        }
+        // Skip labels of tenants: a tenant keeps its value even after a later plan removes it from the allowed values.
+        let label = plan.labels.get(name).filter(|label| label.source != LabelSource::Tenant)?;
+        let is_allowed = label.values.is_empty() || label.values.contains(value);
+        (!is_allowed).then(|| format!("the plan does not allow this value of {name}"))
+    })
+}
+
+/// The name under which gateways count the subject's model. `None` if that is the subject's own spelling.
+pub fn find_counted_name(policy: &Policy, subject: &v1::LimitSubject) -> Option<String> {
+    // Only a request can be renamed, so build one. Placeholders fill the fields that the subject lacks.
+    let mut request = NamedRequest::from(Request {
+        tenant: subject.tenant.as_deref().unwrap_or("any").parse().ok()?,
+        user: subject.user().parse().ok(),
+        route: subject.route.as_deref().unwrap_or("chat.generate").parse().ok()?,
+        model: Some(subject.model().parse().ok()?),
+        region: subject.region().parse().ok(),
+        amounts: Amounts::NONE,
+        minimum: Amounts::NONE,
+        hold_ttl_ms: None,
+    });
+    policy.rename_model(&mut request).ok()?;
+    request.plain.model.map(|name| name.to_string()).filter(|name| name != subject.model())
+}
+
+impl Review {
+    /// Models in the `match` of a limit or a route that the prices list in another case.
+    pub(super) fn check_model_spellings(&self) -> Vec<PlanError> {
+        let keys = ["match", "model"];
+        let mut warnings = Vec::new();
+        for limit in self.plan.limits.iter().filter(|limit| !limit.is_upstream_limit()) {
+            let problem = self.find_misspelled_model(&limit.matches);
+            warnings.extend(problem.map(|problem| self.make_limit_error(limit, &keys, problem)));
+        }
+        for (at, route) in self.plan.routes.iter().enumerate() {
+            let problem = self.find_misspelled_model(&route.matches);
+            warnings.extend(problem.map(|problem| self.make_route_error(at, &keys, problem)));
+        }
+        warnings
+    }
+
+    fn find_misspelled_model(&self, matches: &Match) -> Option<String> {
+        let models = &self.plan.prices.as_ref()?.models;
+        let is_matched = |name: &str| matches.model.iter().any(|pattern| pattern_matches(pattern, name));
+        matches.model.iter().find_map(|pattern| {
+            if models.keys().any(|name| pattern_matches(pattern, name)) {
+                return None;
+            }
+            let lower = pattern.to_ascii_lowercase();
+            let listed = models
+                .keys()
+                .find(|name| pattern_matches(&lower, &name.to_ascii_lowercase()) && !is_matched(name))?;
+            Some(format!(
+                "{pattern:?} misses the model {listed:?}, because the case differs; write it as the prices do"
+            ))
+        })
+    }
+}
