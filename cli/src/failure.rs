@@ -102,9 +102,9 @@ impl Failure {
                 self.document().as_object().cloned().unwrap_or_default(),
             );
         } else if as_json {
-            eprintln!("{}", self.document());
+            crate::logs::write_error(&self.document().to_string());
         } else {
-            eprintln!("{}", crate::show::escape_controls(&self.to_string()));
+            crate::logs::write_error(&crate::show::escape_controls(&self.to_string()));
         }
     }
 

@@ -12,6 +12,8 @@ use crate::calls;
 use crate::failure::{Failure, Kind, Outcome};
 use crate::settings::Settings;
 
+const NO_CLUSTER: &str = "the node that answered belongs to no cluster yet";
+
 /// A member's answer about itself.
 pub struct StatusAnswer {
     pub status: v1::MemberStatus,
@@ -59,15 +61,6 @@ impl RollCall {
     pub async fn take(settings: &Settings) -> Outcome<RollCall> {
         let client = calls::client(settings)?;
         let list = members(&client, settings.deadline).await?;
-        if list.members.is_empty() {
-            return Err(Failure::new(
-                Kind::Unavailable,
-                "the node that answered belongs to no cluster yet",
-            )
-            .advise(
-                "To found the cluster, start all members of its configuration with `holdfast serve --bootstrap`.",
-            ));
-        }
         let deadline = settings.deadline;
         let questions = list.members.into_iter().map(|member| {
             let client = client.clone();
@@ -106,28 +99,46 @@ impl RollCall {
     }
 }
 
-/// The list of members from the first endpoint that answers.
+/// The list of members from the first endpoint that belongs to a cluster.
 async fn members(client: &Client, deadline: Duration) -> Outcome<v1::ListMembersResponse> {
     let mut requests = JoinSet::new();
     for address in client.known_members() {
         let pinned = calls::pin_to_member(client, &address, deadline);
-        requests.spawn(async move { pinned.members().await });
+        requests.spawn(async move { (address, pinned.members().await) });
     }
-    let mut outcome = Err(Failure::failed("members: no endpoint was asked"));
+    let mut has_node_without_cluster = false;
+    let mut silent = Vec::new();
+    let mut last_failure = Failure::failed("members: no endpoint was asked");
     while let Some(answer) = requests.join_next().await {
-        let answer = answer.map_err(|e| Failure::failed(format!("a call on a member stopped: {e}")))?;
+        let (address, answer) =
+            answer.map_err(|e| Failure::failed(format!("a call on a member stopped: {e}")))?;
         match answer.map_err(|error| calls::failure("members", error)) {
             Ok(list) if !list.members.is_empty() => return Ok(list),
-            // A node without a cluster. Another endpoint may be a member.
-            Ok(list) => outcome = Ok(list),
-            // A refusal says more than a member that is down.
-            Err(failure) if outcome.as_ref().is_err_and(|earlier| !is_refusal(earlier)) => {
-                outcome = Err(failure)
+            Ok(_) => has_node_without_cluster = true,
+            Err(failure) => {
+                silent.push(address);
+                // A refusal says more than a member that is down.
+                if !is_refusal(&last_failure) {
+                    last_failure = failure;
+                }
             }
-            Err(_) => {}
         }
     }
-    outcome
+    Err(if has_node_without_cluster { describe_missing_cluster(silent) } else { last_failure })
+}
+
+fn describe_missing_cluster(mut silent: Vec<String>) -> Failure {
+    const FOUND: &str =
+        "To found the cluster, start all members of its configuration with `holdfast serve --bootstrap`.";
+    let failure = Failure::new(Kind::Unavailable, NO_CLUSTER);
+    if silent.is_empty() {
+        return failure.advise(FOUND);
+    }
+    silent.sort();
+    failure.advise(format!(
+        "No list of members came from {}. If the cluster runs there, check that this machine can resolve and reach it. {FOUND}",
+        silent.join(", ")
+    ))
 }
 
 async fn request_status(client: &Client, member: &v1::Member, deadline: Duration) -> Outcome<StatusAnswer> {
@@ -180,7 +191,14 @@ fn read_answer(answer: v1::StatusResponse, member: &v1::Member) -> Option<Status
 /// If a call failed because the cluster has no quorum, puts this reason into the failure. The client itself only knows why its
 /// last attempt at one member failed. If there is a quorum, the advice no longer asks for one.
 pub async fn explain(settings: &Settings, failure: Failure) -> Failure {
-    let Ok(call) = RollCall::take(settings).await else { return failure };
+    let call = match RollCall::take(settings).await {
+        Ok(call) => call,
+        Err(cause) if cause.problem == NO_CLUSTER && calls::suspects_missing_members(&failure) => {
+            return failure
+                .advise(format!("Nothing was changed: {NO_CLUSTER}. {}", cause.advice.unwrap_or_default()));
+        }
+        Err(_) => return failure,
+    };
     let attendance = call.attendance();
     if attendance.has_quorum() {
         return explain_with_quorum(failure, call.leader());

@@ -3,6 +3,7 @@
 mod access;
 mod backlog;
 mod json;
+mod priorities;
 mod shown;
 mod throttle;
 mod traces;
@@ -19,6 +20,8 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 
 use self::backlog::Backlog;
+use self::priorities::PriorityFormat;
+pub use self::priorities::write_error;
 use self::throttle::{Throttle, with_quiet_raft};
 use self::traces::Export;
 use crate::failure::{Failure, Outcome};
@@ -133,10 +136,12 @@ pub fn log_to_stderr(
     let subscriber = tracing_subscriber::registry().with(level).with(Throttle::default());
     let subscriber = subscriber.with(access).with(export.as_ref().map(Export::layer));
     let started = match format {
-        LogFormat::Text => subscriber.with(lines.fmt_fields(shown::Text)).try_init(),
-        LogFormat::Json => {
-            subscriber.with(lines.fmt_fields(json::Lines).event_format(json::Lines)).try_init()
+        LogFormat::Text => {
+            subscriber.with(lines.fmt_fields(shown::Text).map_event_format(PriorityFormat)).try_init()
         }
+        LogFormat::Json => subscriber
+            .with(lines.fmt_fields(json::Lines).event_format(PriorityFormat(json::Lines)))
+            .try_init(),
     };
     started.map_err(|e| Failure::failed(format!("cannot log: {e}")))?;
     FORMAT.get_or_init(|| format);
@@ -178,7 +183,7 @@ pub fn is_json() -> bool {
 /// Writes why the process ends as a line of a log in JSON, whatever the log level is.
 pub fn write_last_line(message: &str, mut fields: Map<String, Value>) {
     fields.insert("message".into(), message.into());
-    eprintln!("{}", json::line("ERROR", "holdfast", fields));
+    write_error(&json::line("ERROR", "holdfast", fields).to_string());
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ mod clocks;
 mod disks;
 mod doctor;
 mod grow;
+mod installers;
 mod machine;
 mod members;
 pub mod page;

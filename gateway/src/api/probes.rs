@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::UNIX_EPOCH;
 
-use axum::extract::State;
+use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
@@ -21,7 +21,12 @@ pub(super) async fn live() -> &'static str {
 }
 
 /// Says whether requests should be sent to this gateway: whether it can serve any route.
-pub(super) async fn ready(State(api): State<Arc<JsonApi>>) -> Response {
+///
+/// With `during_outage=true`, it stays ready without the ledger, so that callers get a refusal with its reason. A gateway that
+/// has never heard from the ledger is still not ready, so an update with wrong settings stops at the first gateway.
+pub(super) async fn ready(State(api): State<Arc<JsonApi>>, RawQuery(query): RawQuery) -> Response {
+    let stays_ready = query.is_some_and(|query| query.split('&').any(|pair| pair == "during_outage=true"));
+    let has_heard_ledger = api.client.clock_ahead_ms().is_some();
     let refusal = api.breaker.outage().and_then(OutageCause::operator_message);
     let outage_text = refusal.unwrap_or("the ledger is out of reach");
     let why = match api.admission.policy() {
@@ -34,6 +39,9 @@ pub(super) async fn ready(State(api): State<Arc<JsonApi>>) -> Response {
         Some(_) if api.admission.can_admit() => {
             let only = "only open routes and emergency shards admit requests, and dry runs pass";
             return format!("ok\n{outage_text}; {only}\n{}", warnings(&api)).into_response();
+        }
+        Some(_) if stays_ready && has_heard_ledger => {
+            return format!("ok\n{outage_text}; requests are refused\n{}", warnings(&api)).into_response();
         }
         Some(_) => outage_text,
     };

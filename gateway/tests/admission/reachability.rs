@@ -61,6 +61,8 @@ async fn an_idle_gateway_notices_a_silent_ledger() {
     let gateway = world.gateway("a", adjust).await;
     relay.delay(Way::Answers);
     until_readyz(&gateway, 503, "the ledger is out of reach").await;
+    let lenient = gateway.get("/readyz?during_outage=true", &[]).await;
+    assert!(lenient.status == 200 && lenient.text.contains("requests are refused"), "{}", lenient.text);
     relay.resume();
     until_readyz(&gateway, 200, "ok\n").await;
 }

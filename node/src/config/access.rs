@@ -14,6 +14,9 @@ pub struct AccessPolicy {
     pub mode: AccessMode,
     /// The SHA-256 of a secret that has the role admin, as hexadecimal digits; empty: none. For the first admin of a cluster.
     pub admin_hash: String,
+    /// An admin's certificate whose expiry the metrics show; empty: none. It gives no access.
+    #[serde(default)]
+    pub watched_cert: std::path::PathBuf,
     /// Whether the names of users are put into ASCII lower case.
     #[serde(default)]
     pub lower_case_users: bool,

@@ -15,7 +15,7 @@ use super::http_state::NodeStatusSource;
 use super::incoming::incoming;
 use super::tls::acceptor;
 use crate::api::{Connections, Context, HealthPublisher, routes};
-use crate::config::WebhookPolicy;
+use crate::config::{NodeConfig, WebhookPolicy};
 use crate::http;
 use crate::limits::raft::NEWS_POLL;
 use crate::limits::{
@@ -48,7 +48,7 @@ impl Clients {
         stop: watch::Sender<bool>,
         client: std::net::TcpListener,
         http: std::net::TcpListener,
-        webhooks: &WebhookPolicy,
+        config: &NodeConfig,
     ) -> Result<Self, Fatal> {
         let _entered = runtime.enter();
 
@@ -68,7 +68,11 @@ impl Clients {
         let (routes, health) = routes(&cx)
             .map_err(|error| Fatal::Start(format!("gRPC reflection is not available: {error}")))?;
         let (wanted, still_wanted) = watch::channel(true);
-        let status = Arc::new(NodeStatusSource { cx: Arc::clone(&cx), wanted: still_wanted.clone() });
+        let status = Arc::new(NodeStatusSource {
+            cx: Arc::clone(&cx),
+            wanted: still_wanted.clone(),
+            watched_cert: config.access.watched_cert.clone(),
+        });
         let mut stopped = stop.subscribe();
         let connections = Connections::new(
             cx.bounds.connections,
@@ -85,7 +89,7 @@ impl Clients {
         );
 
         // Start the tasks.
-        let webhooks = webhooks.enabled.then(|| spawn_webhook_sender(&cx, webhooks, &stop));
+        let webhooks = config.webhooks.enabled.then(|| spawn_webhook_sender(&cx, &config.webhooks, &stop));
         let (stop_http, http_stopped) = watch::channel(false);
         Ok(Clients {
             grpc: tokio::spawn(grpc.boxed()),

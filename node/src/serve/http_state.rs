@@ -1,6 +1,7 @@
 //! Supplies what the HTTP port shows of this node: the results of probes, the metrics and the lines of the status page.
 
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -23,6 +24,19 @@ pub(super) struct NodeStatusSource {
     pub(super) cx: Arc<Context>,
     /// Becomes false when the node is asked to stop.
     pub(super) wanted: watch::Receiver<bool>,
+    /// The setting `access.watched_cert`.
+    pub(super) watched_cert: PathBuf,
+}
+
+impl NodeStatusSource {
+    fn list_certificates_left_s(&self, own: Option<&Certificates>) -> Vec<(&'static str, i64)> {
+        let mut left_s = own.map(Certificates::left_s).unwrap_or_default();
+        if !self.watched_cert.as_os_str().is_empty() {
+            // An admin cannot use an unreadable certificate either.
+            left_s.push(("admin", holdfast_tls::read_seconds_left(&self.watched_cert).unwrap_or(0)));
+        }
+        left_s
+    }
 }
 
 impl StatusSource for NodeStatusSource {
@@ -136,7 +150,7 @@ impl StatusSource for NodeStatusSource {
             disk_hangs: self.cx.node.disk_hang().is_some(),
             tunnels_open: self.cx.tunnels.count_open(),
             requires_tls: crate::config::tls::describe_open_ports(certificates).is_none(),
-            certificates_left_s: certificates.map(Certificates::left_s).unwrap_or_default(),
+            certificates_left_s: self.list_certificates_left_s(certificates),
             certificates_revoked: certificates.map_or(0, Certificates::revoked),
             misses_revocations: certificates.is_some_and(Certificates::misses_revocations),
             handshakes_refused: certificates.map_or(0, Certificates::refused),

@@ -196,7 +196,7 @@ impl Running {
             IndexThread::start(Arc::clone(node.record()), index, move || node_for_index.seems_to_lead())
                 .map_err(|error| Fatal::thread(&error));
         let started = indexing.and_then(|indexing| {
-            Ok((indexing, Clients::start(runtime_handle, cx, stop, client, http, &config.webhooks)?))
+            Ok((indexing, Clients::start(runtime_handle, cx, stop, client, http, config)?))
         });
         let (indexing, clients) = match started {
             Ok(started) => started,

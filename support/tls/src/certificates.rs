@@ -399,6 +399,17 @@ pub(crate) fn read(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     Ok(text)
 }
 
+/// How long the first certificate in a file is still valid, in seconds. Negative: it has expired.
+///
+/// # Errors
+/// The file cannot be read, or has no certificate.
+pub fn read_seconds_left(path: &Path) -> Result<i64, TlsError> {
+    let text = read(path, FILE_BYTES_MAX)
+        .map_err(|error| TlsError::new(path, format!("cannot be read: {error}")))?;
+    let end_s = parse_certificates(path, &text)?.first().and_then(|first| certificate::read_expiry(first));
+    end_s.map(|end_s| seconds_left(end_s, now_s())).ok_or_else(|| TlsError::new(path, "has no certificate"))
+}
+
 fn now_s() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }

@@ -35,7 +35,7 @@ mod verify;
 mod watch;
 
 pub use accept::{Acceptor, Incoming, NO_TLS, Protocol};
-pub use certificates::{Certificates, TlsError};
+pub use certificates::{Certificates, TlsError, read_seconds_left};
 pub use connect::{Connector, needs_tls};
 pub use connection::{Caller, Connection};
 pub use error::{Refused, first_cause};

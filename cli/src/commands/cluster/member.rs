@@ -9,14 +9,18 @@ use serde_json::json;
 use crate::calls;
 use crate::failure::Outcome;
 use crate::output::{Rows, group_digits};
+use crate::parse;
 use crate::settings::Settings;
-use crate::show::bytes_hex;
+use crate::show::{bytes_hex, one_line};
 
 /// Pause between two checks of the progress of a change.
 const POLL: Duration = Duration::from_millis(200);
 
 /// Shortest time between two lines about the progress.
 const PROGRESS_PAUSE: Duration = Duration::from_secs(1);
+
+/// Part of the leader's message about a new node that it cannot reach. The error has no structured field that says this.
+const NEW_NODE_UNREACHABLE: &str = "no node listens for peers";
 
 const LEAVING: &str = "the old member leaves as soon as the others are a quorum without it";
 
@@ -38,6 +42,9 @@ pub enum Command {
         /// Do not wait until it votes and has the usage record; the cluster goes on anyway
         #[arg(long)]
         no_wait: bool,
+        /// Keep trying for this long if the leader or the new node cannot be reached, for example while its name is new
+        #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms)]
+        retry_for: Option<u64>,
     },
     /// Give a member a vote that was added as a learner
     Promote {
@@ -71,6 +78,9 @@ pub enum Command {
         /// Do not wait until another member has all rows of the usage record. Rows that only the old member has are lost
         #[arg(long, conflicts_with = "no_wait")]
         lose_rows: bool,
+        /// Keep trying for this long if the leader or the new node cannot be reached, for example while its name is new
+        #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms)]
+        retry_for: Option<u64>,
     },
     /// Hand leadership to another member
     MoveLeader {
@@ -85,9 +95,10 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
     let client = &client;
     match command {
         Command::List => list(settings, client).await,
-        Command::Add { id, peer, learner, no_wait } => {
+        Command::Add { id, peer, learner, no_wait, retry_for } => {
             let what = format!("member add {id}");
-            let add = || client.add_member(id, &peer, learner);
+            let add =
+                || retry_unreachable(settings, &what, retry_for, || client.add_member(id, &peer, learner));
             let change = repeat_until_complete(settings, &what, !no_wait, join_progress, add).await?;
             let text = describe_addition(id, &change);
             settings.output.show(&change_document(id, &change), || text)
@@ -113,10 +124,11 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
             let already = if change.changed { "" } else { " already" };
             settings.output.show(&change_document(id, &change), || format!("node {id} is removed{already}\n"))
         }
-        Command::Replace { id, new_id, peer, no_wait, lose_rows } => {
+        Command::Replace { id, new_id, peer, no_wait, lose_rows, retry_for } => {
             let what = format!("member replace {id}");
             let replace = || async {
-                let mut change = client.replace_member(id, new_id, &peer).await?;
+                let call = || client.replace_member(id, new_id, &peer);
+                let mut change = retry_unreachable(settings, &what, retry_for, call).await?;
                 if lose_rows && change.waits_for_rows && has_vote(&change) {
                     change.changed |= client.remove_member_losing_rows(id, false).await?.changed;
                 }
@@ -149,6 +161,38 @@ fn describe_replacement(id: u64, new_id: u64, change: &v1::MemberChange) -> Stri
         (false, _) => {
             format!("node {id} is removed when node {new_id} has the whole log and votes\n")
         }
+    }
+}
+
+/// Repeats a call that adds a member, for up to `retry_for_ms`, while the leader or the new node cannot be reached.
+async fn retry_unreachable<F>(
+    settings: &Settings,
+    what: &str,
+    retry_for_ms: Option<u64>,
+    call: impl Fn() -> F,
+) -> Result<v1::MemberChange, CallError>
+where
+    F: Future<Output = Result<v1::MemberChange, CallError>>,
+{
+    let began = Instant::now();
+    loop {
+        let answer = call().await;
+        let why = match &answer {
+            Err(CallError::Unavailable(failure)) if !failure.is_of_tls() => &failure.message,
+            Err(CallError::Invalid(failure)) if failure.message.contains(NEW_NODE_UNREACHABLE) => {
+                &failure.message
+            }
+            // Adding the same member again changes nothing.
+            Err(CallError::Unknown(unknown)) => &unknown.why,
+            _ => return answer,
+        };
+        if began.elapsed() >= Duration::from_millis(retry_for_ms.unwrap_or(0)) {
+            return answer;
+        }
+        if !settings.output.is_json() {
+            eprintln!("{what}: trying again: {}", one_line(why));
+        }
+        tokio::time::sleep(PROGRESS_PAUSE).await;
     }
 }
 

@@ -90,6 +90,7 @@ pub(super) fn describe(all: &mut Description) {
         text,
     );
     all.add("ready", "GET /readyz", "Whether requests should be sent here")
+        .parameters("query", "during_outage")
         .set("security", json!([]))
         .answer("200", "They should; a second line says if the ledger is out of reach", "text/plain", text)
         .answer("503", "They should not; the text says why", "text/plain", text);

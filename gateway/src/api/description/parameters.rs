@@ -48,6 +48,9 @@ fn meaning(kind: &str) -> (Value, &'static str) {
         "search" => (text, "A part of a name, in any case"),
         "after" => (text, "`next` of the page before"),
         "most" => (count(100, USAGE_LINES_MAX), "The maximum number of entries"),
+        "during_outage" => {
+            (flag, "Stays ready without the ledger, so that callers get the reason for their refusal")
+        }
         "If-Match" => (text, "The `etag` that was read. If another one is active, the answer is 412"),
         "If-None-Match" => (text, "`*` for the first plan"),
 

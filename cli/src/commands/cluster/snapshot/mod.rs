@@ -2,6 +2,7 @@
 //!
 //! A backup may include the usage record. A *gap* is a range of rows that the backup lacks.
 
+mod owner;
 mod survivor;
 
 use std::fs::File;
@@ -18,6 +19,7 @@ use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::{Map, Value, json};
 use tempfile::NamedTempFile;
 
+use self::owner::ForeignDirectory;
 use crate::calls;
 use crate::commands::warnings;
 use crate::failure::{Failure, Kind, Outcome};
@@ -263,18 +265,32 @@ fn restore(settings: &Settings, args: RestoreArgs) -> Outcome {
     let Some(config) = service::load_config::<NodeConfig>(settings, config.as_deref(), set, false)? else {
         return Ok(());
     };
+    let foreign = ForeignDirectory::find(&config.data_dir);
+    let outcome = restore_node(settings, &file, &config, if_needed);
+    // A restore that has failed may still have made the directory and its lock file.
+    let handed_over = foreign.as_ref().map_or(Ok(()), ForeignDirectory::hand_over_new_files);
+    outcome.and(handed_over.map_err(|error| {
+        Failure::failed(format!(
+            "the restored files in {} still belong to root: {error}",
+            config.data_dir.display()
+        ))
+        .advise("Give them to the service's user with `chown -R`.")
+    }))
+}
+
+fn restore_node(settings: &Settings, file: &Path, config: &NodeConfig, if_needed: bool) -> Outcome {
     let restore_failure = |error| Failure::failed(format!("cannot restore the backup: {error}"));
-    if if_needed && let Some(why) = backup::why_not_needed(&config).map_err(restore_failure)? {
+    if if_needed && let Some(why) = backup::why_not_needed(config).map_err(restore_failure)? {
         let document = json!({"restored": false, "why": why});
         return settings.output.show(&document, || format!("nothing to restore: {why}\n"));
     }
     let (file, contents, mut warnings) =
-        read(&file, |file| backup::restore(file, &config)).map_err(restore_failure)?;
+        read(file, |file| backup::restore(file, config)).map_err(restore_failure)?;
     if contents.usage_rows.is_none() {
         let warning = "the backup has no usage record, and no files of rows (*.rows) lie beside it, so reports will lack all earlier usage";
         warnings.push(warning.to_owned());
     }
-    let NodeConfig { cluster_id, node_id, data_dir, .. } = &config;
+    let NodeConfig { cluster_id, node_id, data_dir, .. } = config;
     let document = json!({
         "restored": true,
         "file": file.display().to_string(),

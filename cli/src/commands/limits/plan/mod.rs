@@ -2,6 +2,8 @@
 //!
 //! In requests, generation 0 stands for the active plan.
 
+pub mod first;
+mod init;
 mod notes;
 mod summary;
 
@@ -51,6 +53,10 @@ pub enum Command {
         #[arg(long)]
         force: bool,
     },
+    /// Publish a plan for an installer: only if the cluster has none, or still has the one of this command
+    ///
+    /// It waits for a leader until --deadline.
+    Init(init::Args),
     /// Print the active plan, unchanged
     Get {
         /// Print the plan of this generation instead
@@ -93,6 +99,7 @@ pub async fn run(settings: &Settings, command: Command) -> Outcome {
         Command::Apply { file, expected_generation, force } => {
             apply(settings, &file, expected_generation, force).await
         }
+        Command::Init(args) => init::run(settings, args).await,
         Command::Get { generation } => get(settings, generation).await,
         Command::List => list(settings).await,
         Command::Rollback { to, expected_generation } => rollback(settings, to, expected_generation).await,
@@ -189,18 +196,28 @@ fn read_plan(file: &Path) -> Outcome<String> {
 async fn apply(settings: &Settings, file: &Path, expected_generation: Option<u64>, force: bool) -> Outcome {
     let unchanged_advice = "Nothing was published; the active plan has not changed.";
     let document = read_plan(file).map_err(|failure| failure.advise(unchanged_advice))?;
+    apply_document(settings, file, &document, expected_generation, force).await
+}
+
+async fn apply_document(
+    settings: &Settings,
+    file: &Path,
+    document: &str,
+    expected_generation: Option<u64>,
+    force: bool,
+) -> Outcome {
     let client = calls::client(settings)?;
-    check_rules_version(&client, file, &document).await?;
-    let next = v1::plan_ref::Plan::Document(document.clone());
+    check_rules_version(&client, file, document).await?;
+    let next = v1::plan_ref::Plan::Document(document.to_owned());
     let diff = compare_with_active(&client, "plan apply", next.clone()).await?;
     let replacement = ReplacementWarnings::find(&client, next).await;
     let before = Money::new(try_get_plan(&client, None).await);
-    let (remarks, remarks_text) = remarks(&document, before.plan(), &replacement);
+    let (remarks, remarks_text) = remarks(document, before.plan(), &replacement);
     if !settings.output.is_json() {
         eprint!("{remarks_text}");
     }
-    let answer = publish(&client, &document, expected_generation, force).await?;
-    let (result, changes) = add_changes(&answer, &diff, &before, &Money::new(Plan::parse(&document).ok()));
+    let answer = publish(&client, document, expected_generation, force).await?;
+    let (result, changes) = add_changes(&answer, &diff, &before, &Money::new(Plan::parse(document).ok()));
     let result = document! { ..result, ..remarks, };
     settings.output.show(&result, || published_text(&answer, &file.display().to_string()) + &changes)?;
     warnings::write(settings, &replacement.sentences());

@@ -10,17 +10,15 @@ use holdfast_config::{Layer, Table};
 use holdfast_gateway::GatewayConfig;
 use holdfast_ledger::command::SetCredential;
 use holdfast_ledger::credential::{Credential, Holder, SecretHash};
-use holdfast_ledger::rules::{CAPACITY, MODEL_NAMES};
 use holdfast_node::config::{AccessMode, NodeConfig};
 use holdfast_node::storage::{Identity, RealDisk};
 
 use super::directory::{Directory, GATEWAY_KEY, IDS_SECRET};
 use super::providers;
+use crate::commands::limits::plan::first;
 use crate::failure::{Failure, Kind, Outcome};
 use crate::show::bytes_hex;
 use crate::{calls, service};
-
-const PLAN: &str = include_str!("../../../../plans/up.yaml");
 
 /// The first plan gives each family of Claude the price of its newest member.
 const FAMILIES: [&str; 5] = ["fable", "haiku", "mythos", "opus", "sonnet"];
@@ -118,16 +116,7 @@ pub async fn prepare_ledger(endpoint: &str, admin: &str, directory: &Directory) 
     let client =
         Client::builder([endpoint]).token(admin).deadline(LEDGER_WAIT).connect_lazy().map_err(failed)?;
     if client.plans().await.map_err(failed)?.plans.is_empty() {
-        let mut published = client.publish_plan(PLAN, None, false, "up").await;
-        // An earlier release may have made the directory. A new cluster has its rules version only after its first
-        // command, so it cannot be asked in advance.
-        if published.is_err()
-            && let Ok(active) = client.rules_in_force().await
-            && active < MODEL_NAMES
-        {
-            published = client.publish_plan(&downgrade_plan(active), None, false, "up").await;
-        }
-        published.map_err(failed)?;
+        first::publish(&client, None, "up", str::to_owned).await.map_err(failed)?;
     }
     // Check that the key exists before trying its secret, because an unknown secret would log a failed sign-in.
     if client.credential(GATEWAY).await.is_err()
@@ -144,36 +133,4 @@ pub async fn prepare_ledger(endpoint: &str, admin: &str, directory: &Directory) 
         client.set_credential(&SetCredential { id, credential, actor }).await.map_err(failed)?;
     }
     Ok(client)
-}
-
-/// The first plan without the keys that an earlier rules version does not know.
-fn downgrade_plan(rules_version: u32) -> String {
-    let mut parts = PLAN.split(", output_max: ");
-    let mut text = parts.next().unwrap_or_default().to_owned();
-    text.extend(parts.map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit())));
-    if rules_version < CAPACITY {
-        text = text.replace("    wait_max: 30s\n", "");
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-
-    #[test]
-    fn the_first_plan_has_the_same_prices_under_earlier_rules() {
-        let plan = holdfast_ledger::Plan::parse(PLAN).unwrap();
-        let earlier = holdfast_ledger::Plan::parse(&downgrade_plan(CAPACITY)).unwrap();
-        assert!(plan == earlier);
-        assert_eq!(plan.needs.0.unwrap().rules_version, MODEL_NAMES);
-        assert!(earlier.needs.0.unwrap().rules_version < MODEL_NAMES);
-    }
-
-    #[test]
-    fn the_first_plan_fits_rules_that_have_no_waiting() {
-        let plan = holdfast_ledger::Plan::parse(&downgrade_plan(CAPACITY - 1)).unwrap();
-        assert!(plan.needs.0.unwrap().rules_version < CAPACITY);
-    }
 }

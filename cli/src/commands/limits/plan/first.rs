@@ -1,0 +1,59 @@
+//! The built-in plan with which `holdfast up` and `holdfast plan init` begin.
+
+use holdfast_client::{CallError, Client, v1};
+use holdfast_ledger::rules::{CAPACITY, MODEL_NAMES};
+
+const PLAN: &str = include_str!("../../../../plans/up.yaml");
+
+/// Publishes it in a form that the active rules version accepts. `finish` makes the last change to its text.
+pub async fn publish(
+    client: &Client,
+    expected_generation: Option<u64>,
+    actor: &str,
+    finish: fn(&str) -> String,
+) -> Result<v1::PublishResponse, CallError> {
+    let published = client.publish_plan(&finish(PLAN), expected_generation, false, actor).await;
+    // An earlier release may have founded the cluster. A new cluster has its rules version only after its first
+    // command, so it cannot be asked in advance.
+    if published.is_err()
+        && let Ok(active) = client.rules_in_force().await
+        && active < MODEL_NAMES
+    {
+        return client
+            .publish_plan(&finish(&downgrade_plan(active)), expected_generation, false, actor)
+            .await;
+    }
+    published
+}
+
+/// The first plan without the keys that an earlier rules version does not know.
+fn downgrade_plan(rules_version: u32) -> String {
+    let mut parts = PLAN.split(", output_max: ");
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    text.extend(parts.map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit())));
+    if rules_version < CAPACITY {
+        text = text.replace("    wait_max: 30s\n", "");
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn the_first_plan_has_the_same_prices_under_earlier_rules() {
+        let plan = holdfast_ledger::Plan::parse(PLAN).unwrap();
+        let earlier = holdfast_ledger::Plan::parse(&downgrade_plan(CAPACITY)).unwrap();
+        assert!(plan == earlier);
+        assert_eq!(plan.needs.0.unwrap().rules_version, MODEL_NAMES);
+        assert!(earlier.needs.0.unwrap().rules_version < MODEL_NAMES);
+    }
+
+    #[test]
+    fn the_first_plan_fits_rules_that_have_no_waiting() {
+        let plan = holdfast_ledger::Plan::parse(&downgrade_plan(CAPACITY - 1)).unwrap();
+        assert!(plan.needs.0.unwrap().rules_version < CAPACITY);
+    }
+}
